@@ -76,6 +76,18 @@ fn modes(folder: &Folder, config: &Config, findings: &mut Vec<Finding>) {
             format!("chmod 600 {}", quoted(path)),
         ));
     }
+    if let IpfsSection::Embedded(node) = &config.ipfs {
+        let blocks = config.resolve(folder, &node.data_folder);
+        let is_sheltered =
+            blocks.canonicalize().is_ok_and(|real| real.starts_with(folder.path())) && !open(folder.path());
+        if open(&blocks) && !is_sheltered {
+            findings.push(Finding::warn(
+                "folder",
+                format!("{} holds the content, but is open to other users of this machine", blocks.display()),
+                format!("chmod 700 {}", quoted(&blocks)),
+            ));
+        }
+    }
     if findings.len() == before {
         findings.push(Finding::ok("folder", "only the owner can read its secrets"));
     }

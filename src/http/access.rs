@@ -4,6 +4,7 @@
 //! is opened for each batch: moved away by logrotate, it is made anew, and nobody need be told. When the disk does
 //! not keep up or refuses, lines are lost and counted, never a request.
 
+use super::query::decode;
 use crate::error::{Context as _, Result};
 use crate::runtime;
 use std::fs::{File, OpenOptions};
@@ -20,6 +21,25 @@ const MAX_WAITING: usize = 4_096;
 const MAX_BATCH: usize = 256 << 10;
 /// At most one failure is logged in this time.
 const COMPLAIN: Duration = Duration::from_secs(60);
+
+/// Characters of a share link's key that are logged: enough to tell links apart.
+const SHOWN: usize = 6;
+
+/// An address for the log, with the key of a share link cut short. That holds at every door and for mistyped links too, as
+/// their keys are just as valid.
+pub(super) fn without_keys(address: &str) -> String {
+    let mut is_key = false;
+    let words = address.split('/').map(|word| {
+        let is_route = decode(word, false).is_some_and(|word| word.eq_ignore_ascii_case("shared"));
+        let hidden = is_key && word.len() > SHOWN;
+        is_key = is_route || is_key && !hidden;
+        match hidden {
+            true => word.chars().take(SHOWN).chain("...".chars()).collect(),
+            false => word.to_owned(),
+        }
+    });
+    words.collect::<Vec<String>>().join("/")
+}
 
 /// A file that gets a line per request. Clones share it; it is written to its end when the last is gone.
 #[derive(Clone, Debug)]
@@ -100,6 +120,18 @@ mod tests {
         drop(file);
         until(&|| text(&path) == "three\n");
         assert_eq!(text(&moved), "one\ntwo\n");
+    }
+
+    #[test]
+    fn the_key_of_a_link_is_cut_short_however_the_address_is_written() {
+        for (address, logged) in [
+            ("/shared/abcdefghijkl/holiday.jpg?download=true", "/shared/abcdef.../holiday.jpg?download=true"),
+            ("//Shared/.//abcdefghijkl", "//Shared/.//abcdef..."),
+            ("http://attic/%73hared/abcdefghijkl?format=tar", "http://attic/%73hared/abcdef..."),
+            ("/pins/abcdefghijkl", "/pins/abcdefghijkl"),
+        ] {
+            assert_eq!(without_keys(address), logged);
+        }
     }
 
     #[test]

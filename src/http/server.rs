@@ -11,7 +11,7 @@
 //!
 //! It must never: start a thread, buffer a request or an answer whole, or know anything about pins.
 
-use super::access::AccessFile;
+use super::access::{without_keys, AccessFile};
 use super::gate::{Connection, Duplex, Gate, Patience};
 use super::listen::{Listener, Socket, BACKLOG};
 use super::long::Room;
@@ -599,7 +599,7 @@ impl AccessLine {
             user: None,
             at: Timestamp::now(),
             request: {
-                let address: String = request.uri().to_string().chars().take(LOGGED).collect();
+                let address: String = without_keys(&request.uri().to_string()).chars().take(LOGGED).collect();
                 format!("{} {address} {:?}", request.method(), request.version())
             },
             status: 0,

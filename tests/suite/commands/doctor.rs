@@ -397,3 +397,31 @@ fn a_full_store_and_content_that_nobody_has_are_found_with_what_helps() {
         "{fix}"
     );
 }
+
+#[test]
+fn content_in_an_open_folder_is_private_and_the_folder_is_reported() {
+    use std::os::unix::fs::PermissionsExt as _;
+    let chmod = |path: &Path, mode: u32| {
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).expect("chmod")
+    };
+    let tmp = tempfile::tempdir().expect("folder");
+    let (mut peer, disk) = (one(&tmp), tmp.path().join("disk"));
+    std::fs::create_dir(&disk).expect("a folder");
+    chmod(&disk, 0o755);
+    peer.edit(|config| config["ipfs_connector"]["embedded"]["data_folder"] = json!(disk));
+    let find = |how: &[&str]| {
+        ok(Command::new("find").arg(&disk).args(["-type", "f"]).args(how).output().expect("find"))
+    };
+    peer.start(&["daemon"]);
+    ok(peer.ctl(&["add", "--wait", concat!(env!("CARGO_MANIFEST_DIR"), "/README.md")]));
+    peer.stop();
+    assert_eq!(find(&["-perm", "/077"]), "");
+    // As releases before 0.8 leave them.
+    let blocks = find(&["-name", "*.blocks"]);
+    chmod(Path::new(blocks.lines().next().expect("a block file")), 0o644);
+    peer.start(&["daemon"]);
+    assert_eq!(find(&["-perm", "/077"]), "");
+    assert!(found(&examine(&peer), "folder", "WARN", "holds the content").starts_with("chmod 700 "));
+    chmod(&disk, 0o700);
+    found(&examine(&peer), "folder", "OK", "only the owner");
+}

@@ -11,8 +11,8 @@ use std::fs::File;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The mode of files that are made: of this user, as the umask allows for others.
-const MODE: Mode = Mode::from_raw_mode(0o666);
+/// Only the owner may read content, whoever can enter the folder.
+const MODE: Mode = Mode::from_raw_mode(0o600);
 
 /// A folder, open.
 pub(super) struct Held {
@@ -59,6 +59,15 @@ impl Held {
 
     pub(super) fn file(&self, name: &str, flags: OFlags) -> std::io::Result<File> {
         Ok(rustix::fs::openat(&self.dir, name, flags | OFlags::CLOEXEC, MODE)?.into())
+    }
+
+    /// Closes a file to other users, if the file system has permissions.
+    pub(super) fn make_private(&self, name: &str) {
+        if rustix::fs::statat(&self.dir, name, AtFlags::empty()).is_ok_and(|stat| stat.st_mode & 0o077 != 0) {
+            if let Err(error) = rustix::fs::chmodat(&self.dir, name, MODE, AtFlags::empty()) {
+                log::debug!("cannot make {} private: {error}", self.shown(name).display());
+            }
+        }
     }
 
     /// Whether a file is in it, and how long it is.

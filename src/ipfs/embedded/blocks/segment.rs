@@ -116,6 +116,7 @@ impl Segment {
     pub(super) fn open(folder: &Held, number: u32) -> Result<Option<Segment>> {
         let name = name_of(number);
         let path = folder.shown(&name);
+        folder.make_private(&name);
         let file = folder.file(&name, OFlags::RDWR);
         let mut file = file.context(format!("opening the block file {}", path.display()))?;
         let mut header = [0; FILE_HEADER as usize];
