@@ -60,7 +60,7 @@ pub use keys::{
 };
 pub use old::Change;
 pub use own_api::{own_api, OwnApiKeys};
-pub use ports::{random_ports, settle_ports, PortChange};
+pub use ports::{check_ports, random_ports, settle_ports, PortChange};
 pub use setting::{
     ByteSize, Credentials, DiskMetric, Hidden, Network, Secret, Storage, WebhookFormat, MAX_ELEMENTS,
     SAME_ORIGIN, SECRET_BYTES,

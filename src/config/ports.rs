@@ -106,6 +106,17 @@ fn set_port(addresses: &mut [Multiaddr], port: u16) {
     }
 }
 
+/// Fails if a port is taken that the peer cannot start without.
+pub fn check_ports(config: &Config) -> Result<()> {
+    for (door, addresses) in config.doors().into_iter().filter(|(door, _)| door.is_needed) {
+        let Some((hosts, port)) = shared_port(&addresses) else { continue };
+        try_bind(&hosts, port).map_err(|error| {
+            Error::io(format!("cannot listen on port {port} ({error}): set another one in {}", door.path()))
+        })?;
+    }
+    Ok(())
+}
+
 /// Replaces the taken ports of a configuration that was just made by free ones, and says which and why.
 /// Blocks while DNS names are resolved.
 pub fn settle_ports(config: &mut Config) -> Result<Vec<PortChange>> {

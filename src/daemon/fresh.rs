@@ -3,9 +3,9 @@
 use super::enter::waiting_is_in_vain;
 use super::joining::Joining;
 use super::switch::{self, Destination, Switched};
-use super::{invite, keys, say, witness, FreshOptions, Join, RunMode};
+use super::{check_files, invite, keys, say, witness, FreshOptions, Join, RunMode};
 use crate::config::init::{self, InitOptions, Ports};
-use crate::config::{Config, Env, Folder, Invite, Opener};
+use crate::config::{check_ports, Config, Env, Folder, Invite, Opener};
 use crate::error::{Error, Result};
 use crate::state::Invitation;
 use crate::store::recover::cluster_of;
@@ -120,11 +120,32 @@ async fn destination(
     if let Some(own) = own.filter(|own| own.psk().is_some_and(|own| Invitation::key(id, &own) == *key)) {
         return Ok(to(own.clone()));
     }
-    let identity = init::identity(folder, env)?.identity;
     let new = Config::default();
     let name = &known.unwrap_or(&new).cluster.peername;
     let member = known.filter(|config| is_of(folder, config, invite));
     let witness = fresh.witness || member.is_some_and(|config| config.consensus.witness);
+    // Asking uses up the invitation, so whatever can fail on this machine must fail first.
+    match known {
+        Some(_) if member.is_some() => {}
+        Some(config) => {
+            switch::check(folder, config, asked.force, env)?;
+            check_files(config, folder)?;
+            config.check_exposure(true)?;
+            check_ports(config)?;
+        }
+        None => {
+            let given = init::new_config(&InitOptions { embedded: !fresh.kubo, ..InitOptions::default() })?
+                .with_env(env)?
+                .0;
+            given.check_exposure(true)?;
+            let given =
+                env.get("CLUSTER_SECRET").filter(|text| !text.is_empty()).and(given.cluster.secret.psk());
+            if given.is_some_and(|secret| Invitation::key(id, &secret) != *key) {
+                return Err(switch::secret_is_overridden());
+            }
+        }
+    }
+    let identity = init::identity(folder, env)?.identity;
     Joining::of(asked, fresh).write(folder)?;
     match (invite::come(invite, &identity, name, witness).await, member) {
         (Err(error), Some(config)) => {

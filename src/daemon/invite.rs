@@ -8,17 +8,23 @@ use super::enter::{Attempts, JOIN_LIMIT};
 use crate::advice::command;
 use crate::api::own;
 use crate::cluster::{Introduction, Welcome};
-use crate::config::{Config, Env, Folder, Identity, Invite, Opener, Secret, MAX_INVITE_PEERS};
-use crate::error::{Error, Result};
+use crate::config::{reach, Config, Env, Folder, Identity, Invite, Opener, Secret, MAX_INVITE_PEERS};
+use crate::error::{Error, Kind, Result};
 use crate::input::value::duration;
 use crate::net::guest;
+use crate::runtime;
 use crate::state::{version, Invitation};
 use crate::types::{self, ConsensusHealth, Id};
+use futures::stream::{FuturesUnordered, StreamExt as _};
 use hyper::Method;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// How long the running daemon may take to answer: it asks the cluster.
 const ASK_DAEMON: Duration = Duration::from_secs(60);
+/// The head start of each address of a token over the next one.
+const STAGGER: Duration = Duration::from_millis(100);
+/// How long the other boards get to answer after one has refused: it may not have heard of the invitation yet.
+const SECOND_OPINION: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Wanted {
@@ -154,20 +160,40 @@ pub(super) async fn come(invite: &Invite, identity: &Identity, name: &str, witne
     let introduction = Introduction { release: crate::VERSION.into(), name: name.into(), witness };
     let words = postcard::to_stdvec(&introduction).map_err(|e| Error::internal(e.to_string()))?;
     let mut attempts = Attempts::begin();
+    // Unless the whole cluster runs on this machine, whatever answers on loopback is not part of it.
+    let all_local = invite.peers.iter().all(reach::is_local);
     loop {
-        let mut failures = Vec::new();
-        for address in &invite.peers {
-            let answer = guest::ask(address, identity.keypair(), key, &words).await;
-            let answer = answer.and_then(|bytes| {
-                let read: std::result::Result<Result<Welcome>, _> = postcard::from_bytes(&bytes);
-                read.map_err(|e| Error::corrupt(format!("the answer to an invited board is invalid: {e}")))?
-            });
-            match answer {
-                Ok(welcome) => return Ok(Secret::new(welcome.secret)),
-                Err(error) => failures.push(error),
+        let asked = invite.peers.iter().zip(0..).map(|(address, place)| {
+            let words = &words;
+            async move {
+                runtime::sleep(STAGGER * place).await;
+                let answer = guest::ask(address, identity.keypair(), key, words).await;
+                (all_local || !reach::is_local(address), answer.and_then(|bytes| welcome(&bytes)))
+            }
+        });
+        let mut asked: FuturesUnordered<_> = asked.collect();
+        let (mut failures, mut refusal) = (Vec::new(), None::<(Error, Instant)>);
+        loop {
+            let given_up = async {
+                let Some((error, at)) = &refusal else { return std::future::pending().await };
+                runtime::sleep(SECOND_OPINION.saturating_sub(at.elapsed())).await;
+                Err(error.clone().context("could not join"))
+            };
+            match smol::future::or(async { Ok(asked.next().await) }, given_up).await? {
+                Some((_, Ok(welcome))) => return Ok(Secret::new(welcome.secret)),
+                Some((true, Err(error))) if error.kind() == Kind::Forbidden => {
+                    refusal.get_or_insert((error, Instant::now()));
+                }
+                Some((_, Err(error))) => failures.push(error),
+                None => break,
             }
         }
-        // Who does not know the invitation may only not have heard of it yet.
-        attempts.again(&failures, JOIN_LIMIT).await?;
+        // One board's refusal speaks for the cluster: those that are off would say the same.
+        attempts.again(&refusal.map_or(failures, |(error, _)| vec![error]), JOIN_LIMIT).await?;
     }
+}
+
+fn welcome(answer: &[u8]) -> Result<Welcome> {
+    postcard::from_bytes(answer)
+        .map_err(|e| Error::corrupt(format!("the answer to an invited board is invalid: {e}")))?
 }

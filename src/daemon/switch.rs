@@ -44,6 +44,18 @@ pub(super) struct Switched {
     joined: bool,
 }
 
+/// Whether the peer of this folder may give up its cluster for another one. Changes nothing.
+pub(super) fn check(folder: &Folder, config: &Config, force: bool, env: &Env) -> Result<()> {
+    may_go(folder, own(folder, &config.resolve(folder, &config.consensus.data_folder))?, force)?;
+    env.get("CLUSTER_SECRET").map_or(Ok(()), |_| Err(secret_is_overridden()))
+}
+
+pub(super) fn secret_is_overridden() -> Error {
+    Error::conflict(
+        "the variable CLUSTER_SECRET sets a different secret than the token and would override it: unset it, then join",
+    )
+}
+
 /// Makes the folder of a peer with another secret ready to join the cluster of a token.
 ///
 /// # Errors
@@ -57,13 +69,7 @@ pub(super) fn switch(
 ) -> Result<Switched> {
     let (config, _) = Config::load(folder, env)?;
     let data = config.resolve(folder, &config.consensus.data_folder);
-    may_go(folder, own(folder, &data)?, force)?;
-    if env.get("CLUSTER_SECRET").is_some() {
-        return Err(Error::conflict(
-            "the variable CLUSTER_SECRET sets a different secret than the token and would override it: unset it, \
-             then join",
-        ));
-    }
+    check(folder, &config, force, env)?;
     let service = std::fs::read(folder.service_json())
         .context(format!("reading {}", folder.service_json().display()))?;
     let rotated = rotate::rotate(&data, (config.consensus.backups_rotate as usize).max(1))?;
@@ -128,8 +134,8 @@ fn own(folder: &Folder, data: &Path) -> Result<Own> {
 
 fn may_go(folder: &Folder, own: Own, force: bool) -> Result<()> {
     let at = folder.path().display();
-    let why = match own {
-        Own::Cluster { members: 1, pins: 0 } => return Ok(()),
+    let pins = match own {
+        Own::Nothing | Own::Cluster { members: 1, pins: 0 } => return Ok(()),
         Own::Cluster { members, .. } if members > 1 => {
             return Err(Error::conflict(elsewhere(format!(
                 "{at} is a member of another cluster, with {} other(s): remove it there first, with `pinfold peers \
@@ -138,12 +144,12 @@ fn may_go(folder: &Folder, own: Own, force: bool) -> Result<()> {
             ))))
         }
         _ if force => return Ok(()),
-        Own::Nothing => "its cluster.secret differs from the token's".to_owned(),
-        Own::Cluster { pins, .. } => format!("its own, which has {pins} pin(s)"),
+        Own::Cluster { pins, .. } => pins,
     };
     Err(Error::conflict(here(format!(
-        "{at} belongs to another cluster: {why}. Join in a fresh folder (-c FOLDER), or give that cluster up with \
-         `join TOKEN --force`: its data is moved aside, and you can save its pins first with `pinfold state export`"
+        "{at} belongs to another cluster: its own, which has {pins} pin(s). Join in a fresh folder (-c FOLDER), or give \
+         that cluster up with `join TOKEN --force`: its data is moved aside, and you can save its pins first with \
+         `pinfold state export`"
     ))))
 }
 
@@ -228,8 +234,7 @@ mod tests {
         may_go(&folder, Own::Cluster { members: 1, pins: 0 }, false).expect("an empty one");
         assert!(refused(Own::Cluster { members: 1, pins: 3 }, false).contains("3 pin(s)"));
         may_go(&folder, Own::Cluster { members: 1, pins: 3 }, true).expect("told so");
-        assert!(refused(Own::Nothing, false).contains("--force"));
-        may_go(&folder, Own::Nothing, true).expect("told so");
+        may_go(&folder, Own::Nothing, false).expect("it never ran");
         for force in [false, true] {
             assert!(refused(Own::Cluster { members: 2, pins: 0 }, force).contains("peers rm"));
         }
