@@ -57,6 +57,10 @@ pub fn on_behalf(config: Option<&str>, command: &Parsed) -> Option<Outcome> {
     }
 }
 
+fn is_witness(client: &Client) -> bool {
+    client.call(&Method::GET, "/id").is_ok_and(|id| id.is_some_and(|id| id["role"] == "witness"))
+}
+
 /// Runs `backup`.
 ///
 /// # Errors
@@ -79,7 +83,16 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup) -> Ou
         None => Folder::find(config.map(Path::new), Face::Pinfold)?.path().join(PLACE),
     };
     // Asked before anything is made on disk.
-    let answer = RefCell::new(client.open(&Method::GET, "/allocations")?);
+    let answer = match client.open(&Method::GET, "/allocations") {
+        // The packages start a daily backup on every board.
+        Err(Failure::Api(_)) if args.folder.is_none() && is_witness(client) => {
+            return Ok(writeln!(
+                std::io::stderr(),
+                "this peer is a witness: the other boards back up the pins"
+            )?);
+        }
+        answer => RefCell::new(answer?),
+    };
     let shelf = Shelf::of(&dir)?;
     let newest = shelf.newest();
     let (failure, mut pins, mut why_not) = (RefCell::new(None), 0_u64, None);

@@ -29,11 +29,14 @@ impl Ctl<'_> {
         }
         let word = word.trim_end_matches('/');
         let parts: Vec<String> = word.split('/').map(|part| percent::encode(&raw::bytes(part))).collect();
-        // A peer of an older release does not know the question.
-        let Ok((meant, _)) =
-            self.client.ask::<Vec<Meant>>(&Method::GET, &format!("/names/{}", parts.join("/")))
-        else {
-            return Ok(word.into());
+        let meant = match self.client.ask::<Vec<Meant>>(&Method::GET, &format!("/names/{}", parts.join("/")))
+        {
+            Ok((meant, _)) => meant,
+            Err(Failure::Api(refusal)) if matches!(refusal.code, 401 | 403) => {
+                return Err(Failure::Api(refusal))
+            }
+            // A peer of an older release does not know the question.
+            Err(_) => return Ok(word.into()),
         };
         let shown = raw::shown(word);
         let shown = plain(&shown);

@@ -334,9 +334,6 @@ impl Cluster {
 
     /// Who gets the blocks, and what the pin will say (empty: everywhere).
     fn holders(&self, options: &AddOptions) -> Result<(Vec<PeerId>, Vec<PeerId>)> {
-        if options.local {
-            self.must_hold_content("add without --local, or")?;
-        }
         let (min, max) = self.factors(&options.pin)?;
         let mut pin = Pin::new(cid::Cid::default(), Timestamp::now());
         (pin.replication_min, pin.replication_max) = (min, max);

@@ -25,7 +25,7 @@ use smol::lock::Mutex;
 use std::time::Duration;
 
 /// Pin this, and keep what it leaves open; the pin as it is then.
-const AMEND: Method<Amendment, Vec<u8>> = Method::of_members("cluster.amend", LIMIT);
+const AMEND: Method<Amendment, Vec<u8>> = Method::of_holders("cluster.amend", LIMIT);
 /// How long the leader may take: a commit on slow cards, and some in line before it.
 const LIMIT: Duration = Duration::from_secs(10);
 /// How soon it is noticed that the leader who was asked does not lead any more.

@@ -20,15 +20,11 @@ use std::time::Duration;
 
 /// A member has the key at hand or not.
 const ANSWER: Duration = Duration::from_secs(5);
-/// Making one needs a majority.
-const AGREE: Duration = Duration::from_secs(30);
 /// What is the key with this mark? `None` where it is not known.
 const ASK: Method<Key, Option<Key>> = Method::of_members("cluster.content_key", ANSWER);
-const RENEW: Method<(), ()> = Method::of_members("cluster.renew_content_key", AGREE);
 
 pub(super) fn answers(calls: &Calls<'_>) {
     calls.one(&ASK, |cluster, caller, mark| Box::pin(tell(cluster, caller, mark)));
-    calls.one(&RENEW, |cluster, _, ()| Box::pin(cluster.make_content_key()));
 }
 
 async fn tell(cluster: &Cluster, caller: PeerId, mark: Key) -> Result<Option<Key>> {
@@ -80,22 +76,6 @@ impl Cluster {
         if self.cluster_version() < version::OWN_KEYS {
             return Ok(());
         }
-        if !self.is_witness() {
-            return self.make_content_key().await;
-        }
-        let mut last = Error::unavailable("every other board is a witness");
-        for holder in self.holder_ids() {
-            match self.inner.rpc.ask(holder, &RENEW, &()).await {
-                Ok(()) => return Ok(()),
-                Err(error) => last = error,
-            }
-        }
-        Err(last.context(here(
-            "a witness cannot create a key for the content, and no board with content did: try again on one of those",
-        )))
-    }
-
-    async fn make_content_key(&self) -> Result<()> {
         let mut key = Key::default();
         getrandom::fill(&mut key)
             .map_err(|e| Error::io(format!("cannot get random bytes for a content key: {e}")))?;

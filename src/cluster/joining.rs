@@ -54,6 +54,9 @@ pub(super) async fn let_in(
     request: JoinRequest,
     witness: bool,
 ) -> Result<JoinReply> {
+    if cluster.is_witness() {
+        return Err(super::witness::admits_nobody());
+    }
     let addresses: Vec<Multiaddr> =
         request.addresses.iter().take(Member::MAX_ADDRESSES).filter_map(|a| a.parse().ok()).collect();
     if !witness && came_as_witness(&invitations(&*cluster.inner.state)?, &caller) {

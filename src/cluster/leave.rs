@@ -76,7 +76,7 @@ impl Cluster {
     async fn give_away(&self, peer: PeerId, limit: Duration) -> Result<()> {
         let members = self.member_ids();
         // A stranger, or the last one: consensus has the sentence. A witness has nothing to give.
-        if !members.contains(&peer) || members.len() < 2 || self.is_witness_member(&peer) {
+        if !members.contains(&peer) || members.len() < 2 || self.consensus().is_witness(&peer) {
             return Ok(());
         }
         if self.holder_ids() == [peer] {

@@ -47,7 +47,12 @@ impl Cluster {
         if let Some(look) = last.as_ref().filter(|look| look.is_good(&seen, begun)) {
             return Ok(ContentHealth { pins: self.count(), ..look.health.clone() });
         }
-        let health = self.look_at_content().await?;
+        let mut health = self.look_at_content().await?;
+        if self.is_witness() {
+            // It gives no names away.
+            health.failed.names = vec![health.failed.group.example.clone()];
+            health.failed.names.retain(|cid| !cid.is_empty());
+        }
         let made = Instant::now();
         *last = Some(Look { health: health.clone(), seen, made, took: made - begun });
         Ok(health)

@@ -263,7 +263,7 @@ impl Cluster {
             // The members have been read above, one by one: who was between two ids just then is no stranger either.
             let mut gone = self.inner.repin.gone.lock();
             gone.note(self.member_ids().into_iter(), Instant::now());
-            let back = gone.members.iter().filter(|peer| !self.is_witness_member(peer));
+            let back = gone.members.iter().filter(|peer| !self.consensus().is_witness(peer));
             for peer in gone.since.keys().chain(back) {
                 standing.entry(*peer).or_insert(HolderState::Silent);
             }

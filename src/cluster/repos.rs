@@ -25,7 +25,7 @@ pub(super) const STAT: Method<(), (u64, u64)> = Method::of_members("cluster.repo
 const FACTS: Method<(), RepoFacts> = Method::of_members("cluster.repo_facts", STAT_TIMEOUT);
 /// Collect garbage; CIDs in batches.
 const GC: Method<(), Each<Vec<String>>> =
-    Method::of_members("cluster.gc", super::PEER_TIMEOUT).silent_for(GC_IDLE);
+    Method::of_holders("cluster.gc", super::PEER_TIMEOUT).silent_for(GC_IDLE);
 /// A collection may take long between two frames.
 const GC_IDLE: Duration = Duration::from_secs(24 * 3600);
 

@@ -49,9 +49,9 @@ const HAS_APPLIED: Method<u64, ()> = Method::of_members("cluster.has_applied", C
 /// Your row of this CID.
 pub(super) const STATUS_ONE: Method<Vec<u8>, Row> = Method::of_members("cluster.status_one", PEER_TIMEOUT);
 /// Try this CID again; your row of it.
-const RECOVER_ONE: Method<Vec<u8>, Row> = Method::of_members("cluster.recover_one", PEER_TIMEOUT);
+const RECOVER_ONE: Method<Vec<u8>, Row> = Method::of_holders("cluster.recover_one", PEER_TIMEOUT);
 /// Try everything again; what was re-queued.
-const RECOVER: Method<(), Each<Vec<Row>>> = Method::of_members("cluster.recover", PEER_TIMEOUT);
+const RECOVER: Method<(), Each<Vec<Row>>> = Method::of_holders("cluster.recover", PEER_TIMEOUT);
 
 pub(super) fn answers(calls: &Calls<'_>) {
     calls.each(&STATUS, |cluster, filter, out| Box::pin(send_rows(cluster, filter, out)));

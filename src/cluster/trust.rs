@@ -42,18 +42,22 @@ pub struct Welcome {
 
 /// Receives guests at the cluster's port, and knows the members who come with a former secret.
 pub struct Door {
+    me: PeerId,
     consensus: WeakConsensus,
     state: Arc<dyn StateStore>,
 }
 
 impl Door {
-    pub fn new(consensus: &Consensus, state: Arc<dyn StateStore>) -> Door {
-        Door { consensus: consensus.downgrade(), state }
+    pub fn new(me: PeerId, consensus: &Consensus, state: Arc<dyn StateStore>) -> Door {
+        Door { me, consensus: consensus.downgrade(), state }
     }
 
     async fn admit(&self, guest: PeerId, invitation: u64, secret: Key, words: &[u8]) -> Result<Welcome> {
         let consensus = self.consensus.upgrade();
         let consensus = consensus.ok_or_else(|| Error::unavailable("that peer is stopping"))?;
+        if consensus.is_witness(&self.me) {
+            return Err(super::witness::admits_nobody());
+        }
         let asks: Introduction = postcard::from_bytes(words).map_err(|error| {
             Error::invalid(format!("the guest's description of itself is invalid: {error}"))
         })?;

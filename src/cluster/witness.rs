@@ -7,7 +7,8 @@
 //!
 //! What must hold: a record with the trait is in the log only from cluster version [`version::WITNESS`] on; whether a
 //! member is a witness is decided by that member's own configuration and by nobody else; a witness is never asked
-//! about content, for it has no IPFS node that could answer.
+//! about content, for it has no IPFS node that could answer; the others accept no change from it
+//! ([`Method::of_holders`], `consensus/handle/incoming.rs`).
 
 use super::joining::{self, JoinReply, JoinRequest};
 use super::rpc::Calls;
@@ -51,12 +52,19 @@ pub(super) fn answers(calls: &Calls<'_>) {
 
 async fn let_in(cluster: &Cluster, caller: PeerId, asked: JoinAs) -> Result<JoinReply> {
     let JoinAs { request, witness } = asked;
-    if witness {
+    if witness && !cluster.is_witness() {
         versions::of_joiner(cluster, &caller, &request.version)?;
         cluster.can_have_witness()?;
         cluster.need_content_key().await?;
     }
     joining::let_in(cluster, caller, request, witness).await
+}
+
+/// A witness's answer to a board that wants to join. It is not final, since another board may let it in.
+pub(super) fn admits_nobody() -> Error {
+    Error::unavailable(
+        "that peer is a witness and cannot admit boards: join through a board that holds content",
+    )
 }
 
 impl Cluster {
@@ -65,25 +73,10 @@ impl Cluster {
         self.inner.settings.witness
     }
 
-    /// Refuses what only a peer with an IPFS node can do.
-    pub(super) fn must_hold_content(&self, what: &str) -> Result<()> {
-        match self.is_witness() {
-            true => Err(Error::conflict(format!(
-                "this peer is a witness and holds no content: {what} at another peer"
-            ))),
-            false => Ok(()),
-        }
-    }
-
     /// The members that hold content: all but the witnesses.
     pub(super) fn holder_ids(&self) -> Vec<PeerId> {
         let members = self.inner.consensus.members().into_iter();
         members.filter(|m| !m.witness).map(|m| m.peer_id).collect()
-    }
-
-    /// Whether this member is a witness, as replicated.
-    pub(super) fn is_witness_member(&self, peer: &PeerId) -> bool {
-        self.inner.consensus.members().iter().any(|m| m.peer_id == *peer && m.witness)
     }
 
     /// Whether every member of the cluster understands what a witness is.

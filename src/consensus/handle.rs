@@ -270,6 +270,11 @@ impl Consensus {
         members.is_empty() || members.iter().any(|m| m.peer_id == *peer)
     }
 
+    /// Whether this member is a witness, as replicated.
+    pub fn is_witness(&self, peer: &PeerId) -> bool {
+        self.inner.shared.members().iter().any(|m| m.peer_id == *peer && m.witness)
+    }
+
     pub fn leader(&self) -> Option<Member> {
         let leader = self.inner.shared.status().leader?;
         self.inner.shared.members().iter().find(|m| m.raft_id == leader).cloned()

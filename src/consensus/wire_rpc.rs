@@ -401,6 +401,40 @@ mod tests {
     }
 
     #[test]
+    fn the_leader_accepts_no_change_from_a_witness() {
+        use crate::state::{Guest, Invitation, Trust, UpdateMember};
+        block_on(async {
+            let board = peer(1, Start::Found).await;
+            board.consensus.wait_ready(LIMIT).await.unwrap();
+            board.consensus.update_self(board.host.addresses(), false).await.unwrap();
+            let witness = peer(2, Start::Join { cluster_id: board.consensus.status().cluster_id }).await;
+            let (made, until) = (Timestamp::from_secs(1), Timestamp::from_secs(9));
+            let invitation = Invitation { id: 1, made, until, boards: 1, witness: true, guests: Vec::new() };
+            let guest = Guest { peer: witness.member.peer_id, name: "w".into(), at: made };
+            for change in [Trust::Invite(invitation), Trust::Admit(1, guest)] {
+                board.consensus.propose(Command::Trust(change)).await.unwrap();
+            }
+            board.consensus.add_member(Member { witness: true, ..witness.member.clone() }).await.unwrap();
+            let asks = &witness.consensus;
+            asks.wait_ready(LIMIT).await.unwrap();
+
+            let demoted = Member { witness: true, ..board.member.clone() };
+            let accomplice = Member { raft_id: 3, peer_id: PeerId::random(), ..board.member.clone() };
+            for refused in [
+                asks.propose(pin(1)).await.map(drop),
+                asks.propose(Command::Member(UpdateMember(demoted))).await.map(drop),
+                asks.update_self(witness.host.addresses(), false).await,
+                asks.add_member(accomplice).await.map(drop),
+                asks.remove_member(board.member.peer_id).await,
+            ] {
+                assert_eq!(refused.unwrap_err().kind(), crate::Kind::Forbidden);
+            }
+            asks.update_self(witness.host.addresses(), true).await.unwrap();
+            asks.remove_member(witness.member.peer_id).await.unwrap();
+        });
+    }
+
+    #[test]
     fn three_peers_agree_over_the_network() {
         block_on(async {
             let first = peer(1, Start::Found).await;

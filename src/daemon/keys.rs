@@ -7,6 +7,7 @@
 use crate::cluster::{content_key as by_call, Cluster};
 use crate::config::edit::{self, Assignments, Edit};
 use crate::config::{Config, ContentKeys, Env, Folder, IpfsSection, Network, Secret, SwarmKey};
+use crate::consensus::WeakConsensus;
 use crate::error::Result;
 use crate::net::rpc::Rpc;
 use crate::net::{Host, Key, Keyring, Keys, Pass};
@@ -18,6 +19,9 @@ use std::time::Duration;
 
 /// Between two questions for a key, at first and later.
 const ASK_AGAIN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+
+/// Limit of one attempt to catch up with the cluster.
+const CATCH_UP: Duration = Duration::from_secs(30);
 
 /// The keys of the cluster's network, for a peer whose configuration has this secret.
 fn ring(own: Option<Key>, state: &dyn StateStore) -> Result<Keyring> {
@@ -73,7 +77,7 @@ pub(super) fn of_node(
         return Ok((Keys::default(), false));
     };
     match node.network == Network::Private && node.swarm_key_file.is_empty() {
-        true => Ok((of_content(ring, &ContentKeys::of(folder), state)?.0.into(), true)),
+        true => Ok((Keys::unconfirmed(of_content(ring, &ContentKeys::of(folder), state)?.0), true)),
         false => Ok((SwarmKey::of_node(config, folder)?.map(|key| key.psk()).into(), false)),
     }
 }
@@ -98,8 +102,13 @@ impl Keeper {
         let consensus = cluster.consensus().downgrade();
         drop(cluster);
         let mut backoff = Backoff::new(ASK_AGAIN.0, ASK_AGAIN.1);
+        let mut caught_up = false;
         loop {
-            let missing = self.renew().await.unwrap_or_else(|error| {
+            let renewed = self.renew().await;
+            if caught_up && renewed.is_ok() {
+                self.confirm().await;
+            }
+            let missing = renewed.unwrap_or_else(|error| {
                 log::error!(target: "cluster", "this peer does not know the cluster's keys: {error}");
                 None
             });
@@ -130,11 +139,25 @@ impl Keeper {
                     }
                 }
             };
-            if !smol::future::or(change, again).await {
+            let catching_up = async {
+                if caught_up {
+                    futures::future::pending::<()>().await;
+                }
+                caught_up = catch_up(&consensus).await;
+                caught_up
+            };
+            if !smol::future::or(change, smol::future::or(catching_up, again)).await {
                 return;
             }
             backoff.note(missing.is_none());
         }
+    }
+
+    async fn confirm(&self) {
+        if let Some((content, _)) = &self.content {
+            content.confirm().await;
+        }
+        self.host.keys().confirm().await;
     }
 
     async fn learn(&self, members: &[Member], mark: Key) -> Result<()> {
@@ -171,6 +194,17 @@ impl Keeper {
             );
         }
     }
+}
+
+/// Waits until a majority has brought this peer up to date; false if consensus ends first.
+async fn catch_up(consensus: &WeakConsensus) -> bool {
+    while let Some(consensus) = consensus.upgrade() {
+        if consensus.wait_ready(CATCH_UP).await.is_ok() {
+            return true;
+        }
+        runtime::sleep(ASK_AGAIN.0).await;
+    }
+    false
 }
 
 /// Writes the secret into service.json and leaves all else there as it is.

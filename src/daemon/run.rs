@@ -22,7 +22,7 @@ use crate::error::{Context, Error, Kind, Result};
 use crate::ipfs::removable::{check_mounted, mounts::in_memory};
 use crate::ipfs::Ipfs;
 use crate::net::rpc::{Membership, Rpc};
-use crate::net::Host;
+use crate::net::{Host, Keys};
 use crate::notices;
 use crate::runtime;
 use crate::state::{transfer, Pins};
@@ -130,6 +130,10 @@ struct Members {
 impl Membership for Members {
     fn is_member(&self, peer: &PeerId) -> bool {
         self.consensus.get().is_some_and(|c| c.is_member(peer))
+    }
+
+    fn is_witness(&self, peer: &PeerId) -> bool {
+        self.consensus.get().is_some_and(|c| c.is_witness(peer))
     }
 
     fn is_starting(&self) -> bool {
@@ -241,7 +245,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     let stage = notify::Stage::begin("looking for the cluster", ENTER_LIMIT);
     let ring = keys::at_start(&mut config, &*state)?;
     let (content, follows) = keys::of_node(&config, &folder, &ring, &*state)?;
-    let host = Host::start(build::host(&config, &identity, ring.into())).await?;
+    let host = Host::start(build::host(&config, &identity, Keys::unconfirmed(ring))).await?;
     let members = Arc::new(Members::default());
     let rpc = Rpc::start(host.clone(), members.clone())?;
     let desk = Desk::open(&rpc, &data);
@@ -280,7 +284,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     wire.serve(&consensus);
     let _ = members.consensus.set(consensus.clone());
     desk.is_member(&consensus, chosen).await;
-    host.keys().set_porter(Arc::new(Door::new(&consensus, state.clone())));
+    host.keys().set_porter(Arc::new(Door::new(identity.peer_id(), &consensus, state.clone())));
 
     let (me, how, cluster) = (identity.peer_id(), config.pin_tracker.clone(), config.cluster.clone());
     let tracker = match config.consensus.witness {

@@ -7,7 +7,7 @@ use super::browsers::{Pages, Reads};
 use super::cors::Cors;
 use super::entrance::{Entrance, Who};
 use super::query::{decode, Query};
-use super::routes::{Known, Route, Routes};
+use super::routes::{Known, On, Route, Routes};
 use super::{empty, full, Body, Remote, Request, Response, User};
 use crate::config::RestApiConfig;
 use crate::error::{Context as _, Error, Result};
@@ -51,6 +51,7 @@ pub trait Routed: Send + Sync + Sized + 'static {
     const HEEDS_STAR: bool;
 
     fn routes() -> &'static Routes<Self>;
+    fn is_witness(&self) -> bool;
     /// Answers a call of this route.
     async fn respond(&self, route: &Route<Self>, call: Call) -> Result<Response>;
     /// An error in the words of this API.
@@ -206,6 +207,9 @@ async fn respond<A: Routed>(
     let (parts, body) = request.into_parts();
     let query = Query::parse(parts.uri.query().unwrap_or(""))?;
     let route = route.ok_or_else(|| Error::not_found("not found"))?;
+    if route.on == On::Holders && api.is_witness() {
+        return Err(Error::forbidden("this peer is a witness, which only votes: use another board"));
+    }
     let (head, remote) = (parts.method == Method::HEAD, parts.extensions.get::<Remote>().copied());
     api.respond(route, Call { path, query, headers: parts.headers, head, user, remote, body }).await
 }

@@ -19,12 +19,22 @@ pub enum Known {
     Pinfold,
 }
 
+/// Which peers answer a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum On {
+    /// All but witnesses.
+    Holders,
+    /// Witnesses too: the route changes nothing and names no content.
+    AllPeers,
+}
+
 pub struct Route<A: 'static> {
     /// `HEAD` is `GET` without a body.
     pub method: &'static str,
     pub path: &'static str,
     pub who: Who,
     pub known: Known,
+    pub on: On,
     /// A sentence.
     pub about: &'static str,
     pub answer: for<'a> fn(&'a A, Call) -> BoxFuture<'a, Result<Response>>,
@@ -37,15 +47,16 @@ impl<A> Route<A> {
     }
 }
 
-/// Makes the table of an API: `METHOD "path" Who Known "about", |api, call| answer;` for each route.
+/// Makes the table of an API: `METHOD "path" Who Known On "about", |api, call| answer;` for each route.
 macro_rules! routes {
-    ($api:ty: $($method:ident $path:literal $who:ident $known:ident $about:literal,
+    ($api:ty: $($method:ident $path:literal $who:ident $known:ident $on:ident $about:literal,
         |$this:pat_param, $call:pat_param| $answer:expr;)+) => {
         $crate::http::routes::Routes::new(vec![$($crate::http::routes::Route {
             method: stringify!($method),
             path: $path,
             who: $crate::http::entrance::Who::$who,
             known: $crate::http::routes::Known::$known,
+            on: $crate::http::routes::On::$on,
             about: $about,
             answer: |$this: &$api, $call: $crate::http::front::Call| Box::pin(async move { $answer }),
         }),+])
@@ -114,10 +125,12 @@ impl<A> Routes<A> {
 
     /// The table as it stands in the documentation.
     pub fn documentation(&self) -> String {
-        let mut page = String::from("| request | who | ipfs-cluster | what |\n|---|---|---|---|\n");
-        for Route { method, path, who, known, about, .. } in self.iter() {
+        let mut page =
+            String::from("| request | who | ipfs-cluster | on a witness | what |\n|---|---|---|---|---|\n");
+        for Route { method, path, who, known, on, about, .. } in self.iter() {
             let known = if *known == Known::IpfsCluster { "yes" } else { "no" };
-            let _ = writeln!(page, "| `{method} {path}` | {} | {known} | {about} |", who.name());
+            let witness = if *on == On::AllPeers { "yes" } else { "no" };
+            let _ = writeln!(page, "| `{method} {path}` | {} | {known} | {witness} | {about} |", who.name());
         }
         page
     }
@@ -135,12 +148,12 @@ mod tests {
             routes.find(method, &path).map(|route| route.path)
         };
         let routes = routes! { ():
-            GET "/" Reader Pinfold "The page.", |_, _| Ok(Response::new(empty()));
-            POST "/uploads/" Owner Pinfold "A beginning.", |_, _| Ok(Response::new(empty()));
-            GET "/SCRIPT.js" Reader Pinfold "A script.", |_, _| Ok(Response::new(empty()));
-            POST "/pins/recover" Owner IpfsCluster "All.", |_, _| Ok(Response::new(empty()));
-            POST "/pins/CID" Owner IpfsCluster "One.", |_, _| Ok(Response::new(empty()));
-            GET "/ipfs/CID/.." Reader Pinfold "Content.", |_, _| Ok(Response::new(empty()));
+            GET "/" Reader Pinfold AllPeers "The page.", |_, _| Ok(Response::new(empty()));
+            POST "/uploads/" Owner Pinfold Holders "A beginning.", |_, _| Ok(Response::new(empty()));
+            GET "/SCRIPT.js" Reader Pinfold AllPeers "A script.", |_, _| Ok(Response::new(empty()));
+            POST "/pins/recover" Owner IpfsCluster Holders "All.", |_, _| Ok(Response::new(empty()));
+            POST "/pins/CID" Owner IpfsCluster Holders "One.", |_, _| Ok(Response::new(empty()));
+            GET "/ipfs/CID/.." Reader Pinfold Holders "Content.", |_, _| Ok(Response::new(empty()));
         };
         for (method, path, wanted) in [
             ("GET", "/", Some("/")),

@@ -4,14 +4,23 @@
 //! while the secret was changed comes in with the one it knows, proves who it is, and learns the new one; whoever was
 //! removed in between gets no further. The key of an invitation opens for one question ([`guest`](super::guest)).
 //!
+//! A board that was off may have missed a change. Its keys are *unconfirmed* until a majority has brought it up to date, and
+//! it serves no content on their strength.
+//!
 //! A key appears in no message and no `Debug`.
 
 use super::swarm::Shared;
+use crate::runtime;
 use async_trait::async_trait;
+use event_listener::Event;
 use libp2p::PeerId;
 use parking_lot::RwLock;
 use std::fmt;
 use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+/// How long to wait for a dropped peer's connections to close, and between two checks.
+const CLOSING: (Duration, Duration) = (Duration::from_secs(5), Duration::from_millis(10));
 
 /// A pre-shared key.
 pub type Key = [u8; 32];
@@ -63,6 +72,9 @@ struct Inner {
     ring: RwLock<Arc<Keyring>>,
     porter: RwLock<Option<Arc<dyn Porter>>>,
     hosts: RwLock<Vec<Weak<Shared>>>,
+    /// While the keys are unconfirmed: the peers that a change of key has dropped.
+    unconfirmed: RwLock<Option<Vec<PeerId>>>,
+    confirmation: Event,
 }
 
 impl From<Option<Key>> for Keys {
@@ -104,8 +116,44 @@ impl Keys {
             for peer in host.connected() {
                 if !porter.as_ref().is_some_and(|porter| porter.is_member(&peer)) {
                     host.drop_peer(peer);
+                    if let Some(dropped) = &mut *self.inner.unconfirmed.write() {
+                        dropped.push(peer);
+                    }
                 }
             }
+        }
+    }
+
+    /// Keys as a board remembers them from its last run.
+    pub fn unconfirmed(ring: Keyring) -> Keys {
+        let keys = Keys::from(ring);
+        *keys.inner.unconfirmed.write() = Some(Vec::new());
+        keys
+    }
+
+    /// Declares the keys current, once the peers that came with outdated ones are gone.
+    pub async fn confirm(&self) {
+        let mut dropped = self.inner.unconfirmed.read().clone().unwrap_or_default();
+        let until = Instant::now() + CLOSING.0;
+        while !dropped.is_empty() && Instant::now() < until {
+            runtime::sleep(CLOSING.1).await;
+            let hosts = self.inner.hosts.read();
+            let connected: Vec<PeerId> =
+                hosts.iter().filter_map(Weak::upgrade).flat_map(|host| host.connected()).collect();
+            dropped.retain(|peer| connected.contains(peer));
+        }
+        *self.inner.unconfirmed.write() = None;
+        self.inner.confirmation.notify(usize::MAX);
+    }
+
+    pub fn is_confirmed(&self) -> bool {
+        self.inner.unconfirmed.read().is_none()
+    }
+
+    pub async fn until_confirmed(&self) {
+        let confirmation = self.inner.confirmation.listen();
+        if !self.is_confirmed() {
+            confirmation.await;
         }
     }
 

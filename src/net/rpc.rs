@@ -49,12 +49,18 @@ enum Access {
     /// Whoever got through the secret.
     Open,
     Members,
+    /// Members other than witnesses.
+    Holders,
 }
 
 /// Decides who is a member; given by the daemon, backed by the replicated membership.
 pub trait Membership: Send + Sync + 'static {
     /// Whether this peer is a member now.
     fn is_member(&self, peer: &PeerId) -> bool;
+    /// Whether this member only votes.
+    fn is_witness(&self, _peer: &PeerId) -> bool {
+        false
+    }
     /// Whether this peer is still starting, so that calls it does not know yet may come to be known.
     fn is_starting(&self) -> bool {
         false
@@ -243,9 +249,15 @@ impl Inner {
             )));
         };
         // What we ask of ourselves is never a stranger's wish.
-        if found.access == Access::Members && peer != ourselves && !self.members.is_member(&peer) {
+        if found.access != Access::Open && peer != ourselves && !self.members.is_member(&peer) {
             return Err(Error::forbidden(format!(
                 "peer {peer} is not a member of the cluster, so peer {ourselves} refuses the call \"{method}\"; join first"
+            )));
+        }
+        if found.access == Access::Holders && self.members.is_witness(&peer) {
+            return Err(Error::forbidden(format!(
+                "peer {peer} is a witness, which only votes, so peer {ourselves} refuses the call \"{method}\"; use \
+                 another board"
             )));
         }
         Ok(found.handler.clone())

@@ -45,26 +45,26 @@ const MAX_DELEGATES: usize = 20;
 /// The table of this API's routes. What `docs/api.md` says of them is made of it.
 pub(super) static ROUTES: LazyLock<Routes<Pinning>> = LazyLock::new(|| {
     routes! { Pinning:
-        GET "/pins" Reader IpfsCluster "Pin requests, newest first, in pages.",
+        GET "/pins" Reader IpfsCluster Holders "Pin requests, newest first, in pages.",
             |api, call| api.list(&call.query).await;
-        POST "/pins" Owner IpfsCluster "Adds a pin request.",
+        POST "/pins" Owner IpfsCluster Holders "Adds a pin request.",
             |api, call| api.add(call.body, None).await;
-        GET "/pins/ID" Reader IpfsCluster "One pin request.",
+        GET "/pins/ID" Reader IpfsCluster Holders "One pin request.",
             |api, call| api.one(named(call.word(1))?).await;
-        POST "/pins/ID" Owner IpfsCluster "Replaces a pin request.",
+        POST "/pins/ID" Owner IpfsCluster Holders "Replaces a pin request.",
             |api, call| {
                 let instead_of = named(call.word(1))?;
                 api.add(call.body, Some(instead_of)).await
             };
-        DELETE "/pins/ID" Owner IpfsCluster "Removes a pin request; the pin goes with the last one.",
+        DELETE "/pins/ID" Owner IpfsCluster Holders "Removes a pin request; the pin goes with the last one.",
             |api, call| api.remove(named(call.word(1))?).await;
-        GET "/health" Anyone IpfsCluster "204 if the peer is alive.",
+        GET "/health" Anyone IpfsCluster AllPeers "204 if the peer is alive.",
             |_, _| {
                 let mut response = Response::new(empty());
                 *response.status_mut() = StatusCode::NO_CONTENT;
                 Ok(response)
             };
-        POST "/token" Reader IpfsCluster "Issues a token for the user; `expire-in` limits its life.",
+        POST "/token" Reader IpfsCluster AllPeers "Issues a token for the user; `expire-in` limits its life.",
             |api, call| api.front.token(&call);
     }
 });
@@ -253,6 +253,10 @@ impl Routed for Pinning {
 
     fn routes() -> &'static Routes<Pinning> {
         &ROUTES
+    }
+
+    fn is_witness(&self) -> bool {
+        self.cluster.is_witness()
     }
 
     async fn respond(&self, route: &Route<Pinning>, call: Call) -> Result<Response> {

@@ -111,6 +111,10 @@ impl Routed for Rest {
         &ROUTES
     }
 
+    fn is_witness(&self) -> bool {
+        self.cluster.is_witness()
+    }
+
     async fn respond(&self, route: &Route<Rest>, call: RestCall) -> Result<Response> {
         if route.method == "GET" && call.query.strong()? {
             self.cluster.consensus().read_index().await?;

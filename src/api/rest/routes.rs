@@ -7,140 +7,140 @@ use std::sync::LazyLock;
 
 pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
     routes! { Rest:
-        GET "/id" Reader IpfsCluster "This peer: its id, name, version, addresses and IPFS node.",
+        GET "/id" Reader IpfsCluster AllPeers "This peer: its id, name, version, addresses and IPFS node.",
             |api, _| answer(&api.cluster.id().await);
-        GET "/version" Reader IpfsCluster "The version of this peer.",
+        GET "/version" Reader IpfsCluster AllPeers "The version of this peer.",
             |api, _| answer(&api.cluster.version());
-        GET "/overview" Reader Pinfold "Boards, content and what wants attention, as `pinfold overview` shows them.",
+        GET "/overview" Reader Pinfold AllPeers "Boards, content and what wants attention, as `pinfold overview` shows them.",
             |api, call| api.overview(&call).await;
-        GET "/events" Reader Pinfold "Changes of pins and messages, as they happen, without an end.",
+        GET "/events" Reader Pinfold Holders "Changes of pins and messages, as they happen, without an end.",
             |api, call| api.events(&call).await;
 
-        GET "/peers" Reader IpfsCluster "The members, one per line.",
+        GET "/peers" Reader IpfsCluster AllPeers "The members, one per line.",
             |api, _| api.peers().await;
-        POST "/peers" Owner IpfsCluster "Adds the peer whose `peer_id` is in the body.",
+        POST "/peers" Owner IpfsCluster Holders "Adds the peer whose `peer_id` is in the body.",
             |api, call| api.peer_add(call).await;
-        DELETE "/peers/ID" Owner IpfsCluster "Removes a member; `stolen=true` keeps it out for good.",
+        DELETE "/peers/ID" Owner IpfsCluster Holders "Removes a member; `stolen=true` keeps it out for good.",
             |api, call| api.peer_remove(call.word(1), &call).await;
-        POST "/peers/ID/drain" Owner Pinfold "Moves a member's copies to the others; `undo=true` stops that.",
+        POST "/peers/ID/drain" Owner Pinfold Holders "Moves a member's copies to the others; `undo=true` stops that.",
             |api, call| api.drain(call.word(1), &call).await;
-        POST "/rebalance" Owner Pinfold "Moves copies to members that hold few; `dry-run=true` only lists them.",
+        POST "/rebalance" Owner Pinfold Holders "Moves copies to members that hold few; `dry-run=true` only lists them.",
             |api, call| api.rebalance(&call).await;
-        GET "/invitations" Owner Pinfold "Invitations, and who joined with them.",
+        GET "/invitations" Owner Pinfold Holders "Invitations, and who joined with them.",
             |api, _| answer(&api.cluster.invitations()?);
-        POST "/invitations" Owner Pinfold "Invites boards: `boards`, `for`, `witness`; `token=true` returns the token as well.",
+        POST "/invitations" Owner Pinfold Holders "Invites boards: `boards`, `for`, `witness`; `token=true` returns the token as well.",
             |api, call| api.invite(&call).await;
-        DELETE "/invitations/ID" Owner Pinfold "Withdraws an invitation.",
+        DELETE "/invitations/ID" Owner Pinfold Holders "Withdraws an invitation.",
             |api, call| api.withdraw(call.word(1)).await;
-        POST "/secret" Owner Pinfold "Changes the cluster secret.",
+        POST "/secret" Owner Pinfold Holders "Changes the cluster secret.",
             |api, _| api.change_secret().await;
 
-        POST "/add" Owner IpfsCluster "Adds and pins the files of a multipart form.",
+        POST "/add" Owner IpfsCluster Holders "Adds and pins the files of a multipart form.",
             |api, call| api.add(call).await;
-        OPTIONS "/uploads/" Anyone Pinfold "Which parts of the tus protocol are supported.",
+        OPTIONS "/uploads/" Anyone Pinfold Holders "Which parts of the tus protocol are supported.",
             |api, call| api.uploads("OPTIONS", call).await;
-        POST "/uploads/" Owner Pinfold "Starts a resumable upload (tus protocol).",
+        POST "/uploads/" Owner Pinfold Holders "Starts a resumable upload (tus protocol).",
             |api, call| api.uploads("POST", call).await;
-        OPTIONS "/uploads/ID" Anyone Pinfold "The same as `OPTIONS /uploads`.",
+        OPTIONS "/uploads/ID" Anyone Pinfold Holders "The same as `OPTIONS /uploads`.",
             |api, call| api.uploads("OPTIONS", call).await;
-        POST "/uploads/ID" Owner Pinfold "For clients that cannot send `PATCH`: the method in `X-HTTP-Method-Override`.",
+        POST "/uploads/ID" Owner Pinfold Holders "For clients that cannot send `PATCH`: the method in `X-HTTP-Method-Override`.",
             |api, call| api.uploads("POST", call).await;
-        PATCH "/uploads/ID" Owner Pinfold "Sends the next part of an upload.",
+        PATCH "/uploads/ID" Owner Pinfold Holders "Sends the next part of an upload.",
             |api, call| api.uploads("PATCH", call).await;
-        GET "/uploads/ID" Owner Pinfold "The result, as `POST /add` returns it; `HEAD` returns the offset.",
+        GET "/uploads/ID" Owner Pinfold Holders "The result, as `POST /add` returns it; `HEAD` returns the offset.",
             |api, call| api.uploads("GET", call).await;
-        DELETE "/uploads/ID" Owner Pinfold "Cancels an upload.",
+        DELETE "/uploads/ID" Owner Pinfold Holders "Cancels an upload.",
             |api, call| api.uploads("DELETE", call).await;
 
-        GET "/allocations" Reader IpfsCluster "All pins, one per line.",
+        GET "/allocations" Reader IpfsCluster Holders "All pins, one per line.",
             |api, call| api.allocations(&call).await;
-        GET "/allocations/CID" Reader IpfsCluster "One pin.",
+        GET "/allocations/CID" Reader IpfsCluster Holders "One pin.",
             |api, call| api.allocation(call.word(1)).await;
-        GET "/pins" Reader IpfsCluster "The status of all pins on each member, one per line.",
+        GET "/pins" Reader IpfsCluster Holders "The status of all pins on each member, one per line.",
             |api, call| api.status_all(&call).await;
-        POST "/pins" Owner Pinfold "Pins a list, in any format that `pinfold pin import` reads.",
+        POST "/pins" Owner Pinfold Holders "Pins a list, in any format that `pinfold pin import` reads.",
             |api, call| api.pin_list(call, false).await;
-        POST "/pins/dry-run" Owner Pinfold "Reads such a list and returns the pins that it would make, one per line.",
+        POST "/pins/dry-run" Owner Pinfold Holders "Reads such a list and returns the pins that it would make, one per line.",
             |api, call| api.pin_list(call, true).await;
-        POST "/pins/recover" Owner IpfsCluster "Retries everything that failed.",
+        POST "/pins/recover" Owner IpfsCluster Holders "Retries everything that failed.",
             |api, call| api.recover_all(&call).await;
-        POST "/pins/sync" Owner IpfsCluster "Checks every pin again, as ipfs-cluster did before 0.12.",
+        POST "/pins/sync" Owner IpfsCluster Holders "Checks every pin again, as ipfs-cluster did before 0.12.",
             |api, call| api.sync_all(&call).await;
-        POST "/pins/CID/sync" Owner IpfsCluster "Checks one pin again.",
+        POST "/pins/CID/sync" Owner IpfsCluster Holders "Checks one pin again.",
             |api, call| api.sync(call.word(1), &call).await;
-        POST "/pins/CID/recover" Owner IpfsCluster "Retries one pin.",
+        POST "/pins/CID/recover" Owner IpfsCluster Holders "Retries one pin.",
             |api, call| api.recover(call.word(1), &call).await;
-        POST "/pins/ipfs/CID/.." Owner IpfsCluster "Pins the target of a path.",
+        POST "/pins/ipfs/CID/.." Owner IpfsCluster Holders "Pins the target of a path.",
             |api, call| api.pin_path(&call).await;
-        POST "/pins/ipns/NAME/.." Owner IpfsCluster "The same for an IPNS path.",
+        POST "/pins/ipns/NAME/.." Owner IpfsCluster Holders "The same for an IPNS path.",
             |api, call| api.pin_path(&call).await;
-        POST "/pins/ipld/CID/.." Owner IpfsCluster "The same for an IPLD path.",
+        POST "/pins/ipld/CID/.." Owner IpfsCluster Holders "The same for an IPLD path.",
             |api, call| api.pin_path(&call).await;
-        DELETE "/pins/ipfs/CID/.." Owner IpfsCluster "Unpins the target of a path.",
+        DELETE "/pins/ipfs/CID/.." Owner IpfsCluster Holders "Unpins the target of a path.",
             |api, call| api.unpin_path(&call).await;
-        DELETE "/pins/ipns/NAME/.." Owner IpfsCluster "The same for an IPNS path.",
+        DELETE "/pins/ipns/NAME/.." Owner IpfsCluster Holders "The same for an IPNS path.",
             |api, call| api.unpin_path(&call).await;
-        DELETE "/pins/ipld/CID/.." Owner IpfsCluster "The same for an IPLD path.",
+        DELETE "/pins/ipld/CID/.." Owner IpfsCluster Holders "The same for an IPLD path.",
             |api, call| api.unpin_path(&call).await;
-        GET "/pins/CID" Reader IpfsCluster "The status of one pin on each member.",
+        GET "/pins/CID" Reader IpfsCluster Holders "The status of one pin on each member.",
             |api, call| api.status(call.word(1), &call).await;
-        POST "/pins/CID" Owner IpfsCluster "Pins a CID.",
+        POST "/pins/CID" Owner IpfsCluster Holders "Pins a CID.",
             |api, call| api.pin(call.word(1), &call).await;
-        DELETE "/pins/CID" Owner IpfsCluster "Unpins a CID.",
+        DELETE "/pins/CID" Owner IpfsCluster Holders "Unpins a CID.",
             |api, call| api.unpin(call.word(1)).await;
 
-        GET "/names" Reader Pinfold "Pins by name, newest first: `search`, `limit`, `before`.",
+        GET "/names" Reader Pinfold Holders "Pins by name, newest first: `search`, `limit`, `before`.",
             |api, call| api.names(&call).await;
-        GET "/names/WORD/.." Reader Pinfold "Pins that match a name, a path below one, or the start of a CID.",
+        GET "/names/WORD/.." Reader Pinfold Holders "Pins that match a name, a path below one, or the start of a CID.",
             |api, call| api.meant(&call).await;
-        GET "/versions/NAME/.." Reader Pinfold "The versions of a name, newest first.",
+        GET "/versions/NAME/.." Reader Pinfold Holders "The versions of a name, newest first.",
             |api, call| api.versions(&call).await;
-        POST "/versions/NAME/.." Owner Pinfold "Restores an older version: `cid`.",
+        POST "/versions/NAME/.." Owner Pinfold Holders "Restores an older version: `cid`.",
             |api, call| api.bring_back(&call).await;
-        DELETE "/versions/NAME/.." Owner Pinfold "Drops an older version: `cid`.",
+        DELETE "/versions/NAME/.." Owner Pinfold Holders "Drops an older version: `cid`.",
             |api, call| api.forget_version(&call).await;
-        GET "/ipfs/CID/.." Reader Pinfold "Content: a file, a folder listing, or an archive.",
+        GET "/ipfs/CID/.." Reader Pinfold Holders "Content: a file, a folder listing, or an archive.",
             |api, call| api.content(&call).await;
-        POST "/ipfs/gc" Owner IpfsCluster "Runs garbage collection on the IPFS nodes.",
+        POST "/ipfs/gc" Owner IpfsCluster Holders "Runs garbage collection on the IPFS nodes.",
             |api, call| answer(&api.cluster.gc(call.query.local()).await);
 
-        GET "/links" Owner Pinfold "The share links.",
+        GET "/links" Owner Pinfold Holders "The share links.",
             |api, _| answer(&api.cluster.given_links()?);
-        POST "/links" Owner Pinfold "Creates a share link to a file or folder: `path`, `name`, `for`.",
+        POST "/links" Owner Pinfold Holders "Creates a share link to a file or folder: `path`, `name`, `for`.",
             |api, call| api.give_link(&call).await;
-        DELETE "/links/ID" Owner Pinfold "Revokes a share link.",
+        DELETE "/links/ID" Owner Pinfold Holders "Revokes a share link.",
             |api, call| api.take_back_link(call.word(1)).await;
-        GET "/shared/WORD/.." Linked Pinfold "The content behind a share link.",
+        GET "/shared/WORD/.." Linked Pinfold Holders "The content behind a share link.",
             |api, call| api.shared(call).await;
 
-        GET "/monitor/metrics" Reader IpfsCluster "The names of the metrics that members exchange.",
+        GET "/monitor/metrics" Reader IpfsCluster AllPeers "The names of the metrics that members exchange.",
             |api, _| answer(&api.cluster.metric_names());
-        GET "/monitor/metrics/NAME" Reader IpfsCluster "The latest values of one metric.",
+        GET "/monitor/metrics/NAME" Reader IpfsCluster AllPeers "The latest values of one metric.",
             |api, call| answer(&api.cluster.metrics(call.word(2)));
-        GET "/health" Anyone IpfsCluster "204 if the peer is alive; `X-Peer-Id` is its id.",
+        GET "/health" Anyone IpfsCluster AllPeers "204 if the peer is alive; `X-Peer-Id` is its id.",
             |api, _| Ok(api.health());
-        GET "/health/graph" Reader IpfsCluster "Which peers are connected.",
+        GET "/health/graph" Reader IpfsCluster AllPeers "Which peers are connected.",
             |api, _| answer(&api.cluster.graph().await?);
-        GET "/health/alerts" Reader IpfsCluster "Members that stopped responding, newest first.",
+        GET "/health/alerts" Reader IpfsCluster AllPeers "Members that stopped responding, newest first.",
             |api, _| answer(&api.cluster.alerts());
-        POST "/alerts/test" Owner Pinfold "Sends a test alert as `notifications` of service.json says: `message`.",
+        POST "/alerts/test" Owner Pinfold AllPeers "Sends a test alert as `notifications` of service.json says: `message`.",
             |api, call| api.test_alert(&call).await;
-        GET "/health/bandwidth" Reader IpfsCluster "Traffic with the other members.",
+        GET "/health/bandwidth" Reader IpfsCluster AllPeers "Traffic with the other members.",
             |api, _| answer(&api.cluster.bandwidth());
-        GET "/health/clocks" Reader Pinfold "The clock differences between members.",
+        GET "/health/clocks" Reader Pinfold AllPeers "The clock differences between members.",
             |api, _| answer(&api.cluster.clocks().await);
-        GET "/health/content" Reader Pinfold "Whether every pin has enough copies.",
+        GET "/health/content" Reader Pinfold AllPeers "Whether every pin has enough copies.",
             |api, _| answer(&api.cluster.content_health().await?);
-        GET "/health/consensus" Reader Pinfold "The leader, the voters and the position in the log.",
+        GET "/health/consensus" Reader Pinfold AllPeers "The leader, the voters and the position in the log.",
             |api, _| answer(&api.cluster.consensus_health());
-        POST "/token" Reader IpfsCluster "Issues a token for the user; `expire-in` limits its life.",
+        POST "/token" Reader IpfsCluster AllPeers "Issues a token for the user; `expire-in` limits its life.",
             |api, call| api.front.token(&call);
 
-        GET "/" Reader Pinfold "The web page, for browsers.",
+        GET "/" Reader Pinfold AllPeers "The web page, for browsers.",
             |_, call| page::file(&call);
-        GET "/page.css" Reader Pinfold "A part of the page.",
+        GET "/page.css" Reader Pinfold AllPeers "A part of the page.",
             |_, call| page::file(&call);
-        GET "/SCRIPT.js" Reader Pinfold "A part of the page.",
+        GET "/SCRIPT.js" Reader Pinfold AllPeers "A part of the page.",
             |_, call| page::file(&call);
     }
 });

@@ -29,9 +29,9 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 /// Store blocks, and keep them until their pins are known.
-const UPLOAD: Method<Freely, Freely> = Method::of_members("cluster.upload", PEER_TIMEOUT);
+const UPLOAD: Method<Freely, Freely> = Method::of_holders("cluster.upload", PEER_TIMEOUT);
 /// Store these blocks: the call of pinfold 0.4 and older.
-const BLOCKS: Method<Freely, Freely> = Method::of_members("cluster.blocks", PEER_TIMEOUT);
+const BLOCKS: Method<Freely, Freely> = Method::of_holders("cluster.blocks", PEER_TIMEOUT);
 /// How long blocks are kept for an importer of pinfold 0.4 or older, which does not say when it has pinned them.
 const UNTOLD: Duration = Duration::from_secs(600);
 /// Between two attempts to hear from a majority, at first and at most.

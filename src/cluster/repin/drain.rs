@@ -26,7 +26,7 @@ use std::sync::atomic::Ordering;
 const PAGE: usize = 5_000;
 
 /// Be drained, or no longer.
-const DRAIN: Method<bool, ()> = Method::of_members("cluster.drain", CALL);
+const DRAIN: Method<bool, ()> = Method::of_holders("cluster.drain", CALL);
 
 impl Cluster {
     /// Drains a peer: it takes no new pins from now on, and those it has are moved away. The stream tells how it goes
@@ -39,7 +39,7 @@ impl Cluster {
         if !self.member_ids().contains(&peer) {
             return Err(Error::not_found(format!("{peer} is not a member of this cluster: see `peers ls`")));
         }
-        if self.is_witness_member(&peer) {
+        if self.consensus().is_witness(&peer) {
             return Err(Error::conflict(format!(
                 "{peer} is a witness and holds no content: there is nothing to drain"
             )));

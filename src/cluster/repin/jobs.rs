@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Do this, and tell how it goes. Answered by the leader only.
-const JOB: Method<Job, Each<MoveProgress>> = Method::of_members("cluster.job", CALL);
+const JOB: Method<Job, Each<MoveProgress>> = Method::of_holders("cluster.job", CALL);
 /// How long there may be no leader, or none that answers, before a job that is followed is given up.
 const LEADERLESS: Duration = Duration::from_secs(60);
 /// Between two attempts to reach the leader.
@@ -261,7 +261,8 @@ pub(super) fn answers(calls: &Calls<'_>) {
 }
 
 async fn work(cluster: &Cluster, job: Job, mut out: Out<'_, MoveProgress>) -> Result<()> {
-    if !cluster.leads() {
+    // A witness is about to hand over, and its successor would refuse the remaining moves.
+    if !cluster.leads() || cluster.is_witness() {
         return Err(Error::not_leader("this peer is not the leader"));
     }
     let (tell, told) = async_channel::bounded(AHEAD);

@@ -18,9 +18,9 @@ use futures::stream::BoxStream;
 use std::collections::VecDeque;
 
 /// Compare this CID with IPFS; your row of it.
-const SYNC_ONE: Method<Vec<u8>, Row> = Method::of_members("cluster.sync_one", PEER_TIMEOUT);
+const SYNC_ONE: Method<Vec<u8>, Row> = Method::of_holders("cluster.sync_one", PEER_TIMEOUT);
 /// Compare everything with IPFS; rows that this changed or that are in error, in key order.
-const SYNC: Method<(), Each<Vec<Row>>> = Method::of_members("cluster.sync", PEER_TIMEOUT);
+const SYNC: Method<(), Each<Vec<Row>>> = Method::of_holders("cluster.sync", PEER_TIMEOUT);
 
 pub(super) fn answers(calls: &Calls<'_>) {
     calls.one(&SYNC_ONE, |cluster, _, key| {

@@ -11,7 +11,7 @@ use crate::consensus::thread::Mail;
 use crate::consensus::wire::{MemberRequest, MemberRequestKind, ProposeAnswer, ProposeRequest};
 use crate::error::{Error, Kind, Result};
 use crate::runtime;
-use crate::state::{recoveries, Command, Member, RaftId};
+use crate::state::{came_as_witness, invitations, recoveries, Command, Member, RaftId, UpdateMember};
 use libp2p::PeerId;
 use std::sync::atomic::Ordering;
 use std::sync::{mpsc, Arc};
@@ -60,6 +60,9 @@ impl Consensus {
             Error::new(if e.kind() == Kind::Version { Kind::Version } else { Kind::Invalid }, e.message())
         })?;
         command.check()?;
+        if self.is_witness(&from) && !self.witness_may_propose(&from, &command)? {
+            return Err(only_votes(&from));
+        }
         self.check_spoken(&command)?;
         if let Some(why) = self.inner.state.full().filter(|_| command.takes_room()) {
             return Err(Error::full(why).context("the leader"));
@@ -72,6 +75,13 @@ impl Consensus {
         Ok(ProposeAnswer::new(&committed))
     }
 
+    /// A witness may update its own record, but not leave the role that it was invited for.
+    fn witness_may_propose(&self, witness: &PeerId, command: &Command) -> Result<bool> {
+        let Command::Member(UpdateMember(record)) = command else { return Ok(false) };
+        let is_bound = came_as_witness(&invitations(&*self.inner.state)?, witness);
+        Ok(record.peer_id == *witness && (record.witness || !is_bound))
+    }
+
     /// Changes the membership for another member, if we lead.
     ///
     /// # Errors
@@ -79,6 +89,10 @@ impl Consensus {
     pub async fn handle_members(&self, from: PeerId, request: MemberRequest) -> Result<u64> {
         self.same_cluster(request.cluster_id, &from)?;
         let limit = self.inner.config.network_timeout;
+        let leaves = matches!(&request.change, MemberRequestKind::Remove(peer) if *peer == from.to_bytes());
+        if self.is_witness(&from) && !leaves {
+            return Err(only_votes(&from));
+        }
         match request.change {
             MemberRequestKind::Add(record) => {
                 let member = Member::decode(&record)
@@ -132,6 +146,12 @@ impl Consensus {
             self.inner.cluster_id
         )))
     }
+}
+
+fn only_votes(witness: &PeerId) -> Error {
+    Error::forbidden(format!(
+        "peer {witness} is a witness, which only votes: make this change on another board"
+    ))
 }
 
 /// One of the few streams that are given at one time.

@@ -49,6 +49,11 @@ impl<Q, A> Method<Q, A> {
         Method { name, access: Access::Members, limit, idle: limit, said: PhantomData }
     }
 
+    /// A call that changes something or reveals a secret, and is therefore refused to witnesses.
+    pub const fn of_holders(name: &'static str, limit: Duration) -> Self {
+        Method { access: Access::Holders, ..Self::of_members(name, limit) }
+    }
+
     /// A call that whoever got through the secret may make.
     pub const fn open(name: &'static str, limit: Duration) -> Self {
         Method { access: Access::Open, ..Self::of_members(name, limit) }

@@ -10,6 +10,7 @@ use std::process::{Output, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE};
+use support::http::send;
 use support::wait_for;
 
 fn invite(peer: &Peer, flags: &[&str]) -> String {
@@ -157,6 +158,74 @@ fn a_board_in_wrong_hands_is_out_and_those_that_were_off_come_back() {
         });
     }
     assert_eq!(cluster.peers[0].json("GET", "/id")["cluster_peers"].as_array().map(Vec::len), Some(3));
+}
+
+#[test]
+fn a_board_that_missed_the_removal_serves_nothing_to_the_stolen_one() {
+    let mut cluster = Cluster::with(5, |_, config| {
+        config["consensus"]["raft"]["wait_for_leader_timeout"] = "2s".into();
+        config["api"]["gateway"]["retrieval_timeout"] = "3s".into();
+    });
+    let (stale, thief) = (3, 4);
+    let file = cluster.path("letter");
+    std::fs::write(&file, "keep me").expect("written");
+    let (file, holder) = (file.to_str().expect("UTF-8"), cluster.peers[stale].id());
+    let add = ["add", "-Q", file, "--allocations", &holder, "--rmin", "1", "--rmax", "1", "--wait"];
+    let path = format!("/ipfs/{}", ok(cluster.peers[stale].ctl(&add)).trim());
+    let read = |peer: &Peer| send(peer.gateway(), "GET", &path, &[], None).expect("an answer").status;
+    cluster.peers[stale..].iter_mut().for_each(|peer| assert!(peer.stop().0.success()));
+    cluster.leader();
+    ok(cluster.peers[0].ctl(&["peers", "rm", "--stolen", &cluster.peers[thief].id()]));
+    cluster.peers[..stale].iter_mut().for_each(Peer::kill);
+
+    cluster.peers[stale..].iter_mut().for_each(|peer| peer.start(&["daemon"]));
+    wait_for("a connection between their IPFS nodes", PATIENCE, || {
+        let peers = send(cluster.peers[thief].proxy(), "POST", "/api/v0/swarm/peers", &[], None)?.text();
+        peers.contains("12D3Koo").then_some(()).ok_or(peers)
+    });
+    assert_eq!((read(&cluster.peers[stale]), read(&cluster.peers[thief])), (200, 504));
+
+    cluster.peers[..stale].iter_mut().for_each(|peer| peer.start(&["daemon"]));
+    wait_for("the content on a member", PATIENCE, || match read(&cluster.peers[0]) {
+        200 => Ok(()),
+        status => Err(status.to_string()),
+    });
+}
+
+#[test]
+fn a_join_that_fails_on_its_own_machine_leaves_the_invitation_unused() {
+    let cluster = Cluster::of(1);
+    let token = invite(&cluster.peers[0], &[]);
+    let other_secret = "77".repeat(32);
+    let mut used = Peer::init(cluster.path("used"), "used", &other_secret);
+    used.start(&["daemon"]);
+    used.json("POST", &format!("/pins/{}", cid_of(1)));
+    used.stop();
+    assert_eq!(join(&used, &token, &[]).status.code(), Some(5), "it has a pin");
+    let blocked = Peer::init(cluster.path("blocked"), "blocked", &other_secret);
+    let _taken = std::net::TcpListener::bind(blocked.rest()).expect("its port");
+    assert_eq!(join(&blocked, &token, &[]).status.code(), Some(11), "its port is taken");
+    let mut overridden = Peer::fresh(cluster.path("overridden"));
+    overridden.spawn_with(&["join", &token], |command| _ = command.env("CLUSTER_SECRET", &other_secret));
+    assert_eq!(overridden.wait_end().0.code(), Some(5), "{}", overridden.log());
+
+    let never_ran = Peer::init(cluster.path("new"), "new", &other_secret);
+    ok(join(&never_ran, &token, &[]));
+    assert_eq!(secret(&never_ran), secret(&cluster.peers[0]));
+}
+
+#[test]
+fn a_dead_token_is_refused_without_waiting_for_boards_that_do_not_answer() {
+    let mut cluster = Cluster::of(3);
+    let token = invite(&cluster.peers[0], &[]);
+    ok(cluster.peers[0].ctl(&["change-secret"]));
+    let late = Peer::fresh(cluster.path("late"));
+    cluster.peers[0].kill();
+    refused(&join(&late, &token, &[]), "does not accept this invitation");
+    cluster.peers[1].signal("STOP");
+    let began = std::time::Instant::now();
+    refused(&join(&late, &token, &[]), "does not accept this invitation");
+    assert!(began.elapsed() < Duration::from_secs(25), "{:?}", began.elapsed());
 }
 
 #[test]

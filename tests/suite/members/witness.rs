@@ -110,7 +110,7 @@ fn a_home_of_two_boards_and_a_witness_survives_the_death_of_any_of_them() {
     for dead in [first, 1 - first, WITNESS] {
         home.peers[dead].kill();
         let alive: Vec<usize> = (0..3).filter(|i| *i != dead).collect();
-        for at in &alive {
+        for at in alive.iter().filter(|at| **at != WITNESS) {
             wait_write(&home.peers[*at], next());
             wait_strong_read(&home.peers[*at], &cid);
         }
@@ -128,11 +128,12 @@ fn a_home_of_two_boards_and_a_witness_survives_the_death_of_any_of_them() {
         assert!(ok(home.peers[holder].ctl(&["cat", &cid])).starts_with("keep me"));
         home.peers[dead].start(&["daemon"]);
         home.peers[dead].wait_members(3);
-        let expected = home.peers[alive[0]].pinned_cids();
-        wait_for("the same pins on who was dead", PATIENCE, || {
-            let pins = home.peers[dead].pinned_cids();
-            (pins == expected).then_some(()).ok_or_else(|| format!("{pins:?}"))
+        let committed = home.peers[holder].consensus()["committed"].as_u64();
+        wait_for("the whole log on who was dead", PATIENCE, || {
+            let applied = home.peers[dead].consensus()["applied"].as_u64();
+            (applied >= committed).then_some(()).ok_or_else(|| format!("{applied:?}"))
         });
+        assert_eq!(home.peers[0].pinned_cids(), home.peers[1].pinned_cids());
     }
     assert!(handed > 0, "too quiet: the witness never led");
     // A board and the witness: no majority is left. Nothing is acknowledged, and it is said who is missing.
@@ -179,12 +180,11 @@ fn a_witness_holds_nothing_and_is_asked_for_nothing() {
     assert_eq!(graph["witnesses"], Value::from(vec![Value::from(witness.id())]), "{graph}");
     assert!(ok(home.peers[1].ctl(&["health", "graph"])).contains("witness (witness)"));
 
-    // Everywhere is everywhere but there, and whatever is added at it goes to the others.
+    // Everywhere is everywhere but there, even for who asks for it by name.
     let everywhere = add(&home, 0, "everywhere", &["--rmin", "-1", "--rmax", "-1", "--wait"]);
-    let through = add(&home, WITNESS, "through the witness", &["--wait"]);
-    let named = add(&home, WITNESS, "named", &["--allocations", &witness.id(), "--wait"]);
-    for cid in [&everywhere, &through, &named] {
-        for peer in &home.peers {
+    let named = add(&home, 1, "named", &["--allocations", &witness.id(), "--wait"]);
+    for cid in [&everywhere, &named] {
+        for peer in &home.peers[..WITNESS] {
             wait_for("the status", PATIENCE, || {
                 let status = status(peer, cid);
                 let right =
@@ -196,16 +196,23 @@ fn a_witness_holds_nothing_and_is_asked_for_nothing() {
         assert!(!pin["allocations"].to_string().contains(&witness.id()), "{pin}");
         assert!(!ok(home.peers[1].ctl(&["cat", cid])).is_empty());
     }
-    let all = witness.lines("/pins?filter=remote");
-    assert_eq!(all.len(), 3, "{all:?}");
-    let unknown = status(witness, &cid_of(77));
+    let unknown = status(&home.peers[0], &cid_of(77));
     assert!(unknown.values().all(|s| s == "unpinned"), "{unknown:?}");
 
-    // What needs content is refused there, with a sentence; what asks everybody leaves it out.
+    // It changes nothing and lists nothing; what asks everybody leaves it out.
     for args in [
         vec!["cat", everywhere.as_str()],
-        vec!["add", "-Q", "--local", home.folder.path().join("named.txt").to_str().expect("UTF-8")],
+        vec!["add", "-Q", home.folder.path().join("named.txt").to_str().expect("UTF-8")],
         vec!["pin", "add", "/ipns/example.org"],
+        vec!["pin", "rm", "named.txt"],
+        vec!["pin", "rm", named.as_str()],
+        vec!["ipfs", "gc"],
+        vec!["peers", "rm", "p1"],
+        vec!["share", "named.txt"],
+        vec!["invite"],
+        vec!["change-secret"],
+        vec!["ls"],
+        vec!["status"],
     ] {
         let refused = witness.ctl(&args);
         assert!(
@@ -223,7 +230,7 @@ fn a_witness_holds_nothing_and_is_asked_for_nothing() {
     let plan = ok(home.peers[0].ctl(&["rebalance", "--dry-run"]));
     assert!(!plan.contains(&witness.id()) && !plan.contains("left out"), "{plan}");
     for args in [vec!["sync"], vec!["recover"], vec!["ipfs", "gc"], vec!["status"]] {
-        for at in [0, WITNESS] {
+        for at in 0..WITNESS {
             let output = home.peers[at].ctl(&args);
             assert!(
                 output.status.success() && !words(&output).contains("witness: "),
@@ -232,6 +239,9 @@ fn a_witness_holds_nothing_and_is_asked_for_nothing() {
             );
         }
     }
+    assert!(ok(witness.ctl(&["overview"])).contains("p1"));
+    // The daily backup of the packages does not fail there.
+    ok(witness.ctl(&["backup"]));
     assert!(!witness.folder.join("ipfs").exists(), "no block store was opened");
     let report = words(&witness.ctl(&["doctor"]));
     assert!(report.contains("this peer is a witness") && !report.contains("FAIL  ipfs"), "{report}");
@@ -242,6 +252,38 @@ fn a_witness_holds_nothing_and_is_asked_for_nothing() {
     ok(home.peers[0].ctl(&["peers", "rm", &id]));
     assert!(started.elapsed() < Duration::from_secs(20), "{:?}", started.elapsed());
     home.peers[0].wait_members(2);
+}
+
+#[test]
+fn the_boards_refuse_a_witness_of_a_release_that_does_not_restrain_itself() {
+    let Some(old) = older_build("0.7.0") else { return };
+    let folder = tempfile::tempdir().expect("a folder");
+    let peer = |name: &str| Peer::init_by(&old, folder.path().join(name), name, SECRET);
+    let (mut board, mut witness) = (peer("board"), peer("witness"));
+    board.start(&["daemon"]);
+    witness.edit(|config| config["consensus"]["raft"]["witness"] = true.into());
+    witness.start(&["daemon", "--bootstrap", &board.address()]);
+    board.stop();
+    board.start_as(&support::executable::executable(), &["daemon"]);
+    wait_write(&board, 1);
+    wait_for("the board as the leader", PATIENCE, || {
+        let health = witness.consensus();
+        (health["leader"] == board.id().as_str()).then_some(()).ok_or_else(|| health.to_string())
+    });
+    wait_strong_read(&witness, &cid_of(1));
+    let (kept, new) = (cid_of(1), cid_of(2));
+    for args in [
+        &["pin", "rm", &kept][..],
+        &["pin", "add", &new],
+        &["share", &kept],
+        &["ipfs", "gc"],
+        &["drain", "board"],
+        &["invite"],
+    ] {
+        let said = words(&witness.ctl(args));
+        assert!(said.contains("is a witness, which only votes"), "{args:?}: {said}");
+    }
+    assert_eq!(board.pinned_cids(), [kept]);
 }
 
 #[test]

@@ -171,7 +171,14 @@ impl Shared {
                 smol::future::or(woken, smol::future::or(kicked, tick)).await;
             }
         });
-        shared.state.lock().tasks.extend([accept, keep]);
+        let server = shared.clone();
+        let serve = runtime::spawn(async move {
+            server.host.keys().until_confirmed().await;
+            for peer in server.state.lock().peers.values() {
+                let _ = peer.wake.try_send(());
+            }
+        });
+        shared.state.lock().tasks.extend([accept, keep, serve]);
         Ok(shared)
     }
 
@@ -581,7 +588,9 @@ impl Shared {
                 let mut state = self.state.lock();
                 let list = state.client.take(&peer, ENTRIES, Instant::now());
                 let ledger = &mut state.peers.get_mut(&peer)?.ledger;
-                (list, ledger.take(LOOKUPS), ledger.take_refused(wire::MAX_ENTRIES))
+                // Wants stay in the ledger until it is certain that their peer still belongs to the network.
+                let jobs = if self.host.keys().is_confirmed() { ledger.take(LOOKUPS) } else { Vec::new() };
+                (list, jobs, ledger.take_refused(wire::MAX_ENTRIES))
             };
             if list.is_none() && jobs.is_empty() && refused.is_empty() {
                 return None;
