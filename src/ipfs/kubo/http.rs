@@ -237,21 +237,26 @@ impl Client {
         }
     }
 
+    /// What every request to the daemon starts with.
+    pub(super) fn head(&self, target: &Target, method: &Method, path: &str) -> hyper::http::request::Builder {
+        let request = Request::builder()
+            .method(method)
+            .uri(path)
+            .header(header::HOST, &target.authority)
+            .header(header::USER_AGENT, concat!("pinfold/", env!("CARGO_PKG_VERSION")));
+        match &self.authorization {
+            Some(authorization) => request.header(header::AUTHORIZATION, authorization),
+            None => request,
+        }
+    }
+
     fn request(
         &self,
         target: &Target,
         path: &str,
         body: Option<&(String, Bytes)>,
     ) -> Result<Request<Full<Bytes>>> {
-        let mut request = Request::builder()
-            .method(Method::POST)
-            .uri(format!("/api/v0/{path}"))
-            .header(header::HOST, &target.authority)
-            .header(COMPOSITE, "1")
-            .header(header::USER_AGENT, concat!("pinfold/", env!("CARGO_PKG_VERSION")));
-        if let Some(authorization) = &self.authorization {
-            request = request.header(header::AUTHORIZATION, authorization);
-        }
+        let mut request = self.head(target, &Method::POST, &format!("/api/v0/{path}")).header(COMPOSITE, "1");
         let mut bytes = Bytes::new();
         if let Some((kind, body)) = body {
             request = request.header(header::CONTENT_TYPE, kind);

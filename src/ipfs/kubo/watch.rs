@@ -16,7 +16,7 @@ use crate::ipfs::Run;
 use crate::runtime;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
-use hyper::{header, Method, Request, StatusCode};
+use hyper::{Method, StatusCode};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -108,11 +108,8 @@ async fn exchange(
     path: &str,
     max: usize,
 ) -> Result<Bytes> {
-    let request = Request::builder()
-        .method(method)
-        .uri(path)
-        .header(header::HOST, &connection.target.authority)
-        .header(header::USER_AGENT, concat!("pinfold/", env!("CARGO_PKG_VERSION")))
+    let request = client
+        .head(&connection.target, method, path)
         .body(Full::new(Bytes::new()))
         .map_err(|e| Error::internal(format!("cannot query {path} of the IPFS daemon: {e}")))?;
     let broken = |error: hyper::Error| client.broken(name_of(path), &error);

@@ -283,5 +283,10 @@ fn a_kubo_that_asks_for_a_secret_gets_it() {
         send(peer.proxy(), "POST", "/api/v0/dag/import", &headers, Some(&body)).expect("an answer");
     assert!(imported.text().contains("\"PinErrorMsg\":\"\""), "{}", imported.text());
     peer.wait_status(&root.to_string(), "pinned", 1);
-    assert!(!cluster.peers[0].log().contains("word"));
+    // The connection that watches the daemon needs the secret too.
+    kubo.kill();
+    peer.wait_status(&cid, "cluster_error", 1);
+    kubo.run();
+    peer.wait_status(&cid, "pinned", 1);
+    assert!(!peer.log().contains("word") && !peer.log().contains("Access Denied"));
 }
