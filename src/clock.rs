@@ -31,6 +31,13 @@ const LONGEST: usize = 30;
 impl Timestamp {
     /// `0001-01-01T00:00:00Z`: no time.
     pub const ZERO: Timestamp = Timestamp { secs: ZERO_SECS, nanos: 0 };
+    /// A clock before this (2025-01-01) has not been set: boards without a battery start in 1970.
+    pub const EARLIEST: Timestamp = Timestamp::from_secs(1_735_689_600);
+
+    /// The day of this release.
+    pub fn released() -> Self {
+        Timestamp::parse(&format!("{}T00:00:00Z", crate::RELEASE.1)).unwrap_or(Timestamp::EARLIEST)
+    }
 
     /// The wall clock, as it is (it may be wrong).
     pub fn now() -> Self {

@@ -14,6 +14,7 @@
 //!
 //! This crate is no interface: it is public for the project's own tests, and changes without notice.
 
+pub mod accounts;
 pub mod advice;
 pub mod allocator;
 pub mod api;
@@ -40,6 +41,7 @@ pub mod net;
 pub mod notices;
 pub mod password;
 pub mod planted;
+pub(crate) mod random;
 pub mod runtime;
 pub mod sim;
 #[cfg(test)]
@@ -57,3 +59,6 @@ pub use error::{Error, Kind, Result};
 
 /// The version of this build, as `pinfold version` prints it.
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
+/// Version and date of this release, for manual pages and for boards without a clock. A test asks for a new date when the
+/// version changes; no clock is asked, so that builds are reproducible.
+pub(crate) const RELEASE: (&str, &str) = ("0.8.0", "2026-12-25");

@@ -50,6 +50,7 @@ const fn facility(name: &'static str, modules: &'static [&'static str]) -> Facil
 const FACILITIES: &[Facility] = &[
     facility("service", &["pinfold", "pinfold::daemon", "pinfold::cli", "pinfold::runtime"]),
     facility("cluster", &["pinfold::cluster"]),
+    facility("accounts", &["pinfold::accounts"]),
     facility("restapi", &["pinfold::api", "pinfold::api::rest"]),
     facility("restapilog", &[]),
     facility("pinsvcapi", &["pinfold::api::pinning"]),

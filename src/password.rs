@@ -9,6 +9,7 @@
 //! (`api::auth`). Nothing here may print or log a password or a hash.
 
 use crate::error::{Error, Result};
+use crate::random;
 use data_encoding::BASE64_NOPAD;
 use ring::pbkdf2;
 use std::fmt;
@@ -96,13 +97,16 @@ impl Hashed {
         if password.len() > MAX_PASSWORD {
             return Err(Error::invalid(format!("the password is longer than {MAX_PASSWORD} bytes")));
         }
-        let mut salt = [0; SALT];
-        getrandom::fill(&mut salt)
-            .map_err(|e| Error::io(format!("cannot get random bytes for the password's salt: {e}")))?;
+        let salt: [u8; SALT] = random::bytes()?;
         let rounds = NonZeroU32::new(ROUNDS).expect("the number of rounds is not zero");
         let mut hash = [0; HASH];
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, rounds, &salt, password.as_bytes(), &mut hash);
         Ok(Hashed { rounds, salt: salt.to_vec(), hash })
+    }
+
+    /// A hash that no password matches, and that takes as long to check as a real one.
+    pub fn decoy() -> Hashed {
+        Hashed { rounds: NonZeroU32::MIN.saturating_add(ROUNDS - 1), salt: vec![0; SALT], hash: [0; HASH] }
     }
 
     /// Whether this is the password. Slow, and in constant time.

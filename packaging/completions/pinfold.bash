@@ -5,7 +5,7 @@ _pinfold_at() {
     children='' flags='' arguments=''
     case "$1" in
     '')
-        children='init daemon up join invite open swarm-key doctor hash-password state config overview id peers change-secret drain rebalance add get cat ls versions share pin status sync recover health ipfs backup restore notify completion man version help'
+        children='init daemon up join invite open close swarm-key doctor hash-password state config overview id peers change-secret drain rebalance add get cat ls versions share user token pin status sync recover health ipfs backup restore notify completion man version help'
         flags='--config -c --loglevel -l --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'init')
         flags='--consensus --ipfs --swarm-key --witness --loopback --custom-secret -s --peers --force -f --randomports --config -c --loglevel -l --debug -d --help -h' ;;
@@ -19,6 +19,8 @@ _pinfold_at() {
         arguments='words ls rm'
         flags='--boards -n --for --witness --config -c --loglevel -l --debug -d --help -h' ;;
     'open')
+        flags='--user --password-stdin --config -c --loglevel -l --debug -d --help -h' ;;
+    'close')
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     'swarm-key')
         arguments='file'
@@ -49,7 +51,7 @@ _pinfold_at() {
         children='upgrade check set keys'
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     'config upgrade')
-        flags='--dry-run -n --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--users --dry-run -n --config -c --loglevel -l --debug -d --help -h' ;;
     'config check')
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     'config set')
@@ -90,6 +92,28 @@ _pinfold_at() {
         flags='--back-to --forget --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'share')
         flags='--for --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'user')
+        children='add ls password role rm'
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'user add')
+        flags='--read-only --password-stdin --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'user ls')
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'user password')
+        flags='--password-stdin --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'user role')
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'user rm')
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'token')
+        children='add ls rm'
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'token add')
+        flags='--for --read-only --user --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'token ls')
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'token rm')
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'pin')
         children='add rm update import ls'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
@@ -143,7 +167,7 @@ _pinfold_at() {
     'version')
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     'help')
-        arguments='words init daemon up join invite open swarm-key doctor hash-password state config overview id peers change-secret drain rebalance add get cat ls versions share pin status sync recover health ipfs backup restore notify completion man version help'
+        arguments='words init daemon up join invite open close swarm-key doctor hash-password state config overview id peers change-secret drain rebalance add get cat ls versions share user token pin status sync recover health ipfs backup restore notify completion man version help'
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     *) return 1 ;;
     esac
@@ -167,6 +191,8 @@ _pinfold_value() {
     'invite:c' | \
     'open:config' | \
     'open:c' | \
+    'close:config' | \
+    'close:c' | \
     'swarm-key:config' | \
     'swarm-key:c' | \
     'doctor:config' | \
@@ -227,6 +253,26 @@ _pinfold_value() {
     'versions:c' | \
     'share:config' | \
     'share:c' | \
+    'user:config' | \
+    'user:c' | \
+    'user add:config' | \
+    'user add:c' | \
+    'user ls:config' | \
+    'user ls:c' | \
+    'user password:config' | \
+    'user password:c' | \
+    'user role:config' | \
+    'user role:c' | \
+    'user rm:config' | \
+    'user rm:c' | \
+    'token:config' | \
+    'token:c' | \
+    'token add:config' | \
+    'token add:c' | \
+    'token ls:config' | \
+    'token ls:c' | \
+    'token rm:config' | \
+    'token rm:c' | \
     'pin:config' | \
     'pin:c' | \
     'pin add:config' | \
@@ -288,6 +334,8 @@ _pinfold_value() {
     'invite:l' | \
     'open:loglevel' | \
     'open:l' | \
+    'close:loglevel' | \
+    'close:l' | \
     'swarm-key:loglevel' | \
     'swarm-key:l' | \
     'doctor:loglevel' | \
@@ -339,6 +387,7 @@ _pinfold_value() {
     'invite:boards' | \
     'invite:n' | \
     'invite:for' | \
+    'open:user' | \
     'doctor:host' | \
     'doctor:l' | \
     'doctor:timeout' | \
@@ -446,6 +495,58 @@ _pinfold_value() {
     'share:timeout' | \
     'share:t' | \
     'share:basic-auth' | \
+    'user:host' | \
+    'user:l' | \
+    'user:timeout' | \
+    'user:t' | \
+    'user:basic-auth' | \
+    'user add:host' | \
+    'user add:l' | \
+    'user add:timeout' | \
+    'user add:t' | \
+    'user add:basic-auth' | \
+    'user ls:host' | \
+    'user ls:l' | \
+    'user ls:timeout' | \
+    'user ls:t' | \
+    'user ls:basic-auth' | \
+    'user password:host' | \
+    'user password:l' | \
+    'user password:timeout' | \
+    'user password:t' | \
+    'user password:basic-auth' | \
+    'user role:host' | \
+    'user role:l' | \
+    'user role:timeout' | \
+    'user role:t' | \
+    'user role:basic-auth' | \
+    'user rm:host' | \
+    'user rm:l' | \
+    'user rm:timeout' | \
+    'user rm:t' | \
+    'user rm:basic-auth' | \
+    'token:host' | \
+    'token:l' | \
+    'token:timeout' | \
+    'token:t' | \
+    'token:basic-auth' | \
+    'token add:for' | \
+    'token add:user' | \
+    'token add:host' | \
+    'token add:l' | \
+    'token add:timeout' | \
+    'token add:t' | \
+    'token add:basic-auth' | \
+    'token ls:host' | \
+    'token ls:l' | \
+    'token ls:timeout' | \
+    'token ls:t' | \
+    'token ls:basic-auth' | \
+    'token rm:host' | \
+    'token rm:l' | \
+    'token rm:timeout' | \
+    'token rm:t' | \
+    'token rm:basic-auth' | \
     'pin:host' | \
     'pin:l' | \
     'pin:timeout' | \
@@ -608,6 +709,26 @@ _pinfold_value() {
     'versions:enc' | \
     'share:encoding' | \
     'share:enc' | \
+    'user:encoding' | \
+    'user:enc' | \
+    'user add:encoding' | \
+    'user add:enc' | \
+    'user ls:encoding' | \
+    'user ls:enc' | \
+    'user password:encoding' | \
+    'user password:enc' | \
+    'user role:encoding' | \
+    'user role:enc' | \
+    'user rm:encoding' | \
+    'user rm:enc' | \
+    'token:encoding' | \
+    'token:enc' | \
+    'token add:encoding' | \
+    'token add:enc' | \
+    'token ls:encoding' | \
+    'token ls:enc' | \
+    'token rm:encoding' | \
+    'token rm:enc' | \
     'pin:encoding' | \
     'pin:enc' | \
     'pin add:encoding' | \

@@ -91,6 +91,14 @@ open=$(listeners attic | grep -Ev ' (127\.0\.0\.1|\[::1\]):' | grep -Ev ':(9096|
 expect "a second invitation" "$(on attic pinfold invite 2>"$work/invited")" "pinfold1:"
 if grep -q "0\.0\.0\.0" "$work/invited"; then fail "a second invitation opened the board again"; fi
 
+on attic sh -c 'echo "sun and sea" | pinfold open --user ann --password-stdin' >"$work/opened" 2>&1 || fail "open: $(cat "$work/opened")"
+expect "what open prints" "$(cat "$work/opened")" ".local:9094"
+expect "the opened page" "$(listeners attic)" "0.0.0.0:9094"
+refused "users without sudo" "requires a login" as_user attic pinfold user ls
+expect "the users" "$(on attic pinfold user ls)" "ann"
+on attic pinfold close >/dev/null 2>&1 || fail "close"
+expect "the closed page" "$(listeners attic)" "127.0.0.1:9094"
+
 refused "a token that lost its end" "incomplete" on cellar pinfold join "$(printf %.60s "$token")"
 [ "$(pid cellar pinfold)" = "$first" ] || fail "a token that is none stopped the service"
 as_user cellar sh -c 'echo "alone" >$HOME/file && pinfold add --wait $HOME/file' >/dev/null

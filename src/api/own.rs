@@ -2,28 +2,28 @@
 //! service.json.
 //!
 //! Whoever may read service.json may command the daemon, by the socket beside it. A daemon that has none is asked at its
-//! address: with the plain password of the file, or with a short-lived token that is signed by a hashed one, which cannot be
+//! address: with the plain password of the file, or with an expiring token that is signed by a hashed one, which cannot be
 //! typed. The certificate is not checked: it is our own file, on our own machine, and may well be what is wrong.
 
 use crate::advice::command;
+use crate::clock::Timestamp;
 use crate::config::{host_port, Config, Folder, RestApiConfig, Secret};
 use crate::error::{Context, Error, Kind, Result};
-use crate::http::auth::Auth;
+use crate::http::auth::token::{self, Claims};
 use crate::http::endpoint::{speak, Address, Endpoint};
-use crate::password::PREFIX;
+use crate::password::{Password, PREFIX};
 use crate::runtime;
 use crate::types::ErrorBody;
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Empty, Limited};
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST};
 use hyper::{Method, Request};
 use serde_json::Value;
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::time::Duration;
 
-/// Life of a token that is signed for one command: longer than any clock is set back by a time server.
-pub const TOKEN_LIFE: Duration = Duration::from_secs(300);
+/// Life of a token that is signed for one command. A transfer ends with its token, and may take hours.
+pub const TOKEN_LIFE: Duration = Duration::from_secs(24 * 3_600);
 /// Largest answer that is read, bytes.
 const MAX_ANSWER: usize = 16 << 20;
 
@@ -69,8 +69,9 @@ fn authorization(api: &RestApiConfig, secret: &Secret) -> Result<Option<String>>
         let pair = data_encoding::BASE64.encode(format!("{user}:{password}").as_bytes());
         return Ok(Some(format!("Basic {pair}")));
     }
-    let auth = Auth::new(BTreeMap::from([(user.clone(), password.clone())]), secret.psk().into())?;
-    Ok(Some(format!("Bearer {}", auth.token(user, Some(TOKEN_LIFE))?)))
+    let claims = Claims::of(user, Some(Timestamp::now().plus(TOKEN_LIFE)));
+    let password = Password::parse(password).context(format!("the user \"{user}\""))?;
+    Ok(token::issue(&claims, &password, secret.psk().as_ref()).map(|token| format!("Bearer {token}")))
 }
 
 /// The daemon of a folder, asked.
@@ -88,6 +89,25 @@ impl OwnApi {
         Ok(OwnApi { at: FolderApi::of(folder, api, &config.cluster.secret)?, limit })
     }
 
+    /// Asks only through the folder's socket, where no other peer can answer and nothing is refused.
+    pub fn by_socket(folder: &Folder, config: &Config, limit: Duration) -> Result<OwnApi> {
+        let mut api = OwnApi::of(folder, config, limit)?;
+        let at = folder.path().display();
+        let socket = folder.api_socket().ok_or_else(|| {
+            Error::invalid(format!(
+                "the path {at} is too long for the socket that this command needs: use a shorter one"
+            ))
+        })?;
+        std::os::unix::net::UnixStream::connect(&socket).map_err(|_| {
+            let start = command(folder.path(), "up");
+            Error::unavailable(format!(
+                "the peer of {at} is not running: start it first, with `{start}` or as a service"
+            ))
+        })?;
+        api.at.endpoints = vec![Endpoint { place: Address::Unix(socket), https: false }];
+        Ok(api)
+    }
+
     pub fn url(&self) -> String {
         self.at.endpoints[0].url("")
     }
@@ -102,7 +122,26 @@ impl OwnApi {
 
     /// The JSON that a GET, a DELETE or a POST without a body is answered with. Blocks.
     pub fn send(&self, method: &Method, path: &str) -> Result<Value> {
-        let asking = runtime::timeout(self.limit, "asking the daemon", self.exchange(method, path));
+        self.send_body(method, path, Bytes::new())
+    }
+
+    /// The same as a `T`. Blocks.
+    pub fn typed<T: serde::de::DeserializeOwned>(&self, method: &Method, path: &str) -> Result<T> {
+        serde_json::from_value(self.send(method, path)?).map_err(|e| {
+            Error::corrupt(format!(
+                "the daemon at {} sent an invalid response to {method} {path}: {e}",
+                self.url()
+            ))
+        })
+    }
+
+    /// The JSON that a POST with this body is answered with. Blocks.
+    pub fn post(&self, path: &str, body: &Value) -> Result<Value> {
+        self.send_body(&Method::POST, path, body.to_string().into())
+    }
+
+    fn send_body(&self, method: &Method, path: &str, body: Bytes) -> Result<Value> {
+        let asking = runtime::timeout(self.limit, "asking the daemon", self.exchange(method, path, body));
         let (status, body) = runtime::block_on(asking).map_err(|e| Error::unavailable(e.to_string()))?;
         let body = String::from_utf8_lossy(&body);
         if status >= 400 {
@@ -120,7 +159,7 @@ impl OwnApi {
     }
 
     /// Status and body of the answer.
-    async fn exchange(&self, method: &Method, path: &str) -> Result<(u16, Bytes)> {
+    async fn exchange(&self, method: &Method, path: &str, body: Bytes) -> Result<(u16, Bytes)> {
         let failed = |error: &dyn Display| Error::unavailable(error.to_string());
         let mut refused = None;
         for endpoint in self.at.socket.iter().chain(&self.at.endpoints) {
@@ -135,12 +174,12 @@ impl OwnApi {
             let wire = endpoint.secure(plain, false).await.map_err(|e| failed(&e))?;
             let mut request = Request::builder().method(method).uri(path).header(HOST, endpoint.authority());
             if *method != Method::GET {
-                request = request.header(CONTENT_LENGTH, 0);
+                request = request.header(CONTENT_LENGTH, body.len());
             }
             if let Some(authorization) = &self.at.authorization {
                 request = request.header(AUTHORIZATION, authorization);
             }
-            let request = request.body(Empty::<Bytes>::new()).map_err(|e| failed(&e))?;
+            let request = request.body(Full::new(body)).map_err(|e| failed(&e))?;
             let (mut sender, _connection) = speak(wire).await.map_err(|e| failed(&e))?;
             let answer = sender.send_request(request).await.map_err(|e| failed(&e))?;
             let status = answer.status().as_u16();
@@ -173,7 +212,7 @@ pub fn tell<T: serde::de::DeserializeOwned>(
     limit: Duration,
 ) -> Result<T> {
     let api = OwnApi::of(folder, config, limit)?;
-    let value = api.send(&method, path).map_err(|e| match e.kind() {
+    api.typed(&method, path).map_err(|e| match e.kind() {
         Kind::Unavailable => Error::unavailable(format!(
             "no answer from the daemon of {} at {} ({e}): start it with `{}` first",
             folder.path().display(),
@@ -181,10 +220,7 @@ pub fn tell<T: serde::de::DeserializeOwned>(
             command(folder.path(), "daemon")
         )),
         _ => e,
-    })?;
-    serde_json::from_value(value)
-        .map_err(|e| Error::corrupt(e.to_string()))
-        .context(format!("the daemon at {} sent an invalid response to {method} {path}", api.url()))
+    })
 }
 
 #[cfg(test)]
@@ -192,6 +228,7 @@ mod tests {
     use super::*;
     use crate::config::Credentials;
     use crate::password::Hashed;
+    use std::collections::BTreeMap;
 
     #[test]
     fn the_owner_asks_as_a_user_who_may_change_something() {

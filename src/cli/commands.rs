@@ -107,6 +107,9 @@ const LOOPBACK: Flag = Flag::switch(
     &[],
     "a new peer listens only on this machine until `pinfold open`, an invitation, or joining others",
 );
+const READ_ONLY: Flag = Flag::switch("read-only", &[], "may see everything, but change nothing");
+const PASSWORD_STDIN: Flag =
+    Flag::switch("password-stdin", &[], "read the password from standard input instead of asking");
 
 commands! {
     Init = command("init", Faces::PS, Side::Local, "Creates a configuration and an identity")
@@ -189,12 +192,65 @@ commands! {
         [what: Vec<String>]
     }
 
-    Open = command("open", Faces::P, Side::Local, "Lets other machines reach a peer that listens only on its own")
+    Open = command("open", Faces::P, Side::Local, "Lets other boards in, and people with their phones and laptops")
         .details(
-            "Changes service.json: the cluster's port and that of the embedded IPFS node, both protected by the \
-             cluster's secret. The HTTP APIs are not affected. It takes effect at the next start; `sudo pinfold \
-             open` restarts this machine's service.",
+            "Opens the ports between boards, which the cluster's secret protects. That takes effect at the next start; \
+             `sudo pinfold open` restarts this machine's service. With --user, or after a yes at the question, it also \
+             opens the web page, the gateway and the pinning service of the running peer to the cluster's users, over \
+             TLS, and prints the address. Programs on this machine keep working as before.",
+        ) => {
+        user: Option<String> = Flag::value("user", &[], "NAME", "open the page too, and add this user unless it exists"),
+        password_stdin: bool = PASSWORD_STDIN,
+    }
+
+    Close = command("close", Faces::P, Side::Local, "Closes the web page and the APIs to other machines")
+        .details(
+            "Takes effect at once, on this board. Users and tokens are kept. The ports between boards and the metrics \
+             stay as they are.",
         ) => {}
+
+    UserAdd = command("add", Faces::P, Side::Client, "Adds a user, for every board and every API")
+        .args("<name>", 1, 1)
+        .details("Users who are not read-only may do everything, including managing other users.") => {
+        read_only: bool = READ_ONLY,
+        password_stdin: bool = PASSWORD_STDIN,
+        [name: String]
+    }
+
+    UserLs = command("ls", Faces::P, Side::Client, "Lists the users") => {}
+
+    UserPassword = command("password", Faces::P, Side::Client, "Sets a new password, and ends the user's sessions and tokens")
+        .args("<name>", 1, 1)
+        .details("On a board itself this needs no password, so it also helps when one is forgotten.") => {
+        password_stdin: bool = PASSWORD_STDIN,
+        [name: String]
+    }
+
+    UserRole = command("role", Faces::P, Side::Client, "Changes what a user may do, and ends their sessions and tokens")
+        .args("<name> read-only|read-write", 2, 2) => {
+        [words: Vec<String>]
+    }
+
+    UserRm = command("rm", Faces::P, Side::Client, "Removes a user, with their sessions and tokens")
+        .args("<name>", 1, 1) => {
+        [name: String]
+    }
+
+    TokenAdd = command("add", Faces::P, Side::Client, "Creates a token for a program, and prints it once")
+        .args("<name>", 1, 1)
+        .details("Send it as `Authorization: Bearer TOKEN`, or as the password with any user name.") => {
+        life: Option<String> = Flag::value("for", &[], "TIME", "how long it is valid: 12h, 90d").or("until it is removed"),
+        read_only: bool = READ_ONLY,
+        user: Option<String> = Flag::value("user", &[], "NAME", "end it when this user is changed or removed").or("whoever is logged in"),
+        [name: String]
+    }
+
+    TokenLs = command("ls", Faces::P, Side::Client, "Lists the tokens, and when each was last used") => {}
+
+    TokenRm = command("rm", Faces::P, Side::Client, "Revokes a token on all boards")
+        .args("<name>", 1, 1) => {
+        [name: String]
+    }
 
     SwarmKey = command("swarm-key", Faces::P, Side::Local, "Creates the key of a private IPFS network")
         .args("[FILE]", 0, 1)
@@ -299,8 +355,9 @@ commands! {
         format")
         .details(
                 "The new file means the same as the old one, which stays alongside as service.json.bak.N; an \
-                 identity inside it moves to identity.json. The daemon must be stopped.",
+                 identity inside it moves to identity.json. The daemon must be stopped, except for --users.",
         ) => {
+        users: bool = Flag::switch("users", &[], "move the users of service.json to the running cluster instead"),
         dry_run: bool = Flag::switch("dry-run", &["n"], "show what would change, without changing anything"),
     }
 
@@ -468,8 +525,8 @@ commands! {
         .args("<name or CID[/path]> | ls | rm ID", 1, 2)
         .details(
             "The link shows that file or folder and nothing else, needs no password, and expires after a week by \
-             default. `share ls` lists all links, `share rm ID` revokes one. It works wherever the REST API can be \
-             reached.",
+             default. `share ls` lists all links, `share rm ID` revokes one. Others can open it once `pinfold open` \
+             has opened the page.",
         ) => {
         life: Option<String> = Flag::value("for", &[], "TIME", "how long the link is valid: 1h, 30d").or("168h"),
         [what: Vec<String>]

@@ -56,7 +56,7 @@ impl Ctl<'_> {
             Parsed::PeersLs(_) => self.each::<Id>(&Method::GET, "/peers", text::id),
             Parsed::PeersAdd(args) => peers_add(&args.what.unwrap_or_default()),
             Parsed::PeersRm(args) => self.peers_rm(&args.what.unwrap_or_default(), args.stolen),
-            Parsed::ChangeSecret(_) => self.client.call(&Method::POST, "/secret").map(drop),
+            Parsed::ChangeSecret(_) => self.change_keys(&Method::POST, "/secret"),
             Parsed::Drain(args) => moves::drain(self, &args),
             Parsed::Rebalance(args) => moves::rebalance(self, &args),
             Parsed::Add(args) => add::run(self, &args),
@@ -68,6 +68,14 @@ impl Ctl<'_> {
             },
             Parsed::Versions(args) => versions::run(self, &args),
             Parsed::Share(args) => share::run(self, &args),
+            Parsed::UserAdd(args) => self.user_add(&args),
+            Parsed::UserLs(_) => self.user_ls(),
+            Parsed::UserPassword(args) => self.user_password(&args),
+            Parsed::UserRole(args) => self.user_role(&args.words),
+            Parsed::UserRm(args) => self.revoke("users", &args.name),
+            Parsed::TokenAdd(args) => self.token_add(&args),
+            Parsed::TokenLs(_) => self.token_ls(),
+            Parsed::TokenRm(args) => self.revoke("tokens", &args.name),
             Parsed::PinAdd(args) => self.pin_add(&args),
             Parsed::PinRm(args) => self.pin_rm(&args),
             Parsed::PinUpdate(args) => self.pin_update(&args),
@@ -149,7 +157,26 @@ impl Ctl<'_> {
         let id = self.board(peer)?;
         let mut query = Query::default();
         query.switch("stolen", stolen);
-        self.client.call(&Method::DELETE, &query.on(&format!("/peers/{id}"))).map(drop)
+        let path = query.on(&format!("/peers/{id}"));
+        match stolen {
+            true => self.change_keys(&Method::DELETE, &path),
+            false => self.client.call(&Method::DELETE, &path).map(drop),
+        }
+    }
+
+    /// Makes a call that replaces the cluster's keys, and says what that means for people.
+    fn change_keys(&self, method: &Method, path: &str) -> Outcome {
+        let has_users =
+            self.client.ask::<Vec<Value>>(&Method::GET, "/users").is_ok_and(|(all, _)| !all.is_empty());
+        self.client.call(method, path)?;
+        if has_users {
+            writeln!(
+                std::io::stderr(),
+                "Everyone has to sign in again. Remove the cluster's old certificate authority from your devices, and \
+                 install the new one from the page."
+            )?;
+        }
+        Ok(())
     }
 
     /// Whether to wait, and for what.

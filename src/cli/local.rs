@@ -10,7 +10,7 @@ use super::failure::{Failure, Outcome};
 use super::globals::Globals;
 use super::output::Encoding;
 use super::questions::{ask, must_agree, token, yes};
-use super::{doctor, manual, secrets, service, state};
+use super::{doctor, manual, migrate, open, secrets, service, state};
 use crate::api::own::OwnApi;
 use crate::config::init::{self, InitOptions, Ports};
 use crate::config::{self, Config, Env, Folder, NotificationsSection, Secret, SwarmKey};
@@ -83,16 +83,8 @@ pub fn run(face: Face, globals: &Globals, command: Parsed, encoding: Encoding) -
             daemon(args.stats, options)
         }
         Parsed::Invite(args) => super::invite::run(&folder, &args, encoding),
-        Parsed::Open(_) => {
-            let changes = daemon::open(&folder)?;
-            if changes.is_empty() {
-                writeln!(std::io::stderr(), "other machines can already reach this peer")?;
-            }
-            for change in changes {
-                writeln!(std::io::stdout(), "{change}")?;
-            }
-            Ok(())
-        }
+        Parsed::Open(args) => open::open(&folder, &args),
+        Parsed::Close(_) => open::close(&folder),
         Parsed::SwarmKey(args) => swarm_key(&folder, &args),
         Parsed::Notify(args) if args.deliver => {
             Ok(notices::deliver(std::io::stdin().lock(), std::io::stdout().lock())?)
@@ -108,7 +100,10 @@ pub fn run(face: Face, globals: &Globals, command: Parsed, encoding: Encoding) -
             }
             Ok(())
         }
-        Parsed::ConfigUpgrade(args) => super::config::upgrade(&folder, args.dry_run),
+        Parsed::ConfigUpgrade(args) if args.users => migrate::run(&folder, args.dry_run),
+        Parsed::ConfigUpgrade(args) => {
+            super::config::upgrade(&folder, args.dry_run).and(migrate::offer(&folder))
+        }
         Parsed::ConfigCheck(_) => super::config::check(&folder),
         Parsed::ConfigSet(args) => super::config::set(&folder, &args),
         Parsed::ConfigKeys(args) => super::config::explain(args.prefix.as_deref(), args.markdown),

@@ -49,8 +49,10 @@ mod import;
 mod invite;
 mod local;
 mod look;
+mod migrate;
 mod moves;
 mod named;
+mod open;
 mod pinning;
 mod questions;
 mod recover;
@@ -61,6 +63,7 @@ mod share;
 mod since;
 mod state;
 mod upload;
+mod users;
 mod versions;
 
 use crate::clock::Timestamp;

@@ -94,6 +94,7 @@ mod tests {
             version: "0.7.0".into(),
             certificate_ends: None,
             undelivered: String::new(),
+            failed_logins: None,
             drained: name == "shed",
         }
     }

@@ -28,6 +28,11 @@ pub(super) fn token(word: Option<&str>) -> Outcome<String> {
     Ok(token)
 }
 
+/// Whether a person sees questions and can answer them.
+pub(super) fn is_attended() -> bool {
+    std::io::stdin().is_terminal() && std::io::stdout().is_terminal()
+}
+
 /// Asks for one line; `None` at the end of the input.
 pub(super) fn ask(question: &str) -> Result<Option<String>> {
     let mut out = std::io::stdout();

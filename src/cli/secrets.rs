@@ -1,11 +1,11 @@
-//! Secrets that people bring: the password of `pinfold hash-password`, the token of `pinfold join`.
+//! Secrets that people bring: passwords, and the token of `pinfold join`.
 //!
 //! They come from standard input, not from the command line, where every user of the machine could read them and the shell
 //! keeps them. A person is asked, and does not see what is typed.
 
-use super::failure::Outcome;
+use super::failure::{Failure, Outcome};
 use crate::error::Error;
-use crate::input::text;
+use crate::input::{login, text};
 use crate::password::{Hashed, MAX_PASSWORD};
 use rustix::termios::{self, LocalModes, OptionalActions, Termios};
 use std::io::{BufRead, IsTerminal, Read, Write};
@@ -16,6 +16,28 @@ pub(super) fn hash_password() -> Outcome {
     let hashed = Hashed::new(&password)?;
     writeln!(std::io::stdout(), "{}", hashed.to_text())?;
     Ok(())
+}
+
+/// A user's new password. A person types it twice, and gets further tries.
+pub(super) fn new_password(from_stdin: bool) -> Outcome<String> {
+    const TRIES: usize = 3;
+    if from_stdin {
+        return Ok(login::password(&line("Password", MAX_PASSWORD)?)?);
+    }
+    if !std::io::stdin().is_terminal() {
+        return Err(Failure::Usage(
+            "there is no terminal to ask for the password on: use --password-stdin".into(),
+        ));
+    }
+    for _ in 0..TRIES {
+        let typed = line("New password", MAX_PASSWORD)?;
+        match login::password(&typed) {
+            Ok(password) if line("Same password again", MAX_PASSWORD)? == typed => return Ok(password),
+            Ok(_) => writeln!(std::io::stderr(), "the passwords differ: try again")?,
+            Err(error) => writeln!(std::io::stderr(), "{error}")?,
+        }
+    }
+    Err(Error::invalid("no password was set: run the command again").into())
 }
 
 /// One line of standard input, which is asked for on a terminal. `what` is a word of the question, with a capital letter.

@@ -86,10 +86,15 @@ impl Service<'_> {
                 self.open()?;
                 self.become_owner()
             }
-            Parsed::Open(_) if self.is_managed() => match self.open()? {
-                true => Ok(()),
-                false => Ok(writeln!(std::io::stderr(), "other machines can already reach this peer")?),
-            },
+            Parsed::Open(args) if self.is_managed() => {
+                // Only the ports between boards need root's restart; the running peer opens the page by itself.
+                let is_done = self.open()? && *args == commands::Open::default() && !questions::is_attended();
+                if is_done {
+                    Ok(())
+                } else {
+                    self.become_owner()
+                }
+            }
             Parsed::StateExport(commands::StateExport { file: Some(name) }) => {
                 let file = File::create(name).context(format!("writing {name}"))?;
                 let mut export = self.as_owner(["state", "export"]);

@@ -1,11 +1,12 @@
 //! `share`: links that show something to whoever has them, until they end or are taken back.
 
-use super::client::Query;
+use super::client::{Client, Query};
 use super::commands;
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
 use super::output::Encoding;
 use super::text::plain;
+use crate::advice::here;
 use crate::types::Link;
 use hyper::Method;
 use std::io::Write;
@@ -17,7 +18,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Share) -> Outcome {
         ["ls"] => {
             let client = ctl.client;
             ctl.list::<Link>("/links", |link| {
-                let (until, address) = (link.until.plain(), client.address(&link.path));
+                let (until, address) = (link.until.plain(), url(client, link));
                 format!("{} | {} until {until}\n  > {}\n", plain(&link.id), shown(link), plain(&address))
             })
         }
@@ -26,6 +27,11 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Share) -> Outcome {
         [word] => give(ctl, args, word),
         _ => Err(Failure::Usage("`share` takes a name or CID, `ls`, or `rm` and an ID".into())),
     }
+}
+
+/// From another machine, the address that reached the board is one that works there.
+fn url(client: &Client, link: &Link) -> String {
+    link.url.clone().filter(|_| client.is_this_machine()).unwrap_or_else(|| client.address(&link.path))
 }
 
 fn shown(link: &Link) -> String {
@@ -48,17 +54,15 @@ fn give(ctl: &mut Ctl<'_>, args: &commands::Share, word: &str) -> Outcome {
     if ctl.out.encoding == Encoding::Json {
         return ctl.out.json(&value);
     }
-    ctl.out.text(&format!("{}\n", plain(&ctl.client.address(&link.path))))?;
+    ctl.out.text(&format!("{}\n", plain(&url(ctl.client, &link))))?;
     ctl.out.flush()?;
-    let here = if ctl.client.is_this_machine() {
-        " Others can open it at this board's network address, if the API listens there \
-         (api.restapi.http_listen_multiaddress)."
-    } else {
-        ""
+    let closed = match link.url.is_none() && ctl.client.is_this_machine() {
+        true => here(" So far it works only on this machine: run `pinfold open`, then `share ls` shows its address for others."),
+        false => String::new(),
     };
     writeln!(
         std::io::stderr(),
-        "Anyone with this link can see {} until {}; `share rm {}` revokes it.{here}",
+        "Anyone with this link can see {} until {}; `share rm {}` revokes it.{closed}",
         shown(&link),
         link.until.plain(),
         plain(&link.id)

@@ -273,6 +273,7 @@ pub const COMMANDS: &[Command] = &[
     Join::COMMAND,
     Invite::COMMAND,
     Open::COMMAND,
+    Close::COMMAND,
     SwarmKey::COMMAND,
     Doctor::COMMAND,
     HashPassword::COMMAND,
@@ -317,6 +318,20 @@ pub const COMMANDS: &[Command] = &[
     Ls::COMMAND,
     Versions::COMMAND,
     Share::COMMAND,
+    group(
+        "user",
+        Faces::P,
+        Side::Client,
+        "Manages who may sign in",
+        &[UserAdd::COMMAND, UserLs::COMMAND, UserPassword::COMMAND, UserRole::COMMAND, UserRm::COMMAND],
+    ),
+    group(
+        "token",
+        Faces::P,
+        Side::Client,
+        "Manages tokens for programs",
+        &[TokenAdd::COMMAND, TokenLs::COMMAND, TokenRm::COMMAND],
+    ),
     group(
         "pin",
         Faces::PC,

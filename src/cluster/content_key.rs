@@ -11,6 +11,7 @@ use crate::config::ContentKeys;
 use crate::error::{Error, Result};
 use crate::net::rpc::{Method, Rpc};
 use crate::net::Key;
+use crate::random;
 use crate::runtime;
 use crate::state::{
     came_as_witness, content_key, content_mark, invitations, version, Command, Member, Trust,
@@ -76,9 +77,7 @@ impl Cluster {
         if self.cluster_version() < version::OWN_KEYS {
             return Ok(());
         }
-        let mut key = Key::default();
-        getrandom::fill(&mut key)
-            .map_err(|e| Error::io(format!("cannot get random bytes for a content key: {e}")))?;
+        let key: Key = random::bytes()?;
         // Kept before anybody counts on it.
         let keys = self.content_keys();
         runtime::unblock(move || keys.keep(key)).await?;

@@ -63,6 +63,8 @@ pub(super) fn start(cluster: &Cluster) -> Vec<smol::Task<()>> {
         runtime::spawn(super::version::agree(cluster.clone())),
         runtime::spawn(super::repin::lead(cluster.clone())),
         runtime::spawn(super::repin::tell_away(cluster.clone())),
+        runtime::spawn(super::vault::follow(cluster.clone())),
+        runtime::spawn(super::users::replicate_usage(cluster.clone())),
         runtime::spawn(super::twins::watch(cluster.clone())),
         runtime::spawn(super::whereabouts::search(cluster.clone())),
     ];
@@ -263,6 +265,7 @@ impl Cluster {
             speaks: version::SPOKEN,
             told: self.inner.told.lock().clone(),
             certificate_ends: *self.inner.certificate_ends.lock(),
+            failed_logins: self.accounts().failures.alarm(),
             undelivered: self.inner.undelivered.lock().clone(),
             ..Ping::default()
         };

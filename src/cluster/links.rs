@@ -1,12 +1,12 @@
 //! Links to give away: made, listed, taken back, and opened by whoever has one.
 
-use super::requests::new_id;
 use super::Cluster;
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::input::content::ContentPath;
 use crate::input::raw;
 use crate::net::Key;
+use crate::random;
 use crate::state::{links, Command, LinkChange, ShareLink};
 use crate::types;
 use data_encoding::BASE32_NOPAD_NOCASE as BASE32;
@@ -29,6 +29,7 @@ impl Cluster {
         types::Link {
             id: format!("{:016x}", link.id),
             path: format!("/shared/{}", word(link.id, secret)),
+            url: None,
             cid: link.cid.to_string(),
             inside: link.path.clone(),
             name: link.name.clone(),
@@ -51,7 +52,7 @@ impl Cluster {
         let names: Vec<String> = what.names.iter().map(|name| raw::text(name)).collect();
         let made = Timestamp::now().trunc();
         let link =
-            ShareLink { id: new_id()?, cid, path: names.join("/"), name, made, until: made.plus(life) };
+            ShareLink { id: random::id()?, cid, path: names.join("/"), name, made, until: made.plus(life) };
         self.inner.consensus.propose(Command::Link(LinkChange::Give(link.clone()))).await?;
         Ok(self.shown_link(&link, &secret))
     }

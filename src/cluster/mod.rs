@@ -40,6 +40,8 @@ mod telling;
 mod time;
 mod trust;
 mod twins;
+mod users;
+mod vault;
 mod version;
 mod versions;
 mod whereabouts;
@@ -59,6 +61,7 @@ pub use standing::{RequestStatus, Stand};
 pub use trust::{Door, Introduction, Welcome};
 pub use witness::join as join_as_witness;
 
+use crate::accounts::Accounts;
 use crate::clock::Timestamp;
 use crate::config::ContentKeys;
 pub use crate::consensus::journal::Expired;
@@ -153,6 +156,7 @@ pub struct Parts {
     pub consensus: Consensus,
     /// The replicated state, for reading.
     pub state: Arc<dyn StateStore>,
+    pub accounts: Arc<Accounts>,
     pub tracker: Tracker,
     /// This peer's IPFS node.
     pub ipfs: Arc<dyn Ipfs>,
@@ -186,6 +190,7 @@ struct Inner {
     followers: following::Followers,
     tasks: Mutex<Vec<smol::Task<()>>>,
     lanes: amend::Lanes,
+    proposed: vault::Proposed,
 }
 
 impl std::ops::Deref for Inner {
@@ -215,6 +220,7 @@ impl Cluster {
                 followers: following::Followers::default(),
                 tasks: Mutex::new(Vec::new()),
                 lanes: amend::Lanes::default(),
+                proposed: vault::Proposed::default(),
             }),
         };
         rpc::answer(&cluster);
@@ -250,6 +256,10 @@ impl Cluster {
             return Ok(());
         }
         Err(Error::conflict("this peer is configured to be in follower mode. Write operations are disabled"))
+    }
+
+    pub fn accounts(&self) -> &Arc<Accounts> {
+        &self.inner.accounts
     }
 
     pub fn consensus(&self) -> &Consensus {

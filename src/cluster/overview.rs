@@ -29,6 +29,8 @@ pub enum Concern {
     Full,
     /// A certificate ends, or has ended.
     Certificate,
+    /// Many logins failed in a row.
+    Logins,
     /// Content was removed because its time was over.
     Expired,
     /// A board cannot deliver its notices.
@@ -168,6 +170,14 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
             false => format!("the certificate of {name} expires on {day} UTC: renew it before then"),
         };
         add(Concern::Certificate, &member.peer, what, "doctor");
+    }
+    for member in &health.members {
+        let Some(failed) = &member.failed_logins else { continue };
+        let what = format!(
+            "{} saw {failed}: someone is guessing, or a device has outdated credentials",
+            member.label()
+        );
+        add(Concern::Logins, &member.peer, what, "doctor");
     }
     match health.members.len() {
         1 => add(

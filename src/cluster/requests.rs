@@ -2,7 +2,8 @@
 
 use super::{Cluster, PinOptions};
 use crate::clock::Timestamp;
-use crate::error::{Error, Result};
+use crate::error::Result;
+use crate::random;
 use crate::state::{Command, Pin, PinRequest, RequestChange, RequestId};
 use cid::Cid;
 
@@ -28,7 +29,7 @@ impl Cluster {
             None => pin = self.placed(pin, None, &[]).await?,
         }
         let request = PinRequest {
-            id: new_id()?,
+            id: random::id()?,
             name: options.name.clone(),
             metadata: options.metadata.clone(),
             created: Timestamp::now(),
@@ -61,11 +62,4 @@ impl Cluster {
         self.check_writable()?;
         self.inner.consensus.propose(Command::Request(RequestChange::End(which))).await.map(drop)
     }
-}
-
-/// An id that nothing else of its kind has, but for one chance in 2^64.
-pub(super) fn new_id() -> Result<u64> {
-    let mut random = [0; 8];
-    getrandom::fill(&mut random).map_err(|e| Error::io(format!("cannot get random bytes for an id: {e}")))?;
-    Ok(u64::from_le_bytes(random).max(1))
 }

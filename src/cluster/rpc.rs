@@ -3,8 +3,8 @@
 //! Only joining and founding are open to whoever got through the secret; everything else is for members.
 
 use super::{
-    add, amend, clocks, content_key, holding, joining, peers, repin, repos, status, telling, whereabouts,
-    witness, Cluster,
+    add, amend, clocks, content_key, holding, joining, peers, repin, repos, status, telling, vault,
+    whereabouts, witness, Cluster,
 };
 use crate::error::{Error, Result};
 use crate::net::rpc::Answers;
@@ -34,6 +34,7 @@ pub(super) fn answer(cluster: &Cluster) {
         repos::answers,
         status::answers,
         telling::answers,
+        vault::answers,
         whereabouts::answers,
         witness::answers,
     ] {

@@ -14,6 +14,7 @@ use crate::net::rpc::Method;
 use crate::net::HostEvent;
 use crate::runtime::{self, Backoff};
 use crate::state::codec::cut;
+use crate::types::FailedLogins;
 use libp2p::PeerId;
 use std::time::{Duration, Instant};
 
@@ -169,6 +170,13 @@ impl Cluster {
 
     pub(super) fn undelivered(&self, member: &PeerId) -> String {
         self.inner.readings.lock().last_ping(member).map_or_else(String::new, |ping| ping.undelivered)
+    }
+
+    pub(super) fn failed_logins(&self, member: &PeerId) -> Option<FailedLogins> {
+        match *member == self.inner.me {
+            true => self.accounts().failures.alarm(),
+            false => self.inner.readings.lock().last_ping(member)?.failed_logins,
+        }
     }
 
     /// The other members that run and send notices, with what those have told.

@@ -12,6 +12,7 @@ use crate::clock::Timestamp;
 use crate::consensus::{Consensus, WeakConsensus};
 use crate::error::{Error, Kind, Result};
 use crate::net::{Key, Keys, Porter};
+use crate::random;
 use crate::state::codec::cut;
 use crate::state::{invitations, membership_key, version, Command, Guest, Invitation, Member, Trust};
 use crate::store::StateStore;
@@ -138,9 +139,7 @@ impl Cluster {
         if !can || membership_key(&*self.inner.state)?.is_some() {
             return Ok(());
         }
-        let mut key = Key::default();
-        getrandom::fill(&mut key)
-            .map_err(|e| Error::io(format!("cannot get random bytes for a key: {e}")))?;
+        let key: Key = random::bytes()?;
         self.inner.consensus.propose(Command::Trust(Trust::MembershipKey(key))).await.map(drop)
     }
 
@@ -153,12 +152,9 @@ impl Cluster {
         if life.is_zero() || life > MAX_LIFE {
             return Err(Error::invalid("an invitation must be valid for between a second and a year"));
         }
-        let mut id = [0; 8];
-        getrandom::fill(&mut id)
-            .map_err(|e| Error::io(format!("cannot get random bytes for an invitation: {e}")))?;
         let made = Timestamp::now().trunc();
         let new = Invitation {
-            id: u64::from_be_bytes(id).max(1),
+            id: random::id()?,
             made,
             until: made.plus(life),
             boards,
@@ -203,21 +199,21 @@ impl Cluster {
         self.inner.consensus.propose(Command::Trust(Trust::Withdraw(id))).await.map(drop)
     }
 
-    /// Gives the cluster another secret, which its members learn from each other, and nobody else; and its content another
-    /// key.
+    /// Gives the cluster another secret, which its members learn from each other, and nobody else; its content another
+    /// key; and its boards another certificate authority.
     ///
     /// # Errors
     /// [`Kind::Unavailable`] until every member runs a pinfold that can, or without a majority.
     pub async fn change_secret(&self) -> Result<()> {
         let from = self.secret()?;
-        let mut to = Key::default();
-        getrandom::fill(&mut to)
-            .map_err(|e| Error::io(format!("cannot get random bytes for a secret: {e}")))?;
+        let to: Key = random::bytes()?;
         let renewed = self.renew_content_key().await;
         self.inner.consensus.propose(Command::Trust(Trust::ChangeSecret { from, to })).await?;
         log::info!(target: "cluster", "the cluster secret was changed");
-        renewed.map_err(|error| {
-            let left = "the secret was changed, but not the content key: run `pinfold change-secret` again";
+        // Whoever had the old secret from a board's folder has the authority's key too.
+        let replaced = self.replace_authority().await;
+        renewed.and(replaced).map_err(|error| {
+            let left = "the secret was changed, but not all other keys: run `pinfold change-secret` again";
             Error::new(error.kind(), here(format!("{left} ({error})")))
         })
     }

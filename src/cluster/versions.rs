@@ -5,11 +5,11 @@
 //! older versions stay pinned, and the leader gives them up when there are too many or they are too old, and the present one
 //! has its copies.
 
-use super::requests::new_id;
 use super::{Cluster, RequestStatus};
 use crate::advice::here;
 use crate::clock::Timestamp;
 use crate::error::{Error, Kind, Result};
+use crate::random;
 use crate::state::{holder, version, Command, Pin, PinRequest, RequestChange, RequestId};
 use crate::types::ContentVersion;
 use cid::Cid;
@@ -101,13 +101,13 @@ impl Cluster {
     /// [`Kind::Conflict`] when somebody was faster.
     pub(super) async fn replace(&self, mut pin: Pin, expected: Option<RequestId>) -> Result<()> {
         pin.requests = vec![PinRequest {
-            id: new_id()?,
+            id: random::id()?,
             name: pin.name.clone(),
             metadata: pin.metadata.clone(),
             created: Timestamp::now(),
             replaced: Timestamp::ZERO,
         }];
-        let change = RequestChange::Replace { pin: Box::new(pin), expected, adopted: new_id()? };
+        let change = RequestChange::Replace { pin: Box::new(pin), expected, adopted: random::id()? };
         self.inner.consensus.propose(Command::Request(change)).await.map(drop)
     }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 pub enum Admits {
     /// Boards of this cluster.
     Boards,
-    /// Users with a password of the section. Where it has none, programs of this machine; those of others only if
+    /// Users and tokens. Where the section requires no login, programs of this machine; those of others only if
     /// `open_to_network` says so.
     Users,
     /// The same, but without a password whoever reaches it: there is nothing to command.
@@ -27,11 +27,36 @@ impl Admits {
         match self {
             Admits::Boards => "boards of this cluster",
             Admits::Users => {
-                "users with a password; if none is set, every program on this machine, and on others with `open_to_network`"
+                "users and tokens; unless a login is required, every program on this machine, and on others with `open_to_network`"
             }
-            Admits::Readers => "users with a password; if none is set, anyone who can reach the port",
+            Admits::Readers => "users and tokens; unless a login is required, anyone who can reach the port",
         }
     }
+}
+
+/// Who has to log in at a door.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Login {
+    Nobody,
+    OtherMachines,
+    Everyone,
+}
+
+/// The keys of a section that decide its [`Login`].
+pub(super) struct LoginKeys<'c> {
+    pub(super) users: &'c mut Credentials,
+    pub(super) open_to_users: &'c mut bool,
+    pub(super) require_login: &'c mut bool,
+}
+
+macro_rules! login_keys {
+    ($section:expr) => {
+        $section.map(|section| LoginKeys {
+            users: &mut section.basic_auth_credentials,
+            open_to_users: &mut section.open_to_users,
+            require_login: &mut section.require_login,
+        })
+    };
 }
 
 pub struct Door {
@@ -47,12 +72,15 @@ pub struct Door {
     /// Whether a peer does not start without it. Another program may have taken the port since the last start: that must not
     /// keep a board from its content.
     pub is_needed: bool,
+    /// Whether `pinfold open` opens it to users.
+    pub for_people: bool,
     /// A word for it.
     pub name: &'static str,
     /// What it is for; `ADDRESS` stands for where it is.
     pub purpose: &'static str,
     addresses: fn(&mut Config) -> Option<&mut Vec<Multiaddr>>,
     api: fn(&Config) -> Option<Api<'_>>,
+    pub(super) login_keys: fn(&mut Config) -> Option<LoginKeys<'_>>,
 }
 
 /// All of them, in the order in which they are opened and told.
@@ -64,10 +92,12 @@ pub static DOORS: [Door; 7] = [
         admits: Admits::Boards,
         on_witness: true,
         is_needed: true,
+        for_people: false,
         name: "cluster",
         purpose: "traffic between the boards",
         addresses: |config| Some(&mut config.cluster.listen_multiaddress),
         api: |_| None,
+        login_keys: |_| None,
     },
     Door {
         section: "api.restapi",
@@ -76,10 +106,12 @@ pub static DOORS: [Door; 7] = [
         admits: Admits::Users,
         on_witness: true,
         is_needed: true,
+        for_people: true,
         name: "API",
         purpose: "for commands and programs, and a page for your browser",
         addresses: |config| Some(&mut config.restapi.as_mut()?.http_listen_multiaddress),
         api: |config| config.restapi.as_ref().map(Api::Rest),
+        login_keys: |config| login_keys!(config.restapi.as_mut()),
     },
     Door {
         section: "api.ipfsproxy",
@@ -88,10 +120,12 @@ pub static DOORS: [Door; 7] = [
         admits: Admits::Users,
         on_witness: false,
         is_needed: true,
+        for_people: false,
         name: "IPFS",
         purpose: "the proxy: `ipfs --api ADDRESS` pins in the cluster",
         addresses: |config| Some(&mut config.ipfsproxy.as_mut()?.listen_multiaddress),
         api: |config| config.ipfsproxy.as_ref().map(Api::Proxy),
+        login_keys: |config| login_keys!(config.ipfsproxy.as_mut()),
     },
     Door {
         section: "api.gateway",
@@ -100,10 +134,12 @@ pub static DOORS: [Door; 7] = [
         admits: Admits::Users,
         on_witness: false,
         is_needed: false,
+        for_people: true,
         name: "gateway",
         purpose: "files for browsers, each at /ipfs/CID",
         addresses: |config| Some(&mut config.gateway.as_mut()?.http_listen_multiaddress),
         api: |config| config.gateway.as_ref().map(Api::Gateway),
+        login_keys: |config| login_keys!(config.gateway.as_mut()),
     },
     Door {
         section: "api.pinsvcapi",
@@ -112,10 +148,12 @@ pub static DOORS: [Door; 7] = [
         admits: Admits::Users,
         on_witness: true,
         is_needed: false,
+        for_people: true,
         name: "pinning",
         purpose: "for `ipfs pin remote` and programs like it",
         addresses: |config| Some(&mut config.pinsvcapi.as_mut()?.http_listen_multiaddress),
         api: |config| config.pinsvcapi.as_ref().map(Api::Pinning),
+        login_keys: |config| login_keys!(config.pinsvcapi.as_mut()),
     },
     Door {
         section: "observations.metrics",
@@ -124,6 +162,7 @@ pub static DOORS: [Door; 7] = [
         admits: Admits::Readers,
         on_witness: true,
         is_needed: false,
+        for_people: false,
         name: "metrics",
         purpose: "for Prometheus, at /metrics",
         addresses: |config| {
@@ -134,6 +173,7 @@ pub static DOORS: [Door; 7] = [
             let section = &config.observations.metrics;
             section.enable_stats.then_some(Api::Figures(section))
         },
+        login_keys: |config| login_keys!(Some(&mut config.observations.metrics)),
     },
     Door {
         section: "ipfs_connector.embedded",
@@ -142,6 +182,7 @@ pub static DOORS: [Door; 7] = [
         admits: Admits::Boards,
         on_witness: false,
         is_needed: true,
+        for_people: false,
         name: "content",
         purpose: "content, exchanged between the boards",
         addresses: |config| match &mut config.ipfs {
@@ -149,6 +190,7 @@ pub static DOORS: [Door; 7] = [
             IpfsSection::Http(_) => None,
         },
         api: |_| None,
+        login_keys: |_| None,
     },
 ];
 
@@ -165,7 +207,7 @@ impl Door {
 }
 
 /// What answers behind a door that speaks HTTP, with its section of service.json.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Api<'c> {
     Rest(&'c RestApiConfig),
     Proxy(&'c IpfsProxyConfig),
@@ -183,7 +225,9 @@ pub struct HttpDoor<'c> {
     /// Its certificate; empty without TLS.
     pub ssl_cert_file: &'c str,
     pub ssl_key_file: &'c str,
-    /// Who may ask.
+    pub open_to_users: bool,
+    require_login: bool,
+    /// Who may ask besides the cluster's users.
     pub users: &'c Credentials,
     /// Those of them who may only read.
     pub read_only_users: &'c [String],
@@ -243,6 +287,8 @@ impl<'c> HttpDoor<'c> {
                 listen: &section.http_listen_multiaddress,
                 ssl_cert_file: &section.ssl_cert_file,
                 ssl_key_file: &section.ssl_key_file,
+                open_to_users: section.open_to_users,
+                require_login: section.require_login,
                 users: &section.basic_auth_credentials,
                 read_only_users: &section.read_only_users,
                 open_to_network: section.open_to_network,
@@ -256,6 +302,8 @@ impl<'c> HttpDoor<'c> {
                 listen: &section.listen_multiaddress,
                 ssl_cert_file: "",
                 ssl_key_file: "",
+                open_to_users: section.open_to_users,
+                require_login: section.require_login,
                 users: &section.basic_auth_credentials,
                 read_only_users: &[],
                 open_to_network: section.open_to_network,
@@ -269,6 +317,8 @@ impl<'c> HttpDoor<'c> {
                 listen: &section.http_listen_multiaddress,
                 ssl_cert_file: &section.ssl_cert_file,
                 ssl_key_file: &section.ssl_key_file,
+                open_to_users: section.open_to_users,
+                require_login: section.require_login,
                 users: &section.basic_auth_credentials,
                 read_only_users: &[],
                 open_to_network: section.open_to_network,
@@ -283,6 +333,8 @@ impl<'c> HttpDoor<'c> {
                 listen: &section.prometheus_endpoint,
                 ssl_cert_file: &section.ssl_cert_file,
                 ssl_key_file: &section.ssl_key_file,
+                open_to_users: section.open_to_users,
+                require_login: section.require_login,
                 users: &section.basic_auth_credentials,
                 read_only_users: &[],
                 open_to_network: true,
@@ -295,6 +347,29 @@ impl<'c> HttpDoor<'c> {
         }
     }
 
+    pub fn login(&self) -> Login {
+        match (self.require_login || self.users.is_set(), self.open_to_users) {
+            (true, _) => Login::Everyone,
+            (false, true) => Login::OtherMachines,
+            (false, false) => Login::Nobody,
+        }
+    }
+
+    /// Whether it shows a certificate that the cluster issues.
+    pub fn issued_tls(&self) -> bool {
+        self.open_to_users && !self.tls()
+    }
+
+    /// How other machines talk to it.
+    pub fn scheme(&self) -> &'static str {
+        if self.tls() || self.issued_tls() {
+            "https"
+        } else {
+            "http"
+        }
+    }
+
+    /// Whether it has a certificate of the owner's, and so accepts nothing but TLS.
     pub fn tls(&self) -> bool {
         !self.ssl_cert_file.is_empty()
     }

@@ -294,8 +294,13 @@ section! {
         id: String = String::new(), Optional, NoEffect("the API is served over TCP only");
         /// Private key of the API over libp2p.
         private_key: Hidden = Hidden::default(), Optional, NoEffect("the API is served over TCP only");
-        /// Users and passwords (plain, or hashed by `pinfold hash-password`); null: no password is required.
+        /// Users of this section only, with passwords (plain, or hashed by `pinfold hash-password`); implies require_login.
         basic_auth_credentials: Credentials = Credentials::default();
+        /// Let other machines in only with a user or token, and only over TLS, with a certificate from the cluster unless one
+        /// is configured. Nothing changes for programs on this machine.
+        open_to_users: bool = false, Optional;
+        /// Require a user or token from everyone, also from programs on this machine.
+        require_login: bool = false, Optional;
         /// Users of this section who may only read; those listed in api.restapi may only read on every API.
         read_only_users: Vec<String> = Vec::new(), Optional, List;
         /// File for the access log; empty: the daemon's log.
@@ -357,8 +362,13 @@ section! {
         ssl_cert_file: String = String::new(), Optional;
         /// Private key (PEM), relative to the folder.
         ssl_key_file: String = String::new(), Optional;
-        /// Users and passwords (plain, or hashed by `pinfold hash-password`); null: no password is required.
+        /// Users of this section only, with passwords (plain, or hashed by `pinfold hash-password`); implies require_login.
         basic_auth_credentials: Credentials = Credentials::default(), Optional;
+        /// Let other machines in only with a user or token, and only over TLS, with a certificate from the cluster unless one
+        /// is configured. Nothing changes for programs on this machine.
+        open_to_users: bool = false, Optional;
+        /// Require a user or token from everyone, also from programs on this machine.
+        require_login: bool = false, Optional;
         /// Let other machines in without a password: anyone who can reach the port can read all content whose CID they
         /// know.
         open_to_network: bool = false, Optional;
@@ -408,8 +418,13 @@ section! {
         extract_headers_ttl: Duration = secs(300), Optional, Zero;
         /// Let other machines in without a password: anyone who can reach the port can pin and unpin.
         open_to_network: bool = false, Optional;
-        /// Users and passwords (plain, or hashed by `pinfold hash-password`); null: no password is required.
+        /// Users of this section only, with passwords (plain, or hashed by `pinfold hash-password`); implies require_login.
         basic_auth_credentials: Credentials = Credentials::default(), Optional;
+        /// Let other machines in only with a user or token, and only over TLS, with a certificate from the cluster unless one
+        /// is configured. Nothing changes for programs on this machine.
+        open_to_users: bool = false, Optional;
+        /// Require a user or token from everyone, also from programs on this machine.
+        require_login: bool = false, Optional;
         /// Additional host names (without port) to accept while no password is required, for example behind your own
         /// reverse proxy; "*": any. IP addresses and local names are always accepted.
         allowed_hosts: Vec<String> = Vec::new(), Optional, List;
@@ -603,8 +618,13 @@ section! {
         ssl_cert_file: String = String::new(), Optional;
         /// Private key (PEM), relative to the folder.
         ssl_key_file: String = String::new(), Optional;
-        /// Users and passwords (plain, or hashed by `pinfold hash-password`); null: no password is required.
+        /// Users of this section only, with passwords (plain, or hashed by `pinfold hash-password`); implies require_login.
         basic_auth_credentials: Credentials = Credentials::default(), Optional;
+        /// Let other machines in only with a user or token, and only over TLS, with a certificate from the cluster unless one
+        /// is configured. Nothing changes for programs on this machine.
+        open_to_users: bool = false, Optional;
+        /// Require a user or token from everyone, also from programs on this machine.
+        require_login: bool = false, Optional;
         /// Additional host names (without port) to accept while only this machine can connect and no password is
         /// required; "*": any. IP addresses and local names are always accepted.
         allowed_hosts: Vec<String> = Vec::new(), Optional, List;

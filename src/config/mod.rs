@@ -39,6 +39,7 @@ mod swarm_key;
 mod token;
 mod unknown;
 mod upgrade;
+pub mod users;
 mod validate;
 
 #[cfg(test)]
@@ -46,7 +47,7 @@ pub(crate) mod tests;
 
 pub use address::{host_port, HostPort};
 pub use content_keys::{ContentKeys, Known as KnownContentKeys};
-pub use doors::{Admits, Api, Door, HttpDoor, HttpLimits, DOORS};
+pub use doors::{Admits, Api, Door, HttpDoor, HttpLimits, Login, DOORS};
 pub use env::Env;
 pub use file::MAX_FILE_BYTES;
 pub use folder::{Face, Folder, FolderLock, SERVICE_FOLDER};

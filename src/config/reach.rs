@@ -2,8 +2,8 @@
 //!
 //! The packaged service begins *closed*, on loopback, because installing a package is no wish to be reached. It is
 //! opened by the one who invites another board, or who joins another one's cluster. Both ports ask for the cluster's
-//! secret, so that opening them lets nobody in who has no token. The HTTP APIs are no part of this: they stay where
-//! they are.
+//! secret, so that opening them lets nobody in who has no token. The HTTP APIs are opened and closed
+//! separately ([`open_to_users`], [`close_to_users`]).
 
 use super::address::host_port;
 use super::keys::ClusterConfig;
@@ -17,6 +17,11 @@ use std::time::Duration;
 /// Whether an address leads to this machine only. What is not TCP is not listened to, and counts for neither side.
 pub fn is_local(address: &Multiaddr) -> bool {
     host_port(address).is_some_and(|at| at.is_loopback())
+}
+
+/// Whether other machines can reach an address.
+pub fn is_beyond(address: &Multiaddr) -> bool {
+    host_port(address).is_some_and(|at| !at.is_loopback())
 }
 
 /// Whether no other machine can reach the peer's cluster port.
@@ -50,18 +55,68 @@ pub fn open(config: &mut Config) -> Result<Vec<String>> {
     }
     let mut changes = Vec::new();
     for door in swarms() {
-        let addresses = door.addresses(config).into_iter().flatten();
-        for address in addresses.filter(|a| is_local(a)) {
-            let before = address.clone();
-            *address = moved(&before, Ipv4Addr::UNSPECIFIED, Ipv6Addr::UNSPECIFIED);
-            changes.push(format!("{}: {address} instead of {before}", door.path()));
-        }
+        changes.extend(widen(door, config));
     }
     if config.cluster.mdns_interval.is_zero() {
         config.cluster.mdns_interval = ClusterConfig::default().mdns_interval;
         changes.push("cluster.mdns_interval: looking for neighbours".into());
     }
     Ok(changes)
+}
+
+/// Opens the doors for people to the cluster's users on other machines.
+pub fn open_to_users(config: &mut Config) {
+    for door in DOORS.iter().filter(|door| door.for_people) {
+        let is_reachable = door.addresses(config).is_some_and(|all| all.iter().any(is_beyond));
+        // The page is what was asked for. Another door that the owner has opened keeps its clients.
+        if is_reachable && !door.is_needed {
+            continue;
+        }
+        if !is_reachable {
+            widen(door, config);
+        }
+        set_open_to_users(door, config, true);
+    }
+}
+
+/// Makes every door that admits users listen on this machine only. What was changed, line by line.
+pub fn close_to_users(config: &mut Config) -> Vec<String> {
+    let mut changes = Vec::new();
+    for door in DOORS.iter().filter(|door| door.admits == Admits::Users) {
+        changes.extend(rebind(door, config, is_beyond, Ipv4Addr::LOCALHOST, Ipv6Addr::LOCALHOST));
+        changes.extend(set_open_to_users(door, config, false));
+    }
+    changes
+}
+
+fn set_open_to_users(door: &Door, config: &mut Config, open: bool) -> Option<String> {
+    let was = std::mem::replace((door.login_keys)(config)?.open_to_users, open);
+    (was != open).then(|| format!("{}.open_to_users: {open}", door.section))
+}
+
+fn widen(door: &Door, config: &mut Config) -> Vec<String> {
+    rebind(door, config, is_local, Ipv4Addr::UNSPECIFIED, Ipv6Addr::UNSPECIFIED)
+}
+
+fn rebind(
+    door: &Door,
+    config: &mut Config,
+    which: fn(&Multiaddr) -> bool,
+    four: Ipv4Addr,
+    six: Ipv6Addr,
+) -> Vec<String> {
+    let Some(addresses) = door.addresses(config) else { return Vec::new() };
+    let mut changes = Vec::new();
+    for before in std::mem::take(addresses) {
+        let address = if which(&before) { moved(&before, four, six) } else { before.clone() };
+        if address != before {
+            changes.push(format!("{}: {address} instead of {before}", door.path()));
+        }
+        if !addresses.contains(&address) {
+            addresses.push(address);
+        }
+    }
+    changes
 }
 
 /// The doors of the peer-to-peer side.

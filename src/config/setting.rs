@@ -9,6 +9,7 @@
 
 use crate::clock;
 use crate::input::value;
+use crate::random;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use libp2p::multiaddr::Protocol;
 use libp2p::Multiaddr;
@@ -296,9 +297,7 @@ impl Secret {
     /// # Errors
     /// [`crate::Kind::Io`] when the system has no randomness to give.
     pub fn random() -> crate::Result<Self> {
-        let mut bytes = [0; SECRET_BYTES];
-        getrandom::fill(&mut bytes)
-            .map_err(|e| crate::Error::io(format!("cannot get random bytes for the secret: {e}")))?;
+        let bytes: [u8; SECRET_BYTES] = random::bytes()?;
         Ok(Secret(Some(bytes)))
     }
 

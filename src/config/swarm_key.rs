@@ -9,6 +9,7 @@ use super::{Config, ContentKeys, Folder, IpfsSection, Network, SECRET_BYTES};
 use crate::durable::write_new_private;
 use crate::error::{Context, Error, Result};
 use crate::input::text;
+use crate::random;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use sha2::{Digest, Sha256};
 use std::fmt;
@@ -38,9 +39,7 @@ impl fmt::Debug for SwarmKey {
 impl SwarmKey {
     /// A new random key.
     pub fn generate() -> Result<Self> {
-        let mut key = [0; SECRET_BYTES];
-        getrandom::fill(&mut key)
-            .map_err(|e| Error::internal(format!("cannot get random bytes for a swarm key: {e}")))?;
+        let key: [u8; SECRET_BYTES] = random::bytes()?;
         Ok(SwarmKey(key))
     }
 

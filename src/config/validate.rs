@@ -7,6 +7,7 @@ use super::address::{host_port, is_tcp, not_tcp};
 use super::keys::{AllocatorSection, DiskInformer, IpfsSection, NotificationsSection, RestApiConfig};
 use super::schema::{env_name, lookup};
 use super::setting::{ByteSize, Credentials, DiskMetric, Network};
+use super::Login;
 use super::{keys, Admits, Api, Config, HttpDoor};
 use crate::advice::elsewhere;
 use crate::clock::format_duration;
@@ -422,9 +423,9 @@ fn readers(section: &str, api: &RestApiConfig) -> Result<()> {
 
 /// Passwords that anybody on the way can read.
 fn unencrypted(config: &Config, warnings: &mut Vec<String>) {
-    // The proxy never speaks TLS, and says so itself.
-    let could = |http: &HttpDoor<'_>| !http.tls() && !matches!(http.api, Api::Proxy(_));
-    for http in config.http_doors().filter(|http| http.users.is_set() && could(http)) {
+    // The proxy says so itself.
+    let could = |http: &HttpDoor<'_>| http.scheme() == "http" && !matches!(http.api, Api::Proxy(_));
+    for http in config.http_doors().filter(|http| http.login() == Login::Everyone && could(http)) {
         if let Some(address) = beyond(http.listen) {
             warnings.push(format!(
                 "{} asks for passwords at \"{address}\" without TLS, so anyone on the network path can read them; \
@@ -640,7 +641,7 @@ pub(super) fn exposure(config: &Config, insecure_no_secret: bool) -> Result<()> 
             ));
         }
     }
-    let asks_nobody = |http: &HttpDoor<'_>| !http.users.is_set() && !http.open_to_network;
+    let asks_nobody = |http: &HttpDoor<'_>| http.login() == Login::Nobody && !http.open_to_network;
     for http in config.http_doors().filter(|http| http.door.admits == Admits::Users && asks_nobody(http)) {
         if let Some(address) = beyond(http.listen) {
             let (key, section) = (http.door.path(), http.door.section);

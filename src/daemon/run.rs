@@ -11,8 +11,9 @@ use super::{
     build, certificates, footprint, fresh, keys, legacy, name, nearby, notify, place, process, pulse, reach,
     say, scrub, DaemonOptions, RunMode, STOP_LIMIT,
 };
+use crate::accounts::Accounts;
 use crate::advice::here;
-use crate::api::{self, human, Server};
+use crate::api::{human, Doors};
 use crate::cluster::founding::Desk;
 use crate::cluster::{Cluster, Door, Parts};
 use crate::config::{self, init, Config, Env, Folder, FolderLock, Identity, IpfsSection};
@@ -28,6 +29,7 @@ use crate::runtime;
 use crate::state::{transfer, Pins};
 use crate::store::{self, rotate, LogStore, StateStore, Table};
 use crate::tracker::Tracker;
+use crate::types::OpenDoor;
 use libp2p::multiaddr::Protocol;
 use libp2p::PeerId;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -38,8 +40,6 @@ use std::time::{Duration, Instant};
 const HEALTH_INTERVAL: Duration = Duration::from_millis(500);
 /// Limit of the hand-over of leadership in a clean stop.
 const HAND_OVER_LIMIT: Duration = Duration::from_millis(1_500);
-/// How long running requests may finish in a clean stop.
-const DRAIN_LIMIT: Duration = Duration::from_millis(500);
 /// Limit of leaving the cluster in a stop that leaves, moving the content included: a third of what systemd grants.
 const LEAVE_LIMIT: Duration = Duration::from_secs(30);
 
@@ -110,8 +110,7 @@ struct Peer {
     ipfs: Arc<dyn Ipfs>,
     tracker: Tracker,
     cluster: Cluster,
-    /// What listens at each open door that speaks HTTP.
-    doors: Vec<(&'static config::Door, Vec<Server>)>,
+    doors: Arc<Doors>,
     damage: scrub::Damage,
     mounted: place::Mounted,
     _lock: FolderLock,
@@ -139,36 +138,6 @@ impl Membership for Members {
     fn is_starting(&self) -> bool {
         !self.complete.load(Ordering::Acquire)
     }
-}
-
-/// Opens every door that speaks HTTP.
-async fn open_doors(backend: &api::Backend<'_>) -> Result<Vec<(&'static config::Door, Vec<Server>)>> {
-    if backend.config.restapi.is_none() {
-        log::warn!(
-            target: "cluster",
-            "service.json has no section api.restapi, so commands cannot reach this peer: {}",
-            here("`pinfold config set api.restapi.http_listen_multiaddress=/ip4/127.0.0.1/tcp/9094` adds one")
-        );
-    }
-    let mut doors = Vec::new();
-    for http in backend.config.http_doors() {
-        let (door, section) = (http.door, http.door.section);
-        match api::open(&http, backend).await {
-            Ok(servers) => doors.push((door, servers)),
-            Err(error) if door.is_needed => return Err(error.context(section)),
-            Err(error) => {
-                let key = door.path();
-                let fix = match backend.config.variable(&key) {
-                    Some(variable) => format!("{variable}=/ip4/127.0.0.1/tcp/PORT moves it to another port"),
-                    None => {
-                        format!("`pinfold config set {key}=/ip4/127.0.0.1/tcp/PORT` moves it to another port")
-                    }
-                };
-                log::warn!(target: "service", "{section} stays off until the next start: {error}; {}", here(fix));
-            }
-        }
-    }
-    Ok(doors)
 }
 
 async fn start(options: &DaemonOptions) -> Result<Peer> {
@@ -297,6 +266,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
         rpc: rpc.clone(),
         consensus: consensus.clone(),
         state: state.clone(),
+        accounts: Arc::new(Accounts::open(folder.path(), state.clone())?),
         tracker: tracker.clone(),
         ipfs: ipfs.clone(),
         settings: build::settings(&config, &folder),
@@ -320,9 +290,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     runtime::spawn(scrub::watch(state.clone(), consensus.downgrade(), damage.clone())).detach();
     let place = folder.clone();
     let test_alert = Arc::new(move |message| notices::try_out(&place, message));
-    let backend =
-        api::Backend { config: &config, folder: &folder, cluster: &cluster, ipfs: &ipfs, test_alert };
-    let doors = open_doors(&backend).await?;
+    let doors = Doors::open(&config, &folder, &cluster, &ipfs, test_alert).await?;
     // A peer of a cluster without a majority serves reads and waits; only a joiner must be let in first.
     let patience = config.consensus.wait_for_leader_timeout;
     // Many may join at once, and each is sent the whole state.
@@ -432,17 +400,20 @@ impl Peer {
             say("  role    witness: it votes and holds no content");
         }
         for http in self.config.http_doors() {
-            let scheme = if http.tls() { "https" } else { "http" };
-            let open = self.doors.iter().filter(|(door, _)| door.section == http.door.section);
-            let addresses = open.flat_map(|(_, servers)| servers).flat_map(|server| match http.api {
+            let scheme = http.scheme();
+            let addresses = self.doors.with_server(http.door.section, |server| match http.api {
                 // Clients of IPFS are told so where it is.
                 config::Api::Proxy(_) => server.multiaddrs(),
                 _ => server.local_addrs().iter().map(|at| format!("{scheme}://{at}")).collect(),
             });
-            for address in addresses {
+            for address in addresses.into_iter().flatten() {
                 let purpose = http.door.purpose.replace("ADDRESS", &address);
                 say(format_args!("  {:<7} {address} ({purpose})", http.door.name));
             }
+        }
+        let page = self.doors.reachable().into_iter().find(OpenDoor::is_page);
+        if let Some(url) = page.iter().flat_map(OpenDoor::urls).next() {
+            say(format_args!("  page    {url} (from other devices)"));
         }
         for address in self.host.addresses() {
             say(format_args!("  cluster {}", address.with(Protocol::P2p(me))));
@@ -480,7 +451,7 @@ impl Peer {
         smol::future::or(async { Ending::Signal(stop.wait().await) }, watch).await
     }
 
-    async fn stop(mut self, ending: &Ending, leave: bool) -> Result<()> {
+    async fn stop(self, ending: &Ending, leave: bool) -> Result<()> {
         match ending {
             Ending::Signal(signal) => log::info!(target: "service", "stopping: {signal}"),
             Ending::Removed => {
@@ -503,10 +474,8 @@ impl Peer {
         // They would keep their connections for ever.
         self.cluster.end_followers();
         let addresses = reach::member_addresses(self.host.peer_id(), &self.consensus);
-        let servers = self.doors.drain(..).flat_map(|(_, servers)| servers);
         let steps = async {
-            // At the same time: their limits must not add up.
-            futures::future::join_all(servers.map(|s| s.close(DRAIN_LIMIT))).await;
+            self.doors.close().await;
             if alive && !left {
                 if let Err(error) = self.consensus.hand_over(HAND_OVER_LIMIT).await {
                     log::debug!(target: "service", "could not hand over leadership: {error}");

@@ -119,6 +119,7 @@ mod tests {
             version: String::new(),
             certificate_ends: None,
             undelivered: String::new(),
+            failed_logins: None,
             drained: false,
         };
         ConsensusHealth {

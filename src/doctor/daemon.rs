@@ -1,6 +1,6 @@
 //! The running daemon: whether there is one, and what it says of its cluster.
 
-use super::{content, quoted, Finding};
+use super::{content, logins, quoted, Finding};
 use crate::advice::{command, elsewhere, own};
 use crate::api::own::OwnApi;
 use crate::clock::Timestamp;
@@ -116,6 +116,7 @@ pub(super) fn look(
     let mut told = Told { ipfs: ipfs(&id), members: BTreeMap::new() };
     members(&api, &removable, &mut told, findings);
     clocks(&api, findings);
+    logins::look(&api, config, findings);
     content::look(folder, config, findings);
     Some(told)
 }

@@ -5,8 +5,6 @@ use super::Finding;
 use crate::clock::Timestamp;
 use rustix::process::{getrlimit, Resource};
 
-/// No clock of a peer of this version can be before this (2025-01-01): boards without a battery start in 1970.
-const EARLIEST: i64 = 1_735_689_600;
 /// A clock beyond this (2100-01-01) is a typing mistake.
 const LATEST: i64 = 4_102_444_800;
 /// Below this much free memory a board kills programs, kibibytes.
@@ -18,7 +16,7 @@ const FILES: u64 = 2_048;
 pub(super) fn clock(findings: &mut Vec<Finding>) {
     let now = Timestamp::now();
     let said = format!("it says {} UTC", now.plain());
-    findings.push(if (EARLIEST..LATEST).contains(&now.secs) {
+    findings.push(if (Timestamp::EARLIEST.secs..LATEST).contains(&now.secs) {
         Finding::ok("clock", said)
     } else {
         Finding::fail(

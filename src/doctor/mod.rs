@@ -9,6 +9,7 @@
 //! | `ports` | whether each listener's port is free, or held by our own daemon, or by whom |
 //! | `daemon` | the running daemon: leader, members, clocks, IPFS as it sees them |
 //! | `content` | whether every pin has its copies, and how full the stores are, as the daemon knows |
+//! | `logins` | users, failed logins, the certificate from the cluster |
 //! | `peers` | the addresses of the others: dialled with the cluster's secret, as the daemon would |
 //! | `ipfs` | the IPFS node: reachable, version, private network |
 //!
@@ -22,6 +23,7 @@ mod daemon;
 mod data;
 mod disk;
 mod ipfs;
+mod logins;
 mod machine;
 mod peers;
 mod ports;

@@ -59,6 +59,8 @@ fn editor(folder: &Folder) -> String {
 /// Files with secrets, and who can read them.
 fn modes(folder: &Folder, config: &Config, findings: &mut Vec<Finding>) {
     let mut files: Vec<PathBuf> = vec![folder.service_json(), folder.identity_json()];
+    files
+        .extend(["content-keys.json", "vault.json", "certificate.json"].map(|name| folder.path().join(name)));
     for api in config.http_doors().filter(HttpDoor::tls) {
         files.push(config.resolve(folder, api.ssl_key_file));
     }

@@ -22,15 +22,13 @@
 //! Programs send no `Origin` and a `Host` that they were told: nothing changes for them.
 
 use super::cors::Cors;
+use crate::accounts::authority::LOCAL_ZONES;
 use crate::error::{Error, Result};
 use hyper::header::{HeaderMap, HOST, ORIGIN};
 use hyper::Method;
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-/// Zones that only a local network answers for (RFC 6761, 6762, 8375; `internal` is reserved by ICANN, and `lan` is
-/// what home routers use and the public DNS does not have).
-const LOCAL_ZONES: [&str; 5] = ["localhost", "local", "home.arpa", "internal", "lan"];
 /// As much of a refused header as a message shows, characters.
 const SHOWN: usize = 80;
 
@@ -161,6 +159,18 @@ fn is_embedded(headers: &HeaderMap) -> bool {
     let is_part = text(headers, "sec-fetch-mode") != "navigate"
         || matches!(text(headers, "sec-fetch-dest"), "embed" | "frame" | "iframe" | "object");
     matches!(text(headers, "sec-fetch-site"), "cross-site" | "same-site") && is_part
+}
+
+/// Whether no page of another origin has caused a request.
+pub(super) fn is_from_own_page(headers: &HeaderMap) -> bool {
+    let origin = text(headers, ORIGIN.as_str());
+    matches!(text(headers, "sec-fetch-site"), "" | "none" | "same-origin")
+        && (origin.is_empty() || is_own(origin, headers))
+}
+
+/// Whether a script or a part of the API's own page asks.
+pub(super) fn is_part_of_own_page(headers: &HeaderMap) -> bool {
+    text(headers, "sec-fetch-site") == "same-origin"
 }
 
 /// Whether a page comes from the API itself.

@@ -2,23 +2,24 @@
 //!
 //! 1. the rules for browsers: under which name the API was asked, and which web page asks ([`super::browsers`]),
 //! 2. credentials ([`super::auth`]),
-//! 3. what users who may only read are kept from.
+//! 3. what read-only users and tokens are kept from.
 //!
 //! What a call asks of its caller is said by [`Who`]; routes have to say it ([`super::routes`]).
 //!
 //! It must never: let somebody do more because of the door that he came to.
 
 use super::access::AccessFile;
-use super::auth::{Auth, ReadOnly, Refusal};
-use super::browsers::{Browsers, Pages};
-use super::server::{Limits, ServerConfig};
-use super::tls::Tls;
-use super::{Remote, Request};
-use crate::config::{Folder, HttpDoor};
+use super::auth::credentials::Presented;
+use super::auth::{Auth, Caller, Lease, Logins, ReadOnly, Refusal};
+use super::browsers::{is_part_of_own_page, Browsers, Pages};
+use super::message::is_forwarded;
+use super::{local_user, Remote, Request};
+use crate::advice::here;
+use crate::config::{Api, Folder, HttpDoor, Login};
 use crate::error::{Error, Result};
-use crate::net::Keys;
-use hyper::Method;
-use std::time::Duration;
+use crate::runtime;
+use hyper::{HeaderMap, Method};
+use std::sync::Arc;
 
 /// Who may make a call. Each of them may do what those before may.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -30,6 +31,10 @@ pub enum Who {
     Reader,
     /// Users who may change something.
     Owner,
+    /// The same in person, with a password or a session: a token must not create what outlasts it.
+    Admin,
+    /// Commands of the folder's owner, through its socket.
+    Socket,
 }
 
 impl Who {
@@ -39,38 +44,41 @@ impl Who {
             Who::Linked => "link",
             Who::Reader => "reader",
             Who::Owner => "owner",
+            Who::Admin => "admin",
+            Who::Socket => "socket",
         }
     }
 }
 
 pub struct Entrance {
+    /// `None` on the folder's socket, where credentials mean nothing.
     auth: Option<Auth>,
+    login: Login,
+    /// Whether the page is served here. Browsers send its cookie to the other ports too.
+    has_sessions: bool,
     readers: ReadOnly,
     browsers: Browsers,
     access_file: Option<AccessFile>,
 }
 
 impl Entrance {
-    /// As the section of a door says, and how to serve there. `what` is what messages call it; `readers` are the users whom
-    /// other sections let only read.
-    pub async fn of(
-        what: &str,
+    /// As the section of a door says. `readers` are the users whom other sections let only read.
+    pub fn of(
         http: &HttpDoor<'_>,
         folder: &Folder,
-        keys: Keys,
+        logins: Arc<Logins>,
         readers: &ReadOnly,
-    ) -> Result<(Entrance, ServerConfig)> {
-        let section = http.door.section;
-        let tls = Tls::of(what, folder, http.ssl_cert_file, http.ssl_key_file).await?;
-        let auth = Auth::of(http.users, keys)?;
+    ) -> Result<Entrance> {
+        let (section, login) = (http.door.section, http.login());
         let listen: Vec<String> = http.listen.iter().map(ToString::to_string).collect();
-        let entrance = Entrance {
-            browsers: Browsers::new(section, &listen, http.allowed_hosts, auth.is_some()),
-            auth,
+        Ok(Entrance {
+            auth: Some(Auth::new(http.users.0.clone().unwrap_or_default(), logins)?),
+            login,
+            has_sessions: matches!(http.api, Api::Rest(_)),
             readers: readers.and(section, http.read_only_users),
+            browsers: Browsers::new(section, &listen, http.allowed_hosts, login == Login::Everyone),
             access_file: folder.file(http.log_file).map(AccessFile::open).transpose()?,
-        };
-        Ok((entrance, ServerConfig { listen, tls, limits: Limits::of(&http.limits) }))
+        })
     }
 
     /// The same for whoever may open the peer's folder, whom nobody need ask.
@@ -78,60 +86,120 @@ impl Entrance {
     pub fn for_owner(&self) -> Entrance {
         Entrance {
             auth: None,
+            login: Login::Nobody,
+            has_sessions: false,
             readers: ReadOnly::default(),
             browsers: self.browsers.clone(),
             access_file: self.access_file.clone(),
         }
     }
 
-    /// Lets a request in that only `who` may make, and tells its user, if anybody has to prove that. Without `pages` every web
-    /// page may make it, or the API judges them itself.
+    /// Lets a request in that only `who` may make, and tells its caller, if they have logged in; the answer then belongs in
+    /// [`Caller::bind`]. Without `pages` every web page may make it, or the API judges them itself.
     pub async fn admit(
         &self,
-        request: &Request,
+        request: &mut Request,
         who: Who,
         pages: Option<&Pages<'_>>,
-    ) -> Result<Option<String>, Refusal> {
+    ) -> Result<Option<Arc<Caller>>, Refusal> {
         let (method, headers) = (request.method(), request.headers());
         let remote = request.extensions().get::<Remote>().copied().unwrap_or(Remote(None));
         // No browser reaches a Unix socket.
         if remote.0.is_some() {
-            self.browsers.host(headers)?;
+            if !self.requires_login(headers, remote) {
+                self.browsers.host(headers)?;
+            }
             pages.map_or(Ok(()), |pages| pages.judge(method, headers))?;
         }
         // Browsers send no credentials with a preflight.
-        let is_open = who <= Who::Linked || *method == Method::OPTIONS;
-        let user = match &self.auth {
-            Some(auth) if !is_open => Some(auth.check(headers, remote).await?),
-            _ => None,
-        };
-        match self.readers.judge(user.as_deref(), who <= Who::Reader) {
-            Ok(()) => Ok(user),
-            Err(error) => Err(Refusal { user, ..error.into() }),
+        if who <= Who::Linked || *method == Method::OPTIONS {
+            return Ok(None);
+        }
+        let caller = self.identify(headers, remote).await?.map(Arc::new);
+        if let Err(error) = self.authorise(caller.as_deref(), who, headers, remote).await {
+            return Err(Refusal { user: caller.map(|caller| caller.name()), ..error.into() });
+        }
+        request.body_mut().lease = caller.clone().map(Lease::new);
+        Ok(caller)
+    }
+
+    pub fn requires_login(&self, headers: &HeaderMap, remote: Remote) -> bool {
+        match self.login {
+            Login::Nobody => false,
+            Login::OtherMachines => !remote.is_loopback() || is_forwarded(headers),
+            Login::Everyone => true,
         }
     }
 
-    /// Whether anybody is asked for a password.
-    pub fn asks(&self) -> bool {
-        self.auth.is_some()
+    /// Who asks; `None` for someone who need not say.
+    pub async fn identify(&self, headers: &HeaderMap, remote: Remote) -> Result<Option<Caller>, Refusal> {
+        let Some(auth) = &self.auth else { return Ok(None) };
+        let is_required = self.requires_login(headers, remote);
+        let is_ours = |given: &Presented| is_required || auth.recognises(given, self.login != Login::Nobody);
+        let session = self.has_sessions.then(|| Presented::session(headers)).flatten();
+        if let Some(session) = &session {
+            if let Ok(caller) = auth.check(session, remote).await {
+                return Ok(Some(caller));
+            }
+        }
+        let found = match Presented::authorization(headers).filter(is_ours) {
+            Some(given) => auth.check(&given, remote).await.map(Some),
+            None if is_required => Err(Refusal::anonymous()),
+            None => Ok(None),
+        };
+        // The page has its own form.
+        let is_page = session.is_some() || self.has_sessions && is_part_of_own_page(headers);
+        found.map_err(|refusal| if is_page { refusal.without_prompt() } else { refusal })
     }
 
-    pub fn is_read_only(&self, user: Option<&str>) -> bool {
-        self.readers.has(user)
+    /// Whether someone who was let in counts as `who`.
+    pub async fn authorise(
+        &self,
+        caller: Option<&Caller>,
+        who: Who,
+        headers: &HeaderMap,
+        remote: Remote,
+    ) -> Result<()> {
+        if let Some(caller) = caller.filter(|_| who >= Who::Owner) {
+            caller.may_write(&self.readers)?;
+        }
+        let refusal = match (who, caller) {
+            (Who::Socket, _) if self.auth.is_some() => "only commands on the board itself may do this",
+            (Who::Admin, Some(caller)) if !caller.is_person() => "a token cannot manage users or tokens: use a password",
+            (Who::Admin, None) if !is_peers_user(headers, remote).await => {
+                "managing users and tokens requires a login: sign in, or run `pinfold user` on the board, with sudo if it \
+                 runs as a service"
+            }
+            _ => return Ok(()),
+        };
+        Err(Error::forbidden(here(refusal)))
+    }
+
+    /// Checks what someone has typed into the page.
+    pub async fn sign_in(&self, name: String, password: String, remote: Remote) -> Result<Caller, Refusal> {
+        let auth =
+            self.auth.as_ref().ok_or_else(|| Error::forbidden("the folder's socket needs no sign-in"))?;
+        auth.check(&Presented::Password { name, password }, remote).await.map_err(Refusal::without_prompt)
+    }
+
+    /// Whether everybody is asked for a password.
+    pub fn asks(&self) -> bool {
+        self.login == Login::Everyone
+    }
+
+    pub fn is_read_only(&self, caller: Option<&Caller>) -> bool {
+        caller.is_some_and(|caller| caller.may_write(&self.readers).is_err())
     }
 
     pub fn access_file(&self) -> Option<&AccessFile> {
         self.access_file.as_ref()
     }
+}
 
-    /// A token for a user, good for `life`, or without one until the password changes.
-    ///
-    /// # Errors
-    /// [`crate::Kind::Unauthorized`] where nobody is asked for a password.
-    pub fn token(&self, user: Option<&str>, life: Option<Duration>) -> Result<String> {
-        match (&self.auth, user) {
-            (Some(auth), Some(user)) => auth.token(user, life),
-            _ => Err(Error::unauthorized("unauthorized")),
-        }
+/// Whether the request comes from a program of the user that the peer runs as, who can read its folder anyway.
+pub async fn is_peers_user(headers: &HeaderMap, remote: Remote) -> bool {
+    match remote.0 {
+        None => true,
+        Some(client) => !is_forwarded(headers) && runtime::unblock(move || local_user::is_ours(client)).await,
     }
 }

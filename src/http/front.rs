@@ -3,12 +3,13 @@
 //! its route.
 
 use super::access::AccessFile;
+use super::auth::Caller;
 use super::browsers::{Pages, Reads};
 use super::cors::Cors;
 use super::entrance::{Entrance, Who};
 use super::query::{decode, Query};
 use super::routes::{Known, On, Route, Routes};
-use super::{empty, full, Body, Remote, Request, Response, User};
+use super::{empty, full, is_https, Body, Remote, Request, Response};
 use crate::config::RestApiConfig;
 use crate::error::{Context as _, Error, Result};
 use crate::input::value::duration;
@@ -19,6 +20,7 @@ use hyper::header::{
 };
 use hyper::{Method, StatusCode, Uri};
 use serde::Serialize;
+use std::sync::Arc;
 
 /// The media type of nearly everything.
 pub const JSON: HeaderValue = HeaderValue::from_static("application/json");
@@ -32,8 +34,9 @@ pub struct Call {
     /// Only the head of the answer is wanted.
     pub head: bool,
     /// Who asks; `None` without authentication.
-    pub user: Option<String>,
-    pub remote: Option<Remote>,
+    pub caller: Option<Arc<Caller>>,
+    pub remote: Remote,
+    pub https: bool,
     pub body: Body,
 }
 
@@ -114,12 +117,12 @@ impl Front {
         self.entrance.access_file()
     }
 
-    pub fn is_read_only(&self, user: Option<&str>) -> bool {
-        self.entrance.is_read_only(user)
+    pub fn entrance(&self) -> &Entrance {
+        &self.entrance
     }
 
     /// Answers a request, by its route if it may come so far.
-    pub async fn serve<A: Routed>(&self, request: Request, api: &A) -> Response {
+    pub async fn serve<A: Routed>(&self, mut request: Request, api: &A) -> Response {
         let (method, asked) = (request.method().clone(), request.headers().clone());
         let path = components(request.uri());
         let words = path.as_ref().map_or(&[][..], |path| trimmed(path));
@@ -137,8 +140,8 @@ impl Front {
         let who = route.map_or(Who::Owner, |route| route.who);
         // Where it leads says who may go there.
         let who = if redirect.is_some() { who.min(Who::Reader) } else { who };
-        let user = match self.entrance.admit(&request, who, Some(&Pages { cors, reads })).await {
-            Ok(user) => user,
+        let caller = match self.entrance.admit(&mut request, who, Some(&Pages { cors, reads })).await {
+            Ok(caller) => caller,
             Err(refusal) => {
                 let mut response = self.dressed(api.failed(refusal.status, &refusal.error));
                 if refusal.user.is_some() {
@@ -156,13 +159,12 @@ impl Front {
         }
         let answer = match (redirect, path) {
             (Some(redirect), _) => Ok(redirect),
-            (None, Ok(path)) => respond(api, route, path, request, user.clone()).await,
+            (None, Ok(path)) => respond(api, route, path, request, caller.clone()).await,
             (None, Err(error)) => Err(error),
         };
         let mut response = self.dressed(answer.unwrap_or_else(|error| failure(api, &error)));
         cors.apply(&method, &asked, response.headers_mut());
-        User::sign(&mut response, user);
-        response
+        Caller::bind(caller, response)
     }
 
     /// Adds what every answer carries.
@@ -179,7 +181,7 @@ impl Front {
     /// [`crate::Kind::Unauthorized`] where nobody is asked for a password.
     pub fn token(&self, call: &Call) -> Result<Response> {
         let life = call.query.get("expire-in").map(duration).transpose().context("expire-in")?;
-        let token = self.entrance.token(call.user.as_deref(), life)?;
+        let token = call.caller.as_ref().ok_or_else(|| Error::unauthorized("unauthorized"))?.token(life)?;
         json(StatusCode::OK, &serde_json::json!({ "token": token }))
     }
 }
@@ -202,16 +204,18 @@ async fn respond<A: Routed>(
     route: Option<&Route<A>>,
     path: Vec<String>,
     request: Request,
-    user: Option<String>,
+    caller: Option<Arc<Caller>>,
 ) -> Result<Response> {
+    let https = is_https(&request);
     let (parts, body) = request.into_parts();
     let query = Query::parse(parts.uri.query().unwrap_or(""))?;
     let route = route.ok_or_else(|| Error::not_found("not found"))?;
     if route.on == On::Holders && api.is_witness() {
         return Err(Error::forbidden("this peer is a witness, which only votes: use another board"));
     }
-    let (head, remote) = (parts.method == Method::HEAD, parts.extensions.get::<Remote>().copied());
-    api.respond(route, Call { path, query, headers: parts.headers, head, user, remote, body }).await
+    let (head, remote) =
+        (parts.method == Method::HEAD, parts.extensions.get::<Remote>().copied().unwrap_or(Remote(None)));
+    api.respond(route, Call { path, query, headers: parts.headers, head, caller, remote, https, body }).await
 }
 
 /// The decoded components of a path, without the empty first one.

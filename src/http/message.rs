@@ -8,6 +8,7 @@
 //! It must never: hold a whole upload in memory, or wait without a deadline for bytes that a client owes.
 
 use super::access::AccessFile;
+use super::auth::Lease;
 use crate::error::{Error, Result};
 use crate::runtime;
 use crate::runtime::Timer;
@@ -53,16 +54,32 @@ pub trait Service: Send + Sync + 'static {
 #[derive(Clone, Copy, Debug)]
 pub struct Remote(pub Option<SocketAddr>);
 
+impl Remote {
+    pub(super) fn is_loopback(self) -> bool {
+        self.0.is_none_or(|address| address.ip().to_canonical().is_loopback())
+    }
+}
+
+/// Whether a proxy passes the request on for somebody else.
+pub(super) fn is_forwarded(headers: &hyper::HeaderMap) -> bool {
+    ["forwarded", "via", "x-forwarded-for", "x-forwarded-proto", "x-real-ip"]
+        .iter()
+        .any(|name| headers.contains_key(*name))
+}
+
 /// Who sent the request, for the access log; an extension that an API may put on its [`Response`].
 #[derive(Clone, Debug)]
 pub struct User(pub String);
 
-impl User {
-    /// Puts whoever has proved who he is on the answer.
-    pub fn sign(response: &mut Response, user: Option<String>) {
-        if let Some(user) = user {
-            response.extensions_mut().insert(User(user));
-        }
+/// An extension of a [`Request`] that came over TLS.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Encrypted;
+
+/// Whether the client speaks HTTPS, to us or to a proxy in front of us.
+pub fn is_https(request: &Request) -> bool {
+    match request.headers().get("x-forwarded-proto") {
+        Some(scheme) => scheme.as_bytes().eq_ignore_ascii_case(b"https"),
+        None => request.extensions().get::<Encrypted>().is_some(),
     }
 }
 
@@ -74,6 +91,8 @@ pub struct Body {
     timer: Option<Timer>,
     expects_continue: bool,
     polled: bool,
+    /// It also fails when its sender's login ends.
+    pub(super) lease: Option<Lease>,
 }
 
 impl Body {
@@ -81,7 +100,7 @@ impl Body {
     /// the body is first asked for, so an unwanted body must not be drained.
     pub(super) fn new(inner: Incoming, silence: Duration, expects_continue: bool) -> Self {
         let inner = (!inner.is_end_stream()).then_some(inner);
-        Body { inner, silence, timer: None, expects_continue, polled: false }
+        Body { inner, silence, timer: None, expects_continue, polled: false, lease: None }
     }
 
     /// Whether the client sent no body at all.
@@ -116,6 +135,11 @@ impl Stream for Body {
         this.polled = true;
         loop {
             let Some(inner) = &mut this.inner else { return Poll::Ready(None) };
+            if let Some(Err(error)) = this.lease.as_mut().map(|lease| lease.check(cx)) {
+                // Dropped like any unread body, so that the client gets to read why.
+                drop(std::mem::take(this));
+                return Poll::Ready(Some(Err(error)));
+            }
             match Pin::new(inner).poll_frame(cx) {
                 Poll::Ready(frame) => {
                     this.timer = None;

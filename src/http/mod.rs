@@ -4,11 +4,13 @@
 //! | file | keeps |
 //! |---|---|
 //! | `server`, `gate`, `listen`, `tls` | the server and its limits |
+//! | `encryption` | which connections use TLS, and with whose certificate |
 //! | `long` | queries too long for an address |
 //! | `message` | requests, answers, the trait of an API |
 //! | `access` | access logs in files |
 //! | `entrance` | the way in, the same at every door |
 //! | `auth`, `browsers`, `cors` | who may ask, under which names, and from which web pages |
+//! | `local_user` | whether a program that connects runs as our own user |
 //! | `routes`, `front`, `query` | APIs whose routes are a table |
 //! | `stream` | JSON, line by line |
 //! | `endpoint` | the client's side: connecting to such a server |
@@ -19,11 +21,13 @@ pub mod access;
 pub mod auth;
 pub mod browsers;
 pub mod cors;
+pub mod encryption;
 pub mod endpoint;
 pub mod entrance;
 pub mod front;
 mod gate;
 mod listen;
+mod local_user;
 pub mod long;
 mod message;
 pub mod query;
@@ -32,4 +36,6 @@ pub mod server;
 pub mod stream;
 pub mod tls;
 
-pub use message::{empty, full, streamed, Body, Remote, Request, Response, ResponseBody, Service, User};
+pub use message::{
+    empty, full, is_https, streamed, Body, Remote, Request, Response, ResponseBody, Service, User,
+};

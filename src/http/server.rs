@@ -12,10 +12,11 @@
 //! It must never: start a thread, buffer a request or an answer whole, or know anything about pins.
 
 use super::access::{without_keys, AccessFile};
+use super::encryption::{insist, Encryption};
 use super::gate::{Connection, Duplex, Gate, Patience};
 use super::listen::{Listener, Socket, BACKLOG};
 use super::long::Room;
-use super::tls::Tls;
+use super::message::Encrypted;
 use super::{Body, Remote, Response, ResponseBody, Service, User};
 use crate::clock::Timestamp;
 use crate::config::HttpLimits;
@@ -152,7 +153,7 @@ impl Limits {
 pub struct ServerConfig {
     /// Multiaddresses (see [`super::listen`]); all of them must be had.
     pub listen: Vec<String>,
-    pub tls: Option<Tls>,
+    pub tls: Option<Encryption>,
     pub limits: Limits,
 }
 
@@ -177,7 +178,7 @@ impl std::fmt::Debug for Server {
 struct Shared {
     service: Arc<dyn Service>,
     limits: Limits,
-    tls: Option<Tls>,
+    tls: Option<Encryption>,
     places: Mutex<Places>,
     /// For long queries, if they are taken.
     room: Option<Arc<Room>>,
@@ -407,15 +408,19 @@ async fn serve(
     stopped: async_channel::Receiver<Infallible>,
 ) {
     let limits = &shared.limits;
-    let stream: Box<dyn Duplex> = match &shared.tls {
-        None => duplex(socket),
+    let (stream, encrypted) = match &shared.tls {
+        None => (duplex(socket), false),
         Some(tls) => {
             let handshake = async {
-                let acceptor = tls.acceptor().await;
-                acceptor.accept(duplex(socket)).await.map_err(Error::from)
+                Ok(match tls.acceptor(&socket).await? {
+                    Some(acceptor) => {
+                        (Box::new(acceptor.accept(duplex(socket)).await?) as Box<dyn Duplex>, true)
+                    }
+                    None => (duplex(socket), false),
+                })
             };
             match runtime::timeout(HANDSHAKE_TIMEOUT, "TLS handshake", handshake).await {
-                Ok(stream) => Box::new(stream),
+                Ok(opened) => opened,
                 Err(error) => {
                     log::debug!("{}: {remote:?}: {error}", shared.service.name());
                     return;
@@ -427,7 +432,7 @@ async fn serve(
         Patience { head: limits.header_timeout, idle: limits.idle_timeout, write: limits.write_timeout };
     let io = FuturesIo::new(Gate::new(stream, connection.clone(), patience, shared.room.clone()));
     let head = limits.header_bytes + HEADER_SLOP;
-    let entry = Entry { shared: shared.clone(), connection, remote, stopped: stopped.clone() };
+    let entry = Entry { shared: shared.clone(), connection, remote, encrypted, stopped: stopped.clone() };
     let serving = http1::Builder::new()
         // The gate keeps this deadline; hyper's would also cover idle connections.
         .header_read_timeout(None)
@@ -459,6 +464,7 @@ struct Entry {
     shared: Arc<Shared>,
     connection: Arc<Connection>,
     remote: Option<SocketAddr>,
+    encrypted: bool,
     stopped: async_channel::Receiver<Infallible>,
 }
 
@@ -470,6 +476,9 @@ impl hyper::service::Service<hyper::Request<Incoming>> for Entry {
     fn call(&self, mut request: hyper::Request<Incoming>) -> Self::Future {
         if let Some(rest) = self.connection.long_query() {
             request.extensions_mut().insert(rest);
+        }
+        if self.encrypted {
+            request.extensions_mut().insert(Encrypted);
         }
         let running = Running::begin(self.connection.clone());
         let (shared, remote, stopped) = (self.shared.clone(), self.remote, self.stopped.clone());
@@ -521,6 +530,11 @@ async fn answer(
         response
     } else if parts.version == hyper::Version::HTTP_11 && !parts.headers.contains_key(HOST) {
         service.failure(&Error::invalid("an HTTP/1.1 request must have a Host header"))
+    } else if shared.tls.is_some()
+        && parts.extensions.get::<Encrypted>().is_none()
+        && !Remote(remote).is_loopback()
+    {
+        insist(&parts)
     } else {
         let request = hyper::Request::from_parts(parts, body);
         match AssertUnwindSafe(service.call(request)).catch_unwind().await {

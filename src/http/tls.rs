@@ -247,15 +247,22 @@ fn config(chain: Vec<CertificateDer<'static>>, certificate: &Path, key: &Path) -
         ))
     })?;
     let (shown, secret_file) = (certificate.display(), key.display());
-    let mut config = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()))
-        .with_safe_default_protocol_versions()
-        .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, secret))
+    serving(chain, secret)
         .map_err(|e| match e {
             rustls::Error::InconsistentKeys(_) => Error::invalid(format!(
                 "{secret_file} is not the private key of the certificate {shown}; give two files that belong together"
             )),
             e => Error::invalid(format!("cannot use {shown} and {secret_file}: {e}")),
-        })?;
+        })
+}
+
+pub fn serving(
+    chain: Vec<CertificateDer<'static>>,
+    key: PrivateKeyDer<'static>,
+) -> Result<ServerConfig, rustls::Error> {
+    let builder = ServerConfig::builder_with_provider(Arc::new(ring::default_provider()));
+    let mut config =
+        builder.with_safe_default_protocol_versions()?.with_no_client_auth().with_single_cert(chain, key)?;
     config.alpn_protocols = vec![b"http/1.1".to_vec()];
     Ok(config)
 }

@@ -12,6 +12,7 @@
 //! | `pins` | lists of pins: plain, CSV, JSON of all ages |
 //! | `upload` | file names of an upload |
 //! | `authorization` | what an IPFS daemon wants to hear |
+//! | `login` | names of users and tokens, and new passwords |
 //! | `raw` | words and names that are not text |
 //! | `percent` | the escapes of URLs |
 //! | `nearest` | what was probably meant by an unknown word |
@@ -22,6 +23,7 @@
 pub mod authorization;
 pub mod content;
 pub mod json;
+pub mod login;
 pub mod nearest;
 pub mod percent;
 pub mod pins;

@@ -6,7 +6,7 @@
 pub mod liveness;
 
 use crate::clock::Timestamp;
-use crate::types::{Alert, Metric};
+use crate::types::{Alert, FailedLogins, Metric};
 use libp2p::PeerId;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -77,6 +77,9 @@ pub struct Ping {
     /// Why its last notice did not reach people in some way.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub undelivered: String,
+    /// Failed logins there, while they are enough for an alert.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_logins: Option<FailedLogins>,
     /// The highest cluster version that it speaks (see `crate::state::version`); 0 when it does not tell.
     #[serde(default)]
     pub speaks: u16,

@@ -17,6 +17,7 @@ mod hello;
 pub mod interfaces;
 mod keepalive;
 pub mod keys;
+pub mod lan;
 mod masked;
 pub mod rpc;
 mod sealed;

@@ -93,6 +93,7 @@ fn is_told(concern: Concern) -> bool {
         | Concern::Failed
         | Concern::Full
         | Concern::Certificate
+        | Concern::Logins
         | Concern::Expired => true,
         // Whoever could hear of alerts that do not arrive does hear.
         Concern::Undelivered | Concern::Few | Concern::Versions => false,
@@ -146,6 +147,7 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
         // A board that is off does not say so.
         Concern::Certificate if now.boards.iter().any(|b| b.peer == peer && !b.connected) => return None,
         Concern::Certificate => format!("the certificate of {board} was renewed"),
+        Concern::Logins => format!("the failed logins at {board} have stopped"),
         Concern::Expired | Concern::Undelivered | Concern::Few | Concern::Versions => return None,
     };
     Some(Notice::new(concern, State::Over, board, what, own("overview")))

@@ -15,6 +15,7 @@ use super::members::UpdateMember;
 use super::pins::PinChange;
 use super::query::Pins;
 use super::requests::RequestChange;
+use super::roster::RosterChange;
 use super::trust::Trust;
 use super::types::{Event, Outcome};
 use super::version::RaiseVersion;
@@ -278,4 +279,6 @@ families! {
     Request(RequestChange),
     /// Change what strangers are shown.
     Link(LinkChange),
+    /// Change who may use the APIs.
+    Roster(RosterChange),
 }

@@ -22,6 +22,7 @@ pub mod pin;
 mod pins;
 mod query;
 mod requests;
+pub mod roster;
 mod seed;
 #[cfg(test)]
 mod tests;

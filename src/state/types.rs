@@ -26,7 +26,7 @@ pub enum Event {
     Expired(Arc<Pin>),
     /// The set of members, or a member's record, changed.
     MembersChanged,
-    /// Who may come in changed: invitations, or the secret.
+    /// Who may come in changed: invitations, the secret, or the roster.
     TrustChanged,
     /// The whole state was replaced by a snapshot: compare everything again.
     Replaced,

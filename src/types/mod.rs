@@ -3,6 +3,7 @@
 //! Server, command line, calls between peers and files of pins share these shapes. Field order is the order on the wire; `null`
 //! and `[]` are as ipfs-cluster writes them. Nothing here knows where the values come from.
 
+mod accounts;
 mod content;
 pub mod json;
 mod names;
@@ -10,6 +11,7 @@ mod peer;
 mod pin;
 mod status;
 
+pub use accounts::{Certificates, FailedLogins, OpenDoor, TokenInfo, UserInfo};
 pub use content::{AddedOutput, GcKey, GlobalRepoGc, RepoGc};
 pub use names::{ContentVersion, Link, Meant, Named, NamedPage};
 pub use peer::{

@@ -60,6 +60,9 @@ pub struct Link {
     pub id: String,
     /// Where it is, at the address of any board.
     pub path: String,
+    /// Where other machines can open it; absent while they cannot reach the board that answers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub url: Option<String>,
     pub cid: String,
     /// Which part of that; empty for all of it.
     pub inside: String,

@@ -1,5 +1,6 @@
 //! Peers: who they are, what they tell of themselves, who is connected to whom.
 
+use super::FailedLogins;
 use crate::clock::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -131,6 +132,9 @@ pub struct MemberHealth {
     /// Why its last alert did not reach people in some way; empty when it did.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub undelivered: String,
+    /// Failed logins there, while they are enough for an alert.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failed_logins: Option<FailedLogins>,
     /// Whether it is drained: it takes no new pins but those that are kept on every peer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drained: bool,

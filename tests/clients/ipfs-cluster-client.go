@@ -4,6 +4,8 @@ package main
 
 import (
 	"context"
+	"errors"
+	"os"
 	"strings"
 	"time"
 
@@ -60,6 +62,18 @@ func main() {
 	show("Unpin", nil, err)
 	freed, err := c.RepoGC(ctx, false)
 	show("RepoGC", len(freed.PeerMap), err)
+
+	os.Setenv("SSL_CERT_FILE", os.Getenv("CA"))
+	for password, wanted := range map[string]int{os.Getenv("PASSWORD"): 0, os.Getenv("TOKEN"): 403, "wrong": 401} {
+		c, _ := client.NewDefaultClient(&client.Config{APIAddr: multiaddr("API"), SSL: true, Username: "ann", Password: password})
+		var refusal api.Error
+		if _, err = c.RepoGC(ctx, false); wanted != 0 && err == nil {
+			err = errors.New("it was not refused")
+		} else if wanted != 0 && errors.As(err, &refusal) && refusal.Code == wanted {
+			err = nil
+		}
+		show("RepoGC with a login", wanted, err)
+	}
 	end()
 }
 

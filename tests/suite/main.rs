@@ -22,12 +22,14 @@ mod commands {
 }
 
 mod doors {
+    mod access;
     mod composite;
     mod gateway;
     mod kubo_cluster;
     mod node_ipfs_cli;
     mod node_rpc;
     mod open_doors;
+    mod opened_board;
     mod pinning;
     mod private_network;
     mod prometheus;
@@ -40,6 +42,7 @@ mod doors {
     mod shared_links;
     mod slow_clients;
     mod uploads_like_kubo;
+    mod users;
     mod web_page;
     mod web_uploads;
     mod web_versions;

@@ -139,6 +139,17 @@ impl Boards {
         &self.names[n - 1]
     }
 
+    /// Does something on board `n`: its connections, and the programs that it starts, are in that board's network.
+    pub fn inside<T: Send>(&self, n: usize, work: impl FnOnce() -> T + Send) -> T {
+        let entrance = std::fs::File::open(format!("/run/netns/{}", self.namespace(n))).expect("a namespace");
+        let entered = || {
+            enter(&entrance).expect("root may enter a namespace");
+            work()
+        };
+        std::thread::scope(|scope| scope.spawn(entered).join())
+            .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+    }
+
     /// Somebody on board `n` who makes connections.
     pub fn porter(&self, n: usize) -> Porter {
         Porter::start(self.namespace(n))

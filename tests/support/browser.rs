@@ -19,8 +19,14 @@ pub struct Browser {
 impl Browser {
     /// Opens one; `None`, and says so, where there is no driver.
     pub fn open() -> Option<Browser> {
-        let port = free_port();
-        let driver = Command::new("chromedriver").arg(format!("--port={port}")).stdout(Stdio::null()).spawn();
+        Browser::open_with(|_| {})
+    }
+
+    /// The same, with variables for the browser.
+    pub fn open_with(change: impl FnOnce(&mut Command)) -> Option<Browser> {
+        let (port, mut driver) = (free_port(), Command::new("chromedriver"));
+        change(&mut driver);
+        let driver = driver.arg(format!("--port={port}")).stdout(Stdio::null()).spawn();
         let Ok(driver) = driver else {
             skip("`chromedriver` is not installed");
             return None;
@@ -76,8 +82,12 @@ impl Browser {
 
     /// Waits until a piece of JavaScript returns something that counts as true.
     pub fn wait(&self, script: &str) -> Value {
-        wait_for(script, PATIENCE, || match self.run(&format!("return {script}")) {
-            Value::Null | Value::Bool(false) => Err(self.run("return document.body.innerText").to_string()),
+        // A script fails while the page is being loaded again.
+        let tried = |script: &str| {
+            self.post("/execute/sync", &json!({ "script": format!("return {script}"), "args": [] }))
+        };
+        wait_for(script, PATIENCE, || match tried(script)? {
+            Value::Null | Value::Bool(false) => Err(tried("document.body.innerText")?.to_string()),
             value => Ok(value),
         })
     }
@@ -102,7 +112,19 @@ impl Browser {
         std::fs::write(file, picture.expect("base64")).expect("written");
     }
 
-    /// Chooses a file in an input.
+    /// Fills in the page's sign-in form and sends it.
+    pub fn sign_in(&self, name: &str, password: &str) {
+        self.wait("!document.getElementById('entry').hidden");
+        self.run("document.querySelector('#entry form').reset()");
+        self.choose("#entry [name=username]", name);
+        self.choose("#entry [name=password]", &format!("{password}\n"));
+    }
+
+    pub fn resize(&self, width: u32, height: u32) {
+        self.post("/window/rect", &json!({ "width": width, "height": height })).expect("resized");
+    }
+
+    /// Chooses a file in an input, or types into it.
     pub fn choose(&self, selector: &str, file: &str) {
         let found =
             self.post("/element", &json!({ "using": "css selector", "value": selector })).expect("an input");

@@ -18,6 +18,7 @@ pub mod http;
 pub mod ipfs_cluster;
 pub mod kubo;
 pub mod linear;
+pub mod logins;
 pub mod loop_disk;
 pub mod nemesis;
 mod ports;

@@ -23,10 +23,10 @@ use super::Backend;
 use crate::config::{GatewayConfig, HttpDoor};
 use crate::error::{Error, Kind, Result};
 use crate::http::access::AccessFile;
-use crate::http::auth::Refusal;
+use crate::http::auth::{Caller, Refusal};
 use crate::http::entrance::{Entrance, Who};
 use crate::http::server::Server;
-use crate::http::{empty, full, Request, Response, Service, User};
+use crate::http::{empty, full, is_https, Request, Response, Service};
 use crate::input::{content, percent};
 use crate::ipfs::Ipfs;
 use answer::{moved, Asked};
@@ -63,7 +63,6 @@ struct Gateway {
     hosts: Vec<String>,
     fetch: bool,
     limit: Duration,
-    https: bool,
 }
 
 /// A refusal, and what it carries besides its sentence.
@@ -151,7 +150,6 @@ pub(super) async fn start(
         hosts: config.subdomain_hosts.clone(),
         fetch: !config.no_fetch,
         limit: config.retrieval_timeout,
-        https: http.tls(),
     };
     Server::bind(served, Arc::new(gateway)).await
 }
@@ -224,10 +222,7 @@ impl Gateway {
                 if let HostName::Front(front) = place {
                     let names = if names.is_empty() { "/" } else { names };
                     let address = format!("{}.ipfs.{front}{names}", host::label(&content.root)?);
-                    let proto =
-                        request.headers().get("x-forwarded-proto").and_then(|value| value.to_str().ok());
-                    let https = proto.map_or(self.https, |proto| proto.eq_ignore_ascii_case("https"));
-                    let scheme = if https { "https" } else { "http" };
+                    let scheme = if is_https(request) { "https" } else { "http" };
                     let address = with_query(&format!("{scheme}://{address}"));
                     return Ok(moved(StatusCode::MOVED_PERMANENTLY, &address));
                 }
@@ -285,14 +280,10 @@ impl Service for Gateway {
         self.entrance.access_file()
     }
 
-    async fn call(&self, request: Request) -> Response {
-        let mut response = match self.entrance.admit(&request, Who::Reader, None).await {
+    async fn call(&self, mut request: Request) -> Response {
+        let mut response = match self.entrance.admit(&mut request, Who::Reader, None).await {
             Err(refusal) => Gateway::refuse(refusal),
-            Ok(user) => {
-                let mut response = self.answer(&request).await.unwrap_or_else(Refused::response);
-                User::sign(&mut response, user);
-                response
-            }
+            Ok(caller) => Caller::bind(caller, self.answer(&request).await.unwrap_or_else(Refused::response)),
         };
         for (name, values) in CORS {
             for value in values {

@@ -247,8 +247,8 @@ impl Service for Metrics {
         "metricslog"
     }
 
-    async fn call(&self, request: Request) -> Response {
-        if let Err(refusal) = self.entrance.admit(&request, Who::Reader, None).await {
+    async fn call(&self, mut request: Request) -> Response {
+        if let Err(refusal) = self.entrance.admit(&mut request, Who::Reader, None).await {
             let mut response = plain(refusal.status, refusal.error.message());
             refusal.dress(&mut response);
             return response;

@@ -13,11 +13,12 @@ export async function reasonOf(answer) {
   const text = await answer.text();
   let reason = text;
   try { reason = JSON.parse(text).message; } catch { /* It is no answer of ours. */ }
-  return new Error(reason || `${answer.status} ${answer.statusText}`);
+  return Object.assign(new Error(reason || `${answer.status} ${answer.statusText}`), { status: answer.status });
 }
 
 export async function ask(path, method = "GET", body = undefined, signal = undefined) {
   const answer = await fetch(path, { method, body, signal });
+  if (answer.status === 401) document.dispatchEvent(new Event("refused"));
   if (!answer.ok) throw await reasonOf(answer);
   const text = await answer.text();
   return text ? JSON.parse(text) : null;

@@ -76,6 +76,38 @@ export function agreed(title, yes, ...words) {
   });
 }
 
+export const field = (text, properties) => make("label", {}, text, make("input", { type: "text", required: true, ...properties }));
+export const checkbox = (text, name) => make("label", { className: "check" }, make("input", { type: "checkbox", name }), text);
+
+/** Passes a form's values to `send` when it is submitted, and shows in the form why that failed. */
+export function onSubmit(form, send) {
+  const [button, alert] = [form.querySelector(".main"), form.querySelector("[role=alert]")];
+  form.onsubmit = async (event) => {
+    event.preventDefault();
+    alert.replaceChildren();
+    button.disabled = true;
+    try {
+      await send(Object.fromEntries(new FormData(form)));
+    } catch (error) {
+      alert.replaceChildren(sentence(error.message, "state"));
+    }
+    button.disabled = false;
+  };
+}
+
+/** A form in a window, which stays open until `send` has succeeded. */
+export function showForm(title, yes, fields, send) {
+  const window = at("form");
+  const form = window.querySelector("form");
+  const close = () => { window.close(); form.replaceChildren(); };
+  window.querySelector("h2").replaceChildren(...title);
+  form.replaceChildren(...fields, make("div", { role: "alert" }), make("p", { className: "answers" },
+    make("button", { type: "button", textContent: "Cancel", onclick: close }),
+    make("button", { className: "button main", textContent: yes })));
+  onSubmit(form, async (values) => { await send(values); close(); });
+  window.showModal();
+}
+
 /** A command to be copied. */
 export function command(text) {
   const shown = make("code", { textContent: text, tabIndex: 0 });

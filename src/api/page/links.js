@@ -8,7 +8,7 @@ const LIVES = [["24h", "a day"], ["168h", "a week"], ["720h", "30 days"], ["8760
 /** Where only this machine finds the page. */
 const HERE = /^(localhost|127\..*|\[::1\])$/;
 
-const addressOf = (link) => new URL(link.path.slice(1), document.baseURI).href;
+const addressOf = (link) => (HERE.test(location.hostname) && link.url) || new URL(link.path.slice(1), document.baseURI).href;
 
 /** Makes links to something, and takes them back. */
 export function share(item, name) {
@@ -20,6 +20,9 @@ export function share(item, name) {
       await run();
       const links = (await ask("links")).filter((link) => link.cid === item.cid);
       list.replaceChildren(...links.map(line));
+      if (HERE.test(location.hostname) && links.some((link) => !link.url)) {
+        said.append(sentence("So far it works only on this machine: `pinfold open` lets others in.", "state"));
+      }
     } catch (error) {
       said.replaceChildren(sentence(error.message, "state"));
     }
@@ -34,8 +37,7 @@ export function share(item, name) {
   life.value = "168h";
   const give = make("button", { type: "button", className: "button main", textContent: "Make a link" });
   give.addEventListener("click", () => tried(() => ask(`links?${new URLSearchParams({ path: item.cid, name, for: life.value })}`, "POST")));
-  const words = ["Whoever has the link sees this and nothing else, without a password."];
-  if (HERE.test(location.hostname)) words.push("Others need the address of this board in your network in place of the one that you see here.");
+  const words = "Whoever has the link sees this and nothing else, without a password.";
   tried(() => {});
-  return agreed(["Show ", named(name), " to others"], "", ...words, make("div", { className: "tools" }, life, give), said, list);
+  return agreed(["Show ", named(name), " to others"], "", words, make("div", { className: "tools" }, life, give), said, list);
 }

@@ -32,6 +32,8 @@ pub(super) fn file(call: &Call) -> Result<Response> {
                 "invitations.js" => include_str!("invitations.js"),
                 "links.js" => include_str!("links.js"),
                 "names.js" => include_str!("names.js"),
+                "people.js" => include_str!("people.js"),
+                "session.js" => include_str!("session.js"),
                 "transfer.js" => include_str!("transfer.js"),
                 "uploads.js" => include_str!("uploads.js"),
                 "versions.js" => include_str!("versions.js"),

@@ -4,6 +4,8 @@ import { at } from "./common.js";
 import { showOverview } from "./boards.js";
 import { prepareSearch, renewNames, showNames } from "./content.js";
 import { prepareInviting, showInvitations } from "./invitations.js";
+import { preparePeople, showPeople } from "./people.js";
+import { enter } from "./session.js";
 import { chosen, dropped, upload } from "./uploads.js";
 import { prepareViewer } from "./viewer.js";
 
@@ -14,7 +16,7 @@ const GATHERED = 1_000;
 /** Asks for everything that may have changed since. */
 async function renew() {
   if (document.hidden) return;
-  const [overview] = await Promise.all([showOverview(), showInvitations()]);
+  const [overview] = await Promise.all([showOverview(), showInvitations(), showPeople()]);
   if (overview) renewNames(overview.content);
 }
 
@@ -26,6 +28,8 @@ function listen() {
   news?.close();
   if (document.hidden) return;
   news = new EventSource("events");
+  // The stream also breaks when the session ends.
+  news.addEventListener("error", renew);
   for (const kind of ["put", "moved", "removed", "notice", "missed"]) {
     news.addEventListener(kind, () => {
       gathering ??= setTimeout(() => { gathering = null; renew(); }, GATHERED);
@@ -42,7 +46,7 @@ for (const input of [at("files"), at("folder")]) {
     input.value = "";
   });
 }
-const mayAdd = (event) => event.dataTransfer.types.includes("Files") && !document.body.classList.contains("looks-only");
+const mayAdd = (event) => event.dataTransfer.types.includes("Files") && !at("inside").hidden && !document.body.classList.contains("looks-only");
 document.addEventListener("dragover", (event) => {
   event.preventDefault();
   document.body.classList.toggle("dropping", mayAdd(event));
@@ -55,12 +59,17 @@ document.addEventListener("drop", async (event) => {
   const entries = [...event.dataTransfer.items].map((item) => item.webkitGetAsEntry()).filter(Boolean);
   upload(await dropped(entries));
 });
-document.addEventListener("visibilitychange", () => { listen(); renew(); });
-setInterval(() => {
-  // A browser does not try again where it was refused.
-  if (news?.readyState === EventSource.CLOSED) listen();
+
+const visitor = await enter();
+if (visitor) {
+  preparePeople(visitor);
+  document.addEventListener("visibilitychange", () => { listen(); renew(); });
+  setInterval(() => {
+    // A browser does not try again where it was refused.
+    if (news?.readyState === EventSource.CLOSED) listen();
+    renew();
+  }, RENEWED_EVERY);
+  listen();
   renew();
-}, RENEWED_EVERY);
-listen();
-renew();
-showNames();
+  showNames();
+}

@@ -42,13 +42,13 @@ mod words;
 use super::query::{decode, Query};
 use super::Backend;
 use crate::cluster::Cluster;
-use crate::config::{host_port, reach, HttpDoor, IpfsProxyConfig, IpfsSection};
+use crate::config::{reach, HttpDoor, IpfsProxyConfig, IpfsSection};
 use crate::error::{Error, Kind, Result};
 use crate::http::access::AccessFile;
-use crate::http::auth::Refusal;
+use crate::http::auth::{Caller, Refusal};
 use crate::http::entrance::{Entrance, Who};
 use crate::http::server::Server;
-use crate::http::{empty, long, Body, Remote, Request, Response, Service, User};
+use crate::http::{empty, long, Body, Remote, Request, Response, Service};
 use crate::input::authorization::authorization;
 use crate::ipfs::kubo::dial::Dialer;
 use crate::ipfs::kubo::COMPOSITE;
@@ -57,7 +57,6 @@ use forward::Forward;
 use hyper::header::{HeaderMap, HeaderValue, ALLOW, AUTHORIZATION, CONTENT_TYPE, SERVER};
 use hyper::http::request::Parts;
 use hyper::{Method, StatusCode};
-use libp2p::Multiaddr;
 use std::sync::Arc;
 
 /// Who answers, on every intercepted request.
@@ -85,8 +84,11 @@ pub(super) async fn start(
     // `ipfs pin ls -q | xargs ipfs pin rm`
     served.limits.long_queries = true;
     let cluster = backend.cluster.clone();
-    let is_beyond = |address: &&Multiaddr| host_port(address).is_some() && !reach::is_local(address);
-    let beyond = config.listen_multiaddress.iter().find(is_beyond);
+    let beyond = config
+        .listen_multiaddress
+        .iter()
+        .find(|address| reach::is_beyond(address))
+        .filter(|_| !http.issued_tls());
     if let (Some(address), IpfsSection::Http(_)) = (beyond, &backend.config.ipfs) {
         log::warn!(
             target: "ipfsproxy",
@@ -343,17 +345,16 @@ impl Service for Proxy {
 
     async fn call(&self, mut request: Request) -> Response {
         // Which pages may ask is for the daemon to say, in `answer`.
-        let user = match self.entrance.admit(&request, Proxy::asked_by(&request), None).await {
-            Ok(user) => user,
+        let who = Proxy::asked_by(&request);
+        let caller = match self.entrance.admit(&mut request, who, None).await {
+            Ok(caller) => caller,
             Err(refusal) => return refused(refusal),
         };
-        if self.entrance.asks() {
+        if caller.is_some() || self.entrance.asks() {
             // It was for us: the daemon has credentials of its own, if any.
             request.headers_mut().remove(AUTHORIZATION);
         }
-        let mut response = self.answer(request).await;
-        User::sign(&mut response, user);
-        response
+        Caller::bind(caller, self.answer(request).await)
     }
 
     fn failure(&self, error: &Error) -> Response {

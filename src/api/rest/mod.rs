@@ -14,11 +14,14 @@ mod moves;
 mod names;
 mod peers;
 mod pins;
+mod reach;
 mod routes;
+mod session;
 mod shared;
 mod token;
 mod trust;
 mod uploads;
+mod users;
 mod versions;
 
 pub use content::Listed;
@@ -26,7 +29,7 @@ pub(super) use routes::ROUTES;
 pub(super) use uploads::Uploads;
 
 use super::listing::Listings;
-use super::TestAlert;
+use super::Doors;
 use crate::cluster::{Cluster, Overview};
 use crate::error::{Error, Result};
 use crate::http::access::AccessFile;
@@ -39,34 +42,42 @@ use crate::types::ErrorBody;
 use async_trait::async_trait;
 use hyper::header::{HeaderName, HeaderValue, CONTENT_TYPE};
 use hyper::StatusCode;
-use serde::Serialize;
+use serde::{de::DeserializeOwned, Serialize};
+use std::sync::{Arc, Weak};
 
 /// Who answers, on `GET /health`.
 pub const PEER_ID: HeaderName = HeaderName::from_static("x-peer-id");
+
+/// Largest body with a name and a password, bytes.
+const MAX_FORM: usize = 16 << 10;
 
 pub struct Rest {
     cluster: Cluster,
     front: Front,
     listings: Listings,
     uploads: Uploads,
-    test_alert: TestAlert,
+    doors: Weak<Doors>,
 }
 
 impl Rest {
     /// The API over a cluster peer.
-    pub(super) fn new(cluster: Cluster, front: Front, uploads: Uploads, test_alert: TestAlert) -> Self {
-        Rest { listings: Listings::new(cluster.clone()), cluster, front, uploads, test_alert }
+    pub(super) fn new(cluster: Cluster, front: Front, uploads: Uploads, doors: Weak<Doors>) -> Self {
+        Rest { listings: Listings::new(cluster.clone()), cluster, front, uploads, doors }
+    }
+
+    fn doors(&self) -> Result<Arc<Doors>> {
+        self.doors.upgrade().ok_or_else(|| Error::unavailable("this peer is stopping"))
     }
 
     async fn test_alert(&self, call: &RestCall) -> Result<Response> {
         let message = call.query.get("message").unwrap_or_default().to_owned();
-        let send = self.test_alert.clone();
+        let send = self.doors()?.test_alert.clone();
         runtime::unblock(move || send(message)).await?;
         Ok(no_content())
     }
 
     async fn overview(&self, call: &RestCall) -> Result<Response> {
-        let read_only = self.front.is_read_only(call.user.as_deref());
+        let read_only = self.front.entrance().is_read_only(call.caller.as_deref());
         answer(&Overview { read_only, ..self.cluster.overview().await? })
     }
 
@@ -136,6 +147,13 @@ fn switch(call: &RestCall, name: &str) -> Result<bool> {
             boolean(text).ok_or_else(|| Error::invalid(format!("{name}={text} must be true or false")))
         }
     }
+}
+
+/// The JSON body of a request, which should look like `example`. The parser's own message might quote a password.
+async fn form<T: DeserializeOwned>(call: &mut RestCall, example: &str) -> Result<T> {
+    let body = std::mem::take(&mut call.body).collect(MAX_FORM).await?;
+    serde_json::from_slice(&body)
+        .map_err(|_| Error::invalid(format!("the request body must be JSON like {example}")))
 }
 
 fn answer<T: Serialize + ?Sized>(value: &T) -> Result<Response> {

@@ -1,6 +1,6 @@
 //! The table of this API's routes. What `docs/api.md` says of them is made of it.
 
-use super::{answer, Rest};
+use super::{answer, no_content, Rest};
 use crate::api::page;
 use crate::http::routes::{routes, Routes};
 use std::sync::LazyLock;
@@ -105,7 +105,7 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| answer(&api.cluster.gc(call.query.local()).await);
 
         GET "/links" Owner Pinfold Holders "The share links.",
-            |api, _| answer(&api.cluster.given_links()?);
+            |api, _| answer(&api.with_urls(api.cluster.given_links()?)?);
         POST "/links" Owner Pinfold Holders "Creates a share link to a file or folder: `path`, `name`, `for`.",
             |api, call| api.give_link(&call).await;
         DELETE "/links/ID" Owner Pinfold Holders "Revokes a share link.",
@@ -136,11 +136,40 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         POST "/token" Reader IpfsCluster AllPeers "Issues a token for the user; `expire-in` limits its life.",
             |api, call| api.front.token(&call);
 
-        GET "/" Reader Pinfold AllPeers "The web page, for browsers.",
+        GET "/users" Admin Pinfold Holders "The users of the cluster.",
+            |api, _| answer(&api.cluster.users()?);
+        POST "/users" Admin Pinfold Holders "Adds a user; JSON with `name`, `password`, `read_only`.",
+            |api, call| api.add_user(call).await;
+        POST "/users/import" Socket Pinfold Holders "The same for a user of service.json, whose tokens stay valid.",
+            |api, call| api.import_user(call).await;
+        PATCH "/users/NAME" Reader Pinfold Holders "Changes `password` or `read_only`; JSON. Only for admins, except for one's own password.",
+            |api, call| api.change_user(call).await;
+        DELETE "/users/NAME" Admin Pinfold Holders "Removes a user.",
+            |api, call| api.cluster.remove_user(call.word(1)).await.map(|()| no_content());
+        GET "/tokens" Admin Pinfold Holders "The named tokens, with their last use.",
+            |api, _| answer(&api.cluster.tokens()?);
+        POST "/tokens" Admin Pinfold Holders "Creates a named token; JSON with `name`, `for`, `read_only`, `user`.",
+            |api, call| api.add_token(call).await;
+        DELETE "/tokens/NAME" Admin Pinfold Holders "Revokes a named token.",
+            |api, call| api.cluster.remove_token(call.word(1)).await.map(|()| no_content());
+        GET "/session" Anyone Pinfold AllPeers "Who is asking, and whether a login is required.",
+            |api, call| api.visitor(&call).await;
+        POST "/session" Anyone Pinfold AllPeers "Signs in and sets a cookie; JSON with `name`, `password`, `stay`.",
+            |api, call| api.sign_in(call).await;
+        DELETE "/session" Reader Pinfold AllPeers "Signs out; `everywhere=true` on all devices.",
+            |api, call| api.sign_out(&call).await;
+        GET "/certificate" Anyone Pinfold Holders "The fingerprints of this board's certificate and of the cluster's authority.",
+            |api, _| api.fingerprints().await;
+        GET "/pinfold-ca.crt" Anyone Pinfold Holders "The certificate of the cluster's authority, as PEM.",
+            |api, _| api.authority().await;
+        POST "/doors" Socket Pinfold AllPeers "Reopens the HTTP APIs as service.json says now, and lists those on the network.",
+            |api, _| api.reload_doors().await;
+
+        GET "/" Anyone Pinfold AllPeers "The web page, for browsers.",
             |_, call| page::file(&call);
-        GET "/page.css" Reader Pinfold AllPeers "A part of the page.",
+        GET "/page.css" Anyone Pinfold AllPeers "A part of the page.",
             |_, call| page::file(&call);
-        GET "/SCRIPT.js" Reader Pinfold AllPeers "A part of the page.",
+        GET "/SCRIPT.js" Anyone Pinfold AllPeers "A part of the page.",
             |_, call| page::file(&call);
     }
 });
@@ -153,10 +182,9 @@ mod tests {
     #[test]
     fn readers_and_strangers_change_nothing() {
         for route in ROUTES.iter().filter(|route| route.who < Who::Owner) {
-            // A token gives its user no more than the password does.
-            let is_token = route.path == "/token";
+            let is_own_login = ["/token", "/session", "/users/NAME"].contains(&route.path);
             assert!(
-                is_token || ["GET", "OPTIONS"].contains(&route.method),
+                is_own_login || ["GET", "OPTIONS"].contains(&route.method),
                 "{} {}",
                 route.method,
                 route.path

@@ -6,11 +6,9 @@
 
 use super::{Rest, RestCall};
 use crate::advice::here;
-use crate::api::local_user;
 use crate::config::{reach, Invite, Opener, MAX_INVITE_PEERS};
 use crate::error::{Error, Result};
-use crate::http::Remote;
-use crate::runtime;
+use crate::http::entrance::is_peers_user;
 use crate::state;
 use crate::types::Invitation;
 use libp2p::Multiaddr;
@@ -42,13 +40,10 @@ pub(super) struct Hosts {
 impl Rest {
     /// Where boards can come to, if a token may be shown to who asks.
     pub(super) async fn may_show_token(&self, call: &RestCall) -> Result<Hosts> {
-        let is_trusted = match (&call.user, call.remote) {
-            // A password, or the socket in the peer's folder.
-            (Some(_), _) | (None, Some(Remote(None))) => true,
-            (None, Some(Remote(Some(client)))) => runtime::unblock(move || local_user::is_ours(client)).await,
-            (None, None) => false,
-        };
-        if !is_trusted {
+        if call.caller.as_ref().is_some_and(|caller| caller.is_named_token()) {
+            return Err(Error::forbidden("an invited board would outlast this token: use a password"));
+        }
+        if call.caller.is_none() && !is_peers_user(&call.headers, call.remote).await {
             return Err(Error::forbidden(here(
                 "a token gives access to the cluster, and this page asks for no password: run `pinfold invite` on \
                  this board, with sudo if it runs as a service",

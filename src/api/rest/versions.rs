@@ -56,7 +56,8 @@ impl Rest {
         let path = path.map_err(|odd| Error::invalid(format!("error parsing path: {odd}")))?;
         let life = call.query.get("for").map_or(Ok(LIFE), |text| duration(text).context("for"));
         let name = call.query.get("name").unwrap_or_default().to_owned();
-        answer(&self.cluster.give_link(&path, name, life?).await?)
+        let link = self.cluster.give_link(&path, name, life?).await?;
+        answer(&self.with_urls(vec![link])?.first())
     }
 
     pub(super) async fn take_back_link(&self, id: &str) -> Result<Response> {

@@ -175,10 +175,24 @@ impl Client {
 
     /// An upload: `upload` is made once, when a connection stands.
     pub fn upload(&self, path: &str, upload: stream::Upload) -> Outcome<stream::Answer> {
+        self.send(&Method::POST, path, upload)
+    }
+
+    /// As [`Client::call`], with a body.
+    pub fn call_with(&self, method: &Method, path: &str, body: &Value) -> Outcome<Option<Value>> {
+        let (sender, pieces) = async_channel::bounded(1);
+        let _ = sender.try_send(Ok(body.to_string().into()));
+        drop(sender);
+        let mut answer =
+            self.send(method, path, stream::Upload { content_type: "application/json".into(), pieces })?;
+        parse(method, path, &answer.read_whole(MAX_ANSWER)?)
+    }
+
+    fn send(&self, method: &Method, path: &str, upload: stream::Upload) -> Outcome<stream::Answer> {
         fits(path)?;
         // Only connecting may be repeated elsewhere: an upload that began is not sent twice.
         let endpoint = self.first(|e| stream::reach(self, e).map(|()| e))?;
-        stream::open(self, endpoint, &Method::POST, path, Some(upload))
+        stream::open(self, endpoint, method, path, Some(upload))
     }
 
     fn first<'c, T>(&'c self, mut ask: impl FnMut(&'c Endpoint) -> Outcome<T>) -> Outcome<T> {

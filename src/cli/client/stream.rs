@@ -171,7 +171,8 @@ pub(super) fn open(
         }
         if status >= 300 {
             return Err(Failure::Transport(format!(
-                "{what}: the server redirects elsewhere ({status}); is this the API of a cluster peer?"
+                "{what}: the server redirects elsewhere ({status}); is this the API of a cluster peer? An opened board \
+                 needs --https"
             )));
         }
         Ok(answer)

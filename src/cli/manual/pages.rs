@@ -1,13 +1,14 @@
 //! The pages themselves: one for each name of the program, and one for the configuration.
 
 use super::roff::{bold, italic, Page};
-use super::tables::{examples, FILES, INSTALLED, RELEASE, VARIABLES};
+use super::tables::{examples, FILES, INSTALLED, VARIABLES};
 use super::{entries, Entry, Shown};
 use crate::cli::exits::EXITS;
 use crate::cli::face::Face;
 use crate::cli::help;
 use crate::cli::table::{Command, Flag};
 use crate::config;
+use crate::RELEASE;
 
 pub(super) fn program(face: Face) -> String {
     let name = face.name();
@@ -234,7 +235,7 @@ mod tests {
 
     #[test]
     fn the_date_is_that_of_this_version() {
-        assert_eq!(RELEASE.0, crate::VERSION, "a new version has a new date: src/cli/manual/tables.rs");
+        assert_eq!(RELEASE.0, crate::VERSION, "a new version has a new date: src/lib.rs");
         assert_eq!(RELEASE.1.len(), "2026-01-31".len());
     }
 

@@ -2,10 +2,6 @@
 
 use crate::cli::face::Face;
 
-/// Version and date of the release that the pages belong to. A test asks for a new date when the version changes; no
-/// clock is asked, so that pages are the same whenever they are made.
-pub(super) const RELEASE: (&str, &str) = ("0.7.0", "2026-12-21");
-
 /// Files and folders below the peer's folder (or with a place of their own), and what they are.
 pub(super) const FILES: &[(&str, &str)] = &[
     (
@@ -19,6 +15,11 @@ pub(super) const FILES: &[(&str, &str)] = &[
         "content-keys.json",
         "Keys for the content that are not derived from the cluster's secret; a witness has none.",
     ),
+    (
+        "vault.json",
+        "Hashes of passwords and tokens, and the key of the certificate authority; a witness has none.",
+    ),
+    ("certificate.json", "The certificate that the cluster has issued to this board, and its key."),
     ("api.sock", "Lets commands run by the folder's owner reach the running peer without a password."),
     ("cluster.lock", "Locked while a daemon or an offline command uses the folder."),
     (

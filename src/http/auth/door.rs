@@ -12,6 +12,7 @@
 //! It must never: keep a password, remember a wrong one, or end a check because the client hung up (an attacker who
 //! hangs up would otherwise have as many checks at once as connections).
 
+use crate::random;
 use crate::runtime;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
@@ -116,7 +117,7 @@ impl Line {
 }
 
 pub(super) struct Door {
-    /// Of whom we know that he was right. Bounded: one digest per user of the configuration.
+    /// Of whom we know that he was right. One digest per user and password, [`REMEMBERED`] at most.
     known: Mutex<BTreeMap<String, [u8; 32]>>,
     key: hmac::Key,
     line: Arc<Mutex<Line>>,
@@ -125,9 +126,7 @@ pub(super) struct Door {
 impl Door {
     /// A door that knows nobody yet.
     pub(super) fn new() -> crate::Result<Door> {
-        let mut key = [0; 32];
-        getrandom::fill(&mut key)
-            .map_err(|e| crate::Error::io(format!("cannot get random bytes for API logins: {e}")))?;
+        let key: [u8; 32] = random::bytes()?;
         let key = hmac::Key::new(hmac::HMAC_SHA256, &key);
         Ok(Door { known: Mutex::default(), key, line: Arc::default() })
     }
@@ -159,12 +158,21 @@ impl Door {
         }
         match (told.await, user) {
             (Ok(true), Some(user)) => {
-                self.known.lock().insert(user.to_owned(), digest);
+                let mut known = self.known.lock();
+                if known.len() >= REMEMBERED {
+                    known.clear();
+                }
+                known.insert(user.to_owned(), digest);
                 Verdict::Right
             }
             (Ok(_), _) => Verdict::Wrong,
             (Err(_), _) => Verdict::Busy,
         }
+    }
+
+    /// Whether this was right before.
+    pub(super) fn remembers(&self, user: &str, given: &str) -> bool {
+        self.knows(user, &self.digest(user, given))
     }
 
     fn digest(&self, user: &str, given: &str) -> [u8; 32] {

@@ -1,25 +1,34 @@
-//! Who may talk to an API: users with passwords, plain or hashed, and tokens that a password signs.
+//! Who may talk to an API: the cluster's users and named tokens, and the users of the API's own section of service.json.
 //!
-//! Basic authentication compares in constant time, behind a door ([`door`]) that strangers cannot overrun. A token is a JWT ([`token`]) that changes of the password revoke. `OPTIONS` (browsers
-//! never send credentials with it) and `GET /health` need none: that is for the API to say.
+//! A request presents [`credentials`], and becomes a [`Caller`] if they hold. Passwords are compared in constant time, behind a
+//! [`door`] that strangers cannot overrun. Sessions and the tokens of `POST /token` are JWTs ([`token`]) that a change of the
+//! password revokes.
 //!
 //! It must never: log a password or a token, or let an empty user or password match.
 
+mod caller;
+pub mod credentials;
 mod door;
 #[cfg(any(test, fuzzing))]
 #[path = "../../../tests/fuzz/targets/tokens.rs"]
 pub(crate) mod fuzz;
 pub mod read_only;
-mod token;
+pub mod token;
 
 use super::{Remote, Response, User};
-use crate::config::Credentials;
-use crate::error::{Context, Error, Result};
-use crate::net::Keys;
+use crate::accounts::{fingerprint, tokens, Accounts};
+use crate::error::{Context, Error, Kind, Result};
+use crate::input::login::{composed, fold};
+use crate::net::{Key, Keys};
 use crate::password::{Hashed, Password};
-use data_encoding::BASE64;
+use crate::state::roster;
+use crate::{random, runtime};
+use caller::Proof;
+pub use caller::{Caller, Lease};
+use credentials::Presented;
+use data_encoding::HEXLOWER;
 use door::{Door, Source, Verdict};
-use hyper::header::{HeaderMap, HeaderValue, AUTHORIZATION, RETRY_AFTER, WWW_AUTHENTICATE};
+use hyper::header::{HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::StatusCode;
 pub use read_only::ReadOnly;
 use sha2::{Digest, Sha256};
@@ -32,12 +41,14 @@ const BASIC: &str = "Basic realm=\"Restricted IPFS Cluster API\"";
 const BEARER: &str = "Bearer realm=\"Restricted IPFS Cluster API\"";
 /// Challenge after a wrong token.
 const BAD_TOKEN: &str = "Bearer realm=\"Restricted IPFS Cluster API\", error=\"invalid_token\"";
+/// How long a token waits for a board that has just started to hear from a majority.
+const CONFIRMATION: Duration = Duration::from_secs(3);
 
 /// Why a request is not let in, and what goes with the answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Refusal {
     pub error: Error,
-    /// The status to answer with: 401, 403, or 429 when too many passwords are being checked.
+    /// The status to answer with: 401, 403, 429 when too many passwords are being checked, or 503 when this board cannot tell.
     pub status: StatusCode,
     /// Who is refused, if he has proved that.
     pub user: Option<String>,
@@ -63,7 +74,25 @@ impl Refusal {
         for challenge in self.challenges {
             response.headers_mut().append(WWW_AUTHENTICATE, challenge);
         }
-        User::sign(response, self.user);
+        if let Some(user) = self.user {
+            response.extensions_mut().insert(User(user));
+        }
+    }
+
+    /// For a request that presents nothing.
+    pub fn anonymous() -> Self {
+        Refusal::new("unauthorized: no auth provided", &[BEARER, BASIC])
+    }
+
+    fn denied() -> Self {
+        Refusal::new("unauthorized: access denied", &[BASIC])
+    }
+
+    /// The same without the challenge that makes a browser ask for a password.
+    #[must_use]
+    pub fn without_prompt(mut self) -> Self {
+        self.challenges.retain(|challenge| challenge != BASIC);
+        self
     }
 
     fn busy() -> Self {
@@ -77,114 +106,228 @@ impl Refusal {
 }
 
 impl From<Error> for Refusal {
-    /// What anybody is refused, whoever he is.
     fn from(error: Error) -> Refusal {
-        Refusal { error, status: StatusCode::FORBIDDEN, user: None, challenges: Vec::new() }
+        let status = match error.kind() {
+            Kind::Unauthorized => return Refusal::new(error.message(), &[BAD_TOKEN]),
+            Kind::Forbidden => StatusCode::FORBIDDEN,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Refusal { error, status, user: None, challenges: Vec::new() }
     }
 }
 
-/// Users and passwords (`basic_auth_credentials`). A clone is the same door.
-#[derive(Clone)]
-pub struct Auth {
-    users: Arc<BTreeMap<String, Password>>,
-    /// The slowest of the hashed passwords: what an unknown user is checked against.
-    slowest: Option<Hashed>,
-    door: Arc<Door>,
+/// What all APIs of a peer share, so that guessing at five ports is no faster than at one.
+pub struct Logins {
+    accounts: Arc<Accounts>,
     /// The cluster's: its secret has a part in the tokens of hashed passwords.
     keys: Keys,
+    door: Door,
+    /// Random for each start.
+    run: u64,
 }
 
-impl std::fmt::Debug for Auth {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Auth").field("users", &self.users.len()).finish()
+impl Logins {
+    pub fn new(accounts: Arc<Accounts>, keys: Keys) -> Result<Arc<Logins>> {
+        Ok(Arc::new(Logins { accounts, keys, door: Door::new()?, run: random::id()? }))
     }
+
+    fn secret(&self) -> Option<Key> {
+        self.keys.ring().present
+    }
+
+    /// A stolen board can sign tokens with the keys that it has, and this board may have missed its removal.
+    async fn trust_keys(&self) -> Result<()> {
+        smol::future::or(self.keys.until_confirmed(), runtime::sleep(CONFIRMATION)).await;
+        self.keys.is_confirmed().then_some(()).ok_or_else(|| {
+            Error::unavailable("this board has not reached a majority since it started, so it cannot check older tokens: use a password")
+        })
+    }
+}
+
+/// A name and its password.
+#[derive(Clone)]
+struct Account {
+    name: String,
+    password: Password,
+    /// `None` for a user of service.json.
+    user: Option<roster::User>,
+}
+
+impl Account {
+    fn generation(&self) -> u64 {
+        self.user.as_ref().map_or(0, |user| user.generation)
+    }
+
+    /// What the door remembers it by: a changed password is another account.
+    fn id(&self) -> String {
+        let password = match &self.password {
+            Password::Plain(plain) => plain.as_bytes(),
+            Password::Hashed(hashed) => hashed.hash(),
+        };
+        format!("{}:{}", self.name, HEXLOWER.encode(&Sha256::digest(password)))
+    }
+}
+
+/// The logins of one API.
+pub struct Auth {
+    /// Its `basic_auth_credentials`.
+    section: BTreeMap<String, Password>,
+    logins: Arc<Logins>,
 }
 
 impl Auth {
-    /// As a section of the configuration says; `None`: nobody is asked.
-    pub fn of(users: &Credentials, keys: Keys) -> Result<Option<Self>> {
-        users.0.clone().map(|users| Auth::new(users, keys)).transpose().context("basic_auth_credentials")
-    }
-
-    /// These users of a cluster, with their passwords as the configuration has them.
-    pub fn new(users: BTreeMap<String, String>, keys: Keys) -> Result<Self> {
+    /// `users` have their passwords as the configuration has them.
+    pub fn new(users: BTreeMap<String, String>, logins: Arc<Logins>) -> Result<Self> {
         let parsed = users.into_iter().map(|(user, text)| {
-            let password = Password::parse(&text).context(format!("the user \"{user}\""))?;
+            let password =
+                Password::parse(&text).context(format!("basic_auth_credentials: the user \"{user}\""))?;
             Ok((user, password))
         });
-        let users: BTreeMap<String, Password> = parsed.collect::<Result<_>>()?;
-        let hashed = users.values().filter_map(|password| match password {
-            Password::Hashed(hashed) => Some(hashed),
+        Ok(Auth { section: parsed.collect::<Result<_>>()?, logins })
+    }
+
+    /// Whether credentials are meant for this cluster. Clients that insist on sending some, and those of a Kubo behind the
+    /// proxy, must get through where no login is required. With `any_user`, unknown names count too.
+    pub fn recognises(&self, presented: &Presented, any_user: bool) -> bool {
+        let is_user = |name: &str| {
+            any_user || self.logins.accounts.roster().is_ok_and(|all| all.users.contains_key(&fold(name)))
+        };
+        match presented {
+            Presented::Named(_) | Presented::Session(_) => true,
+            Presented::Password { name, .. } => is_user(name),
+            Presented::Signed(token) => token::issuer(token).is_some_and(|name| is_user(&name)),
+            Presented::Unreadable => false,
+        }
+    }
+
+    /// Who has presented this. Failures are logged and counted.
+    pub async fn check(&self, presented: &Presented, remote: Remote) -> Result<Caller, Refusal> {
+        let (checked, name) = match presented {
+            // Some clients try this before they ask their user.
+            Presented::Password { name, password } if name.is_empty() || password.is_empty() => {
+                return Err(Refusal::denied())
+            }
+            Presented::Unreadable => return Err(Refusal::denied()),
+            // A session that has ended is no attack.
+            Presented::Session(token) => return Ok(self.signed(token, true).await?),
+            Presented::Password { name, password } => {
+                (self.password(name, password, remote).await, Some(name.as_str()))
+            }
+            Presented::Signed(token) => (self.signed(token, false).await.map_err(Refusal::from), None),
+            Presented::Named(token) => (self.named(token).map_err(Refusal::from), None),
+        };
+        let failures = &self.logins.accounts.failures;
+        match (&checked, name) {
+            (Ok(_), Some(name)) => failures.succeeded(name, remote.0),
+            (Err(refusal), _) if refusal.status == StatusCode::UNAUTHORIZED => {
+                failures.failed(name, remote.0)
+            }
+            _ => {}
+        }
+        checked
+    }
+
+    fn caller(&self, proof: Proof) -> Caller {
+        Caller { proof, logins: self.logins.clone() }
+    }
+
+    /// A name may stand both in service.json and in the roster, with different passwords.
+    fn accounts(&self, name: &str) -> Result<Vec<Account>> {
+        let own = self.section.get(name).map(|password| Account {
+            name: name.into(),
+            password: password.clone(),
+            user: None,
+        });
+        let mut found = Vec::from_iter(own);
+        if let Some(user) = self.logins.accounts.roster()?.users.get(&fold(name)) {
+            match self.logins.accounts.password(user) {
+                Ok(password) => {
+                    found.push(Account { name: user.name.clone(), password, user: Some(user.clone()) })
+                }
+                Err(error) if found.is_empty() => return Err(error),
+                Err(_) => {}
+            }
+        }
+        Ok(found)
+    }
+
+    async fn password(&self, name: &str, given: &str, remote: Remote) -> Result<Caller, Refusal> {
+        let (door, source) = (&self.logins.door, Source::of(remote.0.map(|address| address.ip())));
+        let mut accounts = self.accounts(name)?;
+        accounts.sort_by_key(|account| !door.remembers(&account.id(), given));
+        if accounts.is_empty()
+            && door.ask(source, None, given, verifier(self.decoy()?)).await == Verdict::Busy
+        {
+            return Err(Refusal::busy());
+        }
+        for account in accounts {
+            let verdict =
+                door.ask(source, Some(&account.id()), given, verifier(account.password.clone())).await;
+            let caller = self.caller(Proof::Password(account));
+            match verdict {
+                // The user may have been removed while this stood in line.
+                Verdict::Right if caller.is_current()? => return Ok(caller),
+                Verdict::Right | Verdict::Wrong => {}
+                Verdict::Busy => return Err(Refusal::busy()),
+            }
+        }
+        Err(Refusal::denied())
+    }
+
+    /// What an unknown user is checked against, so that it takes as long as for a known one.
+    fn decoy(&self) -> Result<Password> {
+        let of_cluster = (!self.logins.accounts.roster()?.users.is_empty()).then(Hashed::decoy);
+        let of_section = self.section.values().filter_map(|password| match password {
+            Password::Hashed(hashed) => Some(hashed.clone()),
             Password::Plain(_) => None,
         });
-        let slowest = hashed.max_by_key(|hashed| hashed.rounds()).cloned();
-        Ok(Auth { users: Arc::new(users), slowest, door: Arc::new(Door::new()?), keys })
+        Ok(of_section
+            .chain(of_cluster)
+            .max_by_key(Hashed::rounds)
+            .map_or(Password::Plain(String::new()), Password::Hashed))
     }
 
-    /// The user that a request's headers prove.
-    pub async fn check(&self, headers: &HeaderMap, remote: Remote) -> Result<String, Refusal> {
-        let Some(given) = headers.get(AUTHORIZATION).filter(|v| !v.is_empty()) else {
-            return Err(Refusal::new("unauthorized: no auth provided", &[BEARER, BASIC]));
-        };
-        let given = given.to_str().unwrap_or("");
-        let (scheme, rest) = given.split_once(' ').unwrap_or((given, ""));
-        if scheme.eq_ignore_ascii_case("bearer") {
-            return self.bearer(rest.trim()).map_err(|why| Refusal::new(why, &[BAD_TOKEN]));
+    async fn signed(&self, token: &str, is_session: bool) -> Result<Caller> {
+        let invalid = || Error::unauthorized("unauthorized: invalid token");
+        let accounts = self.accounts(&token::issuer(token).ok_or_else(invalid)?)?;
+        let secret = self.logins.secret();
+        for account in &accounts {
+            let former =
+                account.user.as_ref().and_then(|user| self.logins.accounts.vault.token_key(&user.password));
+            let mut signers = std::iter::once(account.password.clone()).chain(former.map(Password::Plain));
+            let Some(claims) = signers.find_map(|signer| token::check(token, &signer, secret.as_ref()))
+            else {
+                continue;
+            };
+            if account.user.is_some() && claims.stamp.unwrap_or_default().run != self.logins.run {
+                self.logins.trust_keys().await?;
+            }
+            let is_in_place = claims.session().is_some() == is_session;
+            let caller = self.caller(Proof::Signed(account.clone(), claims, secret));
+            return if is_in_place && caller.is_current()? { Ok(caller) } else { Err(invalid()) };
         }
-        let denied = || Refusal::new("unauthorized: access denied", &[BASIC]);
-        let basic = scheme.eq_ignore_ascii_case("basic").then(|| pair(rest.trim())).flatten();
-        let (user, password) = basic.ok_or_else(denied)?;
-        let source = Source::of(remote.0.map(|address| address.ip()));
-        match self.verdict(source, &user, &password).await {
-            Verdict::Right => Ok(user),
-            Verdict::Wrong => Err(denied()),
-            Verdict::Busy => Err(Refusal::busy()),
-        }
-    }
-
-    fn bearer(&self, token: &str) -> Result<String, &'static str> {
-        let check = |secret| token::check(token, secret, |user| self.users.get(user));
-        let secret = self.keys.ring().present;
         // Until 0.5 the hash alone signed.
-        check(secret.as_ref()).ok_or_else(|| match check(None) {
-            Some(_) => "unauthorized: this token was made by a pinfold before 0.6; ask for a new one with POST /token",
-            None => "unauthorized: invalid token",
+        Err(match accounts.iter().any(|account| token::check(token, &account.password, None).is_some()) {
+            true => Error::unauthorized("unauthorized: this token was made by a pinfold before 0.6; ask for a new one with POST /token"),
+            false => invalid(),
         })
     }
 
-    async fn verdict(&self, source: Source, user: &str, given: &str) -> Verdict {
-        if user.is_empty() || given.is_empty() {
-            return Verdict::Wrong;
-        }
-        let (name, password) = match (self.users.get(user), &self.slowest) {
-            (Some(known), _) => (Some(user), known.clone()),
-            // An unknown user costs the same as a known one.
-            (None, Some(slowest)) => (None, Password::Hashed(slowest.clone())),
-            (None, None) => (None, Password::Plain(String::new())),
-        };
-        let is_right = move |given: &str| match password {
-            Password::Hashed(hashed) => hashed.verify(given),
-            Password::Plain(known) => same(&known, given),
-        };
-        self.door.ask(source, name, given, is_right).await
-    }
-
-    /// A token for a user, good for `life`, or without one until the password changes.
-    ///
-    /// # Errors
-    /// [`crate::Kind::Unauthorized`] for an unknown user, or one without password.
-    pub fn token(&self, user: &str, life: Option<Duration>) -> Result<String> {
-        let password = self.users.get(user);
-        password
-            .and_then(|password| token::issue(user, password, self.keys.ring().present.as_ref(), life))
-            .ok_or_else(|| Error::unauthorized("unauthorized"))
+    fn named(&self, token: &str) -> Result<Caller> {
+        let token = self.logins.accounts.token(&fingerprint(&tokens::hash(token)))?;
+        self.logins.accounts.usage.note(&token);
+        Ok(self.caller(Proof::Named(token)))
     }
 }
 
-/// User and password of basic authentication.
-fn pair(encoded: &str) -> Option<(String, String)> {
-    let text = String::from_utf8(BASE64.decode(encoded.as_bytes()).ok()?).ok()?;
-    text.split_once(':').map(|(user, password)| (user.to_owned(), password.to_owned()))
+fn verifier(password: Password) -> impl FnOnce(&str) -> bool {
+    move |given| match password {
+        // New passwords are hashed in NFC, those of service.json as they were typed.
+        Password::Hashed(hashed) => {
+            hashed.verify(given) || composed(given) != given && hashed.verify(&composed(given))
+        }
+        Password::Plain(known) => same(&known, given),
+    }
 }
 
 /// Equality in a time that depends on neither text, only on the length of what was sent.
@@ -199,8 +342,17 @@ fn same_bytes(a: &[u8], b: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::net::Key;
     use crate::runtime::block_on;
+    use data_encoding::BASE64;
+    use hyper::header::{HeaderMap, AUTHORIZATION};
+
+    fn logins(secret: Option<Key>) -> Arc<Logins> {
+        Logins::new(Arc::new(Accounts::none()), secret.into()).expect("logins")
+    }
+
+    fn token_of(auth: &Auth, user: &str) -> Option<String> {
+        auth.caller(Proof::Password(auth.accounts(user).ok()?.pop()?)).token(None).ok()
+    }
 
     fn users(list: &[(&str, &str)]) -> Auth {
         users_of(list, Some([1; 32]))
@@ -208,7 +360,7 @@ mod tests {
 
     fn users_of(list: &[(&str, &str)], secret: Option<Key>) -> Auth {
         let users = list.iter().map(|(u, p)| ((*u).to_owned(), (*p).to_owned())).collect();
-        Auth::new(users, secret.into()).expect("users")
+        Auth::new(users, logins(secret)).expect("users")
     }
 
     fn auth() -> Auth {
@@ -217,7 +369,10 @@ mod tests {
 
     fn check(auth: &Auth, value: &str) -> Result<String, String> {
         let headers = HeaderMap::from_iter([(AUTHORIZATION, HeaderValue::from_str(value).expect("value"))]);
-        block_on(auth.check(&headers, Remote(None))).map_err(|r| r.error.message().to_owned())
+        let presented = Presented::authorization(&headers).expect("presented");
+        block_on(auth.check(&presented, Remote(None)))
+            .map(|caller| caller.name())
+            .map_err(|r| r.error.message().to_owned())
     }
 
     fn basic(text: &str) -> String {
@@ -236,7 +391,7 @@ mod tests {
         }
         assert_eq!(check(&auth(), "Basic !!!"), denied());
         assert_eq!(check(&auth(), "Digest x"), denied());
-        let refusal = block_on(auth().check(&HeaderMap::new(), Remote(None))).expect_err("nothing sent");
+        let refusal = Refusal::anonymous();
         assert_eq!(refusal.error.message(), "unauthorized: no auth provided");
         assert_eq!(refusal.challenges, [BEARER, BASIC]);
         assert_eq!(refusal.status, StatusCode::UNAUTHORIZED);
@@ -251,14 +406,13 @@ mod tests {
         for text in ["bob:wrong", "eve:sesame:open", &format!("bob:{hash}"), "bob:"] {
             assert_eq!(check(&auth, &basic(text)), denied(), "{text}");
         }
-        let bad =
-            Auth::new([("ann".to_owned(), "$pbkdf2-sha256$i=1$x$y".to_owned())].into(), Keys::default());
-        assert!(bad.expect_err("damaged").message().contains("the user \"ann\""));
+        let bad = Auth::new([("ann".to_owned(), "$pbkdf2-sha256$i=1$x$y".to_owned())].into(), logins(None));
+        assert!(bad.err().expect("damaged").message().contains("the user \"ann\""));
     }
 
     #[test]
     fn tokens() {
-        let token = auth().token("ann", None).expect("token");
+        let token = token_of(&auth(), "ann").expect("token");
         assert_eq!(check(&auth(), &format!("bEARER {token}")), Ok("ann".into()));
         let invalid = Err("unauthorized: invalid token".to_owned());
         for at in 0..token.len() {
@@ -273,8 +427,8 @@ mod tests {
             assert_eq!(check(&auth(), &format!("Bearer {bad}")), invalid, "{bad}");
         }
         // A token of a user without password could be made by anybody.
-        auth().token("empty", None).expect_err("no password");
-        auth().token("bob", None).expect_err("unknown user");
+        assert_eq!(token_of(&auth(), "empty"), None, "no password");
+        assert_eq!(token_of(&auth(), "bob"), None, "unknown user");
     }
 
     #[test]
@@ -282,7 +436,7 @@ mod tests {
         let hash = Hashed::new("secret").expect("hash").to_text();
         let [here, elsewhere, open] =
             [Some([1; 32]), Some([2; 32]), None].map(|secret| users_of(&[("ann", &hash)], secret));
-        let token = |auth: &Auth| format!("Bearer {}", auth.token("ann", None).expect("token"));
+        let token = |auth: &Auth| format!("Bearer {}", token_of(auth, "ann").expect("token"));
         assert_eq!(check(&here, &token(&here)), Ok("ann".into()));
         assert_eq!(check(&here, &token(&elsewhere)), Err("unauthorized: invalid token".into()));
         let old = check(&here, &token(&open)).expect_err("signed by the hash");
@@ -293,12 +447,12 @@ mod tests {
     fn a_token_ends_with_the_password_that_signed_it() {
         let (one, two) = (Hashed::new("secret").expect("hash"), Hashed::new("secret").expect("hash"));
         let (one, two) = (users(&[("ann", &one.to_text())]), users(&[("ann", &two.to_text())]));
-        let token = format!("Bearer {}", one.token("ann", None).expect("token"));
+        let token = format!("Bearer {}", token_of(&one, "ann").expect("token"));
         assert_eq!(check(&one, &token), Ok("ann".into()));
         for changed in [&two, &auth()] {
-            assert!(check(changed, &token).is_err(), "{changed:?}");
+            assert!(check(changed, &token).is_err());
         }
-        let plain = format!("Bearer {}", auth().token("ann", None).expect("token"));
+        let plain = format!("Bearer {}", token_of(&auth(), "ann").expect("token"));
         assert!(check(&one, &plain).is_err(), "neither does a plain password sign for its hash");
     }
 }

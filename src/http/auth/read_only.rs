@@ -23,15 +23,9 @@ impl ReadOnly {
         ReadOnly(Arc::new(all))
     }
 
-    /// Whether this user is one; nobody is where nobody is asked for a name.
-    pub(crate) fn has(&self, user: Option<&str>) -> bool {
-        user.is_some_and(|user| self.0.contains_key(user))
-    }
-
-    /// Lets everybody pass, but these users only with what is open to them.
-    pub(crate) fn judge(&self, user: Option<&str>, is_open: bool) -> Result<()> {
-        let known = user.and_then(|user| self.0.get_key_value(user));
-        let Some((user, section)) = known.filter(|_| !is_open) else { return Ok(()) };
+    /// Refuses these users, and lets everybody else pass.
+    pub(crate) fn judge(&self, user: &str) -> Result<()> {
+        let Some(section) = self.0.get(user) else { return Ok(()) };
         Err(Error::new(
             crate::Kind::Forbidden,
             format!(
@@ -51,16 +45,13 @@ mod tests {
         let names = ["kid".to_owned()];
         let readers = ReadOnly::default().and("api.restapi", &names).and("api.pinsvcapi", &["tv".to_owned()]);
         for (user, key) in [("kid", "api.restapi.read_only_users"), ("tv", "api.pinsvcapi.read_only_users")] {
-            let error = readers.judge(Some(user), false).expect_err("refused");
+            let error = readers.judge(user).expect_err("refused");
             assert_eq!(error.kind(), crate::Kind::Forbidden);
             assert!(
                 error.message().contains(&format!("\"{user}\"")) && error.message().contains(key),
                 "{error}"
             );
-            readers.judge(Some(user), true).expect("open");
         }
-        for other in [None, Some("ann")] {
-            readers.judge(other, false).expect("no reader");
-        }
+        readers.judge("ann").expect("no reader");
     }
 }

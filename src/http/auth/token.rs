@@ -4,7 +4,7 @@
 //! configuration: a plain password is the key itself, as in ipfs-cluster; of a hashed one the key is derived from the
 //! hash and the cluster's secret, so that who has seen the hash can sign nothing. A changed password, the change from a
 //! plain to a hashed one, and with hashed ones a changed secret, revoke every token of that user. A token may carry its
-//! end (`exp`).
+//! end (`exp`). Sessions of the page, and tokens of the cluster's users, also carry a [`Stamp`].
 //!
 //! It must never: take a token without signature, or one of a user without password.
 
@@ -13,13 +13,51 @@ use crate::net::Key;
 use crate::password::Password;
 use data_encoding::BASE64URL_NOPAD;
 use ring::hmac;
+use serde::{Deserialize, Serialize};
 use serde_json::Value;
-use std::time::Duration;
 
 /// Longest token that is looked at, bytes.
 const MAX_TOKEN: usize = 8192;
 /// Separates the tokens' key from every other use of the hash.
 const PURPOSE: &[u8] = b"pinfold: key of the bearer tokens of this password";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Claims {
+    #[serde(rename = "iss")]
+    pub user: String,
+    /// Seconds since 1970.
+    #[serde(rename = "exp", skip_serializing_if = "Option::is_none")]
+    pub expires: Option<i64>,
+    #[serde(rename = "pinfold", skip_serializing_if = "Option::is_none")]
+    pub stamp: Option<Stamp>,
+}
+
+/// What lets a token be revoked while its password stays.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stamp {
+    /// That of the user.
+    pub generation: u64,
+    /// Identifies the process that issued it.
+    pub run: u64,
+    pub session: Option<Session>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Session {
+    pub id: u64,
+    /// How often its user had signed out everywhere when it began.
+    pub epoch: u64,
+}
+
+impl Claims {
+    pub fn of(user: &str, expires: Option<Timestamp>) -> Claims {
+        Claims { user: user.to_owned(), expires: expires.map(|at| at.secs), stamp: None }
+    }
+
+    pub fn session(&self) -> Option<Session> {
+        self.stamp?.session
+    }
+}
 
 /// The key that a password stands for in a cluster with this secret; `None` for an empty one, with which anybody could sign.
 fn key(password: &Password, secret: Option<&Key>, algorithm: hmac::Algorithm) -> Option<hmac::Key> {
@@ -34,48 +72,46 @@ fn key(password: &Password, secret: Option<&Key>, algorithm: hmac::Algorithm) ->
     }
 }
 
-/// A token for `user`, good for `life`, or until the password changes. `None` when nothing can sign it.
-pub(super) fn issue(
-    user: &str,
-    password: &Password,
-    secret: Option<&Key>,
-    life: Option<Duration>,
-) -> Option<String> {
-    let mut claims = serde_json::json!({ "iss": user });
-    if let Some(life) = life {
-        claims["exp"] = Timestamp::now().plus(life).secs.into();
-    }
+/// `None` when nothing can sign it.
+pub fn issue(claims: &Claims, password: &Password, secret: Option<&Key>) -> Option<String> {
     let header = BASE64URL_NOPAD.encode(br#"{"alg":"HS256","typ":"JWT"}"#);
-    let signed = format!("{header}.{}", BASE64URL_NOPAD.encode(claims.to_string().as_bytes()));
+    let signed = format!("{header}.{}", BASE64URL_NOPAD.encode(&serde_json::to_vec(claims).ok()?));
     let signature = hmac::sign(&key(password, secret, hmac::HMAC_SHA256)?, signed.as_bytes());
     Some(format!("{signed}.{}", BASE64URL_NOPAD.encode(signature.as_ref())))
 }
 
-/// The user that a token proves. `password` finds a user's.
-pub(super) fn check<'p>(
-    token: &str,
-    secret: Option<&Key>,
-    password: impl Fn(&str) -> Option<&'p Password>,
-) -> Option<String> {
-    if token.len() > MAX_TOKEN {
-        return None;
-    }
+fn decode(part: &str) -> Option<Vec<u8>> {
+    BASE64URL_NOPAD.decode(part.as_bytes()).ok()
+}
+
+fn json(part: &str) -> Option<Value> {
+    serde_json::from_slice(&decode(part)?).ok()
+}
+
+/// Whose token this claims to be. That proves nothing.
+pub(super) fn issuer(token: &str) -> Option<String> {
+    let claims = json(token.split('.').nth(1).filter(|_| token.len() <= MAX_TOKEN)?)?;
+    claims.get("iss")?.as_str().filter(|user| !user.is_empty()).map(str::to_owned)
+}
+
+/// What a token proves, given the password of its [`issuer`].
+pub(super) fn check(token: &str, password: &Password, secret: Option<&Key>) -> Option<Claims> {
+    let user = issuer(token)?;
     let (signed, signature) = token.rsplit_once('.')?;
     let (header, payload) = signed.split_once('.')?;
-    let decode = |part: &str| BASE64URL_NOPAD.decode(part.as_bytes()).ok();
-    let json = |part: &str| serde_json::from_slice::<Value>(&decode(part)?).ok();
     let (header, claims) = (json(header)?, json(payload)?);
-    let user = claims.get("iss")?.as_str().filter(|user| !user.is_empty())?;
     let algorithm = match header.get("alg")?.as_str()? {
         "HS256" => hmac::HMAC_SHA256,
         "HS384" => hmac::HMAC_SHA384,
         "HS512" => hmac::HMAC_SHA512,
         _ => return None,
     };
-    let key = key(password(user)?, secret, algorithm)?;
+    let key = key(password, secret, algorithm)?;
     // Compares in constant time.
     hmac::verify(&key, signed.as_bytes(), &decode(signature)?).ok()?;
-    in_time(&claims, Timestamp::now().secs)?.then(|| user.to_owned())
+    let expires = claims["exp"].as_f64().map(|secs| secs as i64);
+    let stamp = Option::deserialize(&claims["pinfold"]).ok()?;
+    in_time(&claims, Timestamp::now().secs)?.then_some(Claims { user, expires, stamp })
 }
 
 /// Whether the time claims that are present hold. `None` when one is not a number.
@@ -108,11 +144,11 @@ mod tests {
     #[test]
     fn a_token_may_have_an_end() {
         let password = Password::Plain("secret".into());
-        let find = |user: &str| (user == "ann").then_some(&password);
-        let good = issue("ann", &password, None, Some(Duration::from_secs(60))).expect("token");
-        assert_eq!(check(&good, None, find), Some("ann".into()));
-        let over = issue("ann", &password, None, Some(Duration::ZERO)).expect("token");
-        assert_eq!(check(&over, None, find), None);
+        for (left, is_valid) in [(60, true), (0, false)] {
+            let claims = Claims::of("ann", Some(Timestamp::from_secs(Timestamp::now().secs + left)));
+            let token = issue(&claims, &password, None).expect("token");
+            assert_eq!(check(&token, &password, None), is_valid.then_some(claims));
+        }
     }
 
     #[test]
@@ -120,6 +156,6 @@ mod tests {
         // HS256 over {"iss":"ann"} with the key "secret", made by Python's hmac.
         let token = "eyJhbGciOiJIUzI1NiIsInR5cCI6IkpXVCJ9.eyJpc3MiOiJhbm4ifQ.C6SFetxgiP1n7xP3Z4a-b3Vu4yiqA7LcPT9PClWTkGo";
         let password = Password::Plain("secret".into());
-        assert_eq!(check(token, None, |_| Some(&password)), Some("ann".into()));
+        assert_eq!(check(token, &password, None), Some(Claims::of("ann", None)));
     }
 }

@@ -22,7 +22,11 @@ fn every_command() -> Vec<Command> {
         Command::Trust(Trust::MembershipKey([3; 32])),
         Command::Trust(Trust::ContentKey([4; 32])),
     ];
-    commands().into_iter().chain(others).collect()
+    commands().into_iter().chain(others).chain(roster_changes()).collect()
+}
+
+fn roster_changes() -> impl Iterator<Item = Command> {
+    crate::state::roster::tests::changes().into_iter().map(Command::Roster)
 }
 
 /// A state that has a row of every kind.
@@ -56,7 +60,13 @@ fn every_row() -> Vec<(Table, Vec<u8>, Vec<u8>)> {
     machine.recover(at(20), &us, Recovery { from: 77, upto: at(19) }).expect("recovered");
     let rows =
         |table| store.scan(table, None, 100).expect("memory").into_iter().map(move |(k, v)| (table, k, v));
-    Table::REPLICATED.into_iter().flat_map(rows).collect()
+    let mut all: Vec<_> = Table::REPLICATED.into_iter().flat_map(rows).collect();
+    // Afterwards, so that the digest above stays what it is.
+    for (index, change) in (21..).zip(roster_changes()) {
+        machine.apply_entry(at(index), &change.encode()).expect("the disk works").0.expect("applied");
+    }
+    all.extend(rows(Table::Meta).filter(|(_, key, _)| key == b"roster"));
+    all
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Tokens: the bearer's, which must prove its user, and the invitation's, which must be whole.
 
-use super::token::{check, issue};
-use super::{pair, same};
+use super::token::{check, issue, issuer, Claims};
+use super::{credentials::pair, same};
 use crate::config::{Invite, Opener};
 use crate::fuzz::Input;
 use crate::password::Password;
@@ -14,11 +14,10 @@ use sha2::{Digest, Sha256};
 pub(crate) fn tokens(data: &[u8]) {
     let mut input = Input(data);
     let password = Password::Plain("a secret of ann's".to_owned());
-    let find = |user: &str| (user == "ann").then_some(&password);
     match input.below(5) {
         0 => {
             let text = input.text();
-            assert_eq!(check(&text, None, find), None, "a token that nobody signed was taken");
+            assert_eq!(check(&text, &password, None), None, "a token that nobody signed was taken");
             if let Some((user, given)) = pair(&text) {
                 assert_eq!(same(&user, &given), user == given);
             }
@@ -30,12 +29,15 @@ pub(crate) fn tokens(data: &[u8]) {
             let key: &[u8] = if signed { b"a secret of ann's" } else { b"" };
             let signature = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, key), text.as_bytes());
             let token = format!("{text}.{}", BASE64URL_NOPAD.encode(signature.as_ref()));
-            if let Some(user) = check(&token, None, find) {
-                assert!(signed && user == "ann", "{user} was proven by a wrong signature");
+            if let Some(Claims { user, .. }) = check(&token, &password, None) {
+                assert!(
+                    signed && issuer(&token).as_ref() == Some(&user),
+                    "{user} was proven by a wrong signature"
+                );
             }
         }
         2 => {
-            let mut token = issue("ann", &password, None, None).expect("a token").into_bytes();
+            let mut token = issue(&Claims::of("ann", None), &password, None).expect("a token").into_bytes();
             let before = token.clone();
             for _ in 0..=input.below(3) {
                 let at = input.below(token.len());
@@ -43,7 +45,7 @@ pub(crate) fn tokens(data: &[u8]) {
             }
             let text = String::from_utf8_lossy(&token).into_owned();
             // The last character of base64 may have bits that mean nothing; the decoder refuses them.
-            assert_eq!(check(&text, None, find).is_some(), token == before, "{text}");
+            assert_eq!(check(&text, &password, None).is_some(), token == before, "{text}");
         }
         3 => invitation(&input.text()),
         _ => {

@@ -1,4 +1,5 @@
-//! Who may do what: every row of docs/api.md, asked by everybody who could, at each door of a running peer.
+//! Who may do what: every row of docs/api.md, asked by the users of service.json and by web pages, at each door of a
+//! running peer. `access` has the cluster's users, and the record of what was decided.
 
 use crate::support;
 
@@ -51,16 +52,16 @@ impl Caller {
 }
 
 /// A row of the page.
-struct Row {
-    method: String,
-    path: String,
+pub(super) struct Row {
+    pub(super) method: String,
+    pub(super) path: String,
     who: String,
     /// Whether ipfs-cluster has it.
     known: bool,
 }
 
 /// The rows below a heading.
-fn rows(page: &str, heading: &str) -> Vec<Row> {
+pub(super) fn rows(page: &str, heading: &str) -> Vec<Row> {
     let table = page.split_once(&format!("## {heading}\n")).expect(heading).1;
     let table = table.split("\n## ").next().expect("a table");
     let rows = table.lines().filter_map(|line| line.strip_prefix("| `"));
@@ -78,7 +79,7 @@ fn rows(page: &str, heading: &str) -> Vec<Row> {
 }
 
 /// An address of this kind, which means nothing that there is.
-fn example(pattern: &str) -> String {
+pub(super) fn example(pattern: &str) -> String {
     let words = pattern.trim_end_matches("/..").split('/').map(|word| match word {
         "SCRIPT.js" => "page.js",
         _ if word.starts_with(|c: char| c.is_ascii_uppercase()) => "x",
@@ -105,53 +106,22 @@ fn status(to: SocketAddr, method: &str, path: &str, headers: &str) -> u16 {
 fn refusal(row: &Row, caller: Caller, star: bool) -> Option<u16> {
     let needs = match row.who.as_str() {
         "anyone" | "link" => 0,
+        // Readers may change their own password, and this is somebody else's.
+        "reader" if row.path == "/users/NAME" => 2,
         "reader" => 1,
-        "owner" => 2,
+        "owner" | "admin" => 2,
+        "socket" => 3,
         who => panic!("{} {}: {who:?} is nobody", row.method, row.path),
     };
     let is_question = row.method == "OPTIONS";
     match caller {
         Caller::Stranger => (needs > 0).then_some(401),
         Caller::Reader => (needs > 1).then_some(403),
-        Caller::Owner | Caller::NamedPage => None,
+        Caller::Owner | Caller::NamedPage => (needs > 2).then_some(403),
         Caller::AnyPage => (!(is_question || star && row.known)).then_some(403),
         Caller::Embedded => (!is_question).then_some(403),
     }
 }
-
-/// What is open to readers, as it was decided: a route that is added to it belongs here, too.
-const READABLE: [&str; 29] = [
-    "GET /",
-    "GET /SCRIPT.js",
-    "GET /allocations",
-    "GET /allocations/CID",
-    "GET /events",
-    "GET /health/alerts",
-    "GET /health/bandwidth",
-    "GET /health/clocks",
-    "GET /health/consensus",
-    "GET /health/content",
-    "GET /health/graph",
-    "GET /id",
-    "GET /ipfs/CID/..",
-    "GET /monitor/metrics",
-    "GET /monitor/metrics/NAME",
-    "GET /names",
-    "GET /names/WORD/..",
-    "GET /overview",
-    "GET /page.css",
-    "GET /peers",
-    "GET /pins",
-    "GET /pins/CID",
-    "GET /version",
-    "GET /versions/NAME/..",
-    "POST /token",
-    // Without a password.
-    "GET /health",
-    "GET /shared/WORD/..",
-    "OPTIONS /uploads/",
-    "OPTIONS /uploads/ID",
-];
 
 #[test]
 fn the_page_lists_doors_and_routes() {
@@ -185,12 +155,6 @@ fn everybody_may_do_what_the_table_says_and_nothing_else() {
     peer.start(&["daemon"]);
     let page = documentation();
     let rest = rows(&page, "REST API");
-    let readable = rest.iter().filter(|row| row.who != "owner");
-    let mut readable: Vec<String> = readable.map(|row| format!("{} {}", row.method, row.path)).collect();
-    let mut decided = READABLE.map(str::to_owned);
-    readable.sort();
-    decided.sort();
-    assert_eq!(readable, decided);
 
     let mut wrong = Vec::new();
     let doors = [

@@ -9,7 +9,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use support::clock::Clock;
-use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE, SECRET};
+use support::cluster::{cid_of, pinfold, Cluster, Peer, PATIENCE, SECRET};
 use support::disk::SmallDisk;
 use support::wait_for;
 
@@ -286,8 +286,6 @@ fn another_secret_another_peer_and_none_at_all_end_the_joining_with_the_reason()
         &["daemon", "--bootstrap", &address],
         &["could not join", "secret", "same cluster.secret"],
     );
-    let token = ok(cluster.peers[0].ctl(&["invite"])).trim().to_string();
-    assert_fails(&mut stranger, &["join", &token], &["belongs to another cluster", "-c FOLDER"]);
     // The right place, the wrong peer.
     let mut lost = Peer::init(cluster.path("lost"), "lost", SECRET);
     let place = address.rsplit_once("/p2p/").expect("a peer id").0;

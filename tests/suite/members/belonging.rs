@@ -201,7 +201,14 @@ fn a_join_that_fails_on_its_own_machine_leaves_the_invitation_unused() {
     used.start(&["daemon"]);
     used.json("POST", &format!("/pins/{}", cid_of(1)));
     used.stop();
-    assert_eq!(join(&used, &token, &[]).status.code(), Some(5), "it has a pin");
+    let output = join(&used, &token, &[]);
+    let said = String::from_utf8_lossy(&output.stderr);
+    assert!(
+        output.status.code() == Some(5)
+            && said.contains("belongs to another cluster")
+            && said.contains("-c FOLDER"),
+        "{said}"
+    );
     let blocked = Peer::init(cluster.path("blocked"), "blocked", &other_secret);
     let _taken = std::net::TcpListener::bind(blocked.rest()).expect("its port");
     assert_eq!(join(&blocked, &token, &[]).status.code(), Some(11), "its port is taken");

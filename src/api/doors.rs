@@ -1,0 +1,278 @@
+//! The HTTP APIs of a running peer: opened at its start, reopened when `pinfold open` or `close` has changed their sections,
+//! and closed at its end.
+
+use super::certificate::BoardCertificate;
+use super::rest::{Rest, Uploads};
+use super::{gateway, metrics, pinning, proxy};
+use crate::accounts::authority::Issued;
+use crate::advice::here;
+use crate::cluster::Cluster;
+use crate::config::{host_port, Api, Config, Door, Env, Folder, HttpDoor, RestApiConfig};
+use crate::error::{Context as _, Error, Result};
+use crate::http::auth::{Logins, ReadOnly};
+use crate::http::encryption::Encryption;
+use crate::http::entrance::Entrance;
+use crate::http::front::Front;
+use crate::http::server::{Limits, Server, ServerConfig};
+use crate::http::tls::Tls;
+use crate::ipfs::Ipfs;
+use crate::net::lan::{self, LocalName};
+use crate::runtime;
+use crate::types::OpenDoor;
+use parking_lot::Mutex;
+use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long running requests may take to finish when their door closes.
+const DRAIN_LIMIT: Duration = Duration::from_millis(500);
+
+/// Sends a test alert with this message. It blocks.
+pub type TestAlert = Arc<dyn Fn(String) -> Result<()> + Send + Sync>;
+
+pub struct Doors {
+    folder: Folder,
+    cluster: Cluster,
+    ipfs: Arc<dyn Ipfs>,
+    pub(super) test_alert: TestAlert,
+    logins: Arc<Logins>,
+    certificate: Arc<BoardCertificate>,
+    uploads: Uploads,
+    /// What the open doors go by; locked while they change.
+    config: smol::lock::Mutex<Config>,
+    open: Mutex<Vec<Open>>,
+    /// The REST API in the peer's folder. It stays open throughout, since reloads are asked for there.
+    socket: Mutex<Option<Server>>,
+}
+
+struct Open {
+    door: &'static Door,
+    server: Server,
+    scheme: &'static str,
+    issued_tls: bool,
+    /// Lasts as long as the page is open.
+    name: Option<LocalName>,
+}
+
+/// The peer that an API speaks for.
+pub(super) struct Backend<'p> {
+    pub config: &'p Config,
+    pub folder: &'p Folder,
+    pub cluster: &'p Cluster,
+    pub ipfs: &'p Arc<dyn Ipfs>,
+    doors: &'p Arc<Doors>,
+}
+
+impl Backend<'_> {
+    /// The way in at a door, and how to serve there. `what` is what messages call it.
+    pub(super) async fn entrance(&self, what: &str, http: &HttpDoor<'_>) -> Result<(Entrance, ServerConfig)> {
+        let configured = Tls::of(what, self.folder, http.ssl_cert_file, http.ssl_key_file).await?;
+        let issued = http.issued_tls().then(|| {
+            if http.listen.iter().filter_map(|address| host_port(address)?.ip()).any(|ip| ip.is_ipv6()) {
+                self.doors.certificate.include_ipv6();
+            }
+            Encryption::Issued(self.doors.certificate.clone())
+        });
+        // Whom the REST API lets only read is a reader at every door that knows him.
+        let readers = ReadOnly::of(self.config.restapi.as_ref());
+        let entrance = Entrance::of(http, self.folder, self.doors.logins.clone(), &readers)?;
+        let listen = http.listen.iter().map(ToString::to_string).collect();
+        let tls = configured.map(Encryption::Configured).or(issued);
+        Ok((entrance, ServerConfig { listen, tls, limits: Limits::of(&http.limits) }))
+    }
+}
+
+impl Doors {
+    /// Opens every door that speaks HTTP.
+    pub async fn open(
+        config: &Config,
+        folder: &Folder,
+        cluster: &Cluster,
+        ipfs: &Arc<dyn Ipfs>,
+        test_alert: TestAlert,
+    ) -> Result<Arc<Doors>> {
+        if config.restapi.is_none() {
+            log::warn!(
+                target: "cluster",
+                "service.json has no section api.restapi, so commands cannot reach this peer: {}",
+                here("`pinfold config set api.restapi.http_listen_multiaddress=/ip4/127.0.0.1/tcp/9094` adds one")
+            );
+        }
+        let doors = Arc::new(Doors {
+            folder: folder.clone(),
+            cluster: cluster.clone(),
+            ipfs: ipfs.clone(),
+            test_alert,
+            logins: Logins::new(cluster.accounts().clone(), cluster.keys())?,
+            certificate: Arc::new(BoardCertificate::new(cluster.clone(), folder, &config.cluster.peername)),
+            uploads: Uploads::new(config.restapi.clone().unwrap_or_default().upload_idle_timeout),
+            config: smol::lock::Mutex::new(config.clone()),
+            open: Mutex::default(),
+            socket: Mutex::default(),
+        });
+        doors.change(config, &*doors.config.lock().await).await?;
+        Ok(doors)
+    }
+
+    /// Reopens the doors whose sections have changed in service.json. If that fails, all stay as they were.
+    pub(super) async fn reload(self: Arc<Self>) -> Result<()> {
+        let mut config = self.config.lock().await;
+        let folder = self.folder.clone();
+        let (mut new, _) = runtime::unblock(move || Config::load(&folder, &Env::process())).await?;
+        new.check_exposure(true)?;
+        // What the peer is does not change while it runs.
+        new.cluster.peername.clone_from(&config.cluster.peername);
+        (new.ipfs, new.consensus) = (config.ipfs.clone(), config.consensus.clone());
+        if let Err(error) = self.change(&config, &new).await {
+            self.change(&new, &config).await?;
+            return Err(error);
+        }
+        *config = new;
+        Ok(())
+    }
+
+    async fn change(self: &Arc<Self>, old: &Config, new: &Config) -> Result<()> {
+        fn api<'c>(config: &'c Config, door: &Door) -> Option<(Api<'c>, Option<&'c Vec<String>>)> {
+            let http = config.http_doors().find(|http| http.door.section == door.section)?;
+            Some((http.api, config.restapi.as_ref().map(|api| &api.read_only_users)))
+        }
+        let changed: Vec<Open> =
+            self.open.lock().extract_if(.., |open| api(old, open.door) != api(new, open.door)).collect();
+        close(changed.into_iter().map(|open| open.server)).await;
+        for http in new.http_doors().collect::<Vec<_>>() {
+            let (door, section) = (http.door, http.door.section);
+            if self.with_server(section, |_| ()).is_some() {
+                continue;
+            }
+            match self.open_one(&http, new).await {
+                Ok(open) => self.open.lock().push(open),
+                Err(error) if door.is_needed => return Err(error.context(section)),
+                Err(error) => {
+                    let key = door.path();
+                    let fix = match new.variable(&key) {
+                        Some(variable) => {
+                            format!("{variable}=/ip4/127.0.0.1/tcp/PORT moves it to another port")
+                        }
+                        None => format!(
+                            "`pinfold config set {key}=/ip4/127.0.0.1/tcp/PORT` moves it to another port"
+                        ),
+                    };
+                    log::warn!(target: "service", "{section} stays off until the next start: {error}; {}", here(fix));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn open_one(self: &Arc<Self>, http: &HttpDoor<'_>, config: &Config) -> Result<Open> {
+        let backend =
+            &Backend { config, folder: &self.folder, cluster: &self.cluster, ipfs: &self.ipfs, doors: self };
+        let server = match http.api {
+            Api::Rest(section) => start_rest(http, section, backend).await,
+            Api::Proxy(section) => proxy::start(http, section, backend).await,
+            Api::Gateway(section) => gateway::start(http, section, backend).await,
+            Api::Pinning(section) => pinning::start(http, section, backend).await,
+            Api::Figures(section) => metrics::start(http, section, backend).await,
+        }?;
+        let is_announced =
+            matches!(http.api, Api::Rest(_)) && http.issued_tls() && !config.cluster.mdns_interval.is_zero();
+        let everywhere = server.local_addrs().into_iter().find(|at| is_announced && at.ip().is_unspecified());
+        let name =
+            everywhere.and_then(|at| LocalName::announce(&lan::label(&config.cluster.peername), at.port()));
+        Ok(Open { door: http.door, server, scheme: http.scheme(), issued_tls: http.issued_tls(), name })
+    }
+
+    /// Looks at the server of a section, if it is open.
+    pub fn with_server<T>(&self, section: &str, look: impl FnOnce(&Server) -> T) -> Option<T> {
+        self.open.lock().iter().find(|open| open.door.section == section).map(|open| look(&open.server))
+    }
+
+    /// The doors that listen on the network.
+    pub fn reachable(&self) -> Vec<OpenDoor> {
+        let (ips, all) = (lan::addresses(), self.open.lock());
+        let name = all.iter().find_map(|open| open.name.as_ref());
+        let concrete = |at: &SocketAddr| match at.ip().is_unspecified() {
+            true => ips
+                .iter()
+                .filter(|ip| ip.is_ipv4() == at.is_ipv4())
+                .map(|ip| SocketAddr::new(*ip, at.port()))
+                .collect(),
+            false => vec![*at],
+        };
+        let shown = |Open { door, server, scheme, .. }: &Open| {
+            let beyond: Vec<SocketAddr> =
+                server.local_addrs().into_iter().filter(|at| !at.ip().is_loopback()).collect();
+            let port = beyond.first()?.port();
+            Some(OpenDoor {
+                section: door.section.to_owned(),
+                by_name: name.map(|local| format!("{scheme}://{}:{port}", local.name)),
+                by_address: beyond.iter().flat_map(concrete).map(|at| format!("{scheme}://{at}")).collect(),
+            })
+        };
+        all.iter().filter_map(shown).collect()
+    }
+
+    /// The certificate from the cluster, if a door shows it.
+    pub(super) async fn certificate(&self) -> Result<Issued> {
+        if !self.open.lock().iter().any(|open| open.issued_tls) {
+            return Err(Error::not_found("this board uses no certificate from the cluster"));
+        }
+        self.certificate.issued().await
+    }
+
+    pub async fn close(&self) {
+        let _unchanged = self.config.lock().await;
+        let open = std::mem::take(&mut *self.open.lock());
+        let socket = self.socket.lock().take();
+        close(open.into_iter().map(|open| open.server).chain(socket)).await;
+    }
+}
+
+/// All at once, so that their limits do not add up.
+fn close(servers: impl Iterator<Item = Server>) -> impl std::future::Future<Output = Vec<()>> {
+    futures::future::join_all(servers.map(|server| server.close(DRAIN_LIMIT)))
+}
+
+/// Starts the REST API on its addresses, and the first time also in the peer's folder.
+async fn start_rest(http: &HttpDoor<'_>, config: &RestApiConfig, backend: &Backend<'_>) -> Result<Server> {
+    let doors = backend.doors;
+    let (entrance, served) = backend.entrance("REST API", http).await?;
+    let front = Front::new(http.door.section, config, entrance)?;
+    if front.is_open() {
+        log::warn!(
+            target: "restapi",
+            "{}",
+            here(
+                "any web page open in a browser on this machine can read this cluster's pins and peers, as with \
+                 ipfs-cluster; if no page needs that, run `pinfold config set \
+                 api.restapi.cors_allowed_origins=same-origin`"
+            )
+        );
+    }
+    let rest = |front| Rest::new(doors.cluster.clone(), front, doors.uploads.clone(), Arc::downgrade(doors));
+    let own = doors.folder.api_socket().filter(|_| doors.socket.lock().is_none());
+    let own = own.map(|path| (path, rest(front.for_owner())));
+    let limits = served.limits.clone();
+    let server = Server::bind(served, Arc::new(rest(front))).await?;
+    if let Some((path, rest)) = own {
+        let socket = start_own(&path, rest, limits).await;
+        *doors.socket.lock() = socket;
+    }
+    Ok(server)
+}
+
+/// Serves the REST API on the socket of the peer's folder, to which the folder itself keeps the door: nobody is asked for a
+/// password there. Where no socket can be made the commands take the way of all others.
+async fn start_own(path: &Path, rest: Rest, limits: Limits) -> Option<Server> {
+    let listen = vec![format!("/unix{}", path.display())];
+    let started = Server::bind(ServerConfig { listen, tls: None, limits }, Arc::new(rest)).await;
+    let closed = started.and_then(|server| {
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o600)).context(path.display())?;
+        Ok(server)
+    });
+    closed
+        .map_err(|error| log::debug!(target: "restapi", "no socket for this folder's commands: {error}"))
+        .ok()
+}

@@ -1,0 +1,43 @@
+//! Routes about how other machines reach this board: its addresses and its certificate.
+
+use super::{answer, Rest};
+use crate::accounts::authority::sha256;
+use crate::error::{Error, Result};
+use crate::http::{full, Response};
+use crate::runtime;
+use crate::types::{Certificates, Link, OpenDoor};
+use futures::channel::oneshot;
+use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_TYPE};
+
+impl Rest {
+    pub(super) async fn reload_doors(&self) -> Result<Response> {
+        let (doors, (tell, told)) = (self.doors()?, oneshot::channel());
+        // A client that hangs up must not leave the doors half changed.
+        runtime::spawn(async move { tell.send(doors.reload().await) }).detach();
+        told.await.map_err(|_| Error::unavailable("this peer is stopping"))??;
+        answer(&self.doors()?.reachable())
+    }
+
+    pub(super) async fn fingerprints(&self) -> Result<Response> {
+        let issued = self.doors()?.certificate().await?;
+        answer(&Certificates { board: sha256(&issued.certificate)?, authority: sha256(&issued.authority)? })
+    }
+
+    pub(super) async fn authority(&self) -> Result<Response> {
+        let mut response = Response::new(full(self.doors()?.certificate().await?.authority));
+        // With this type, phones offer to install it.
+        response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/x-x509-ca-cert"));
+        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+        Ok(response)
+    }
+
+    /// Links by address rather than by name: that works through a VPN too, and for clients without multicast DNS.
+    pub(super) fn with_urls(&self, links: Vec<Link>) -> Result<Vec<Link>> {
+        let page = self.doors()?.reachable().into_iter().find(OpenDoor::is_page);
+        let base = page.as_ref().and_then(|page| page.by_address.first());
+        Ok(links
+            .into_iter()
+            .map(|link| Link { url: base.map(|base| format!("{base}{}", link.path)), ..link })
+            .collect())
+    }
+}

@@ -1,0 +1,98 @@
+//! `/session`: signing in and out on the page. Signing in needs no majority, so the page is there on bad days too.
+
+use super::{answer, form, no_content, switch, Rest, RestCall};
+use crate::error::{Error, Result};
+use crate::http::auth::credentials::cookie;
+use crate::http::entrance::Who;
+use crate::http::front::{failure, Routed as _};
+use crate::http::{Response, User};
+use hyper::header::{HeaderValue, CACHE_CONTROL, SET_COOKIE};
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// How long a session lasts, and how long with "stay signed in".
+const BRIEF: Duration = Duration::from_secs(24 * 3_600);
+const LASTING: Duration = Duration::from_secs(90 * 24 * 3_600);
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SignIn {
+    name: String,
+    password: String,
+    #[serde(default)]
+    stay: bool,
+}
+
+/// What the page needs to know before it shows anything.
+#[derive(Serialize)]
+struct Visitor {
+    user: Option<String>,
+    login_required: bool,
+    /// May manage users and tokens.
+    admin: bool,
+    /// A user of the cluster, and not of service.json.
+    can_change_password: bool,
+}
+
+impl Rest {
+    pub(super) async fn visitor(&self, call: &RestCall) -> Result<Response> {
+        let (entrance, headers) = (self.front.entrance(), &call.headers);
+        let identified = entrance.identify(headers, call.remote).await;
+        let caller = identified.as_ref().ok().and_then(Option::as_ref);
+        let mut response = answer(&Visitor {
+            user: caller.map(|caller| caller.name()),
+            login_required: entrance.requires_login(headers, call.remote),
+            admin: identified.is_ok()
+                && !self.cluster.is_witness()
+                && entrance.authorise(caller, Who::Admin, headers, call.remote).await.is_ok(),
+            can_change_password: caller.is_some_and(|caller| caller.user().is_some()),
+        })?;
+        response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
+        Ok(response)
+    }
+
+    pub(super) async fn sign_in(&self, mut call: RestCall) -> Result<Response> {
+        let SignIn { name, password, stay } =
+            form(&mut call, r#"{"name": "ann", "password": "…", "stay": true}"#).await?;
+        let caller = match self.front.entrance().sign_in(name, password, call.remote).await {
+            Ok(caller) => caller,
+            Err(refusal) => {
+                let mut response = self.failed(refusal.status, &refusal.error);
+                refusal.dress(&mut response);
+                return Ok(response);
+            }
+        };
+        let session = caller.begin_session(if stay { LASTING } else { BRIEF })?;
+        let mut response = no_content();
+        response.extensions_mut().insert(User(caller.name()));
+        with_cookie(response, &call, &session, stay.then_some(LASTING))
+    }
+
+    pub(super) async fn sign_out(&self, call: &RestCall) -> Result<Response> {
+        let caller = call.caller.as_ref().filter(|caller| caller.is_person());
+        let caller = caller.ok_or_else(|| Error::invalid("nobody is signed in"))?;
+        let ended = match (switch(call, "everywhere")?, caller.session()) {
+            _ if self.cluster.is_witness() => Err(Error::conflict("a witness cannot record that")),
+            (true, _) => self.cluster.sign_out_everywhere(&caller.name()).await,
+            (false, Some((id, expires))) => self.cluster.sign_out(&caller.name(), id, expires).await,
+            (false, None) => Ok(()),
+        };
+        // This device forgets its session even if the cluster cannot record that.
+        let response = ended.map_or_else(
+            |error| failure(self, &error.context("signed out on this device only")),
+            |()| no_content(),
+        );
+        with_cookie(response, call, "", Some(Duration::ZERO))
+    }
+}
+
+fn with_cookie(
+    mut response: Response,
+    call: &RestCall,
+    session: &str,
+    keep: Option<Duration>,
+) -> Result<Response> {
+    let cookie = HeaderValue::try_from(cookie(&call.headers, call.https, session, keep));
+    response.headers_mut().insert(SET_COOKIE, cookie.map_err(|e| Error::internal(e.to_string()))?);
+    Ok(response)
+}

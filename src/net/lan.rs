@@ -1,0 +1,92 @@
+//! How people on the local network find this machine: its name under `.local`, and its addresses.
+
+use mdns_sd::{IfKind, ServiceDaemon, ServiceInfo};
+use std::net::IpAddr;
+use std::path::Path;
+
+/// Longest label: with its zone it must fit into a certificate's common name.
+const MAX_LABEL: usize = 50;
+/// Exists while Avahi answers for the machine's host name.
+const AVAHI: &str = "/run/avahi-daemon/socket";
+
+/// The first label of a host name, or what comes closest to it for any other name.
+pub fn label(name: &str) -> String {
+    let first = name.split('.').next().unwrap_or_default().chars().take(MAX_LABEL);
+    let label: String =
+        first.map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' }).collect();
+    Some(label.trim_matches('-')).filter(|label| !label.is_empty()).unwrap_or("pinfold").to_owned()
+}
+
+pub fn host_label() -> String {
+    label(&rustix::system::uname().nodename().to_string_lossy())
+}
+
+/// The addresses that other machines can put into a URL. Those of the default route's interface come first, since the others
+/// often belong to containers.
+pub fn addresses() -> Vec<IpAddr> {
+    let routes = std::fs::read_to_string("/proc/self/net/route").unwrap_or_default();
+    let main = routes
+        .lines()
+        .filter_map(|line| line.split_once('\t'))
+        .find(|(_, rest)| rest.starts_with("00000000"));
+    let mut all = if_addrs::get_if_addrs().unwrap_or_default();
+    all.retain(|one| !one.is_loopback() && (one.ip().is_ipv4() || !one.is_link_local()));
+    all.sort_by_key(|one| {
+        (main.is_none_or(|(name, _)| name != one.name), !one.is_oper_up(), one.ip().is_ipv6())
+    });
+    all.iter().map(if_addrs::Interface::ip).collect()
+}
+
+/// Keeps `LABEL.local` pointing to this machine until it is dropped.
+pub struct LocalName {
+    pub name: String,
+    daemon: Option<ServiceDaemon>,
+}
+
+impl LocalName {
+    /// Announces the name, and the page on this port; `None`, with a line in the log, where that is impossible.
+    pub fn announce(label: &str, port: u16) -> Option<LocalName> {
+        let mut local = LocalName { name: format!("{label}.local"), daemon: None };
+        // Avahi would see a second claim to its name as a conflict, and rename the machine.
+        if label == host_label() && Path::new(AVAHI).exists() {
+            return Some(local);
+        }
+        let started = ServiceDaemon::new().and_then(|daemon| {
+            let daemon = local.daemon.insert(daemon);
+            daemon.disable_interface(vec![IfKind::IPv6, IfKind::LoopbackV4])?;
+            let (instance, host) = (format!("pinfold on {label}"), format!("{label}.local."));
+            let page =
+                ServiceInfo::new("_https._tcp.local.", &instance, &host, "", port, &[("path", "/")][..])?;
+            daemon.register(page.enable_addr_auto())
+        });
+        started
+            .map(|()| local)
+            .map_err(|error| log::warn!("cannot announce {label}.local by multicast DNS: {error}"))
+            .ok()
+    }
+}
+
+impl Drop for LocalName {
+    fn drop(&mut self) {
+        if let Some(daemon) = &self.daemon {
+            let _ = daemon.shutdown();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn any_name_of_a_board_makes_a_host_name() {
+        for (name, wanted) in [
+            ("Attic", "attic"),
+            ("pi.example.org", "pi"),
+            ("Ann's Pi (2)", "ann-s-pi--2"),
+            ("屋根裏", "pinfold"),
+        ] {
+            assert_eq!(label(name), wanted);
+        }
+    }
+}

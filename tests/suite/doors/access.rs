@@ -1,0 +1,118 @@
+//! The matrix in access.txt: every route of every door, asked by every kind of caller.
+
+use super::routes::{example, rows};
+use crate::support;
+
+use std::collections::BTreeSet;
+use std::net::{SocketAddr, TcpStream};
+use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE};
+use support::logins::{open_to_users, Login, PASSWORD};
+use support::wait_for;
+
+/// Door, method, path, and a result for each caller.
+fn matrix() -> impl Iterator<Item = Vec<&'static str>> {
+    let lines = include_str!("access.txt").lines().filter(|line| !line.is_empty() && !line.starts_with('#'));
+    lines.map(|line| line.split_whitespace().collect())
+}
+
+fn door(peer: &Peer, name: &str) -> SocketAddr {
+    match name {
+        "rest" => peer.rest(),
+        "pinning" => peer.pinning(),
+        "gateway" => peer.gateway(),
+        "proxy" => peer.proxy(),
+        "metrics" => peer.figures(),
+        _ => panic!("there is no door {name}"),
+    }
+}
+
+#[test]
+fn every_route_and_door_has_a_row() {
+    let page = pinfold::api::documentation();
+    for (door, heading) in [("rest", "REST API"), ("pinning", "Pinning service API")] {
+        let routes: BTreeSet<String> =
+            rows(&page, heading).iter().map(|row| format!("{} {}", row.method, row.path)).collect();
+        let decided = matrix().filter(|row| row[0] == door).map(|row| row[1..3].join(" ")).collect();
+        assert_eq!(&routes ^ &decided, BTreeSet::new(), "access.txt and the routes of {door} differ");
+    }
+    let doors = pinfold::config::DOORS.iter().filter(|door| door.admits != pinfold::config::Admits::Boards);
+    assert_eq!(matrix().map(|row| row[0]).collect::<BTreeSet<_>>().len(), doors.count());
+}
+
+#[test]
+fn everybody_gets_what_the_matrix_says() {
+    let mut cluster = Cluster::members(3, |n, config| {
+        open_to_users(config);
+        config["consensus"]["raft"]["witness"] = (n == 2).into();
+    });
+    let [board, stolen, witness] = &mut cluster.peers[..] else { panic!("three peers") };
+    let expired = Login::named(board, &["brief", "--for", "1s"]);
+    let (user, reader) = (board.add_user("ann", &[]), board.add_user("tv", &["--read-only"]));
+    let (token, former) = (Login::named(board, &["script"]), user.exchanged(stolen, ""));
+    let authority = stolen.json("GET", "/certificate")["authority"].clone();
+    assert!(former.gets_in(board));
+    stolen.stop();
+    ok(board.ctl(&["peers", "rm", "--stolen", &stolen.id()]));
+    assert_ne!(board.json("GET", "/certificate")["authority"], authority);
+    let removed = board.add_user("eve", &[]).exchanged(board, "");
+    ok(board.ctl(&["user", "rm", "eve"]));
+    board.json("POST", &format!("/pins/{}", cid_of(1)));
+    let link = Login::bearer(ok(board.ctl(&["share", &cid_of(1)])).rsplit('/').next().expect("a key"));
+    wait_for("an expired token", PATIENCE, || {
+        (!expired.gets_in(board)).then_some(()).ok_or_else(String::new)
+    });
+
+    // Some routes end sessions, so each request gets a new one.
+    let session = |site: &str| Login::session(board, "ann", PASSWORD).with("Sec-Fetch-Site", site);
+    let callers: [(&Peer, &dyn Fn() -> Login); 12] = [
+        (board, &Login::default),
+        (board, &Login::remote),
+        (board, &|| user.clone()),
+        (board, &|| session("same-origin")),
+        (board, &|| reader.clone()),
+        (board, &|| token.clone()),
+        (board, &|| expired.clone()),
+        (board, &|| removed.clone()),
+        (board, &|| session("same-site")),
+        (board, &|| link.clone()),
+        (witness, &Login::default),
+        (board, &|| former.clone()),
+    ];
+    let mut rows: Vec<Vec<&str>> = matrix().collect();
+    // Another secret would end tokens and links for a reason of its own.
+    rows.sort_by_key(|row| row[2] == "/secret");
+    let mut wrong = Vec::new();
+    for row in rows {
+        let request = format!("{} {}", row[1], example(row[2]));
+        let got = callers.map(|(peer, login)| match door(peer, row[0]) {
+            at if TcpStream::connect(at).is_err() => "off",
+            at => match login().status(at, &request) {
+                401 => "401",
+                403 => "403",
+                _ => "ok",
+            },
+        });
+        if got != row[3..] {
+            wrong.push(format!("{}\n    but got {}", row.join(" "), got.join(" ")));
+        }
+    }
+    assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn not_even_a_page_that_cors_allows_can_use_the_session() {
+    let cluster = Cluster::with(1, |_, config| {
+        open_to_users(config);
+        config["api"]["restapi"]["cors_allowed_origins"] = serde_json::json!(["*"]);
+        config["api"]["restapi"]["cors_allowed_methods"] = serde_json::json!(["GET", "POST"]);
+    });
+    let peer = &cluster.peers[0];
+    peer.add_user("ann", &[]);
+    let session = Login::session(peer, "ann", PASSWORD);
+    for request in ["GET /id", "POST /ipfs/gc"] {
+        let from = |page: SocketAddr| {
+            session.clone().with("Origin", &format!("http://{page}")).status(peer.rest(), request)
+        };
+        assert_eq!((from(peer.rest()), from(peer.gateway())), (200, 401), "{request}");
+    }
+}

@@ -1,0 +1,116 @@
+//! Users and tokens of a test cluster, and requests in their name.
+
+use super::cluster::{ok, pinfold, Peer};
+use super::http::{send, Answer};
+use serde_json::{json, Value};
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::{SocketAddr, TcpStream};
+use std::process::{Output, Stdio};
+
+pub const PASSWORD: &str = "sun and sea";
+
+/// The headers by which somebody is known.
+#[derive(Clone, Debug, Default)]
+pub struct Login(pub Vec<(String, String)>);
+
+impl Login {
+    /// Somebody on another machine, as a proxy on this one says.
+    pub fn remote() -> Login {
+        Login::default().with("X-Forwarded-For", "192.0.2.1")
+    }
+
+    pub fn basic(name: &str, password: &str) -> Login {
+        let pair = data_encoding::BASE64.encode(format!("{name}:{password}").as_bytes());
+        Login::remote().with("Authorization", &format!("Basic {pair}"))
+    }
+
+    pub fn bearer(token: &str) -> Login {
+        Login::remote().with("Authorization", &format!("Bearer {}", token.trim()))
+    }
+
+    pub fn session(at: &Peer, name: &str, password: &str) -> Login {
+        let answer =
+            Login::remote().send(at, "POST", "/session", &json!({ "name": name, "password": password }));
+        let cookie = answer.header("Set-Cookie").unwrap_or_else(|| panic!("{}", answer.text()));
+        assert!(cookie.contains("; HttpOnly; SameSite=Strict"), "{cookie}");
+        Login::remote().with("Cookie", cookie.split(';').next().expect("a value"))
+    }
+
+    /// From `pinfold token add`.
+    pub fn named(at: &Peer, words: &[&str]) -> Login {
+        Login::bearer(&ok(at.ctl(&[&["token", "add"], words].concat())))
+    }
+
+    /// From `POST /token` with this query.
+    pub fn exchanged(&self, at: &Peer, query: &str) -> Login {
+        let answer = self.send(at, "POST", &format!("/token?{query}"), &Value::Null).text();
+        let token: Value = serde_json::from_str(&answer).expect("JSON");
+        Login::bearer(token["token"].as_str().expect(&answer))
+    }
+
+    pub fn with(mut self, name: &str, value: &str) -> Login {
+        self.0.push((name.to_owned(), value.to_owned()));
+        self
+    }
+
+    pub fn send(&self, at: &Peer, method: &str, path: &str, body: &Value) -> Answer {
+        send(at.rest(), method, path, &self.0, Some(body.to_string().as_bytes())).expect("an answer")
+    }
+
+    /// Sends the head of a request with a body of this length.
+    pub fn begin(&self, to: SocketAddr, request: &str, length: usize) -> TcpStream {
+        let headers: String = self.0.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+        let mut stream = TcpStream::connect(to).expect("a connection");
+        stream.set_read_timeout(Some(super::cluster::PATIENCE)).expect("a timeout");
+        let head = format!("{request} HTTP/1.1\r\nHost: {to}\r\n{headers}Content-Length: {length}\r\nConnection: close\r\n\r\n");
+        stream.write_all(head.as_bytes()).expect("sent");
+        stream
+    }
+
+    /// The status of the answer to `GET /path` and the like; its body is not waited for.
+    pub fn status(&self, to: SocketAddr, request: &str) -> u16 {
+        let mut line = String::new();
+        BufReader::new(self.begin(to, request, 0)).read_line(&mut line).expect("an answer");
+        line.split(' ')
+            .nth(1)
+            .and_then(|status| status.parse().ok())
+            .unwrap_or_else(|| panic!("{request}: {line:?}"))
+    }
+
+    pub fn gets_in(&self, at: &Peer) -> bool {
+        let status = self.status(at.rest(), "GET /version");
+        assert!([200, 401].contains(&status), "{status}");
+        status == 200
+    }
+}
+
+/// Opens every door to users, on the loopback addresses that it has.
+pub fn open_to_users(config: &mut Value) {
+    for section in
+        ["/api/restapi", "/api/pinsvcapi", "/api/gateway", "/api/ipfsproxy", "/observations/metrics"]
+    {
+        config.pointer_mut(section).expect(section)["open_to_users"] = true.into();
+    }
+}
+
+impl Peer {
+    /// Runs a command that takes `--password-stdin`.
+    pub fn with_password(&self, words: &[&str], password: &str) -> Output {
+        let mut command = pinfold();
+        command.args(["-c", self.path()]).args(words).arg("--password-stdin");
+        let mut child = command
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("it starts");
+        // It may have refused its arguments already.
+        let _ = writeln!(child.stdin.take().expect("a pipe"), "{password}");
+        child.wait_with_output().expect("it ends")
+    }
+
+    pub fn add_user(&self, name: &str, flags: &[&str]) -> Login {
+        ok(self.with_password(&[&["user", "add", name], flags].concat(), PASSWORD));
+        Login::basic(name, PASSWORD)
+    }
+}
