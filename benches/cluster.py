@@ -25,7 +25,7 @@ def memory(pid):
 class Pinfold:
     """Three peers, the IPFS daemon being the mock on ports 15101..15103 (or embedded)."""
 
-    def __init__(self, folder, bins, embedded=False):
+    def __init__(self, folder, bins, embedded=False, change=lambda i, config: None):
         self.folder, self.procs, self.mock = folder, [], None
         if not embedded:
             self.mock = subprocess.Popen([f"{bins}/mockipfs", "127.0.0.1:15101", "3"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
@@ -49,6 +49,7 @@ class Pinfold:
                 c["ipfs_connector"]["embedded"]["listen_multiaddress"] = f"/ip4/127.0.0.1/tcp/{19800 + i}"
             else:
                 c["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = f"/ip4/127.0.0.1/tcp/{15101 + i}"
+            change(i, c)
             json.dump(c, open(f, "w"), indent=2)
         for i in range(3):
             args = []

@@ -111,6 +111,10 @@ bugs! {
     ExpiryByLocalClock,
     /// What a refused command changed before it was refused remains.
     RefusedHalfDone,
+    /// A file is moved or removed even if it has changed since the proposer saw it.
+    EntryWithoutCompare,
+    /// An upload is accepted into a folder that was removed meanwhile.
+    PutIntoRemovedFolder,
 
     // --- the founding (consensus/founding)
     /// A promise is made but not saved: after a power failure, the peer makes a different one.

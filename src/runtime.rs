@@ -13,6 +13,7 @@ pub use bell::Bell;
 pub use timer::Timer;
 
 use crate::error::{Error, Result};
+use futures::stream::{self, BoxStream, StreamExt as _};
 use smol::Executor;
 use std::future::Future;
 use std::sync::OnceLock;
@@ -74,4 +75,18 @@ pub async fn timeout<T>(limit: Duration, what: &str, future: impl Future<Output 
         Err(Error::timeout(format!("{what}: no answer within {limit:?}")))
     })
     .await
+}
+
+/// The items of an iterator that blocks, read on the blocking pool some at a time.
+pub fn unblocked<T: Send + 'static>(
+    items: impl Iterator<Item = T> + Send + 'static,
+) -> BoxStream<'static, T> {
+    const TOGETHER: usize = 256;
+    let pages = stream::unfold(Some(items), |items| async move {
+        let mut items = items?;
+        let (page, items) = unblock(move || (items.by_ref().take(TOGETHER).collect::<Vec<T>>(), items)).await;
+        let rest = (page.len() == TOGETHER).then_some(items);
+        Some((stream::iter(page), rest))
+    });
+    pages.flatten().boxed()
 }

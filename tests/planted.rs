@@ -77,7 +77,7 @@ impl Detector {
             Detector::Simulator => {
                 sim::run(seed, &Knobs::draw(seed)).err().map(|failure| failure.to_string())
             }
-            Detector::Founding if seed % 2 == 0 => founding::disorder(seed).err(),
+            Detector::Founding if seed.is_multiple_of(2) => founding::disorder(seed).err(),
             Detector::Founding => founding::storm(seed).err(),
             Detector::Stores => stores::run(seed).err(),
         };

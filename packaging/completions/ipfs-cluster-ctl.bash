@@ -362,6 +362,12 @@ _ipfs_cluster_ctl_offer() {
         compopt -o filenames 2>/dev/null
         mapfile -t COMPREPLY < <(compgen -d -- "$cur")
         return ;;
+    path)
+        compopt -o filenames 2>/dev/null
+        words=${cur#[\"\']}
+        mapfile -t COMPREPLY < <(command ipfs-cluster-ctl --timeout 1 ls --complete -- "${words//\\/}" 2>/dev/null)
+        if [[ ${COMPREPLY[0]-} == */ ]]; then compopt -o nospace 2>/dev/null; fi
+        return ;;
     peer | peers) words=$(_ipfs_cluster_ctl_peers) ;;
     esac
     case "$action:$cur" in list:*,* | peers:*,*) before=${cur%,*}, ;; esac

@@ -94,6 +94,11 @@ function __ipfs_cluster_ctl_at
     test "$(__ipfs_cluster_ctl_path)" = "$argv[1]"
 end
 
+# The paths of the file tree that continue what was typed.
+function __ipfs_cluster_ctl_paths
+    command ipfs-cluster-ctl --timeout 1 ls --complete -- (commandline -ct | string unescape) 2>/dev/null
+end
+
 # The peers, as the peer of this machine knows them; nothing when it does not answer at once.
 function __ipfs_cluster_ctl_peers
     command ipfs-cluster-ctl --timeout 1 peers ls 2>/dev/null | string replace -rf -- '^([A-Za-z0-9]{40,}) \|.*' '$1'

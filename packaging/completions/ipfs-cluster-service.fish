@@ -64,6 +64,11 @@ function __ipfs_cluster_service_at
     test "$(__ipfs_cluster_service_path)" = "$argv[1]"
 end
 
+# The paths of the file tree that continue what was typed.
+function __ipfs_cluster_service_paths
+    command ipfs-cluster-service --timeout 1 ls --complete -- (commandline -ct | string unescape) 2>/dev/null
+end
+
 # The peers, as the peer of this machine knows them; nothing when it does not answer at once.
 function __ipfs_cluster_service_peers
     command ipfs-cluster-service --timeout 1 peers ls 2>/dev/null | string replace -rf -- '^([A-Za-z0-9]{40,}) \|.*' '$1'

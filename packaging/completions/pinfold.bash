@@ -5,7 +5,7 @@ _pinfold_at() {
     children='' flags='' arguments=''
     case "$1" in
     '')
-        children='init daemon up join invite open close swarm-key doctor hash-password state config overview id peers change-secret drain rebalance add get cat ls versions share user token pin status sync recover health ipfs backup restore notify completion man version help'
+        children='init daemon up join invite open close swarm-key doctor hash-password state config overview id peers change-secret drain rebalance add get cat ls mkdir mv cp rm removed rewind versions share copies quota access user token pin status sync recover health ipfs backup restore notify completion man version help'
         flags='--config -c --loglevel -l --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'init')
         flags='--consensus --ipfs --swarm-key --witness --loopback --custom-secret -s --peers --force -f --randomports --config -c --loglevel -l --debug -d --help -h' ;;
@@ -81,17 +81,48 @@ _pinfold_at() {
         flags='--dry-run -n --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'add')
         arguments='file'
-        flags='--recursive -r --quiet -q --quieter -Q --no-stream --local --name -n --replication-min --rmin --replication-max --rmax --expire-in --metadata --allocations --allocs --no-pin --wait --wait-limit --wl --wait-timeout --wt --wrap-with-directory -w --format --layout --hidden -H --chunker -s --raw-leaves --cid-version --hash --nocopy --skip-unreadable --dereference-symlinks --replace --config -c --host -l --https --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--recursive -r --quiet -q --quieter -Q --no-stream --local --name -n --replication-min --rmin --replication-max --rmax --expire-in --metadata --allocations --allocs --no-pin --wait --wait-limit --wl --wait-timeout --wt --wrap-with-directory -w --format --layout --hidden -H --chunker -s --raw-leaves --cid-version --hash --nocopy --skip-unreadable --dereference-symlinks --replace --into --merge --config -c --host -l --https --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'get')
+        arguments='path'
         flags='--output -o --force -f --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http --debug -d --help -h' ;;
     'cat')
+        arguments='path'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'ls')
-        flags='--search -s --limit -n --config -c --host -l --https --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        arguments='path'
+        flags='--search -s --limit -n --pins --cid --config -c --host -l --https --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'mkdir')
+        arguments='path'
+        flags='--parents -p --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'mv')
+        arguments='path'
+        flags='--replace --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'cp')
+        arguments='path'
+        flags='--replace --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'rm')
+        arguments='path'
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'removed')
+        flags='--search -s --limit -n --restore --forget --empty --config -c --host -l --https --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'rewind')
+        arguments='path'
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'versions')
+        arguments='path'
         flags='--back-to --forget --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'share')
-        flags='--for --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        arguments='path'
+        flags='--for --follow --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'copies')
+        arguments='path'
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'quota')
+        arguments='path'
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'access')
+        arguments='path'
+        flags='--read --write --remove --others --owner --everyone --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'user')
         children='add ls password role rm'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
@@ -167,7 +198,7 @@ _pinfold_at() {
     'version')
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     'help')
-        arguments='words init daemon up join invite open close swarm-key doctor hash-password state config overview id peers change-secret drain rebalance add get cat ls versions share user token pin status sync recover health ipfs backup restore notify completion man version help'
+        arguments='words init daemon up join invite open close swarm-key doctor hash-password state config overview id peers change-secret drain rebalance add get cat ls mkdir mv cp rm removed rewind versions share copies quota access user token pin status sync recover health ipfs backup restore notify completion man version help'
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     *) return 1 ;;
     esac
@@ -249,10 +280,28 @@ _pinfold_value() {
     'cat:c' | \
     'ls:config' | \
     'ls:c' | \
+    'mkdir:config' | \
+    'mkdir:c' | \
+    'mv:config' | \
+    'mv:c' | \
+    'cp:config' | \
+    'cp:c' | \
+    'rm:config' | \
+    'rm:c' | \
+    'removed:config' | \
+    'removed:c' | \
+    'rewind:config' | \
+    'rewind:c' | \
     'versions:config' | \
     'versions:c' | \
     'share:config' | \
     'share:c' | \
+    'copies:config' | \
+    'copies:c' | \
+    'quota:config' | \
+    'quota:c' | \
+    'access:config' | \
+    'access:c' | \
     'user:config' | \
     'user:c' | \
     'user add:config' | \
@@ -482,6 +531,42 @@ _pinfold_value() {
     'ls:timeout' | \
     'ls:t' | \
     'ls:basic-auth' | \
+    'mkdir:host' | \
+    'mkdir:l' | \
+    'mkdir:timeout' | \
+    'mkdir:t' | \
+    'mkdir:basic-auth' | \
+    'mv:host' | \
+    'mv:l' | \
+    'mv:timeout' | \
+    'mv:t' | \
+    'mv:basic-auth' | \
+    'cp:host' | \
+    'cp:l' | \
+    'cp:timeout' | \
+    'cp:t' | \
+    'cp:basic-auth' | \
+    'rm:host' | \
+    'rm:l' | \
+    'rm:timeout' | \
+    'rm:t' | \
+    'rm:basic-auth' | \
+    'removed:search' | \
+    'removed:s' | \
+    'removed:limit' | \
+    'removed:n' | \
+    'removed:restore' | \
+    'removed:forget' | \
+    'removed:host' | \
+    'removed:l' | \
+    'removed:timeout' | \
+    'removed:t' | \
+    'removed:basic-auth' | \
+    'rewind:host' | \
+    'rewind:l' | \
+    'rewind:timeout' | \
+    'rewind:t' | \
+    'rewind:basic-auth' | \
     'versions:back-to' | \
     'versions:forget' | \
     'versions:host' | \
@@ -495,6 +580,25 @@ _pinfold_value() {
     'share:timeout' | \
     'share:t' | \
     'share:basic-auth' | \
+    'copies:host' | \
+    'copies:l' | \
+    'copies:timeout' | \
+    'copies:t' | \
+    'copies:basic-auth' | \
+    'quota:host' | \
+    'quota:l' | \
+    'quota:timeout' | \
+    'quota:t' | \
+    'quota:basic-auth' | \
+    'access:read' | \
+    'access:write' | \
+    'access:remove' | \
+    'access:owner' | \
+    'access:host' | \
+    'access:l' | \
+    'access:timeout' | \
+    'access:t' | \
+    'access:basic-auth' | \
     'user:host' | \
     'user:l' | \
     'user:timeout' | \
@@ -705,10 +809,28 @@ _pinfold_value() {
     'cat:enc' | \
     'ls:encoding' | \
     'ls:enc' | \
+    'mkdir:encoding' | \
+    'mkdir:enc' | \
+    'mv:encoding' | \
+    'mv:enc' | \
+    'cp:encoding' | \
+    'cp:enc' | \
+    'rm:encoding' | \
+    'rm:enc' | \
+    'removed:encoding' | \
+    'removed:enc' | \
+    'rewind:encoding' | \
+    'rewind:enc' | \
     'versions:encoding' | \
     'versions:enc' | \
     'share:encoding' | \
     'share:enc' | \
+    'copies:encoding' | \
+    'copies:enc' | \
+    'quota:encoding' | \
+    'quota:enc' | \
+    'access:encoding' | \
+    'access:enc' | \
     'user:encoding' | \
     'user:enc' | \
     'user add:encoding' | \
@@ -801,6 +923,10 @@ _pinfold_value() {
         value='words 0 1' ;;
     'add:hash')
         value='words sha2-256' ;;
+    'add:into')
+        value='path' ;;
+    'access:others')
+        value='words none read write' ;;
     'pin add:mode')
         value='words recursive direct' ;;
     'pin ls:filter')
@@ -831,6 +957,12 @@ _pinfold_offer() {
     folder)
         compopt -o filenames 2>/dev/null
         mapfile -t COMPREPLY < <(compgen -d -- "$cur")
+        return ;;
+    path)
+        compopt -o filenames 2>/dev/null
+        words=${cur#[\"\']}
+        mapfile -t COMPREPLY < <(command pinfold --timeout 1 ls --complete -- "${words//\\/}" 2>/dev/null)
+        if [[ ${COMPREPLY[0]-} == */ ]]; then compopt -o nospace 2>/dev/null; fi
         return ;;
     peer | peers) words=$(_pinfold_peers) ;;
     esac

@@ -127,6 +127,7 @@ fn names(label: String, ipv6: bool) -> Vec<String> {
     labels.dedup();
     let zones = LOCAL_ZONES.into_iter().filter(|zone| *zone != "localhost");
     let hosts = zones.flat_map(|zone| labels.iter().map(move |label| format!("{label}.{zone}")));
+    let hosts = hosts.chain([format!("{}.local", lan::alias(&lan::host_label()))]);
     let addresses = lan::addresses().into_iter().filter(|ip| is_private(*ip) && (ip.is_ipv4() || ipv6));
     let here = ["localhost", "*.ipfs.localhost", "127.0.0.1", "::1"].map(String::from);
     hosts.chain(here).chain(addresses.take(MAX_ADDRESSES).map(|ip| ip.to_string())).collect()

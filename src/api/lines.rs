@@ -44,7 +44,7 @@ pub fn append_pin(out: &mut Vec<u8>, pin: &Pin, holders: &mut Holders) -> Result
         reference,
         timestamp,
         requests,
-        // Never without requests.
+        // Only shown with requests.
         only_requested: _,
     } = pin;
     let is_plain = metadata.is_empty() && origins.is_empty() && requests.is_empty();

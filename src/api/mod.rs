@@ -9,6 +9,7 @@
 //! | `lines` | what goes out |
 //! | `serving` | content over HTTP, for every API that shows files |
 //! | `proxy` | the IPFS proxy: looks like an IPFS daemon, pins in the cluster |
+//! | `dav` | the network drive |
 //! | `gateway` | content for browsers, as the gateway specification has it |
 //! | `listing` | what is pinned, newest first, page by page |
 //! | `page` | what a browser gets at the address of the REST API |
@@ -20,6 +21,7 @@
 //! the right type and size. Errors are said in the form of the API that is being spoken.
 
 mod certificate;
+mod dav;
 mod doors;
 pub mod gateway;
 pub(crate) mod human;
@@ -38,7 +40,9 @@ mod serving;
 pub use doors::{Doors, TestAlert};
 
 use crate::config::DOORS;
+use crate::error::Kind;
 use doors::Backend;
+use hyper::StatusCode;
 use std::fmt::Write as _;
 
 /// What `docs/api.md` says of doors and routes.
@@ -55,4 +59,14 @@ pub fn documentation() -> String {
     let _ = write!(page, "\n## REST API\n\n{}", rest::ROUTES.documentation());
     let _ = write!(page, "\n## Pinning service API\n\n{}", pinning::ROUTES.documentation());
     page
+}
+
+/// The status of an error where no client of ipfs-cluster expects a 500.
+fn precise_status(kind: Kind) -> StatusCode {
+    match kind {
+        Kind::Conflict => StatusCode::CONFLICT,
+        Kind::Timeout => StatusCode::GATEWAY_TIMEOUT,
+        Kind::Unavailable | Kind::NotLeader => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::from_u16(kind.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
+    }
 }

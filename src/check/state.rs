@@ -1,6 +1,7 @@
 //! The state environment: pages, rows, digest, members.
 
 use super::Findings;
+use crate::state::tree::Audit;
 use crate::state::{digest, Applied, Command, Machine, Member, Pin, Role};
 use crate::store::lmdb::inspect::{mark_row, MarkRow};
 use crate::store::memory::MemoryState;
@@ -31,6 +32,7 @@ struct Gathered {
     keys: RandomState,
     pins: HashSet<u64>,
     holders: BTreeMap<PeerId, u64>,
+    tree: Audit,
     strays: u64,
     applied: Option<Applied>,
     format: bool,
@@ -43,6 +45,7 @@ pub(super) fn look(pages: &Pages, findings: &mut Findings) -> Look {
         keys: RandomState::new(),
         pins: HashSet::new(),
         holders: BTreeMap::new(),
+        tree: Audit::default(),
         strays: 0,
         applied: None,
         format: false,
@@ -51,6 +54,9 @@ pub(super) fn look(pages: &Pages, findings: &mut Findings) -> Look {
         take(&mut g, table, key, value, findings);
     });
     findings.pages(PART, &found);
+    if let Err(error) = g.tree.finish() {
+        findings.damage(PART, "files", error.message());
+    }
     if !g.format {
         findings.damage(PART, "format", "the record of the data format is missing");
     }
@@ -98,7 +104,15 @@ fn take(g: &mut Gathered, table: &str, key: &[u8], value: &[u8], findings: &mut 
             small(g, Table::Members, key, value);
         }
         // There may be as many as pins, and the machine does not read them at its start.
-        "meta" if Command::is_one_of_many(key) => {}
+        "meta" if Command::is_one_of_many(key) => match g.tree.take(key, value) {
+            Ok(Some(node))
+                if node.pins().any(|cid| !g.pins.contains(&g.keys.hash_one(&cid.to_bytes()[..]))) =>
+            {
+                findings.damage(PART, "files", format!("the content of {:?} has no pin", node.name));
+            }
+            Ok(_) => {}
+            Err(error) => findings.damage(PART, "files", error.message()),
+        },
         "meta" => small(g, Table::Meta, key, value),
         "local" => match Record::decode(key, value) {
             Ok(_) => g.strays += u64::from(!g.pins.contains(&g.keys.hash_one(key))),

@@ -7,6 +7,7 @@ use super::client::Query;
 use super::commands;
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
+use super::files::tell_renamed;
 use super::look::Look;
 use super::output::Encoding;
 use super::pinning::PinWords;
@@ -14,6 +15,7 @@ use super::progress::{Progress, Unit};
 use super::text;
 use super::upload::{self, Notes, Rules, Source};
 use super::wait::{self, Waiting};
+use crate::input::path::TreePath;
 use crate::input::raw;
 use crate::input::value::duration;
 use crate::tracker::Status;
@@ -38,6 +40,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         nocopy: args.nocopy,
         skip: args.skip_unreadable,
         follow: ctl.own,
+        attributes: ctl.own,
         dereference: args.dereference_symlinks,
     };
     let wait = ctl.waiting(true, args.wait, args.wait_limit, args.wait_timeout.as_deref());
@@ -105,6 +108,8 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
     };
     let pin = match ctl.client.ask::<PinJson>(&Method::GET, &format!("/allocations/{cid}")) {
         Ok((pin, _)) => pin,
+        // The files of a merged folder may have pins of their own by now.
+        Err(Failure::Api(refusal)) if args.merge && refusal.code == 404 => return Ok(()),
         Err(failure) if waiting.wait => return Err(failure),
         // Everything is done; only the word about the expiry is missing.
         Err(_) => return Ok(()),
@@ -146,6 +151,20 @@ fn odd(error: serde_json::Error) -> Failure {
 
 /// Prints one result; in JSON `value` as it came.
 fn show(ctl: &mut Ctl<'_>, args: &commands::Add, item: &AddedOutput, value: Option<&Value>) -> Outcome {
+    if let Some(path) = item.path.as_ref().filter(|_| args.replace.is_none()) {
+        let usual = || usual_name(&args.paths).filter(|_| wraps(args) || args.paths.len() == 1);
+        let name = args
+            .name
+            .clone()
+            .filter(|name| !name.is_empty())
+            .or_else(usual)
+            .unwrap_or_else(|| item.name.clone());
+        tell_renamed(
+            &TreePath::parse(&name).unwrap_or_default(),
+            &raw::shown(path),
+            "see --replace and --merge",
+        );
+    }
     match (ctl.out.encoding, value) {
         (Encoding::Json, Some(value)) => ctl.out.json(value),
         (Encoding::Json, None) => Ok(()),
@@ -159,6 +178,12 @@ fn show(ctl: &mut Ctl<'_>, args: &commands::Add, item: &AddedOutput, value: Opti
             }
         }
     }
+}
+
+/// Several things go into a named folder one by one; elsewhere they need a folder around them to have one name.
+fn wraps(args: &commands::Add) -> bool {
+    let is_loose = args.into.is_some() && args.name.is_none() && args.replace.is_none();
+    args.wrap_with_directory || args.paths.len() > 1 && !is_loose
 }
 
 /// What something is called that gets no name: the first of its files or folders.
@@ -178,7 +203,7 @@ fn usual_name(paths: &[String]) -> Option<String> {
 }
 
 fn query(args: &commands::Add, own: bool, allocations: Option<&str>) -> Outcome<Query> {
-    let wrap = args.wrap_with_directory || args.paths.len() > 1;
+    let wrap = wraps(args);
     let format = args.format.as_deref().unwrap_or("unixfs");
     if format == "car" && wrap {
         return Err(Failure::argument(
@@ -227,8 +252,12 @@ fn query(args: &commands::Add, own: bool, allocations: Option<&str>) -> Outcome<
     if own {
         query.option(
             "name-if-none",
-            usual_name(&args.paths).filter(|_| args.name.is_none() && args.replace.is_none()),
+            usual_name(&args.paths)
+                .filter(|_| args.name.is_none() && args.replace.is_none() && (wrap || args.paths.len() == 1)),
         );
+        query.switch("tree", true);
+        query.option("into", args.into.as_ref().map(|folder| format!("/{folder}")));
+        query.switch("merge", args.merge);
         words.keep_the_rest(&mut query);
     }
     Ok(query)

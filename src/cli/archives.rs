@@ -47,6 +47,8 @@ pub(super) struct Kept {
     name: String,
     #[serde(default)]
     max_depth: Option<i32>,
+    /// Whether the line carries a part of the file tree.
+    pub(super) tree: Option<serde::de::IgnoredAny>,
 }
 
 impl Kept {
@@ -67,9 +69,14 @@ impl Kept {
 }
 
 pub(super) fn pins(list: impl Read) -> impl Iterator<Item = Result<Kept>> {
-    BufReader::new(list).lines().map(|line| {
+    let all = BufReader::new(list).lines().map(|line| {
         let line = line.context("reading a list of pins")?;
         serde_json::from_str(&line).map_err(|e| Error::invalid(format!("invalid line in the pin list: {e}")))
+    });
+    // The last pin is repeated if the tree needs more lines.
+    let mut last = String::new();
+    all.filter(move |pin: &Result<Kept>| {
+        pin.as_ref().map_or(true, |pin| std::mem::replace(&mut last, pin.cid.clone()) != pin.cid)
     })
 }
 
@@ -213,7 +220,7 @@ pub(super) fn into_stream(client: &Client) -> Outcome {
     }
     let spool = |error: io::Error| Error::from_io("writing the pin list to a temporary file", &error);
     let mut list = BufWriter::new(tempfile::tempfile().map_err(spool)?);
-    let mut answer = client.open(&Method::GET, "/allocations")?;
+    let mut answer = client.open(&Method::GET, backup::LIST)?;
     while let Some(line) = answer.next_line()? {
         list.write_all(&line).and_then(|()| list.write_all(b"\n")).map_err(spool)?;
     }

@@ -24,6 +24,8 @@ use std::fs::File;
 use std::io::{BufReader, IsTerminal as _, Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
+/// The pins with the file tree. Older boards ignore the option.
+pub(super) const LIST: &str = "/allocations?tree=true";
 /// Backups that are kept, unless --keep says otherwise.
 const KEEP: usize = 14;
 /// Standard output, as a folder's name.
@@ -42,7 +44,6 @@ const PIECE: usize = 64 << 10;
 /// What must be in a line for it to be a pin.
 #[derive(Deserialize)]
 struct Line {
-    #[allow(dead_code)] // that it is there is what counts
     cid: String,
 }
 
@@ -66,6 +67,15 @@ fn is_witness(client: &Client) -> bool {
 /// # Errors
 /// The API does not answer, or the folder cannot be written; older backups then stay as they are.
 pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup) -> Outcome {
+    if !client.is_this_machine()
+        && client
+            .call(&Method::GET, "/session")
+            .is_ok_and(|who| who.is_some_and(|who| who["login_required"] == true))
+    {
+        eprintln!(
+            "Other users' private folders are left out: only a backup on a board itself has everything."
+        );
+    }
     match args.folder.as_deref() {
         Some(STDOUT) if args.content => return archives::into_stream(client),
         None if args.content => {
@@ -83,7 +93,7 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup) -> Ou
         None => Folder::find(config.map(Path::new), Face::Pinfold)?.path().join(PLACE),
     };
     // Asked before anything is made on disk.
-    let answer = match client.open(&Method::GET, "/allocations") {
+    let answer = match client.open(&Method::GET, LIST) {
         // The packages start a daily backup on every board.
         Err(Failure::Api(_)) if args.folder.is_none() && is_witness(client) => {
             return Ok(writeln!(
@@ -98,17 +108,20 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup) -> Ou
     let (failure, mut pins, mut why_not) = (RefCell::new(None), 0_u64, None);
     let written = shelf.add(keep, |out| {
         let mut sink = Sink { out, dir: &dir, room: Room::on(&dir), same: Same::to(newest.as_deref()) };
+        let mut last = String::new();
         loop {
             let line = answer.borrow_mut().next_line().map_err(|e| {
                 *failure.borrow_mut() = Some(e);
                 stopped()
             })?;
             let Some(line) = line else { break };
-            serde_json::from_slice::<Line>(&line).map_err(|e| {
+            let Line { cid } = serde_json::from_slice(&line).map_err(|e| {
                 Error::unavailable(format!("invalid line in the answer to GET /allocations: {e}"))
             })?;
             sink.line(&line)?;
-            pins += 1;
+            // The last pin is repeated if the tree needs more lines.
+            pins += u64::from(cid != last);
+            last = cid;
         }
         why_not = match &newest {
             Some(newest) if pins == 0 && !is_empty(newest) => {

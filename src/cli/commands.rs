@@ -107,6 +107,10 @@ const LOOPBACK: Flag = Flag::switch(
     &[],
     "a new peer listens only on this machine until `pinfold open`, an invitation, or joining others",
 );
+const REPLACE: Flag =
+    Flag::switch("replace", &[], "replace what has the name, instead of numbering the new one");
+const RECURSIVE: Flag =
+    Flag::switch("recursive", &["r", "R"], "accepted out of habit: folders need no flag").hidden();
 const READ_ONLY: Flag = Flag::switch("read-only", &[], "may see everything, but change nothing");
 const PASSWORD_STDIN: Flag =
     Flag::switch("password-stdin", &[], "read the password from standard input instead of asking");
@@ -437,7 +441,8 @@ commands! {
         .args("<path or URL> ...", 1, ANY)
         .completed_by(Values::File)
         .details(
-            "What cannot be added is named before anything is sent. Where the content is pinned already, options that are \
+            "They go into the file tree; if the name is taken, the new one gets a number. With --expire-in or --format car \
+             they are only pinned. What cannot be added is named before anything is sent. Where the content is pinned already, options that are \
              not given stay as they are. Without --expire-in it is kept for good; with it, a pin never ends sooner than it \
              would have, which only `pin add` can change. How files are cut and hashed, unless you say it, is up to the \
              IPFS node: a Kubo goes by its Import settings.",
@@ -479,11 +484,15 @@ commands! {
         dereference_symlinks: bool = Flag::switch("dereference-symlinks", &[], "add what links inside of folders lead to, in place of the links"),
         replace: Option<String> = Flag::value("replace", &[], "NAME", "take over this name; what had it before stays \
             for a while as an older version"),
+        into: Option<String> = Flag::value("into", &[], "PATH", "the folder of the file tree to add to, created if necessary"),
+        merge: bool = Flag::switch("merge", &[], "add a folder's contents to the folder of that name; files that differ \
+            are both kept, unless --replace names the folder"),
         [paths: Vec<String>]
     }
 
     Get = command("get", Faces::P, Side::Client, "Downloads a file or folder")
-        .args("<name or CID[/path]>", 1, 1) => {
+        .args("<name or CID[/path]>", 1, 1)
+        .completed_by(Values::Path) => {
         output: Option<String> = Flag::value("output", &["o"], "PATH", "where to write; by default, the last part of \
             the path"),
         force: bool = Flag::switch("force", &["f"], "overwrite existing files"),
@@ -491,7 +500,8 @@ commands! {
     }
 
     Cat = command("cat", Faces::P, Side::Client, "Writes the content of files to standard output")
-        .args("<name or CID[/path]> ...", 1, ANY) => {
+        .args("<name or CID[/path]> ...", 1, ANY)
+        .completed_by(Values::Path) => {
         [what: Vec<String>]
     }
 
@@ -501,17 +511,88 @@ commands! {
 
     Ls = command("ls", Faces::P, Side::Client, "Lists the content, newest first, or a folder in it")
         .args("[name or CID[/path]]", 0, 1)
+        .completed_by(Values::Path)
         .details(
-            "Without an argument, each line has name, size, date, and how many of the intended boards have it. With \
-             one, lists that folder.",
+            "Without an argument, lists the top-level files and the pins: name, size, date, and how many of the intended \
+             boards have it. With one, lists that folder; / is the top of the file tree.",
         ) => {
         search: Option<String> = Flag::value("search", &["s"], "WORD", "only names that contain this"),
         limit: Option<usize> = Flag::value("limit", &["n"], "N", "how many to show; 0 shows all").or("50"),
+        pins: bool = Flag::switch("pins", &[], "only what was pinned, without the file tree"),
+        cid: bool = Flag::switch("cid", &[], "print only the CID of this file or folder, computing it if necessary"),
+        complete: bool = Flag::switch("complete", &[], "for shells: the paths that begin like this").hidden(),
         [what: Vec<String>]
+    }
+    Mkdir = command("mkdir", Faces::P, Side::Client, "Creates folders in the file tree")
+        .args("<path> ...", 1, ANY)
+        .completed_by(Values::Path) => {
+        parents: bool = Flag::switch("parents", &["p"], "create the folders above too, and accept one that exists"),
+        [paths: Vec<String>]
+    }
+    Mv = command("mv", Faces::P, Side::Client, "Renames a file or folder, or moves some into a folder")
+        .args("<path> ... <destination>", 2, ANY)
+        .completed_by(Values::Path) => {
+        replace: bool = REPLACE,
+        [paths: Vec<String>]
+    }
+    Cp = command("cp", Faces::P, Side::Client, "Copies files or folders within the tree, without using more space")
+        .args("<path> ... <destination>", 2, ANY)
+        .completed_by(Values::Path) => {
+        replace: bool = REPLACE,
+        recursive: bool = RECURSIVE,
+        [paths: Vec<String>]
+    }
+    Rm = command("rm", Faces::P, Side::Client, "Moves files or folders to Removed")
+        .args("<path> ...", 1, ANY)
+        .completed_by(Values::Path)
+        .details("They can be restored for 30 days (cluster.versions_kept_for). `pin rm` is final.") => {
+        recursive: bool = RECURSIVE,
+        [paths: Vec<String>]
+    }
+    Removed = command("removed", Faces::P, Side::Client, "Lists, restores or deletes what was removed or replaced") => {
+        search: Option<String> = Flag::value("search", &["s"], "WORD", "only paths that contain this"),
+        limit: Option<usize> = Flag::value("limit", &["n"], "N", "how many to show; 0 shows up to 10,000").or("50"),
+        restore: Option<String> = Flag::value("restore", &[], "WHAT", "bring this back, by its id or the path that it had"),
+        forget: Option<String> = Flag::value("forget", &[], "WHAT", "delete this for good"),
+        empty: bool = Flag::switch("empty", &[], "delete all of it for good"),
+    }
+    Rewind = command("rewind", Faces::P, Side::Client, "Takes a folder back to an earlier time")
+        .args("<folder> <time>", 2, 2)
+        .completed_by(Values::Path)
+        .details(
+            "The time is a date (2026-12-24), a date and time in UTC, or a span such as 3d. What was removed or \
+             replaced since comes back, and what was added since goes to Removed. Moves are not undone.",
+        ) => {
+        [words: Vec<String>]
+    }
+    Copies = command("copies", Faces::P, Side::Client, "Shows or sets on how many boards a folder is kept")
+        .args("<path> [N | all | inherit]", 1, 2)
+        .completed_by(Values::Path)
+        .details("Everything in the folder inherits the number, unless it has its own. Identical files get the highest.") => {
+        [words: Vec<String>]
+    }
+    Quota = command("quota", Faces::P, Side::Client, "Shows or limits the size of a top-level folder")
+        .args("<folder> [SIZE | none]", 1, 2)
+        .completed_by(Values::Path)
+        .details("SIZE is written like 200GB. Every file counts in full, once; what is in Removed does not count.") => {
+        [words: Vec<String>]
+    }
+    Access = command("access", Faces::P, Side::Client, "Shows or sets who may use a top-level folder")
+        .args("<folder>", 1, 1)
+        .completed_by(Values::Path)
+        .details("A folder is for all users until somebody is named; from then on, others do not see it.") => {
+        read: Vec<String> = Flag::value("read", &[], "USER", "let this user read; can be repeated").many(),
+        write: Vec<String> = Flag::value("write", &[], "USER", "let this user read and write; can be repeated").many(),
+        remove: Vec<String> = Flag::value("remove", &[], "USER", "take this user off the list; can be repeated").many(),
+        others: Option<String> = Flag::value("others", &[], "RIGHT", "what all other users may do: none, read or write"),
+        owner: Option<String> = Flag::value("owner", &[], "USER", "who decides about the folder from now on"),
+        everyone: bool = Flag::switch("everyone", &[], "lift all restrictions"),
+        [folder: String]
     }
 
     Versions = command("versions", Faces::P, Side::Client, "Shows what has a name now and what had it before")
         .args("<name>", 1, 1)
+        .completed_by(Values::Path)
         .details(
             "`pinfold add --replace` gives a name to new content. The previous content stays for a while \
              (cluster.versions_kept and cluster.versions_kept_for in service.json) and can be restored.",
@@ -523,12 +604,14 @@ commands! {
 
     Share = command("share", Faces::P, Side::Client, "Creates a link that shows a file or folder to anyone who has it")
         .args("<name or CID[/path]> | ls | rm ID", 1, 2)
+        .completed_by(Values::Path)
         .details(
             "The link shows that file or folder and nothing else, needs no password, and expires after a week by \
              default. `share ls` lists all links, `share rm ID` revokes one. Others can open it once `pinfold open` \
              has opened the page.",
         ) => {
         life: Option<String> = Flag::value("for", &[], "TIME", "how long the link is valid: 1h, 30d").or("168h"),
+        follow: bool = Flag::switch("follow", &[], "show whatever has this name, instead of keeping the present version"),
         [what: Vec<String>]
     }
 

@@ -16,6 +16,8 @@ pub struct Form {
     counter: Counter,
     piece: BytesMut,
     first: bool,
+    /// The mode and time of the next part, as Kubo appends them to its field name.
+    pub attributes: String,
 }
 
 impl Form {
@@ -27,7 +29,14 @@ impl Form {
         let boundary = format!("pinfold-{}", data_encoding::HEXLOWER.encode(&random));
         let (sender, pieces) = async_channel::bounded(UPLOAD_PIECES);
         let content_type = format!("multipart/form-data; boundary={boundary}");
-        let form = Form { sender, boundary, counter, piece: BytesMut::new(), first: true };
+        let form = Form {
+            sender,
+            boundary,
+            counter,
+            piece: BytesMut::new(),
+            first: true,
+            attributes: String::new(),
+        };
         Ok((form, Upload { content_type, pieces }))
     }
 
@@ -38,8 +47,9 @@ impl Form {
     pub fn part(&mut self, name: &[u8], kind: &str, abspath: Option<&str>) -> io::Result<()> {
         let gap = if std::mem::take(&mut self.first) { "" } else { "\r\n" };
         let mut head = format!(
-            "{gap}--{}\r\nContent-Disposition: form-data; name=\"file\"; filename=\"{}\"\r\nContent-Type: {kind}\r\n",
+            "{gap}--{}\r\nContent-Disposition: form-data; name=\"file{}\"; filename=\"{}\"\r\nContent-Type: {kind}\r\n",
             self.boundary,
+std::mem::take(&mut self.attributes),
             percent::encode(name)
         );
         if let Some(abspath) = abspath.filter(|a| !a.contains(['\r', '\n'])) {

@@ -10,9 +10,11 @@
 pub(crate) mod fuzz;
 
 use super::client::stream::Reader;
+use super::client::Query;
 use super::commands;
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
+use super::files;
 use super::output::Encoding;
 use super::progress::{Progress, Unit};
 use super::{humanize, text};
@@ -39,8 +41,11 @@ const MAX_NAME: usize = 64 << 10;
 /// Bytes copied at a time.
 const BUFFER: usize = 64 << 10;
 
-/// `/ipfs/<cid>/…`, escaped, from whatever names content; and the last part of what was written.
+/// The address of whatever a word names, and the last part of what was written.
 fn named_path(ctl: &Ctl<'_>, word: &str) -> Outcome<(String, BString)> {
+    if let Some(path) = ctl.file(word) {
+        return Ok((files::address(&path), raw::bytes(path.0.last().map_or("files", |name| &name.text))));
+    }
     let found = ctl.content(word)?;
     let (path, last) = content_path(&found)?;
     let written = word.trim_end_matches('/').rsplit('/').next().unwrap_or_default();
@@ -89,7 +94,8 @@ struct Entry {
 
 /// `<cid> <size> <name>`; folders end in `/` and have no size, links show where they point.
 fn entry_line(entry: &Entry) -> String {
-    let (cid, name) = (text::plain(&entry.cid), text::plain(&entry.name));
+    let (cid, name) =
+        (text::plain(if entry.cid.is_empty() { "-" } else { &entry.cid }), files::shown(&entry.name));
     match (entry.kind.as_str(), &entry.target) {
         ("directory", _) => format!("{cid} - {name}/\n"),
         (_, Some(target)) => format!("{cid} {} {name} -> {}\n", entry.size, text::plain(target)),
@@ -111,9 +117,11 @@ struct Listing {
 }
 
 /// `ls`
-pub fn ls(ctl: &mut Ctl<'_>, word: &str) -> Outcome {
-    let (path, name) = named_path(ctl, word)?;
-    let path = format!("{path}?format=json");
+pub fn ls(ctl: &mut Ctl<'_>, word: &str, search: Option<&str>) -> Outcome {
+    let ((path, name), mut query) = (named_path(ctl, word)?, Query::default());
+    query.add("format", "json");
+    query.option("search", search);
+    let path = query.on(&path);
     let mut answer = ctl.client.open(&Method::GET, &path)?;
     let whole = answer.read_whole(MAX_LISTING)?;
     let odd = |e| Failure::Transport(format!("unexpected answer to GET {path}: {e}"));

@@ -87,7 +87,7 @@ pub fn send(ctl: &mut Ctl<'_>, query: &Query, list: List<'_>, dry_run: bool) -> 
 }
 
 /// Starts reading; the body comes out of what is returned.
-fn read(mut source: Box<dyn Read + Send>, name: &str, counter: Counter) -> Outcome<Upload> {
+pub(super) fn read(mut source: Box<dyn Read + Send>, name: &str, counter: Counter) -> Outcome<Upload> {
     let (sender, pieces) = async_channel::bounded(UPLOAD_PIECES);
     let name = name.to_owned();
     let work = move || loop {

@@ -40,6 +40,7 @@ mod check;
 mod config;
 mod doctor;
 mod dot;
+mod files;
 mod form;
 #[cfg(any(test, fuzzing))]
 #[path = "../../tests/fuzz/targets/arguments.rs"]
@@ -56,6 +57,7 @@ mod open;
 mod pinning;
 mod questions;
 mod recover;
+mod removed;
 mod restore;
 mod secrets;
 mod service;

@@ -128,6 +128,7 @@ impl Ctl<'_> {
             let mut query = Query::default();
             query.option("search", args.search.as_deref());
             query.add("limit", &left.min(PAGE).to_string());
+            query.switch("pins", args.pins);
             query.option("before", before);
             let (page, value) = self.client.ask::<NamedPage>(&Method::GET, &query.on("/names"))?;
             match self.out.encoding {

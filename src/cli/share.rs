@@ -43,12 +43,16 @@ fn shown(link: &Link) -> String {
 }
 
 fn give(ctl: &mut Ctl<'_>, args: &commands::Share, word: &str) -> Outcome {
-    let path = ctl.content(word)?;
     let mut query = Query::default();
-    query.add("path", &path);
-    // What was found by its name is shown under it.
-    let name = word.split('/').next().filter(|_| path != word);
-    query.option("name", name);
+    if args.follow || ctl.file(word).is_some() {
+        query.add("file", word);
+        query.switch("follow", args.follow);
+    } else {
+        let path = ctl.content(word)?;
+        query.add("path", &path);
+        // What was found by its name is shown under it.
+        query.option("name", word.split('/').next().filter(|_| path != word));
+    }
     query.option("for", args.life.as_deref());
     let (link, value) = ctl.client.ask::<Link>(&Method::POST, &query.on("/links"))?;
     if ctl.out.encoding == Encoding::Json {

@@ -17,6 +17,7 @@ use std::ffi::OsStr;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -41,6 +42,8 @@ pub struct Rules {
     pub follow: bool,
     /// … and all others, too.
     pub dereference: bool,
+    /// Send modification times and the executable bit.
+    pub attributes: bool,
 }
 
 impl Rules {
@@ -167,10 +170,12 @@ impl Writer {
                 self.form.write(&target)
             }
             Ok(Item::File(file)) => {
+                self.describe(&file.metadata()?);
                 self.form.part(name, "application/octet-stream", None)?;
                 self.file(path, &file).map_err(|e| about(path, &e))
             }
             Ok(Item::Folder(names)) => {
+                self.describe(&fs::metadata(path).map_err(|e| about(path, &e))?);
                 self.form.part(name, "application/x-directory", None)?;
                 for entry in names {
                     if !self.rules.hidden && entry.as_bytes().starts_with(b".") {
@@ -189,6 +194,14 @@ impl Writer {
                 Ok(())
             }
             Err(error) => Err(about(path, &error)),
+        }
+    }
+
+    fn describe(&mut self, about: &fs::Metadata) {
+        if self.rules.attributes {
+            let mode = if about.is_dir() || about.mode() & 0o100 != 0 { "755" } else { "644" };
+            self.form.attributes =
+                format!("?mode={mode}&mtime={}&mtime-nsecs={}", about.mtime(), about.mtime_nsec());
         }
     }
 

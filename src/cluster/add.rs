@@ -6,20 +6,24 @@
 //! [`BATCH_BYTES`] × [`BATCHES_AHEAD`] per holder, whatever the size of the upload. An add that fails leaves nothing
 //! behind that the next garbage collection does not free, on any holder ([`holder`]).
 
+use super::files::{folder_body, Target};
 use super::Cluster;
 use crate::clock::Timestamp;
 use crate::cluster::PinOptions;
 use crate::error::{Error, Result};
+use crate::input::raw;
 use crate::ipfs::unixfs::{
     self, Attributes, BlockSink, Entries, FileImporter, ImportOptions, ImportWish, Imported,
 };
 use crate::ipfs::Block;
 use crate::runtime;
+use crate::state::tree::{Body, Viewer};
 use crate::state::{Pin, PinMode, RequestId};
 use crate::types::AddedOutput;
 use async_trait::async_trait;
 use bstr::{BStr, BString, ByteSlice};
 use bytes::Bytes;
+use filing::Filing;
 use futures::stream::BoxStream;
 use futures::StreamExt;
 use libp2p::PeerId;
@@ -29,12 +33,15 @@ use std::time::Duration;
 
 mod archive;
 mod blocks;
+mod filing;
 mod holder;
+mod storing;
 #[cfg(test)]
 mod tests;
 
 pub(super) use holder::answers;
 use holder::{store_here, store_there, Committing, Kept};
+pub(super) use storing::Storing;
 
 /// A batch of blocks is sent when it holds this many bytes …
 const BATCH_BYTES: usize = 2 << 20;
@@ -75,6 +82,8 @@ pub struct AddOptions {
     /// The name that it takes from what has it now. Until all boards know versions, what has a name for that case (one that
     /// gives way to an older one, see `pin.keep`) is pinned beside it.
     pub replace: Option<String>,
+    /// Who puts it where in the file tree; `None` only pins it.
+    pub into: Option<(Viewer, Target)>,
     /// Store nothing and pin nothing: only say what the CIDs would be.
     pub only_hash: bool,
 }
@@ -273,12 +282,10 @@ impl Cluster {
         }
         self.check_clock(options.pin.expire_at).await?;
         let import = options.import.clone().or(self.import_settings().await).settle()?;
+        let filing = Filing::of(self, &mut options)?;
         let (holders, allocations) = match options.only_hash {
             true => (Vec::new(), Vec::new()),
-            false => {
-                self.until_settled(self.factors(&options.pin)?.0).await;
-                self.holders(&options)?
-            }
+            false => self.holders(&options.pin, options.local).await?,
         };
         // Asked before the upload: who looked at the same version and is faster has the name.
         if options.pin.keep.name && !options.pin.name.is_empty() && !self.can_replace() {
@@ -286,7 +293,7 @@ impl Cluster {
         }
         let replaced = match &options.replace {
             Some(name) => {
-                let known = self.holder_of(name).await?;
+                let known = if filing.is_some() { None } else { self.holder_of(name).await? };
                 log::info!(target: "adder", "starting an upload that replaces {name:?}");
                 known
             }
@@ -304,6 +311,7 @@ impl Cluster {
             spread,
             lines: lines.clone(),
             replaced,
+            filing,
             entries: 0,
             roots: Vec::new(),
         };
@@ -322,7 +330,7 @@ impl Cluster {
 
     /// What the IPFS node behind this peer was told of importing. One that does not answer now cannot hold up what others are
     /// to store.
-    async fn import_settings(&self) -> ImportWish {
+    pub(super) async fn import_settings(&self) -> ImportWish {
         let asked =
             runtime::timeout(SETTINGS_TIMEOUT, "the IPFS node", self.inner.ipfs.import_settings()).await;
         asked.unwrap_or_else(|error| {
@@ -333,22 +341,23 @@ impl Cluster {
     }
 
     /// Who gets the blocks, and what the pin will say (empty: everywhere).
-    fn holders(&self, options: &AddOptions) -> Result<(Vec<PeerId>, Vec<PeerId>)> {
-        let (min, max) = self.factors(&options.pin)?;
+    async fn holders(&self, options: &PinOptions, local: bool) -> Result<(Vec<PeerId>, Vec<PeerId>)> {
+        let (min, max) = self.factors(options)?;
+        self.until_settled(min).await;
         let mut pin = Pin::new(cid::Cid::default(), Timestamp::now());
         (pin.replication_min, pin.replication_max) = (min, max);
-        let mut allocations = self.allocate(&pin, &[], &options.pin.user_allocations)?;
+        let mut allocations = self.allocate(&pin, &[], &options.user_allocations)?;
         let me = self.inner.me;
-        if options.local
+        if local
             && !allocations.is_empty()
             && !allocations.contains(&me)
-            && options.pin.user_allocations.is_empty()
+            && options.user_allocations.is_empty()
         {
             // The blocks are here: this peer takes the last place.
             allocations.pop();
             allocations.push(me);
         }
-        let mut holders = if options.local {
+        let mut holders = if local {
             vec![me]
         } else if allocations.is_empty() {
             self.alive()
@@ -403,6 +412,7 @@ struct Import {
     /// What had the name that this upload takes.
     replaced: Option<RequestId>,
     lines: async_channel::Sender<Result<AddedOutput>>,
+    filing: Option<Box<Filing>>,
     entries: usize,
     /// What is finished and lies in no folder, as it came. Names may repeat: each is pinned by itself.
     roots: Vec<(BString, Imported)>,
@@ -411,6 +421,7 @@ struct Import {
 /// A file being received.
 struct Current {
     path: BString,
+    attributes: Attributes,
     importer: FileImporter,
     bytes: u64,
     told: u64,
@@ -426,6 +437,9 @@ impl Import {
                     let Some(file) = &mut current else {
                         return Err(Error::invalid("the upload has content outside of a file"));
                     };
+                    if let Some(filing) = &mut self.filing {
+                        filing.room.take(data.len() as u64)?;
+                    }
                     file.importer.push(&data, &mut self.spread).await?;
                     file.bytes += data.len() as u64;
                     if self.options.progress && file.bytes - file.told >= PROGRESS_BYTES {
@@ -447,17 +461,21 @@ impl Import {
                     match kind {
                         PartKind::File => {
                             let importer = FileImporter::new(self.import.clone(), self.kept(attributes));
-                            current = Some(Current { path, importer, bytes: 0, told: 0 });
+                            current = Some(Current { path, attributes, importer, bytes: 0, told: 0 });
                         }
                         PartKind::Directory => {
                             // A folder without a name is the thing that is added: what follows is in it.
                             self.options.wrap |= path.is_empty();
                             root.at(path.as_ref())?.attributes = self.kept(attributes);
+                            if let Some(filing) = &mut self.filing {
+                                filing.folder(path.as_ref())?.1 = attributes;
+                            }
                         }
                         PartKind::Symlink(target) => {
                             let mtime = self.kept(attributes).mtime;
                             let link =
                                 unixfs::build_symlink(&self.import, &target, mtime, &mut self.spread).await?;
+                            self.note(path.as_ref(), Body::Symlink(raw::text(&target)), &link, attributes)?;
                             self.place(&mut root, path.as_ref(), link).await?;
                         }
                     }
@@ -489,7 +507,12 @@ impl Import {
             self.tell(line).await?;
         }
         let done = file.importer.finish(&mut self.spread).await?;
+        self.note(file.path.as_ref(), Body::File, &done, file.attributes)?;
         self.place(root, file.path.as_ref(), done).await
+    }
+
+    fn note(&mut self, path: &BStr, body: Body, done: &Imported, about: Attributes) -> Result<()> {
+        self.filing.as_mut().map_or(Ok(()), |filing| filing.note(path, self.options.wrap, body, done, about))
     }
 
     /// Puts something finished into its folder and tells the client, unless it is a root.
@@ -528,10 +551,11 @@ impl Import {
         let kept = spread.finish().await?;
         let committing = Committing { cluster: self.cluster.clone(), kept };
         for (name, done) in roots {
+            let mut line = self.line(name.as_ref(), &done);
             if !(self.options.no_pin || self.options.only_hash) {
-                self.pin(&done).await?;
+                line.path = Box::pin(self.pin(&done)).await?;
             }
-            self.tell(self.line(name.as_ref(), &done)).await?;
+            self.tell(line).await?;
         }
         committing.done();
         Ok(())
@@ -550,19 +574,25 @@ impl Import {
                 self.tell(self.line(inner_path.as_ref(), &target)).await?;
                 entries.add(name.as_ref(), &target)?;
             }
-            unixfs::build_directory(&self.import, &entries, attributes, &mut self.spread).await
+            let done = unixfs::build_directory(&self.import, &entries, attributes, &mut self.spread).await?;
+            self.note(path.as_ref(), folder_body(&done.cid, attributes), &done, attributes)?;
+            Ok(done)
         })
     }
 
-    async fn pin(&self, root: &Imported) -> Result<()> {
+    /// Commits a root; its path, if it went into the file tree.
+    async fn pin(&mut self, root: &Imported) -> Result<Option<String>> {
         let mut pin = self.cluster.described(root.cid, &self.options.pin)?;
         pin.mode = PinMode::Recursive;
         pin.allocations.clone_from(&self.allocations);
+        if let Some(filing) = &mut self.filing {
+            return filing.commit(&self.cluster, pin, &self.options.pin).await.map(Some);
+        }
         if let Some(name) = &self.options.replace {
             pin.name.clone_from(name);
-            return self.cluster.replace(pin, self.replaced).await;
+            return self.cluster.replace(pin, self.replaced).await.map(|()| None);
         }
-        self.cluster.pin_uploaded(pin, self.options.pin.keep).await.map(|_| ())
+        self.cluster.pin_uploaded(pin, self.options.pin.keep).await.map(|_| None)
     }
 
     fn line(&self, path: &BStr, done: &Imported) -> AddedOutput {
@@ -572,6 +602,7 @@ impl Import {
             bytes: 0,
             size: done.dag_size,
             allocations: self.holders.clone(),
+            path: None,
         }
     }
 
@@ -581,5 +612,5 @@ impl Import {
 }
 
 fn progress(path: &BStr, bytes: u64) -> AddedOutput {
-    AddedOutput { name: path.to_string(), cid: None, bytes, size: 0, allocations: Vec::new() }
+    AddedOutput { name: path.to_string(), cid: None, bytes, size: 0, allocations: Vec::new(), path: None }
 }

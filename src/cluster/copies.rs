@@ -96,6 +96,9 @@ pub struct ContentHealth {
     pub complete: bool,
     /// The stores of all members that hold content.
     pub stores: Vec<StoreOf>,
+    /// Whether removed files were deleted early within the last day, for lack of space.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub squeezed: bool,
 }
 
 /// What a holder says of a pin.
@@ -184,7 +187,8 @@ fn is_hopeless(copies: Copies, age: Duration) -> bool {
 impl Cluster {
     /// Looks at all pins and stores: seconds of work for a million; see `recent`.
     pub(super) async fn look_at_content(&self) -> Result<ContentHealth> {
-        let mut health = ContentHealth { pins: self.count(), ..ContentHealth::default() };
+        let mut health =
+            ContentHealth { pins: self.count(), squeezed: self.was_squeezed()?, ..ContentHealth::default() };
         let (stores, complete) = futures::join!(self.stores(), self.look_at_copies(&mut health));
         (health.stores, health.complete) = (stores, complete?);
         Ok(health)
@@ -225,7 +229,7 @@ impl Cluster {
         Copies::of(pin.replication_min, said)
     }
 
-    async fn stores(&self) -> Vec<StoreOf> {
+    pub(super) async fn stores(&self) -> Vec<StoreOf> {
         let holders = self.inner.consensus.members().into_iter().filter(|m| !m.witness);
         join_all(holders.map(|member| async move {
             let asked = self.inner.rpc.ask(member.peer_id, &repos::STAT.within(STORE), &()).await;

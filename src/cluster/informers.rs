@@ -68,6 +68,7 @@ pub(super) fn start(cluster: &Cluster) -> Vec<smol::Task<()>> {
         runtime::spawn(super::twins::watch(cluster.clone())),
         runtime::spawn(super::whereabouts::search(cluster.clone())),
     ];
+    tasks.extend(super::files::tasks(cluster));
     for informer in cluster.inner.settings.informers.clone() {
         tasks.push(runtime::spawn(inform(cluster.clone(), informer)));
     }

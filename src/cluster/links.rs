@@ -18,32 +18,38 @@ const MAX_LIFE: Duration = Duration::from_secs(10 * 366 * 24 * 3_600);
 const ID: usize = 8;
 const PROOF: usize = 16;
 
-/// What stands in the address.
-fn word(id: u64, secret: &Key) -> String {
+pub(super) fn check_life(life: Duration) -> Result<()> {
+    match life.is_zero() || life > MAX_LIFE {
+        true => Err(Error::invalid("a link must be valid for between a second and ten years")),
+        false => Ok(()),
+    }
+}
+
+/// The path of a link.
+pub(super) fn address(id: u64, secret: &Key) -> String {
     let proof = &ShareLink::key(id, secret)[..PROOF];
-    BASE32.encode(&[&id.to_be_bytes(), proof].concat()).to_lowercase()
+    format!("/shared/{}", BASE32.encode(&[&id.to_be_bytes(), proof].concat()).to_lowercase())
 }
 
 impl Cluster {
     fn shown_link(&self, link: &ShareLink, secret: &Key) -> types::Link {
         types::Link {
             id: format!("{:016x}", link.id),
-            path: format!("/shared/{}", word(link.id, secret)),
+            path: address(link.id, secret),
             url: None,
             cid: link.cid.to_string(),
             inside: link.path.clone(),
             name: link.name.clone(),
             made: link.made,
             until: link.until,
+            follows: false,
         }
     }
 
     /// Shows something that is pinned, or a part of it, to whoever has the link.
     pub async fn give_link(&self, what: &ContentPath, name: String, life: Duration) -> Result<types::Link> {
         let secret = self.secret()?;
-        if life.is_zero() || life > MAX_LIFE {
-            return Err(Error::invalid("a link must be valid for between a second and ten years"));
-        }
+        check_life(life)?;
         let cid =
             what.root_cid().ok_or_else(|| Error::invalid(format!("{what} does not start with a CID")))?;
         if self.find(&cid)?.is_none() {
@@ -58,19 +64,19 @@ impl Cluster {
     }
 
     /// The links that are open, oldest first.
-    pub fn given_links(&self) -> Result<Vec<types::Link>> {
+    pub(super) fn given_links(&self) -> Result<Vec<types::Link>> {
         let (secret, now) = (self.secret()?, Timestamp::now());
         let open = links(&*self.inner.state)?.into_iter().filter(|link| now < link.until);
         Ok(open.map(|link| self.shown_link(&link, &secret)).collect())
     }
 
     /// Shows nothing by this link any more.
-    pub async fn take_back_link(&self, id: u64) -> Result<()> {
+    pub(super) async fn take_back_link(&self, id: u64) -> Result<()> {
         self.inner.consensus.propose(Command::Link(LinkChange::TakeBack(id))).await.map(drop)
     }
 
-    /// What the link with this word in its address shows; `None` for one that there is not, or not any more.
-    pub fn linked(&self, said: &str) -> Result<Option<ShareLink>> {
+    /// The id in the word of a link, if this cluster made that word.
+    pub fn link_id(&self, said: &str) -> Result<Option<u64>> {
         let Some(id) = BASE32.decode(said.as_bytes()).ok().filter(|bytes| bytes.len() == ID + PROOF) else {
             return Ok(None);
         };
@@ -81,6 +87,11 @@ impl Cluster {
         if key[..PROOF].iter().zip(proof).fold(0, |differs, (a, b)| differs | (a ^ b)) != 0 {
             return Ok(None);
         }
+        Ok(Some(id))
+    }
+
+    /// The open link to a pin with this id.
+    pub fn linked(&self, id: u64) -> Result<Option<ShareLink>> {
         let now = Timestamp::now();
         let link = links(&*self.inner.state)?.into_iter().find(|link| link.id == id && now < link.until);
         // What nobody keeps any more is shown to nobody.

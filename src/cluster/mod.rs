@@ -13,6 +13,7 @@ mod content;
 pub mod content_key;
 mod copies;
 mod figures;
+pub mod files;
 mod following;
 pub mod founding;
 #[cfg(any(test, fuzzing))]
@@ -190,6 +191,7 @@ struct Inner {
     followers: following::Followers,
     tasks: Mutex<Vec<smol::Task<()>>>,
     lanes: amend::Lanes,
+    locks: files::LockTable,
     proposed: vault::Proposed,
 }
 
@@ -220,6 +222,7 @@ impl Cluster {
                 followers: following::Followers::default(),
                 tasks: Mutex::new(Vec::new()),
                 lanes: amend::Lanes::default(),
+                locks: files::LockTable::default(),
                 proposed: vault::Proposed::default(),
             }),
         };

@@ -155,6 +155,11 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
             format!("the store of {} is nearly full: add another board, or remove something", store.peername);
         add(Concern::Full, &store.peer, what, "ls");
     }
+    if content.squeezed {
+        let what =
+            "space ran low, so the oldest removed files were deleted early: add a board or a larger disk";
+        add(Concern::Full, "", what.into(), "removed");
+    }
     for member in health.members.iter().filter(|member| !member.undelivered.is_empty()) {
         let what = format!("{} cannot deliver alerts: {}", member.label(), member.undelivered);
         add(Concern::Undelivered, &member.peer, what, "notify");

@@ -205,7 +205,7 @@ impl Cluster {
     ///
     /// # Errors
     /// NotFound `pin is not part of the pinset`; no majority.
-    pub async fn unpin(&self, cid: Cid) -> Result<Pin> {
+    pub(super) async fn unpin(&self, cid: Cid) -> Result<Pin> {
         self.check_writable()?;
         match self.inner.consensus.propose(Command::Pin(PinChange::Remove(cid))).await? {
             Outcome::Pin(pin) => Ok(*pin),
@@ -213,13 +213,6 @@ impl Cluster {
                 Err(Error::internal("the unpin was committed without reporting the removed pin"))
             }
         }
-    }
-
-    /// Resolves, then unpins.
-    pub async fn unpin_path(&self, path: &ContentPath) -> Result<Pin> {
-        self.check_writable()?;
-        let cid = self.resolve(path).await?;
-        self.unpin(cid).await
     }
 
     /// One pin of the shared state (local read).

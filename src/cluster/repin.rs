@@ -119,7 +119,7 @@ impl Shared {
         }
     }
 
-    fn wake(&self) {
+    pub(super) fn wake(&self) {
         // Full: a pass is due already.
         self.wake.ring();
     }

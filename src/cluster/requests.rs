@@ -36,6 +36,11 @@ impl Cluster {
             replaced: Timestamp::ZERO,
         };
         pin.requests = vec![request.clone()];
+        // A file is not a request that could end.
+        let is_file = |old: &RequestId| {
+            old.id == 0 && self.find(&old.cid).is_ok_and(|pin| pin.is_some_and(|pin| pin.is_only_filed()))
+        };
+        let instead_of = instead_of.filter(|old| !is_file(old));
         let change = RequestChange::Add { pin: Box::new(pin.clone()), instead_of };
         self.inner.consensus.propose(Command::Request(change)).await?;
         // Nobody need have it any more: whoever ended it in this moment was faster.
@@ -58,7 +63,7 @@ impl Cluster {
     }
 
     /// Ends a request, and the pin when nobody else wants it.
-    pub async fn end_request(&self, which: RequestId) -> Result<()> {
+    pub(super) async fn end_request(&self, which: RequestId) -> Result<()> {
         self.check_writable()?;
         self.inner.consensus.propose(Command::Request(RequestChange::End(which))).await.map(drop)
     }

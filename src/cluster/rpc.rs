@@ -3,7 +3,7 @@
 //! Only joining and founding are open to whoever got through the secret; everything else is for members.
 
 use super::{
-    add, amend, clocks, content_key, holding, joining, peers, repin, repos, status, telling, vault,
+    add, amend, clocks, content_key, files, holding, joining, peers, repin, repos, status, telling, vault,
     whereabouts, witness, Cluster,
 };
 use crate::error::{Error, Result};
@@ -27,6 +27,7 @@ pub(super) fn answer(cluster: &Cluster) {
         amend::answers,
         clocks::answers,
         content_key::answers,
+        files::answers,
         holding::answers,
         joining::answers,
         peers::answers,

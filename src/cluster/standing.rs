@@ -44,7 +44,7 @@ pub struct Stand {
 }
 
 impl Stand {
-    fn of(copies: Copies) -> Stand {
+    pub(super) fn of(copies: Copies) -> Stand {
         let standing = match copies.judge() {
             Verdict::Kept => RequestStatus::Pinned,
             _ if copies.pinning > 0 => RequestStatus::Pinning,

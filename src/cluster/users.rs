@@ -10,6 +10,7 @@ use crate::input::login::{self, fold};
 use crate::password::{Hashed, Password};
 use crate::runtime;
 use crate::state::roster::{Roster, RosterChange, Token, User};
+use crate::state::tree::Viewer;
 use crate::state::Command;
 use crate::types::{TokenInfo, UserInfo};
 use std::time::Duration;
@@ -71,6 +72,9 @@ impl Cluster {
         let user = |password| User { name: name.clone(), read_only, password, generation: 0, created };
         self.add_secret(hash, |password| RosterChange::AddUser { key, user: user(password) }).await?;
         log::info!(target: "accounts", "user {name:?} was added");
+        if let Err(error) = self.files(Viewer::Board).make_homes().await {
+            log::debug!(target: "accounts", "the leader will create the private folder of {name:?}: {error}");
+        }
         Ok(())
     }
 

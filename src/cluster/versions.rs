@@ -57,7 +57,7 @@ impl Cluster {
     ///
     /// # Errors
     /// [`Kind::Conflict`] when several pins have it; [`Kind::Unavailable`] without a majority, or until every member knows versions.
-    pub(super) async fn holder_of(&self, name: &str) -> Result<Option<RequestId>> {
+    pub async fn holder_of(&self, name: &str) -> Result<Option<RequestId>> {
         if name.is_empty() {
             return Err(Error::invalid("replacing needs a name"));
         }

@@ -104,9 +104,9 @@ section! {
         /// How long a peer may stay silent after its last ping has expired before its content is copied elsewhere, so
         /// that a reboot does not copy terabytes; "0s": no grace period.
         repin_grace: Duration = secs(30), Optional, Zero;
-        /// How many older versions of a name to keep when `pinfold add --replace` gives the name to something else.
-        versions_kept: u32 = 10, Optional, Zero, Unit("versions");
-        /// How long to keep them at most.
+        /// How many older versions of one file to keep at most.
+        versions_kept: u32 = 1_000, Optional, Zero, Unit("versions");
+        /// How long older versions and removed files can be restored.
         versions_kept_for: Duration = secs(30 * 24 * 3_600), Optional, Zero;
     }
 }

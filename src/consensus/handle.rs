@@ -251,9 +251,16 @@ impl Consensus {
         if needed <= spoken {
             return Ok(());
         }
+        let late = self
+            .members()
+            .into_iter()
+            .filter(|member| version::spoken_by(&member.version) < needed || !self.answers(member));
+        let late: Vec<String> = late.map(|member| member.name).collect();
+        let waiting =
+            if late.is_empty() { String::new() } else { format!(" (waiting for {})", late.join(", ")) };
         Err(Error::unavailable(format!(
             "the cluster still speaks version {spoken}, but this change needs version {needed}: it becomes possible \
-             once every peer runs pinfold {} and is up",
+             once every peer runs pinfold {} and is up{waiting}",
             version::first_release(needed)
         )))
     }

@@ -1,4 +1,4 @@
-//! The last changes of pins, for who follows them from outside and comes back after a break.
+//! The last changes of pins and files, for who follows them from outside and comes back after a break.
 //!
 //! A change is known by its [`Place`]: the index of its log entry and its number in there, both the same on every peer, so that
 //! a reader may go on at another one. Applying waits for nobody: it leaves a change here and goes on, each reader takes what is
@@ -83,11 +83,11 @@ impl Journal {
 
     /// Takes what a log entry changed.
     pub(super) fn note(&self, index: u64, events: &[Event]) {
-        let pins = events.iter().filter_map(|event| Some((event, event.pin()?)));
+        let changes = events.iter().filter(|event| event.is_of_content());
         let mut kept = None;
-        for (step, (event, pin)) in (0..).zip(pins) {
+        for (step, event) in (0..).zip(changes) {
             let kept = kept.get_or_insert_with(|| self.kept.lock());
-            kept.take(Place { index, step }, event, pin);
+            kept.take(Place { index, step }, event);
         }
         if kept.is_some() {
             drop(kept);
@@ -142,26 +142,33 @@ impl Kept {
         self.changes.back().map_or(self.since, |(place, _)| *place)
     }
 
-    fn take(&mut self, place: Place, event: &Event, pin: &Pin) {
-        if matches!(event, Event::Expired(_)) {
+    fn take(&mut self, place: Place, event: &Event) {
+        if let Event::Expired(pin) = event {
             self.expired.count += 1;
             if self.expired.names.len() == NAMED {
                 self.expired.names.pop_front();
             }
             self.expired.names.push_back(pin.label());
         }
-        self.bytes += weight(pin);
+        self.bytes += weight(event);
         self.changes.push_back((place, event.clone()));
         while self.changes.len() > self.most || self.bytes > KEPT_BYTES {
             let Some((gone, event)) = self.changes.pop_front() else { return };
             self.since = gone;
-            self.bytes -= event.pin().map_or(0, |pin| weight(pin));
+            self.bytes -= weight(&event);
         }
     }
 }
 
-/// Bytes that a pin takes, about.
-fn weight(pin: &Pin) -> usize {
+/// Bytes that a change takes, about.
+fn weight(event: &Event) -> usize {
+    match event {
+        Event::File(file) => size_of_val(&**file) + file.path.len(),
+        _ => event.pin().map_or(0, |pin| pin_weight(pin)),
+    }
+}
+
+fn pin_weight(pin: &Pin) -> usize {
     /// What the allocator and the tree add to a pair of strings.
     const PAIR: usize = 100;
     let pairs = |map: &std::collections::BTreeMap<String, String>| {

@@ -33,7 +33,7 @@ impl Subscriber {
             return !self.events.is_closed();
         }
         self.lost = false;
-        for event in events.iter().filter(|event| self.pins || !event.is_of_a_pin()) {
+        for event in events.iter().filter(|event| self.pins || !event.is_of_content()) {
             if !self.offer(event.clone()) {
                 self.lost = true;
                 break;

@@ -11,14 +11,21 @@ use crate::config::{Config, Env, Folder, Identity};
 use crate::consensus::{bootstrap, Start};
 use crate::error::{Context, Error, Result};
 use crate::net::split_p2p;
+use crate::state::tree::{transfer::Restore, Tree, TreeChange};
 use crate::state::{seed, transfer, Machine, Pin, Pins};
+use crate::state::{Applied, Command};
 use crate::store::{self, rotate, LogBatch, LogStore, StateStore};
 use libp2p::PeerId;
 use raft::eraftpb::HardState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
+use std::io::{BufReader, Seek as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+
+const SPOOLING: &str = "reading the file tree from a temporary file";
+/// A larger tree waits in that file, bytes.
+const IN_MEMORY: usize = 1 << 20;
 
 /// How `state import` is to treat the pins.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -83,8 +90,10 @@ pub fn state_import(
             .context(format!("cannot remove the unfinished import {}", fresh.display()))?;
     }
     let mut pins = transfer::import(input, options);
+    // The tree comes first in an export, but needs the pins.
+    pins.tree = Some(tempfile::spooled_tempfile_in(IN_MEMORY, folder.path()));
     let founded = found_with(&fresh, &identity, &config.cluster.peername, pins.by_ref());
-    let report = pins.into_report();
+    let (tree, report) = (pins.tree.take(), pins.into_report());
     let good = report.fault_count == 0 || overrides.skip_bad;
     let done = founded.and_then(|pins| {
         if good && report.pins == 0 && !report.is_empty_list {
@@ -92,6 +101,9 @@ pub fn state_import(
         }
         if good && report.leaks.has_expiries() {
             judge_expiries(&fresh, &report.leaks, judge)?;
+        }
+        if let Some(records) = tree.filter(|_| good) {
+            restore_tree(&fresh, records)?;
         }
         Ok((good, pins))
     });
@@ -138,6 +150,33 @@ fn judge_expiries(data: &Path, leaks: &transfer::Leaks, judge: &mut Judge<'_>) -
     seed(&*state, for_good, &members, &conf_state, machine.cluster_version(), at).map(drop)
 }
 
+/// Builds the file tree from its records, and lets the log begin after that.
+fn restore_tree(data: &Path, mut records: tempfile::SpooledTempFile) -> Result<()> {
+    if records.stream_position().context(SPOOLING)? == 0 {
+        return Ok(());
+    }
+    records.rewind().context(SPOOLING)?;
+    let (mut log, state) = store::open(data)?;
+    let state: Arc<dyn StateStore> = Arc::new(state);
+    let (mut machine, mut restore) = (Machine::open(state.clone())?, Restore::new(Tree(state.clone())));
+    let mut apply = |ops| {
+        let (command, last) =
+            (Command::Tree(TreeChange { at: Timestamp::now().unix_nanos(), ops }), machine.applied());
+        command.check()?;
+        machine.apply(Applied { index: last.index + 1, ..last }, Some(command))?.0?;
+        state.flush()
+    };
+    for record in serde_json::Deserializer::from_reader(BufReader::new(records)).into_iter() {
+        restore.take(record.map_err(std::io::Error::from).context(SPOOLING)?)?.map(&mut apply).transpose()?;
+    }
+    begin_after(&mut log, apply(restore.rest())?)
+}
+
+fn begin_after(log: &mut store::LmdbLog, at: Applied) -> Result<()> {
+    let hard_state = HardState { term: at.term, commit: at.index, ..HardState::default() };
+    log.append(LogBatch { entries: Vec::new(), hard_state: Some(hard_state), reset_to: Some(at) })
+}
+
 /// Puts the new data in place of the old.
 fn replace(data: &Path, fresh: &Path, keep: usize) -> Result<Option<PathBuf>> {
     let rotated = if data.exists() { rotate::rotate(data, keep)? } else { None };
@@ -164,16 +203,11 @@ fn found_with(
 ) -> Result<u64> {
     let (mut log, state) = store::open(data)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
-    let mut random = [0u8; 8];
-    getrandom::fill(&mut random)
-        .map_err(|e| Error::io(format!("cannot get random bytes for a cluster id: {e}")))?;
-    let random = u64::from_le_bytes(random);
-    bootstrap::prepare(&Start::Found, identity.peer_id(), name, random, &mut log, &state)?;
+    bootstrap::prepare(&Start::Found, identity.peer_id(), name, crate::random::id()?, &mut log, &state)?;
     let machine = Machine::open(state.clone())?;
     let mut at = machine.applied();
     at.index += 1;
     seed(&*state, pins, &machine.members(), &machine.conf_state(), machine.cluster_version(), at)?;
-    let hard_state = HardState { term: at.term, commit: at.index, ..HardState::default() };
-    log.append(LogBatch { entries: Vec::new(), hard_state: Some(hard_state), reset_to: Some(at) })?;
+    begin_after(&mut log, at)?;
     Ok(state.count(store::Table::Pins))
 }

@@ -18,6 +18,7 @@ use crate::advice::here;
 use crate::config::{Api, Folder, HttpDoor, Login};
 use crate::error::{Error, Result};
 use crate::runtime;
+use crate::state::tree::Viewer;
 use hyper::{HeaderMap, Method};
 use std::sync::Arc;
 
@@ -119,6 +120,12 @@ impl Entrance {
         if let Err(error) = self.authorise(caller.as_deref(), who, headers, remote).await {
             return Err(Refusal { user: caller.map(|caller| caller.name()), ..error.into() });
         }
+        let viewer = match &caller {
+            Some(caller) => caller.acts_for().map_or(Viewer::Other, Viewer::User),
+            None if remote.is_loopback() && !is_forwarded(headers) => Viewer::Board,
+            None => Viewer::Other,
+        };
+        request.extensions_mut().insert(viewer);
         request.body_mut().lease = caller.clone().map(Lease::new);
         Ok(caller)
     }
@@ -202,4 +209,9 @@ pub async fn is_peers_user(headers: &HeaderMap, remote: Remote) -> bool {
         None => true,
         Some(client) => !is_forwarded(headers) && runtime::unblock(move || local_user::is_ours(client)).await,
     }
+}
+
+/// As whom a request that was [admitted](Entrance::admit) uses the file tree.
+pub fn viewer(request: &hyper::http::Extensions) -> Viewer {
+    request.get().cloned().unwrap_or(Viewer::Other)
 }

@@ -13,6 +13,7 @@ use super::{empty, full, is_https, Body, Remote, Request, Response};
 use crate::config::RestApiConfig;
 use crate::error::{Context as _, Error, Result};
 use crate::input::value::duration;
+use crate::state::tree::Viewer;
 use crate::types::json;
 use async_trait::async_trait;
 use hyper::header::{
@@ -35,12 +36,22 @@ pub struct Call {
     pub head: bool,
     /// Who asks; `None` without authentication.
     pub caller: Option<Arc<Caller>>,
+    pub viewer: Viewer,
     pub remote: Remote,
     pub https: bool,
     pub body: Body,
 }
 
 impl Call {
+    /// The decoded words of its path and the values of its query.
+    pub fn words(&self) -> impl Iterator<Item = &str> {
+        self.path.iter().map(String::as_str).chain(self.query.pairs().map(|(_, value)| value))
+    }
+
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name).and_then(|value| std::str::from_utf8(value.as_bytes()).ok()).map(str::trim)
+    }
+
     /// A word of the path, which its route says to be there.
     pub fn word(&self, place: usize) -> &str {
         self.path.get(place).map_or("", String::as_str)
@@ -215,7 +226,12 @@ async fn respond<A: Routed>(
     }
     let (head, remote) =
         (parts.method == Method::HEAD, parts.extensions.get::<Remote>().copied().unwrap_or(Remote(None)));
-    api.respond(route, Call { path, query, headers: parts.headers, head, caller, remote, https, body }).await
+    let viewer = super::entrance::viewer(&parts.extensions);
+    api.respond(
+        route,
+        Call { path, query, headers: parts.headers, head, caller, viewer, remote, https, body },
+    )
+    .await
 }
 
 /// The decoded components of a path, without the empty first one.

@@ -24,7 +24,9 @@ impl Query {
                 let text = |part: &str| decode(part, true).ok_or_else(|| bad(part));
                 let (name, value) = (text(name)?, text(value)?);
                 // A path may lead through names that are no text; nothing else is made of bytes.
-                match raw::is_raw(&name) || name != "arg" && raw::is_raw(&value) {
+                match raw::is_raw(&name)
+                    || !["arg", "file", "into", "only"].contains(&name.as_str()) && raw::is_raw(&value)
+                {
                     true => Err(bad(&raw::shown(&value))),
                     false => Ok((name, value)),
                 }

@@ -10,6 +10,7 @@
 //! | `value` | booleans, durations, sizes, lists and maps |
 //! | `content` | CIDs and paths, in whatever form they were copied |
 //! | `pins` | lists of pins: plain, CSV, JSON of all ages |
+//! | `path` | names and paths in the file tree |
 //! | `upload` | file names of an upload |
 //! | `authorization` | what an IPFS daemon wants to hear |
 //! | `login` | names of users and tokens, and new passwords |
@@ -25,6 +26,7 @@ pub mod content;
 pub mod json;
 pub mod login;
 pub mod nearest;
+pub mod path;
 pub mod percent;
 pub mod pins;
 pub mod raw;

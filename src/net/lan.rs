@@ -8,6 +8,8 @@ use std::path::Path;
 const MAX_LABEL: usize = 50;
 /// Exists while Avahi answers for the machine's host name.
 const AVAHI: &str = "/run/avahi-daemon/socket";
+/// The page and the network drive.
+const SERVICES: [(&str, &str); 2] = [("_https._tcp.local.", "/"), ("_webdavs._tcp.local.", "/dav")];
 
 /// The first label of a host name, or what comes closest to it for any other name.
 pub fn label(name: &str) -> String {
@@ -15,6 +17,11 @@ pub fn label(name: &str) -> String {
     let label: String =
         first.map(|c| if c.is_ascii_alphanumeric() { c.to_ascii_lowercase() } else { '-' }).collect();
     Some(label.trim_matches('-')).filter(|label| !label.is_empty()).unwrap_or("pinfold").to_owned()
+}
+
+/// A second label for a machine whose own one belongs to Avahi.
+pub fn alias(label: &str) -> String {
+    format!("{label}-files")
 }
 
 pub fn host_label() -> String {
@@ -44,20 +51,22 @@ pub struct LocalName {
 }
 
 impl LocalName {
-    /// Announces the name, and the page on this port; `None`, with a line in the log, where that is impossible.
+    /// Announces the name, and the services on this port; `None`, with a line in the log, where that is impossible.
     pub fn announce(label: &str, port: u16) -> Option<LocalName> {
         let mut local = LocalName { name: format!("{label}.local"), daemon: None };
-        // Avahi would see a second claim to its name as a conflict, and rename the machine.
-        if label == host_label() && Path::new(AVAHI).exists() {
-            return Some(local);
-        }
+        // Avahi would see a second claim to its name as a conflict, and rename the machine. The services then use the alias.
+        let host =
+            if label == host_label() && Path::new(AVAHI).exists() { alias(label) } else { label.to_owned() };
         let started = ServiceDaemon::new().and_then(|daemon| {
             let daemon = local.daemon.insert(daemon);
             daemon.disable_interface(vec![IfKind::IPv6, IfKind::LoopbackV4])?;
-            let (instance, host) = (format!("pinfold on {label}"), format!("{label}.local."));
-            let page =
-                ServiceInfo::new("_https._tcp.local.", &instance, &host, "", port, &[("path", "/")][..])?;
-            daemon.register(page.enable_addr_auto())
+            let (instance, host) = (format!("pinfold on {label}"), format!("{host}.local."));
+            SERVICES.iter().try_for_each(|(kind, path)| {
+                daemon.register(
+                    ServiceInfo::new(kind, &instance, &host, "", port, &[("path", path)][..])?
+                        .enable_addr_auto(),
+                )
+            })
         });
         started
             .map(|()| local)

@@ -142,6 +142,8 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
         Concern::Silent => format!("{board} is back"),
         Concern::Lost => "everything has a reachable copy again".to_owned(),
         Concern::Short => "everything has enough copies again".to_owned(),
+        // Files that were deleted early do not come back.
+        Concern::Full if peer.is_empty() => return None,
         Concern::Full => format!("the store of {board} has free space again"),
         Concern::Failed => "everything that no board could fetch has arrived or was removed".to_owned(),
         // A board that is off does not say so.

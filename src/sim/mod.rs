@@ -25,6 +25,7 @@ mod check;
 mod client;
 mod cluster;
 mod disk;
+mod files;
 pub mod founding;
 pub mod knobs;
 pub mod linear;

@@ -151,6 +151,7 @@ pub fn draw(seed: u64, knobs: &Knobs) -> Vec<Event> {
             events.extend(mend.into_iter().nth(n).map(|what| Event { at: after, what }));
         }
     }
+    events.extend(super::files::draw(&mut rng, knobs));
     events.sort_by_key(|event| event.at);
     events
 }

@@ -34,6 +34,8 @@ pub(super) const FORMAT_4: u8 = 4;
 pub(super) const FORMAT_5: u8 = 5;
 /// Format of what came with cluster version 7.
 pub(super) const FORMAT_6: u8 = 6;
+/// Format of what came with cluster version 8.
+pub(super) const FORMAT_7: u8 = 7;
 
 /// Longest CID in bytes; a CIDv1 of a 64-byte hash has 68. It is a key of the store.
 pub const MAX_CID: usize = 128;

@@ -6,14 +6,15 @@ use crate::error::{Error, Result};
 use crate::planted::{self, Bug};
 use crate::store::{Applied, StateStore, Table, WriteBatch};
 use cid::Cid;
-use std::collections::HashMap;
+use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 pub(super) struct Draft {
     store: Arc<dyn StateStore>,
     pub(super) batch: WriteBatch,
-    /// Where in the batch a key was last written, because a batch of pins may name one twice.
-    written: HashMap<(Table, Vec<u8>), usize>,
+    /// Where in the batch each key is.
+    written: BTreeMap<(Table, Vec<u8>), usize>,
     /// The last row of the store that was looked up: it is asked for again where it is replaced.
     looked_up: Option<(Table, Vec<u8>, Option<Vec<u8>>)>,
     /// That of the state with these writes.
@@ -24,7 +25,7 @@ impl Draft {
     /// Nothing written yet, over a state with this digest.
     pub(super) fn new(store: Arc<dyn StateStore>, at: Applied, digest: u128) -> Draft {
         let batch = WriteBatch { writes: Vec::new(), applied: Some(at) };
-        Draft { store, batch, written: HashMap::new(), looked_up: None, digest }
+        Draft { store, batch, written: BTreeMap::new(), looked_up: None, digest }
     }
 
     pub(super) fn get(&mut self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>> {
@@ -41,6 +42,34 @@ impl Draft {
         }
     }
 
+    /// As [`Draft::get`], without remembering the row.
+    pub(super) fn peek(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        match self.written.get(&(table, key.to_vec())) {
+            Some(&at) => Ok(self.batch.writes[at].2.clone()),
+            None => self.store.get(table, key),
+        }
+    }
+
+    /// As [`StateStore::scan`], with these writes.
+    pub(super) fn scan(&self, table: Table, after: &[u8], limit: usize) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
+        let (mut rows, mut from, mut page) = (BTreeMap::new(), after.to_vec(), limit);
+        while rows.len() < limit {
+            let stored = self.store.scan(table, Some(&from), page)?;
+            let last = stored.get(page - 1).map(|(key, _)| key.clone());
+            rows.extend(
+                stored.into_iter().filter(|(key, _)| !self.written.contains_key(&(table, key.clone()))),
+            );
+            let Some(last) = last else { break };
+            (from, page) = (last, page.saturating_mul(2));
+        }
+        let written = self.written.range((Bound::Excluded((table, after.to_vec())), Bound::Unbounded));
+        let written = written.map(|(_, at)| &self.batch.writes[*at]).take_while(|(of, ..)| *of == table);
+        rows.extend(
+            written.filter_map(|(_, key, value)| value.clone().map(|value| (key.clone(), value))).take(limit),
+        );
+        Ok(rows.into_iter().take(limit).collect())
+    }
+
     pub(super) fn pin(&mut self, cid: &Cid) -> Result<Option<Pin>> {
         self.get(Table::Pins, &cid.to_bytes())?.map(|record| Pin::decode(&record)).transpose()
     }
@@ -54,8 +83,12 @@ impl Draft {
         if let Some(new) = &value {
             self.digest = self.digest.wrapping_add(digest::row(table, &key, new));
         }
-        self.written.insert((table, key.clone()), self.batch.writes.len());
-        self.batch.writes.push((table, key, value));
+        let writes = &mut self.batch.writes;
+        let at = *self.written.entry((table, key.clone())).or_insert(writes.len());
+        match writes.get_mut(at) {
+            Some(earlier) => earlier.2 = value,
+            None => writes.push((table, key, value)),
+        }
         Ok(())
     }
 

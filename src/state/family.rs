@@ -13,9 +13,9 @@ use super::draft::{Draft, Step};
 use super::links::LinkChange;
 use super::members::UpdateMember;
 use super::pins::PinChange;
-use super::query::Pins;
 use super::requests::RequestChange;
 use super::roster::RosterChange;
+use super::tree::TreeChange;
 use super::trust::Trust;
 use super::types::{Event, Outcome};
 use super::version::RaiseVersion;
@@ -24,7 +24,6 @@ use crate::store::record::{self, Fault};
 use crate::store::StateStore;
 use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
-use std::io::Write;
 
 /// How a command is known among the bytes: by the format of its record, and by its place in that format.
 pub(super) type Form = (u8, u32);
@@ -123,11 +122,6 @@ pub(super) trait Family: Sized {
     /// Does it. Pure: the same on every peer, whatever its clock, settings and build.
     fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)>;
 
-    /// Writes what an export has to bring back, a line each; how many there were.
-    fn export(_state: &Pins, _out: &mut dyn Write) -> Result<u64> {
-        Ok(0)
-    }
-
     /// Whether this key of [`Table::Meta`](crate::store::Table::Meta) is that of a row of which there may be as many as pins.
     fn is_one_of_many(_key: &[u8]) -> bool {
         false
@@ -223,11 +217,6 @@ macro_rules! families {
                 }
             }
 
-            /// Writes what an export has to bring back of every family, a line each; how many there were.
-            pub(super) fn export(state: &Pins, out: &mut dyn Write) -> Result<u64> {
-                Ok(0 $( + <$change>::export(state, out)? )+)
-            }
-
             /// Whether this key of [`Table::Meta`](crate::store::Table::Meta) is that of a row of which there may be as many as
             /// pins.
             pub(crate) fn is_one_of_many(key: &[u8]) -> bool {
@@ -281,4 +270,6 @@ families! {
     Link(LinkChange),
     /// Change who may use the APIs.
     Roster(RosterChange),
+    /// Change files and folders.
+    Tree(TreeChange),
 }

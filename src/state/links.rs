@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 /// Key of the list of [`ShareLink`]s in [`Table::Meta`]: one row has all of them, as there are few.
 const LINKS_KEY: &[u8] = b"links";
 /// How many links there may be at one time.
-const MAX_LINKS: usize = 1_000;
+pub const MAX_LINKS: usize = 1_000;
 /// Most bytes of their row, which is written whole with each change.
 const MAX_BYTES: usize = 512 << 10;
 /// Longest path inside of the content, in bytes, and longest name.

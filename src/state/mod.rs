@@ -27,13 +27,14 @@ mod seed;
 #[cfg(test)]
 mod tests;
 pub mod transfer;
+pub mod tree;
 mod trust;
 mod types;
 pub mod version;
 
 pub use crate::store::{Applied, RaftId};
 pub use family::{Command, Meaning, Models};
-pub use links::{links, LinkChange, ShareLink};
+pub use links::{links, LinkChange, ShareLink, MAX_LINKS};
 #[cfg(test)]
 pub(crate) use machine::DIGEST_KEY;
 pub use machine::{recoveries, Machine, MemberChange, Recovery, MAX_REMOVED};

@@ -1,6 +1,7 @@
 //! A pin: what is kept, how, where, and with which options.
 
 use super::requests::{PinRequest, RequestId};
+use super::tree::Factors;
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::types::{type_name, PinJson, PinRequestJson, PIN_TYPES};
@@ -37,7 +38,7 @@ pub struct Pin {
     pub timestamp: Timestamp,
     /// Who asked for it by the pinning service API, in that order.
     pub requests: Vec<PinRequest>,
-    /// Whether nobody else wants it: it goes with the last of them.
+    /// Whether nobody pinned it besides: it goes when no request and no entry of the file tree needs it.
     pub only_requested: bool,
 }
 
@@ -82,6 +83,15 @@ impl Pin {
         !self.expire_at.is_zero() && self.expire_at <= now
     }
 
+    /// Whether the file tree is the only reason for it.
+    pub fn is_only_filed(&self) -> bool {
+        self.only_requested && self.requests.is_empty()
+    }
+
+    pub fn factors(&self) -> Factors {
+        Factors(self.replication_min, self.replication_max)
+    }
+
     /// Whether every member holds it.
     pub fn is_everywhere(&self) -> bool {
         self.replication_min < 0 && self.replication_max < 0
@@ -94,7 +104,7 @@ impl Pin {
 
     /// Whether it is kept for nothing but to go back to it.
     pub fn is_older_version(&self) -> bool {
-        self.only_requested && self.requests.iter().all(PinRequest::is_replaced)
+        self.only_requested && !self.requests.is_empty() && self.requests.iter().all(PinRequest::is_replaced)
     }
 
     /// When it was made, for lists that go by time: those who pin without a request say whole seconds, and the CID decides
@@ -154,7 +164,7 @@ impl Pin {
             reference: reference.as_ref().map(ToString::to_string),
             timestamp: *timestamp,
             requests: requests.iter().map(|request| self.request_json(request)).collect(),
-            only_requested: *only_requested,
+            only_requested: *only_requested && !requests.is_empty(),
         }
     }
 

@@ -5,17 +5,15 @@ use super::draft::{Draft, Failure, Step};
 use super::family::{self, Encoded, Family, Form};
 use super::moves::{check_mentions, Move, MovesV2};
 use super::pin::{Pin, PinMode};
-use super::query::Pins;
+use super::tree::{self, Lookup as _};
 use super::types::{Event, Outcome};
 use super::{names, requests, version, Command};
 use crate::clock::Timestamp;
-use crate::error::{Context as _, Error, Result};
+use crate::error::{Error, Result};
 use crate::planted::{self, Bug};
 use crate::store::record::Blob;
 use crate::store::Table;
-use crate::types::json;
 use cid::Cid;
-use std::io::Write;
 use std::sync::Arc;
 
 /// A change of the pins.
@@ -130,18 +128,6 @@ impl Family for PinChange {
             PinChange::Move(moves) => move_all(draft, moves),
         }
     }
-
-    fn export(pins: &Pins, out: &mut dyn Write) -> Result<u64> {
-        let mut count = 0;
-        let mut line = Vec::new();
-        for pin in pins {
-            line.clear();
-            json::append(&mut line, &pin?.to_json())?;
-            out.write_all(&line).context("writing the export")?;
-            count += 1;
-        }
-        Ok(count)
-    }
 }
 
 /// Puts one pin and gives it back as stored. Who had asked for it still does.
@@ -209,7 +195,7 @@ fn remove(draft: &mut Draft, cid: &Cid, expiry: Option<Timestamp>) -> Step<(Outc
     let Some(old) = old else {
         return Err(Failure::Answer(Error::not_found("pin is not part of the pinset")));
     };
-    if expiry.is_some() && !old.requests.is_empty() {
+    if expiry.is_some() && (!old.requests.is_empty() || draft.needs(cid)?) {
         let event = requests::leave(draft, Pin { only_requested: true, ..old })?;
         return Ok((Outcome::Done, vec![event]));
     }
@@ -218,5 +204,7 @@ fn remove(draft: &mut Draft, cid: &Cid, expiry: Option<Timestamp>) -> Step<(Outc
     }
     draft.put(Table::Pins, cid.to_bytes(), None)?;
     let (outcome, old) = (Outcome::Pin(Box::new(old.clone())), Arc::new(old));
-    Ok((outcome, vec![if expiry.is_some() { Event::Expired(old) } else { Event::Unpinned(old) }]))
+    let mut events = vec![if expiry.is_some() { Event::Expired(old) } else { Event::Unpinned(old) }];
+    events.extend(tree::erase(draft, cid)?);
+    Ok((outcome, events))
 }

@@ -7,6 +7,7 @@
 //! `runtime::unblock`).
 
 use super::pin::Pin;
+use super::tree::Tree;
 use crate::advice::here;
 use crate::error::{Context as _, Error, Result};
 use crate::runtime;
@@ -41,6 +42,10 @@ impl Pins {
     /// A reader over this store.
     pub fn new(store: Arc<dyn StateStore>) -> Self {
         Pins { store }
+    }
+
+    pub fn tree(&self) -> Tree {
+        Tree(self.store.clone())
     }
 
     /// One pin, `None` when it is not part of the pinset.

@@ -13,6 +13,7 @@ use super::codec::{check_cid, to_cid, PinV1, FORMAT_5};
 use super::draft::{Draft, Failure, Step};
 use super::family::{self, Encoded, Family, Form};
 use super::pin::{Pin, PinMode};
+use super::tree::Lookup as _;
 use super::types::{Event, Outcome};
 use super::{names, version};
 use crate::clock::Timestamp;
@@ -379,13 +380,14 @@ pub(super) fn end(draft: &mut Draft, which: &RequestId) -> Step<Event> {
 /// Keeps a pin for those who still want it, or removes it when nobody does.
 pub(super) fn leave(draft: &mut Draft, mut pin: Pin) -> Step<Event> {
     if pin.only_requested {
-        let Some(first) = pin.requests.first() else {
+        // What the others called it, and how long they wanted it, ends with them.
+        if let Some(first) = pin.requests.first() {
+            pin.name.clone_from(&first.name);
+            pin.metadata.clone_from(&first.metadata);
+        } else if !draft.needs(&pin.cid)? {
             draft.put(Table::Pins, pin.cid.to_bytes(), None)?;
             return Ok(Event::Unpinned(Arc::new(pin)));
-        };
-        // What the others called it, and how long they wanted it, ends with them.
-        pin.name.clone_from(&first.name);
-        pin.metadata.clone_from(&first.metadata);
+        }
         pin.expire_at = Timestamp::ZERO;
     }
     draft.put_pin(&pin)?;

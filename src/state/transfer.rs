@@ -12,7 +12,9 @@ pub use leaks::Leaks;
 pub use shelf::Shelf;
 
 use super::codec::{MAX_ALLOCATIONS, MAX_METADATA_BYTES};
-use super::{Command, Pins};
+use super::tree::Viewer;
+use super::Pins;
+use crate::error::Context as _;
 use crate::error::Result;
 use crate::input::pins::MAX_ENTRY;
 use std::io::Write;
@@ -22,9 +24,12 @@ pub const KEEP_BACKUPS: usize = 5;
 /// What is read back takes a pin at every limit, written with escapes.
 const _: () = assert!(6 * MAX_METADATA_BYTES + 64 * MAX_ALLOCATIONS + (512 << 10) <= MAX_ENTRY);
 
-/// Writes all pins, and whatever else an import brings back, one line each; how many there were.
+/// Writes all pins, one per line, and the file tree with them; how many pins there were.
 pub fn export(state: &Pins, out: &mut dyn Write) -> Result<u64> {
-    Command::export(state, out)
+    for line in state.tree().export(Viewer::Board) {
+        out.write_all(&line?).context("writing the export")?;
+    }
+    Ok(state.count())
 }
 
 /// Exports into the folder `dir` under the next number and removes all but the newest

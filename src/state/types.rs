@@ -1,6 +1,7 @@
 //! What applying a command gives back, and what it tells the rest of the program.
 
 use super::pin::Pin;
+use super::tree::FileEvent;
 use std::sync::Arc;
 
 /// What applying a command gave back.
@@ -24,6 +25,8 @@ pub enum Event {
     Unpinned(Arc<Pin>),
     /// A pin was removed because its time was over.
     Expired(Arc<Pin>),
+    /// A file or folder changed.
+    File(Arc<FileEvent>),
     /// The set of members, or a member's record, changed.
     MembersChanged,
     /// Who may come in changed: invitations, the secret, or the roster.
@@ -33,17 +36,17 @@ pub enum Event {
 }
 
 impl Event {
-    /// The pin that it is about; `None` when it is about the members or the whole state.
+    /// The pin that it is about; `None` when it is about something else.
     #[must_use]
     pub fn pin(&self) -> Option<&Arc<Pin>> {
         match self {
             Event::Pinned(pin) | Event::Moved(pin) | Event::Unpinned(pin) | Event::Expired(pin) => Some(pin),
-            Event::MembersChanged | Event::TrustChanged | Event::Replaced => None,
+            Event::File(_) | Event::MembersChanged | Event::TrustChanged | Event::Replaced => None,
         }
     }
 
     #[must_use]
-    pub fn is_of_a_pin(&self) -> bool {
-        self.pin().is_some()
+    pub fn is_of_content(&self) -> bool {
+        self.pin().is_some() || matches!(self, Event::File(_))
     }
 }

@@ -24,7 +24,7 @@ use crate::store::{record, Table};
 /// What every pinfold speaks, and what a cluster speaks whose state does not say otherwise.
 pub const FIRST: u16 = 1;
 /// The highest version that this program speaks.
-pub const SPOKEN: u16 = 7;
+pub const SPOKEN: u16 = 8;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -42,17 +42,20 @@ pub const OWN_KEYS: u16 = 5;
 pub const REQUESTS: u16 = 6;
 /// From this version on the cluster has users, named tokens and a certificate authority.
 pub const USERS: u16 = 7;
+/// From this version on the cluster has a file tree.
+pub const FILES: u16 = 8;
 
 /// Which releases speak which version: from this release (major, minor) on, until the next line. A release that
 /// is not out yet is above the last line and counts as that: it speaks whatever we do.
-const RELEASES: [((u64, u64), u16); 7] = [
+const RELEASES: [((u64, u64), u16); 8] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
     ((0, 5), TRUST),
     ((0, 6), OWN_KEYS),
     ((0, 7), REQUESTS),
-    ((0, 8), SPOKEN),
+    ((0, 8), USERS),
+    ((0, 9), SPOKEN),
 ];
 
 /// What a release speaks at least, by its version (`0.2.1`, `0.3.0-rc1`): all that a joining peer tells of itself.
@@ -112,9 +115,13 @@ impl Family for RaiseVersion {
     fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
         let RaiseVersion(to) = self;
         // Never down, and asked for twice it is done once: two leaders may have had the same idea.
-        if to > version_of(draft.get(Table::Meta, VERSION_KEY)?)? {
+        let from = version_of(draft.get(Table::Meta, VERSION_KEY)?)?;
+        if to > from {
             let (table, key, value) = version_row(to);
             draft.put(table, key, Some(value))?;
+        }
+        if from < FILES && to >= FILES {
+            super::tree::begin_upgrade(draft)?;
         }
         Ok((Outcome::Done, Vec::new()))
     }
@@ -164,8 +171,9 @@ mod tests {
             ("0.6.0", 5),
             ("0.7.0", 6),
             ("0.8.0", 7),
-            ("0.99.0+git", 7),
-            ("7.0.0", 7),
+            ("0.9.0", 8),
+            ("0.99.0+git", 8),
+            ("7.0.0", 8),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),
@@ -179,7 +187,7 @@ mod tests {
         assert_eq!(first_release(WITNESS), "0.3.0 or newer");
         assert_eq!(first_release(TRUST), "0.5.0 or newer");
         assert_eq!(first_release(OWN_KEYS), "0.6.0 or newer");
-        assert_eq!(first_release(SPOKEN), "0.8.0 or newer");
+        assert_eq!(first_release(SPOKEN), "0.9.0 or newer");
         assert_eq!(first_release(SPOKEN + 1), "a newer one");
     }
 }

@@ -478,7 +478,7 @@ impl Inner {
                     let record = self.record(&key)?;
                     self.leave(&key, record)?;
                 }
-                Event::MembersChanged | Event::TrustChanged => {}
+                Event::File(_) | Event::MembersChanged | Event::TrustChanged => {}
                 Event::Replaced => scan = true,
             }
         }

@@ -19,6 +19,9 @@ pub struct AddedOutput {
     /// Where the blocks went.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub allocations: Vec<String>,
+    /// Where a root went in the file tree. ipfs-cluster has no such field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub path: Option<String>,
 }
 
 fn is_zero(n: &u64) -> bool {

@@ -5,6 +5,7 @@
 
 mod accounts;
 mod content;
+mod files;
 pub mod json;
 mod names;
 mod peer;
@@ -13,6 +14,7 @@ mod status;
 
 pub use accounts::{Certificates, FailedLogins, OpenDoor, TokenInfo, UserInfo};
 pub use content::{AddedOutput, GcKey, GlobalRepoGc, RepoGc};
+pub use files::{Access, FileInfo, FileStat, RemovedFile, RemovedPage, Rewound, Right};
 pub use names::{ContentVersion, Link, Meant, Named, NamedPage};
 pub use peer::{
     Alert, Bandwidth, ConnectGraph, ConsensusHealth, Id, Invitation, InvitedPeer, IpfsIdJson, MemberHealth,

@@ -69,4 +69,7 @@ pub struct Link {
     pub name: String,
     pub made: Timestamp,
     pub until: Timestamp,
+    /// Whether it shows whatever has the name, and not one version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub follows: bool,
 }

@@ -65,6 +65,16 @@ mod faults {
     mod state_check;
 }
 
+mod files {
+    mod commands;
+    mod drive;
+    mod keeping;
+    mod mfs;
+    mod page;
+    mod private;
+    mod upgrade;
+}
+
 mod library {
     mod allocator_scripts;
     mod consensus_scripts;

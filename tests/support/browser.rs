@@ -92,10 +92,11 @@ impl Browser {
         })
     }
 
-    /// Clicks the first button that says this, or has it for a label.
+    /// Clicks the first button or link in reach that says this, or has it for a label.
     pub fn click(&self, text: &str) {
         self.wait(&format!(
-            "(() => {{ const found = [...document.querySelectorAll('button')].find((b) => [b.textContent, b.ariaLabel] \
+            "(() => {{ const found = [...document.querySelectorAll(document.querySelector(':modal') ? ':modal button' : 'button, a')].find((b) => \
+             b.checkVisibility() && [b.textContent, b.ariaLabel] \
              .includes({})); found?.click(); return Boolean(found); }})()",
             json!(text)
         ));

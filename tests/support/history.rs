@@ -11,6 +11,8 @@
 //! | 5xx, a cut connection, silence for [`PATIENCE`] | a write: perhaps, at any time from now on; a read: nothing |
 //! | anything else | an odd answer, which fails the run |
 //!
+//! Every third CID is used as the name of a file instead, which is replaced, removed and read in the same way.
+//!
 //! Others, the keepers, have each CID for themselves, so that its end is known without any checker.
 //!
 //! Local reads promise less and are kept apart: what they show must have been written by somebody who had begun.
@@ -20,7 +22,7 @@
 
 use super::boards::Porter;
 use super::dice::Dice;
-use super::http::{send_over, Answer};
+use super::http::{multipart, send_over, Answer};
 use super::linear::{Name, Operation, What};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
@@ -58,19 +60,36 @@ pub enum Silence {
 impl Door {
     /// One request over a connection of its own.
     pub fn ask(&self, method: &str, path: &str, limit: Duration) -> Result<Answer, Silence> {
+        self.ask_with(method, path, limit, None)
+    }
+
+    /// The same, with a form that has one file.
+    fn ask_with(
+        &self,
+        method: &str,
+        path: &str,
+        limit: Duration,
+        file: Option<String>,
+    ) -> Result<Answer, Silence> {
         let stream = match &self.porter {
             Some(porter) => porter.connect(self.address),
             None => TcpStream::connect(self.address),
         };
         let stream = stream.and_then(|s| s.set_read_timeout(Some(limit)).map(|()| s));
         let stream = stream.map_err(|_| Silence::Closed)?;
-        send_over(stream, &self.address.to_string(), method, path, &[], None).map_err(Silence::Cut)
+        let part =
+            vec![("Content-Disposition".to_owned(), "form-data; name=\"file\"; filename=\"f\"".to_owned())];
+        let (kind, body) = file.map(|file| multipart(&[(part, file.into())])).unzip();
+        let headers = Vec::from_iter(kind.map(|kind| ("Content-Type".to_owned(), kind)));
+        send_over(stream, &self.address.to_string(), method, path, &headers, body.as_deref())
+            .map_err(Silence::Cut)
     }
 }
 
 /// One CID and everything that was done to it.
 pub struct Register {
     pub cid: String,
+    is_file: bool,
     started: AtomicUsize,
     operations: Mutex<Vec<Operation>>,
     local: Mutex<Vec<Operation>>,
@@ -154,6 +173,11 @@ fn inline(n: usize) -> String {
     cid::Cid::new_v1(0x55, hash).to_string()
 }
 
+/// What is in a file whose CID contains it.
+pub fn content_of(file: &serde_json::Value) -> Option<String> {
+    String::from_utf8(file["cid"].as_str()?.parse::<cid::Cid>().ok()?.hash().digest().to_vec()).ok()
+}
+
 impl Load {
     /// Nobody works yet.
     pub fn new(doors: Vec<Door>) -> Load {
@@ -177,6 +201,7 @@ impl Load {
         let mut all = lock(&self.all);
         let register = Arc::new(Register {
             cid: inline(all.len()),
+            is_file: all.len() % 3 == 2,
             started: AtomicUsize::new(0),
             operations: Mutex::default(),
             local: Mutex::default(),
@@ -230,21 +255,41 @@ impl Load {
     pub fn perform(&self, client: u32, peer: usize, register: &Register, wish: Wish) -> bool {
         let name = if wish == Wish::Pin { self.names.fetch_add(1, Ordering::Relaxed) } else { 0 };
         let cid = &register.cid;
+        let is_file = register.is_file;
         let (method, path) = match wish {
+            Wish::Pin if is_file => (
+                "POST",
+                format!("/add?into=/&name={cid}&taken=replace&inline=true&raw-leaves=true&local=true"),
+            ),
+            Wish::Unpin if is_file => ("DELETE", format!("/files/{cid}")),
+            Wish::Read if is_file => ("GET", format!("/files/{cid}?format=stat&consistency=strong")),
+            Wish::Local if is_file => ("GET", format!("/files/{cid}?format=stat")),
             Wish::Pin => ("POST", format!("/pins/{cid}?name=v{name}")),
             Wish::Unpin => ("DELETE", format!("/pins/{cid}")),
             Wish::Read => ("GET", format!("/allocations/{cid}?consistency=strong")),
             Wish::Local => ("GET", format!("/allocations/{cid}")),
         };
         let (call, asked) = (self.clock.fetch_add(1, Ordering::SeqCst), Instant::now());
-        let answer = self.doors[peer].ask(method, &path, PATIENCE);
+        let answer = self.doors[peer].ask_with(
+            method,
+            &path,
+            PATIENCE,
+            (is_file && wish == Wish::Pin).then(|| format!("v{name}")),
+        );
         let (end, now) = (self.clock.fetch_add(1, Ordering::SeqCst), Instant::now());
         let operation = |what| Operation { client, call, end, what };
         let count = |counter: &AtomicUsize| counter.fetch_add(1, Ordering::Relaxed);
         let body = |answer: &Answer| serde_json::from_slice::<serde_json::Value>(&answer.body).ok();
         let seen = match answer {
             Ok(answer) if answer.status == 200 => {
-                let shown = body(&answer).and_then(|b| b["name"].as_str()?.strip_prefix('v')?.parse().ok());
+                let value = body(&answer).and_then(|b| {
+                    if is_file {
+                        content_of(&b)
+                    } else {
+                        b["name"].as_str().map(str::to_owned)
+                    }
+                });
+                let shown = value.and_then(|value| value.strip_prefix('v')?.parse().ok());
                 if shown.is_none() || wish == Wish::Pin && shown != Some(name) {
                     lock(&self.odd).push(format!("{method} {path}: {}", answer.text()));
                     return false;
@@ -254,11 +299,15 @@ impl Load {
             Ok(answer)
                 if answer.status == 404
                     && wish != Wish::Pin
-                    && answer.text().contains("not part of the pinset") =>
+                    && answer.text().contains(if is_file {
+                        "no file or folder"
+                    } else {
+                        "not part of the pinset"
+                    }) =>
             {
                 None
             }
-            Ok(answer) if answer.status < 500 => {
+            Ok(answer) if answer.status < 500 && !(is_file && answer.status == 409) => {
                 let said = format!("{method} {path}: {} {}", answer.status, answer.text());
                 lock(&self.odd).push(said);
                 return false;

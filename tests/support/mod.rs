@@ -11,6 +11,7 @@ pub mod dice;
 pub mod disk;
 pub mod executable;
 pub mod fake_kubo;
+pub mod files;
 pub mod fold;
 pub mod foreign;
 pub mod history;

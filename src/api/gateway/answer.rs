@@ -3,7 +3,8 @@
 use super::page::{self, Links};
 use super::path::{follow, GatewayPath, Resolved};
 use super::redirects::{self, Answer};
-use super::{failed, header, text, Gateway, Refused};
+use super::{header, text, Gateway, Refused};
+use crate::api::precise_status;
 use crate::api::query::Query;
 use crate::api::serving::blocks::Blocks;
 use crate::api::serving::conditions::{judge, wanted, Instead};
@@ -369,7 +370,7 @@ fn other_codec(form: Form, cid: &Cid) -> Refused {
 /// That a path leads nowhere, or nobody gave what is on it.
 fn unresolved(path: &GatewayPath, error: &Error) -> Refused {
     let text = format!("failed to resolve {path}: {}", error.message());
-    Refused::new(failed(error.kind()), &text)
+    Refused::new(precise_status(error.kind()), &text)
 }
 
 /// What is sent in place of bytes, in the words of Kubo's gateway.

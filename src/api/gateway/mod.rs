@@ -18,12 +18,15 @@ mod page;
 mod path;
 mod redirects;
 
+use super::precise_status;
 use super::query::{decode, Query};
 use super::Backend;
+use crate::cluster::Cluster;
 use crate::config::{GatewayConfig, HttpDoor};
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, Result};
 use crate::http::access::AccessFile;
 use crate::http::auth::{Caller, Refusal};
+use crate::http::entrance::viewer;
 use crate::http::entrance::{Entrance, Who};
 use crate::http::server::Server;
 use crate::http::{empty, full, is_https, Request, Response, Service};
@@ -58,6 +61,7 @@ const CORS: [(&str, &[&str]); 4] = [
 ];
 
 struct Gateway {
+    cluster: Cluster,
     ipfs: Arc<dyn Ipfs>,
     entrance: Entrance,
     hosts: Vec<String>,
@@ -116,16 +120,7 @@ fn path_of(uri: &str) -> Option<String> {
 
 impl From<Error> for Refused {
     fn from(error: Error) -> Refused {
-        Refused::new(failed(error.kind()), error.message())
-    }
-}
-
-/// The status of an error: what the boards did not give in time is no fault of the gateway.
-fn failed(kind: Kind) -> StatusCode {
-    match kind {
-        Kind::Timeout => StatusCode::GATEWAY_TIMEOUT,
-        Kind::Unavailable => StatusCode::SERVICE_UNAVAILABLE,
-        _ => StatusCode::from_u16(kind.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
+        Refused::new(precise_status(error.kind()), error.message())
     }
 }
 
@@ -145,6 +140,7 @@ pub(super) async fn start(
 ) -> Result<Server> {
     let (entrance, served) = backend.entrance("gateway", http).await?;
     let gateway = Gateway {
+        cluster: backend.cluster.clone(),
         ipfs: backend.ipfs.clone(),
         entrance,
         hosts: config.subdomain_hosts.clone(),
@@ -159,6 +155,14 @@ impl Gateway {
         let (method, uri) = (request.method(), request.uri());
         if *method == Method::OPTIONS {
             return Ok(Response::new(empty()));
+        }
+        let hosts = ["host", "x-forwarded-host"]
+            .map(|name| request.headers().get(name)?.to_str().ok().map(str::to_owned));
+        let files = self.cluster.files(viewer(request.extensions()));
+        for text in hosts.into_iter().chain([decode(uri.path(), false)]).flatten() {
+            files
+                .check_named(&text)
+                .map_err(|error| Refused::new(precise_status(error.kind()), error.message()))?;
         }
         if ![Method::GET, Method::HEAD].contains(method) {
             let text = format!("Method {method} not allowed: read only access");
@@ -294,6 +298,6 @@ impl Service for Gateway {
     }
 
     fn failure(&self, error: &Error) -> Response {
-        Refused::new(failed(error.kind()), error.message()).response()
+        Refused::new(precise_status(error.kind()), error.message()).response()
     }
 }

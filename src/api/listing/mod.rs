@@ -48,7 +48,7 @@ pub(super) struct Part {
 
 pub(super) fn request_of(pin: &Pin, id: u64) -> Option<PinRequest> {
     match id {
-        0 => (!pin.only_requested).then(|| PinRequest::own(pin)),
+        0 => (!pin.only_requested || pin.is_only_filed()).then(|| PinRequest::own(pin)),
         id => pin.requests.iter().find(|request| request.id == id).cloned(),
     }
 }
@@ -186,7 +186,7 @@ impl Listings {
         });
         let mut asked = futures::stream::iter(asked).buffered(STATUSES_AT_ONCE);
         while let Some((pin, stand)) = asked.next().await.transpose()? {
-            listing.add(&pin.cid, &part.wanted.of(&pin), stand)?;
+            listing.add(&pin.cid, &part.wanted.of(&pin, &self.cluster.tree()), stand)?;
         }
         listing.finish();
         Ok(listing)
@@ -204,9 +204,10 @@ impl Listings {
             return Ok(listing.clone());
         }
         let mut listing = Listing::of(part.wanted.clone(), applied);
-        let wanted = part.wanted.clone();
-        let make =
-            move |pin: &Pin| Some((pin.cid, wanted.of(pin))).filter(|(_, created)| !created.is_empty());
+        let (wanted, tree) = (part.wanted.clone(), self.cluster.tree());
+        let make = move |pin: &Pin| {
+            Some((pin.cid, wanted.of(pin, &tree))).filter(|(_, created)| !created.is_empty())
+        };
         let mut pages = self.cluster.pins_with_standing(make).await?;
         while let Some(page) = pages.next().await.transpose()? {
             for ((cid, created), stand) in page {

@@ -2,6 +2,9 @@
 
 use crate::clock::Timestamp;
 use crate::cluster::RequestStatus;
+use crate::input::login::composed;
+use crate::input::path::Name;
+use crate::state::tree::{Lookup as _, Tree, Viewer, ROOT};
 use crate::state::Pin;
 use std::collections::BTreeMap;
 
@@ -20,6 +23,10 @@ pub(in crate::api) struct Wanted {
     pub(in crate::api) meta: BTreeMap<String, String>,
     pub(in crate::api) standings: Vec<RequestStatus>,
     pub(in crate::api) after: Option<Timestamp>,
+    /// Also lists the pins of the files that this viewer may see.
+    pub(in crate::api) files_of: Option<Viewer>,
+    /// Whether the top-level files are listed along with it.
+    pub(in crate::api) beside_files: bool,
 }
 
 impl Wanted {
@@ -31,7 +38,7 @@ impl Wanted {
         created: Timestamp,
     ) -> bool {
         let is_named = self.name.as_ref().is_none_or(|(wanted, how)| {
-            let folded = how.folded.then(|| name.to_lowercase());
+            let folded = how.folded.then(|| composed(&name.to_lowercase()).into_owned());
             let name = folded.as_deref().unwrap_or(name);
             if how.partial {
                 name.contains(wanted)
@@ -50,8 +57,18 @@ impl Wanted {
     }
 
     /// When the wanted requests for a pin were made. Older versions of a name are on no list.
-    pub(super) fn of(&self, pin: &Pin) -> Vec<Timestamp> {
-        let own = (!pin.only_requested).then(|| (&pin.name, &pin.metadata, pin.created()));
+    pub(super) fn of(&self, pin: &Pin, tree: &Tree) -> Vec<Timestamp> {
+        let shows = |viewer| pin.is_only_filed() && tree.shows(pin, viewer).unwrap_or(false);
+        // Pinning a file does not list it a second time.
+        let has_twin = || {
+            Name::new(&pin.name)
+                .and_then(|name| tree.child(ROOT, &name.key))
+                .is_ok_and(|file| file.is_some_and(|file| file.cid() == Some(pin.cid)))
+        };
+        let is_listed_as_file = self.beside_files && !pin.name.is_empty() && has_twin();
+        let is_own = !pin.only_requested && !is_listed_as_file;
+        let own = (is_own || self.files_of.as_ref().is_some_and(shows))
+            .then(|| (&pin.name, &pin.metadata, pin.created()));
         let in_force = pin.requests.iter().filter(|request| !request.is_replaced());
         let asked = in_force.map(|request| (&request.name, &request.metadata, request.created));
         let all = own.into_iter().chain(asked);

@@ -19,6 +19,7 @@ use crate::ipfs::embedded::bitswap;
 use crate::ipfs::{Ipfs, RepoStat};
 use crate::meter::Timing;
 use crate::runtime::{self, Bell};
+use crate::state::tree::{Lookup as _, Node, REMOVED, ROOT};
 use crate::tracker::{Status, StatusFilter};
 use crate::types::ConsensusHealth;
 use async_trait::async_trait;
@@ -41,6 +42,8 @@ const ROWS: usize = 5_000;
 /// What a scrape sees.
 struct Reading {
     pins: u64,
+    files: Option<Node>,
+    removed: Option<Node>,
     queued: usize,
     pinning: usize,
     free: Option<u64>,
@@ -115,6 +118,8 @@ impl Metrics {
         let (queued, pinning) = self.cluster.under_way();
         Reading {
             pins: self.cluster.count(),
+            files: self.cluster.tree().area(ROOT).ok(),
+            removed: self.cluster.tree().area(REMOVED).ok(),
             queued,
             pinning,
             free: self.cluster.free_space(),

@@ -1,6 +1,6 @@
 // The boards, what wants attention, and how boards are emptied and removed.
 
-import { ask, at, bytes, make, moment, reasonOf, renewLines, things } from "./common.js";
+import { ask, at, bytes, make, moment, reasonOf, renewLines } from "./common.js";
 import { agreed, command, menu, sentence } from "./controls.js";
 import { named, plain } from "./names.js";
 
@@ -24,15 +24,25 @@ export async function showOverview() {
     at("summary").textContent = `The board does not answer: ${error.message}`;
     return null;
   }
-  const { boards, content, attention } = last;
+  const { attention } = last;
   document.body.classList.toggle("looks-only", last.read_only === true);
-  const up = boards.filter((board) => board.connected).length;
-  at("summary").textContent = `${things(content.pins)} kept, ${up} of ${boards.length} boards up`;
+  showSafety(last);
   at("attention").hidden = attention.length === 0;
   renewLines(at("attention").querySelector("ul"), attention, ({ concern, peer }) => `${concern} ${peer}`, (one) =>
     make("li", {}, named(one.what), " ", make("code", {}, named(one.command))));
   showBoards();
   return last;
+}
+
+/** One sentence on how safe everything is; a link to the boards if there is something to do. */
+function showSafety({ boards, content, attention }) {
+  const up = `${boards.filter((board) => board.connected).length} of ${boards.length} boards up`;
+  const needsHelp = attention.some(({ concern }) => concern !== "few");
+  const isAlone = boards.filter((board) => board.role !== "witness").length === 1;
+  const state = needsHelp ? "Something needs attention" : content.awaited.count ? "Copies are being made"
+    : isAlone ? "No second copy yet" : content.complete ? "All copies in place" : "No copies found missing";
+  const textContent = `${state}: ${up}`;
+  if (at("summary").textContent !== textContent) at("summary").replaceChildren(needsHelp || isAlone ? make("a", { href: "#/boards", textContent }) : textContent);
 }
 
 const label = (board) => board.peername || board.peer;

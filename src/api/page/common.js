@@ -65,5 +65,38 @@ const numbers = new Intl.NumberFormat();
 export const day = (time) => days.format(new Date(time));
 export const moment = (time) => times.format(new Date(time));
 export const number = (count) => numbers.format(count);
-export const things = (count) => (count === 1 ? "1 thing" : `${number(count)} things`);
 export const address = (cid, names) => `ipfs/${cid}${names.map((name) => `/${encodeURIComponent(name)}`).join("")}`;
+export const items = (count) => (count === 1 ? "1 item" : `${number(count)} items`);
+
+/** A name for a URL. The API writes a byte that is not text as one of the last 128 characters. */
+export const escaped = (name) => name.split(/([\u{10ff80}-\u{10ffff}])/u)
+  .map((part, place) => (place % 2 ? `%${(part.codePointAt(0) & 0xff).toString(16)}` : encodeURIComponent(part))).join("");
+/** The address of a path of the file tree, given as its names, under one of the API's routes. */
+export const route = (name, path) => [name, ...path.map(escaped)].join("/");
+
+export const button = (textContent, onclick, properties = {}) => make("button", { type: "button", textContent, onclick, ...properties });
+
+/** As people sort: 2 before 10. */
+export const order = new Intl.Collator(undefined, { numeric: true });
+
+/** Has the current place shown again, after something was changed. */
+export const changed = () => document.dispatchEvent(new Event("changed"));
+
+/** Calls `search` once typing has paused. */
+export function onSearch(input, search) {
+  let typing;
+  input.addEventListener("input", () => {
+    clearTimeout(typing);
+    typing = setTimeout(search, 150);
+  });
+}
+
+/** A version of `ask` that drops its previous question; that one's caller then waits forever. */
+export function latest() {
+  let asked = new AbortController();
+  return (path) => {
+    asked.abort();
+    const { signal } = asked = new AbortController();
+    return ask(path, "GET", undefined, signal).catch((error) => (signal.aborted ? new Promise(() => {}) : Promise.reject(error)));
+  };
+}

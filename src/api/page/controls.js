@@ -1,6 +1,6 @@
 // Menus, questions, and what is to be copied.
 
-import { at, make } from "./common.js";
+import { at, button, changed, make } from "./common.js";
 import { named } from "./names.js";
 
 let close = () => {};
@@ -129,4 +129,27 @@ function copied(node) {
 export function sentence(text, className = "") {
   const parts = text.split("`").map((part, place) => (place % 2 ? make("code", {}, named(part)) : named(part)));
   return make("p", { className }, ...parts);
+}
+
+export function choice(text, name, options, value) {
+  const select = make("select", { name }, ...options.map(([value, textContent]) => make("option", { value, textContent })));
+  select.value = value;
+  return make("label", {}, text, select);
+}
+
+/** Says what has happened, until it is dismissed or something else happens. */
+export function toast(text, undo) {
+  const dismiss = () => at("toast").replaceChildren();
+  at("toast").replaceChildren(make("div", { className: "row" }, make("span", { className: "name" }, named(text)),
+    ...(undo ? [button("Undo", () => { dismiss(); attempt(undo); })] : []), button("OK", dismiss)));
+}
+
+/** Makes a change, says why if it fails, and shows the result. */
+export async function attempt(change) {
+  try {
+    await change();
+  } catch (error) {
+    toast(error.message);
+  }
+  changed();
 }

@@ -10,7 +10,7 @@ use hyper::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPT
 
 /// What the page may load, and who may show it: itself, and nobody.
 const POLICY: &str =
-    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; media-src 'self'; \
+    "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; media-src 'self' blob:; \
     connect-src 'self'; frame-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 
 /// One of its files; the page itself only for who reads pages: programs get what they always got.
@@ -19,21 +19,35 @@ pub(super) fn file(call: &Call) -> Result<Response> {
         "" if is_wanted(&call.headers) => ("text/html; charset=utf-8", include_str!("page.html")),
         "page.css" => (
             "text/css; charset=utf-8",
-            concat!(include_str!("../serving/colours.css"), include_str!("page.css")),
+            concat!(
+                include_str!("../serving/colours.css"),
+                include_str!("page.css"),
+                include_str!("../serving/tiles.css"),
+                include_str!("../serving/viewer.css"),
+                include_str!("files.css")
+            ),
         ),
         script => (
             "text/javascript; charset=utf-8",
             match script {
                 "page.js" => include_str!("page.js"),
+                "actions.js" => include_str!("actions.js"),
                 "boards.js" => include_str!("boards.js"),
+                "browse.js" => include_str!("browse.js"),
                 "common.js" => include_str!("common.js"),
-                "content.js" => include_str!("content.js"),
                 "controls.js" => include_str!("controls.js"),
+                "files.js" => include_str!("files.js"),
+                "guest.js" => include_str!("guest.js"),
                 "invitations.js" => include_str!("invitations.js"),
                 "links.js" => include_str!("links.js"),
                 "names.js" => include_str!("names.js"),
                 "people.js" => include_str!("people.js"),
+                "pins.js" => include_str!("pins.js"),
+                "places.js" => include_str!("places.js"),
+                "previews.js" => include_str!("previews.js"),
+                "removed.js" => include_str!("removed.js"),
                 "session.js" => include_str!("session.js"),
+                "settings.js" => include_str!("settings.js"),
                 "transfer.js" => include_str!("transfer.js"),
                 "uploads.js" => include_str!("uploads.js"),
                 "versions.js" => include_str!("versions.js"),

@@ -1,10 +1,14 @@
-// The page of a board: what is kept, by name; the boards; what wants attention.
+// The page of a board: files, links, what was removed, pins, and the boards.
 
 import { at } from "./common.js";
 import { showOverview } from "./boards.js";
-import { prepareSearch, renewNames, showNames } from "./content.js";
+import { prepareFiles, showFiles } from "./files.js";
 import { prepareInviting, showInvitations } from "./invitations.js";
+import { showLinks } from "./links.js";
 import { preparePeople, showPeople } from "./people.js";
+import { offerPins, preparePins, renewPins } from "./pins.js";
+import { here, openPlace } from "./places.js";
+import { prepareRemoved, showRemoved } from "./removed.js";
 import { enter } from "./session.js";
 import { chosen, dropped, upload } from "./uploads.js";
 import { prepareViewer } from "./viewer.js";
@@ -13,11 +17,16 @@ const RENEWED_EVERY = 30_000;
 /** Much may happen at once: it is looked at so long after the first of it, in milliseconds. */
 const GATHERED = 1_000;
 
-/** Asks for everything that may have changed since. */
-async function renew() {
+const PLACES = { files: showFiles, shared: showLinks, removed: showRemoved, pins: renewPins, boards: () => { showInvitations(); showPeople(); } };
+const showPlace = () => PLACES[here().place]();
+
+let overview = null;
+
+/** Asks for everything that may have changed since. An overview can take seconds, so only one is asked for at a time. */
+function renew() {
   if (document.hidden) return;
-  const [overview] = await Promise.all([showOverview(), showInvitations(), showPeople()]);
-  if (overview) renewNames(overview.content);
+  showPlace();
+  overview ??= showOverview().then(offerPins).finally(() => { overview = null; });
 }
 
 let news = null;
@@ -27,26 +36,28 @@ let gathering = null;
 function listen() {
   news?.close();
   if (document.hidden) return;
-  news = new EventSource("events");
+  news = new EventSource("events?files=true");
   // The stream also breaks when the session ends.
   news.addEventListener("error", renew);
-  for (const kind of ["put", "moved", "removed", "notice", "missed"]) {
+  for (const kind of ["file", "put", "moved", "removed", "notice", "missed"]) {
     news.addEventListener(kind, () => {
       gathering ??= setTimeout(() => { gathering = null; renew(); }, GATHERED);
     });
   }
 }
 
-prepareSearch();
+prepareFiles();
+prepareRemoved();
+preparePins();
 prepareViewer();
 prepareInviting();
 for (const input of [at("files"), at("folder")]) {
   input.addEventListener("change", () => {
-    upload(chosen([...input.files]));
+    upload(chosen([...input.files]), here().path);
     input.value = "";
   });
 }
-const mayAdd = (event) => event.dataTransfer.types.includes("Files") && !at("inside").hidden && !document.body.classList.contains("looks-only");
+const mayAdd = (event) => event.dataTransfer.types.includes("Files") && at("new-folder").offsetParent !== null;
 document.addEventListener("dragover", (event) => {
   event.preventDefault();
   document.body.classList.toggle("dropping", mayAdd(event));
@@ -57,7 +68,8 @@ document.addEventListener("drop", async (event) => {
   document.body.classList.remove("dropping");
   if (!mayAdd(event)) return;
   const entries = [...event.dataTransfer.items].map((item) => item.webkitGetAsEntry()).filter(Boolean);
-  upload(await dropped(entries));
+  const { path } = here();
+  upload(await dropped(entries), path);
 });
 
 const visitor = await enter();
@@ -69,7 +81,13 @@ if (visitor) {
     if (news?.readyState === EventSource.CLOSED) listen();
     renew();
   }, RENEWED_EVERY);
+  document.addEventListener("changed", showPlace);
+  addEventListener("hashchange", () => {
+    const part = openPlace();
+    showPlace();
+    part.querySelector("h2[tabindex]")?.focus({ preventScroll: true });
+  });
+  openPlace();
   listen();
   renew();
-  showNames();
 }

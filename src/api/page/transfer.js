@@ -34,7 +34,7 @@ function form(parts) {
   const put = (piece) => { pieces.push(piece); size += piece.size ?? piece.length; };
   for (const [path, file] of parts) {
     const name = path.split("/").map(encodeURIComponent).join("/");
-    put(`--${boundary}\r\nContent-Disposition: form-data; name="file"; filename="${name}"\r\nContent-Type: application/octet-stream\r\n\r\n`);
+    put(`--${boundary}\r\nContent-Disposition: form-data; name="file?mtime=${Math.floor(file.lastModified / 1_000)}"; filename="${name}"\r\nContent-Type: application/octet-stream\r\n\r\n`);
     files.push({ path, file, from: size });
     put(file);
     put("\r\n");
@@ -98,6 +98,7 @@ function reasonOf(request) {
 /**
  * Uploads `parts`, pairs of a path and a file, with these options of `POST /add`, for as long as it takes.
  * `sent` hears the share that has gone, `waits` why it does not go on now. Throws what a person has to mend.
+ * Returns the last line of the answer, or nothing if it was stopped.
  */
 export async function transfer(parts, query, signal, { sent, waits }) {
   const { body, type, files } = form(parts);
@@ -137,7 +138,7 @@ export async function transfer(parts, query, signal, { sent, waits }) {
       const reached = request.getResponseHeader("Upload-Offset");
       if (reached === null) {
         end(place);
-        return;
+        return JSON.parse(request.responseText).at(-1);
       }
       const broken = offset === null;
       offset = Number(reached);

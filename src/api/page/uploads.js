@@ -1,9 +1,8 @@
 // Files and folders on their way to the board.
 
-import { ask, at, make } from "./common.js";
-import { showOverview } from "./boards.js";
-import { showNames } from "./content.js";
+import { ask, at, button, bytes, changed, escaped, make, number, route } from "./common.js";
 import { named } from "./names.js";
+import { addPreview } from "./previews.js";
 import { Changed, transfer } from "./transfer.js";
 
 /** All files below what was dropped, each with its path. */
@@ -33,73 +32,47 @@ export function chosen(files) {
 /** Uploads at once; the others wait for their turn. */
 const AT_ONCE = 2;
 
-const queue = [];
-let running = 0;
-/** The names of all that is on its way. */
-const underWay = new Set();
+/** Everything since the bar was last empty; `null` while nothing is on its way. */
+let run = null;
 /** What is chosen while a question is open waits for the answer. */
 let placed = Promise.resolve();
 let unplaced = 0;
 
-addEventListener("beforeunload", (event) => { if (running || unplaced) event.preventDefault(); });
+addEventListener("beforeunload", (event) => { if (run || unplaced) event.preventDefault(); });
 
-/** Uploads things under their names; where something else has the name, a person decides. */
-export function upload(things) {
+/** Uploads things into a folder; where something else has the name, a person decides. */
+export function upload(things, folder) {
   unplaced += 1;
-  placed = placed.then(() => place(things.filter(({ parts }) => parts.length))).finally(() => { unplaced -= 1; });
+  placed = placed.then(() => place(things.filter(({ parts }) => parts.length), folder)).finally(() => { unplaced -= 1; });
 }
 
-async function place(things) {
-  // Things that come together never replace each other.
-  const given = new Set();
-  const begin = (thing, name, replaces = false) => {
-    given.add(name);
-    enqueue({ ...thing, name, replaces });
-  };
+async function place(things, folder) {
+  // Without an answer, the upload waits for the board and replaces nothing.
+  const { entries } = await ask(`${route("files", folder)}?format=json`).catch(() => ({ entries: [] }));
+  const kinds = new Map(entries.map(({ name, kind }) => [name.normalize(), kind]));
   const clashing = [];
   for (const thing of things) {
-    if (given.has(thing.name) || await isTaken(thing.name)) clashing.push(thing); else begin(thing, thing.name);
+    const key = thing.name.normalize();
+    if (kinds.has(key)) clashing.push({ ...thing, merges: thing.isFolder && kinds.get(key) === "directory" });
+    else enqueue({ ...thing, folder, answer: "keep" });
   }
+  const asked = new Set();
   let always = null;
-  while (clashing.length) {
-    const thing = clashing.shift();
-    let answer = given.has(thing.name) ? "keep" : always;
-    if (!answer) {
-      const others = clashing.filter(({ name }) => !given.has(name)).length;
-      const decided = await decide(thing.name, others);
-      answer = decided.answer;
-      if (decided.forAll) always = answer;
-    }
-    if (answer === "replace") begin(thing, thing.name, true);
-    if (answer === "keep") begin(thing, await freeName(thing));
-  }
-}
-
-async function isTaken(name) {
-  if (underWay.has(name)) return true;
-  try {
-    return (await ask(`names/${encodeURIComponent(name)}`)).some((one) => one.name === name);
-  } catch {
-    // The upload waits for the board. It replaces nothing, whatever has the name by then.
-    return false;
-  }
-}
-
-/** The name with the first number that makes it a free one: `image (2).jpeg`. */
-async function freeName({ name, isFolder }) {
-  const dot = isFolder ? 0 : name.lastIndexOf(".");
-  const end = dot > 0 ? dot : name.length;
-  for (let number = 2; ; number += 1) {
-    const free = `${name.slice(0, end)} (${number})${name.slice(end)}`;
-    if (!await isTaken(free)) return free;
+  for (const [place, thing] of clashing.entries()) {
+    const { answer, forAll } = always ?? await decide(thing, clashing.length - place - 1);
+    if (forAll) always = { answer };
+    // Things that come together never replace each other.
+    if (answer !== "skip") enqueue({ ...thing, folder, answer: asked.has(thing.name) ? "keep" : answer });
+    asked.add(thing.name);
   }
 }
 
 /** Asks what becomes of a thing whose name is taken, and whether that goes for so many others, too. */
-function decide(name, others) {
+function decide({ name, merges }, others) {
   const window = at("taken");
   const forAll = window.querySelector("input");
   at("taken-title").replaceChildren(named(name), " already exists");
+  at("merging").hidden = window.querySelector("[value=merge]").hidden = !merges;
   forAll.checked = false;
   forAll.parentNode.hidden = !others;
   forAll.nextSibling.textContent = ` Do the same for the other ${others === 1 ? "one" : others}`;
@@ -111,56 +84,54 @@ function decide(name, others) {
   });
 }
 
-function enqueue(thing) {
-  const { name } = thing;
-  underWay.add(name);
-  const line = make("li");
+function begin() {
+  const stop = new AbortController();
+  const [title, said, bar] = [make("span"), make("span", { className: "quiet" }), make("progress", { ariaLabel: "Uploaded" })];
+  const line = make("li", {}, make("div", { className: "row described" }, make("span", { className: "name" }, title, said), button("Stop", () => stop.abort())), bar);
   at("uploads").append(line);
-  const giveUp = new AbortController();
-  const bar = make("progress", { max: 1, value: 0 });
-  const said = make("span", { className: "quiet", textContent: "waits for its turn" });
-  line.append(make("div", { className: "row" }, make("span", { className: "name" }, named(name)), said,
-    button("Give up", name, () => { giveUp.abort(); line.remove(); })), bar);
-  queue.push(() => send(thing, giveUp.signal, line, said, bar).finally(() => underWay.delete(name)));
-  work();
+  stop.signal.addEventListener("abort", () => { line.remove(); run = null; changed(); });
+  return { stop, title, said, bar, queue: [], running: 0, files: 0, size: 0, sent: 0 };
 }
 
-function button(text, name, action) {
-  const made = make("button", { type: "button", textContent: text });
-  made.setAttribute("aria-label", `${text}: ${name}`);
-  made.addEventListener("click", action);
-  return made;
+function enqueue(thing) {
+  const own = run ??= begin();
+  const size = thing.parts.reduce((sum, [, file]) => sum + file.size, 0);
+  own.title.replaceChildren("Adding ", own.files ? `${number(own.files + thing.parts.length)} files` : named(thing.name));
+  own.files += thing.parts.length;
+  own.size += size;
+  own.queue.push({ ...thing, size });
+  if (own.running < AT_ONCE) work(own);
 }
 
-async function work() {
-  if (running >= AT_ONCE || !queue.length) return;
-  running += 1;
-  await queue.shift()();
-  running -= 1;
-  work();
+async function work(own) {
+  own.running += 1;
+  while (own.queue.length && !own.stop.signal.aborted) await send(own.queue.shift(), own);
+  own.running -= 1;
+  if (!own.running) own.stop.abort();
 }
 
-async function send(thing, signal, line, said, bar) {
-  const { name, parts, replaces } = thing;
-  const say = (textContent, className = "quiet") => Object.assign(said, { textContent, className });
-  const query = new URLSearchParams({ "stream-channels": false, "keep": true, "name-if-none": name });
-  if (replaces) query.set("replace", name);
+async function send(thing, own) {
+  const { name, parts, folder, answer, size } = thing;
+  const options = { "stream-channels": false, "keep": true, "name-if-none": name, "tree": true, "taken": answer === "replace" ? answer : "keep", "merge": answer === "merge" };
+  // Without a folder it also works while the boards are being upgraded.
+  const query = `${new URLSearchParams(options)}&into=${escaped(folder.join("/"))}`;
+  let counted = 0;
+  const sent = (share) => {
+    own.sent += share * size - counted;
+    counted = share * size;
+    own.bar.value = own.sent / (own.size || 1);
+    own.said.textContent = `${bytes(own.sent)} of ${bytes(own.size)}`;
+  };
   try {
-    await transfer(parts, query, signal, {
-      sent: (share) => { bar.value = share; say(share < 1 ? `${Math.floor(share * 100)} %` : "is being written …"); },
-      waits: (reason) => say(`waits, and goes on by itself: ${reason}`, "state"),
-    });
+    const added = await transfer(parts, query, own.stop.signal, { sent, waits: (reason) => { own.said.textContent = `Waiting to continue: ${reason}`; } });
+    for (const [path, file] of added?.path ? parts : []) {
+      if (!own.stop.signal.aborted) await addPreview([...added.path.split("/"), ...path.split("/").slice(1)], file);
+    }
   } catch (error) {
-    const changed = error instanceof Changed;
-    const again = button("Try again", name, () => { line.remove(); enqueue(thing); });
-    line.replaceChildren(make("div", { className: "row" },
-      make("span", { className: "name state" }, named(changed ? error.message : `${name}: ${error.message}`)),
-      ...(changed ? [] : [again]),
-      button("Dismiss", name, () => line.remove())));
-    return;
+    sent(1);
+    const isGone = error instanceof Changed;
+    const line = make("li", { className: "row", ariaLive: "assertive" }, make("span", { className: "name state" }, named(isGone ? error.message : `${name}: ${error.message}`)),
+      ...(isGone ? [] : [button("Try again", () => { line.remove(); enqueue(thing); })]), button("Dismiss", () => line.remove()));
+    at("uploads").prepend(line);
   }
-  line.remove();
-  if (signal.aborted) return;
-  showNames();
-  showOverview();
 }

@@ -1,13 +1,13 @@
 // What has a name, what had it before, and the way back.
 
-import { ask, at, bytes, make, moment } from "./common.js";
+import { ask, at, bytes, changed, make, moment, route } from "./common.js";
 import { agreed, sentence } from "./controls.js";
 import { named } from "./names.js";
-import { view } from "./viewer.js";
+import { browse } from "./browse.js";
 
-/** Shows the versions of a name; `changed` is called when another one has it. */
-export function showVersions(name, changed) {
-  const path = `versions/${name.split("/").map(encodeURIComponent).join("/")}`;
+/** Shows the versions of a path, given as its names. */
+export function showVersions(names) {
+  const [name, path] = [names.at(-1), route("versions", names)];
   const list = make("ul", { ariaBusy: "true" });
   const renew = async () => {
     try {
@@ -35,11 +35,11 @@ export function showVersions(name, changed) {
     };
     const open = button(when, "link name", () => {
       at("question").close();
-      view(version.cid, [], name);
+      browse(version.cid, [], name);
     });
     const state = version.replaced ? [
       button("Go back to it", "changes", () => act(version, "POST")),
-      button("Give up", "changes", () => act(version, "DELETE")),
+      button("Delete", "changes", () => act(version, "DELETE")),
     ] : [make("span", { className: "quiet", textContent: "this is it now" })];
     return make("li", { className: "row" }, open, make("span", { className: "quiet", textContent: bytes(version.size) }), ...state);
   };

@@ -1,10 +1,10 @@
-// The window that shows a file, or what is in a folder.
+// The full-screen viewer. It has an entry in the history, so that Back closes it.
 
-import { address, ask, at, bytes, make, number } from "./common.js";
+import { at, button, make } from "./common.js";
 import { named, plain } from "./names.js";
 
-/** Entries of a folder that are shown at one time: a browser takes seconds to lay out ten thousand. */
-const PAGE = 200;
+/** A swipe moves at least this far sideways, in pixels. */
+const SWIPE = 60;
 const TEXT_SHOWN = 200_000;
 const MEDIA = [
   [/\.(avif|bmp|gif|ico|jpe?g|png|webp)$/i, "img"],
@@ -14,93 +14,63 @@ const MEDIA = [
   [/\.(csv|ini|json|log|md|toml|txt|ya?ml)$/i, "pre"],
 ];
 
-/** As people sort: 2 before 10. */
-const order = new Intl.Collator(undefined, { numeric: true });
-
 let asked = new AbortController();
 
+/** The element that shows a file of this name, if any does. */
+export const mediumOf = (name) => MEDIA.find(([ending]) => ending.test(name))?.[1];
+
 export function prepareViewer() {
-  at("close").addEventListener("click", () => at("viewer").close());
-  // What plays ends with the window.
-  at("viewer").addEventListener("close", () => {
-    // The event comes a moment later: somebody may look at the next thing already.
-    if (at("viewer").open) return;
+  const shown = make("div", { id: "shown", role: "group", tabIndex: 0 });
+  const viewer = make("dialog", { id: "viewer" }, make("div", { className: "bar" }, make("h2", { id: "viewer-title", tabIndex: -1 }),
+    button("Previous", null, { id: "previous" }), button("Next", null, { id: "next" }),
+    make("a", { id: "download", className: "button", textContent: "Download" }), button("Close", null, { id: "close" })), shown);
+  for (const part of [viewer, shown]) part.setAttribute("aria-labelledby", "viewer-title");
+  document.body.append(viewer);
+  const leave = (event) => { event.preventDefault(); history.back(); };
+  at("close").addEventListener("click", leave);
+  viewer.addEventListener("cancel", leave);
+  addEventListener("popstate", () => {
     asked.abort();
     at("shown").replaceChildren();
+    viewer.close();
+  });
+  document.addEventListener("keydown", ({ key, target, altKey }) => {
+    if (viewer.open && !altKey && !target.matches("input, video, audio")) at({ ArrowLeft: "previous", ArrowRight: "next" }[key])?.click();
+  });
+  let start = null;
+  viewer.addEventListener("touchstart", ({ touches }) => { start = touches.length === 1 && visualViewport.scale <= 1 ? touches[0] : null; }, { passive: true });
+  viewer.addEventListener("touchend", ({ changedTouches: [end] }) => {
+    const [across, down] = start ? [end.clientX - start.clientX, end.clientY - start.clientY] : [0, 0];
+    if (Math.abs(across) > Math.max(SWIPE, Math.abs(down))) at(across < 0 ? "next" : "previous").click();
   });
 }
 
-export async function view(cid, names, title) {
+/** Shows what `load` makes. `steps` has the functions behind `previous` and `next`. */
+export async function present(title, load, steps = {}) {
   asked.abort();
   const { signal } = asked = new AbortController();
-  const path = address(cid, names);
-  const file = names.length ? names[names.length - 1] : title;
-  const trail = [title, ...names].flatMap((name, place) => (place ? [" / ", named(name)] : [named(name)]));
-  at("viewer-title").replaceChildren(...trail);
+  for (const id of ["previous", "next"]) Object.assign(at(id), { onclick: steps[id] || null, disabled: !steps[id], hidden: !steps.previous && !steps.next });
+  at("viewer-title").replaceChildren(named(title));
   at("shown").replaceChildren(make("p", { className: "quiet", textContent: "Fetching …" }));
-  if (!at("viewer").open) at("viewer").showModal();
-  let shown;
-  try {
-    const { kind, entries } = await ask(`${path}?format=json`, "GET", undefined, signal);
-    const query = new URLSearchParams({ as: kind === "directory" ? `${file}.tar` : file });
-    if (kind === "directory") query.set("format", "tar");
-    at("download").href = `${path}?${query}&download=true`;
-    shown = kind === "directory" ? folder(cid, names, title, entries) : await content(`${path}?${query}`, file, signal);
-  } catch (error) {
-    shown = make("p", { className: "state", textContent: error.message });
+  if (!at("viewer").open) {
+    history.pushState(null, "");
+    at("viewer").showModal();
   }
-  // Somebody has gone on meanwhile.
-  if (signal.aborted) return;
-  at("shown").replaceChildren(shown);
-  at("viewer-title").focus();
+  if (!document.activeElement.matches("#viewer :enabled")) at("viewer-title").focus();
+  const shown = await load(signal).catch((error) => make("p", { className: "state", textContent: error.message }));
+  if (!signal.aborted) at("shown").replaceChildren(shown);
 }
 
-function folder(cid, names, title, entries) {
-  const open = (into, name) => {
-    const button = make("button", { type: "button", className: "link name" }, name);
-    button.addEventListener("click", () => view(cid, into, title));
-    return button;
-  };
-  const line = (entry) => {
-    const isFolder = entry.kind === "directory";
-    const name = isFolder ? `${entry.name}/` : entry.name;
-    return make("li", { className: "row entry" }, open([...names, entry.name], named(name)),
-      make("span", { className: "quiet", textContent: isFolder ? "" : bytes(entry.size) }));
-  };
-  const list = make("ul");
-  const more = make("button", { type: "button" });
-  entries.sort((one, other) => order.compare(one.name, other.name));
-  let found = entries;
-  let shown = 0;
-  const further = () => {
-    const lines = found.slice(shown, shown + PAGE).map(line);
-    list.append(...lines);
-    shown += lines.length;
-    more.hidden = shown >= found.length;
-    more.textContent = `Show more of ${number(found.length - shown)} others`;
-    return lines;
-  };
-  more.addEventListener("click", () => further()[0].querySelector("button").focus({ preventScroll: true }));
-  further();
-  const parts = [list, more];
-  if (entries.length > PAGE) {
-    const search = make("input", { type: "search", placeholder: `Search ${number(entries.length)} names`, ariaLabel: "Search this folder" });
-    search.addEventListener("input", () => {
-      const wanted = search.value.toLowerCase();
-      found = entries.filter((entry) => entry.name.toLowerCase().includes(wanted));
-      list.replaceChildren();
-      shown = 0;
-      further();
-    });
-    parts.unshift(search);
-  }
-  if (!entries.length) parts.unshift(make("p", { className: "quiet", textContent: "This folder is empty." }));
-  if (names.length) parts.unshift(open(names.slice(0, -1), "Back"));
-  return make("div", {}, ...parts);
+/** Shows one of a folder's files, each `{ name, source }` with a query in its address. */
+export function viewFiles(files, place) {
+  const { name, source } = files[place];
+  const step = (by) => files[place + by] && (() => viewFiles(files, place + by));
+  at("download").href = `${source}&download=true`;
+  present(name, (signal) => content(source, name, signal), { previous: step(-1), next: step(1) });
 }
 
-async function content(source, name, signal) {
-  const [, tag] = MEDIA.find(([ending]) => ending.test(name)) || [];
+export async function content(source, name, signal) {
+  const tag = mediumOf(name);
   if (!tag) return make("p", { className: "quiet", textContent: "This kind of file is not shown here: download it." });
   if (tag === "pre") {
     const answer = await fetch(source, { headers: { Range: `bytes=0-${TEXT_SHOWN - 1}` }, signal });

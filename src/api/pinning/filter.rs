@@ -9,6 +9,7 @@ use crate::api::query::Query;
 use crate::clock::Timestamp;
 use crate::cluster::RequestStatus;
 use crate::error::{Error, Result};
+use crate::input::login::composed;
 use cid::Cid;
 
 /// Results of a page, where the client does not say.
@@ -43,6 +44,8 @@ pub(super) fn parse(query: &Query) -> Result<Part> {
     Ok(Part {
         cids,
         wanted: Wanted {
+            files_of: None,
+            beside_files: false,
             name: name(query)?,
             meta: meta.map_err(|e| bad("meta", e))?.unwrap_or_default(),
             standings: standings(query)?,
@@ -64,7 +67,7 @@ fn name(query: &Query) -> Result<Option<(String, Comparison)>> {
         Some("ipartial") => Comparison { partial: true, folded: true },
         _ => Comparison { partial: false, folded: false },
     };
-    let name = if comparison.folded { name.to_lowercase() } else { name.to_owned() };
+    let name = if comparison.folded { composed(&name.to_lowercase()).into_owned() } else { name.to_owned() };
     Ok(Some((name, comparison)))
 }
 

@@ -13,7 +13,6 @@
 mod filter;
 
 use super::listing::{request_of, FoundPin, Listings};
-use super::query::Query;
 use super::Backend;
 use crate::clock::Timestamp;
 use crate::cluster::{Cluster, PinOptions, RequestStatus};
@@ -46,7 +45,7 @@ const MAX_DELEGATES: usize = 20;
 pub(super) static ROUTES: LazyLock<Routes<Pinning>> = LazyLock::new(|| {
     routes! { Pinning:
         GET "/pins" Reader IpfsCluster Holders "Pin requests, newest first, in pages.",
-            |api, call| api.list(&call.query).await;
+            |api, call| api.list(&call).await;
         POST "/pins" Owner IpfsCluster Holders "Adds a pin request.",
             |api, call| api.add(call.body, None).await;
         GET "/pins/ID" Reader IpfsCluster Holders "One pin request.",
@@ -57,7 +56,7 @@ pub(super) static ROUTES: LazyLock<Routes<Pinning>> = LazyLock::new(|| {
                 api.add(call.body, Some(instead_of)).await
             };
         DELETE "/pins/ID" Owner IpfsCluster Holders "Removes a pin request; the pin goes with the last one.",
-            |api, call| api.remove(named(call.word(1))?).await;
+            |api, call| api.remove(&call).await;
         GET "/health" Anyone IpfsCluster AllPeers "204 if the peer is alive.",
             |_, _| {
                 let mut response = Response::new(empty());
@@ -154,15 +153,17 @@ impl Wanted {
 }
 
 impl Pinning {
-    async fn list(&self, query: &Query) -> Result<Response> {
-        let (count, found) = self.listings.page(filter::parse(query)?).await?;
+    async fn list(&self, call: &Call) -> Result<Response> {
+        let mut part = filter::parse(&call.query)?;
+        part.wanted.files_of = Some(call.viewer.clone());
+        let (count, found) = self.listings.page(part).await?;
         let shown = |found: FoundPin| self.shown(&found.pin, found.request, found.stand.standing, None);
         let results = found.into_iter().map(shown);
         front::json(StatusCode::OK, &Page { count, results: results.collect() })
     }
 
-    async fn remove(&self, which: RequestId) -> Result<Response> {
-        self.cluster.end_request(which).await?;
+    async fn remove(&self, call: &Call) -> Result<Response> {
+        self.cluster.files(call.viewer.clone()).end_request(named(call.word(1))?).await?;
         let mut response = Response::new(empty());
         *response.status_mut() = StatusCode::ACCEPTED;
         response.headers_mut().insert(CONTENT_TYPE, JSON);
@@ -260,6 +261,8 @@ impl Routed for Pinning {
     }
 
     async fn respond(&self, route: &Route<Pinning>, call: Call) -> Result<Response> {
+        let files = self.cluster.files(call.viewer.clone());
+        call.words().try_for_each(|word| files.check_named(word))?;
         let is_pin = call.word(0) == "pins";
         (route.answer)(self, call).await.map_err(|error| match error.kind() {
             // Whatever is missing, a client of this API knows one word for it.

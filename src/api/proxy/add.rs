@@ -208,6 +208,7 @@ mod tests {
     #[test]
     fn lines_are_kubo_s() {
         let line = |name: &str, cid: Option<&str>, bytes, size| AddedOutput {
+            path: None,
             name: name.into(),
             cid: cid.map(Into::into),
             bytes,

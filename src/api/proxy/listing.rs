@@ -126,9 +126,11 @@ impl Proxy {
             true => self.kept().await?,
             false => self.cluster.allocations(),
         };
+        let files = self.files(call);
         let pins = pins.filter(move |pin| {
             let named = |pin: &Pin| part.as_ref().is_none_or(|part| pin.name.contains(part));
-            let listed = pin.as_ref().map_or(true, |pin| wanted.matches(pin) && named(pin));
+            let listed =
+                pin.as_ref().map_or(true, |pin| wanted.matches(pin) && named(pin) && files.shows(pin));
             std::future::ready(listed)
         });
         match streamed {

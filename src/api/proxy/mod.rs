@@ -41,11 +41,13 @@ mod words;
 
 use super::query::{decode, Query};
 use super::Backend;
+use crate::cluster::files::Files;
 use crate::cluster::Cluster;
 use crate::config::{reach, HttpDoor, IpfsProxyConfig, IpfsSection};
 use crate::error::{Error, Kind, Result};
 use crate::http::access::AccessFile;
 use crate::http::auth::{Caller, Refusal};
+use crate::http::entrance::viewer;
 use crate::http::entrance::{Entrance, Who};
 use crate::http::server::Server;
 use crate::http::{empty, long, Body, Remote, Request, Response, Service};
@@ -202,11 +204,14 @@ impl ProxyCall {
 
 impl Proxy {
     /// Who may ask this.
-    fn asked_by(request: &Request) -> Who {
+    fn asked_by(&self, request: &Request) -> Who {
         let (method, path) = (request.method(), request.uri().path());
         let reads = match verb(method, path) {
             Some((verb, _)) => matches!(verb, Verb::PinLs | Verb::RepoStat),
-            None => visitors::may_read(method, path),
+            None => {
+                visitors::may_read(method, path)
+                    || matches!(self.origin, Origin::Embedded(_)) && visitors::reads_files(path)
+            }
         };
         match reads {
             true => Who::Reader,
@@ -235,6 +240,24 @@ impl Proxy {
         dress(response.headers_mut(), headers);
         response.headers_mut().insert(SERVER, HeaderValue::from_static(AGENT));
         response
+    }
+
+    fn files(&self, call: &ProxyCall) -> Files {
+        self.cluster.files(viewer(&call.parts.extensions))
+    }
+
+    /// Refuses a request that names, or would list, what is in other users' private folders.
+    async fn check_private(&self, request: &Parts) -> Result<()> {
+        let (files, query) = (self.cluster.files(viewer(&request.extensions)), long::query(request));
+        let path = decode(request.uri.path(), false).unwrap_or_default();
+        if ["refs/local", "repo/ls"].iter().any(|listing| path.contains(listing)) {
+            files.check_unrestricted().await?;
+        }
+        query
+            .split('&')
+            .filter_map(|pair| decode(pair, true))
+            .chain([path])
+            .try_for_each(|text| files.check_named(&text))
     }
 
     async fn intercepted(&self, verb: Verb, mut call: ProxyCall) -> Result<Response> {
@@ -345,7 +368,7 @@ impl Service for Proxy {
 
     async fn call(&self, mut request: Request) -> Response {
         // Which pages may ask is for the daemon to say, in `answer`.
-        let who = Proxy::asked_by(&request);
+        let who = self.asked_by(&request);
         let caller = match self.entrance.admit(&mut request, who, None).await {
             Ok(caller) => caller,
             Err(refusal) => return refused(refusal),
@@ -354,7 +377,12 @@ impl Service for Proxy {
             // It was for us: the daemon has credentials of its own, if any.
             request.headers_mut().remove(AUTHORIZATION);
         }
-        Caller::bind(caller, self.answer(request).await)
+        let (parts, body) = request.into_parts();
+        let response = match self.check_private(&parts).await {
+            Ok(()) => self.answer(Request::from_parts(parts, body)).await,
+            Err(error) => words::refuse_with(StatusCode::FORBIDDEN, error.message()),
+        };
+        Caller::bind(caller, response)
     }
 
     fn failure(&self, error: &Error) -> Response {

@@ -88,7 +88,8 @@ impl Proxy {
                 }
             }
         }
-        together(cids.iter().map(|cid| self.cluster.unpin(*cid)).collect()).await?;
+        let files = self.files(call);
+        together(cids.iter().map(|cid| files.unpin(*cid)).collect()).await?;
         words::answer(&pins(&cids))
     }
 
@@ -117,7 +118,7 @@ impl Proxy {
             }
         }
         if unpin && from != to {
-            self.cluster.unpin(from).await?;
+            self.files(call).unpin(from).await?;
         }
         words::answer(&pins(&[from, to]))
     }

@@ -77,6 +77,11 @@ pub(super) fn may_read(method: &Method, path: &str) -> bool {
     }
 }
 
+/// Whether this only reads the file tree. A Kubo's MFS is its owner's, and stays closed to readers.
+pub(super) fn reads_files(path: &str) -> bool {
+    matches!(path.strip_prefix("/api/v0/files/"), Some("ls" | "read" | "stat"))
+}
+
 fn is_for_others(path: &str) -> bool {
     let below = |path: &str, name: &str| {
         path.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))

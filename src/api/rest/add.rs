@@ -27,8 +27,9 @@ const MAX_BUFFERED_LINES: usize = 100_000;
 
 impl Rest {
     pub(super) async fn add(&self, call: RestCall) -> Result<Response> {
-        let options = add_options(&call.query)?;
+        let mut options = add_options(&call.query)?;
         let streamed = call.query.flag("stream-channels", true)?;
+        self.direct_upload(&call, &mut options).await?;
         let upload = upload(&call.headers, call.body)?;
         reply(self.cluster.add(options, upload).await?, streamed).await
     }
@@ -121,6 +122,7 @@ pub(crate) fn add_options(query: &Query) -> Result<AddOptions> {
         local: query.flag("local", false)?,
         no_pin,
         replace,
+        into: None,
         only_hash: false,
     })
 }

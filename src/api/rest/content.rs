@@ -69,7 +69,7 @@ impl From<DirEntry> for Listed {
     }
 }
 
-fn kind_name(kind: NodeKind) -> &'static str {
+pub(super) fn kind_name(kind: NodeKind) -> &'static str {
     match kind {
         NodeKind::File => "file",
         NodeKind::Directory => "directory",
@@ -146,7 +146,7 @@ impl Rest {
 }
 
 /// Marks an answer as what it is, whatever a browser thinks of it.
-fn labelled(mut response: Response, media: &str) -> Response {
+pub(super) fn labelled(mut response: Response, media: &str) -> Response {
     let headers = response.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_str(media).unwrap_or(BYTES));
     headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
@@ -182,24 +182,31 @@ struct ListingHead {
     kind: &'static str,
     #[serde(skip_serializing_if = "Option::is_none")]
     target: Option<String>,
-    entries: [(); 0],
 }
 
-/// A listing: one JSON object, written while the folder is read. An error after its beginning cuts the
-/// connection, because half a JSON text is no listing.
 fn listing(entry: DirEntry, entries: BoxStream<'static, Result<DirEntry>>) -> Result<Response> {
     let head = ListingHead {
         cid: entry.cid.to_string(),
         size: entry.size,
         kind: kind_name(entry.kind),
         target: entry.target.map(|target| target.to_string()),
-        entries: [],
     };
-    let mut head = json::to_vec(&head)?;
-    head.truncate(head.len() - "]}\n".len());
+    with_entries(&head, entries.map(|entry| entry.map(Listed::from)).boxed())
+}
+
+/// One JSON object with a last field `entries`, written while they are read. An error after its beginning cuts the
+/// connection, because half a JSON text is no listing.
+pub(super) fn with_entries<T: Serialize + 'static>(
+    head: &impl Serialize,
+    entries: BoxStream<'static, Result<T>>,
+) -> Result<Response> {
+    let mut head = json::to_vec(head)?;
+    head.truncate(head.len() - "}\n".len());
+    head.extend_from_slice(b",\"entries\":[");
     let entries = entries.enumerate().map(|(n, entry)| {
         let mut line = if n == 0 { Vec::new() } else { vec![b','] };
-        json::append(&mut line, &Listed::from(entry?))?;
+        json::append(&mut line, &entry?)?;
+        line.pop();
         Ok::<_, Error>(line)
     });
     let end = stream::iter([Ok(b"]}\n".to_vec())]);

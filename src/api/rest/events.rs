@@ -4,7 +4,9 @@
 //! log, which is the same on all boards, and a mark of the cluster; `Last-Event-ID` or `?after=` goes on behind it. Notices have
 //! no id: they are no part of the log, and `ready`, which comes first, says what is wrong at present.
 
+use super::switch;
 use super::{Rest, RestCall};
+use crate::cluster::files::Files;
 use crate::cluster::{Cluster, Follower, Happening, Place, Start};
 use crate::error::{Error, Result};
 use crate::http::Response;
@@ -53,7 +55,13 @@ impl Rest {
         let form = Form::of(call)?;
         let mark = mark(self.cluster.consensus().status().cluster_id);
         let follower = self.cluster.follow_events(start(call, &mark)?).await?;
-        let teller = Teller { cluster: self.cluster.clone(), form, mark };
+        let teller = Teller {
+            cluster: self.cluster.clone(),
+            files: self.files(call),
+            of_files: switch(call, "files")?,
+            form,
+            mark,
+        };
         let hello = teller.hello(&follower);
         let rest = stream::unfold((follower, teller), |(mut follower, teller)| async move {
             let heartbeat = async {
@@ -154,6 +162,9 @@ fn read_id(id: &str, mark: &str) -> Option<Start> {
 
 struct Teller {
     cluster: Cluster,
+    files: Files,
+    /// Whether changes of files are wanted.
+    of_files: bool,
     form: Form,
     mark: String,
 }
@@ -180,6 +191,14 @@ impl Teller {
         let (members, mut out) = (self.cluster.consensus().members(), String::new());
         for happening in heard {
             match happening {
+                Happening::Change(place, Event::File(file)) => {
+                    if self.of_files && self.files.viewer().sees(file.access.as_ref()) {
+                        self.form.write(&mut out, Some(&self.id(*place)), "file", &json!(file));
+                    }
+                }
+                // The entries of a pin may have gone, or be yet to come. One with a name was added for all to see.
+                Happening::Change(_, event)
+                    if event.pin().is_some_and(|pin| pin.name.is_empty() && !self.files.shows(pin)) => {}
                 Happening::Change(place, event) => {
                     if let Some((name, data)) = change(event, &members) {
                         self.form.write(&mut out, Some(&self.id(*place)), name, &data);
@@ -212,7 +231,7 @@ fn change(event: &Event, members: &[Member]) -> Option<(&'static str, Value)> {
         Event::Pinned(_) => "put",
         Event::Moved(_) => "moved",
         Event::Unpinned(_) | Event::Expired(_) => "removed",
-        Event::MembersChanged | Event::TrustChanged | Event::Replaced => return None,
+        Event::File(_) | Event::MembersChanged | Event::TrustChanged | Event::Replaced => return None,
     };
     let pin: &Pin = event.pin()?;
     let holders = members.iter().filter(|member| member.is_to_hold(pin));

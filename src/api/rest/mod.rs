@@ -9,12 +9,15 @@
 pub(crate) mod add;
 mod bulk;
 mod content;
+mod editing;
 mod events;
+mod files;
 mod moves;
 mod names;
 mod peers;
 mod pins;
 mod reach;
+mod removed;
 mod routes;
 mod session;
 mod shared;
@@ -51,6 +54,9 @@ pub const PEER_ID: HeaderName = HeaderName::from_static("x-peer-id");
 /// Largest body with a name and a password, bytes.
 const MAX_FORM: usize = 16 << 10;
 
+/// The routes of the file tree, which go by paths, not by CIDs, and are not bound to ipfs-cluster's statuses.
+const TREE_ROUTES: [&str; 6] = ["dav", "files", "previews", "removed", "rewind", "tree"];
+
 pub struct Rest {
     cluster: Cluster,
     front: Front,
@@ -74,6 +80,10 @@ impl Rest {
         let send = self.doors()?.test_alert.clone();
         runtime::unblock(move || send(message)).await?;
         Ok(no_content())
+    }
+
+    async fn drive(&self, method: &str, call: RestCall) -> Result<Response> {
+        Ok(super::dav::answer(method, self.files(&call), self.blocks(), call).await)
     }
 
     async fn overview(&self, call: &RestCall) -> Result<Response> {
@@ -130,6 +140,12 @@ impl Routed for Rest {
         if route.method == "GET" && call.query.strong()? {
             self.cluster.consensus().read_index().await?;
         }
+        if TREE_ROUTES.contains(&call.word(0)) {
+            let answer = (route.answer)(self, call).await;
+            return answer.or_else(|error| Ok(self.failed(super::precise_status(error.kind()), &error)));
+        }
+        let files = self.files(&call);
+        call.words().try_for_each(|word| files.check_named(word))?;
         (route.answer)(self, call).await
     }
 

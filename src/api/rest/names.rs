@@ -7,15 +7,21 @@
 //!
 //! Names are not unique. All that fit equally well are told, and whoever asks decides.
 
+use super::files::shown;
+use super::switch;
 use super::{answer, Rest, RestCall};
 use crate::api::listing::{Comparison, FoundPin, Part, Wanted};
 use crate::clock::Timestamp;
 use crate::cluster::RequestStatus;
+use crate::cluster::Stand;
 use crate::error::{Context as _, Result};
 use crate::http::Response;
+use crate::input::{login::composed, path::TreePath, raw};
+use crate::state::tree::Node;
 use crate::state::Pin;
 use crate::types::{Meant, Named, NamedPage};
 use futures::StreamExt;
+use futures::TryStreamExt as _;
 use std::collections::BTreeMap;
 
 /// Results of a page, where nobody says, and at most.
@@ -26,6 +32,8 @@ const MAX_MEANT: usize = 20;
 const MIN_BEGINNING: usize = 10;
 /// Pins that are looked at in one go.
 const PAGE: usize = 5_000;
+/// Files whose holders are asked at one time.
+const AT_ONCE: usize = 16;
 
 /// How well a name fits a word; better ones are greater.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -53,7 +61,12 @@ fn fit(word: &str, name: &str, cid: &str) -> Option<Fit> {
 /// What a pin may be meant by, best first.
 fn meanings(word: &str, pin: &Pin) -> Option<(Fit, Meant)> {
     let cid = pin.cid.to_string();
-    let own = (!pin.only_requested).then_some((&pin.name, pin.timestamp));
+    // A pin that only the tree needs goes by its CID alone.
+    let unnamed = String::new();
+    let own = match pin.only_requested {
+        true => pin.requests.is_empty().then_some((&unnamed, pin.timestamp)),
+        false => Some((&pin.name, pin.timestamp)),
+    };
     let in_force = pin.requests.iter().filter(|request| !request.is_replaced());
     let names = own.into_iter().chain(in_force.map(|request| (&request.name, request.created)));
     let fits = names.filter_map(|(name, created)| Some((fit(word, name, &cid)?, name, created)));
@@ -64,17 +77,20 @@ fn meanings(word: &str, pin: &Pin) -> Option<(Fit, Meant)> {
 impl Rest {
     pub(super) async fn meant(&self, call: &RestCall) -> Result<Response> {
         let word = call.path.get(1..).unwrap_or_default().join("/");
-        let looked = word.clone();
+        let (looked, files) = (word.clone(), self.files(call));
         let mut pages = self.cluster.pages_of_pins(PAGE, move |pins| {
-            pins.iter().filter_map(|pin| meanings(&looked, pin)).collect::<Vec<_>>()
+            pins.iter()
+                .filter_map(|pin| meanings(&looked, pin).filter(|_| files.shows(pin)))
+                .collect::<Vec<_>>()
         });
-        let (mut best, mut meant) = (Fit::Beginning, Vec::new());
+        let mut meant = Vec::from_iter(self.meant_file(call).await?);
+        let mut best = if meant.is_empty() { Fit::Beginning } else { Fit::Whole };
         while let Some(page) = pages.next().await.transpose()? {
             for (fit, one) in page {
                 if fit > best {
                     (best, meant) = (fit, Vec::new());
                 }
-                if fit == best && meant.len() < MAX_MEANT {
+                if fit == best && meant.len() < MAX_MEANT && meant.iter().all(|known| known.cid != one.cid) {
                     meant.push(one);
                 }
             }
@@ -82,8 +98,61 @@ impl Rest {
         answer(&meant)
     }
 
+    /// The file or folder that a word names: as a path below the outermost folder that is pinned as a whole, if there is one.
+    async fn meant_file(&self, call: &RestCall) -> Result<Option<Meant>> {
+        let (files, path) = (self.files(call), call.tree_path().unwrap_or_default());
+        if path.0.is_empty() || !self.cluster.has_tree() {
+            return Ok(None);
+        }
+        let Some(trail) = files.find(&path)? else { return Ok(None) };
+        let is_exact = trail.path() == path.to_string();
+        let whole = trail.nodes().enumerate().find(|(_, node)| is_exact && node.content.is_some());
+        let (depth, node) = whole.unwrap_or((path.0.len(), &trail.node));
+        let (name, cid) =
+            (TreePath(path.0[..depth].to_vec()).to_string(), files.content(node).await?.cid.to_string());
+        Ok(Some(Meant { name, cid, created: Timestamp::from_unix_nanos(node.created) }))
+    }
+
+    /// The newest top-level files, or matches at any depth, and how many there are.
+    async fn named_files(
+        &self,
+        call: &RestCall,
+        before: Option<Timestamp>,
+        limit: usize,
+    ) -> Result<NamedPage> {
+        let (files, mut page, mut newest) =
+            (self.files(call), NamedPage { count: 0, results: Vec::new() }, BTreeMap::new());
+        if !self.cluster.has_tree() || switch(call, "pins")? {
+            return Ok(page);
+        }
+        let mut all = shown(&files, &files.get(&TreePath::default())?.node, call.query.get("search"));
+        while let Some((path, node)) = all.next().await.transpose()? {
+            if before.is_none_or(|before| node.created < before.unix_nanos()) {
+                page.count += 1;
+                newest.insert((node.created, path), node);
+                if newest.len() > limit {
+                    newest.pop_first();
+                }
+            }
+        }
+        let files = &files;
+        let row = |((created, path), node): ((i64, String), Node)| async move {
+            let (cid, created) = (
+                node.cid().map(|cid| cid.to_string()).unwrap_or_default(),
+                Timestamp::from_unix_nanos(created),
+            );
+            files
+                .stand(&node)
+                .await
+                .map(|stand| named(raw::shown(&path), cid, Some(node.size), created, stand))
+        };
+        page.results =
+            futures::stream::iter(newest.into_iter().rev()).map(row).buffered(AT_ONCE).try_collect().await?;
+        Ok(page)
+    }
+
     pub(super) async fn names(&self, call: &RestCall) -> Result<Response> {
-        let search = call.query.get("search").map(str::to_lowercase);
+        let search = call.query.get("search").map(|search| composed(&search.to_lowercase()).into_owned());
         let [usual, most] = LIMITS;
         let limit = call.query.number("limit")?.unwrap_or(usual).clamp(1, most);
         let before = call.query.get("before").map(Timestamp::parse).transpose().context("before")?;
@@ -92,25 +161,36 @@ impl Rest {
             meta: BTreeMap::new(),
             standings: RequestStatus::ALL.iter().map(|(standing, _)| *standing).collect(),
             after: None,
+            files_of: None,
+            beside_files: !switch(call, "pins")?,
         };
         let (count, found) = self.listings.page(Part { cids: Vec::new(), wanted, before, limit }).await?;
         let contents: Vec<_> = found.iter().map(|found| (found.pin.cid, found.stand.copies > 0)).collect();
         let sizes = self.cluster.sizes_of(&contents).await;
         let row = |(FoundPin { pin, request, stand }, size)| {
-            let status = RequestStatus::ALL.iter().find(|(known, _)| *known == stand.standing);
-            Named {
-                name: request.name,
-                cid: pin.cid.to_string(),
-                size,
-                created: request.created,
-                copies: stand.copies,
-                wanted: stand.wanted,
-                status: status.map_or("", |(_, name)| *name).to_owned(),
-            }
+            named(request.name, pin.cid.to_string(), size, request.created, stand)
         };
-        let results = found.into_iter().zip(sizes).map(row).collect();
-        answer(&NamedPage { count, results })
+        let pins = NamedPage { count, results: found.into_iter().zip(sizes).map(row).collect() };
+        answer(&merged([self.named_files(call, before, limit).await?, pins], limit))
     }
+}
+
+fn named(name: String, cid: String, size: Option<u64>, created: Timestamp, stand: Stand) -> Named {
+    let status =
+        RequestStatus::ALL.iter().find(|(known, _)| *known == stand.standing).map_or("", |(_, name)| *name);
+    Named { name, cid, size, created, copies: stand.copies, wanted: stand.wanted, status: status.to_owned() }
+}
+
+/// One page from two. It ends where the first of them is cut off, so that the next page misses nothing.
+fn merged(pages: [NamedPage; 2], limit: usize) -> NamedPage {
+    let cut = pages.iter().filter(|page| page.count > page.results.len());
+    let end = cut.filter_map(|page| page.results.last()).map(|last| last.created).max();
+    let count = pages.iter().map(|page| page.count).sum();
+    let mut results: Vec<Named> = pages.into_iter().flat_map(|page| page.results).collect();
+    results.sort_by_key(|one| std::cmp::Reverse(one.created));
+    let end = end.max(results.get(limit - 1).map(|last| last.created));
+    results.retain(|one| Some(one.created) >= end);
+    NamedPage { count, results }
 }
 
 #[cfg(test)]

@@ -1,5 +1,6 @@
 //! Routes about pins: put, remove, list, status, sync, recover.
 
+use super::switch;
 use super::{answer, as_json, Rest, RestCall};
 use crate::api::lines::{append_pin, append_status, Holders};
 use crate::api::query::decode_cid;
@@ -9,8 +10,10 @@ use crate::http::stream::{ndjson, written, OnSuccess};
 use crate::http::Response;
 use crate::input::content::{ContentPath, Odd, Root};
 use crate::input::raw;
+use crate::runtime;
 use crate::state::{Pin, PinType};
 use crate::tracker::StatusFilter;
+use crate::types::GlobalPinInfo;
 use crate::types::{PinJson, PIN_TYPES};
 use cid::Cid;
 use futures::stream::{self, BoxStream};
@@ -36,12 +39,12 @@ impl Rest {
         answer(&posted(&pin, &options, call))
     }
 
-    pub(super) async fn unpin(&self, cid: &str) -> Result<Response> {
-        answer(&self.cluster.unpin(decode_cid(cid)?).await?.to_json())
+    pub(super) async fn unpin(&self, call: &RestCall) -> Result<Response> {
+        answer(&self.files(call).unpin(decode_cid(call.word(1))?).await?.to_json())
     }
 
     pub(super) async fn unpin_path(&self, call: &RestCall) -> Result<Response> {
-        answer(&self.cluster.unpin_path(&ipfs_path(call)?).await?.to_json())
+        answer(&self.files(call).unpin(self.cluster.resolve(&ipfs_path(call)?).await?).await?.to_json())
     }
 
     pub(super) async fn allocation(&self, cid: &str) -> Result<Response> {
@@ -50,9 +53,18 @@ impl Rest {
 
     pub(super) async fn allocations(&self, call: &RestCall) -> Result<Response> {
         let wanted = TypeFilter::parse(call.query.get("filter").unwrap_or_default())?;
+        let append = |buffer: &mut Vec<u8>, mut lines: Vec<u8>| {
+            buffer.append(&mut lines);
+            Ok(())
+        };
+        if switch(call, "tree")? {
+            let lines = runtime::unblocked(self.cluster.tree().export(call.viewer.clone()));
+            return written(lines, append, OnSuccess::EmptyTrailer).await.map(as_json);
+        }
+        let files = self.files(call);
         let pages = self.cluster.pages_of_pins(PINS_TOGETHER, move |page| {
             let (mut lines, mut holders) = (Vec::new(), Holders::default());
-            let mut wanted = page.iter().filter(|pin| wanted.matches(pin.kind));
+            let mut wanted = page.iter().filter(|pin| wanted.matches(pin.kind) && files.shows(pin));
             wanted.try_for_each(|pin| append_pin(&mut lines, pin, &mut holders))?;
             Ok(lines)
         });
@@ -60,10 +72,6 @@ impl Rest {
             let has_lines = page.as_ref().map_or(true, |lines| !lines.is_empty());
             std::future::ready(has_lines)
         });
-        let append = |buffer: &mut Vec<u8>, mut lines: Vec<u8>| {
-            buffer.append(&mut lines);
-            Ok(())
-        };
         written(pages.boxed(), append, OnSuccess::EmptyTrailer).await.map(as_json)
     }
 
@@ -88,9 +96,26 @@ impl Rest {
                 stream::iter(cids).map(status).buffered(STATUSES_AT_ONCE).boxed()
             }
         };
-        written(statuses, |buffer, info| append_status(buffer, &info), OnSuccess::EmptyTrailer)
-            .await
-            .map(as_json)
+        written(
+            self.visible(call, statuses),
+            |buffer, info| append_status(buffer, &info),
+            OnSuccess::EmptyTrailer,
+        )
+        .await
+        .map(as_json)
+    }
+
+    /// Without what is in other users' private folders.
+    fn visible(
+        &self,
+        call: &RestCall,
+        all: BoxStream<'static, Result<GlobalPinInfo>>,
+    ) -> BoxStream<'static, Result<GlobalPinInfo>> {
+        let files = self.files(call);
+        all.filter(move |info| {
+            std::future::ready(!info.as_ref().is_ok_and(|info| files.check_named(&info.cid).is_err()))
+        })
+        .boxed()
     }
 
     pub(super) async fn recover(&self, cid: &str, call: &RestCall) -> Result<Response> {
@@ -103,12 +128,12 @@ impl Rest {
 
     pub(super) async fn sync_all(&self, call: &RestCall) -> Result<Response> {
         let synced = self.cluster.sync_all(call.query.local()).await;
-        ndjson(synced, OnSuccess::EmptyTrailer).await.map(as_json)
+        ndjson(self.visible(call, synced), OnSuccess::EmptyTrailer).await.map(as_json)
     }
 
     pub(super) async fn recover_all(&self, call: &RestCall) -> Result<Response> {
         let recovered: BoxStream<'static, _> = self.cluster.recover_all(call.query.local()).await?;
-        ndjson(recovered, OnSuccess::EmptyTrailer).await.map(as_json)
+        ndjson(self.visible(call, recovered), OnSuccess::EmptyTrailer).await.map(as_json)
     }
 }
 

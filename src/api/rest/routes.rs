@@ -1,6 +1,7 @@
 //! The table of this API's routes. What `docs/api.md` says of them is made of it.
 
 use super::{answer, no_content, Rest};
+use crate::api::dav;
 use crate::api::page;
 use crate::http::routes::{routes, Routes};
 use std::sync::LazyLock;
@@ -13,7 +14,7 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, _| answer(&api.cluster.version());
         GET "/overview" Reader Pinfold AllPeers "Boards, content and what wants attention, as `pinfold overview` shows them.",
             |api, call| api.overview(&call).await;
-        GET "/events" Reader Pinfold Holders "Changes of pins and messages, as they happen, without an end.",
+        GET "/events" Reader Pinfold Holders "Changes of pins and messages, as they happen; `files=true` adds changes of files.",
             |api, call| api.events(&call).await;
 
         GET "/peers" Reader IpfsCluster AllPeers "The members, one per line.",
@@ -35,7 +36,7 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         POST "/secret" Owner Pinfold Holders "Changes the cluster secret.",
             |api, _| api.change_secret().await;
 
-        POST "/add" Owner IpfsCluster Holders "Adds and pins the files of a multipart form.",
+        POST "/add" Owner IpfsCluster Holders "Adds and pins the files of a multipart form; `into`, `taken` and `merge` put them into the file tree.",
             |api, call| api.add(call).await;
         OPTIONS "/uploads/" Anyone Pinfold Holders "Which parts of the tus protocol are supported.",
             |api, call| api.uploads("OPTIONS", call).await;
@@ -52,7 +53,7 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         DELETE "/uploads/ID" Owner Pinfold Holders "Cancels an upload.",
             |api, call| api.uploads("DELETE", call).await;
 
-        GET "/allocations" Reader IpfsCluster Holders "All pins, one per line.",
+        GET "/allocations" Reader IpfsCluster Holders "All pins, one per line; `tree=true` includes the file tree, as an export does.",
             |api, call| api.allocations(&call).await;
         GET "/allocations/CID" Reader IpfsCluster Holders "One pin.",
             |api, call| api.allocation(call.word(1)).await;
@@ -87,9 +88,9 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         POST "/pins/CID" Owner IpfsCluster Holders "Pins a CID.",
             |api, call| api.pin(call.word(1), &call).await;
         DELETE "/pins/CID" Owner IpfsCluster Holders "Unpins a CID.",
-            |api, call| api.unpin(call.word(1)).await;
+            |api, call| api.unpin(&call).await;
 
-        GET "/names" Reader Pinfold Holders "Pins by name, newest first: `search`, `limit`, `before`.",
+        GET "/names" Reader Pinfold Holders "Top-level files and pins by name, newest first: `search`, `limit`, `before`; `pins=true` for pins alone.",
             |api, call| api.names(&call).await;
         GET "/names/WORD/.." Reader Pinfold Holders "Pins that match a name, a path below one, or the start of a CID.",
             |api, call| api.meant(&call).await;
@@ -99,17 +100,65 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.bring_back(&call).await;
         DELETE "/versions/NAME/.." Owner Pinfold Holders "Drops an older version: `cid`.",
             |api, call| api.forget_version(&call).await;
+        GET "/files/../" Reader Pinfold Holders "A file, or a folder of the file tree: `format` (`stat`, `json`, `tar`, `preview`), `search`, `cid`.",
+            |api, call| api.read_file(&call).await;
+        POST "/files/PATH/.." Owner Pinfold Holders "Creates a folder (`parents`), or with JSON `move` or `copy` puts that path here; `taken` is `refuse`, `keep` or `replace`.",
+            |api, call| api.create_file(call).await;
+        PATCH "/files/../" Owner Pinfold Holders "Sets `copies`, `quota` or `access`; JSON. The last two are only for admins.",
+            |api, call| api.change_file(call).await;
+        DELETE "/files/PATH/.." Owner Pinfold Holders "Moves a file or folder to Removed.",
+            |api, call| api.remove_file(&call).await;
+        PUT "/previews/PATH/.." Owner Pinfold Holders "Attaches a picture of at most 128 KiB to a file.",
+            |api, call| api.put_preview(call).await;
+        GET "/removed" Reader Pinfold Holders "What was removed or replaced, newest first: `search`, `limit`.",
+            |api, call| api.removed(&call).await;
+        POST "/removed/empty" Owner Pinfold Holders "Deletes everything in Removed for good.",
+            |api, call| api.editing(&call).await?.forget(None).await.map(|()| no_content());
+        POST "/removed/ID" Owner Pinfold Holders "Restores something.",
+            |api, call| api.restore_removed(&call).await;
+        DELETE "/removed/ID" Owner Pinfold Holders "Deletes it for good.",
+            |api, call| api.forget_removed(&call).await;
+        POST "/rewind/../" Owner Pinfold Holders "Takes a folder back to the time `to`.",
+            |api, call| api.rewind(&call).await;
+        POST "/tree" Owner Pinfold Holders "Adds the files and folders of an export whose pins exist.",
+            |api, call| api.import_tree(call).await;
+        GET "/dav/../" Reader Pinfold Holders "WebDAV: reads a file.",
+            |api, call| api.drive("GET", call).await;
+        PROPFIND "/dav/../" Reader Pinfold Holders "WebDAV: lists a folder, or properties.",
+            |api, call| api.drive("PROPFIND", call).await;
+        PROPPATCH "/dav/../" Owner Pinfold Holders "WebDAV: sets properties.",
+            |api, call| api.drive("PROPPATCH", call).await;
+        PUT "/dav/../" Owner Pinfold Holders "WebDAV: writes a file.",
+            |api, call| api.drive("PUT", call).await;
+        MKCOL "/dav/../" Owner Pinfold Holders "WebDAV: creates a folder.",
+            |api, call| api.drive("MKCOL", call).await;
+        DELETE "/dav/../" Owner Pinfold Holders "WebDAV: moves something to Removed.",
+            |api, call| api.drive("DELETE", call).await;
+        COPY "/dav/../" Owner Pinfold Holders "WebDAV: copies.",
+            |api, call| api.drive("COPY", call).await;
+        MOVE "/dav/../" Owner Pinfold Holders "WebDAV: moves.",
+            |api, call| api.drive("MOVE", call).await;
+        LOCK "/dav/../" Owner Pinfold Holders "WebDAV: takes or refreshes a lock.",
+            |api, call| api.drive("LOCK", call).await;
+        UNLOCK "/dav/../" Owner Pinfold Holders "WebDAV: releases it.",
+            |api, call| api.drive("UNLOCK", call).await;
+        OPTIONS "/dav/../" Anyone Pinfold Holders "WebDAV: what the drive supports.",
+            |_, _| Ok(dav::options());
+        OPTIONS "/" Anyone Pinfold Holders "The same, for Windows Explorer.",
+            |_, _| Ok(dav::options());
+        PROPFIND "/" Reader Pinfold Holders "Leads Windows Explorer to `/dav`.",
+            |_, call| Ok(dav::of_server(call.header("depth") != Some("0")));
         GET "/ipfs/CID/.." Reader Pinfold Holders "Content: a file, a folder listing, or an archive.",
             |api, call| api.content(&call).await;
         POST "/ipfs/gc" Owner IpfsCluster Holders "Runs garbage collection on the IPFS nodes.",
             |api, call| answer(&api.cluster.gc(call.query.local()).await);
 
         GET "/links" Owner Pinfold Holders "The share links.",
-            |api, _| answer(&api.with_urls(api.cluster.given_links()?)?);
-        POST "/links" Owner Pinfold Holders "Creates a share link to a file or folder: `path`, `name`, `for`.",
+            |api, call| answer(&api.with_urls(api.files(&call).links().await?)?);
+        POST "/links" Owner Pinfold Holders "Creates a share link to a `file` of the tree (`follow`), or to the `path` of a pin (`name`); `for`.",
             |api, call| api.give_link(&call).await;
         DELETE "/links/ID" Owner Pinfold Holders "Revokes a share link.",
-            |api, call| api.take_back_link(call.word(1)).await;
+            |api, call| api.take_back_link(&call).await;
         GET "/shared/WORD/.." Linked Pinfold Holders "The content behind a share link.",
             |api, call| api.shared(call).await;
 
@@ -184,7 +233,7 @@ mod tests {
         for route in ROUTES.iter().filter(|route| route.who < Who::Owner) {
             let is_own_login = ["/token", "/session", "/users/NAME"].contains(&route.path);
             assert!(
-                is_own_login || ["GET", "OPTIONS"].contains(&route.method),
+                is_own_login || ["GET", "OPTIONS", "PROPFIND"].contains(&route.method),
                 "{} {}",
                 route.method,
                 route.path

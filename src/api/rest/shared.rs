@@ -4,28 +4,32 @@
 //! What there is to say instead is a page, too, for a browser. It must never: follow a path out of what the link shows, say
 //! whether there is anything else, or run what strangers wrote.
 
+use super::files::shown;
 use super::{Rest, RestCall};
 use crate::api::human;
 use crate::api::query::Query;
 use crate::api::serving::markup::escape;
 use crate::api::serving::page::{begin, is_wanted, message, END};
 use crate::api::serving::together;
+use crate::api::serving::{entries::listed, media, preview};
 use crate::error::{Error, Kind, Result};
 use crate::http::front::failure;
 use crate::http::{full, streamed, Response};
 use crate::input::content::ContentPath;
+use crate::input::path::TreePath;
 use crate::input::{percent, raw};
 use crate::ipfs::{unixfs, DirEntry, NodeKind};
+use crate::state::tree::{Lookup as _, Viewer};
 use bstr::BString;
-use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt};
 use hyper::header::{
     HeaderName, HeaderValue, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY,
 };
 
-/// A page of names needs nothing but its own style, a picture or a film only itself: the page in which a browser shows it is
+/// A page of names needs its style and the viewer, a picture or a film only itself: the page in which a browser shows it is
 /// bound by this, too.
-const POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; img-src 'self'; media-src 'self'; \
+const POLICY: &str =
+    "default-src 'none'; script-src 'self'; style-src 'unsafe-inline'; img-src 'self' data:; media-src 'self'; \
     base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
 const HTML: HeaderValue = HeaderValue::from_static("text/html; charset=utf-8");
 
@@ -60,11 +64,24 @@ impl Rest {
         let word = call.path.get(1).map_or("", String::as_str);
         // The same words for all reasons, so that nobody learns from them what there is.
         let over = || Error::not_found("this link is invalid or has expired");
-        let link = self.cluster.linked(word)?.ok_or_else(over)?;
+        let id = self.cluster.link_id(word)?.ok_or_else(over)?;
         let inside = call.path.get(2..).unwrap_or_default();
         if inside.iter().any(|name| ["", ".", ".."].contains(&name.as_str()) || name.contains(['/', '\0'])) {
             return Err(over());
         }
+        let (files, address) = (self.cluster.files(Viewer::Other), format!("/shared/{word}"));
+        if let Some(top) = files.linked(id)? {
+            let title = raw::shown(&top.node.name);
+            let node = self.cluster.tree().descend(top, &TreePath::of(inside)?)?.ok_or_else(over)?.node;
+            if !node.is_folder() || call.query.get("format").is_some() {
+                return self.download(&call, &files, &node).await;
+            }
+            let inside: Vec<BString> = inside.iter().map(|name| raw::bytes(name)).collect();
+            let entries =
+                shown(&files, &node, None).map(|found| found.map(|(name, node)| listed(&name, &node)));
+            return Ok(folder(&address, &title, &inside, entries.boxed()));
+        }
+        let link = self.cluster.linked(id)?.ok_or_else(over)?;
         let mut path = ContentPath::from(link.cid);
         path.names = link.path.split('/').filter(|name| !name.is_empty()).map(raw::bytes).collect();
         let title = path.names.last().map(|name| raw::shown(&raw::text(name)));
@@ -79,11 +96,10 @@ impl Rest {
         let (entry, entries) = unixfs::ls(blocks.clone(), cid).await?;
         let is_folder = entry.kind == NodeKind::Directory;
         if is_folder && call.query.get("format") != Some("tar") {
-            let entries = blocks.begin(entries).await?;
-            let page = folder(&format!("/shared/{word}"), &title, &inside, entries);
-            let mut response = Response::new(streamed(page, None));
-            response.headers_mut().insert(CONTENT_TYPE, HTML);
-            return Ok(response);
+            return Ok(folder(&address, &title, &inside, blocks.begin(entries).await?));
+        }
+        if call.query.get("format") == Some("preview") {
+            return preview::send(blocks, cid).await;
         }
         let download = is_folder || call.query.get("download") == Some("true");
         let (name, format) = if is_folder { (format!("{name}.tar"), "&format=tar") } else { (name, "") };
@@ -98,7 +114,7 @@ fn folder(
     title: &str,
     inside: &[BString],
     entries: BoxStream<'static, Result<DirEntry>>,
-) -> BoxStream<'static, Result<Bytes>> {
+) -> Response {
     let (mut here, mut name, mut way) = (link.to_owned(), title.to_owned(), String::new());
     for next in inside {
         way.push_str(&format!("<a href=\"{here}\">{}</a> / ", escape(&name)));
@@ -106,13 +122,16 @@ fn folder(
         name = next.to_string();
     }
     let head = format!(
-        "{}<header><h1>{way}{}</h1><a class=\"button\" href=\"{here}?format=tar\">Download all</a></header>\n<table>\n",
+        "{}<header><h1>{way}{}</h1><a class=\"button\" href=\"{here}?format=tar\">Download all</a></header>\n<main><ul class=\"tiles\">\n",
         begin(&name),
         escape(&name)
     );
     let rows = entries.map(move |entry| entry.map(|entry| row(&here, &entry)));
-    let tail = format!("</table>{END}");
-    together(stream::iter([Ok::<_, Error>(head)]).chain(rows).chain(stream::iter([Ok(tail)])))
+    let tail = format!("</ul></main><script src=\"/guest.js\" type=\"module\"></script>{END}");
+    let page = together(stream::iter([Ok::<_, Error>(head)]).chain(rows).chain(stream::iter([Ok(tail)])));
+    let mut response = Response::new(streamed(page, None));
+    response.headers_mut().insert(CONTENT_TYPE, HTML);
+    response
 }
 
 fn row(here: &str, entry: &DirEntry) -> String {
@@ -120,7 +139,14 @@ fn row(here: &str, entry: &DirEntry) -> String {
     let (name, slash) = (escape(&entry.name.to_string()), if is_folder { "/" } else { "" });
     let size = if is_folder { String::new() } else { human::bytes(entry.size) };
     let address = percent::encode(&entry.name);
-    format!("<tr><td><a href=\"{here}/{address}\">{name}{slash}</a></td><td>{size}</td></tr>\n")
+    let is_visual = media::by_name(&entry.name)
+        .is_some_and(|media| media.starts_with("image/") || media.starts_with("video/"));
+    let picture = match is_visual && !is_folder {
+        true => format!("<img src=\"{here}/{address}?format=preview\" alt=\"\" loading=\"lazy\">"),
+        false => String::new(),
+    };
+    let kind = if is_folder { "folder" } else { "file" };
+    format!("<li class=\"{kind}\"><a href=\"{here}/{address}\"><span class=\"face\">{picture}</span>{name}{slash}</a><small>{size}</small></li>\n")
 }
 
 #[cfg(test)]

@@ -101,7 +101,11 @@ impl Rest {
                 one_file(name, pieces)
             }
         };
-        let added = match self.cluster.add(options, parts).await {
+        let adding = async {
+            self.direct_upload(&call, &mut options).await?;
+            self.cluster.add(options, parts).await
+        };
+        let added = match adding.await {
             Ok(added) => added,
             Err(error) if matches!(error.kind(), Kind::Unavailable | Kind::NotLeader | Kind::Timeout) => {
                 return Ok(self.not_now(&error));

@@ -7,12 +7,18 @@
 //! | `DELETE /versions/NAME?cid=CID` | gives up that older version |
 //! | `GET /links`, `POST /links?path=CID/a/b&name=NAME&for=7d`, `DELETE /links/ID` | what is shown to whoever has the link |
 
+use super::switch;
 use super::{answer, no_content, Rest, RestCall};
 use crate::api::query::decode_cid;
+use crate::clock::Timestamp;
+use crate::cluster::Stand;
 use crate::error::{Context, Error, Result};
 use crate::http::Response;
 use crate::input::content::ContentPath;
+use crate::input::path::TreePath;
 use crate::input::value::duration;
+use crate::state::tree::Node;
+use crate::types::ContentVersion;
 use cid::Cid;
 use std::time::Duration;
 
@@ -35,35 +41,89 @@ impl RestCall {
 }
 
 impl Rest {
+    /// The versions of the file that a call names; none if the name is a pin's.
+    async fn file_versions(&self, call: &RestCall) -> Result<Vec<Node>> {
+        match call.tree_path() {
+            Ok(path) if self.cluster.has_tree() => self.files(call).versions(&path).await,
+            _ => Ok(Vec::new()),
+        }
+    }
+
+    /// The version of a file that a call names by its CID, an older one if there are two.
+    async fn file_version(&self, call: &RestCall) -> Result<Option<Node>> {
+        let (_, cid) = call.version()?;
+        if !self.cluster.has_tree() {
+            return Ok(None);
+        }
+        let (files, mut all) = (self.editing(call).await?, self.file_versions(call).await?);
+        all.sort_by_key(|node| node.origin.is_none());
+        for node in all {
+            if files.content(&node).await?.cid == cid {
+                return Ok(Some(node));
+            }
+        }
+        Ok(None)
+    }
+
     pub(super) async fn versions(&self, call: &RestCall) -> Result<Response> {
-        answer(&self.cluster.versions(&call.name()).await?)
+        let (files, mut all) = (self.files(call), Vec::new());
+        for node in self.file_versions(call).await? {
+            let Stand { copies, wanted, .. } = files.stand(&node).await?;
+            all.push(ContentVersion {
+                cid: files.content(&node).await?.cid.to_string(),
+                created: Timestamp::from_unix_nanos(node.created),
+                replaced: node.origin.as_ref().map(|origin| Timestamp::from_unix_nanos(origin.at)),
+                size: Some(node.size),
+                copies,
+                wanted,
+            });
+        }
+        if all.first().is_none_or(|newest| newest.replaced.is_some()) {
+            all.splice(..0, self.cluster.versions(&call.name()).await?);
+        }
+        answer(&all)
     }
 
     pub(super) async fn bring_back(&self, call: &RestCall) -> Result<Response> {
         let (name, cid) = call.version()?;
-        self.cluster.bring_back(&name, cid).await?;
+        match self.file_version(call).await? {
+            Some(node) if node.origin.is_none() => {}
+            Some(node) => self.files(call).revert(&call.tree_path()?, node.id).await?,
+            None => self.cluster.bring_back(&name, cid).await?,
+        }
         Ok(no_content())
     }
 
     pub(super) async fn forget_version(&self, call: &RestCall) -> Result<Response> {
         let (name, cid) = call.version()?;
-        self.cluster.forget_version(&name, cid).await?;
+        match self.file_version(call).await?.filter(|node| node.origin.is_some()) {
+            Some(node) => self.files(call).forget(Some(node.id)).await?,
+            None => self.cluster.forget_version(&name, cid).await?,
+        }
         Ok(no_content())
     }
 
     pub(super) async fn give_link(&self, call: &RestCall) -> Result<Response> {
-        let path = ContentPath::parse(needed(call, "path")?);
-        let path = path.map_err(|odd| Error::invalid(format!("error parsing path: {odd}")))?;
-        let life = call.query.get("for").map_or(Ok(LIFE), |text| duration(text).context("for"));
-        let name = call.query.get("name").unwrap_or_default().to_owned();
-        let link = self.cluster.give_link(&path, name, life?).await?;
+        let life = call.query.get("for").map_or(Ok(LIFE), |text| duration(text).context("for"))?;
+        let link = if let Some(file) = call.query.get("file") {
+            let files = self.editing(call).await?;
+            files.share(&files.get(&TreePath::parse(file)?)?, switch(call, "follow")?, life).await?
+        } else {
+            let path = ContentPath::parse(needed(call, "path")?);
+            let path = path.map_err(|odd| Error::invalid(format!("error parsing path: {odd}")))?;
+            if let Some(cid) = path.root_cid() {
+                self.files(call).check_pin(cid).await?;
+            }
+            self.cluster.give_link(&path, call.query.get("name").unwrap_or_default().to_owned(), life).await?
+        };
         answer(&self.with_urls(vec![link])?.first())
     }
 
-    pub(super) async fn take_back_link(&self, id: &str) -> Result<Response> {
+    pub(super) async fn take_back_link(&self, call: &RestCall) -> Result<Response> {
+        let id = call.word(1);
         let parsed = u64::from_str_radix(id, 16);
         let id = parsed.map_err(|_| Error::invalid(format!("\"{id}\" is not a link id")))?;
-        self.cluster.take_back_link(id).await?;
+        self.files(call).unshare(id).await?;
         Ok(no_content())
     }
 }

@@ -5,6 +5,7 @@
 //! | `blocks` | the blocks of an answer, within a limit of time |
 //! | `conditions` | ETags, `If-…` and `Range` |
 //! | `file` | a file's bytes, all or some |
+//! | `entries`, `preview` | entries of the file tree; small pictures of photos |
 //! | `media`, `name` | what a file is, and what a download is called |
 //! | `form` | the form in which content is wanted |
 //! | `car`, `tar`, `walk` | archives, and the walk through a DAG that makes them |
@@ -17,12 +18,14 @@
 pub(super) mod blocks;
 pub(super) mod car;
 pub(super) mod conditions;
+pub(super) mod entries;
 pub(super) mod file;
 pub(super) mod form;
 pub(super) mod markup;
 pub(super) mod media;
 pub(super) mod name;
 pub(super) mod page;
+pub(super) mod preview;
 pub(super) mod tar;
 pub(super) mod walk;
 

@@ -1,12 +1,17 @@
 //! Pages that are made here, for people who have no more than an address: folders, and what there is to say instead.
 //!
-//! Names are written by strangers: they stand escaped in text and in addresses, and the pages run nothing. All look like the
+//! Names are written by strangers: they stand escaped in text and in addresses, and never run. All look like the
 //! page of the boards, whose colours they share.
 
 use super::markup::escape;
 use hyper::header::{HeaderMap, ACCEPT};
 
-const STYLE: &str = concat!(include_str!("colours.css"), include_str!("page.css"));
+const STYLE: &str = concat!(
+    include_str!("colours.css"),
+    include_str!("page.css"),
+    include_str!("tiles.css"),
+    include_str!("viewer.css")
+);
 pub(in crate::api) const END: &str = "</body></html>\n";
 
 /// Whether the client is a browser that shows what it gets to somebody.

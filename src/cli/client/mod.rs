@@ -336,7 +336,7 @@ impl Query {
         self.0.push(if self.0.is_empty() { '?' } else { '&' });
         self.0.push_str(&percent::encode(key.as_bytes()));
         self.0.push('=');
-        self.0.push_str(&percent::encode(value.as_bytes()));
+        self.0.push_str(&percent::encode(&crate::input::raw::bytes(value)));
     }
 
     /// Adds `key=true` if `on`.

@@ -13,6 +13,7 @@ pub(super) fn action(values: Values, entries: &[Entry]) -> Option<String> {
         Values::List(words) => format!("list {}", words.join(" ")),
         Values::File => "file".into(),
         Values::Folder => "folder".into(),
+        Values::Path => "path".into(),
         Values::Peer => "peer".into(),
         Values::Peers => "peers".into(),
         Values::Commands => format!("words {}", commands(entries)),

@@ -68,6 +68,12 @@ const ENGINE: &str = r#"# The peers, as the peer of this machine knows them; not
         compopt -o filenames 2>/dev/null
         mapfile -t COMPREPLY < <(compgen -d -- "$cur")
         return ;;
+    path)
+        compopt -o filenames 2>/dev/null
+        words=${cur#[\"\']}
+        mapfile -t COMPREPLY < <(command @NAME@ --timeout 1 ls --complete -- "${words//\\/}" 2>/dev/null)
+        if [[ ${COMPREPLY[0]-} == */ ]]; then compopt -o nospace 2>/dev/null; fi
+        return ;;
     peer | peers) words=$(@FUNCTION@_peers) ;;
     esac
     case "$action:$cur" in list:*,* | peers:*,*) before=${cur%,*}, ;; esac

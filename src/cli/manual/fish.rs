@@ -86,6 +86,7 @@ fn offer(values: Values, function: &str, entries: &[Entry], files: &str, only: &
         Values::Folder => format!("{only} -a '(__fish_complete_directories (commandline -ct))'"),
         Values::Words(words) => format!("{only} -a '{}'", words.join(" ")),
         Values::List(words) => format!("{only} -a '(__fish_append , {})'", words.join(" ")),
+        Values::Path => format!("{only} -a '({function}_paths)'"),
         Values::Peer => format!("{only} -a '({function}_peers)'"),
         Values::Peers => format!("{only} -a '(__fish_append , ({function}_peers))'"),
         Values::Commands => format!("{only} -a '{}'", commands(entries)),
@@ -124,6 +125,11 @@ end
 # Whether the commands before the cursor are $argv[1].
 function @FUNCTION@_at
     test "$(@FUNCTION@_path)" = "$argv[1]"
+end
+
+# The paths of the file tree that continue what was typed.
+function @FUNCTION@_paths
+    command @NAME@ --timeout 1 ls --complete -- (commandline -ct | string unescape) 2>/dev/null
 end
 
 # The peers, as the peer of this machine knows them; nothing when it does not answer at once.

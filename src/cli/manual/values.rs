@@ -17,6 +17,8 @@ pub(in crate::cli) enum Values {
     /// A file or folder.
     File,
     Folder,
+    /// A path in the cluster's file tree.
+    Path,
     /// A peer of the cluster, as the local peer knows them.
     Peer,
     /// Some peers, by comma.
@@ -56,6 +58,8 @@ const OF_FLAGS: &[(&str, &str, Values)] = &[
     ("swarm-key", "FILE", Values::File),
     ("file", "FILE", Values::File),
     ("managed", "FILE", Values::File),
+    ("into", "PATH", Values::Path),
+    ("others", "RIGHT", Values::Words(&["none", "read", "write"])),
     ("output", "PATH", Values::File),
     ("allocations", "PEERS", Values::Peers),
     ("format", "FORMAT", Values::Words(&["unixfs", "car"])),
@@ -103,7 +107,11 @@ mod tests {
                 let flag = shown.flag;
                 let offered = of_flag(flag);
                 if matches!(flag.value, Some("FILE" | "FOLDER" | "PATH")) {
-                    assert!(matches!(offered, Values::File | Values::Folder), "--{}", flag.long);
+                    assert!(
+                        matches!(offered, Values::File | Values::Folder | Values::Path),
+                        "--{}",
+                        flag.long
+                    );
                 }
                 if let Values::Words(words) | Values::List(words) = offered {
                     // The default is one of them.

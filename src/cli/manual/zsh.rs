@@ -73,6 +73,10 @@ const ENGINE: &str = r#"# The peers, as the peer of this machine knows them; not
   case $action in
   file) _files ; return ;;
   folder) _files -/ ; return ;;
+  path)
+    given=(${(f)"$(command @NAME@ --timeout 1 ls --complete -- "${(Q)PREFIX}" 2>/dev/null)"})
+    compadd -S '' -- ${(M)given:#*/}
+    given=(${given:#*/}) ;;
   peer | peers) given=(${(f)"$(@FUNCTION@_peers)"}) ;;
   esac
   case $action in

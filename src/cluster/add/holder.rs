@@ -65,14 +65,14 @@ pub(super) enum Kept {
 }
 
 /// An upload whose pins are being committed. Dropped before they all are, nobody may know whether one is.
-pub(super) struct Committing {
+pub(in crate::cluster) struct Committing {
     pub(super) cluster: Cluster,
     pub(super) kept: Vec<Kept>,
 }
 
 impl Committing {
     /// Everything that was to be pinned is.
-    pub(super) fn done(mut self) {
+    pub(in crate::cluster) fn done(mut self) {
         let applied = self.cluster.inner.state.applied().index;
         for kept in self.kept.drain(..) {
             if let Kept::There(holder) = kept {

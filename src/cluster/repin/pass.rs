@@ -456,7 +456,10 @@ impl Cluster {
     }
 
     /// What these peers have of these pins, at most [`PAGE`] each.
-    pub(super) async fn held_by(&self, asked: BTreeMap<PeerId, Vec<Cid>>) -> HashMap<(PeerId, Cid), Held> {
+    pub(in crate::cluster) async fn held_by(
+        &self,
+        asked: BTreeMap<PeerId, Vec<Cid>>,
+    ) -> HashMap<(PeerId, Cid), Held> {
         let asked = asked.into_iter().map(|(peer, cids)| async move {
             let keys: Vec<Vec<u8>> = cids.iter().map(Cid::to_bytes).collect();
             let answer = self.inner.rpc.ask(peer, &HELD, &keys).await;

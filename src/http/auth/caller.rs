@@ -58,6 +58,14 @@ impl Caller {
         self.account()?.user.as_ref()
     }
 
+    /// The folded name of the cluster's user for whom they act.
+    pub fn acts_for(&self) -> Option<String> {
+        match &self.proof {
+            Proof::Named(token) => token.user.as_ref().map(|(user, _)| user.clone()),
+            _ => self.user().map(|user| fold(&user.name)),
+        }
+    }
+
     pub fn is_named_token(&self) -> bool {
         self.account().is_none()
     }

@@ -9,7 +9,9 @@ use crate::ipfs::IpfsPin;
 use crate::store::crc32c;
 use crate::types::PinMode;
 use cid::Cid;
+use parking_lot::Mutex;
 use std::ops::Bound;
+use std::sync::{Arc, OnceLock};
 
 /// Version of a pin's record up to pinfold 0.2: version, mode.
 const PLAIN: u8 = 1;
@@ -21,11 +23,20 @@ const SUMMED: u8 = 2;
 #[derive(Clone)]
 pub(super) struct Pins {
     tables: Tables,
+    waiting: Arc<Mutex<Group>>,
+    writing: Arc<Mutex<()>>,
+}
+
+/// Pins that share a commit, because they arrived during the previous one.
+#[derive(Default)]
+struct Group {
+    rows: Vec<(Vec<u8>, PinMode)>,
+    result: Arc<OnceLock<Result<()>>>,
 }
 
 impl Pins {
     pub(super) fn new(tables: Tables) -> Self {
-        Pins { tables }
+        Pins { tables, waiting: Arc::default(), writing: Arc::default() }
     }
 
     pub(super) fn get(&self, cid: &Cid) -> Result<IpfsPin> {
@@ -40,8 +51,19 @@ impl Pins {
 
     /// Pins; the last mode given is the mode.
     pub(super) fn set(&self, cid: &Cid, mode: PinMode) -> Result<()> {
-        let value = record(&cid.to_bytes(), mode);
-        self.tables.change("writing a pin", |tables, txn| tables.pins.put(txn, &cid.to_bytes(), &value))
+        let result = {
+            let mut group = self.waiting.lock();
+            group.rows.push((cid.to_bytes(), mode));
+            group.result.clone()
+        };
+        let commit = || {
+            let _turn = self.writing.lock();
+            let rows = std::mem::take(&mut *self.waiting.lock()).rows;
+            self.tables.change("writing a pin", |tables, txn| {
+                rows.iter().try_for_each(|(key, mode)| tables.pins.put(txn, key, &record(key, *mode)))
+            })
+        };
+        result.get_or_init(commit).clone()
     }
 
     /// Unpins; nothing is written when there was no pin.

@@ -13,6 +13,7 @@
 //! | `chunk`, `import`, `layout` | where content is cut; bytes to leaves; leaves to a tree |
 //! | `entries`, `directory`, `hamt` | what lies in a folder; entries to a folder; big folders to shards |
 //! | `cat`, `read` | a tree to bytes in order; paths, listings |
+//! | `stamp` | another mode or time for an existing file |
 //! | `links` | what a block of any known codec links to: what a pin must hold |
 //!
 //! The room must never: trust a size, a depth or a name that comes from a block; hold more than a bounded window of
@@ -31,6 +32,7 @@ pub mod node;
 mod options;
 pub(in crate::ipfs) mod proto;
 mod read;
+mod stamp;
 #[cfg(test)]
 mod tests;
 
@@ -49,6 +51,7 @@ pub use links::{links_of, may_link};
 pub use node::{size, Attributes};
 pub use options::{ImportOptions, ImportWish, Layout, Sharding};
 pub use read::{child, describe, links, ls, resolve, Node};
+pub use stamp::restamp;
 
 /// Where the importer puts blocks, in DAG order (children before parents). Waiting here is the back-pressure.
 #[async_trait]

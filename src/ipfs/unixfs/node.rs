@@ -6,6 +6,7 @@
 
 use super::hash::{cid_len, varint_len, DAG_PB};
 use super::proto::{put_bytes, put_bytes_head, put_fixed, put_number, Fields, Value};
+use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use bstr::BString;
 use bytes::Bytes;
@@ -164,6 +165,17 @@ pub struct Attributes {
 }
 
 impl Attributes {
+    /// Only a time, given in nanoseconds since 1970.
+    pub fn at(nanos: i64) -> Attributes {
+        let time = Timestamp::from_unix_nanos(nanos);
+        Attributes { mode: None, mtime: Some((time.secs, time.nanos)) }
+    }
+
+    /// The time in nanoseconds since 1970.
+    pub fn nanos(&self) -> Option<i64> {
+        self.mtime.map(|(secs, nanos)| Timestamp { secs, nanos }.unix_nanos())
+    }
+
     /// Whether there are none.
     pub fn is_empty(&self) -> bool {
         self.mode.is_none() && self.mtime.is_none()

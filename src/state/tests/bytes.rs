@@ -22,7 +22,11 @@ fn every_command() -> Vec<Command> {
         Command::Trust(Trust::MembershipKey([3; 32])),
         Command::Trust(Trust::ContentKey([4; 32])),
     ];
-    commands().into_iter().chain(others).chain(roster_changes()).collect()
+    commands().into_iter().chain(others).chain(roster_changes()).chain([tree_change()]).collect()
+}
+
+fn tree_change() -> Command {
+    Command::Tree(crate::state::tree::tests::every_kind())
 }
 
 fn roster_changes() -> impl Iterator<Item = Command> {
@@ -66,6 +70,8 @@ fn every_row() -> Vec<(Table, Vec<u8>, Vec<u8>)> {
         machine.apply_entry(at(index), &change.encode()).expect("the disk works").0.expect("applied");
     }
     all.extend(rows(Table::Meta).filter(|(_, key, _)| key == b"roster"));
+    machine.apply_entry(at(50), &tree_change().encode()).expect("the disk works").0.expect("applied");
+    all.extend(rows(Table::Meta).filter(|(_, key, _)| key.starts_with(b"t/")));
     all
 }
 

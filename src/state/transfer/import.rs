@@ -13,6 +13,7 @@ use crate::error::{Context as _, Error, Result};
 use crate::input::content::must_be_content;
 use crate::input::json;
 use crate::input::pins::{folded, Entry, List, Listed};
+use crate::state::tree::transfer::records_in;
 use crate::state::Pin;
 use crate::types::{PinJson, PinRequestJson, PIN_TYPES};
 use bytes::Bytes;
@@ -21,6 +22,8 @@ use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Read;
+use std::io::Write as _;
+use tempfile::SpooledTempFile;
 
 /// Faults that are told one by one; more are counted.
 pub const MAX_FAULTS: usize = 100;
@@ -96,6 +99,7 @@ pub fn import<R: Read>(reader: R, options: ImportOptions) -> Import<R> {
         number: 0,
         done: false,
         report: Report::default(),
+        tree: None,
     }
 }
 
@@ -113,6 +117,8 @@ pub struct Import<R: Read> {
     number: u64,
     done: bool,
     report: Report,
+    /// Gets the records of the file tree, a line each.
+    pub tree: Option<SpooledTempFile>,
 }
 
 impl<R: Read> Iterator for Import<R> {
@@ -211,6 +217,13 @@ impl<R: Read> Import<R> {
             }
             Entry::Pin { pin, .. } => listed(pin)?,
             Entry::Object { key, bytes, .. } => {
+                if let Some(spool) = &mut self.tree {
+                    for record in records_in(&bytes)? {
+                        spool
+                            .write_all(&crate::types::json::to_vec(&record)?)
+                            .context("keeping the file tree in a temporary file")?;
+                    }
+                }
                 let unknown = &mut self.report.unknown_fields;
                 fields_of(key, &bytes, |name| {
                     let name: String = name.chars().take(MAX_FIELD).collect();
@@ -343,7 +356,7 @@ const FIELDS: [&str; 20] = [
     "onlyrequested",
 ];
 /// Fields that say nothing about the pin as it is kept.
-const IGNORED: [&str; 1] = ["userallocations"];
+const IGNORED: [&str; 2] = ["userallocations", "tree"];
 
 /// The fields of every version; all but the CID may be missing or `null`.
 #[derive(Deserialize)]

@@ -243,6 +243,7 @@ macro_rules! guides {
 guides! {
     first_cluster: "first-cluster.md" on 1;
     three_boards: "three-boards.md" on 3;
+    files: "files.md" on 1;
     gateway: "gateway.md" on 1;
     pinning_service: "pinning-service.md" on 1;
     monitoring: "monitoring.md" on 1;

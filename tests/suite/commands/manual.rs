@@ -298,7 +298,7 @@ const EXACT: &[(&str, &str)] = &[
     ("pinfold completion ", "bash zsh fish"),
     ("pinfold man i", "ipfs-cluster-service.1 ipfs-cluster-ctl.1"),
     ("pinfold pin add --wait-limit ", ""),
-    ("pinfold help re", "rebalance recover restore"),
+    ("pinfold help re", "rebalance recover removed restore rewind"),
     ("pinfold state check ", "folder"),
     ("pinfold -c ", "folder"),
     ("pinfold state export --file so", "some file"),

@@ -249,8 +249,7 @@ fn the_ipfs_command_says_the_same_with_pinfold_and_with_kubo() {
 
     // What the node does not do says so, and what to do instead.
     for args in [
-        &["files", "ls"][..],
-        &["name", "resolve", "/ipns/example.com"],
+        &["name", "resolve", "/ipns/example.com"][..],
         &["routing", "findprovs", HELLO],
         &["pubsub", "ls"],
         &["shutdown"],

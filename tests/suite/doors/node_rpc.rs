@@ -209,7 +209,7 @@ fn a_part_of_an_archive_is_kept_without_a_pin() {
     assert!(cluster.peers[0].pinned_cids().is_empty());
     assert!(import("local-only=true&pin-roots=true").text().contains("please drop one of them"));
     // What is not offered says so.
-    for call in ["cid/format", "multibase/list", "provide/stat", "files/stat?arg=/photos"] {
+    for call in ["cid/format", "multibase/list", "provide/stat"] {
         let refused = post(to, call);
         assert_eq!((refused.status, refused.text().contains(" offer")), (500, true), "{call}");
     }

@@ -155,6 +155,7 @@ fn first_evening(boards: &Boards, with_authority: bool) {
         browser.run("document.querySelector('details').open = true");
         picture("sign-in");
         browser.sign_in("Ann", PASSWORD);
+        browser.click("Boards");
         shows("Full access");
         browser.click("Add a user");
         browser.choose("#form [name=name]", "bob<i>");
@@ -171,6 +172,7 @@ fn first_evening(boards: &Boards, with_authority: bool) {
 
         browser.sign_in("bob<i>", "rain and wind");
         shows("boards up");
+        browser.click("Files");
         browser.choose("#files", boards.home(LAPTOP).join("letter.txt").to_str().expect("UTF-8"));
         browser.wait("document.getElementById('names').innerText.includes('letter.txt')");
         println!("from `pinfold open` to the second user's upload: {:.1?}", began.elapsed());

@@ -147,7 +147,10 @@ fn everybody_may_do_what_the_table_says_and_nothing_else() {
         }
         for api in ["restapi", "pinsvcapi"] {
             config["api"][api]["cors_allowed_origins"] = json!(["*", FRIEND]);
-            config["api"][api]["cors_allowed_methods"] = json!(["GET", "POST", "PATCH", "DELETE"]);
+            config["api"][api]["cors_allowed_methods"] =
+                "GET POST PATCH DELETE PUT PROPFIND PROPPATCH MKCOL COPY MOVE LOCK UNLOCK"
+                    .split(' ')
+                    .collect();
         }
         config["observations"]["metrics"]["basic_auth_credentials"] = users;
         config["api"]["restapi"]["read_only_users"] = json!(["ada"]);

@@ -40,10 +40,11 @@ fn a_person_adds_finds_sees_and_removes_files() {
     browser.click("Close");
 
     browser.click("holiday");
-    browser.click("2024/");
+    browser.click("2024");
     browser.click("beach.txt");
     browser.wait("document.querySelector('#shown pre')?.textContent === 'sand between the toes\\n'");
     browser.click("Close");
+    browser.click("Files");
     browser.click(hostile);
     browser.wait("document.querySelector('#shown pre')?.textContent.startsWith('<script>')");
     browser.click("Close");
@@ -55,11 +56,20 @@ fn a_person_adds_finds_sees_and_removes_files() {
     browser.click("What to do with holiday");
     browser.click("Remove");
     browser.wait("document.body.innerText.includes('holiday was removed')");
-    assert_eq!(peer.pinned_cids().len(), before.len() - 1);
+    browser.wait("!document.querySelector('#names li')");
     browser.click("Undo");
-    browser.wait("document.querySelector('#names button.name')?.textContent === 'holiday'");
+    browser.wait("document.querySelector('#names .name')?.textContent === 'holiday'");
     assert_eq!(peer.pinned_cids(), before);
+
+    peer.json("POST", &format!("/pins/{}?name=label&meta-who=bob", support::cluster::cid_of(1)));
+    browser.visit(&format!("{}/?again", peer.url()));
+    ["Pins", "What to do with label", "Remove", "Unpin"].iter().for_each(|label| browser.click(label));
+    browser.wait("document.body.innerText.includes('label was removed')");
+    assert_eq!(peer.pinned_cids(), before);
+    browser.click("Undo");
+    browser.wait("document.querySelector('#pins button.name')?.textContent === 'label'");
     let pins = peer.lines("/allocations");
+    assert!(pins.iter().any(|pin| pin["metadata"]["who"] == "bob"));
     let holiday = pins.iter().find(|pin| pin["name"] == "holiday").expect("it is back");
     assert_eq!(holiday["metadata"]["who"], "ann", "with all that it had");
 }
@@ -89,6 +99,9 @@ fn a_guest_sees_and_hears_what_a_link_shows() {
 
     browser.visit(&address);
     browser.wait("[...document.links].some((one) => one.textContent === 'song.wav')");
+    browser.click("point.png");
+    browser.click("Next");
+    browser.wait("document.querySelector('#shown audio')?.duration === 1");
     browser.visit(&format!("{address}/song.wav"));
     browser.wait("document.querySelector('video, audio')?.duration === 1");
     browser.visit(&format!("{address}/point.png"));
@@ -135,6 +148,7 @@ fn a_person_invites_empties_and_removes_boards() {
     ok(cluster.peers[0].ctl(&["add", "--rmin", "1", "--rmax", "1", "--allocations", &second, file]));
     let boards = |n: usize| format!("document.querySelectorAll('#boards > li').length === {n}");
     browser.visit(&cluster.peers[0].url());
+    browser.click("Boards");
     browser.wait(&boards(2));
 
     browser.click("Invite a board");
@@ -232,12 +246,16 @@ fn who_may_only_look_is_offered_nothing_else() {
     ok(cluster.peers[0].ctl(&["add", file.to_str().expect("UTF-8")]));
     browser.visit(&cluster.peers[0].url());
     let offered = "[...document.querySelectorAll('main button, main .button')].filter((one) => one.checkVisibility()).map((one) => one.textContent)";
-    browser.wait(&format!("{offered}.includes('Invite a board') && {offered}.includes('letter.txt')"));
+    browser.wait(&format!("{offered}.includes('New folder') && {offered}.includes('letter.txt')"));
     browser.run(
         "const ask = fetch; window.fetch = async (path, how) => { const answer = await ask(path, how); \
          return path === 'overview' ? Response.json({ ...await answer.json(), read_only: true }) : answer; }; \
          document.dispatchEvent(new Event('visibilitychange'))",
     );
     browser.wait("document.querySelector('header').innerText.includes('You may look')");
-    assert_eq!(browser.run(&format!("return {offered}")), serde_json::json!(["letter.txt"]));
+    browser.click("What to do with letter.txt");
+    let reading = ["List", "\u{2026}", "letter.txt", "\u{2026}", "Download", "Versions"];
+    assert_eq!(browser.run(&format!("return {offered}")), serde_json::json!(reading));
+    browser.click("Boards");
+    browser.wait(&format!("{offered}.length === 0"));
 }

@@ -117,7 +117,7 @@ fn an_upload_whose_connection_is_cut_goes_on_where_it_was() {
     wire.allow(30 << 20);
     browser.choose("#files", &path);
     wait_for("the cut", PATIENCE, || if wire.is_cut() { Ok(()) } else { Err("it still goes on".into()) });
-    browser.wait(&format!("{SAID}.includes('waits, and goes on by itself')"));
+    browser.wait(&format!("{SAID}.includes('Waiting to continue')"));
     browser.picture("upload-waits");
     wire.allow(i64::MAX);
     // Whoever looks at the page again need not wait.
@@ -138,7 +138,7 @@ fn what_a_restarted_board_forgot_begins_anew_and_what_is_gone_is_told() {
     browser.wait("document.getElementById('summary').textContent.includes('1 of 1 boards up')");
     wire.allow(20 << 20);
     browser.choose("#files", &path);
-    browser.wait(&format!("{SAID}.includes('waits, and goes on by itself')"));
+    browser.wait(&format!("{SAID}.includes('Waiting to continue')"));
     cluster.peers[0].kill();
     cluster.peers[0].start(&["daemon"]);
     wire.allow(i64::MAX);
@@ -149,7 +149,7 @@ fn what_a_restarted_board_forgot_begins_anew_and_what_is_gone_is_told() {
         let (path, _) = file(&folder, name, 24 << 20);
         wire.allow(20 << 20);
         browser.choose("#files", &path);
-        browser.wait(&format!("{SAID}.includes('waits, and goes on by itself')"));
+        browser.wait(&format!("{SAID}.includes('Waiting to continue')"));
         if gone {
             std::fs::remove_file(&path).expect("removed");
             wire.allow(i64::MAX);
@@ -157,7 +157,7 @@ fn what_a_restarted_board_forgot_begins_anew_and_what_is_gone_is_told() {
             browser.picture("upload-gone");
             browser.click("Dismiss");
         } else {
-            browser.click("Give up");
+            browser.click("Stop");
             wire.allow(i64::MAX);
         }
         browser.wait(&format!("{SAID} === ''"));
@@ -199,14 +199,9 @@ fn a_file_never_replaces_another_one_unasked() {
     let choose = |photos: std::ops::Range<usize>| {
         browser.choose("#files", &photos.map(photo).collect::<Vec<_>>().join("\n"));
     };
-    let names = || {
-        let mut names: Vec<String> =
-            peer.lines("/allocations").iter().map(|pin| pin["name"].to_string()).collect();
-        names.sort();
-        names
-    };
+    let names = || peer.names("");
     let kept = |count: usize| {
-        wait_for(&format!("{count} photos"), PATIENCE, || match names() {
+        wait_for(&format!("{count} photos"), PATIENCE, || match peer.pinned_cids() {
             all if all.len() == count => Ok(()),
             all => Err(format!("{all:?}")),
         });
@@ -218,13 +213,14 @@ fn a_file_never_replaces_another_one_unasked() {
 
     choose(0..13);
     kept(13);
-    let numbered = (2..=13).map(|n| format!("\"image ({n}).jpeg\"")).chain(["\"image.jpeg\"".to_owned()]);
+    let numbered = (2..=13).map(|n| format!("image ({n}).jpeg")).chain(["image.jpeg".to_owned()]);
     assert_eq!(
         names().into_iter().collect::<BTreeSet<_>>(),
         numbered.collect(),
         "each has a name of its own"
     );
 
+    let first = peer.read("image.jpeg");
     choose(13..14);
     asked(&browser);
     browser.picture("taken");
@@ -240,8 +236,8 @@ fn a_file_never_replaces_another_one_unasked() {
         }
         kept(photo);
     }
-    assert!(names().contains(&"\"image (15).jpeg\"".to_owned()), "{:?}", names());
-    assert_eq!(ok(peer.ctl(&["cat", "image.jpeg"])), "photo 0");
+    assert!(names().contains(&"image (15).jpeg".to_owned()), "{:?}", names());
+    assert_eq!(ok(peer.ctl(&["cat", "image.jpeg"])), first);
 
     let other = folder.path().join("other.txt");
     std::fs::write(&other, "other").expect("a file");

@@ -54,7 +54,7 @@ fn a_person_goes_back_to_an_older_version_and_shows_it_to_others() {
     shows("one");
 
     browser.click(&format!("What to do with {name}"));
-    browser.click("Show to others");
+    browser.click("Share");
     browser.click("Make a link");
     let link = browser.wait("document.querySelector('#question .command code')?.textContent");
     browser.picture("links");
@@ -62,12 +62,8 @@ fn a_person_goes_back_to_an_older_version_and_shows_it_to_others() {
     browser.wait("document.body.innerText.trim() === 'one'");
 
     browser.visit(&format!("{}/", peer.url()));
-    browser.click(&format!("What to do with {name}"));
-    browser.click("Show to others");
-    browser.run("[...document.querySelectorAll('#question button')].find((b) => b.textContent === 'Take back')?.click()");
-    browser.wait(
-        "[...document.querySelectorAll('#question button')].find((b) => b.textContent === 'Take back')?.click(), \
-         document.querySelectorAll('#question .command').length === 0",
-    );
+    browser.click("Shared");
+    browser.click("Revoke");
+    browser.wait("document.getElementById('links').innerText.includes('Nothing is shared')");
     assert!(ok(peer.ctl(&["share", "ls"])).is_empty());
 }

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use support::dice::Dice;
-use support::history::{from_nowhere, Load, Register, Wish};
+use support::history::{content_of, from_nowhere, Load, Register, Wish};
 use support::linear::{check, explain, Name, Verdict};
 use support::nemesis::{deck, Arena, Fault, RECOVERY};
 use support::wait_for;
@@ -59,18 +59,25 @@ fn pins(arena: &Arena, peer: usize) -> BTreeMap<String, String> {
     arena.lines(peer, "/allocations").iter().map(|p| (text(&p["cid"]), text(&p["name"]))).collect()
 }
 
-/// The same pins at every peer, and what no doubt can be had about is as it was acknowledged.
+/// The same with its files: content by name.
+fn values(arena: &Arena, peer: usize) -> BTreeMap<String, String> {
+    let files = arena.lines(peer, "/files")[0]["entries"].take();
+    let file = |file: &serde_json::Value| Some((file["name"].as_str()?.to_owned(), content_of(file)?));
+    files.as_array().expect("entries").iter().filter_map(file).chain(pins(arena, peer)).collect()
+}
+
+/// The same pins and files at every peer, and what no doubt can be had about is as it was acknowledged.
 fn compare(arena: &Arena, registers: &[Arc<Register>]) -> usize {
     let first = wait_for("the same applied entry everywhere", RECOVERY, || {
         let applied = |p| arena.health(p).and_then(|h| h["applied"].as_u64());
         let all: Vec<_> = (0..arena.peers.len()).map(applied).collect();
         all.windows(2)
             .all(|w| w[0].is_some() && w[0] == w[1])
-            .then(|| pins(arena, 0))
+            .then(|| values(arena, 0))
             .ok_or(format!("{all:?}"))
     });
     for peer in 1..arena.peers.len() {
-        assert_eq!(pins(arena, peer), first, "p{} and p1 differ", peer + 1);
+        assert_eq!(values(arena, peer), first, "p{} and p1 differ", peer + 1);
     }
     let mut clear = 0;
     for register in registers {

@@ -206,6 +206,7 @@ impl Stage {
                 Event::Unpinned(pin) => format!("event: unpinned {}", self.show(&pin)),
                 Event::Expired(pin) => format!("event: expired {}", self.show(&pin)),
                 Event::MembersChanged => "event: members changed".into(),
+                Event::File(file) => format!("event: {} {}", file.change, file.path),
                 Event::TrustChanged => "event: who may come in changed".into(),
                 Event::Replaced => "event: replaced".into(),
             };

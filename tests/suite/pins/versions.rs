@@ -56,13 +56,16 @@ fn a_name_goes_from_version_to_version_and_back() {
     // Where several pins have the name, none is guessed.
     for content in ["four", "five"] {
         std::fs::write(&notes, content).expect("a file");
-        ok(peer.ctl(&["add", "--name", "list", notes.to_str().expect("UTF-8")]));
+        ok(peer.ctl(&["add", "--name", "list", "--expire-in", "24h", notes.to_str().expect("UTF-8")]));
     }
     let refused = peer.ctl(&["add", "--replace", "list", notes.to_str().expect("UTF-8")]);
     let why = String::from_utf8_lossy(&refused.stdout).into_owned();
     assert!(!refused.status.success() && why.contains("2 pins are called \"list\""), "{why}");
 
-    // A list of pins brings all of it to another cluster, and the name means one thing there, too.
+    // A name that is a pin's has its versions in pins. A list brings them to another cluster, where it means one thing too.
+    for content in ["six", "seven"] {
+        replace(peer, folder.path(), "label/notes.txt", content);
+    }
     let elsewhere = Cluster::of(1);
     let list = folder.path().join("pins.json");
     let pins: Vec<String> = peer.lines("/allocations").iter().map(ToString::to_string).collect();
@@ -70,7 +73,7 @@ fn a_name_goes_from_version_to_version_and_back() {
     ok(elsewhere.peers[0].ctl(&["pin", "import", list.to_str().expect("UTF-8")]));
     let names = ok(elsewhere.peers[0].ctl(&["--enc", "json", "ls"]));
     let called = |name: &str| names.matches(&format!("\"name\": \"{name}")).count();
-    assert_eq!((called("notes.txt\""), called("notes.txt (until 2")), (1, 1), "{names}");
+    assert_eq!((called("label/notes.txt\""), called("label/notes.txt (until 2")), (1, 1), "{names}");
 }
 
 #[test]

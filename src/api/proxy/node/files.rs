@@ -1,12 +1,13 @@
-//! `files/stat`: what a file or folder is, and how large. This node has no tree of files to change, which is what the other
-//! calls of `files/…` are about, so it tells of content only.
+//! `files/stat`: what a file or folder is, and how large, by a path of the file tree or of content.
 
 use super::call::NodeCall;
+use super::mfs;
 use super::reply::Reply;
-use super::{path, table, Node};
+use super::Node;
 use crate::api::serving::walk::{Visited, MAX_WAITING};
+use crate::cluster::files::Files;
 use crate::error::{Error, Kind, Result};
-use crate::ipfs::unixfs::hash::{DAG_PB, RAW};
+use crate::ipfs::unixfs::hash::DAG_PB;
 use crate::ipfs::unixfs::node::{PbLink, PbNode};
 use crate::ipfs::unixfs::BlockGetter;
 use crate::ipfs::{unixfs, NodeKind};
@@ -29,7 +30,7 @@ struct Stat {
     #[serde(flatten)]
     locality: Option<Locality>,
     #[serde(skip_serializing_if = "Option::is_none")]
-    mode: Option<u32>,
+    mode: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     mtime: Option<i64>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -76,20 +77,12 @@ impl Locality {
     }
 }
 
-pub(super) async fn stat(node: &Node, call: &NodeCall) -> Result<Reply> {
-    let path = &call.args[0];
-    if !path.starts_with('/') {
-        return Err(Error::invalid("paths must start with a leading slash"));
-    }
-    if !["/ipfs/", "/ipld/", "/ipns/"].iter().any(|space| path.starts_with(space)) {
-        return Err(Error::invalid(table::NO_MFS));
-    }
+pub(super) async fn stat(node: &Node, files: &Files, call: &NodeCall) -> Result<Reply> {
     let (cids, blocks) = (call.cid_writer()?, node.embedded()?.reader(call.offline));
-    let found = path::resolve(&*blocks, path).await?;
-    let cid = found.cid;
-    if !found.rest.is_empty() || ![DAG_PB, RAW].contains(&cid.codec()) {
-        return Err(Error::invalid("not unixfs node (proto or raw)"));
-    }
+    let cid = match mfs::content(&*blocks, &call.args[0]).await? {
+        Some(cid) => cid,
+        None => files.content(&mfs::find(files, &call.args[0])?.node).await?.cid,
+    };
     let block = blocks.get(&cid).await?;
     let entry = unixfs::Node::read(&cid, block.clone())?.entry(BString::default(), cid);
     let decoded = if cid.codec() == DAG_PB { PbNode::decode(&block)? } else { PbNode::default() };
@@ -112,7 +105,7 @@ pub(super) async fn stat(node: &Node, call: &NodeCall) -> Result<Reply> {
         blocks: count,
         kind,
         locality,
-        mode,
+        mode: mode.map(|mode| format!("{mode:04o}")),
         mtime: mtime.map(|(seconds, _)| seconds),
         mtime_nsecs: mtime.map(|(_, nanos)| nanos).filter(|nanos| *nanos > 0),
     })

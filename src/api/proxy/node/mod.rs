@@ -10,12 +10,12 @@
 //! | `content`, `gzip` | cat, get, ls |
 //! | `block`, `upload` | block/…; the parts of a form, one at a time |
 //! | `dag`, `archive`, `refs` | dag/…; CAR out and in; refs |
-//! | `files` | files/stat of content |
+//! | `files`, `mfs` | files/stat; the other calls of `ipfs files`, on the file tree |
 //! | `info`, `swarm` | who and how much; with whom |
 //!
 //! Texts, statuses and headers are those of Kubo 0.42, recorded (`golden/kubo.json`) and tried against the real one.
 //! Where Kubo accepts what this node cannot keep (hashes that it cannot check, blocks that cannot travel) or does what it
-//! does not do (MFS, IPNS, pubsub, the DHT), the answer is an error of one sentence in Kubo's form, never a silent no.
+//! does not do (IPNS, pubsub, the DHT), the answer is an error of one sentence in Kubo's form, never a silent no.
 //!
 //! It must never: pin or unpin (that is the cluster's), hold a file, an archive or a DAG in memory, wait without the
 //! client's deadline or the node's own, or panic on anything a client sends.
@@ -28,6 +28,7 @@ mod dag;
 mod files;
 mod gzip;
 mod info;
+mod mfs;
 mod path;
 mod refs;
 mod reply;
@@ -35,8 +36,10 @@ mod swarm;
 mod table;
 pub(super) mod upload;
 
+use crate::cluster::files::Files;
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
+use crate::http::entrance::viewer;
 use crate::http::{Request, Response};
 use crate::ipfs::embedded::Embedded;
 use crate::ipfs::Ipfs;
@@ -72,19 +75,22 @@ impl Node {
 
 /// Answers one request that was not intercepted. Origin and CORS headers are the caller's business.
 pub(super) async fn answer(node: &Node, request: Request) -> Response {
+    let tree = node.cluster.files(viewer(request.extensions()));
     let (call, form) = match NodeCall::parse(request).await {
         Ok(call) => call,
         Err(response) => return *response,
     };
     let (text, deadline) = (call.text, call.deadline);
-    let done = reply::within(deadline, dispatch(node, call, form)).await;
+    let done = reply::within(deadline, dispatch(node, &tree, call, form)).await;
     match done {
         Ok(reply) => reply.response(text, deadline).await,
         Err(error) => reply::failure(&error),
     }
 }
 
-async fn dispatch(node: &Node, call: NodeCall, form: Form) -> Result<Reply> {
+async fn dispatch(node: &Node, tree: &Files, call: NodeCall, form: Form) -> Result<Reply> {
+    // Some may have come in the body.
+    call.args.iter().try_for_each(|argument| tree.check_named(argument))?;
     match call.command.does {
         Does::Refuse(sentence) => Err(Error::invalid(sentence)),
         Does::List => Ok(Reply::nothing()),
@@ -101,7 +107,8 @@ async fn dispatch(node: &Node, call: NodeCall, form: Form) -> Result<Reply> {
         Does::DagStat => dag::stat(node, &call).await,
         Does::DagExport => archive::export(node, &call).await,
         Does::DagImport => archive::import(node, &call, form),
-        Does::FilesStat => files::stat(node, &call).await,
+        Does::FilesStat => files::stat(node, tree, &call).await,
+        Does::Files(verb) => Box::pin(mfs::answer(verb, node, tree, &call, form)).await,
         Does::Refs => refs::refs(node, &call).await,
         Does::RefsLocal => refs::local(node, &call).await,
         Does::Resolve => path::command(node, &call).await,

@@ -25,6 +25,7 @@ pub(super) enum Does {
     DagExport,
     DagImport,
     FilesStat,
+    Files(Verb),
     Refs,
     RefsLocal,
     Resolve,
@@ -89,6 +90,7 @@ impl Command {
     }
 }
 
+use super::mfs::Verb;
 use Arg::{Many, Maybe, One};
 use Kind::{Bool, Int, Int64, Text};
 
@@ -106,9 +108,11 @@ pub(super) const GLOBAL: &[Opt] = &[
     (&["timeout"], Text),
 ];
 
-pub(super) const NO_MFS: &str =
-    "the embedded IPFS node does not offer MFS: pin content by its CID, or use a Kubo daemon (ipfs_connector.ipfshttp)";
-const MFS: Does = Does::Refuse(NO_MFS);
+const CHCID: Does = Does::Refuse(
+    "files chcid is not supported yet: create a folder with --cid-version, and move the files into it",
+);
+const PARENTS: Opt = (&["parents", "p"], Bool);
+const CID_VERSION: Opt = (&["cid-version", "cid-ver"], Int);
 /// What the `ipfs` command does by itself, and what only a node in a public network has.
 const ELSEWHERE: Does = Does::Refuse(
     "this call is not offered by the embedded IPFS node: use a Kubo daemon (ipfs_connector.ipfshttp)",
@@ -243,16 +247,47 @@ pub(super) const COMMANDS: &[Command] = &[
     call("dag/resolve", &[One("ref")], &[], Does::DagResolve),
     call("dag/stat", &[Many("root")], CID_OPTIONS, Does::DagStat),
     call("files", &[], &[], Does::List),
-    call("files/chcid", &[], &[], MFS),
-    call("files/cp", &[], &[], MFS),
-    call("files/flush", &[], &[], MFS),
-    call("files/ls", &[], &[], MFS),
-    call("files/mkdir", &[], &[], MFS),
-    call("files/mv", &[], &[], MFS),
-    call("files/read", &[], &[], MFS),
-    call("files/rm", &[], &[], MFS),
+    call("files/chcid", &[], &[], CHCID),
+    call("files/chmod", &[One("mode"), One("path")], &[], Does::Files(Verb::Chmod)),
+    call("files/cp", &[One("source"), One("dest")], &[PARENTS, (&["force"], Bool)], Does::Files(Verb::Cp)),
+    call("files/flush", &[Maybe], &[], Does::Files(Verb::Flush)),
+    call("files/ls", &[Maybe], &[(&["long", "l"], Bool), (&["U"], Bool)], Does::Files(Verb::Ls)),
+    call("files/mkdir", &[One("path")], &[PARENTS, CID_VERSION, (&["hash"], Text)], Does::Files(Verb::Mkdir)),
+    call("files/mv", &[One("source"), One("dest")], &[], Does::Files(Verb::Mv)),
+    call(
+        "files/read",
+        &[One("path")],
+        &[(&["offset", "o"], Int64), (&["count", "n"], Int64)],
+        Does::Files(Verb::Read),
+    ),
+    call(
+        "files/rm",
+        &[Many("path")],
+        &[(&["recursive", "r"], Bool), (&["force"], Bool)],
+        Does::Files(Verb::Rm),
+    ),
     call("files/stat", &[One("path")], &[(&["with-local"], Bool)], Does::FilesStat),
-    call("files/write", &[], &[], MFS),
+    call(
+        "files/touch",
+        &[One("path")],
+        &[(&["mtime"], Int64), (&["mtime-nsecs"], Int)],
+        Does::Files(Verb::Touch),
+    ),
+    call(
+        "files/write",
+        &[One("path"), Arg::File("data")],
+        &[
+            (&["offset", "o"], Int64),
+            (&["create", "e"], Bool),
+            PARENTS,
+            (&["truncate", "t"], Bool),
+            (&["count", "n"], Int64),
+            (&["raw-leaves"], Bool),
+            CID_VERSION,
+            (&["hash"], Text),
+        ],
+        Does::Files(Verb::Write),
+    ),
     call("filestore/dups", &[], &[], FILESTORE),
     call("filestore/ls", &[], &[], FILESTORE),
     call("filestore/verify", &[], &[], FILESTORE),

@@ -1,0 +1,148 @@
+//! PUT, MKCOL, DELETE, COPY and MOVE.
+
+use super::conditions::Reach;
+use super::{path_of, refuse, response, Answer, DavCall, Refusal};
+use crate::api::serving::entries::tag;
+use crate::cluster::files::{LockRequest, Locks, Placed, Taken};
+use crate::error::{Error, Kind, Result};
+use crate::http::{Body, Response};
+use crate::input::path::TreePath;
+use crate::ipfs::unixfs::{Attributes, ImportWish};
+use crate::state::tree::{Folder, Setting};
+use bytes::Bytes;
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use hyper::StatusCode;
+
+/// Why something could not be put at a path: its folder is missing, or its name is not as expected.
+pub(super) fn unplaced(error: Error) -> Refusal {
+    match error.kind() {
+        Kind::NotFound => Refusal(StatusCode::CONFLICT, error.to_string()),
+        Kind::Conflict => Refusal(StatusCode::PRECONDITION_FAILED, error.to_string()),
+        _ => error.into(),
+    }
+}
+
+/// A body that fails unless it is as long as announced. Finder ends a cancelled copy like a complete one.
+fn exactly(body: Body, length: Option<u64>) -> BoxStream<'static, Result<Bytes>> {
+    let pieces = stream::try_unfold((body, 0), move |(mut body, seen)| async move {
+        match (body.try_next().await?, length) {
+            (Some(data), _) => Ok(Some((data.clone(), (body, seen + data.len() as u64)))),
+            (None, Some(length)) if length != seen => {
+                Err(Error::invalid(format!("{seen} bytes arrived instead of {length}: copy the file again")))
+            }
+            (None, _) => Ok(None),
+        }
+    });
+    pieces.boxed()
+}
+
+impl DavCall {
+    /// The time that rclone and GNOME send along.
+    fn given_time(&self) -> Attributes {
+        let seconds = self.call.header("x-oc-mtime").and_then(|time| time.split('.').next()?.parse().ok());
+        Attributes { mode: None, mtime: seconds.map(|seconds| (seconds, 0)) }
+    }
+
+    fn placed(&self, placed: &Placed) -> Response {
+        let status = if placed.existed { StatusCode::NO_CONTENT } else { StatusCode::CREATED };
+        let time = if self.given_time().is_empty() { "" } else { "accepted" };
+        response(
+            status,
+            &[("etag", &tag(&placed.entry).unwrap_or_default()), ("x-oc-mtime", time)],
+            String::new(),
+        )
+    }
+
+    pub(super) async fn put(mut self) -> Answer {
+        if self.call.headers.contains_key("content-range") {
+            return refuse(StatusCode::BAD_REQUEST, "a part of a file cannot be replaced: send all of it");
+        }
+        let current = self.files.find(&self.path)?;
+        if current.as_ref().is_some_and(|current| current.node.is_folder()) {
+            return refuse(StatusCode::METHOD_NOT_ALLOWED, "a folder has this name: choose another one");
+        }
+        let seen = current.as_ref().map(|current| current.node.seen());
+        let taken = if self.is_conditional() { Taken::Expect(seen) } else { Taken::Replace };
+        let target = self.files.target(&self.path, taken).map_err(unplaced)?;
+        self.pass(
+            current.as_ref(),
+            &[(&self.path, if seen.is_some() { Reach::Content } else { Reach::Name })],
+        )
+        .await?;
+        let length = ["x-expected-entity-length", "content-length"]
+            .iter()
+            .find_map(|name| self.call.header(name)?.parse().ok());
+        self.files.room(&target)?.take(length.unwrap_or(0))?;
+        let content = exactly(std::mem::take(&mut self.call.body), length);
+        let placed = self.files.write(&target, ImportWish::default(), self.given_time(), content).await;
+        Ok(self.placed(&placed.map_err(unplaced)?))
+    }
+
+    pub(super) async fn make_folder(mut self) -> Answer {
+        let exists = || refuse(StatusCode::METHOD_NOT_ALLOWED, "this name already exists");
+        if self.call.body.try_next().await?.is_some() {
+            return refuse(StatusCode::UNSUPPORTED_MEDIA_TYPE, "MKCOL takes no body");
+        }
+        if self.files.find(&self.path)?.is_some() {
+            return exists();
+        }
+        let target = self.files.target(&self.path, Taken::Refuse).map_err(unplaced)?;
+        self.pass(None, &[(&self.path, Reach::Name)]).await?;
+        match self.files.make_folder(&target, Folder::default()).await {
+            Err(error) if error.kind() == Kind::Conflict => exists(),
+            made => made.map(|_| response(StatusCode::CREATED, &[], String::new())).map_err(unplaced),
+        }
+    }
+
+    pub(super) async fn delete(self) -> Answer {
+        let current = self.files.get(&self.path)?;
+        let locks = self.pass(Some(&current), &[(&self.path, Reach::Name)]).await?;
+        self.files.remove(&current).await?;
+        self.clear(&locks).await;
+        Ok(response(StatusCode::NO_CONTENT, &[], String::new()))
+    }
+
+    pub(super) async fn transfer(self, moves: bool) -> Answer {
+        let from = self.files.get(&self.path)?;
+        let to: TreePath = path_of(
+            self.call
+                .header("destination")
+                .ok_or_else(|| Error::invalid("the Destination header is missing"))?,
+        )?;
+        // A move may change only the Unicode form of the name.
+        let respells = moves && to != self.path && self.path.is_within(&to);
+        if to.is_within(&self.path) && !respells {
+            return refuse(
+                StatusCode::FORBIDDEN,
+                "the destination is the source, or inside it: choose another one",
+            );
+        }
+        let taken = match self.call.header("overwrite") {
+            None | Some("T" | "t") => Taken::Replace,
+            Some("F" | "f") => Taken::Refuse,
+            Some(_) => return refuse(StatusCode::BAD_REQUEST, "the Overwrite header must be T or F"),
+        };
+        let target = self.files.target(&to, taken).map_err(unplaced)?;
+        let writes = [(&self.path, if moves { Reach::Name } else { Reach::Nothing }), (&to, Reach::Name)];
+        let locks = self.pass(Some(&from), &writes).await?;
+        let placed = match moves {
+            true => self.files.rename(from, &target).await,
+            false => self.files.copy(&from, &target, self.depth()? != Some(0)).await,
+        };
+        let placed = placed.map_err(unplaced)?;
+        if moves {
+            self.clear(&locks).await;
+        }
+        if let Some(time) = self.given_time().nanos().filter(|time| *time != placed.entry.modified) {
+            self.files.set(&self.files.get(&to)?, vec![Setting::Modified(time)]).await?;
+        }
+        Ok(self.placed(&placed))
+    }
+
+    /// Ends the locks on a path that is gone. If the leader cannot be reached, they are gone with it or will expire.
+    async fn clear(&self, near: &Locks) {
+        if !near.held.is_empty() {
+            let _ = self.files.locks(&self.path, LockRequest::Clear).await;
+        }
+    }
+}

@@ -1,0 +1,167 @@
+//! What a write has to pass: `If-Match`, `If-None-Match`, WebDAV's `If`, and other clients' locks.
+
+use super::{path_of, refuse, Answer, DavCall};
+use crate::api::serving::conditions::judge;
+use crate::api::serving::entries::tag;
+use crate::cluster::files::{Lock, LockRequest, Locks};
+use crate::input::path::TreePath;
+use crate::state::tree::Trail;
+use hyper::StatusCode;
+
+/// One parenthesis of an `If` header: all of its conditions must hold for its resource.
+#[derive(Debug, PartialEq)]
+struct List<'h> {
+    url: Option<&'h str>,
+    /// Each with whether it is negated.
+    conditions: Vec<(bool, Condition<'h>)>,
+}
+
+#[derive(Debug, PartialEq)]
+enum Condition<'h> {
+    Token(&'h str),
+    Tag(&'h str),
+}
+
+fn parse(mut rest: &str) -> Option<Vec<List<'_>>> {
+    let (mut lists, mut url, mut open, mut not) = (Vec::new(), None, None::<Vec<_>>, false);
+    loop {
+        rest = rest.trim_start();
+        let Some((first, after)) = rest.split_at_checked(1) else {
+            return (rest.is_empty() && open.is_none()).then_some(lists);
+        };
+        let inside;
+        (inside, rest) = match first {
+            "<" => after.split_once('>')?,
+            "[" => after.split_once(']')?,
+            "N" | "n" => after.split_at_checked(2).filter(|(word, _)| word.eq_ignore_ascii_case("ot"))?,
+            _ => ("", after),
+        };
+        match (first, &mut open) {
+            ("<", None) => url = Some(inside),
+            ("(", None) => open = Some(Vec::new()),
+            ("N" | "n", Some(_)) => not = true,
+            ("<", Some(list)) => list.push((std::mem::take(&mut not), Condition::Token(inside))),
+            ("[", Some(list)) => list.push((std::mem::take(&mut not), Condition::Tag(inside))),
+            (")", Some(list)) if !list.is_empty() => lists.push(List { url, conditions: open.take()? }),
+            _ => return None,
+        }
+    }
+}
+
+/// How much of the tree a write changes at a path.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reach {
+    Nothing,
+    Content,
+    /// Also what its folder lists, and everything below it.
+    Name,
+}
+
+pub(super) fn covers(lock: &Lock, path: &TreePath) -> bool {
+    TreePath::parse(&lock.path).is_ok_and(|root| path.is_within(&root) && (lock.deep || root.is_within(path)))
+}
+
+fn guards(lock: &Lock, path: &TreePath, reach: Reach) -> bool {
+    let is_around = || {
+        path.split().is_ok_and(|(folder, _)| covers(lock, &folder))
+            || TreePath::parse(&lock.path).is_ok_and(|root| root.is_within(path))
+    };
+    reach != Reach::Nothing && covers(lock, path) || reach == Reach::Name && is_around()
+}
+
+impl DavCall {
+    /// Whether the write depends on what the path has now, so that the commit has to compare.
+    pub(super) fn is_conditional(&self) -> bool {
+        ["if-match", "if-none-match"].iter().any(|name| self.call.headers.contains_key(*name))
+            || self.call.header("if").is_some_and(|header| header.contains('['))
+    }
+
+    fn lists(&self) -> Answer<Vec<List<'_>>> {
+        parse(self.call.header("if").unwrap_or_default())
+            .map_or_else(|| refuse(StatusCode::BAD_REQUEST, "the If header is malformed"), Ok)
+    }
+
+    /// The lock tokens that the client submits.
+    pub(super) fn tokens(&self) -> Answer<Vec<&str>> {
+        let conditions = self.lists()?.into_iter().flat_map(|list| list.conditions);
+        Ok(conditions
+            .filter_map(|one| if let (false, Condition::Token(token)) = one { Some(token) } else { None })
+            .collect())
+    }
+
+    /// Checks all conditions, where `current` is what the request's path has; the locks near the given paths.
+    pub(super) async fn pass(&self, current: Option<&Trail>, writes: &[(&TreePath, Reach)]) -> Answer<Locks> {
+        let mut locks = Locks::default();
+        for (path, _) in writes {
+            let earlier = std::mem::replace(&mut locks, self.files.locks(path, LockRequest::Look).await?);
+            locks.held.extend(earlier.held);
+        }
+        let matches = match current {
+            Some(current) => judge(&self.call.headers, &[&tag(&current.node).unwrap_or_default()]).is_ok(),
+            None => !self.call.headers.contains_key("if-match"),
+        };
+        let lists = self.lists()?;
+        if !matches || !lists.is_empty() && !lists.iter().any(|list| self.holds(list, &locks, writes)) {
+            return refuse(
+                StatusCode::PRECONDITION_FAILED,
+                "the file or its lock has changed since you read it: open it again",
+            );
+        }
+        let tokens = self.tokens()?;
+        let is_ours =
+            |lock: &Lock| lock.viewer == *self.files.viewer() && tokens.contains(&lock.token.as_str());
+        for (path, reach) in writes {
+            let guarding = || locks.held.iter().filter(|lock| guards(lock, path, *reach));
+            let has_share = guarding().any(|lock| lock.shared && is_ours(lock));
+            if !guarding().all(|lock| is_ours(lock) || lock.shared && has_share) {
+                return locked();
+            }
+        }
+        Ok(locks)
+    }
+
+    fn holds(&self, list: &List<'_>, locks: &Locks, writes: &[(&TreePath, Reach)]) -> bool {
+        let Ok(path) = list.url.map_or_else(|| Ok(self.path.clone()), path_of) else { return false };
+        // Clients also send the tokens of a destination or a folder without saying whose they are.
+        let applies = |lock: &Lock| {
+            covers(lock, &path)
+                || list.url.is_none() && writes.iter().any(|(path, reach)| guards(lock, path, *reach))
+        };
+        list.conditions.iter().all(|(not, condition)| {
+            *not != match condition {
+                Condition::Token(token) => {
+                    locks.is_orphan(token)
+                        || locks.held.iter().any(|lock| lock.token == *token && applies(lock))
+                }
+                Condition::Tag(wanted) => {
+                    self.files.get(&path).is_ok_and(|found| tag(&found.node).as_deref() == Some(*wanted))
+                }
+            }
+        })
+    }
+}
+
+pub(super) fn locked<T>() -> Answer<T> {
+    refuse(
+        StatusCode::LOCKED,
+        "another program has locked this: close it there, or wait for the lock to expire",
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_if_header_is_read_or_refused() {
+        let lists = parse("</dav/a> (<t:1> [\"x\"]) (Not <DAV:no-lock>)").expect("valid");
+        assert_eq!(lists[0].conditions, [(false, Condition::Token("t:1")), (false, Condition::Tag("\"x\""))]);
+        assert_eq!(
+            lists[1],
+            List { url: Some("/dav/a"), conditions: vec![(true, Condition::Token("DAV:no-lock"))] }
+        );
+        for bad in ["(", "()", "((<a>))", "(<a)", "[\"x\"]", "(Nö<a>)", "ä", "(<a>) x"] {
+            assert_eq!(parse(bad), None, "{bad}");
+        }
+    }
+}

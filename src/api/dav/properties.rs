@@ -1,0 +1,226 @@
+//! PROPFIND and PROPPATCH. A property is known by `{namespace}name`.
+
+use super::conditions::{covers, Reach};
+use super::{locks, xml, Answer, DavCall, PREFIX};
+use crate::api::serving::entries::{http_date, length, tag};
+use crate::api::serving::{media, together};
+use crate::clock::Timestamp;
+use crate::cluster::files::{Lock, LockRequest};
+use crate::http::{streamed, Response};
+use crate::input::path::{escaped, Name, TreePath};
+use crate::input::raw;
+use crate::state::tree::{Entry, Setting};
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use hyper::StatusCode;
+use roxmltree::Node;
+use std::fmt::Write as _;
+use std::time::UNIX_EPOCH;
+
+const DAV: &str = "{DAV:}";
+const WINDOWS: &str = "{urn:schemas-microsoft-com:}";
+/// What `allprop` gets. Explorer refuses a folder whose listing exceeds a megabyte, so it is little.
+const USUAL: [&str; 5] = [
+    "{DAV:}resourcetype",
+    "{DAV:}getcontentlength",
+    "{DAV:}getlastmodified",
+    "{DAV:}creationdate",
+    "{DAV:}getetag",
+];
+/// What it gets in addition for a single resource.
+const DETAILS: [&str; 3] = ["{DAV:}getcontenttype", "{DAV:}supportedlock", LOCKS];
+const LOCKS: &str = "{DAV:}lockdiscovery";
+/// The names under which clients set the modification time.
+const TIMES: [&str; 3] =
+    ["{urn:schemas-microsoft-com:}Win32LastModifiedTime", "{DAV:}lastmodified", "{DAV:}getlastmodified"];
+
+fn key(node: Node<'_, '_>) -> String {
+    format!("{{{}}}{}", node.tag_name().namespace().unwrap_or_default(), node.tag_name().name())
+}
+
+fn element(out: &mut String, key: &str, content: &str) {
+    let _ = match key.trim_start_matches('{').rsplit_once('}').unwrap_or_default() {
+        (xml::DAV, name) => write!(out, "<D:{name}>{content}</D:{name}>"),
+        (space, name) => write!(out, "<{name} xmlns=\"{}\">{content}</{name}>", xml::escape(space)),
+    };
+}
+
+/// The part of a multistatus for one resource, from its properties by status.
+fn resource(href: &str, groups: &[(StatusCode, String)]) -> String {
+    let mut out = format!("<D:response><D:href>{href}</D:href>");
+    let has_none = groups.iter().all(|(_, properties)| properties.is_empty());
+    for (status, properties) in
+        groups.iter().filter(|(status, properties)| !properties.is_empty() || has_none && status.is_success())
+    {
+        let _ = write!(
+            out,
+            "<D:propstat><D:prop>{properties}</D:prop><D:status>HTTP/1.1 {status}</D:status></D:propstat>"
+        );
+    }
+    out + "</D:response>\n"
+}
+
+/// The answer for `/`, where Explorer starts.
+pub(in crate::api) fn of_server(with_drive: bool) -> Response {
+    let folder =
+        |href| resource(href, &[(StatusCode::OK, "<D:resourcetype><D:collection/></D:resourcetype>".into())]);
+    let drive = if with_drive { folder("/dav/") } else { String::new() };
+    xml::document(StatusCode::MULTI_STATUS, "multistatus", &(folder("/") + &drive))
+}
+
+/// What a PROPFIND asks for, and what is needed to answer it.
+#[derive(Default)]
+struct Wish {
+    named: Vec<String>,
+    all: bool,
+    only_names: bool,
+    is_single: bool,
+    locks: Vec<Lock>,
+    /// Bytes that may still be written here.
+    room: Option<u64>,
+}
+
+impl Wish {
+    fn read(body: Option<&str>) -> Answer<Wish> {
+        let Some(body) = body else { return Ok(Wish { all: true, ..Wish::default() }) };
+        let document = xml::parse(body, "propfind")?;
+        let part = |name| xml::child(document.root_element(), name);
+        let (list, only_names) = (part("prop").or(part("include")), part("propname").is_some());
+        let all = only_names || part("allprop").is_some();
+        if !all && list.is_none() {
+            return xml::malformed("it has none of prop, allprop and propname");
+        }
+        let named = list.iter().flat_map(Node::children).filter(Node::is_element).map(key).collect();
+        Ok(Wish { named, all, only_names, ..Wish::default() })
+    }
+
+    fn live(&self, key: &str, entry: &Entry, path: &dyn Fn() -> Option<TreePath>) -> Option<String> {
+        if key == TIMES[0] {
+            return Some(http_date(entry.modified));
+        }
+        Some(match (key.strip_prefix(DAV)?, entry.as_folder()) {
+            ("resourcetype", folder) => folder.map_or("", |_| "<D:collection/>").into(),
+            ("displayname", _) => xml::escape(&raw::shown(&entry.name)),
+            ("getlastmodified", _) => http_date(entry.modified),
+            ("creationdate", _) => Timestamp::from_unix_nanos(entry.created).trunc().to_string(),
+            ("getcontentlength", None) => length(entry).to_string(),
+            ("getcontenttype", None) => {
+                media::by_name(entry.name.as_bytes()).unwrap_or_else(|| media::UNKNOWN.into())
+            }
+            ("getetag", None) => tag(entry)?,
+            ("supportedlock", _) => locks::SUPPORTED.into(),
+            ("lockdiscovery", _) => self
+                .locks
+                .iter()
+                .filter(|lock| path().is_some_and(|path| covers(lock, &path)))
+                .map(locks::active)
+                .collect(),
+            // Finder misreads a shorter number.
+            ("quota-used-bytes", Some(_)) => format!("{:014}", entry.size),
+            ("quota-available-bytes", Some(folder)) => folder
+                .quota
+                .map(|quota| quota.saturating_sub(entry.size))
+                .into_iter()
+                .chain(self.room)
+                .min()?
+                .to_string(),
+            _ => return None,
+        })
+    }
+
+    fn describe(&self, href: &str, entry: &Entry, path: &dyn Fn() -> Option<TreePath>) -> String {
+        let stored = entry
+            .properties
+            .keys()
+            .map(String::as_str)
+            .filter(|key| self.is_single || !key.starts_with(WINDOWS));
+        let implied = USUAL.into_iter().chain(DETAILS.into_iter().filter(|_| self.is_single)).chain(stored);
+        let implied = implied.filter(|key| self.all && !self.named.iter().any(|named| named == key));
+        let (mut found, mut missing) = (String::new(), String::new());
+        for (place, key) in self.named.iter().map(String::as_str).chain(implied).enumerate() {
+            match (entry.properties.get(key), self.live(key, entry, path)) {
+                (None, None) if place < self.named.len() => element(&mut missing, key, ""),
+                (None, None) => {}
+                _ if self.only_names => element(&mut found, key, ""),
+                (Some(stored), _) => found.push_str(stored),
+                (None, Some(live)) => element(&mut found, key, &live),
+            }
+        }
+        let slash = if entry.is_folder() { "/" } else { "" };
+        resource(&format!("{href}{slash}"), &[(StatusCode::OK, found), (StatusCode::NOT_FOUND, missing)])
+    }
+}
+
+/// What setting or removing a property does; `None` if that is not allowed.
+fn setting(key: &str, value: Option<Node<'_, '_>>) -> Option<Setting> {
+    if TIMES.contains(&key) {
+        let text = value?.text()?.trim();
+        let date =
+            || Some(httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs() as i64);
+        return Some(Setting::Modified(Timestamp::from_secs(text.parse().ok().or_else(date)?).unix_nanos()));
+    }
+    let is_free =
+        key.strip_prefix(DAV).is_none_or(|name| ["displayname", "getcontentlanguage"].contains(&name));
+    is_free.then(|| Setting::Property(key.to_owned(), value.map(xml::standalone)))
+}
+
+/// The properties that a PROPPATCH names, in its order.
+fn patches(body: &str) -> Answer<Vec<(String, Option<Setting>)>> {
+    let (document, mut all) = (xml::parse(body, "propertyupdate")?, Vec::new());
+    for step in document.root_element().children() {
+        let sets = step.has_tag_name((xml::DAV, "set"));
+        let list = xml::child(step, "prop").filter(|_| sets || step.has_tag_name((xml::DAV, "remove")));
+        for property in list.iter().flat_map(Node::children).filter(Node::is_element) {
+            all.push((key(property), setting(&key(property), sets.then_some(property))));
+        }
+    }
+    Ok(all)
+}
+
+impl DavCall {
+    pub(super) async fn find_properties(mut self) -> Answer {
+        let (mut wish, depth) = (Wish::read(self.body().await?.as_deref())?, self.depth()?);
+        let found = self.files.get(&self.path)?;
+        wish.is_single = depth == Some(0) || !found.node.is_folder();
+        if depth.is_none() && !wish.is_single {
+            return Ok(xml::document(StatusCode::FORBIDDEN, "error", "<D:propfind-finite-depth/>"));
+        }
+        if wish.all && wish.is_single || wish.named.iter().any(|key| key == LOCKS) {
+            // Reading works without a leader.
+            wish.locks = self.files.locks(&self.path, LockRequest::Look).await.unwrap_or_default().held;
+        }
+        wish.room = self.files.free_space(&found);
+        let (path, [start, end]) = (self.path, xml::frame("multistatus"));
+        let href = format!("{PREFIX}{}", path.escaped());
+        let first = wish.describe(&href, &found.node, &|| Some(path.clone()));
+        let response = xml::document(StatusCode::MULTI_STATUS, "multistatus", &first);
+        if wish.is_single {
+            return Ok(response);
+        }
+        let others = self.files.list(&found.node).map_ok(move |(name, node)| {
+            wish.describe(&format!("{href}/{}", escaped(&name)), &node, &|| {
+                Some(path.join(Name::new(&name).ok()?))
+            })
+        });
+        let all = stream::iter([Ok(start + &first)]).chain(others).chain(stream::iter([Ok(end)]));
+        Ok(response.map(|_| streamed(together(all), None)))
+    }
+
+    pub(super) async fn patch_properties(mut self) -> Answer {
+        let patches = patches(&self.body().await?.unwrap_or_default())?;
+        let found = self.files.get(&self.path)?;
+        self.pass(Some(&found), &[(&self.path, Reach::Content)]).await?;
+        let (mut allowed, mut refused) = (String::new(), String::new());
+        for (key, setting) in &patches {
+            element(if setting.is_some() { &mut allowed } else { &mut refused }, key, "");
+        }
+        let status = match patches.into_iter().map(|(_, setting)| setting).collect() {
+            Some(settings) => self.files.set(&found, settings).await.map(|()| StatusCode::OK)?,
+            None => StatusCode::FAILED_DEPENDENCY,
+        };
+        let result = resource(
+            &format!("{PREFIX}{}", self.path.escaped()),
+            &[(status, allowed), (StatusCode::FORBIDDEN, refused)],
+        );
+        Ok(xml::document(StatusCode::MULTI_STATUS, "multistatus", &result))
+    }
+}

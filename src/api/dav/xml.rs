@@ -1,0 +1,105 @@
+//! XML from clients, within limits, and XML for them.
+
+use super::{refuse, response, Answer, DavCall, Refusal};
+use crate::error::Kind;
+use crate::http::Response;
+use hyper::StatusCode;
+use roxmltree::{Document, Node, ParsingOptions, NS_XML_URI};
+use std::fmt::Write as _;
+
+pub(super) const DAV: &str = "DAV:";
+const MAX_BODY: usize = 64 << 10;
+/// The parser recurses, so this also bounds its stack.
+const MAX_NODES: u32 = 500;
+const MAX_DEPTH: usize = 32;
+
+impl DavCall {
+    /// The request's body; `None` if it is blank.
+    pub(super) async fn body(&mut self) -> Answer<Option<String>> {
+        let body =
+            std::mem::take(&mut self.call.body).collect(MAX_BODY).await.map_err(|error| {
+                match error.kind() {
+                    Kind::TooLarge => Refusal(StatusCode::PAYLOAD_TOO_LARGE, error.to_string()),
+                    _ => error.into(),
+                }
+            })?;
+        let text = String::from_utf8(body.into()).or_else(|_| malformed("it is not UTF-8"))?;
+        Ok(Some(text).filter(|text| !text.trim().is_empty()))
+    }
+}
+
+pub(super) fn malformed<T>(why: &str) -> Answer<T> {
+    refuse(StatusCode::BAD_REQUEST, &format!("the request body is not valid WebDAV XML: {why}"))
+}
+
+/// Parses a document without a DTD, whose root must be the DAV element `root`.
+pub(super) fn parse<'t>(text: &'t str, root: &str) -> Answer<Document<'t>> {
+    let options = ParsingOptions { allow_dtd: false, nodes_limit: MAX_NODES, ..ParsingOptions::default() };
+    let document =
+        Document::parse_with_options(text, options).or_else(|error| malformed(&error.to_string()))?;
+    // Every name is written with its namespace, so a long one that is declared once would multiply.
+    let mut spelled = 0;
+    for node in document.descendants() {
+        let spaces =
+            node.attributes().map(|attribute| attribute.namespace()).chain([node.tag_name().namespace()]);
+        spelled += spaces.flatten().map(str::len).sum::<usize>();
+        if node.ancestors().count() > MAX_DEPTH || spelled > MAX_BODY {
+            return malformed("it is nested too deeply, or its names are too long");
+        }
+        if node.namespaces().any(|space| space.name().is_some() && space.uri().is_empty()) {
+            return malformed("a prefix has an empty namespace");
+        }
+    }
+    match document.root_element().has_tag_name((DAV, root)) {
+        true => Ok(document),
+        false => malformed(&format!("its root must be {root}")),
+    }
+}
+
+/// The first DAV element of this name in a node.
+pub(super) fn child<'a, 't>(node: Node<'a, 't>, name: &str) -> Option<Node<'a, 't>> {
+    node.children().find(|child| child.has_tag_name((DAV, name)))
+}
+
+/// Text for an element or an attribute. XML has no way to write most control characters.
+pub(super) fn escape(text: &str) -> String {
+    let mut out = String::with_capacity(text.len());
+    for c in text.chars() {
+        match c {
+            '<' | '>' | '&' | '"' | '\t' | '\n' | '\r' => _ = write!(out, "&#{};", u32::from(c)),
+            ..' ' | '\u{fffe}' | '\u{ffff}' => out.push(char::REPLACEMENT_CHARACTER),
+            c => out.push(c),
+        }
+    }
+    out
+}
+
+/// A node as XML that declares its own namespaces, and so fits into any answer.
+pub(super) fn standalone(node: Node<'_, '_>) -> String {
+    if !node.is_element() {
+        return node.text().filter(|_| node.is_text()).map(escape).unwrap_or_default();
+    }
+    let (space, name) = (node.tag_name().namespace().unwrap_or_default(), node.tag_name().name());
+    let mut out = format!("<{name} xmlns=\"{}\"", escape(space));
+    for (n, attribute) in node.attributes().enumerate() {
+        let prefix = match attribute.namespace() {
+            None => String::new(),
+            Some(NS_XML_URI) => "xml:".into(),
+            Some(space) => format!("xmlns:a{n}=\"{}\" a{n}:", escape(space)),
+        };
+        let _ = write!(out, " {prefix}{}=\"{}\"", attribute.name(), escape(attribute.value()));
+    }
+    format!("{out}>{}</{name}>", node.children().map(standalone).collect::<String>())
+}
+
+/// What comes before and after the content of a document.
+pub(super) fn frame(root: &str) -> [String; 2] {
+    [
+        format!("<?xml version=\"1.0\" encoding=\"utf-8\"?>\n<D:{root} xmlns:D=\"DAV:\">"),
+        format!("</D:{root}>\n"),
+    ]
+}
+
+pub(super) fn document(status: StatusCode, root: &str, content: &str) -> Response {
+    response(status, &[("content-type", "application/xml; charset=utf-8")], frame(root).join(content))
+}

@@ -1,0 +1,13 @@
+// The viewer for a folder behind a share link. Without it, the page's links open each file by itself.
+
+import { mediumOf, prepareViewer, viewFiles } from "./viewer.js";
+
+const links = [...document.querySelectorAll(".file a")].filter((link) => ["img", "video", "audio"].includes(mediumOf(link.textContent)));
+const files = links.map((link) => ({ name: link.textContent, source: `${link.href}?` }));
+
+prepareViewer();
+links.forEach((link, place) => link.addEventListener("click", (event) => {
+  if (event.ctrlKey || event.metaKey || event.shiftKey) return;
+  event.preventDefault();
+  viewFiles(files, place);
+}));

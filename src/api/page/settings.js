@@ -1,0 +1,43 @@
+// A folder's copies, and for a top-level folder its quota and who may use it.
+
+import { ask, changed, route } from "./common.js";
+import { choice, field, showForm } from "./controls.js";
+import { named } from "./names.js";
+
+const GB = 1e9;
+const RIGHTS = [["none", "No access"], ["read", "May look"], ["write", "May change"]];
+
+/** As the board compares users' names. */
+const folded = (name) => name.toLowerCase().normalize();
+
+export async function showSettings(path) {
+  const address = route("files", path);
+  const [folder, { members }, everyone, visitor] = await Promise.all(
+    [ask(`${address}?format=stat`), ask("health/consensus"), ask("users").catch(() => []), ask("session")]);
+  const access = folder.access ?? { owner: visitor.user && folded(visitor.user), users: {}, others: "write" };
+  const users = path.length === 1 ? everyone.filter(({ name }) => folded(name) !== access.owner) : [];
+  const most = Math.max(folder.copies, members.filter(({ role }) => role !== "witness").length);
+  const counts = Array.from({ length: most }, (_, n) => [n + 1, n ? `${n + 1} boards` : "1 board"]);
+  const fields = [choice("Kept on", "copies", [[-1, "Every board"], ...counts, ["", "As many as the folder above"]], folder.copies)];
+  if (path.length === 1) {
+    fields.push(field("Quota in GB (empty for none)", { name: "quota", type: "number", min: 0, step: "any", required: false, value: folder.quota === undefined ? "" : folder.quota / GB }));
+  }
+  if (path.length === 1 && everyone.length) {
+    const own = (name) => (Object.hasOwn(access.users, folded(name)) ? access.users[folded(name)] : "");
+    fields.push(...users.map(({ name }, n) => choice(named(name), `user${n}`, [["", "Like everyone else"], ...RIGHTS], own(name))));
+    fields.push(choice("Everyone else", "others", RIGHTS, access.others));
+  }
+  const before = Object.fromEntries(fields.map(({ lastChild }) => [lastChild.name, lastChild.value]));
+  showForm(["Settings of ", named(path.at(-1) ?? "Files")], "Save", fields, async (values) => {
+    const patch = {};
+    for (const key of Object.keys(values).filter((key) => values[key] !== before[key])) {
+      if (key === "copies" || key === "quota") {
+        patch[key] = values[key] === "" ? null : Math.round(values[key] * (key === "quota" ? GB : 1));
+      } else {
+        patch.access = { others: values.others, users: Object.fromEntries(users.map(({ name }, n) => [name, values[`user${n}`]]).filter(([, right]) => right)) };
+      }
+    }
+    await ask(address, "PATCH", JSON.stringify(patch));
+    changed();
+  });
+}

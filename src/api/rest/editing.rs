@@ -1,0 +1,156 @@
+//! Changing the file tree, and where an upload goes in it.
+
+use super::files::stat;
+use super::{answer, form, no_content, switch, Rest, RestCall};
+use crate::api::serving::preview::{picture_type, SMALL};
+use crate::cluster::files::{Files, Taken, Target};
+use crate::cluster::AddOptions;
+use crate::error::{Error, Result};
+use crate::http::entrance::Who;
+use crate::http::Response;
+use crate::input::path::{Name, TreePath};
+use crate::state::tree::{Factors, Folder, FolderForm, Setting};
+use crate::types::Access;
+use serde::{Deserialize, Deserializer};
+
+/// The body of `POST /files/PATH`: where it comes from.
+#[derive(Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Source {
+    Move(String),
+    Copy(String),
+}
+
+/// The body of `PATCH /files/PATH`. An absent field stays as it is; `null` resets it.
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+struct Patch {
+    #[serde(deserialize_with = "given")]
+    copies: Option<Option<i32>>,
+    #[serde(deserialize_with = "given")]
+    quota: Option<Option<u64>>,
+    #[serde(deserialize_with = "given")]
+    access: Option<Option<Access>>,
+}
+
+fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Option<T>, D::Error> {
+    T::deserialize(from).map(Some)
+}
+
+fn taken(call: &RestCall, default: Taken) -> Result<Taken> {
+    match call.query.get("taken") {
+        None => Ok(default),
+        Some("refuse") => Ok(Taken::Refuse),
+        Some("keep") => Ok(Taken::KeepBoth),
+        Some("replace") => Ok(Taken::Replace),
+        Some(other) => Err(Error::invalid(format!("taken={other} must be refuse, keep or replace"))),
+    }
+}
+
+impl Rest {
+    /// The tree, ready for a write.
+    pub(super) async fn editing(&self, call: &RestCall) -> Result<Files> {
+        let files = self.files(call);
+        files.prepare().await.map(|()| files)
+    }
+
+    pub(super) async fn create_file(&self, mut call: RestCall) -> Result<Response> {
+        let source = if call.body.is_empty() {
+            None
+        } else {
+            Some(form(&mut call, r#"{"move":"PATH"} or {"copy":"PATH"}"#).await?)
+        };
+        let (files, path) = (self.editing(&call).await?, call.tree_path()?);
+        let target = || files.target(&path, taken(&call, Taken::Refuse)?);
+        let found = |path: &str| files.get(&TreePath::parse(path)?);
+        let made = match source {
+            Some(Source::Move(from)) => files.rename(found(&from)?, &target()?).await?.path,
+            Some(Source::Copy(from)) => files.copy(&found(&from)?, &target()?, true).await?.path,
+            None if switch(&call, "parents")? => {
+                files.make_folders(&path, FolderForm::default()).await.map(|()| path.to_string())?
+            }
+            None => files.make_folder(&target()?, Folder::default()).await?.path,
+        };
+        answer(&serde_json::json!({ "path": made }))
+    }
+
+    pub(super) async fn change_file(&self, mut call: RestCall) -> Result<Response> {
+        let Patch { copies, quota, access } =
+            form(&mut call, r#"{"copies":2,"quota":1000000,"access":{"users":{"ann":"read"}}}"#).await?;
+        if quota.is_some() || access.is_some() {
+            let allowed = self
+                .front
+                .entrance()
+                .authorise(call.caller.as_deref(), Who::Admin, &call.headers, call.remote)
+                .await;
+            allowed.map_err(|_| {
+                Error::forbidden(
+                    "changing quotas and permissions needs a user's password, or a command on the board",
+                )
+            })?;
+        }
+        let copies = copies.map(|count| Setting::Copies(count.map(|count| Factors(count, count))));
+        let settings = [copies, quota.map(Setting::Quota), access.map(Setting::Access)];
+        let (files, path) = (self.editing(&call).await?, call.tree_path()?);
+        files.set(&files.get(&path)?, settings.into_iter().flatten().collect()).await?;
+        // Its owner may have given it away.
+        files.find(&path)?.map_or_else(|| Ok(no_content()), |trail| answer(&stat(&files, &trail)?))
+    }
+
+    pub(super) async fn remove_file(&self, call: &RestCall) -> Result<Response> {
+        let files = self.editing(call).await?;
+        let trail = files.get(&call.tree_path()?)?;
+        let id = files.remove(&trail).await?.then(|| format!("{:016x}", trail.node.id));
+        answer(&serde_json::json!({ "id": id, "cid": trail.node.cid().map(|cid| cid.to_string()) }))
+    }
+
+    pub(super) async fn put_preview(&self, mut call: RestCall) -> Result<Response> {
+        let picture = std::mem::take(&mut call.body).collect(SMALL).await?;
+        picture_type(&picture)
+            .ok_or_else(|| Error::invalid("a preview must be a picture, such as a JPEG"))?;
+        let files = self.editing(&call).await?;
+        Box::pin(files.set_preview(&files.get(&call.tree_path()?)?, &picture)).await.map(|()| no_content())
+    }
+
+    /// Decides where an upload goes. `into=FOLDER` demands the tree. `tree=true` and `replace=NAME` use it where they can, and
+    /// otherwise make a named pin.
+    pub(super) async fn direct_upload(&self, call: &RestCall, options: &mut AddOptions) -> Result<()> {
+        let (into, merge) = (call.query.get("into"), switch(call, "merge")?);
+        let is_demanded = into.is_some() || merge;
+        let is_fit = !options.archive && !options.no_pin && options.pin.expire_at.is_none();
+        if is_demanded && !is_fit {
+            return Err(Error::invalid("a CAR archive, or what expires or is not pinned, cannot go into a folder: add it without naming one"));
+        }
+        if !(is_demanded
+            || is_fit && self.cluster.has_tree() && (switch(call, "tree")? || options.replace.is_some()))
+        {
+            return Ok(());
+        }
+        let files = self.editing(call).await?;
+        let (mut path, name) = (
+            TreePath::parse(into.unwrap_or_default())?,
+            options.replace.as_ref().unwrap_or(&options.pin.name),
+        );
+        let names =
+            match name.split('/').filter(|_| !name.is_empty()).map(Name::new).collect::<Result<Vec<_>>>() {
+                Err(_) if !is_demanded => return Ok(()),
+                names => names?,
+            };
+        let is_named = !names.is_empty();
+        path.0.extend(names);
+        let current = files.find(&path)?.map(|trail| trail.node.seen());
+        let own = path.0.pop_if(|_| is_named);
+        if is_demanded {
+            files.make_folders(&path, FolderForm::default()).await?;
+        } else if !files.find(&path)?.is_some_and(|folder| folder.node.is_folder())
+            || options.replace.is_some() && current.is_none() && self.cluster.holder_of(name).await?.is_some()
+        {
+            return Ok(());
+        }
+        let taken =
+            if options.replace.is_some() { Taken::Expect(current) } else { taken(call, Taken::KeepBoth)? };
+        options.into =
+            Some((call.viewer.clone(), Target { name: own, merge, ..files.target_in(&path, taken)? }));
+        Ok(())
+    }
+}

@@ -1,0 +1,155 @@
+//! `GET /files/PATH`: reading the file tree.
+//!
+//! | `format` | answer |
+//! |---|---|
+//! | none | a file's bytes; for a folder, the same as `json` |
+//! | `stat` | a [`FileStat`]; `cid=true` computes the CID of a folder that has changed |
+//! | `json` | that, with `entries`: what is in the folder, or with `search`, what matches at any depth |
+//! | `tar` | an archive with modes and times; `only=NAME`, repeated, selects from the folder |
+//! | `preview` | a small picture |
+
+use super::content::{kind_name, labelled, with_entries};
+use super::{answer, switch, Rest, RestCall};
+use crate::api::serving::name::disposition;
+use crate::api::serving::{entries, preview};
+use crate::clock::Timestamp;
+use crate::cluster::files::Files;
+use crate::error::{Error, Result};
+use crate::http::{streamed, Response};
+use crate::input::login::fold;
+use crate::input::path::{is_clutter, TreePath};
+use crate::input::raw;
+use crate::state::tree::{Entry, Node, Trail};
+use crate::types::{FileInfo, FileStat};
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_DISPOSITION};
+use std::collections::HashSet;
+use std::future::ready;
+
+impl RestCall {
+    /// What follows the first word of the path.
+    pub(super) fn tree_path(&self) -> Result<TreePath> {
+        TreePath::of(self.path.iter().skip(1))
+    }
+}
+
+fn info(name: String, entry: &Entry) -> FileInfo {
+    FileInfo {
+        name,
+        cid: entry.cid().map(|cid| cid.to_string()).unwrap_or_default(),
+        size: entry.size,
+        kind: kind_name(entries::kind(entry)).into(),
+        modified: Timestamp::from_unix_nanos(entry.modified),
+        target: entries::target(entry).map(raw::shown),
+        files: entry.as_folder().map(|folder| folder.files),
+        quota: entry.as_folder().and_then(|folder| folder.quota),
+        access: entry.access().cloned(),
+        preview: entry.preview.is_some(),
+    }
+}
+
+pub(super) fn stat(files: &Files, trail: &Trail) -> Result<FileStat> {
+    let info = info(trail.node.name.clone(), &trail.node);
+    Ok(FileStat {
+        info,
+        path: trail.path(),
+        copies: files.copies(trail).0,
+        writable: files.may_write(trail)?,
+    })
+}
+
+/// What people see in a folder, or find below it.
+pub(super) fn shown(
+    files: &Files,
+    folder: &Node,
+    search: Option<&str>,
+) -> BoxStream<'static, Result<(String, Node)>> {
+    let (all, search) =
+        (if search.is_some() { files.walk(folder) } else { files.list(folder) }, search.map(fold));
+    let is_wanted = move |node: &Node| {
+        (node.is_folder() || !is_clutter(&node.name))
+            && search.as_ref().is_none_or(|search| fold(&node.name).contains(search))
+    };
+    all.try_filter(move |(_, node)| ready(is_wanted(node))).boxed()
+}
+
+impl Rest {
+    pub(super) fn files(&self, call: &RestCall) -> Files {
+        self.cluster.files(call.viewer.clone())
+    }
+
+    pub(super) async fn read_file(&self, call: &RestCall) -> Result<Response> {
+        let files = self.files(call);
+        let trail = files.get(&call.tree_path()?)?;
+        let format = call.query.get("format").or(trail.node.is_folder().then_some("json"));
+        if !matches!(format, Some("json" | "stat")) {
+            return self.download(call, &files, &trail.node).await;
+        }
+        let mut stat = stat(&files, &trail)?;
+        if switch(call, "cid")? {
+            stat.info.cid = files.content(&trail.node).await?.cid.to_string();
+        }
+        if format == Some("stat") {
+            return answer(&stat);
+        }
+        let entries = match trail.node.is_folder() {
+            true => shown(&files, &trail.node, call.query.get("search"))
+                .map_ok(|(name, node)| info(name, &node))
+                .boxed(),
+            false => stream::iter([Ok(stat.info.clone())]).boxed(),
+        };
+        with_entries(&stat, entries.take(call.query.number("limit")?.unwrap_or(usize::MAX)).boxed())
+    }
+
+    /// A file's bytes, a preview or an archive.
+    pub(super) async fn download(&self, call: &RestCall, files: &Files, node: &Node) -> Result<Response> {
+        let name = if node.name.is_empty() { "files" } else { &node.name };
+        let (mut response, name, saves) = match call.query.get("format") {
+            None => {
+                (entries::send(self.blocks()?, node, call).await?, name.to_owned(), switch(call, "download")?)
+            }
+            Some("tar") => {
+                let only: HashSet<String> = call.query.all("only").map(str::to_owned).collect();
+                let is_chosen = move |path: &str| {
+                    only.is_empty()
+                        || path
+                            .match_indices('/')
+                            .map(|(end, _)| &path[..end])
+                            .chain([path])
+                            .any(|part| only.contains(part))
+                };
+                let below = files.walk(node).try_filter(move |(path, _)| ready(is_chosen(path))).boxed();
+                let archive = entries::archive(self.blocks()?, entries::listed(name, node), below).await?;
+                (
+                    labelled(Response::new(streamed(archive, None)), "application/x-tar"),
+                    format!("{name}.tar"),
+                    true,
+                )
+            }
+            Some("preview") => {
+                let cid = node.preview.map(|preview| preview.0).or(node.cid()).filter(|_| !node.is_folder());
+                let mut response = preview::send(
+                    self.blocks()?,
+                    cid.ok_or_else(|| Error::not_found("a folder has no preview"))?,
+                )
+                .await?;
+                // The page puts the content's CID into the address.
+                let kept = if call.query.get("of").is_some() {
+                    "private, max-age=86400"
+                } else {
+                    "private, no-cache"
+                };
+                response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static(kept));
+                return Ok(response);
+            }
+            Some(other) => {
+                return Err(Error::invalid(format!("format={other} must be stat, json, tar or preview")))
+            }
+        };
+        response.headers_mut().insert(
+            CONTENT_DISPOSITION,
+            disposition(if saves { "attachment" } else { "inline" }, &raw::shown(&name)),
+        );
+        Ok(response)
+    }
+}

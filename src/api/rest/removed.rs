@@ -1,0 +1,86 @@
+//! Ways back: Removed, rewinding a folder, and the tree of a backup.
+
+use super::content::kind_name;
+use super::{answer, no_content, Rest, RestCall};
+use crate::api::serving::entries::kind;
+use crate::clock::Timestamp;
+use crate::error::{Context as _, Error, Result};
+use crate::http::Response;
+use crate::input::login::fold;
+use crate::input::pins::{Entry, List};
+use crate::state::tree::transfer::records_in;
+use crate::types::{RemovedFile, RemovedPage};
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use std::collections::VecDeque;
+
+/// Results of a listing by default, and at most.
+const LIMITS: [usize; 2] = [100, 10_000];
+
+fn id(text: &str) -> Result<u64> {
+    u64::from_str_radix(text, 16)
+        .map_err(|_| Error::invalid(format!("{text:?} is not the id of something removed")))
+}
+
+impl Rest {
+    pub(super) async fn removed(&self, call: &RestCall) -> Result<Response> {
+        let (files, limit) =
+            (self.files(call), call.query.number("limit")?.unwrap_or(LIMITS[0]).min(LIMITS[1]));
+        self.cluster.consensus().check_version(crate::state::version::FILES)?;
+        let search = fold(call.query.get("search").unwrap_or_default());
+        let (mut page, mut newest, mut all) = (RemovedPage::default(), VecDeque::new(), files.removed());
+        while let Some((origin, node)) = all.try_next().await? {
+            if !fold(&origin.path).contains(&search) {
+                continue;
+            }
+            (page.count, page.size) = (page.count + 1, page.size.saturating_add(node.size));
+            newest.push_front(RemovedFile {
+                id: format!("{:016x}", node.id),
+                kind: kind_name(kind(&node)).into(),
+                size: node.size,
+                removed: Timestamp::from_unix_nanos(origin.at),
+                until: files.kept_until(&origin),
+                replaced: origin.replaced,
+                path: origin.path,
+            });
+            newest.truncate(limit);
+        }
+        answer(&RemovedPage { results: newest.into(), ..page })
+    }
+
+    pub(super) async fn restore_removed(&self, call: &RestCall) -> Result<Response> {
+        let placed = self.editing(call).await?.restore(id(call.word(1))?).await?;
+        answer(&serde_json::json!({ "path": placed.path }))
+    }
+
+    pub(super) async fn forget_removed(&self, call: &RestCall) -> Result<Response> {
+        self.editing(call).await?.forget(Some(id(call.word(1))?)).await.map(|()| no_content())
+    }
+
+    pub(super) async fn rewind(&self, call: &RestCall) -> Result<Response> {
+        let to = Timestamp::parse(call.query.get("to").unwrap_or_default()).context("to")?;
+        let files = self.editing(call).await?;
+        answer(&files.rewind(&files.get(&call.tree_path()?)?, to).await?)
+    }
+
+    pub(super) async fn import_tree(&self, call: RestCall) -> Result<Response> {
+        let files = self.editing(&call).await?;
+        files.check_unrestricted().await?;
+        let mut list = List::default();
+        let pieces = call.body.map_ok(Some).chain(stream::iter([Ok(None)]));
+        let records = pieces.map(move |piece| {
+            match piece? {
+                Some(piece) => list.push(piece)?,
+                None => list.end()?,
+            }
+            let mut records = Vec::new();
+            while let Some(entry) = list.next_entry() {
+                if let Entry::Object { bytes, .. } = entry {
+                    records.extend(records_in(&bytes)?.into_iter().map(Ok));
+                }
+            }
+            Ok::<_, Error>(stream::iter(records))
+        });
+        let (restored, skipped) = files.import(records.try_flatten().boxed()).await?;
+        answer(&serde_json::json!({ "restored": restored, "skipped": skipped }))
+    }
+}

@@ -1,0 +1,122 @@
+//! Entries of the file tree as downloads.
+
+use super::blocks::Blocks;
+use super::conditions::{wanted, Instead};
+use super::file::{self, File};
+use super::media;
+use super::tar::{Archive, Reading, Source};
+use crate::error::Result;
+use crate::http::front::Call;
+use crate::http::Response;
+use crate::input::raw;
+use crate::ipfs::unixfs::Attributes;
+use crate::ipfs::{DirEntry, NodeKind};
+use crate::state::tree::{Body, Entry, Node};
+use async_trait::async_trait;
+use bytes::Bytes;
+use cid::Cid;
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_TYPE, ETAG, LAST_MODIFIED, X_CONTENT_TYPE_OPTIONS};
+use std::sync::Arc;
+use std::time::{Duration, UNIX_EPOCH};
+
+pub(in crate::api) fn kind(entry: &Entry) -> NodeKind {
+    match entry.body {
+        Body::Folder(_) => NodeKind::Directory,
+        Body::Symlink(_) => NodeKind::Symlink,
+        Body::File | Body::Pointer(_) => NodeKind::File,
+    }
+}
+
+pub(in crate::api) fn target(entry: &Entry) -> Option<&str> {
+    if let Body::Symlink(target) = &entry.body {
+        Some(target)
+    } else {
+        None
+    }
+}
+
+/// An entry as a listing of UnixFS has it, with the tree's mode and time.
+pub(in crate::api) fn listed(name: &str, entry: &Entry) -> DirEntry {
+    DirEntry {
+        name: raw::bytes(name),
+        cid: entry.cid().unwrap_or_default(),
+        size: entry.size,
+        kind: kind(entry),
+        target: target(entry).map(raw::bytes),
+        attributes: Attributes { mode: entry.mode, ..Attributes::at(entry.modified) },
+    }
+}
+
+/// Bytes of a download. That of a symbolic link is its target.
+pub(in crate::api) fn length(entry: &Entry) -> u64 {
+    target(entry).map_or(entry.size, |target| raw::bytes(target).len() as u64)
+}
+
+/// The strong ETag of anything but a folder.
+pub(in crate::api) fn tag(entry: &Entry) -> Option<String> {
+    entry.cid().filter(|_| !entry.is_folder()).map(|cid| format!("\"{cid}\""))
+}
+
+pub(in crate::api) fn http_date(nanos: i64) -> String {
+    httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_nanos(nanos.max(0).unsigned_abs()))
+}
+
+/// A file's bytes, never labelled as something that a browser would run.
+pub(in crate::api) async fn send(blocks: Arc<Blocks>, entry: &Entry, call: &Call) -> Result<Response> {
+    let tag = tag(entry).unwrap_or_default();
+    let range = match wanted(&call.headers, &tag, length(entry)) {
+        Ok(range) => range,
+        Err(Instead::Malformed) => None,
+        Err(instead) => return Ok(instead.response(&tag, "")),
+    };
+    let mut response = match target(entry) {
+        Some(target) => file::bytes(Vec::from(raw::bytes(target)).into(), range),
+        None => {
+            File { blocks, cid: entry.cid().unwrap_or_default(), size: entry.size }
+                .send(range, call.head)
+                .await?
+        }
+    };
+    let media = media::by_name(entry.name.as_bytes())
+        .filter(|media| !media::is_active(media) && !media.contains("script"));
+    let headers = [
+        (ETAG, tag),
+        (LAST_MODIFIED, http_date(entry.modified)),
+        (CONTENT_TYPE, media.unwrap_or_else(|| media::UNKNOWN.into())),
+        (X_CONTENT_TYPE_OPTIONS, "nosniff".into()),
+        (CACHE_CONTROL, "private, no-cache".into()),
+    ];
+    response.headers_mut().extend(
+        headers.into_iter().filter_map(|(name, text)| Some((name, HeaderValue::try_from(text).ok()?))),
+    );
+    Ok(response)
+}
+
+/// A tar archive of `top` and of a walk below it.
+pub(in crate::api) async fn archive(
+    blocks: Arc<Blocks>,
+    top: DirEntry,
+    below: BoxStream<'static, Result<(String, Node)>>,
+) -> Result<BoxStream<'static, Result<Bytes>>> {
+    let below = below.map_ok(|(path, node)| listed(&path, &node)).boxed();
+    let source = Arc::new(Walked { content: Reading(blocks.clone()), top: top.clone() });
+    blocks.begin(Archive::new(source, top.name.clone(), 0, top, below).into_stream().boxed()).await
+}
+
+/// Lists every folder as empty, because the walk brings its contents.
+struct Walked {
+    content: Reading,
+    top: DirEntry,
+}
+
+#[async_trait]
+impl Source for Walked {
+    async fn ls(&self, _: &Cid) -> Result<(DirEntry, BoxStream<'static, Result<DirEntry>>)> {
+        Ok((self.top.clone(), stream::empty().boxed()))
+    }
+
+    async fn cat(&self, cid: &Cid) -> Result<BoxStream<'static, Result<Bytes>>> {
+        self.content.cat(cid).await
+    }
+}

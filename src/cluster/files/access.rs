@@ -1,0 +1,200 @@
+//! Private folders, who may change permissions, and what permissions mean for the pins behind files.
+
+use super::place::Arrival;
+use super::{now, Files, Taken, Target};
+use crate::error::{Error, Kind, Result};
+use crate::input::login::fold;
+use crate::input::path::Name;
+use crate::runtime;
+use crate::state::tree::{
+    Body, Entry, Folder, Id, Lookup as _, Op, StoredCid, Trail, Viewer, DISCARDED, REMOVED, ROOT,
+};
+use crate::state::{Command, Pin, RequestId};
+use crate::types::Access;
+use cid::Cid;
+use futures::TryStreamExt as _;
+use ring::digest::{digest, SHA256};
+
+/// No CID is shorter than this, except for one that contains its content.
+const SHORTEST_CID: usize = 40;
+
+/// An id that every board derives alike. Those that boards count up stay below these.
+pub(super) fn derived_id(purpose: &str, name: &str) -> Id {
+    let hash = digest(&SHA256, format!("{purpose}/{name}").as_bytes());
+    hash.as_ref().iter().take(8).fold(0, |id, byte| id << 8 | Id::from(*byte)) | 3 << 62
+}
+
+fn home_of(user: &str) -> Id {
+    derived_id("home", user)
+}
+
+impl Files {
+    /// Gives every user a private folder.
+    pub(in crate::cluster) async fn make_homes(&self) -> Result<()> {
+        for (key, user) in &self.cluster.accounts().roster()?.users {
+            let arrival = match self.tree.node(home_of(key))? {
+                Some(node) if node.folder == REMOVED => Arrival::moved(node),
+                Some(_) => continue,
+                None => {
+                    let access = Some(Access { owner: Some(key.clone()), ..Access::default() });
+                    let entry = Entry::new(
+                        home_of(key),
+                        "",
+                        Body::Folder(Folder { access, ..Folder::default() }),
+                        now(),
+                    );
+                    Arrival { entry: Box::new(entry), is_new: true, is_upload: false }
+                }
+            };
+            let name = Name::new(&user.name).or_else(|_| Name::new("private"))?;
+            self.place(
+                &[],
+                &arrival,
+                &Target { folder: ROOT, name: Some(name), taken: Taken::KeepBoth, merge: false },
+            )
+            .await?;
+        }
+        Ok(())
+    }
+
+    fn is_home(&self, entry: &Entry) -> Result<bool> {
+        let owner = entry
+            .access()
+            .and_then(|access| access.owner.as_ref())
+            .filter(|owner| home_of(owner) == entry.id);
+        owner.map_or(Ok(false), |owner| Ok(self.cluster.accounts().roster()?.users.contains_key(owner)))
+    }
+
+    pub(super) fn check_owner(&self, what: &Trail) -> Result<()> {
+        self.check_write(what)?;
+        if what.above.is_empty() {
+            return Err(Error::forbidden(
+                "this cannot be done to the top folder itself: name something in it",
+            ));
+        }
+        match self.viewer.owns(what.node.access()) {
+            true => Ok(()),
+            false => {
+                Err(Error::forbidden(format!("only the owner of {:?} may do this: ask them", what.node.name)))
+            }
+        }
+    }
+
+    pub(super) fn check_removable(&self, what: &Trail) -> Result<()> {
+        self.check_owner(what)?;
+        match self.is_home(&what.node)? {
+            true => Err(Error::forbidden(format!(
+                "{:?} is a private folder, which stays as long as its user does: move or remove what is in it",
+                what.node.name
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    /// Permissions as they are stored: for existing users, and with an owner who does not lock themselves out.
+    pub(super) fn checked_access(&self, folder: &Trail, wanted: Option<Access>) -> Result<Option<Access>> {
+        self.check_owner(folder)?;
+        let (roster, old) = (self.cluster.accounts().roster()?, folder.node.access());
+        let is_named = |key: &String| old.is_some_and(|old| old.users.contains_key(key));
+        let known = |name: &String| match fold(name) {
+            key if is_named(&key) => Ok(key),
+            key => roster.user(&key).map(|_| key),
+        };
+        let before = old.and_then(|old| old.owner.clone());
+        let mut access = wanted;
+        if let Some(access) = &mut access {
+            let caller = if let Viewer::User(user) = &self.viewer { Some(user.clone()) } else { None };
+            access.owner = access.owner.as_ref().map(known).transpose()?.or(before.clone()).or(caller);
+            access.users =
+                access.users.iter().map(|(name, right)| Ok((known(name)?, *right))).collect::<Result<_>>()?;
+        }
+        if self.is_home(&folder.node)?
+            && access.as_ref().and_then(|access| access.owner.as_ref()) != before.as_ref()
+        {
+            return Err(Error::forbidden(
+                "a private folder keeps its owner: name others who may use it instead",
+            ));
+        }
+        Ok(access)
+    }
+
+    /// Refuses what would reveal or change all folders, unless none is restricted for the viewer.
+    pub async fn check_unrestricted(&self) -> Result<()> {
+        let mut tops = runtime::unblocked(self.tree.list(ROOT).chain(self.tree.list(REMOVED)));
+        while let Some((_, top)) = tops.try_next().await?.filter(|_| self.viewer != Viewer::Board) {
+            if !self.viewer.owns(top.access()) {
+                return Err(Error::forbidden(
+                    "this concerns other users' private folders: run it on a board itself",
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the viewer may know of a pin. One whose entries cannot be read is hidden.
+    pub fn shows(&self, pin: &Pin) -> bool {
+        self.tree.shows(pin, &self.viewer).unwrap_or(false)
+    }
+
+    /// Refuses a text, such as a decoded URL, that names the pin of something that the viewer may not see.
+    pub fn check_named(&self, text: &str) -> Result<()> {
+        if self.viewer == Viewer::Board {
+            return Ok(());
+        }
+        let words =
+            text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| word.len() >= SHORTEST_CID);
+        for cid in words.filter_map(|word| word.parse::<Cid>().ok()) {
+            // Both versions of a CID lead to the same blocks.
+            let forms = Cid::new_v0(*cid.hash()).into_iter().chain([Cid::new_v1(cid.codec(), *cid.hash())]);
+            let pins: Vec<Pin> =
+                forms.filter_map(|cid| self.cluster.find(&cid).transpose()).collect::<Result<_>>()?;
+            if !pins.is_empty() && !pins.iter().any(|pin| self.shows(pin)) {
+                return Err(Error::forbidden(format!(
+                    "{cid} belongs to a private folder: ask its owner for a link"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// Refuses if a pin keeps a file that the viewer may not change.
+    pub async fn check_pin(&self, cid: Cid) -> Result<()> {
+        if self.viewer == Viewer::Board {
+            return Ok(());
+        }
+        self.cluster.consensus().majority().await?;
+        let files = self.clone();
+        let is_foreign = move || {
+            files.tree.any_user(&cid, |trail| Ok(trail.area() != DISCARDED && !files.may_write(&trail)?))
+        };
+        match runtime::unblock(is_foreign).await? {
+            true => Err(Error::forbidden(format!(
+                "{cid} is in a folder that you may not change: use the path of your own file"
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    /// Ends a request of the pinning service, which lists the pin of a file like any other.
+    pub async fn end_request(&self, which: RequestId) -> Result<()> {
+        match self.cluster.end_request(which).await {
+            Err(error) if error.kind() == Kind::NotFound && which.id == 0 => {
+                self.cluster.catch_up().await?;
+                self.cluster.find(&which.cid)?.filter(Pin::is_only_filed).ok_or(error)?;
+                self.unpin(which.cid).await.map(drop)
+            }
+            ended => ended,
+        }
+    }
+
+    /// Removes a pin for good, and the files that it keeps with it; the pin as it was.
+    pub async fn unpin(&self, cid: Cid) -> Result<Pin> {
+        self.cluster.check_writable()?;
+        self.check_pin(cid).await?;
+        // The unpin deletes all that is left in one log entry.
+        while self.tree.users(&cid, None, Command::MAX_BATCH + 1)?.len() > Command::MAX_BATCH {
+            self.commit(vec![Op::Erase(StoredCid(cid))]).await?;
+        }
+        self.cluster.unpin(cid).await
+    }
+}

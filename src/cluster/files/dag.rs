@@ -1,0 +1,203 @@
+//! Between entries and UnixFS: a folder's CID on request, and entries for a folder that has one.
+
+use super::{new_entry, Files, Outline, Placed, Target};
+use crate::cluster::MAX_ENTRIES;
+use crate::error::{Error, Result};
+use crate::input::path::{too_deep, MAX_DEPTH};
+use crate::input::raw;
+use crate::ipfs::unixfs::hash::{inline_content, DAG_PB};
+use crate::ipfs::unixfs::node::PbNode;
+use crate::ipfs::unixfs::{self, Attributes, BlockGetter, BlockSink, Entries, ImportOptions, Imported};
+use crate::ipfs::{Block, DirEntry, Ipfs, NodeKind};
+use crate::runtime;
+use crate::state::tree::{Body, Content, Entry, Folder, FolderForm, Node, StoredCid};
+use async_trait::async_trait;
+use bytes::Bytes;
+use cid::{Cid, Version};
+use futures::future::BoxFuture;
+use futures::TryStreamExt as _;
+use std::collections::HashSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Longest wait for a block from another board.
+const FETCH: Duration = Duration::from_secs(10);
+/// Entries of a folder whose first blocks are read at once.
+const AT_ONCE: usize = 16;
+/// Blocks of folders that are stored together.
+const TOGETHER: usize = 64;
+
+pub(in crate::cluster) fn entry_of(
+    name: &str,
+    body: Body,
+    done: &Imported,
+    about: Attributes,
+) -> Result<Entry> {
+    let new = new_entry(name, body)?;
+    Ok(Entry {
+        content: Some(Content { cid: StoredCid(done.cid), dag_size: done.dag_size }),
+        size: done.file_size,
+        modified: about.nanos().unwrap_or(new.modified),
+        mode: about.mode,
+        ..new
+    })
+}
+
+/// The body of a folder with this CID and these attributes in its block.
+pub(in crate::cluster) fn folder_body(cid: &Cid, Attributes { mode, mtime }: Attributes) -> Body {
+    Body::Folder(Folder {
+        form: FolderForm { cid_v1: cid.version() == Version::V1, mode, mtime },
+        ..Folder::default()
+    })
+}
+
+/// An entry that has been in the tree since `since`.
+fn listed(found: DirEntry, dag_size: u64, since: i64) -> Result<Entry> {
+    let body = match found.kind {
+        NodeKind::File => Body::File,
+        NodeKind::Directory => folder_body(&found.cid, found.attributes),
+        NodeKind::Symlink => Body::Symlink(raw::text(&found.target.unwrap_or_default())),
+    };
+    let done = Imported { cid: found.cid, dag_size, file_size: found.size };
+    let entry = entry_of(&raw::text(&found.name), body, &done, found.attributes)?;
+    entry.check()?;
+    Ok(Entry { created: since, modified: found.attributes.nanos().unwrap_or(since), ..entry })
+}
+
+impl Files {
+    pub(super) fn blocks(&self) -> Result<Arc<dyn BlockGetter>> {
+        Ok(Arc::new(Impatient(self.cluster.ipfs().block_reader(true)?)))
+    }
+
+    /// The CID of anything. The blocks of a folder that has changed are built here, and last until garbage is collected.
+    pub async fn content(&self, node: &Node) -> Result<Imported> {
+        let mut sink = Local { ipfs: self.cluster.ipfs().clone(), blocks: Vec::new() };
+        let done = self.build(node, &mut sink).await?;
+        sink.flush().await.map(|()| done)
+    }
+
+    fn build<'a>(&'a self, node: &'a Node, sink: &'a mut Local) -> BoxFuture<'a, Result<Imported>> {
+        Box::pin(async move {
+            if let Some(Content { cid, dag_size }) = node.content {
+                return Ok(Imported { cid: cid.0, dag_size, file_size: node.size });
+            }
+            let (mut entries, mut nodes) = (Entries::default(), self.list(node));
+            while let Some((name, inner)) = nodes.try_next().await? {
+                entries.add(raw::bytes(&name).as_ref(), &self.build(&inner, sink).await?)?;
+            }
+            let FolderForm { cid_v1, mode, mtime } =
+                node.as_folder().map(|folder| folder.form).unwrap_or_default();
+            let options = if cid_v1 { ImportOptions::v1() } else { ImportOptions::default() };
+            unixfs::build_directory(&options, &entries, Attributes { mode, mtime }, sink).await
+        })
+    }
+
+    /// Gives existing content a place in the tree.
+    pub async fn link(&self, cid: Cid, target: &Target) -> Result<Placed> {
+        let outline = Box::pin(self.outline_of_dag(cid, super::now(), MAX_ENTRIES)).await?;
+        let pin = self.cluster.described(cid, &self.pin_options(target)?)?;
+        let pin = self.cluster.placed(pin, self.cluster.find(&cid)?.as_ref(), &[self.cluster.me()]).await?;
+        Box::pin(self.graft(self.keeping(&pin)?, outline, target, false)).await
+    }
+
+    /// Whether a folder contains a file that is not among these CIDs.
+    pub(super) async fn has_other_file(&self, folder: Cid, mut known: HashSet<Vec<u8>>) -> Result<bool> {
+        let (blocks, mut open) = (self.blocks()?, vec![folder]);
+        while let Some(cid) = open.pop() {
+            if cid.codec() != DAG_PB {
+                return Ok(true);
+            }
+            let mut links = match unixfs::Node::load(&*blocks, &cid).await? {
+                node @ (unixfs::Node::Directory(_) | unixfs::Node::Shard(..)) => {
+                    unixfs::links(blocks.clone(), node)
+                }
+                _ => return Ok(true),
+            };
+            while let Some(link) = links.try_next().await? {
+                open.extend(known.insert(link.cid.to_bytes()).then_some(link.cid));
+            }
+        }
+        Ok(false)
+    }
+
+    /// Entries for everything in a DAG, all kept by the pin of its root.
+    pub(super) async fn outline_of_dag(&self, cid: Cid, mut since: i64, most: usize) -> Result<Outline> {
+        let blocks = self.blocks()?;
+        let block = blocks.get(&cid).await?;
+        let links = if cid.codec() == DAG_PB { PbNode::decode(&block)? } else { PbNode::default() };
+        let found = unixfs::Node::read(&cid, block.clone())?.entry("".into(), cid);
+        let mut outline = Outline::default();
+        (*outline.top, outline.keeper) =
+            (listed(found, links.cumulative_size(&block), since)?, Some(StoredCid(cid)));
+        let mut folders = Vec::from_iter(outline.top.is_folder().then_some((cid, outline.top.id, 1)));
+        while let Some((cid, folder, depth)) = folders.pop() {
+            if depth >= MAX_DEPTH {
+                return Err(too_deep());
+            }
+            let reader = blocks.clone();
+            let links = unixfs::links(blocks.clone(), unixfs::Node::load(&*blocks, &cid).await?).map_ok(
+                move |link| {
+                    let reader = reader.clone();
+                    async move { Ok((link.size, unixfs::describe(&*reader, link).await?)) }
+                },
+            );
+            let mut links = futures::StreamExt::boxed(links.try_buffered(AT_ONCE));
+            while let Some((dag_size, found)) = links.try_next().await? {
+                if outline.len() >= most {
+                    return Err(Error::too_large(format!(
+                        "the folder has more than {most} entries: take it in parts"
+                    )));
+                }
+                // Listings continue by time, so no two entries get the same.
+                since = since.saturating_add(1);
+                let (cid, entry) = (found.cid, listed(found, dag_size, since)?);
+                folders.extend(entry.is_folder().then_some((cid, entry.id, depth + 1)));
+                outline.add(folder, entry)?;
+            }
+        }
+        Ok(outline)
+    }
+}
+
+/// Gives up on a block that nobody sends.
+struct Impatient(Arc<dyn BlockGetter>);
+
+#[async_trait]
+impl BlockGetter for Impatient {
+    async fn get(&self, cid: &Cid) -> Result<Bytes> {
+        match inline_content(cid) {
+            Some(content) => Ok(Bytes::copy_from_slice(content)),
+            None => runtime::timeout(FETCH, &format!("fetching the block {cid}"), self.0.get(cid)).await,
+        }
+    }
+
+    async fn size(&self, cid: &Cid) -> Result<Option<u64>> {
+        self.0.size(cid).await
+    }
+}
+
+/// Stores blocks in this peer's node.
+struct Local {
+    ipfs: Arc<dyn Ipfs>,
+    blocks: Vec<Block>,
+}
+
+impl Local {
+    async fn flush(&mut self) -> Result<()> {
+        match std::mem::take(&mut self.blocks) {
+            none if none.is_empty() => Ok(()),
+            blocks => self.ipfs.put_blocks(blocks).await,
+        }
+    }
+}
+
+#[async_trait]
+impl BlockSink for Local {
+    async fn put(&mut self, block: Block) -> Result<()> {
+        self.blocks.push(block);
+        match self.blocks.len() {
+            TOGETHER.. => self.flush().await,
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,139 @@
+//! WebDAV locks. They are in the leader's memory, because Explorer and Finder take one for every file they write.
+//!
+//! A new leader starts without any. Tokens name their term, so that a client whose lock went with the old leader can still save.
+
+use super::Files;
+use crate::cluster::rpc::Calls;
+use crate::cluster::Cluster;
+use crate::error::{Error, Result};
+use crate::input::path::TreePath;
+use crate::net::rpc::Method;
+use crate::random;
+use crate::state::tree::Viewer;
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+use std::time::{Duration, Instant};
+
+/// A path, and what to do there.
+const LOCKS: Method<(String, LockRequest), Locks> =
+    Method::of_holders("cluster.locks", Duration::from_secs(5));
+/// Most bytes of all locks: a thousand or more, and few enough for one answer.
+const MAX_BYTES: usize = 512 << 10;
+const SCHEME: &str = "opaquelocktoken:";
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Lock {
+    pub token: String,
+    pub path: String,
+    /// Whether it covers everything below the path.
+    pub deep: bool,
+    pub shared: bool,
+    /// What the client says about itself, as XML.
+    pub owner: String,
+    pub viewer: Viewer,
+    /// How long it still lasts.
+    pub life: Duration,
+}
+
+#[derive(Serialize, Deserialize)]
+pub enum LockRequest {
+    Look,
+    /// Takes or renews this lock, unless another one conflicts.
+    Take(Lock),
+    Release(String),
+    /// The path is gone, and so are the locks on it and below it.
+    Clear,
+}
+
+/// The locks above, on and below a path.
+#[derive(Default, Serialize, Deserialize)]
+pub struct Locks {
+    term: u64,
+    pub held: Vec<Lock>,
+}
+
+impl Locks {
+    pub fn new_token(&self) -> Result<String> {
+        let id =
+            format!("{:08x}{}", self.term as u32, data_encoding::HEXLOWER.encode(&random::bytes::<12>()?));
+        Ok(format!("{SCHEME}{}-{}-{}-{}-{}", &id[..8], &id[8..12], &id[12..16], &id[16..20], &id[20..]))
+    }
+
+    /// Whether an earlier leader gave out this token.
+    pub fn is_orphan(&self, token: &str) -> bool {
+        let id = token.strip_prefix(SCHEME).filter(|id| id.len() == 36);
+        id.and_then(|id| u32::from_str_radix(id.get(..8)?, 16).ok())
+            .is_some_and(|term| term < self.term as u32)
+    }
+}
+
+#[derive(Default)]
+pub(in crate::cluster) struct LockTable(Mutex<Vec<Held>>);
+
+struct Held {
+    lock: Lock,
+    path: TreePath,
+    term: u64,
+    since: Instant,
+}
+
+impl LockTable {
+    fn answer(&self, term: u64, path: &TreePath, request: LockRequest) -> Result<Locks> {
+        let mut all = self.0.lock();
+        all.retain(|held| held.term == term && held.since.elapsed() < held.lock.life);
+        match request {
+            LockRequest::Look => {}
+            LockRequest::Release(token) => all.retain(|held| held.lock.token != token),
+            LockRequest::Clear => all.retain(|held| !held.path.is_within(path)),
+            LockRequest::Take(lock) => {
+                all.retain(|held| held.lock.token != lock.token);
+                let bytes = |lock: &Lock| size_of::<Held>() + lock.path.len() + lock.owner.len();
+                if all.iter().map(|held| bytes(&held.lock)).sum::<usize>() + bytes(&lock) > MAX_BYTES {
+                    return Err(Error::unavailable(
+                        "too many files are locked: close some, or try again later",
+                    ));
+                }
+                let own = TreePath::parse(&lock.path)?;
+                let conflicts = |held: &Held| {
+                    let (below, above) = (own.is_within(&held.path), held.path.is_within(&own));
+                    (below && (above || held.lock.deep) || above && lock.deep)
+                        && !(lock.shared && held.lock.shared)
+                };
+                if !all.iter().any(conflicts) {
+                    all.push(Held { lock, path: own, term, since: Instant::now() });
+                }
+            }
+        }
+        let near = all.iter().filter(|held| held.path.is_within(path) || path.is_within(&held.path));
+        let left = |held: &Held| Lock {
+            life: held.lock.life.saturating_sub(held.since.elapsed()),
+            ..held.lock.clone()
+        };
+        Ok(Locks { term, held: near.map(left).collect() })
+    }
+}
+
+pub(in crate::cluster) fn answers(calls: &Calls<'_>) {
+    calls.one(&LOCKS, |cluster, _, (path, request)| {
+        Box::pin(async move { here(cluster, &TreePath::parse(&path)?, request) })
+    });
+}
+
+fn here(cluster: &Cluster, path: &TreePath, request: LockRequest) -> Result<Locks> {
+    if !cluster.leads() {
+        return Err(Error::unavailable("the boards are electing a leader: try again in a moment"));
+    }
+    cluster.inner.locks.answer(cluster.consensus().status().term, path, request)
+}
+
+impl Files {
+    /// Sends a request to the leader; the locks as they are afterwards.
+    pub async fn locks(&self, path: &TreePath, request: LockRequest) -> Result<Locks> {
+        match self.cluster.consensus().leader().filter(|leader| leader.peer_id != self.cluster.me()) {
+            Some(leader) => {
+                self.cluster.inner.rpc.ask(leader.peer_id, &LOCKS, &(path.to_string(), request)).await
+            }
+            None => here(&self.cluster, path, request),
+        }
+    }
+}

@@ -1,0 +1,159 @@
+//! Files and folders, as the page, the command line, the network drive and `ipfs files` all use them.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `place` | giving something a name that may be taken |
+//! | `edit` | mkdir, move, copy, remove, settings |
+//! | `write` | new content |
+//! | `outline` | a folder that is built aside and then appears at once |
+//! | `dag` | from UnixFS folders to entries, and back |
+//! | `removed` | restoring, versions, rewinding |
+//! | `links`, `locks` | share links; WebDAV locks |
+//! | `access` | private folders, and what their permissions mean for pins |
+//! | `copies` | how many copies files have, and should have |
+//! | `upkeep`, `upgrade` | the leader's tasks |
+//!
+//! Reads are local. A write first catches up with a majority, then proposes operations that name the versions it saw. It must
+//! never: return a [`Trail`] that its viewer may not see, or replace something without being asked to.
+
+mod access;
+mod copies;
+mod dag;
+mod edit;
+mod links;
+mod locks;
+mod outline;
+mod place;
+mod removed;
+mod upgrade;
+mod upkeep;
+mod write;
+
+pub(super) use dag::{entry_of, folder_body};
+pub(super) use locks::{answers, LockTable};
+pub use locks::{Lock, LockRequest, Locks};
+pub(super) use outline::Outline;
+pub use place::{Placed, Taken, Target};
+pub(super) use upkeep::tasks;
+pub(super) use write::Room;
+
+use super::Cluster;
+use crate::clock::Timestamp;
+use crate::error::{Error, Result};
+use crate::input::path::TreePath;
+use crate::state::tree::{
+    Batch, Body, Entry, Lookup as _, Node, Op, Trail, Tree, TreeChange, Viewer, Walk, FIRST_ID,
+};
+use crate::state::{version, Command};
+use crate::types::Right;
+use crate::{random, runtime};
+use futures::stream::BoxStream;
+use parking_lot::Mutex;
+
+/// The tree as one viewer may use it; clone is cheap.
+#[derive(Clone)]
+pub struct Files {
+    cluster: Cluster,
+    tree: Tree,
+    viewer: Viewer,
+}
+
+impl Cluster {
+    pub fn files(&self, viewer: Viewer) -> Files {
+        Files { cluster: self.clone(), tree: self.tree(), viewer }
+    }
+
+    pub fn tree(&self) -> Tree {
+        Tree(self.inner.state.clone())
+    }
+
+    /// Whether every member knows the file tree.
+    pub fn has_tree(&self) -> bool {
+        self.cluster_version() >= version::FILES
+    }
+}
+
+fn now() -> i64 {
+    Timestamp::now().unix_nanos()
+}
+
+/// Ids count up from a random start, so that the index rows of one upload share their pages.
+pub(super) fn new_id() -> Result<u64> {
+    static LAST: Mutex<u64> = Mutex::new(0);
+    let mut last = LAST.lock();
+    *last = if *last == 0 { FIRST_ID + random::id()? / 2 } else { *last + 1 };
+    Ok(*last)
+}
+
+fn new_entry(name: &str, body: Body) -> Result<Entry> {
+    Ok(Entry::new(new_id()?, name, body, now()))
+}
+
+impl Files {
+    pub fn viewer(&self) -> &Viewer {
+        &self.viewer
+    }
+
+    /// What the viewer may not see does not exist.
+    pub fn find(&self, path: &TreePath) -> Result<Option<Trail>> {
+        self.cluster.consensus().check_version(version::FILES)?;
+        Ok(self.tree.descend(self.tree.root()?, path)?.filter(|trail| self.viewer.sees(trail.access())))
+    }
+
+    pub fn get(&self, path: &TreePath) -> Result<Trail> {
+        self.find(path)?
+            .ok_or_else(|| Error::not_found(format!("there is no file or folder {:?}", path.to_string())))
+    }
+
+    /// What is directly in a folder, in the order of the names' keys.
+    pub fn list(&self, folder: &Node) -> BoxStream<'static, Result<(String, Node)>> {
+        self.visible(self.tree.list(folder.id))
+    }
+
+    /// Everything below a folder, with its path from there.
+    pub fn walk(&self, folder: &Node) -> BoxStream<'static, Result<(String, Node)>> {
+        self.visible(self.tree.walk(folder.id))
+    }
+
+    fn visible(&self, walk: Walk) -> BoxStream<'static, Result<(String, Node)>> {
+        let viewer = self.viewer.clone();
+        runtime::unblocked(walk.only(move |node| viewer.sees(node.access())))
+    }
+
+    pub fn may_write(&self, trail: &Trail) -> Result<bool> {
+        Ok(self.viewer.right(self.tree.access(trail)?.as_ref()) == Right::Write)
+    }
+
+    pub fn check_write(&self, trail: &Trail) -> Result<()> {
+        match self.may_write(trail)? {
+            true => Ok(()),
+            false => Err(Error::forbidden(format!(
+                "you may not change {:?}: ask the folder's owner",
+                trail.path()
+            ))),
+        }
+    }
+
+    /// Catches up with a majority. Call it before looking up what a write starts from.
+    pub async fn prepare(&self) -> Result<()> {
+        self.cluster.check_writable()?;
+        self.cluster.consensus().majority().await?;
+        self.cluster.consensus().check_version(version::FILES)
+    }
+
+    async fn commit(&self, ops: Vec<Op>) -> Result<()> {
+        if ops.is_empty() {
+            return Ok(());
+        }
+        self.cluster.consensus().propose(Command::Tree(TreeChange { at: now(), ops })).await.map(drop)
+    }
+
+    /// Adds to a batch, and commits that if it is full.
+    async fn push(&self, batch: &mut Batch, item: Vec<Op>) -> Result<()> {
+        batch.push(item);
+        match batch.is_full() {
+            true => self.commit(batch.take()).await,
+            false => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! A file, or a folder with everything in it, on its way into the tree.
+//!
+//! A folder may need many log entries. It is built in [`STAGED`], where nobody sees it, and then moved into place by one.
+
+use super::place::Arrival;
+use super::{new_id, now, Files, Placed, Target};
+use crate::cluster::MAX_ENTRIES;
+use crate::error::{Error, Result};
+use crate::input::path::Name;
+use crate::state::tree::{Batch, Entry, Id, Lookup as _, Node, Op, StoredCid, STAGED};
+use futures::TryStreamExt as _;
+use std::collections::{HashMap, HashSet};
+use std::hash::{BuildHasher as _, RandomState};
+
+#[derive(Default)]
+pub(in crate::cluster) struct Outline {
+    pub(in crate::cluster) top: Box<Entry>,
+    /// The pin for all entries that do not name one.
+    pub(in crate::cluster) keeper: Option<StoredCid>,
+    /// What is below the top: id, folder and record. A folder's id is lower than those of its contents.
+    below: Vec<(Id, Id, Box<[u8]>)>,
+    names: HashSet<u64>,
+    hasher: RandomState,
+}
+
+impl Outline {
+    /// Adds an entry. Names that differ only in their Unicode form are numbered.
+    pub(in crate::cluster) fn add(&mut self, folder: Id, mut entry: Entry) -> Result<()> {
+        if self.below.len() >= MAX_ENTRIES {
+            return Err(Error::too_large(format!(
+                "the folder has more than {MAX_ENTRIES} entries: take it in parts"
+            )));
+        }
+        let is_free = |name: &Name| Ok(self.names.insert(self.hasher.hash_one((folder, &name.key))));
+        entry.name = Name::new(&entry.name)?.or_numbered(entry.is_folder(), is_free)?.text;
+        self.below.push((entry.id, folder, entry.encode().into()));
+        Ok(())
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.below.len()
+    }
+
+    pub(super) fn kept_top(&self) -> Box<Entry> {
+        Box::new(Entry { keeper: self.top.keeper.or(self.keeper), ..(*self.top).clone() })
+    }
+}
+
+impl Files {
+    /// A copy of something under the id `top`, with new ids below it.
+    pub(super) async fn outline_of(&self, node: &Node, top: Id, deep: bool) -> Result<Outline> {
+        let copy = |entry: &Entry| {
+            let id = new_id()?;
+            Ok::<_, Error>(Entry { id, line: id, version: 0, created: now(), origin: None, ..entry.clone() })
+        };
+        let mut outline = Outline { top: Box::new(Entry { id: top, ..copy(node)? }), ..Outline::default() };
+        if node.is_folder() && !deep {
+            (outline.top.content, outline.top.keeper) = (None, None);
+        } else if node.is_folder() {
+            let (mut folders, mut below) = (HashMap::from([(node.id, outline.top.id)]), self.walk(node));
+            while let Some((_, node)) = below.try_next().await? {
+                let entry = copy(&node)?;
+                folders.extend(node.is_folder().then_some((node.id, entry.id)));
+                outline.add(folders[&node.folder], entry)?;
+            }
+        }
+        Ok(outline)
+    }
+
+    /// Builds an outline in [`STAGED`]. The last operations stay in the batch.
+    pub(super) async fn stage(&self, batch: &mut Batch, mut outline: Outline) -> Result<()> {
+        self.push(batch, vec![Op::put(STAGED, *outline.kept_top(), true)?]).await?;
+        outline.below.sort_unstable_by_key(|(id, ..)| *id);
+        for (_, folder, record) in outline.below {
+            let put = Entry::decode(&record).and_then(|entry| {
+                Op::put(folder, Entry { keeper: entry.keeper.or(outline.keeper), ..entry }, true)
+            });
+            self.push(batch, vec![put?]).await?;
+        }
+        Ok(())
+    }
+
+    /// Puts an outline into the tree, after the operations in `first`.
+    pub(in crate::cluster) async fn graft(
+        &self,
+        first: Vec<Op>,
+        mut outline: Outline,
+        target: &Target,
+        is_upload: bool,
+    ) -> Result<Placed> {
+        let name = target.name.clone().map_or_else(|| Name::new(&outline.top.name), Ok)?;
+        outline.top.name.clone_from(&name.text);
+        let arrival = Arrival { entry: outline.kept_top(), is_new: outline.below.is_empty(), is_upload };
+        let merged = self.tree.child(target.folder, &name.key)?;
+        let merged = merged.filter(|there| target.merge && there.is_folder() && outline.top.is_folder());
+        // Planning first refuses early, and finds a folder that is there already.
+        if merged.is_none()
+            && (arrival.is_new || self.plan(&arrival, target, None)?.1.entry.id != outline.top.id)
+        {
+            return self.place(&first, &arrival, target).await;
+        }
+        let (last, first): (Vec<Op>, Vec<Op>) = first.into_iter().partition(|op| *op == Op::Review);
+        let placing = async {
+            let mut batch = Batch::default();
+            batch.push(first);
+            self.stage(&mut batch, outline).await?;
+            self.commit(batch.take()).await?;
+            let Some(there) = merged else { return self.place(&last, &arrival, target).await };
+            let there = self.folder_of(target)?.down(there);
+            self.check_write(&there)?;
+            self.merge(arrival.entry.id, there.node.id, target.taken).await?;
+            Ok(Placed { path: there.path(), entry: there.node.entry, existed: true })
+        };
+        let placed = Box::pin(placing).await;
+        if let Some(rest) = self.tree.node(arrival.entry.id)?.filter(|node| node.folder == STAGED) {
+            if let Err(error) = self.commit(vec![Op::Discard(rest.seen()), Op::Purge]).await {
+                log::debug!(target: "cluster", "the leader will clean up after an upload: {error}");
+            }
+        }
+        placed
+    }
+}

@@ -1,0 +1,218 @@
+//! Giving something a name that may be taken. Every upload, move, copy and restore ends here.
+
+use super::Files;
+use crate::error::{Error, Kind, Result};
+use crate::input::path::{is_clutter, Name, TreePath};
+use crate::state::tree::{Batch, Entry, Id, Lookup as _, Node, Op, Seen, Setting, Trail, ROOT};
+use futures::TryStreamExt as _;
+
+/// How often a write starts over because another one took its name first. Each round has a winner.
+const ATTEMPTS: usize = 100;
+
+/// What to do if the name is taken.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Taken {
+    Refuse,
+    /// Give the new one a number.
+    KeepBoth,
+    Replace,
+    /// Replace exactly this, and refuse anything else.
+    Expect(Option<Seen>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    /// By id, so that an upload follows a folder that is moved meanwhile.
+    pub folder: Id,
+    /// `None` keeps the name that it has.
+    pub name: Option<Name>,
+    pub taken: Taken,
+    /// Put the contents of an uploaded folder into an existing one; `taken` then applies to each of them.
+    pub merge: bool,
+}
+
+pub struct Placed {
+    pub path: String,
+    pub entry: Box<Entry>,
+    /// Whether something had the name before.
+    pub existed: bool,
+}
+
+pub(super) struct Arrival {
+    pub(super) entry: Box<Entry>,
+    /// Whether it is to be created, not moved.
+    pub(super) is_new: bool,
+    /// Uploading what is already there adds nothing.
+    pub(super) is_upload: bool,
+}
+
+impl Arrival {
+    pub(super) fn moved(node: Node) -> Arrival {
+        Arrival { entry: node.entry, is_new: false, is_upload: false }
+    }
+
+    fn repeats(&self, there: &Node) -> bool {
+        self.is_upload && there.content.is_some() && there.content == self.entry.content
+    }
+}
+
+/// Removes a node, for good if there is nothing worth restoring.
+pub(super) fn removal(node: &Node, replaced: bool) -> Op {
+    // Explorer and Finder create an empty file before they send its content.
+    match !node.is_folder() && (is_clutter(&node.name) || replaced && node.size == 0) {
+        true => Op::Discard(node.seen()),
+        false => Op::Remove { what: node.seen(), replaced },
+    }
+}
+
+impl Files {
+    /// A place in an existing folder that the viewer may write to.
+    pub fn target(&self, path: &TreePath, taken: Taken) -> Result<Target> {
+        let (folder, name) = path.split()?;
+        Ok(Target { name: Some(name), ..self.target_in(&folder, taken)? })
+    }
+
+    pub fn target_in(&self, folder: &TreePath, taken: Taken) -> Result<Target> {
+        let missing =
+            || Error::not_found(format!("there is no folder {:?}: create it first", folder.to_string()));
+        let folder = self.find(folder)?.filter(|trail| trail.node.is_folder()).ok_or_else(missing)?;
+        self.check_write(&folder)?;
+        Ok(Target { folder: folder.node.id, name: None, taken, merge: false })
+    }
+
+    /// The folder of a target as it is now.
+    pub(super) fn folder_of(&self, target: &Target) -> Result<Trail> {
+        let gone = || Error::not_found("the folder has just been removed: restore it, or choose another one");
+        let folder =
+            self.tree.trail(target.folder)?.filter(|folder| folder.area() == ROOT).ok_or_else(gone)?;
+        self.check_write(&folder).map(|()| folder)
+    }
+
+    /// Commits an arrival, after the operations in `first`.
+    pub(super) async fn place(&self, first: &[Op], arrival: &Arrival, target: &Target) -> Result<Placed> {
+        let mut attempts = 0;
+        loop {
+            let (ops, placed) = self.plan(arrival, target, None)?;
+            let error = match self.commit([first, &ops].concat()).await {
+                Err(error) if error.kind() == Kind::Conflict => error,
+                done => return done.map(|()| placed),
+            };
+            self.cluster.catch_up().await?;
+            attempts += 1;
+            let version = self.tree.node(arrival.entry.id)?.map(|node| node.version);
+            if attempts == ATTEMPTS || version != (!arrival.is_new).then_some(arrival.entry.version) {
+                return Err(error);
+            }
+        }
+    }
+
+    /// The operations that place an arrival now. It gets no number that a name in the folder `beside` has.
+    pub(super) fn plan(
+        &self,
+        arrival: &Arrival,
+        target: &Target,
+        beside: Option<Id>,
+    ) -> Result<(Vec<Op>, Placed)> {
+        let (folder, mut entry) = (self.folder_of(target)?, arrival.entry.clone());
+        let wanted = target.name.clone().map_or_else(|| Name::new(&entry.name), Ok)?;
+        let holder = |name: &Name| {
+            Ok::<_, Error>(
+                self.tree.child(target.folder, &name.key)?.filter(|node| node.id != arrival.entry.id),
+            )
+        };
+        let repeats = |node: &Node| arrival.repeats(node) && self.viewer.sees(node.access());
+        let name = match target.taken {
+            Taken::KeepBoth => {
+                wanted.or_numbered(entry.is_folder(), |name| match (holder(name)?, beside) {
+                    (Some(node), _) => Ok(repeats(&node)),
+                    (None, Some(beside)) if *name != wanted => {
+                        Ok(self.tree.child(beside, &name.key)?.is_none())
+                    }
+                    (None, _) => Ok(true),
+                })?
+            }
+            _ => wanted,
+        };
+        let old = holder(&name)?;
+        let path = [folder.path(), name.text.clone()].join("/").trim_start_matches('/').to_owned();
+        match target.taken {
+            Taken::Refuse if old.is_some() => {
+                return Err(Error::conflict(format!(
+                    "{path:?} already exists: choose another name, or replace it"
+                )));
+            }
+            Taken::Expect(seen) if seen != old.as_ref().map(Node::seen) => {
+                return Err(Error::conflict(format!(
+                    "{path:?} has been replaced by someone else in the meantime: check its present content, and repeat \
+                     the command to replace that"
+                )));
+            }
+            _ => {}
+        }
+        let (mut ops, mut settings, existed) = (Vec::new(), Vec::new(), old.is_some());
+        if let Some(old) = old {
+            let old = folder.down(old);
+            if repeats(&old.node) {
+                self.check_write(&old)?;
+                let given = [
+                    Some(Setting::Modified(entry.modified)),
+                    entry.mode.map(Setting::Mode),
+                    entry.copies.map(|own| Setting::Copies(Some(own))),
+                ];
+                let ops = given.into_iter().flatten().map(|setting| Op::Set(old.node.id, setting)).collect();
+                return Ok((ops, Placed { path, entry: old.node.entry, existed }));
+            }
+            self.check_removable(&old)?;
+            ops.push(removal(&old.node, true));
+            settings = inherit(&mut entry, &old.node, arrival);
+        }
+        entry.name.clone_from(&name.text);
+        ops.push(match arrival.is_new {
+            true => Op::Put { folder: target.folder, key: name.key, entry: entry.clone(), rebuilds: false },
+            false => Op::moving(&entry, target.folder, name),
+        });
+        ops.extend(settings.into_iter().map(|setting| Op::Set(entry.id, setting)));
+        Ok((ops, Placed { path, entry, existed }))
+    }
+
+    /// Moves the contents of a staged folder into an existing one.
+    pub(super) async fn merge(&self, staged: Id, into: Id, taken: Taken) -> Result<()> {
+        let taken = if matches!(taken, Taken::Expect(_)) { Taken::Replace } else { taken };
+        let (mut pairs, mut batch) = (vec![(staged, into)], Batch::default());
+        while let Some((from, folder)) = pairs.pop() {
+            let mut nodes = self.visible(self.tree.list(from));
+            while let Some((_, node)) = nodes.try_next().await? {
+                match self.tree.child(folder, &node.key)? {
+                    Some(there) if there.is_folder() && node.is_folder() => pairs.push((node.id, there.id)),
+                    _ => {
+                        let arrival = Arrival { is_upload: true, ..Arrival::moved(node) };
+                        let (ops, _) = self.plan(
+                            &arrival,
+                            &Target { folder, name: None, taken, merge: false },
+                            Some(from),
+                        )?;
+                        self.push(&mut batch, ops).await?;
+                    }
+                }
+            }
+        }
+        batch.push([Op::Review]);
+        self.commit(batch.take()).await
+    }
+}
+
+/// Passes on to an entry what belongs to the name that it takes over; returns what has to be set once it is there.
+fn inherit(entry: &mut Entry, old: &Node, arrival: &Arrival) -> Vec<Setting> {
+    entry.line = old.line;
+    if arrival.is_upload && arrival.is_new && entry.body == old.body {
+        entry.mode = entry.mode.or(old.mode);
+        entry.properties.clone_from(&old.properties);
+    }
+    let mut settings =
+        Vec::from_iter(old.copies.filter(|_| entry.copies.is_none()).map(|own| Setting::Copies(Some(own))));
+    if let Some(folder) = old.as_folder().filter(|_| entry.is_folder()) {
+        settings.extend(folder.access.clone().map(|access| Setting::Access(Some(access))));
+        settings.extend(folder.quota.map(|quota| Setting::Quota(Some(quota))));
+    }
+    settings
+}

@@ -1,0 +1,191 @@
+//! What was removed or replaced: listing it, bringing it back, and deleting it for good.
+
+use super::place::{removal, Arrival};
+use super::{Files, Placed, Taken, Target};
+use crate::clock::Timestamp;
+use crate::error::{Error, Result};
+use crate::input::path::{Name, TreePath};
+use crate::runtime;
+use crate::state::tree::{
+    Batch, Folder, FolderForm, Id, Lookup as _, Node, Op, Origin, Trail, DISCARDED, REMOVED, ROOT,
+};
+use crate::types::{Rewound, Right};
+use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
+use std::collections::{BTreeMap, HashMap};
+
+impl Files {
+    /// What is directly in [`REMOVED`] or `LINKED`, as far as the viewer has this right where it came from.
+    pub(super) fn set_aside(&self, area: Id, right: Right) -> BoxStream<'static, Result<(Origin, Node)>> {
+        let files = self.clone();
+        let allowed = move |found: Result<(String, Node)>| {
+            found.and_then(|(_, node)| files.allowed(node, right)).transpose()
+        };
+        runtime::unblocked(self.tree.list(area).filter_map(allowed))
+    }
+
+    pub(super) fn allowed(&self, node: Node, right: Right) -> Result<Option<(Origin, Node)>> {
+        let Some(origin) = node.origin.as_deref().cloned() else { return Ok(None) };
+        Ok((self.viewer.right(self.tree.access_at(&origin)?.as_ref()) >= right).then_some((origin, node)))
+    }
+
+    /// Everything that can be restored, oldest first.
+    pub fn removed(&self) -> BoxStream<'static, Result<(Origin, Node)>> {
+        self.set_aside(REMOVED, Right::Read)
+    }
+
+    pub fn kept_until(&self, origin: &Origin) -> Timestamp {
+        Timestamp::from_unix_nanos(origin.at).plus(self.cluster.inner.settings.versions_kept_for)
+    }
+
+    fn one_removed(&self, id: Id) -> Result<(Origin, Node)> {
+        let node = self.tree.node(id)?.filter(|node| node.folder == REMOVED);
+        node.map(|node| self.allowed(node, Right::Write)).transpose()?.flatten().ok_or_else(|| {
+            Error::not_found(format!(
+                "nothing that you may change was removed with the id {id:016x}: list Removed again"
+            ))
+        })
+    }
+
+    /// Puts something back where it was; if that name is taken, it gets a number.
+    pub async fn restore(&self, id: Id) -> Result<Placed> {
+        let (origin, node) = self.one_removed(id)?;
+        let folder = match self.tree.trail(origin.folder)? {
+            Some(folder) if folder.area() == ROOT => origin.folder,
+            _ => self.recreate(&origin).await?,
+        };
+        let target = Target { folder, name: None, taken: Taken::KeepBoth, merge: false };
+        self.place(&[Op::Review], &Arrival::moved(node), &target).await
+    }
+
+    /// Creates the folder that something came from, never with other permissions than it had.
+    async fn recreate(&self, origin: &Origin) -> Result<Id> {
+        let ((mut path, _), access) = (TreePath::parse(&origin.path)?.split()?, self.tree.access_at(origin)?);
+        let Some(top) = path.0.first_mut() else { return Ok(ROOT) };
+        let fits = |node: Node| node.is_folder() && node.access() == access.as_ref();
+        *top = top.or_numbered(true, |name| Ok(self.tree.child(ROOT, &name.key)?.is_none_or(fits)))?;
+        if self.tree.child(ROOT, &top.key)?.is_none() {
+            let target = Target { folder: ROOT, name: Some(top.clone()), taken: Taken::Refuse, merge: false };
+            self.make_folder(&target, Folder { access, ..Folder::default() }).await?;
+        }
+        self.make_folders(&path, FolderForm::default()).await?;
+        Ok(self.get(&path)?.node.id)
+    }
+
+    /// Deletes one removed thing for good, or all that the viewer may change.
+    pub async fn forget(&self, id: Option<Id>) -> Result<()> {
+        let mut all = match id {
+            Some(id) => futures::stream::iter([self.one_removed(id)]).boxed(),
+            None => self.set_aside(REMOVED, Right::Write),
+        };
+        let mut batch = Batch::default();
+        while let Some((_, node)) = all.try_next().await? {
+            self.push(&mut batch, vec![Op::Discard(node.seen())]).await?;
+        }
+        self.commit(batch.take()).await?;
+        self.purge().await
+    }
+
+    pub(super) async fn purge(&self) -> Result<()> {
+        while !self.tree.is_empty(DISCARDED)? {
+            self.commit(vec![Op::Purge]).await?;
+        }
+        Ok(())
+    }
+
+    /// What has a path, if anything, and what had it before, newest first.
+    pub async fn versions(&self, path: &TreePath) -> Result<Vec<Node>> {
+        let (folder, name) = path.split()?;
+        let current = self.find(path)?.map(|trail| trail.node);
+        let mut line = current.as_ref().map(|node| node.line);
+        if let (None, Some(folder)) = (line, self.find(&folder)?) {
+            let mut removed = self.removed();
+            while let Some((origin, node)) = removed.try_next().await? {
+                if origin.folder == folder.node.id && Name::new(&node.name)?.key == name.key {
+                    line = Some(node.line);
+                }
+            }
+        }
+        let mut all = Vec::from_iter(current);
+        for node in line.map(|line| self.tree.versions(line)).transpose()?.unwrap_or_default() {
+            all.extend(self.allowed(node, Right::Read)?.map(|(_, node)| node));
+        }
+        Ok(all)
+    }
+
+    /// Gives a path back to one of its [versions](Files::versions).
+    pub async fn revert(&self, path: &TreePath, version: Id) -> Result<()> {
+        let (_, node) = self.one_removed(version)?;
+        self.place(&[Op::Review], &Arrival::moved(node), &self.target(path, Taken::Replace)?).await.map(drop)
+    }
+
+    /// Takes a folder back to an earlier time: what was removed or replaced since returns, and what was added since goes to
+    /// Removed. Moves are not undone.
+    pub async fn rewind(&self, folder: &Trail, to: Timestamp) -> Result<Rewound> {
+        self.check_write(folder)?;
+        if !folder.node.is_folder() {
+            return Err(Error::invalid(format!(
+                "{:?} is a file: restore one of its versions instead",
+                folder.path()
+            )));
+        }
+        let to = to.unix_nanos();
+        let mut then = self.removed_since(to).await?;
+        let (mut done, mut batch) = (Rewound::default(), Batch::default());
+        let (mut open, mut newer) = (vec![folder.node.id], Vec::new());
+        while let Some(folder) = open.pop() {
+            let returning = then.remove(&folder).unwrap_or_default();
+            let has_returns = !returning.is_empty();
+            for (key, node) in returning {
+                let taken = match self.tree.child(folder, &key)? {
+                    Some(now)
+                        if now.created <= to && now.created >= node.created && now.line == node.line =>
+                    {
+                        continue
+                    }
+                    Some(now) if now.created <= to && now.line != node.line => Taken::KeepBoth,
+                    _ => Taken::Replace,
+                };
+                let target = Target { folder, name: None, taken, merge: false };
+                self.push(&mut batch, self.plan(&Arrival::moved(node), &target, None)?.0).await?;
+                done.restored += 1;
+            }
+            if has_returns {
+                self.commit(batch.take()).await?;
+            }
+            let mut nodes = self.visible(self.tree.list(folder));
+            while let Some((_, node)) = nodes.try_next().await? {
+                if node.is_folder() && self.viewer.right(node.access()) == Right::Write {
+                    open.push(node.id);
+                    newer.extend((node.created > to && node.access().is_none()).then(|| node.seen()));
+                } else if !node.is_folder() && node.created > to {
+                    self.push(&mut batch, vec![removal(&node, false)]).await?;
+                    done.removed += 1;
+                }
+            }
+        }
+        batch.push([Op::Review]);
+        self.commit(batch.take()).await?;
+        // A newer folder stays if older files were moved into it.
+        for what in newer.into_iter().rev() {
+            if self.tree.is_empty(what.id)? {
+                self.commit(vec![Op::Remove { what, replaced: false }]).await?;
+            }
+        }
+        Ok(done)
+    }
+
+    /// What existed at a time and is removed now, by folder and key.
+    async fn removed_since(&self, time: i64) -> Result<HashMap<Id, BTreeMap<Vec<u8>, Node>>> {
+        let mut found: HashMap<Id, BTreeMap<Vec<u8>, Node>> = HashMap::new();
+        let mut removed = self.set_aside(REMOVED, Right::Write);
+        while let Some((origin, node)) = removed.try_next().await? {
+            if (node.created..origin.at).contains(&time) {
+                let (folder, key) = (found.entry(origin.folder).or_default(), Name::new(&node.name)?.key);
+                if folder.get(&key).is_none_or(|other| other.created < node.created) {
+                    folder.insert(key, node);
+                }
+            }
+        }
+        Ok(found)
+    }
+}

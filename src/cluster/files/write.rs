@@ -1,0 +1,161 @@
+//! New content. Its blocks are durable on their holders before the entry is proposed, so a write that breaks off changes nothing.
+
+use super::dag::entry_of;
+use super::{Files, Outline, Placed, Taken, Target};
+use crate::cluster::add::Storing;
+use crate::cluster::PinOptions;
+use crate::error::{Error, Result};
+use crate::input::{path::Name, raw};
+use crate::ipfs::unixfs::{self, Attributes, FileImporter, ImportOptions, ImportWish};
+use crate::state::tree::{Body, Factors, FolderForm, Lookup as _, Op, Setting, StoredCid, Trail};
+use crate::state::Pin;
+use bytes::Bytes;
+use futures::stream::{BoxStream, TryStreamExt as _};
+
+impl Files {
+    /// Stores one file. `about` goes into the entry, and does not affect the CID.
+    pub async fn write(
+        &self,
+        target: &Target,
+        wish: ImportWish,
+        about: Attributes,
+        mut content: BoxStream<'_, Result<Bytes>>,
+    ) -> Result<Placed> {
+        let import = wish.or(self.cluster.import_settings().await).settle()?;
+        let mut storing = Storing::begin(&self.cluster, self.pin_options(target)?).await?;
+        let mut importer = Box::new(FileImporter::new(import, Attributes::default()));
+        let mut room = self.room(target)?;
+        while let Some(data) = content.try_next().await? {
+            room.take(data.len() as u64)?;
+            importer.push(&data, storing.sink()).await?;
+        }
+        let done = Box::pin(importer.finish(storing.sink())).await?;
+        Box::pin(self.file(storing, &done, about, target)).await
+    }
+
+    async fn file(
+        &self,
+        storing: Storing,
+        done: &unixfs::Imported,
+        about: Attributes,
+        target: &Target,
+    ) -> Result<Placed> {
+        let (pin, stored) = storing.finish(done.cid).await?;
+        let mut outline = Outline::default();
+        (*outline.top, outline.keeper) = (entry_of("", Body::File, done, about)?, Some(StoredCid(done.cid)));
+        let placed = Box::pin(self.graft(self.keeping(&pin)?, outline, target, true)).await?;
+        stored.done();
+        Ok(placed)
+    }
+
+    /// Attaches a small picture to a file.
+    pub async fn set_preview(&self, file: &Trail, picture: &[u8]) -> Result<()> {
+        self.check_write(file)?;
+        let mut storing = Storing::begin(&self.cluster, copies_options(file.copies())).await?;
+        let mut importer = Box::new(FileImporter::new(ImportOptions::v1(), Attributes::default()));
+        importer.push(picture, storing.sink()).await?;
+        let cid = Box::pin(importer.finish(storing.sink())).await?.cid;
+        let (pin, stored) = storing.finish(cid).await?;
+        let mut ops = self.keeping(&pin)?;
+        ops.push(Op::Set(file.node.id, Setting::Preview(StoredCid(cid))));
+        self.commit(ops).await.map(|()| stored.done())
+    }
+
+    /// Sets a mode or time in the UnixFS node as well as in the entry, which changes the CID as it does in Kubo.
+    pub async fn stamp(&self, what: &Trail, about: Attributes) -> Result<()> {
+        if let Some(FolderForm { cid_v1, mode, mtime }) = what.node.as_folder().map(|folder| folder.form) {
+            let form = FolderForm { cid_v1, mode: about.mode.or(mode), mtime: about.mtime.or(mtime) };
+            let settings = [
+                Some(Setting::Form(form)),
+                about.mode.map(Setting::Mode),
+                about.nanos().map(Setting::Modified),
+            ];
+            return self.set(what, settings.into_iter().flatten().collect()).await;
+        }
+        let cid = what.node.cid().filter(|_| what.node.body == Body::File);
+        let cid = cid.ok_or_else(|| Error::invalid("a symbolic link has no mode or time of its own"))?;
+        let name = Some(Name::new(&what.node.name)?);
+        let target = Target {
+            folder: what.node.folder,
+            name,
+            taken: Taken::Expect(Some(what.node.seen())),
+            merge: false,
+        };
+        let mut options = self.pin_options(&target)?;
+        // They have all its other blocks.
+        options.user_allocations = self.keeper_of(&what.node)?.map(|pin| pin.allocations).unwrap_or_default();
+        let mut storing = Storing::begin(&self.cluster, options).await?;
+        let done = unixfs::restamp(&*self.blocks()?, &cid, about, storing.sink()).await?;
+        let about = Attributes { mtime: about.mtime.or(Attributes::at(what.node.modified).mtime), ..about };
+        Box::pin(self.file(storing, &done, about, &target)).await.map(drop)
+    }
+
+    /// What a pin for this place looks like.
+    pub(in crate::cluster) fn pin_options(&self, target: &Target) -> Result<PinOptions> {
+        let name = self.pin_name(target, target.name.as_ref().map_or("", |name| &name.text))?;
+        Ok(PinOptions { name, ..copies_options(self.copies_at(target)?) })
+    }
+
+    /// Anyone may see a pin's name in alerts and events, so it is empty for a restricted folder.
+    pub(in crate::cluster) fn pin_name(&self, target: &Target, name: &str) -> Result<String> {
+        Ok(self.reached(target)?.access().map_or_else(|| raw::shown(name), |_| String::new()))
+    }
+
+    /// The copies that something gets at this place.
+    pub(super) fn copies_at(&self, target: &Target) -> Result<Option<Factors>> {
+        Ok(self.reached(target)?.copies())
+    }
+
+    /// What a write would replace or merge with, or else its folder.
+    fn reached(&self, target: &Target) -> Result<Trail> {
+        let folder = self.folder_of(target)?;
+        let name = target.name.as_ref().filter(|_| target.merge || target.taken != Taken::KeepBoth);
+        let old = name.map(|name| self.tree.child(target.folder, &name.key)).transpose()?.flatten();
+        Ok(old.into_iter().fold(folder, Trail::down))
+    }
+
+    /// How much may be written to a place. The commit decides; this spares sending what cannot fit.
+    pub fn room(&self, target: &Target) -> Result<Room> {
+        let trail = self.reached(target)?;
+        let freed = if trail.node.id == target.folder { 0 } else { trail.node.size };
+        let folder = trail.top().map(|top| top.name.clone()).unwrap_or_default();
+        Ok(Room { left: trail.room().map_or(u64::MAX, |room| room.saturating_add(freed)), folder })
+    }
+
+    /// The operations that keep content which the holders of `pin` have just stored.
+    pub(in crate::cluster) fn keeping(&self, pin: &Pin) -> Result<Vec<Op>> {
+        pin.check()?;
+        let mut ops = vec![Op::Keep(pin.encode())];
+        let Some(old) = self.cluster.find(&pin.cid)? else { return Ok(ops) };
+        let factors = pin.factors().highest(old.factors());
+        // The earlier holders may be gone, so the new ones keep it until failover has compared.
+        if factors != old.factors() || !pin.allocations.iter().all(|holder| old.is_allocated_to(holder)) {
+            let holders = pin.allocations.iter().map(|holder| holder.to_bytes()).collect();
+            ops.extend([Op::Copies { cid: StoredCid(pin.cid), factors, holders }, Op::Review]);
+        }
+        Ok(ops)
+    }
+}
+
+fn copies_options(copies: Option<Factors>) -> PinOptions {
+    let Factors(replication_min, replication_max) = copies.unwrap_or(Factors(0, 0));
+    PinOptions { replication_min, replication_max, ..PinOptions::default() }
+}
+
+/// What is left of a quota.
+pub struct Room {
+    left: u64,
+    folder: String,
+}
+
+impl Room {
+    pub fn take(&mut self, bytes: u64) -> Result<()> {
+        self.left = self.left.checked_sub(bytes).ok_or_else(|| {
+            Error::too_large(format!(
+                "this would exceed the quota of {:?}: remove something there, or raise the quota",
+                self.folder
+            ))
+        })?;
+        Ok(())
+    }
+}

@@ -1,0 +1,33 @@
+//! Another mode or time for a file that exists: a new root above the same content.
+
+use super::node::{DataType, PbNode, UnixFs};
+use super::{Attributes, BlockGetter, BlockSink, ImportOptions, Imported, Node};
+use crate::error::{Error, Result};
+use cid::{Cid, Version};
+
+/// Emits the new root. What `about` leaves open stays as it is.
+pub async fn restamp(
+    blocks: &dyn BlockGetter,
+    file: &Cid,
+    about: Attributes,
+    sink: &mut dyn BlockSink,
+) -> Result<Imported> {
+    let root = Node::load(blocks, file).await?;
+    let file_size = root.size();
+    let (links, mut unixfs) = match root {
+        Node::File(node, unixfs) => (node.links, unixfs),
+        Node::Raw(data) => (
+            Vec::new(),
+            UnixFs { data: Some(data), file_size: Some(file_size), ..UnixFs::new(DataType::File) },
+        ),
+        _ => return Err(Error::invalid(format!("{file} is not a file"))),
+    };
+    let Attributes { mode, mtime } = unixfs.attributes;
+    unixfs.attributes = Attributes { mode: about.mode.or(mode), mtime: about.mtime.or(mtime) };
+    let node = PbNode { links, data: Some(unixfs.encode().into()) };
+    let options =
+        ImportOptions { cid_version: u8::from(file.version() == Version::V1), ..ImportOptions::default() };
+    let block = options.block(super::hash::DAG_PB, node.encode().into())?;
+    let done = Imported { cid: block.cid, dag_size: node.cumulative_size(&block.data), file_size };
+    sink.put(block).await.map(|()| done)
+}

@@ -1,0 +1,261 @@
+//! What operations do to entries. Everything goes through `attach` and `detach`, which keep the indexes and the totals of the
+//! folders above in step.
+
+use super::{is_area, rows, Body, FileEvent, Id, Lookup, Node, Note, Op, Seen, Setting, Trail};
+use super::{DISCARDED, REMOVED, ROOT};
+use crate::error::{Error, Result};
+use crate::input::path::{too_deep, MAX_DEPTH};
+use crate::planted::{self, Bug};
+use crate::state::draft::{Draft, Failure, Step};
+use crate::state::Event;
+use crate::store::Table;
+use cid::Cid;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+pub(super) struct Editor<'d> {
+    pub(super) draft: &'d mut Draft,
+    /// `None` where the command has no time.
+    at: Option<i64>,
+    pub(super) events: Vec<Event>,
+    /// Pins that may have lost their last entry, and whether what they lost was only a part of their content.
+    pub(super) loosened: BTreeMap<Cid, bool>,
+    /// The sizes that folders with a quota had before this command.
+    sizes: BTreeMap<Id, u64>,
+}
+
+pub(super) fn refuse<T>(error: Error) -> Step<T> {
+    Err(Failure::Answer(error))
+}
+
+fn changed() -> Error {
+    Error::conflict("someone else has just replaced, moved or removed it: look again, and repeat the change")
+}
+
+impl<'d> Editor<'d> {
+    pub(super) fn new(draft: &'d mut Draft, at: Option<i64>) -> Self {
+        Editor { draft, at, events: Vec::new(), loosened: BTreeMap::new(), sizes: BTreeMap::new() }
+    }
+
+    pub(super) fn apply(&mut self, op: Op) -> Step<()> {
+        match op {
+            Op::Put { folder, key, entry, rebuilds } => self.put(Node { folder, key, entry }, rebuilds),
+            Op::Move { what, folder, key, name, line } => {
+                let trail = self.seen(what)?;
+                if self.draft.trail(folder)?.is_some_and(|to| to.nodes().any(|above| above.id == what.id)) {
+                    return refuse(Error::invalid(
+                        "a folder cannot be moved into itself: choose another one",
+                    ));
+                }
+                let mut entry = self.detach(trail)?.entry;
+                (entry.name, entry.line) = (name, line);
+                self.attach(Node { folder, key, entry }, false)
+            }
+            Op::Remove { what, replaced } => {
+                let (trail, at) = (self.seen(what)?, self.at.unwrap_or_default());
+                let mut origin = match &trail.node.origin {
+                    _ if trail.area() == ROOT => trail.origin(at, replaced),
+                    Some(origin) if trail.node.folder == REMOVED => origin.clone(),
+                    _ => return refuse(changed()),
+                };
+                origin.at = at;
+                let mut node = self.detach(trail)?;
+                node.entry.origin = Some(origin);
+                self.attach(Node { folder: REMOVED, ..node }, false)
+            }
+            Op::Discard(what) => {
+                let node = self.seen(what).and_then(|trail| Ok(self.detach(trail)?))?;
+                self.attach(Node { folder: DISCARDED, ..node }, false)
+            }
+            Op::Set(id, setting) => self.set(id, setting),
+            Op::Purge => self.purge(),
+            Op::Keep(record) => self.keep(crate::state::Pin::decode(&record)?),
+            Op::Erase(cid) => self.erase(&cid.0),
+            Op::Split(cid) => self.split(&cid.0),
+            Op::Copies { cid, factors, holders } => self.copies(&cid.0, factors, &holders),
+            Op::TakeOver(cid, request) => self.take_over(&cid.0, request),
+            Op::Review => Ok(self.ask_for_review()?),
+            Op::Note { note, from, to } if self.draft.note(note)? == from => {
+                Ok(self.draft.put(Table::Meta, rows::note(note), to)?)
+            }
+            Op::Note { .. } => Ok(()),
+        }
+    }
+
+    /// Checks quotas and releases content. Both go by the end result, so a file can be replaced in a full folder.
+    pub(super) fn finish(mut self) -> Step<Vec<Event>> {
+        for (id, before) in &self.sizes {
+            let Some(node) = self.draft.node(*id)?.filter(|node| node.size > *before) else { continue };
+            if let Some(quota) =
+                node.as_folder().and_then(|folder| folder.quota).filter(|quota| node.size > *quota)
+            {
+                return refuse(Error::too_large(format!(
+                    "this would exceed the quota of {:?} by {} bytes: remove something there, or raise the quota",
+                    node.name,
+                    node.size - quota
+                )));
+            }
+        }
+        self.release()?;
+        Ok(self.events)
+    }
+
+    pub(super) fn ask_for_review(&mut self) -> Result<()> {
+        let index = self.draft.batch.applied.unwrap_or_default().index;
+        self.draft.put(Table::Meta, rows::note(Note::Review), Some(index.to_be_bytes().to_vec()))
+    }
+
+    fn seen(&self, what: Seen) -> Step<Trail> {
+        let is_same =
+            |trail: &Trail| trail.node.version == what.version || planted::is(Bug::EntryWithoutCompare);
+        match self.draft.trail(what.id)?.filter(is_same) {
+            Some(trail) if !is_area(what.id) && trail.area() != DISCARDED => Ok(trail),
+            _ => refuse(changed()),
+        }
+    }
+
+    fn put(&mut self, mut node: Node, rebuilds: bool) -> Step<()> {
+        if self.draft.node(node.id)?.is_some() {
+            return refuse(changed());
+        }
+        self.check_pins(&node)?;
+        if let Body::Folder(folder) = &mut node.entry.body {
+            (folder.files, folder.height, node.entry.size) = (0, 0, 0);
+        }
+        self.attach(node, rebuilds)
+    }
+
+    fn set(&mut self, id: Id, setting: Setting) -> Step<()> {
+        let Some(mut trail) = self.draft.trail(id)?.filter(|trail| trail.area() == ROOT) else {
+            return refuse(changed());
+        };
+        let old = trail.node.clone();
+        let entry = &mut *trail.node.entry;
+        match (setting, &mut entry.body) {
+            (Setting::Modified(at), _) => entry.modified = at,
+            (Setting::Mode(mode), _) => entry.mode = Some(mode),
+            (Setting::Copies(copies), _) => entry.copies = copies,
+            (Setting::Property(name, Some(xml)), _) => drop(entry.properties.insert(name, xml)),
+            (Setting::Property(name, None), _) => drop(entry.properties.remove(&name)),
+            (Setting::Preview(cid), Body::File) => entry.preview = Some(cid),
+            (Setting::Quota(quota), Body::Folder(folder)) if old.folder == ROOT => folder.quota = quota,
+            (Setting::Access(access), Body::Folder(folder)) if old.folder == ROOT => folder.access = access,
+            (Setting::Form(form), Body::Folder(folder)) => {
+                (folder.form, entry.content) = (form, None);
+                for above in &mut trail.above {
+                    above.entry.content = None;
+                    self.write(above)?;
+                }
+            }
+            (Setting::Quota(_) | Setting::Access(_), _) => {
+                return refuse(Error::invalid(
+                    "only top-level folders have quotas and permissions: name one of those",
+                ))
+            }
+            (Setting::Preview(_) | Setting::Form(_), _) => {
+                return refuse(Error::invalid(format!("{:?} cannot have this setting", old.name)))
+            }
+        }
+        trail.node.check().map_err(Failure::Answer)?;
+        self.check_pins(&trail.node)?;
+        self.loosened.extend(old.preview.map(|cid| (cid.0, false)));
+        self.tell("changed", &trail);
+        Ok(self.rewrite(&old, &trail.node)?)
+    }
+
+    fn attach(&mut self, mut node: Node, rebuilds: bool) -> Step<()> {
+        let is_open = |to: &Trail| {
+            let is_in_use = to.area() == ROOT || planted::is(Bug::PutIntoRemovedFolder);
+            to.node.is_folder() && (is_in_use || to.above.is_empty() || rebuilds && to.area() != DISCARDED)
+        };
+        let Some(to) = self.draft.trail(node.folder)?.filter(is_open) else {
+            return refuse(Error::not_found(
+                "the folder has just been removed: restore it, or choose another one",
+            ));
+        };
+        let id = node.id.to_be_bytes();
+        if node.folder == REMOVED {
+            let at = node.origin.as_ref().map_or(0, |origin| origin.at.max(0));
+            node.key = [at.to_be_bytes(), id].concat();
+        } else if node.folder != ROOT && is_area(node.folder) {
+            node.key = id.to_vec();
+        } else {
+            node.entry.origin = None;
+        }
+        if let (Body::Folder(folder), false) = (&mut node.entry.body, is_area(node.folder)) {
+            (folder.access, folder.quota) = (None, None);
+        }
+        if self.draft.child(node.folder, &node.key)?.is_some() {
+            return refuse(Error::conflict(format!("{:?} already exists: choose another name", node.name)));
+        }
+        let mut trail = to.down(node);
+        if trail.above.len() + trail.node.as_folder().map_or(0, |folder| usize::from(folder.height))
+            > MAX_DEPTH
+        {
+            return refuse(too_deep());
+        }
+        self.index(&trail.node, true)?;
+        self.write(&trail.node)?;
+        self.tell("put", &trail);
+        Ok(self.count(&mut trail, true, rebuilds)?)
+    }
+
+    /// Takes a node out of its folder. Its contents stay under its id.
+    pub(super) fn detach(&mut self, mut trail: Trail) -> Result<Node> {
+        self.index(&trail.node, false)?;
+        self.draft.put(Table::Meta, rows::entry(trail.node.folder, &trail.node.key), None)?;
+        self.tell("removed", &trail);
+        self.count(&mut trail, false, false)?;
+        trail.node.entry.version = trail.node.version.wrapping_add(1);
+        Ok(trail.node)
+    }
+
+    /// Updates the folders above a node that has come or gone.
+    fn count(&mut self, trail: &mut Trail, has_come: bool, rebuilds: bool) -> Result<()> {
+        let Trail { above, node } = trail;
+        let apply = if has_come { u64::wrapping_add } else { u64::wrapping_sub };
+        let mut height = node.as_folder().map_or(0, |folder| folder.height);
+        for folder in above.iter_mut().rev() {
+            let entry = &mut *folder.entry;
+            let Body::Folder(totals) = &mut entry.body else { continue };
+            if totals.quota.is_some() && !rebuilds {
+                self.sizes.entry(entry.id).or_insert(entry.size);
+            }
+            height += 1;
+            totals.height = totals.height.max(height);
+            totals.files = apply(totals.files, node.files());
+            entry.size = apply(entry.size, node.size);
+            if !rebuilds {
+                entry.content = None;
+                entry.modified = self.at.filter(|_| entry.id == node.folder).unwrap_or(entry.modified);
+            }
+            self.write(folder)?;
+        }
+        Ok(())
+    }
+
+    /// Changes a node in place.
+    pub(super) fn rewrite(&mut self, old: &Node, new: &Node) -> Result<()> {
+        if !old.pins().eq(new.pins()) {
+            self.index(old, false)?;
+            self.index(new, true)?;
+        }
+        self.write(new)
+    }
+
+    fn write(&mut self, node: &Node) -> Result<()> {
+        self.draft.put(Table::Meta, rows::entry(node.folder, &node.key), Some(node.encode()))
+    }
+
+    fn index(&mut self, node: &Node, is_there: bool) -> Result<()> {
+        let mut rows = rows::indexes(node).into_iter();
+        rows.try_for_each(|(key, value)| self.draft.put(Table::Meta, key, is_there.then_some(value)))
+    }
+
+    fn tell(&mut self, change: &'static str, trail: &Trail) {
+        if trail.area() == ROOT {
+            let event = FileEvent { change, path: trail.path(), access: trail.access().cloned() };
+            self.events.push(Event::File(Arc::new(event)));
+        }
+    }
+}

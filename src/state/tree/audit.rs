@@ -1,0 +1,46 @@
+//! Whether the tree's rows agree with each other, in one pass and in constant memory: what the entries imply is added to a
+//! sum of hashes, and what indexes and folders state is subtracted.
+
+use super::{rows, Entry, Node};
+use crate::error::{Error, Result};
+use crate::state::digest;
+use crate::store::Table;
+
+#[derive(Default)]
+pub struct Audit {
+    indexes: u128,
+    totals: u128,
+}
+
+impl Audit {
+    /// Takes any row of [`Table::Meta`], and returns the node if it is one.
+    pub fn take(&mut self, key: &[u8], value: &[u8]) -> Result<Option<Node>> {
+        let hash = |key: &[u8], value: &[u8]| digest::row(Table::Meta, key, value);
+        if [rows::PLACE, rows::USER, rows::VERSION].iter().any(|index| key.starts_with(index)) {
+            self.indexes = self.indexes.wrapping_sub(hash(key, value));
+        }
+        let Some(place) = key.strip_prefix(rows::ENTRY) else { return Ok(None) };
+        let (folder, key) = rows::split_id(place)?;
+        let node = Node { folder, key: key.to_vec(), entry: Box::new(Entry::decode(value)?) };
+        for (key, value) in rows::indexes(&node) {
+            self.indexes = self.indexes.wrapping_add(hash(&key, &value));
+        }
+        let amount = u128::from(node.files()) << 64 | u128::from(node.size);
+        let share = |folder: u64| (hash(&folder.to_be_bytes(), b"") | 1).wrapping_mul(amount);
+        if folder != 0 {
+            self.totals = self.totals.wrapping_add(share(folder));
+        }
+        if node.is_folder() {
+            self.totals = self.totals.wrapping_sub(share(node.id));
+        }
+        Ok(Some(node))
+    }
+
+    pub fn finish(&self) -> Result<()> {
+        match (self.indexes, self.totals) {
+            (0, 0) => Ok(()),
+            (0, _) => Err(Error::corrupt("the sizes of folders do not match the files in them")),
+            _ => Err(Error::corrupt("the indexes of the file tree do not match its entries")),
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! The tree's command: a list of operations that succeed or fail together. Replacing a file is a `Remove` and a `Put`.
+//!
+//! These types are their own encoding: new variants go to the end.
+
+use super::apply::Editor;
+use super::model::Model;
+use super::{rows, Entry, Factors, FolderForm, Id, Note, StoredCid};
+use crate::error::{Error, Result};
+use crate::input::path::{Name, MAX_KEY};
+use crate::state::codec::{check_cid, to_peer, FORMAT_7};
+use crate::state::draft::{Draft, Step};
+use crate::state::family::{self, Encoded, Family, Form};
+use crate::state::{version, Command, Event, Outcome, Pin};
+use crate::store::record;
+use crate::types::Access;
+use serde::{Deserialize, Serialize};
+
+/// Most operations in one command: a few for each item of a [`Batch`].
+const MAX_OPS: usize = 4 * Command::MAX_BATCH;
+/// Longest name in bytes: 255 that are not text take four each.
+const MAX_TEXT: usize = 1_020;
+const CHANGE: Form = (FORMAT_7, 0);
+
+/// From [`version::FILES`] on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TreeChange {
+    /// The proposer's time, in nanoseconds since 1970.
+    pub at: i64,
+    pub ops: Vec<Op>,
+}
+
+/// An entry as the proposer saw it. An operation on one that has changed since is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Seen {
+    pub id: Id,
+    pub version: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Op {
+    /// Adds an entry under a free name. `rebuilds` means that its folder is being reassembled, and keeps its CID and time.
+    Put {
+        folder: Id,
+        key: Vec<u8>,
+        entry: Box<Entry>,
+        rebuilds: bool,
+    },
+    /// Moves an entry to a free name, where it continues `line`.
+    Move {
+        what: Seen,
+        folder: Id,
+        key: Vec<u8>,
+        name: String,
+        line: Id,
+    },
+    /// Moves an entry to [`REMOVED`](super::REMOVED), or restarts its time there.
+    Remove {
+        what: Seen,
+        replaced: bool,
+    },
+    /// Moves an entry to [`DISCARDED`](super::DISCARDED).
+    Discard(Seen),
+    Set(Id, Setting),
+    /// Deletes a batch of what was discarded, and the pins that nothing else needs.
+    Purge,
+    /// Creates the pin of this record for the entries that follow, unless it exists.
+    Keep(Vec<u8>),
+    /// Deletes a batch of the entries that need this pin, which is about to be removed.
+    Erase(StoredCid),
+    /// Gives a batch of the files that a folder's pin keeps pins of their own.
+    Split(StoredCid),
+    /// Changes the number of copies of a pin, and adds holders. Failover drops those that are too many.
+    Copies {
+        cid: StoredCid,
+        factors: Factors,
+        holders: Vec<Vec<u8>>,
+    },
+    /// Ends a request for a pin that entries need; 0 is whoever pinned it without one.
+    TakeOver(StoredCid, u64),
+    /// Sets [`Note::Review`].
+    Review,
+    /// Changes a note if it is still `from`.
+    Note {
+        note: Note,
+        from: Option<Vec<u8>>,
+        to: Option<Vec<u8>>,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Setting {
+    Modified(i64),
+    Mode(u32),
+    Copies(Option<Factors>),
+    Quota(Option<u64>),
+    Access(Option<Access>),
+    Form(FolderForm),
+    Preview(StoredCid),
+    Property(String, Option<String>),
+}
+
+/// A change that people can see.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct FileEvent {
+    /// `put`, `removed` or `changed`. A move is the first two.
+    pub change: &'static str,
+    pub path: String,
+    #[serde(skip)]
+    pub access: Option<Access>,
+}
+
+impl Op {
+    /// Puts an entry under its own name.
+    pub fn put(folder: Id, entry: Entry, rebuilds: bool) -> Result<Op> {
+        Ok(Op::Put { folder, key: Name::new(&entry.name)?.key, entry: Box::new(entry), rebuilds })
+    }
+
+    pub fn moving(entry: &Entry, folder: Id, name: Name) -> Op {
+        let what = Seen { id: entry.id, version: entry.version };
+        Op::Move { what, folder, key: name.key, name: name.text, line: entry.line }
+    }
+
+    fn check(&self) -> Result<()> {
+        let named = |key: &[u8], name: &str| match (key.len(), name.len()) {
+            (1..=MAX_KEY, 1..=MAX_TEXT) => Ok(()),
+            _ => Err(Error::invalid("a name in the file tree is empty or too long")),
+        };
+        match self {
+            Op::Put { key, entry, .. } => named(key, &entry.name).and_then(|()| entry.check_new()),
+            Op::Move { key, name, .. } => named(key, name),
+            Op::Keep(record) => {
+                Pin::decode(record).map(drop).map_err(|error| Error::invalid(error.message()))
+            }
+            Op::Erase(cid) | Op::Split(cid) | Op::TakeOver(cid, _) => check_cid(&cid.0),
+            Op::Copies { cid, factors, holders } => {
+                holders.iter().try_for_each(|holder| to_peer(holder).map(drop))?;
+                check_cid(&cid.0).and_then(|()| factors.check())
+            }
+            Op::Remove { .. } | Op::Discard(_) | Op::Set(..) | Op::Purge | Op::Review | Op::Note { .. } => {
+                Ok(())
+            }
+        }
+    }
+}
+
+/// Collects operations until they fill a log entry.
+#[derive(Default)]
+pub struct Batch {
+    ops: Vec<Op>,
+    items: usize,
+    bytes: usize,
+}
+
+impl Batch {
+    /// Adds up to four operations that belong together.
+    pub fn push(&mut self, item: impl IntoIterator<Item = Op>) {
+        for op in item {
+            self.bytes += record::encode(FORMAT_7, &op).len();
+            self.ops.push(op);
+        }
+        self.items += 1;
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.items >= Command::MAX_BATCH || self.bytes >= Command::MAX_BYTES / 2
+    }
+
+    pub fn take(&mut self) -> Vec<Op> {
+        std::mem::take(self).ops
+    }
+}
+
+impl Family for TreeChange {
+    type Model = Model;
+
+    const FORMAT: u8 = FORMAT_7;
+
+    fn encode(&self) -> Vec<u8> {
+        family::encode(CHANGE, self)
+    }
+
+    fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>> {
+        (encoded.form == CHANGE).then(|| encoded.fields()).transpose()
+    }
+
+    fn check(&self) -> Result<()> {
+        if self.ops.len() > MAX_OPS {
+            return Err(Error::invalid(format!(
+                "one change of the file tree can have at most {MAX_OPS} steps"
+            )));
+        }
+        self.ops.iter().try_for_each(Op::check)
+    }
+
+    fn needs(&self) -> u16 {
+        version::FILES
+    }
+
+    fn takes_room(&self) -> bool {
+        self.ops
+            .iter()
+            .any(|op| matches!(op, Op::Put { .. } | Op::Keep(_) | Op::Set(_, Setting::Property(..))))
+    }
+
+    fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
+        let mut editor = Editor::new(draft, Some(self.at));
+        self.ops.into_iter().try_for_each(|op| editor.apply(op))?;
+        Ok((Outcome::Done, editor.finish()?))
+    }
+
+    fn is_one_of_many(key: &[u8]) -> bool {
+        key.starts_with(rows::ALL)
+    }
+}

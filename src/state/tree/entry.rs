@@ -1,0 +1,252 @@
+//! The record of a file or folder.
+//!
+//! These types are their own encoding, in rows, in the log and in exports: a new field means a new format, and new variants go
+//! to the end. Times are nanoseconds since 1970, by the proposer's clock.
+
+use super::{Id, FIRST_ID};
+use crate::error::{Error, Kind, Result};
+use crate::state::codec::{check_cid, FORMAT_7};
+use crate::store::record::{self, Blob};
+use crate::types::{Access, Right};
+use cid::Cid;
+use serde::{de, Deserialize, Deserializer, Serialize, Serializer};
+use std::collections::BTreeMap;
+
+/// Most bytes of an entry's WebDAV properties.
+const MAX_PROPERTIES: usize = 8 << 10;
+/// Largest record: room for the longest path, and for permissions that name every user.
+const MAX_RECORD: usize = 320 << 10;
+/// Largest file. Sizes come from blocks that anyone can write, and their sums must not overflow.
+const MAX_SIZE: u64 = 1 << 48;
+
+/// A CID: bytes in records, text in JSON.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct StoredCid(pub Cid);
+
+impl Serialize for StoredCid {
+    fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
+        match out.is_human_readable() {
+            true => out.collect_str(&self.0),
+            false => out.serialize_bytes(&self.0.to_bytes()),
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for StoredCid {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        let cid = match from.is_human_readable() {
+            true => String::deserialize(from)?.parse(),
+            false => Cid::try_from(&Blob::deserialize(from)?.0[..]),
+        };
+        cid.map(StoredCid).map_err(de::Error::custom)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Entry {
+    pub id: Id,
+    /// Counts its moves. New content is a new entry.
+    pub version: u64,
+    /// Shared by entries that replaced each other: the versions of one file.
+    pub line: Id,
+    pub name: String,
+    pub body: Body,
+    /// A folder has it only while it is exactly as it was added.
+    pub content: Option<Content>,
+    /// The pin that keeps the content: its own, or that of the folder it was added with.
+    pub keeper: Option<StoredCid>,
+    /// A small picture of it, with a pin of its own. It is not stored here, because witnesses have these records.
+    pub preview: Option<StoredCid>,
+    /// Of a folder, the bytes of all files below it.
+    pub size: u64,
+    pub created: i64,
+    pub modified: i64,
+    pub mode: Option<u32>,
+    /// `None` inherits the folder's.
+    pub copies: Option<Factors>,
+    /// Only share links expire so far.
+    pub expires: Option<i64>,
+    /// What WebDAV clients have stored with it, as XML by `{namespace}name`.
+    pub properties: BTreeMap<String, String>,
+    /// Set on what is directly in [`REMOVED`](super::REMOVED) or [`LINKED`](super::LINKED).
+    pub origin: Option<Box<Origin>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Body {
+    #[default]
+    File,
+    Symlink(String),
+    Folder(Folder),
+    /// A share link to whatever has this name in the folder of its origin, as far as its creator may see that.
+    Pointer(Viewer),
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Folder {
+    /// How many files are below it, at any depth.
+    pub files: u64,
+    /// The most levels that it has ever had below it.
+    pub height: u16,
+    pub quota: Option<u64>,
+    /// Only at the top level; `None` is for all users.
+    pub access: Option<Access>,
+    pub form: FolderForm,
+}
+
+/// What a folder's CID depends on besides its entries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FolderForm {
+    pub cid_v1: bool,
+    pub mode: Option<u32>,
+    pub mtime: Option<(i64, u32)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Content {
+    pub cid: StoredCid,
+    /// Bytes of all its blocks, which its folder's block has to state.
+    pub dag_size: u64,
+}
+
+/// Fewest and most copies; both -1 for one on every board.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Factors(pub i32, pub i32);
+
+impl Factors {
+    /// Enough for both.
+    #[must_use]
+    pub fn highest(self, other: Factors) -> Factors {
+        let higher = |a: i32, b: i32| if a < 0 || b < 0 { -1 } else { a.max(b) };
+        Factors(higher(self.0, other.0), higher(self.1, other.1))
+    }
+
+    pub fn check(self) -> Result<()> {
+        match self == Factors(-1, -1) || (1..=self.1).contains(&self.0) {
+            true => Ok(()),
+            false => {
+                Err(Error::invalid("the number of copies must be at least 1, or -1 for one on every board"))
+            }
+        }
+    }
+}
+
+/// Where an entry came from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    pub folder: Id,
+    /// Its path and permissions at that time, since the folder may be deleted first.
+    pub path: String,
+    pub access: Option<Access>,
+    pub at: i64,
+    pub replaced: bool,
+}
+
+/// Who uses the tree.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Viewer {
+    /// A program on the board itself, to which permissions do not apply.
+    Board,
+    /// A user of the cluster, by folded name.
+    User(String),
+    /// Anyone else who was let in.
+    Other,
+}
+
+impl Viewer {
+    pub fn owns(&self, access: Option<&Access>) -> bool {
+        match (self, access) {
+            (Viewer::Board, _) | (_, None) => true,
+            (Viewer::User(user), Some(access)) => access.owner.as_ref() == Some(user),
+            (Viewer::Other, Some(_)) => false,
+        }
+    }
+
+    pub fn right(&self, access: Option<&Access>) -> Right {
+        match (self, access.filter(|_| !self.owns(access))) {
+            (_, None) => Right::Write,
+            (Viewer::User(user), Some(access)) => access.users.get(user).copied().unwrap_or(access.others),
+            (_, Some(access)) => access.others,
+        }
+    }
+
+    pub fn sees(&self, access: Option<&Access>) -> bool {
+        self.right(access) >= Right::Read
+    }
+}
+
+impl Entry {
+    pub fn new(id: Id, name: &str, body: Body, at: i64) -> Entry {
+        Entry { id, line: id, name: name.to_owned(), body, created: at, modified: at, ..Entry::default() }
+    }
+
+    pub fn as_folder(&self) -> Option<&Folder> {
+        match &self.body {
+            Body::Folder(folder) => Some(folder),
+            _ => None,
+        }
+    }
+
+    pub fn is_folder(&self) -> bool {
+        self.as_folder().is_some()
+    }
+
+    pub fn access(&self) -> Option<&Access> {
+        self.as_folder()?.access.as_ref()
+    }
+
+    pub fn cid(&self) -> Option<Cid> {
+        self.content.map(|content| content.cid.0)
+    }
+
+    /// How many files it counts as.
+    pub fn files(&self) -> u64 {
+        self.as_folder().map_or(1, |folder| folder.files)
+    }
+
+    /// The pins that it needs.
+    pub fn pins(&self) -> impl Iterator<Item = Cid> {
+        let preview = self.preview.filter(|_| self.preview != self.keeper);
+        self.keeper.into_iter().chain(preview).map(|cid| cid.0)
+    }
+
+    /// Whether its pin is that of a folder around it, or of what the folder was before it changed.
+    pub fn is_bundled(&self) -> bool {
+        self.keeper.is_some_and(|keeper| Some(keeper.0) != self.cid())
+    }
+
+    pub fn check(&self) -> Result<()> {
+        self.pins().try_for_each(|cid| check_cid(&cid))?;
+        self.copies.map_or(Ok(()), Factors::check)?;
+        if self.properties.iter().map(|(name, xml)| name.len() + xml.len()).sum::<usize>() > MAX_PROPERTIES {
+            return Err(Error::too_large(format!(
+                "the properties of {:?} exceed {MAX_PROPERTIES} bytes: remove some",
+                self.name
+            )));
+        }
+        let size = self.content.map_or(self.size, |content| content.dag_size.max(self.size));
+        if !self.is_folder() && size > MAX_SIZE || self.encode().len() > MAX_RECORD {
+            return Err(Error::too_large(format!(
+                "{:?} is too large for the file tree: pin it instead",
+                self.name
+            )));
+        }
+        Ok(())
+    }
+
+    pub(super) fn check_new(&self) -> Result<()> {
+        match self.id {
+            FIRST_ID.. => self.check(),
+            id => Err(Error::invalid(format!("the id {id} is reserved"))),
+        }
+    }
+
+    pub fn encode(&self) -> Vec<u8> {
+        record::encode(FORMAT_7, self)
+    }
+
+    pub fn decode(row: &[u8]) -> Result<Entry> {
+        record::decode(FORMAT_7, row).map_err(|fault| fault.into_error("a file's record", Kind::Corrupt))
+    }
+}

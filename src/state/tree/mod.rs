@@ -1,0 +1,58 @@
+//! The file tree: one record per entry, keyed by its folder's id and its name. See decision 31.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `entry` | the record |
+//! | `rows` | its keys and indexes |
+//! | `read` | lookups, and walks through folders |
+//! | `change` | the command |
+//! | `apply` | what the command does to entries |
+//! | `content` | what it does to the pins that keep their content |
+//! | `transfer` | the tree in an export, and back |
+//! | `audit` | whether the rows agree with each other |
+//! | `model` | the same rules over plain maps, for the simulator |
+//!
+//! Every entry is below one of five fixed folders, the *areas*. Removing, restoring and deleting are moves between them, and so
+//! cost the same for a file as for a folder of any size.
+//!
+//! It must never: normalise a name while applying, or leave an entry whose content has no pin.
+
+mod apply;
+mod audit;
+mod change;
+mod content;
+mod entry;
+mod model;
+mod read;
+mod rows;
+#[cfg(test)]
+pub(super) mod tests;
+pub mod transfer;
+
+pub use audit::Audit;
+pub use change::{Batch, FileEvent, Op, Seen, Setting, TreeChange};
+pub(super) use content::erase;
+pub use entry::{Body, Content, Entry, Factors, Folder, FolderForm, Origin, StoredCid, Viewer};
+pub use read::{Lookup, Node, Trail, Tree, Walk};
+pub(super) use rows::begin_upgrade;
+pub use rows::Note;
+
+/// Identifies an entry wherever it is moved. The proposer chooses it.
+pub type Id = u64;
+
+/// What people see.
+pub const ROOT: Id = 1;
+/// What was removed or replaced, oldest first.
+pub const REMOVED: Id = 2;
+/// What share links show.
+pub const LINKED: Id = 3;
+/// Folders that take several log entries to build, until they are complete.
+pub const STAGED: Id = 4;
+/// What waits for the leader to delete it.
+pub const DISCARDED: Id = 5;
+/// Lower ids are reserved for areas.
+pub const FIRST_ID: Id = 16;
+
+fn is_area(id: Id) -> bool {
+    (ROOT..=DISCARDED).contains(&id)
+}

@@ -1,0 +1,342 @@
+//! Reading the tree, from the store or from a log entry's draft. Every call blocks briefly, and none holds a transaction.
+
+use super::rows::{self, Row};
+use super::{is_area, Body, Entry, Factors, Folder, Id, Note, Origin, Seen, ROOT};
+use crate::error::{Error, Result};
+use crate::input::path::{TreePath, MAX_DEPTH};
+use crate::state::draft::Draft;
+use crate::store::{StateStore, Table};
+use crate::types::Access;
+use cid::Cid;
+use std::ops::Deref;
+use std::sync::Arc;
+
+/// Entries that a [`Walk`] holds for each level.
+const PAGE: usize = 128;
+/// Rows of the first read under a prefix. The store reads on beyond the prefix, and most have few rows.
+const FIRST_ROWS: usize = 4;
+
+/// An entry, and where it is.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Node {
+    pub folder: Id,
+    pub key: Vec<u8>,
+    pub entry: Box<Entry>,
+}
+
+impl Deref for Node {
+    type Target = Entry;
+
+    fn deref(&self) -> &Entry {
+        &self.entry
+    }
+}
+
+impl Node {
+    pub fn seen(&self) -> Seen {
+        Seen { id: self.id, version: self.version }
+    }
+}
+
+/// A node, and the folders above it from its area down.
+#[derive(Clone, Debug)]
+pub struct Trail {
+    pub above: Vec<Node>,
+    pub node: Node,
+}
+
+impl Trail {
+    pub fn nodes(&self) -> impl DoubleEndedIterator<Item = &Node> {
+        self.above.iter().chain([&self.node])
+    }
+
+    pub fn area(&self) -> Id {
+        self.above.first().unwrap_or(&self.node).id
+    }
+
+    /// What is directly in the area.
+    pub fn top(&self) -> Option<&Node> {
+        self.nodes().nth(1)
+    }
+
+    pub fn path(&self) -> String {
+        self.nodes().skip(1).map(|node| node.name.as_str()).collect::<Vec<_>>().join("/")
+    }
+
+    /// The permissions of something in [`ROOT`]; [`Lookup::access`] works for any area.
+    pub fn access(&self) -> Option<&Access> {
+        self.top()?.entry.access()
+    }
+
+    pub fn copies(&self) -> Option<Factors> {
+        self.nodes().rev().find_map(|node| node.copies)
+    }
+
+    /// The bytes that the quotas on it and above it still allow.
+    pub fn room(&self) -> Option<u64> {
+        self.nodes().filter_map(|node| Some(node.as_folder()?.quota?.saturating_sub(node.size))).min()
+    }
+
+    pub fn origin(&self, at: i64, replaced: bool) -> Box<Origin> {
+        Box::new(Origin {
+            folder: self.node.folder,
+            path: self.path(),
+            access: self.access().cloned(),
+            at,
+            replaced,
+        })
+    }
+
+    #[must_use]
+    pub fn down(mut self, node: Node) -> Trail {
+        self.above.push(std::mem::replace(&mut self.node, node));
+        self
+    }
+}
+
+pub trait Lookup {
+    fn row(&self, key: &[u8]) -> Result<Option<Vec<u8>>>;
+
+    fn rows_after(&self, key: &[u8], limit: usize) -> Result<Vec<Row>>;
+
+    /// Rows under a prefix, without it.
+    fn rows(&self, prefix: &[u8], after: &[u8], limit: usize) -> Result<Vec<Row>> {
+        let mut found: Vec<Row> = Vec::new();
+        while found.len() < limit {
+            let (had, last) = (found.len(), found.last().map_or(after, |(key, _)| key));
+            let wanted = (FIRST_ROWS * had.max(1)).min(limit - had);
+            let rows = self.rows_after(&[prefix, last].concat(), wanted)?.into_iter();
+            found.extend(rows.map_while(|(key, value)| Some((key.strip_prefix(prefix)?.to_vec(), value))));
+            if found.len() < had + wanted {
+                break;
+            }
+        }
+        Ok(found)
+    }
+
+    fn child(&self, folder: Id, key: &[u8]) -> Result<Option<Node>> {
+        let Some(row) = self.row(&rows::entry(folder, key))? else { return Ok(None) };
+        Ok(Some(Node { folder, key: key.to_vec(), entry: Box::new(Entry::decode(&row)?) }))
+    }
+
+    fn children(&self, folder: Id, after: &[u8], limit: usize) -> Result<Vec<Node>> {
+        let rows = self.rows(&rows::entry(folder, b""), after, limit)?.into_iter();
+        rows.map(|(key, row)| Ok(Node { folder, key, entry: Box::new(Entry::decode(&row)?) })).collect()
+    }
+
+    fn is_empty(&self, folder: Id) -> Result<bool> {
+        Ok(self.rows(&rows::entry(folder, b""), b"", 1)?.is_empty())
+    }
+
+    /// An area, which has no row until it is first used.
+    fn area(&self, id: Id) -> Result<Node> {
+        let key = id.to_be_bytes().to_vec();
+        let unused = || Box::new(Entry::new(id, "", Body::Folder(Folder::default()), 0));
+        Ok(self.child(0, &key)?.unwrap_or_else(|| Node { folder: 0, key, entry: unused() }))
+    }
+
+    fn node(&self, id: Id) -> Result<Option<Node>> {
+        if is_area(id) {
+            return self.area(id).map(Some);
+        }
+        // It can be moved between the two reads.
+        let mut tried = None;
+        while let Some(place) = self.row(&rows::place(id))?.filter(|place| tried.as_ref() != Some(place)) {
+            let (folder, key) = rows::split_id(&place)?;
+            match self.child(folder, key)? {
+                Some(node) if node.id == id => return Ok(Some(node)),
+                _ => tried = Some(place),
+            }
+        }
+        Ok(None)
+    }
+
+    fn trail(&self, id: Id) -> Result<Option<Trail>> {
+        let Some(node) = self.node(id)? else { return Ok(None) };
+        let (mut above, mut next) = (Vec::new(), node.folder);
+        while next != 0 {
+            let Some(folder) = self.node(next)? else { return Ok(None) };
+            if above.len() > 2 * MAX_DEPTH {
+                return Err(Error::corrupt(format!("the folder {:?} is inside itself", folder.name)));
+            }
+            next = folder.folder;
+            above.push(folder);
+        }
+        above.reverse();
+        Ok(Some(Trail { above, node }))
+    }
+
+    fn descend(&self, mut trail: Trail, path: &TreePath) -> Result<Option<Trail>> {
+        for name in &path.0 {
+            let Some(node) = self.child(trail.node.id, &name.key)? else { return Ok(None) };
+            trail = trail.down(node);
+        }
+        Ok(Some(trail))
+    }
+
+    fn root(&self) -> Result<Trail> {
+        Ok(Trail { above: Vec::new(), node: self.area(ROOT)? })
+    }
+
+    /// Who may use something. What was removed or linked goes by the folder that it came from.
+    fn access(&self, trail: &Trail) -> Result<Option<Access>> {
+        match trail.top().and_then(|top| top.origin.as_ref()) {
+            Some(origin) => self.access_at(origin),
+            None if trail.area() == ROOT => Ok(trail.access().cloned()),
+            None => Ok(Some(Access::default())),
+        }
+    }
+
+    fn access_at(&self, origin: &Origin) -> Result<Option<Access>> {
+        let folder = self.trail(origin.folder)?.filter(|folder| !folder.above.is_empty());
+        Ok(match folder.as_ref().and_then(|folder| Some((folder, folder.top()?.origin.as_ref()))) {
+            Some((folder, None)) if folder.area() == ROOT => folder.access().cloned(),
+            Some((_, Some(later))) => later.access.clone(),
+            _ => origin.access.clone(),
+        })
+    }
+
+    /// The entries that need a pin, in descending order.
+    fn users(&self, cid: &Cid, after: Option<Id>, limit: usize) -> Result<Vec<Id>> {
+        let after = after.map(|id| (!id).to_be_bytes().to_vec()).unwrap_or_default();
+        self.rows(&rows::users(cid), &after, limit)?
+            .iter()
+            .map(|(key, _)| Ok(!rows::split_id(key)?.0))
+            .collect()
+    }
+
+    fn needs(&self, cid: &Cid) -> Result<bool> {
+        Ok(!self.users(cid, None, 1)?.is_empty())
+    }
+
+    /// The removed versions of a file, newest first.
+    fn versions(&self, line: Id) -> Result<Vec<Node>> {
+        let mut all = Vec::new();
+        for (key, _) in self.rows(&rows::versions(line), b"", usize::MAX)? {
+            all.extend(self.node(rows::split_id(&key)?.0)?);
+        }
+        all.sort_by(|a, b| b.key.cmp(&a.key));
+        Ok(all)
+    }
+
+    fn note(&self, note: Note) -> Result<Option<Vec<u8>>> {
+        self.row(&rows::note(note))
+    }
+}
+
+impl Lookup for Draft {
+    fn row(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        self.peek(Table::Meta, key)
+    }
+
+    fn rows_after(&self, key: &[u8], limit: usize) -> Result<Vec<Row>> {
+        self.scan(Table::Meta, key, limit)
+    }
+}
+
+/// A reader of the tree as this peer has applied it; clone is cheap.
+#[derive(Clone)]
+pub struct Tree(pub Arc<dyn StateStore>);
+
+impl Lookup for Tree {
+    fn row(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        self.0.get(Table::Meta, key)
+    }
+
+    fn rows_after(&self, key: &[u8], limit: usize) -> Result<Vec<Row>> {
+        self.0.scan(Table::Meta, Some(key), limit)
+    }
+}
+
+impl Tree {
+    /// What is directly in a folder.
+    pub fn list(&self, folder: Id) -> Walk {
+        Walk { tree: self.clone(), levels: vec![Level::of(folder, String::new())], is_deep: false }
+    }
+
+    /// Everything below a folder, each folder before its contents.
+    pub fn walk(&self, folder: Id) -> Walk {
+        Walk { is_deep: true, ..self.list(folder) }
+    }
+
+    /// Calls `visit` with the entries that need a pin until it returns true; whether it did.
+    pub fn any_user(&self, cid: &Cid, mut visit: impl FnMut(Trail) -> Result<bool>) -> Result<bool> {
+        let mut after = None;
+        loop {
+            let ids = self.users(cid, after, PAGE)?;
+            for id in &ids {
+                if self.trail(*id)?.map_or(Ok(false), &mut visit)? {
+                    return Ok(true);
+                }
+            }
+            if ids.len() < PAGE {
+                return Ok(false);
+            }
+            after = ids.last().copied();
+        }
+    }
+}
+
+/// Yields nodes in key order, each with its path from where the walk began. Ends after an error.
+pub struct Walk {
+    tree: Tree,
+    levels: Vec<Level>,
+    is_deep: bool,
+}
+
+struct Level {
+    folder: Id,
+    prefix: String,
+    page: std::vec::IntoIter<Node>,
+    /// Where the next page begins; `None` after the last.
+    after: Option<Vec<u8>>,
+}
+
+impl Level {
+    fn of(folder: Id, prefix: String) -> Level {
+        Level { folder, prefix, page: Vec::new().into_iter(), after: Some(Vec::new()) }
+    }
+}
+
+impl Walk {
+    /// Leaves out what `wanted` rejects, and everything in it.
+    pub fn only(
+        mut self,
+        mut wanted: impl FnMut(&Node) -> bool,
+    ) -> impl Iterator<Item = Result<(String, Node)>> {
+        std::iter::from_fn(move || loop {
+            match self.next()? {
+                Ok((_, node)) if !wanted(&node) => drop(self.levels.pop_if(|level| level.folder == node.id)),
+                found => return Some(found),
+            }
+        })
+    }
+}
+
+impl Iterator for Walk {
+    type Item = Result<(String, Node)>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        loop {
+            let level = self.levels.last_mut()?;
+            if let Some(node) = level.page.next() {
+                let path = format!("{}{}", level.prefix, node.name);
+                if self.is_deep && node.is_folder() {
+                    self.levels.push(Level::of(node.id, format!("{path}/")));
+                }
+                return Some(Ok((path, node)));
+            }
+            match level.after.take().map(|after| self.tree.children(level.folder, &after, PAGE)) {
+                None => drop(self.levels.pop()),
+                Some(Ok(page)) => {
+                    level.after = page.get(PAGE - 1).map(|last| last.key.clone());
+                    level.page = page.into_iter();
+                }
+                Some(Err(error)) => {
+                    self.levels.clear();
+                    return Some(Err(error));
+                }
+            }
+        }
+    }
+}

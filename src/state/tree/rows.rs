@@ -1,0 +1,79 @@
+//! The tree's rows in [`Table::Meta`]. Numbers in keys are big-endian.
+//!
+//! | key | value |
+//! |---|---|
+//! | `t/e`, folder, name key | the [`Entry`](super::Entry) |
+//! | `t/i`, id | folder and name key of that entry |
+//! | `t/c`, CID, inverted id | nothing: this entry needs this pin |
+//! | `t/v`, line, id | nothing: this removed entry is a version of that file |
+//! | `t/n`, number | a [`Note`] |
+
+use super::{Id, Node, REMOVED};
+use crate::error::{Error, Result};
+use crate::state::draft::Draft;
+use crate::store::Table;
+use cid::Cid;
+use serde::{Deserialize, Serialize};
+
+pub(super) const ALL: &[u8] = b"t/";
+pub(super) const ENTRY: &[u8] = b"t/e";
+pub(super) const PLACE: &[u8] = b"t/i";
+pub(super) const USER: &[u8] = b"t/c";
+pub(super) const VERSION: &[u8] = b"t/v";
+
+pub(super) type Row = (Vec<u8>, Vec<u8>);
+
+/// What one leader leaves for the next.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Note {
+    /// Named pins are still to be turned into entries: those after this CID.
+    Upgrade,
+    /// Pins may not match what their entries need, since this log index.
+    Review,
+    /// Removed files were deleted early for lack of space, at this Unix time.
+    Squeezed,
+}
+
+pub(super) fn note(note: Note) -> Vec<u8> {
+    [b"t/n", &[note as u8][..]].concat()
+}
+
+pub(in crate::state) fn begin_upgrade(draft: &mut Draft) -> Result<()> {
+    draft.put(Table::Meta, note(Note::Upgrade), Some(Vec::new()))
+}
+
+pub(super) fn entry(folder: Id, key: &[u8]) -> Vec<u8> {
+    [ENTRY, &folder.to_be_bytes(), key].concat()
+}
+
+pub(super) fn place(id: Id) -> Vec<u8> {
+    [PLACE, &id.to_be_bytes()].concat()
+}
+
+pub(super) fn users(cid: &Cid) -> Vec<u8> {
+    [USER, &cid.to_bytes()].concat()
+}
+
+pub(super) fn versions(line: Id) -> Vec<u8> {
+    [VERSION, &line.to_be_bytes()].concat()
+}
+
+/// The id at the start of a key or value, and the rest.
+pub(super) fn split_id(bytes: &[u8]) -> Result<(Id, &[u8])> {
+    let split = bytes.split_first_chunk().map(|(id, rest)| (Id::from_be_bytes(*id), rest));
+    split.ok_or_else(|| Error::corrupt("an index of the file tree is damaged"))
+}
+
+/// The index rows of an entry.
+pub(super) fn indexes(node: &Node) -> Vec<Row> {
+    if super::is_area(node.id) {
+        return Vec::new();
+    }
+    let mut rows = vec![(place(node.id), [&node.folder.to_be_bytes(), &node.key[..]].concat())];
+    // Inverted, so that what is in a folder comes before the folder.
+    rows.extend(node.pins().map(|cid| ([&users(&cid)[..], &(!node.id).to_be_bytes()].concat(), Vec::new())));
+    if node.folder == REMOVED {
+        rows.push(([&versions(node.line)[..], &node.id.to_be_bytes()].concat(), Vec::new()));
+    }
+    rows
+}

@@ -1,0 +1,284 @@
+use super::transfer::{records_in, Restore};
+use super::*;
+use crate::clock::Timestamp;
+use crate::error::Kind;
+use crate::input::path::{Name, MAX_DEPTH};
+use crate::state::tests::cid;
+use crate::state::{Applied, Command, Machine, Meaning as _, Pin, PinChange, Pins};
+use crate::store::memory::MemoryState;
+use crate::types::{Access, Right};
+use std::sync::Arc;
+
+struct World {
+    machine: Machine,
+    tree: Tree,
+}
+
+impl World {
+    fn new() -> World {
+        let store = Arc::new(MemoryState::new());
+        World { machine: Machine::open(store.clone()).expect("open"), tree: Tree(store) }
+    }
+
+    /// Applies a command from its bytes, and audits the rows.
+    fn command(&mut self, command: Command) -> Result<(), Kind> {
+        let at = Applied { index: self.machine.applied().index + 1, term: 1 };
+        let (answer, _) = self.machine.apply_entry(at, &command.encode()).expect("the peer goes on");
+        model::Model::shown(&*self.tree.0).expect("consistent rows");
+        self.machine.verify().expect("the digest");
+        answer.map(drop).map_err(|error| error.kind())
+    }
+
+    fn try_to(&mut self, ops: impl IntoIterator<Item = Op>) -> Result<(), Kind> {
+        self.command(Command::Tree(TreeChange { at: 7, ops: ops.into_iter().collect() }))
+    }
+
+    fn apply(&mut self, ops: impl IntoIterator<Item = Op>) {
+        self.try_to(ops).expect("accepted");
+    }
+
+    fn pin(&mut self, change: PinChange) {
+        self.command(Command::Pin(change)).expect("accepted");
+    }
+
+    fn delete(&mut self, id: Id) {
+        self.apply([Op::Discard(self.node(id).seen()), Op::Purge]);
+    }
+
+    fn node(&self, id: Id) -> Node {
+        self.tree.node(id).expect("readable").expect("there")
+    }
+
+    fn paths(&self, area: Id) -> Vec<String> {
+        self.tree.walk(area).map(|found| found.expect("readable").0).collect()
+    }
+
+    fn has(&self, content: &str) -> bool {
+        Pins::new(self.tree.0.clone()).get(&cid(content)).expect("readable").is_some()
+    }
+}
+
+fn pin(content: &str) -> Pin {
+    Pin::new(cid(content), Timestamp::from_secs(5))
+}
+
+fn keep(content: &str) -> Op {
+    Op::Keep(pin(content).encode())
+}
+
+/// Ten bytes of `content`, kept by the pin of `keeper`.
+fn file(id: Id, folder: Id, content: &str, keeper: &str) -> Op {
+    let (content, keeper) =
+        (Some(Content { cid: StoredCid(cid(content)), dag_size: 18 }), Some(StoredCid(cid(keeper))));
+    Op::put(
+        folder,
+        Entry { content, keeper, size: 10, ..Entry::new(id, &id.to_string(), Body::File, 3) },
+        false,
+    )
+    .expect("a name")
+}
+
+fn folder(id: Id, above: Id) -> Op {
+    Op::put(above, Entry::new(id, &id.to_string(), Body::Folder(Folder::default()), 3), false)
+        .expect("a name")
+}
+
+fn name(text: &str) -> Name {
+    Name::new(text).expect("a name")
+}
+
+fn first(id: Id) -> Seen {
+    Seen { id, version: 0 }
+}
+
+fn private() -> Setting {
+    Setting::Access(Some(Access {
+        owner: Some("ann".into()),
+        users: [("bob".into(), Right::Read)].into(),
+        others: Right::None,
+    }))
+}
+
+/// Every kind of operation, setting and entry, in an order in which all are accepted.
+pub(in crate::state) fn every_kind() -> TreeChange {
+    let other = |id, body| {
+        Op::put(LINKED, Entry { expires: Some(9), ..Entry::new(id, "l", body, 3) }, true).expect("a name")
+    };
+    let [t, u, v] = ["t", "u", "v"].map(|content| StoredCid(cid(content)));
+    let ops = vec![
+        keep("t"),
+        keep("u"),
+        folder(20, ROOT),
+        file(21, 20, "t", "t"),
+        folder(22, 20),
+        other(23, Body::Symlink("x".into())),
+        other(24, Body::Pointer(Viewer::User("ann".into()))),
+        Op::Set(20, private()),
+        Op::Set(20, Setting::Quota(Some(300))),
+        Op::Set(20, Setting::Form(FolderForm { cid_v1: true, mode: Some(0o700), mtime: Some((1, 2)) })),
+        Op::Set(21, Setting::Modified(4)),
+        Op::Set(21, Setting::Mode(0o755)),
+        Op::Set(21, Setting::Copies(Some(Factors(1, 2)))),
+        Op::Set(21, Setting::Preview(u)),
+        Op::Set(21, Setting::Property("{a}b".into(), Some("<b/>".into()))),
+        Op::Move { what: first(21), folder: 20, key: b"k".into(), name: "K".into(), line: 8 },
+        Op::Remove { what: Seen { id: 21, version: 1 }, replaced: true },
+        Op::Discard(first(22)),
+        Op::Purge,
+        Op::Erase(v),
+        Op::Split(v),
+        Op::Copies { cid: t, factors: Factors(-1, -1), holders: Vec::new() },
+        Op::TakeOver(t, 0),
+        Op::Review,
+        Op::Note { note: Note::Squeezed, from: None, to: Some(vec![1]) },
+    ];
+    TreeChange { at: 7, ops }
+}
+
+#[test]
+fn content_stays_until_its_last_reason_is_gone() {
+    let mut world = World::new();
+    world.apply([keep("a"), keep("unused"), file(20, ROOT, "a", "a"), file(21, ROOT, "a", "a")]);
+    world.delete(20);
+    world.apply([Op::Remove { what: first(21), replaced: false }]);
+    assert!(world.has("a") && !world.has("unused"));
+    let expire_at = Timestamp::from_secs(9);
+    world.pin(PinChange::Put(Box::new(Pin { expire_at, ..pin("a") })));
+    world.pin(PinChange::Expire(cid("a"), expire_at));
+    assert!(world.has("a"), "an expiry ends only its own reason");
+    world.delete(21);
+    assert!(!world.has("a"));
+    assert_eq!(world.try_to([file(22, ROOT, "a", "a")]), Err(Kind::NotFound));
+}
+
+#[test]
+fn a_pin_outlasts_its_file_unless_the_tree_took_it_over() {
+    for (is_taken_over, is_pinned_again, stays) in
+        [(false, false, true), (true, false, false), (true, true, true)]
+    {
+        let mut world = World::new();
+        world.pin(PinChange::Put(Box::new(pin("a"))));
+        world.apply([keep("a"), file(20, ROOT, "a", "a")]);
+        world.apply(is_taken_over.then_some(Op::TakeOver(StoredCid(cid("a")), 0)));
+        if is_pinned_again {
+            world.pin(PinChange::Put(Box::new(Pin::new(cid("a"), Timestamp::from_secs(6)))));
+        }
+        world.delete(20);
+        assert_eq!(world.has("a"), stays);
+    }
+}
+
+#[test]
+fn an_unpin_takes_all_its_files_and_no_others() {
+    let mut world = World::new();
+    world.apply([
+        keep("all"),
+        keep("b"),
+        folder(20, ROOT),
+        file(21, 20, "b", "b"),
+        Op::Set(21, Setting::Preview(StoredCid(cid("all")))),
+    ]);
+    world.apply((100..1_200).map(|id| file(id, 20, "a", "all")));
+    world.apply([Op::Remove { what: first(100), replaced: false }]);
+    world.pin(PinChange::Remove(cid("all")));
+    assert_eq!((world.paths(ROOT), world.paths(REMOVED).len()), (vec!["20".into(), "20/21".into()], 0));
+    assert_eq!((world.node(21).preview, world.node(ROOT).size), (None, 10));
+}
+
+#[test]
+fn the_pin_of_a_folder_is_split_for_the_files_that_remain() {
+    let mut world = World::new();
+    world.apply([keep("all"), file(20, ROOT, "a", "all"), file(21, ROOT, "b", "all")]);
+    world.delete(20);
+    assert!(world.has("all") && world.tree.note(Note::Review).expect("readable").is_some());
+    world.apply([Op::Split(StoredCid(cid("all")))]);
+    assert_eq!(["all", "a", "b"].map(|content| world.has(content)), [false, false, true]);
+}
+
+#[test]
+fn a_quota_counts_every_file_and_goes_by_the_result() {
+    let mut world = World::new();
+    world.apply([
+        keep("a"),
+        folder(20, ROOT),
+        folder(21, 20),
+        Op::Set(20, Setting::Quota(Some(25))),
+        file(22, 21, "a", "a"),
+    ]);
+    world.apply([file(23, 21, "a", "a"), file(24, ROOT, "a", "a")]);
+    assert_eq!(world.try_to([file(25, 21, "a", "a")]), Err(Kind::TooLarge));
+    assert_eq!(world.try_to([Op::moving(&world.node(24), 20, name("in"))]), Err(Kind::TooLarge));
+    world.apply([Op::Set(20, Setting::Quota(Some(5)))]);
+    world.apply([
+        Op::Remove { what: first(22), replaced: true },
+        file(25, 21, "a", "a"),
+        Op::moving(&world.node(23), 20, name("up")),
+    ]);
+}
+
+#[test]
+fn folders_are_never_inside_themselves_or_too_deep() {
+    let mut world = World::new();
+    let last = 99 + MAX_DEPTH as Id;
+    world.apply(
+        [folder(20, ROOT), folder(100, ROOT)].into_iter().chain((101..=last).map(|id| folder(id, id - 1))),
+    );
+    assert_eq!(world.try_to([folder(21, last)]), Err(Kind::Invalid));
+    for into in [20, 100, last] {
+        assert_eq!(world.try_to([Op::moving(&world.node(100), into, name("x"))]), Err(Kind::Invalid));
+    }
+    world.delete(100);
+    assert_eq!((world.paths(ROOT).len(), world.paths(DISCARDED).len()), (1, 0));
+}
+
+#[test]
+fn the_audit_misses_no_row() {
+    let mut world = World::new();
+    world.apply(every_kind().ops);
+    let rows = world.tree.rows_after(rows::ALL, 100).expect("readable");
+    let is_indexed =
+        |key: &[u8]| [rows::PLACE, rows::USER, rows::VERSION].iter().any(|prefix| key.starts_with(prefix));
+    for (lost, _) in
+        rows.iter().filter(|(key, _)| is_indexed(key) || *key == rows::entry(0, &REMOVED.to_be_bytes()))
+    {
+        let mut audit = Audit::default();
+        rows.iter().filter(|(key, _)| key != lost).for_each(|(key, value)| drop(audit.take(key, value)));
+        assert!(audit.finish().is_err(), "{lost:?}");
+    }
+}
+
+#[test]
+fn an_export_has_only_pins_for_lines_and_restores_the_tree_once() {
+    let (mut world, mut other) = (World::new(), World::new());
+    world.apply([
+        keep("a"),
+        folder(20, ROOT),
+        Op::Set(20, private()),
+        folder(21, 20),
+        file(22, 21, "a", "a"),
+    ]);
+    world.apply(
+        (100..1_200)
+            .map(|id| file(id, 20, "a", "a"))
+            .chain([Op::Remove { what: first(21), replaced: false }]),
+    );
+    let lines: Vec<Vec<u8>> = world.tree.export(Viewer::Board).collect::<Result<_, _>>().expect("readable");
+    assert!(
+        lines.len() > 1
+            && lines.iter().all(|line| serde_json::from_slice::<crate::types::PinJson>(line).is_ok())
+    );
+    assert_eq!(world.tree.export(Viewer::Other).count(), 0);
+    other.pin(PinChange::Put(Box::new(pin("a"))));
+    for restored in [1_103, 0] {
+        let mut restore = Restore::new(other.tree.clone());
+        for record in lines.iter().flat_map(|line| records_in(line).expect("records")) {
+            restore.take(record).expect("planned").into_iter().for_each(|ops| other.apply(ops));
+        }
+        other.apply(restore.rest());
+        assert_eq!(
+            (restore.restored, other.paths(ROOT), other.paths(REMOVED)),
+            (restored, world.paths(ROOT), world.paths(REMOVED))
+        );
+    }
+    assert_eq!(other.tree.export(Viewer::Other).count(), 0, "it is as private as it was");
+}

@@ -1,0 +1,186 @@
+//! The tree in an export, and back.
+//!
+//! ipfs-cluster and older releases read exports too, and refuse any line that is not a pin. So the tree's records travel in an
+//! extra field, `tree`, of the first lines, folders before their contents. If the pins run out first, the last one is repeated.
+
+use super::{is_area, Batch, Entry, Id, Lookup, Op, StoredCid, Tree, Viewer, REMOVED, ROOT};
+use crate::error::{Error, Result};
+use crate::input::path::Name;
+use crate::state::{Pin, Pins};
+use crate::types::json;
+use serde::{Deserialize, Serialize};
+use std::collections::{HashMap, HashSet};
+
+/// A line takes no further record once it has this many bytes.
+const LINE: usize = 64 << 10;
+
+#[derive(Serialize, Deserialize)]
+pub struct Record {
+    folder: Id,
+    entry: Entry,
+    /// Its pins for which the tree is the only reason.
+    owns: Vec<StoredCid>,
+}
+
+impl Tree {
+    /// Whether someone may know of a pin: it has another reason than the tree, or they may read one of its entries.
+    pub fn shows(&self, pin: &Pin, viewer: &Viewer) -> Result<bool> {
+        if *viewer == Viewer::Board || !pin.is_only_filed() {
+            return Ok(true);
+        }
+        self.any_user(&pin.cid, |trail| Ok(viewer.sees(self.access(&trail)?.as_ref())))
+    }
+
+    fn records(&self, viewer: Viewer) -> impl Iterator<Item = Result<Record>> {
+        let (tree, pins) = (self.clone(), Pins::new(self.0.clone()));
+        let is_seen = move |node: &super::Node| match &node.origin {
+            Some(origin) => tree.access_at(origin).is_ok_and(|access| viewer.sees(access.as_ref())),
+            None => viewer.sees(node.access()),
+        };
+        let below = self.walk(ROOT).only(is_seen.clone()).chain(self.walk(REMOVED).only(is_seen));
+        let top = Some(self.area(ROOT)).filter(|top| !top.as_ref().is_ok_and(|top| top.copies.is_none()));
+        top.into_iter().chain(below.map(|found| Ok(found?.1))).map(move |node| {
+            let (node, mut owns) = (node?, Vec::new());
+            for cid in node.pins() {
+                if pins.get(&cid)?.is_some_and(|pin| pin.is_only_filed()) {
+                    owns.push(StoredCid(cid));
+                }
+            }
+            Ok(Record { folder: node.folder, entry: *node.entry, owns })
+        })
+    }
+
+    /// The lines of an export with what `viewer` may see, each with its newline. Blocks.
+    pub fn export(&self, viewer: Viewer) -> impl Iterator<Item = Result<Vec<u8>>> + Send {
+        let (tree, mut records) = (self.clone(), self.records(viewer.clone()).peekable());
+        let shown = move |pin: Result<Pin>| {
+            pin.and_then(|pin| Ok(tree.shows(&pin, &viewer)?.then_some(pin))).transpose()
+        };
+        let (mut pins, mut last) = (Pins::new(self.0.clone()).iter().filter_map(shown), None);
+        let mut next = move || {
+            last = pins.next().transpose()?.or(last.take().filter(|_| records.peek().is_some()));
+            let Some(pin) = &last else { return Ok(None) };
+            let mut line = json::to_vec(&pin.to_json())?;
+            if records.peek().is_some() {
+                line.truncate(line.len() - "}\n".len());
+                let (start, mut gap) = (line.len(), &b",\"tree\":["[..]);
+                while let Some(record) = records.next_if(|_| line.len() - start < LINE) {
+                    line.extend_from_slice(std::mem::replace(&mut gap, b","));
+                    line.extend_from_slice(json::to_vec(&record?)?.trim_ascii_end());
+                }
+                line.extend_from_slice(b"]}\n");
+            }
+            Ok(Some(line))
+        };
+        std::iter::from_fn(move || next().transpose())
+    }
+}
+
+/// The records in one pin of an export.
+pub fn records_in(object: &[u8]) -> Result<Vec<Record>> {
+    #[derive(Deserialize)]
+    struct Line {
+        #[serde(default)]
+        tree: Vec<Record>,
+    }
+    if memchr::memmem::find(object, b"\"tree\"").is_none() {
+        return Ok(Vec::new());
+    }
+    let line: Line = serde_json::from_slice(object).map_err(|error| {
+        Error::invalid(format!("the file tree in the list is damaged ({error}): use another list"))
+    })?;
+    Ok(line.tree)
+}
+
+/// Turns records into operations that add what a tree lacks, so a restore can be repeated. The pins must exist already.
+pub struct Restore {
+    tree: Tree,
+    batch: Batch,
+    /// For each folder of the export, its id here and whether it is new.
+    folders: HashMap<Id, (Id, bool)>,
+    /// What the batch uses, which the tree does not show yet.
+    ids: HashSet<Id>,
+    names: HashSet<(Id, Vec<u8>)>,
+    pub restored: u64,
+    /// Entries whose pin or folder is missing.
+    pub skipped: u64,
+}
+
+impl Restore {
+    pub fn new(tree: Tree) -> Restore {
+        let (batch, ids, names) = Default::default();
+        let folders = [ROOT, REMOVED].map(|area| (area, (area, false))).into();
+        Restore { tree, batch, folders, ids, names, restored: 0, skipped: 0 }
+    }
+
+    /// Plans one record. What is returned must be applied before the next.
+    pub fn take(&mut self, record: Record) -> Result<Option<Vec<Op>>> {
+        let Record { folder, entry, owns } = record;
+        let placed = self.place(folder, entry)?;
+        self.restored += u64::from(placed.is_some());
+        self.batch.push(placed.into_iter().chain(owns.into_iter().take(2).map(|cid| Op::TakeOver(cid, 0))));
+        Ok(self.batch.is_full().then(|| self.rest()))
+    }
+
+    pub fn rest(&mut self) -> Vec<Op> {
+        self.ids.clear();
+        self.names.clear();
+        self.batch.take()
+    }
+
+    fn place(&mut self, folder: Id, mut entry: Entry) -> Result<Option<Op>> {
+        if is_area(entry.id) {
+            let is_unset = self.tree.area(ROOT)?.copies.is_none();
+            return Ok(is_unset.then_some(Op::Set(ROOT, super::Setting::Copies(entry.copies))));
+        }
+        let pins = Pins::new(self.tree.0.clone());
+        for cid in [&mut entry.preview, &mut entry.keeper] {
+            if cid.map_or(Ok(false), |cid| pins.get(&cid.0).map(|pin| pin.is_none()))? {
+                *cid = None;
+            }
+        }
+        let is_inline = entry.cid().is_some_and(|cid| crate::state::codec::check_cid(&cid).is_err());
+        entry.content = entry.content.filter(|_| entry.keeper.is_some() || is_inline);
+        let Some(&(folder, is_new)) =
+            self.folders.get(&folder).filter(|_| entry.is_folder() || entry.content.is_some())
+        else {
+            self.skipped += 1;
+            return Ok(None);
+        };
+        let (name, known) = (Name::new(&entry.name)?, self.tree.trail(entry.id)?);
+        let is_same = |there: &super::Node| match entry.is_folder() {
+            true => there.is_folder() && there.access() == entry.access(),
+            false => there.content == entry.content,
+        };
+        let twin = self.tree.child(folder, &name.key)?.filter(is_same);
+        let comes_back =
+            known.as_ref().is_some_and(|known| known.node.folder == REMOVED) && folder != REMOVED;
+        let twin = twin.filter(|_| known.is_none() || comes_back).map(|twin| twin.id);
+        if entry.is_folder() {
+            self.folders.insert(entry.id, (twin.unwrap_or(entry.id), twin.is_none() && known.is_none()));
+        }
+        // Nothing can be added to a folder that stays in Removed.
+        let is_open = is_new
+            || is_area(folder)
+            || self.ids.contains(&folder)
+            || self
+                .tree
+                .trail(folder)?
+                .is_some_and(|to| to.area() == ROOT || to.nodes().any(|node| self.ids.contains(&node.id)));
+        if !is_open && known.is_none() {
+            self.folders.remove(&entry.id);
+        }
+        if twin.is_some() || known.is_some() && !comes_back || !is_open || !self.ids.insert(entry.id) {
+            return Ok(None);
+        }
+        let name = name.or_numbered(entry.is_folder(), |name| {
+            Ok(folder == REMOVED
+                || self.tree.child(folder, &name.key)?.is_none()
+                    && self.names.insert((folder, name.key.clone())))
+        })?;
+        match known {
+            Some(known) => Ok(Some(Op::moving(&known.node, folder, name))),
+            None => Op::put(folder, Entry { name: name.text, ..entry }, is_new).map(Some),
+        }
+    }
+}

@@ -1,0 +1,94 @@
+//! The file tree as the REST API shows it. ipfs-cluster has none.
+
+use crate::clock::Timestamp;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::ops::Not;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Right {
+    #[default]
+    None,
+    Read,
+    Write,
+}
+
+/// Who may use a top-level folder, by folded user name. Part of the replicated state: a new field means a new format.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Access {
+    /// May write, and is the only user who may change this, or move or remove the folder.
+    pub owner: Option<String>,
+    pub users: BTreeMap<String, Right>,
+    pub others: Right,
+}
+
+/// A file, folder or symbolic link.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FileInfo {
+    /// In search results, the path from the folder that was searched.
+    pub name: String,
+    /// Empty for a folder whose CID would have to be computed.
+    pub cid: String,
+    /// Of a folder, the bytes of all files in it.
+    pub size: u64,
+    /// `file`, `directory` or `symlink`.
+    pub kind: String,
+    pub modified: Timestamp,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub target: Option<String>,
+    /// How many files a folder has, at any depth.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub files: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub access: Option<Access>,
+    /// Whether a preview was uploaded for it.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub preview: bool,
+}
+
+/// `GET /files/PATH?format=stat`
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct FileStat {
+    #[serde(flatten)]
+    pub info: FileInfo,
+    pub path: String,
+    /// Its own number or the inherited one; -1 is one on every board.
+    pub copies: i32,
+    /// Whether the folder's permissions let the caller change it.
+    pub writable: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RemovedFile {
+    pub id: String,
+    /// Where it was.
+    pub path: String,
+    pub kind: String,
+    pub size: u64,
+    pub removed: Timestamp,
+    /// When it is deleted for good.
+    pub until: Timestamp,
+    /// Whether something else took its name.
+    pub replaced: bool,
+}
+
+/// `GET /removed`
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct RemovedPage {
+    pub count: u64,
+    /// Bytes of all of them, in one copy.
+    pub size: u64,
+    /// The most recent ones, newest first.
+    pub results: Vec<RemovedFile>,
+}
+
+/// `POST /rewind/PATH`
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rewound {
+    pub restored: u64,
+    pub removed: u64,
+}

@@ -1,0 +1,131 @@
+//! Whose folder is whose, at every door.
+
+use crate::support;
+
+use serde_json::{json, Value};
+use std::io::{BufRead as _, BufReader};
+use std::net::SocketAddr;
+use support::cluster::Cluster;
+use support::http::send;
+use support::logins::{open_to_users, Login};
+
+fn text(login: &Login, door: SocketAddr, request: &str) -> String {
+    let (method, path) = request.split_once(' ').expect("a method");
+    send(door, method, path, &login.0, Some(b"")).expect("an answer").text()
+}
+
+#[test]
+fn a_private_folder_shows_at_no_door() {
+    let cluster = Cluster::with(1, |_, config| open_to_users(config));
+    let peer = &cluster.peers[0];
+    let (ann, bob) = (peer.add_user("Ann", &[]), peer.add_user("bob", &[]));
+    let mut events =
+        BufReader::new(bob.begin(peer.rest(), "GET /events?files=true", 0)).lines().map_while(Result::ok);
+    events.find(|line| line.contains("ready")).expect("a greeting");
+    ann.dav(peer, "PUT Ann/secret", &[], "secret, older");
+    let cid = ann.dav(peer, "PUT Ann/secret", &[], "secret").header("ETag").expect("a CID").replace('"', "");
+    let id = |answer: Value| answer["id"].as_str().expect("an id").to_owned();
+    let (link, removed) = (
+        id(peer.json("POST", "/links?file=Ann/secret")),
+        id(peer.json("GET", "/removed")["results"][0].take()),
+    );
+    peer.put("common", "for all");
+    let reveals = |text: &str| text.contains("secret") || text.contains(&cid);
+    assert!(!events.take_while(|line| !line.contains("\"path\":\"common\"")).any(|line| reveals(&line)));
+
+    let (rest, proxy, script) = (peer.rest(), peer.proxy(), Login::named(peer, &["script"]));
+    let anns_script = Login::named(peer, &["backup", "--user", "ann"]);
+    let lists = [
+        "files?search=e",
+        "files?format=tar",
+        "names?search=e",
+        "names/Ann/secret",
+        "versions/Ann/secret",
+        "removed",
+        "links",
+        "allocations",
+        "allocations?tree=true",
+        "pins",
+        &format!("names/{}", &cid[..12]),
+    ];
+    let lists = lists.iter().map(|list| (rest, format!("GET /{list}")));
+    let lists = lists.chain([(peer.pinning(), "GET /pins?status=queued,pinning,pinned".into())]);
+    for (door, request) in
+        lists.chain(["pin/ls", "files/ls?arg=/Ann"].map(|list| (proxy, format!("POST /api/v0/{list}"))))
+    {
+        let seen = [&ann, &anns_script, &bob, &script].map(|login| reveals(&text(login, door, &request)));
+        assert_eq!(seen, [true, true, false, false], "{request}");
+    }
+    let root: Value = serde_json::from_str(&text(&bob, proxy, "POST /api/v0/files/flush")).expect("JSON");
+    assert!(!peer.does(&["ls", root["Cid"].as_str().expect("a CID")]).contains("Ann"));
+    let v1 = cid.parse::<cid::Cid>().and_then(cid::Cid::into_v1).expect("a CID");
+    for (door, request) in [
+        (rest, "GET /dav/Ann/secret".into()),
+        (rest, format!("GET /ipfs/{cid}")),
+        (rest, format!("POST /links?path={cid}")),
+        (peer.gateway(), format!("GET /ipfs/{v1}")),
+        (proxy, format!("POST /api/v0/cat?arg=%2Fipfs%2F{cid}")),
+        (rest, format!("DELETE /links/{link}")),
+        (rest, format!("POST /removed/{removed}")),
+        (rest, format!("DELETE /pins/{cid}")),
+    ] {
+        assert!(bob.status(door, &request) >= 403 && ann.status(door, &request) < 300, "{request}");
+    }
+    assert_eq!(bob.status(proxy, "POST /api/v0/refs/local"), 403);
+    for request in ["PUT Ann", "DELETE Ann", "MOVE common", "COPY common"] {
+        for login in [&ann, &bob] {
+            assert!(login.dav(peer, request, &[("Destination", "/dav/Ann")], "").status >= 403, "{request}");
+        }
+    }
+    ann.dav(peer, "DELETE Ann/secret%20(2)", &[], "");
+    assert_eq!(
+        ["POST /removed/empty", "POST /rewind?to=2000-01-01T00:00:00Z"]
+            .map(|request| bob.status(rest, request)),
+        [204, 200]
+    );
+    assert!(peer.does(&["removed"]).contains("Ann/secret (2)") && peer.names("") == ["Ann", "bob"]);
+}
+
+#[test]
+fn the_owner_names_who_reads_and_who_writes() {
+    let cluster = Cluster::with(1, |_, config| open_to_users(config));
+    let peer = &cluster.peers[0];
+    let [ann, bob, cem, eve] = ["ann", "bob", "cem", "eve"].map(|name| peer.add_user(name, &[]));
+    peer.does(&["mkdir", "club"]);
+    let cid = peer.put("club/a", "a");
+    let restrict = json!({ "access": { "users": { "Bob": "write", "cem": "read" } } });
+    assert_eq!(
+        [&ann, &bob].map(|login| login.send(peer, "PATCH", "/files/club", &restrict).status),
+        [200, 403]
+    );
+    assert_eq!(
+        peer.does(&["access", "club"]),
+        "/club: ann owns it; bob may read and write; cem may read; others may not see it"
+    );
+    let all = |request: &str| [&bob, &cem, &eve].map(|login| login.dav(peer, request, &[], "").status);
+    assert_eq!(
+        [all("GET club/a"), all("PUT club/b"), all("DELETE club")],
+        [[200, 200, 404], [201, 403, 409], [403, 403, 404]]
+    );
+    for request in [
+        &format!("DELETE /pins/{cid}"),
+        "POST /links?file=club/a",
+        &format!("POST /links?path={cid}"),
+        "DELETE /files/club/a",
+    ] {
+        assert_eq!(cem.status(peer.rest(), request), 403, "{request}");
+    }
+    peer.refuses(&["access", "club", "--read", "nobody"], "no user");
+    peer.refuses(&["access", "ann", "--everyone"], "keeps its owner");
+
+    // Neither replacing the folder nor restoring a file after its end lifts the restriction.
+    peer.does(&["add", "--replace", "club", &cluster.local("new", &[("a", "new")])]);
+    assert_eq!(all("GET club/a"), [200, 200, 404]);
+    peer.does(&["rm", "club/a", "club"]);
+    peer.does(&["removed", "--forget", "club"]);
+    peer.does(&["mkdir", "club"]);
+    assert_eq!(peer.does(&["removed", "--restore", "club/a"]), "restored club (2)/a");
+    assert_eq!(all("GET club%20(2)/a"), [200, 200, 404]);
+    peer.does(&["access", "club (2)", "--everyone"]);
+    assert_eq!(all("GET club%20(2)/a"), [200; 3]);
+}

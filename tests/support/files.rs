@@ -1,0 +1,71 @@
+//! The file tree of a test cluster, through its network drive.
+
+use super::cluster::{ok, Cluster, Peer, PATIENCE};
+use super::http::{send, Answer};
+use super::logins::Login;
+use super::wait_for;
+use std::fmt::Debug;
+
+impl Login {
+    /// Sends `METHOD path`, with a path below `/dav/` that is escaped already.
+    pub fn dav(&self, at: &Peer, request: &str, headers: &[(&str, &str)], body: impl AsRef<[u8]>) -> Answer {
+        let (method, path) = request.split_once(' ').unwrap_or((request, ""));
+        let all = headers.iter().fold(self.clone(), |all, (name, value)| all.with(name, value));
+        send(at.rest(), method, &format!("/dav/{path}"), &all.0, Some(body.as_ref())).expect("an answer")
+    }
+}
+
+impl Peer {
+    pub fn dav(&self, request: &str, headers: &[(&str, &str)], body: impl AsRef<[u8]>) -> Answer {
+        Login::default().dav(self, request, headers, body)
+    }
+
+    /// Writes a file; its CID.
+    pub fn put(&self, path: &str, content: impl AsRef<[u8]>) -> String {
+        let answer = self.dav(&format!("PUT {path}"), &[], content);
+        answer.header("ETag").unwrap_or_else(|| panic!("{path}: {}", answer.text())).replace('"', "")
+    }
+
+    /// A file as a majority has it.
+    pub fn read(&self, path: &str) -> String {
+        self.dav(&format!("GET {path}?consistency=strong"), &[], "").text()
+    }
+
+    /// The names in a folder, likewise.
+    pub fn names(&self, folder: &str) -> Vec<String> {
+        let listing = self.json("GET", &format!("/files/{folder}?consistency=strong"));
+        let entries = listing["entries"].as_array().expect("entries").iter();
+        entries.map(|entry| entry["name"].as_str().expect("a name").to_owned()).collect()
+    }
+
+    /// The output of a command that must succeed.
+    pub fn does(&self, args: &[&str]) -> String {
+        ok(self.ctl(args)).trim().to_owned()
+    }
+
+    /// Runs a command that must fail with these words.
+    pub fn refuses(&self, args: &[&str], words: &str) {
+        let output = self.ctl(args);
+        let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(!output.status.success() && said.contains(words), "{args:?}: {said}");
+    }
+}
+
+impl Cluster {
+    /// Writes local files below a folder; its path.
+    pub fn local(&self, folder: &str, files: &[(&str, &str)]) -> String {
+        for (name, content) in files {
+            let path = self.path(folder).join(name);
+            std::fs::create_dir_all(path.parent().expect("a folder")).expect("a folder");
+            std::fs::write(path, content).expect("a file");
+        }
+        self.path(folder).to_str().expect("UTF-8").to_owned()
+    }
+}
+
+pub fn becomes<T: Debug + PartialEq<W>, W: Debug>(wanted: W, mut look: impl FnMut() -> T) {
+    wait_for(&format!("{wanted:?}"), PATIENCE, || match look() {
+        found if found == wanted => Ok(()),
+        found => Err(format!("{found:?}")),
+    });
+}
