@@ -4,7 +4,6 @@
 //! so at the very end: an error in the trailer counts even after a hundred "added" lines.
 
 use super::client::Query;
-use super::commands;
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
 use super::files::tell_renamed;
@@ -12,9 +11,9 @@ use super::look::Look;
 use super::output::Encoding;
 use super::pinning::PinWords;
 use super::progress::{Progress, Unit};
-use super::text;
 use super::upload::{self, Notes, Rules, Source};
 use super::wait::{self, Waiting};
+use super::{commands, text};
 use crate::input::path::TreePath;
 use crate::input::raw;
 use crate::input::value::duration;

@@ -47,8 +47,6 @@ pub(super) struct Kept {
     name: String,
     #[serde(default)]
     max_depth: Option<i32>,
-    /// Whether the line carries a part of the file tree.
-    pub(super) tree: Option<serde::de::IgnoredAny>,
 }
 
 impl Kept {

@@ -12,8 +12,7 @@ use super::wait::{self, Waiting};
 use super::{add, dot, get, import, moves, overview, restore, share, text, versions};
 use crate::advice::{elsewhere, here};
 use crate::clock::Timestamp;
-use crate::input::content;
-use crate::input::percent;
+use crate::input::{content, percent};
 use crate::tracker::{Status, StatusFilter};
 use crate::types::{
     Alert, Bandwidth, ConnectGraph, GlobalPinInfo, GlobalRepoGc, Id, Metric, PinJson, Version,

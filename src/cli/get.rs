@@ -11,13 +11,11 @@ pub(crate) mod fuzz;
 
 use super::client::stream::Reader;
 use super::client::Query;
-use super::commands;
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
-use super::files;
 use super::output::Encoding;
 use super::progress::{Progress, Unit};
-use super::{humanize, text};
+use super::{commands, files, humanize, text};
 use crate::input::content::{ContentPath, Root};
 use crate::input::raw;
 use bstr::BString;

@@ -14,9 +14,10 @@ use super::pinning::PinWords;
 use super::progress::{Counter, Progress, Unit};
 use super::text::{pin as pin_text, plain};
 use crate::cluster::{Imported, Planned};
+use crate::state::tree::transfer::end_of_pins;
 use bytes::Bytes;
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, BufReader, Read, Seek as _, Write as _};
 
 /// Bytes in one piece of the body.
 const PIECE: usize = 64 << 10;
@@ -42,23 +43,46 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
             if about.is_dir() {
                 return Err(failed(io::Error::from(io::ErrorKind::IsADirectory)));
             }
+            if about.is_file() && !args.dry_run {
+                return send_file(ctl, &query, file, path);
+            }
             (Box::new(file), about.len())
         }
     };
     send(ctl, &query, List { source, name: &args.file, total }, args.dry_run)
 }
 
+/// Sends the pins in a file, and then the file tree if it has one.
+pub(super) fn send_file(ctl: &mut Ctl<'_>, query: &Query, mut file: File, name: &str) -> Outcome {
+    let failed = |e: io::Error| Failure::argument(format!("reading {name}"), e);
+    let end = end_of_pins(BufReader::new(&file)).map_err(failed)?;
+    let total = end.unwrap_or(file.metadata().map_err(failed)?.len());
+    file.rewind().map_err(failed)?;
+    let source = Box::new(file.try_clone().map_err(failed)?.take(end.unwrap_or(u64::MAX)));
+    let pinned = send(ctl, query, List { source, name, total }, false);
+    if end.is_some() && matches!(pinned, Ok(()) | Err(Failure::Found)) {
+        file.rewind().map_err(failed)?;
+        let upload = read(Box::new(file), name, Progress::none().counter())?;
+        let answer = ctl.client.upload("/tree", upload)?.read_whole(PIECE as u64)?;
+        let done: serde_json::Value = serde_json::from_slice(&answer)
+            .map_err(|e| Failure::Transport(format!("unexpected answer to POST /tree: {e}")))?;
+        let (restored, skipped) = (&done["restored"], &done["skipped"]);
+        writeln!(io::stderr(), "files and folders: {restored} restored, {skipped} without their pin")?;
+    }
+    pinned
+}
+
 /// A list of pins on its way.
-pub struct List<'a> {
-    pub source: Box<dyn Read + Send>,
+struct List<'a> {
+    source: Box<dyn Read + Send>,
     /// What messages call it.
-    pub name: &'a str,
+    name: &'a str,
     /// Its bytes; 0 where that is not known.
-    pub total: u64,
+    total: u64,
 }
 
 /// Sends a list and prints what came of it, or would come of it.
-pub fn send(ctl: &mut Ctl<'_>, query: &Query, list: List<'_>, dry_run: bool) -> Outcome {
+fn send(ctl: &mut Ctl<'_>, query: &Query, list: List<'_>, dry_run: bool) -> Outcome {
     let (path, doing) = if dry_run { ("/pins/dry-run", "reading") } else { ("/pins", "importing") };
     let progress = Progress::start(doing, Unit::Bytes, list.total);
     let mut answer = ctl.client.upload(&query.on(path), read(list.source, list.name, progress.counter())?)?;
@@ -87,7 +111,7 @@ pub fn send(ctl: &mut Ctl<'_>, query: &Query, list: List<'_>, dry_run: bool) -> 
 }
 
 /// Starts reading; the body comes out of what is returned.
-pub(super) fn read(mut source: Box<dyn Read + Send>, name: &str, counter: Counter) -> Outcome<Upload> {
+fn read(mut source: Box<dyn Read + Send>, name: &str, counter: Counter) -> Outcome<Upload> {
     let (sender, pieces) = async_channel::bounded(UPLOAD_PIECES);
     let name = name.to_owned();
     let work = move || loop {

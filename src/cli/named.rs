@@ -4,12 +4,11 @@
 //! of several all are shown and none is guessed. Under the names of ipfs-cluster's programs a word is what it was there.
 
 use super::client::Query;
-use super::commands;
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
-use super::humanize;
 use super::output::Encoding;
 use super::text::plain;
+use super::{commands, humanize};
 use crate::advice::here;
 use crate::clock::Timestamp;
 use crate::input::content::ContentPath;

@@ -24,7 +24,6 @@ use std::path::{Path, PathBuf};
 
 /// Standard input, as a folder's name.
 const STDIN: &str = "-";
-const LIST: &str = "the list of the backup";
 /// Longest answer to the upload of an archive: a line for its root.
 const MAX_ANSWER: u64 = 1 << 20;
 
@@ -70,11 +69,10 @@ pub fn run(ctl: &mut Ctl<'_>, from: &str) -> Outcome {
     drop(progress);
     writeln!(io::stderr(), "the content of {} pins is back", seen.len() as u64 - refused)?;
     list.rewind()?;
-    let (mut named, mut missing, mut has_tree) = (0, 0, false);
+    let (mut named, mut missing) = (0, 0);
     for pin in pins(&list) {
         let pin = pin?;
         named += 1;
-        has_tree |= pin.tree.is_some();
         if !seen.contains(&pin.cid()?) {
             missing += 1;
             if missing <= MAX_NAMED {
@@ -92,26 +90,7 @@ pub fn run(ctl: &mut Ctl<'_>, from: &str) -> Outcome {
     list.rewind()?;
     let mut query = Query::default();
     PinWords::default().keep_the_rest(&mut query);
-    let pinned = import::send(
-        ctl,
-        &query,
-        import::List { source: Box::new(list.try_clone()?), name: LIST, total: 0 },
-        false,
-    );
-    if has_tree && matches!(pinned, Ok(()) | Err(Failure::Found)) {
-        list.rewind()?;
-        let upload = import::read(Box::new(list), LIST, Progress::none().counter())?;
-        let done: serde_json::Value =
-            serde_json::from_slice(&ctl.client.upload("/tree", upload)?.read_whole(MAX_ANSWER)?)
-                .unwrap_or_default();
-        writeln!(
-            io::stderr(),
-            "files and folders: {} restored, {} without their pin",
-            done["restored"],
-            done["skipped"]
-        )?;
-    }
-    pinned?;
+    import::send_file(ctl, &query, list, "the list of the backup")?;
     match refused + missing {
         0 => Ok(()),
         _ => Err(Failure::Found),

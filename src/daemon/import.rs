@@ -12,14 +12,12 @@ use crate::consensus::{bootstrap, Start};
 use crate::error::{Context, Error, Result};
 use crate::net::split_p2p;
 use crate::state::tree::{transfer::Restore, Tree, TreeChange};
-use crate::state::{seed, transfer, Machine, Pin, Pins};
-use crate::state::{Applied, Command};
+use crate::state::{seed, transfer, Applied, Command, Machine, Pin, Pins};
 use crate::store::{self, rotate, LogBatch, LogStore, StateStore};
 use libp2p::PeerId;
 use raft::eraftpb::HardState;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read;
-use std::io::{BufReader, Seek as _};
+use std::io::{BufReader, Read, Seek as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 

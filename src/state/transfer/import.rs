@@ -21,8 +21,7 @@ use libp2p::PeerId;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read;
-use std::io::Write as _;
+use std::io::{Read, Write as _};
 use tempfile::SpooledTempFile;
 
 /// Faults that are told one by one; more are counted.

@@ -10,9 +10,13 @@ use crate::state::{Pin, Pins};
 use crate::types::json;
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet};
+use std::io::{self, BufRead, Read as _};
 
 /// A line takes no further record once it has this many bytes.
 const LINE: usize = 64 << 10;
+const FIELD: &[u8] = b",\"tree\":[";
+/// No line of an export is longer.
+const MAX_LINE: u64 = 4 << 20;
 
 #[derive(Serialize, Deserialize)]
 pub struct Record {
@@ -63,7 +67,7 @@ impl Tree {
             let mut line = json::to_vec(&pin.to_json())?;
             if records.peek().is_some() {
                 line.truncate(line.len() - "}\n".len());
-                let (start, mut gap) = (line.len(), &b",\"tree\":["[..]);
+                let (start, mut gap) = (line.len(), FIELD);
                 while let Some(record) = records.next_if(|_| line.len() - start < LINE) {
                     line.extend_from_slice(std::mem::replace(&mut gap, b","));
                     line.extend_from_slice(json::to_vec(&record?)?.trim_ascii_end());
@@ -73,6 +77,23 @@ impl Tree {
             Ok(Some(line))
         };
         std::iter::from_fn(move || next().transpose())
+    }
+}
+
+/// The length of an export without the lines that repeat its last pin; `None` if it has no tree.
+pub fn end_of_pins(mut export: impl BufRead) -> io::Result<Option<u64>> {
+    let (mut end, mut offset, mut last) = (None, 0, Vec::new());
+    loop {
+        let mut line = Vec::new();
+        offset += export.by_ref().take(MAX_LINE).read_until(b'\n', &mut line)? as u64;
+        let tree = memchr::memmem::find(&line, FIELD);
+        if line.is_empty() || tree.is_none() && end.is_none() {
+            return Ok(end);
+        }
+        line.truncate(tree.unwrap_or(line.len()));
+        if line != last {
+            (end, last) = (Some(offset), line);
+        }
     }
 }
 

@@ -197,3 +197,20 @@ fn backups_and_exports_have_the_tree() {
     peer.start(&["daemon"]);
     assert_eq!(all(peer), before);
 }
+
+#[test]
+fn a_saved_list_brings_back_a_tree_with_more_lines_than_pins() {
+    let cluster = Cluster::of(1);
+    let names: Vec<String> = (0..400).map(|number| format!("f{number}")).collect();
+    let local = cluster.local("a", &names.iter().map(|name| (&**name, &**name)).collect::<Vec<_>>());
+    let (peer, backup) = (&cluster.peers[0], cluster.local("backup", &[]));
+    peer.does(&["add", &local]);
+    peer.does(&["backup", &backup]);
+    let list = format!("{backup}/pinset-000001.ndjson");
+    assert!(std::fs::read_to_string(&list).unwrap().lines().count() > 1);
+    peer.does(&["rm", "a"]);
+    peer.does(&["removed", "--empty"]);
+    let said = peer.does(&["pin", "import", &list]);
+    assert!(said.contains("1 added, 0 changed, 0 already there"), "{said}");
+    assert_eq!(peer.read("a/f99"), "f99");
+}
