@@ -77,6 +77,7 @@ pub const TARGETS: &[Target] = &[
     // What clients send and type.
     Target::new("rest", crate::daemon::run::fuzz::rest).holding(32 << 20),
     Target::new("proxy", crate::daemon::run::fuzz::proxy).holding(32 << 20),
+    Target::new("drive", crate::daemon::run::fuzz::drive).holding(32 << 20),
     Target::new("query", names::query),
     Target::new("names", names::names),
     Target::new("multipart", names::multipart),

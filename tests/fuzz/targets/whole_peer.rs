@@ -4,10 +4,13 @@
 //! It is started once. After each input the pins are as they were before, so that one input does not explain another.
 
 use super::{start, DaemonOptions, Peer, RunMode};
+use crate::cluster::files::LockRequest;
 use crate::config::init::{init, InitOptions, Ports};
 use crate::config::{Config, Env, Folder};
 use crate::fuzz::{folder, Input};
+use crate::input::path::TreePath;
 use crate::runtime::block_on;
+use crate::state::tree::{Audit, Node, Viewer, ROOT};
 use crate::state::{Command, Pin, PinChange};
 use crate::store::Table;
 use std::io::{Read, Write};
@@ -60,10 +63,10 @@ impl Whole {
 }
 
 /// Sends bytes and reads the answer; `None` when there was none in time.
-fn exchange(to: SocketAddr, bytes: &[u8], half: bool) -> Option<Vec<u8>> {
+fn exchange(to: SocketAddr, bytes: &[u8], half: bool, patience: Duration) -> Option<Vec<u8>> {
     let mut stream = TcpStream::connect(to).expect("the port is open");
-    stream.set_read_timeout(Some(PATIENCE)).expect("a timeout");
-    stream.set_write_timeout(Some(PATIENCE)).expect("a timeout");
+    stream.set_read_timeout(Some(patience)).expect("a timeout");
+    stream.set_write_timeout(Some(patience)).expect("a timeout");
     let _ = stream.write_all(bytes);
     if half {
         let _ = stream.shutdown(std::net::Shutdown::Write);
@@ -91,7 +94,7 @@ fn request(to: SocketAddr, paths: &[&str], data: &[u8]) {
     let before = whole.pins();
     let raw = input.below(16) == 0;
     let bytes = if raw { input.rest().to_vec() } else { compose(&mut input, paths) };
-    let answer = exchange(to, &bytes, raw);
+    let answer = exchange(to, &bytes, raw, PATIENCE);
     if let Some(answer) = answer.filter(|answer| !answer.is_empty() && !raw) {
         let line = answer.get(..12).map(String::from_utf8_lossy).unwrap_or_default();
         let status: Option<u16> = line.strip_prefix("HTTP/1.1 ").and_then(|status| status.parse().ok());
@@ -187,6 +190,50 @@ pub(crate) fn proxy(data: &[u8]) {
         "/",
     ];
     request(whole().proxy, &PATHS, data);
+}
+
+/// Requests to the network drive, one on each line: method, path, header and body, separated by tabs.
+pub(crate) fn drive(data: &[u8]) {
+    const METHODS: [&str; 10] =
+        ["GET", "PUT", "DELETE", "MKCOL", "COPY", "MOVE", "PROPFIND", "PROPPATCH", "LOCK", "UNLOCK"];
+    const MOST_REQUESTS: usize = 6;
+    const DEADLINE: Duration = Duration::from_secs(60);
+    let whole = whole();
+    let (tree, files) = (whole.peer.cluster.tree(), whole.peer.cluster.files(Viewer::Board));
+    whole.clean();
+    let entries =
+        || -> Vec<(String, Node)> { tree.walk(ROOT).map(|found| found.expect("an entry")).collect() };
+    for line in data.split(|byte| *byte == b'\n').take(MOST_REQUESTS) {
+        let mut fields = line.splitn(4, |byte| *byte == b'\t');
+        let [method, path, header, body] = std::array::from_fn(|_| fields.next().unwrap_or_default());
+        let Some(method) = METHODS.iter().find(|known| known.as_bytes() == method) else { continue };
+        let (path, length) = (target(path), body.len());
+        let head = format!("{method} /dav/{path} HTTP/1.1\r\nHost: 127.0.0.1\r\nConnection: close\r\nContent-Length: {length}\r\n");
+        let gap = if header.is_empty() { "\r\n" } else { "\r\n\r\n" };
+        let before = entries();
+        let answer =
+            exchange(whole.rest, &[head.as_bytes(), header, gap.as_bytes(), body].concat(), false, DEADLINE)
+                .unwrap_or_default();
+        assert!(!answer.starts_with(b"HTTP/1.1 500"), "{}", String::from_utf8_lossy(&answer));
+        if answer.starts_with(b"HTTP/1.1 4") {
+            assert_eq!(entries(), before, "refused, and done all the same");
+        }
+    }
+    let mut audit = Audit::default();
+    for (key, value) in whole.peer.state.scan(Table::Meta, None, usize::MAX).expect("the state") {
+        audit.take(&key, &value).expect("a row");
+    }
+    audit.finish().expect("a consistent tree");
+    let clean = async {
+        let top = TreePath::default();
+        for found in tree.list(ROOT) {
+            files.remove(&files.get(&top)?.down(found?.1)).await?;
+        }
+        files.locks(&top, LockRequest::Clear).await?;
+        files.forget(None).await
+    };
+    block_on(Box::pin(clean)).expect("an empty tree");
+    assert_eq!(whole.pins(), [], "content outlives its files");
 }
 
 /// Calls of another peer.
