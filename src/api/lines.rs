@@ -6,8 +6,7 @@
 
 use crate::error::Result;
 use crate::state::{Pin, PinMode};
-use crate::types::json;
-use crate::types::{type_name, GlobalPinInfo};
+use crate::types::{json, type_name, GlobalPinInfo};
 use libp2p::PeerId;
 use std::fmt::Display;
 use std::io::Write as _;

@@ -12,7 +12,7 @@ use crate::api::serving::file::{bytes, File};
 use crate::api::serving::form::{CarWish, Form, Wish};
 use crate::api::serving::name::{disposition, given};
 use crate::api::serving::tar::{Archive, Reading};
-use crate::api::serving::{car, gathered, media};
+use crate::api::serving::{car, gathered, media, preview};
 use crate::error::{Error, Kind, Result};
 use crate::http::{empty, full, streamed, Response, ResponseBody};
 use crate::input::{percent, raw};
@@ -32,7 +32,7 @@ const FOR_A_WEEK: &str = "public, max-age=604800, stale-while-revalidate=2678400
 /// What a browser may do with a page whose origin others share: everything but act as that origin.
 const SANDBOX: &str = "sandbox allow-downloads allow-forms allow-modals allow-popups allow-scripts";
 /// Our own pages run nothing.
-const OWN_PAGE: &str = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'";
+const OWN_PAGE: &str = "default-src 'none'; style-src 'unsafe-inline'; img-src 'self' data:; base-uri 'none'; form-action 'none'";
 /// Besides letters and digits, what may stand in the path of an address as it is.
 const PLAIN: &[u8] = b"/-_.~!$&'()*+,:;=@";
 
@@ -55,6 +55,8 @@ struct Content<'r> {
     asked: &'r Asked<'r>,
     wish: Wish,
     blocks: Arc<Blocks>,
+    /// The blocks that need no fetching.
+    local: Arc<Blocks>,
     found: Resolved,
 }
 
@@ -68,10 +70,11 @@ impl Gateway {
             let text = format!("{:?} not in local datastore", asked.path.to_string());
             return Err(Refused::new(StatusCode::PRECONDITION_FAILED, &text));
         }
+        let local = Blocks::of(&self.ipfs, false, self.limit)?;
         match follow(blocks.clone(), &asked.path).await {
-            Ok(found) => Content { asked, wish, blocks, found }.answer().await,
+            Ok(found) => Content { asked, wish, blocks, local, found }.answer().await,
             Err(error) if error.kind() == Kind::NotFound && asked.origin.is_some() && wish.form.is_none() => {
-                let redirected = redirected(asked, &blocks).await?;
+                let redirected = redirected(asked, &blocks, local).await?;
                 redirected.ok_or_else(|| unresolved(&asked.path, &error))
             }
             Err(error) => Err(unresolved(&asked.path, &error)),
@@ -80,7 +83,11 @@ impl Gateway {
 }
 
 /// What the site's own rules say of an address that it lacks.
-async fn redirected(asked: &Asked<'_>, blocks: &Arc<Blocks>) -> Result<Option<Response>, Refused> {
+async fn redirected(
+    asked: &Asked<'_>,
+    blocks: &Arc<Blocks>,
+    local: Arc<Blocks>,
+) -> Result<Option<Response>, Refused> {
     let rules = asked.path.sibling(&format!("/{}", redirects::FILE))?;
     let Ok(found) = follow(blocks.clone(), &rules).await else { return Ok(None) };
     let node = Node::load(&**blocks, &found.cid).await?;
@@ -101,8 +108,9 @@ async fn redirected(asked: &Asked<'_>, blocks: &Arc<Blocks>) -> Result<Option<Re
     let no_conditions = HeaderMap::new();
     let headers = if status == StatusCode::OK { asked.headers } else { &no_conditions };
     let asked = Asked { path, address, headers, ..asked.clone() };
-    let mut response =
-        Content { asked: &asked, wish: Wish::default(), blocks: blocks.clone(), found }.answer().await?;
+    let mut response = Content { asked: &asked, wish: Wish::default(), blocks: blocks.clone(), local, found }
+        .answer()
+        .await?;
     if response.status() == StatusCode::OK {
         *response.status_mut() = status;
     }
@@ -160,6 +168,11 @@ impl Content<'_> {
         let bad = |text: &str| Err(Refused::new(StatusCode::BAD_REQUEST, text));
         let (cid, is_file) = (self.found.cid, [DAG_PB, RAW].contains(&self.found.cid.codec()));
         match self.wish.form {
+            _ if is_file && self.asked.query.get("format") == Some("preview") => {
+                let mut response = preview::send(self.blocks.clone(), cid).await?;
+                response.headers_mut().insert(names::CACHE_CONTROL, header(FOR_A_WEEK));
+                Ok(response)
+            }
             Some(Form::Raw) => {
                 let block = self.blocks.get(&cid).await?;
                 self.whole(block, Form::Raw.media(), &format!("\"{cid}.raw\""), ("attachment", "bin"))
@@ -200,7 +213,7 @@ impl Content<'_> {
                     false => {
                         let entries = unixfs::links(self.blocks.clone(), folder);
                         let entries = self.blocks.begin(entries).await?;
-                        streamed(page::folder(&asked.path, asked.links(), entries), None)
+                        streamed(page::folder(&asked.path, asked.links(), entries, self.local.clone()), None)
                     }
                 };
                 Ok(own_page(body, &tag, FOR_A_WEEK))

@@ -18,16 +18,14 @@ mod page;
 mod path;
 mod redirects;
 
-use super::precise_status;
 use super::query::{decode, Query};
-use super::Backend;
+use super::{precise_status, Backend};
 use crate::cluster::Cluster;
 use crate::config::{GatewayConfig, HttpDoor};
 use crate::error::{Error, Result};
 use crate::http::access::AccessFile;
 use crate::http::auth::{Caller, Refusal};
-use crate::http::entrance::viewer;
-use crate::http::entrance::{Entrance, Who};
+use crate::http::entrance::{viewer, Entrance, Who};
 use crate::http::server::Server;
 use crate::http::{empty, full, is_https, Request, Response, Service};
 use crate::input::{content, percent};

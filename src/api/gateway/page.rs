@@ -4,17 +4,24 @@
 
 use super::path::GatewayPath;
 use crate::api::human;
+use crate::api::serving::blocks::Blocks;
 use crate::api::serving::markup::escape;
-use crate::api::serving::page::{begin, END};
-use crate::api::serving::together;
+use crate::api::serving::page::{begin, tile, END};
+use crate::api::serving::{media, together};
 use crate::error::{Error, Result};
 use crate::input::percent;
+use crate::ipfs::unixfs::hash::DAG_PB;
 use crate::ipfs::unixfs::node::PbLink;
+use crate::ipfs::unixfs::Node;
 use bstr::ByteSlice as _;
 use bytes::Bytes;
 use cid::Cid;
-use futures::stream::{self, BoxStream, StreamExt};
+use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
 use std::fmt::Write as _;
+use std::sync::Arc;
+
+/// Only its own block tells whether an entry is a folder. This many are read for their icon.
+const MOST_OPENED: usize = 200;
 
 /// Where the links of a page lead.
 pub(super) struct Links {
@@ -27,7 +34,7 @@ pub(super) struct Links {
 /// The beginning, with the way to what the page is about.
 fn index(path: &GatewayPath, links: &Links) -> String {
     let mut page = begin(&path.to_string());
-    page.push_str("<p>Index of <strong>/ipfs/");
+    page.push_str("<main><h1 class=\"index\">Index of /ipfs/");
     let root = path.root_text();
     let mut address = format!("{}/ipfs/{root}", links.front);
     let _ = write!(page, "<a href=\"{address}\">{root}</a>");
@@ -37,42 +44,51 @@ fn index(path: &GatewayPath, links: &Links) -> String {
         page.push_str(&escape(&name.to_str_lossy()));
         page.push_str("</a>");
     }
-    page.push_str("</strong></p>\n");
+    page.push_str("</h1>\n");
     page
 }
 
+/// `local` fetches nothing: a folder can be listed without its contents.
 pub(super) fn folder(
     path: &GatewayPath,
     links: Links,
     entries: BoxStream<'static, Result<PbLink>>,
+    local: Arc<Blocks>,
 ) -> BoxStream<'static, Result<Bytes>> {
     let mut head = index(path, &links);
-    head.push_str("<table>\n");
+    head.push_str("<ul class=\"tiles\">\n");
     if !path.names.is_empty() {
-        let _ = writeln!(head, "<tr><td><a href=\"{}/..\">..</a></td><td></td><td></td></tr>", links.here);
+        head.push_str(&tile(&format!("{}/..", links.here), "..".into(), true, ""));
     }
-    let rows = entries.map(move |entry| entry.map(|entry| row(&links, &entry)));
-    let tail = format!("</table>{END}");
+    let mut opened = 0;
+    let rows = entries.and_then(move |entry| {
+        let is_unclear = entry.cid.codec() == DAG_PB && media::by_name(&entry.name).is_none();
+        opened += usize::from(is_unclear);
+        let local = (is_unclear && opened <= MOST_OPENED).then(|| local.clone());
+        async move {
+            let Some(local) = local else { return Ok((entry, false)) };
+            let node = Node::load(&*local, &entry.cid).await;
+            Ok((entry, matches!(node, Ok(Node::Directory(_) | Node::Shard(..)))))
+        }
+    });
+    let rows = rows.map_ok(move |(entry, is_folder)| row(&links, &entry, is_folder)).boxed();
+    let tail = format!("</ul></main>{END}");
     together(stream::iter([Ok::<_, Error>(head)]).chain(rows).chain(stream::iter([Ok(tail)])))
 }
 
-fn row(links: &Links, entry: &PbLink) -> String {
+fn row(links: &Links, entry: &PbLink, is_folder: bool) -> String {
     let escaped = percent::encode(&entry.name);
-    let mut row = format!("<tr><td><a href=\"{}/{escaped}\">", links.here);
-    row.push_str(&escape(&entry.name.to_str_lossy()));
     let cid = entry.cid.to_string();
     // Escaped twice, as Kubo's pages have it; the reader of `filename` knows.
     let twice = percent::encode(escaped.as_bytes());
-    let _ = writeln!(
-        row,
-        "</a></td><td><a class=\"ipfs-hash\" translate=\"no\" href=\"{}/ipfs/{cid}?filename={twice}\">{}…{}</a></td>\
-         <td>{}</td></tr>",
+    let about = format!(
+        "{} <a class=\"ipfs-hash\" translate=\"no\" href=\"{}/ipfs/{cid}?filename={twice}\">{}…{}</a>",
+        human::bytes(entry.size),
         links.front,
         &cid[..4],
         &cid[cid.len() - 4..],
-        human::bytes(entry.size)
     );
-    row
+    tile(&format!("{}/{escaped}", links.here), entry.name.as_ref(), is_folder, &about)
 }
 
 /// The page of a block that is no file: what it is, and where to get it.
@@ -82,7 +98,7 @@ pub(super) fn block(path: &GatewayPath, links: &Links, cid: &Cid, codec: &str, s
         page,
         "<table><tr><td>CID</td><td class=\"ipfs-hash\">{cid}</td></tr><tr><td>Codec</td><td>{codec}</td></tr>\
          <tr><td>Size</td><td>{size} B</td></tr></table>\n<p><a class=\"button\" href=\"?format=raw\">Download the \
-         block</a></p>{END}"
+         block</a></p></main>{END}"
     );
     page
 }
@@ -95,7 +111,7 @@ mod tests {
     fn names_of_strangers_stay_text() {
         let cid: Cid = "QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o".parse().expect("cid");
         let links = Links { here: "/x".into(), front: String::new() };
-        let row = row(&links, &PbLink { name: "\"><img>".into(), cid, size: 3 });
+        let row = row(&links, &PbLink { name: "\"><img>".into(), cid, size: 3 }, false);
         assert!(row.contains("href=\"/x/%22%3E%3Cimg%3E\">&#34;&gt;&lt;img&gt;</a>"), "{row}");
     }
 }

@@ -4,8 +4,7 @@
 //! log, which is the same on all boards, and a mark of the cluster; `Last-Event-ID` or `?after=` goes on behind it. Notices have
 //! no id: they are no part of the log, and `ready`, which comes first, says what is wrong at present.
 
-use super::switch;
-use super::{Rest, RestCall};
+use super::{switch, Rest, RestCall};
 use crate::cluster::files::Files;
 use crate::cluster::{Cluster, Follower, Happening, Place, Start};
 use crate::error::{Error, Result};

@@ -8,20 +8,17 @@
 //! Names are not unique. All that fit equally well are told, and whoever asks decides.
 
 use super::files::shown;
-use super::switch;
-use super::{answer, Rest, RestCall};
+use super::{answer, switch, Rest, RestCall};
 use crate::api::listing::{Comparison, FoundPin, Part, Wanted};
 use crate::clock::Timestamp;
-use crate::cluster::RequestStatus;
-use crate::cluster::Stand;
+use crate::cluster::{RequestStatus, Stand};
 use crate::error::{Context as _, Result};
 use crate::http::Response;
 use crate::input::{login::composed, path::TreePath, raw};
 use crate::state::tree::Node;
 use crate::state::Pin;
 use crate::types::{Meant, Named, NamedPage};
-use futures::StreamExt;
-use futures::TryStreamExt as _;
+use futures::{StreamExt, TryStreamExt as _};
 use std::collections::BTreeMap;
 
 /// Results of a page, where nobody says, and at most.

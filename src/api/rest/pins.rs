@@ -1,7 +1,6 @@
 //! Routes about pins: put, remove, list, status, sync, recover.
 
-use super::switch;
-use super::{answer, as_json, Rest, RestCall};
+use super::{answer, as_json, switch, Rest, RestCall};
 use crate::api::lines::{append_pin, append_status, Holders};
 use crate::api::query::decode_cid;
 use crate::cluster::PinOptions;
@@ -13,8 +12,7 @@ use crate::input::raw;
 use crate::runtime;
 use crate::state::{Pin, PinType};
 use crate::tracker::StatusFilter;
-use crate::types::GlobalPinInfo;
-use crate::types::{PinJson, PIN_TYPES};
+use crate::types::{GlobalPinInfo, PinJson, PIN_TYPES};
 use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;

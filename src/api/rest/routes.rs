@@ -1,8 +1,7 @@
 //! The table of this API's routes. What `docs/api.md` says of them is made of it.
 
 use super::{answer, no_content, Rest};
-use crate::api::dav;
-use crate::api::page;
+use crate::api::{dav, page};
 use crate::http::routes::{routes, Routes};
 use std::sync::LazyLock;
 

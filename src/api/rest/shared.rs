@@ -9,9 +9,8 @@ use super::{Rest, RestCall};
 use crate::api::human;
 use crate::api::query::Query;
 use crate::api::serving::markup::escape;
-use crate::api::serving::page::{begin, is_wanted, message, END};
-use crate::api::serving::together;
-use crate::api::serving::{entries::listed, media, preview};
+use crate::api::serving::page::{begin, is_wanted, message, tile, END};
+use crate::api::serving::{entries::listed, preview, together};
 use crate::error::{Error, Kind, Result};
 use crate::http::front::failure;
 use crate::http::{full, streamed, Response};
@@ -135,18 +134,11 @@ fn folder(
 }
 
 fn row(here: &str, entry: &DirEntry) -> String {
-    let is_folder = entry.kind == NodeKind::Directory;
-    let (name, slash) = (escape(&entry.name.to_string()), if is_folder { "/" } else { "" });
-    let size = if is_folder { String::new() } else { human::bytes(entry.size) };
-    let address = percent::encode(&entry.name);
-    let is_visual = media::by_name(&entry.name)
-        .is_some_and(|media| media.starts_with("image/") || media.starts_with("video/"));
-    let picture = match is_visual && !is_folder {
-        true => format!("<img src=\"{here}/{address}?format=preview\" alt=\"\" loading=\"lazy\">"),
-        false => String::new(),
-    };
-    let kind = if is_folder { "folder" } else { "file" };
-    format!("<li class=\"{kind}\"><a href=\"{here}/{address}\"><span class=\"face\">{picture}</span>{name}{slash}</a><small>{size}</small></li>\n")
+    let address = format!("{here}/{}", percent::encode(&entry.name));
+    match entry.kind {
+        NodeKind::Directory => tile(&address, format!("{}/", entry.name).as_str().into(), true, ""),
+        _ => tile(&address, entry.name.as_ref(), false, &human::bytes(entry.size)),
+    }
 }
 
 #[cfg(test)]

@@ -7,8 +7,7 @@
 //! | `DELETE /versions/NAME?cid=CID` | gives up that older version |
 //! | `GET /links`, `POST /links?path=CID/a/b&name=NAME&for=7d`, `DELETE /links/ID` | what is shown to whoever has the link |
 
-use super::switch;
-use super::{answer, no_content, Rest, RestCall};
+use super::{answer, no_content, switch, Rest, RestCall};
 use crate::api::query::decode_cid;
 use crate::clock::Timestamp;
 use crate::cluster::Stand;

@@ -4,6 +4,8 @@
 //! page of the boards, whose colours they share.
 
 use super::markup::escape;
+use super::media;
+use bstr::BStr;
 use hyper::header::{HeaderMap, ACCEPT};
 
 const STYLE: &str = concat!(
@@ -34,4 +36,19 @@ pub(in crate::api) fn message(title: &str, text: &str) -> String {
     let begin = begin(title);
     let (title, text) = (escape(title), escape(text));
     format!("{begin}<main class=\"message\"><h1>{title}</h1><p>{text}</p></main>{END}")
+}
+
+/// An entry of a folder. `address` is percent-encoded, and `about` is markup.
+pub(in crate::api) fn tile(address: &str, name: &BStr, is_folder: bool, about: &str) -> String {
+    let is_visual =
+        media::by_name(name).is_some_and(|media| media.starts_with("image/") || media.starts_with("video/"));
+    let picture = match is_visual && !is_folder {
+        true => format!("<img src=\"{address}?format=preview\" alt=\"\" loading=\"lazy\">"),
+        false => String::new(),
+    };
+    let (kind, name) = (if is_folder { "folder" } else { "file" }, escape(&name.to_string()));
+    format!(
+        "<li class=\"{kind}\"><div><span class=\"face\">{picture}</span><a href=\"{address}\">{name}</a></div>\
+         <small>{about}</small></li>\n"
+    )
 }

@@ -104,6 +104,22 @@ fn photos_have_thumbnails_and_a_viewer() {
     becomes(json!([600]), || widths("#shown"));
     browser.run("history.back()");
     browser.wait("!document.getElementById('viewer').open");
+
+    peer.does(&["mkdir", "-p", "album/inner"]);
+    peer.does(&["mv", "camera.jpg", "album"]);
+    peer.put("album/LICENCE", "text");
+    let album = peer.json("GET", "/files/album?cid=true");
+    let gateway = format!("http://{}/ipfs/{}/", peer.gateway(), album["cid"].as_str().expect("a CID"));
+    for page in [gateway, peer.does(&["share", "album"])] {
+        browser.visit(&page);
+        becomes(json!([30]), || widths(".tiles"));
+        assert_eq!(
+            browser.run("return [...document.querySelectorAll('li')].map((one) => one.className)"),
+            json!(["file", "file", "folder"])
+        );
+    }
+    browser.run("document.querySelector('[href$=jpg]').click()");
+    becomes(json!([600]), || widths("#shown"));
 }
 
 #[test]

@@ -1,9 +1,8 @@
 //! `files/stat`: what a file or folder is, and how large, by a path of the file tree or of content.
 
 use super::call::NodeCall;
-use super::mfs;
 use super::reply::Reply;
-use super::Node;
+use super::{mfs, Node};
 use crate::api::serving::walk::{Visited, MAX_WAITING};
 use crate::cluster::files::Files;
 use crate::error::{Error, Kind, Result};
