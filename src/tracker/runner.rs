@@ -448,7 +448,6 @@ impl Inner {
             match event {
                 Event::Pinned(pin) => {
                     let key = pin.cid.to_bytes();
-                    let record = self.record(&key)?;
                     if plan::is_here(pin, &self.me) {
                         // Also when IPFS has it already: pinning again is how a user repairs a pin that was
                         // removed behind our back, and costs one question when it was not. The record stays
@@ -456,15 +455,14 @@ impl Inner {
                         // something to unpin.
                         self.offer(&key, Op::Pin, self.is_priority(pin, 0), 1);
                     } else {
-                        self.leave(&key, record)?;
+                        self.leave(&key)?;
                     }
                 }
                 Event::Moved(pin) => {
                     let key = pin.cid.to_bytes();
-                    let record = self.record(&key)?;
                     let leaving = self.queue.lock().get(&key).is_some_and(|p| p.op == Op::Unpin);
                     if !plan::is_here(pin, &self.me) {
-                        self.leave(&key, record)?;
+                        self.leave(&key)?;
                     } else if leaving {
                         // It left and came back before the unpin had its turn.
                         self.offer(&key, Op::Pin, self.is_priority(pin, 0), 1);
@@ -475,8 +473,7 @@ impl Inner {
                 }
                 Event::Unpinned(pin) | Event::Expired(pin) => {
                     let key = pin.cid.to_bytes();
-                    let record = self.record(&key)?;
-                    self.leave(&key, record)?;
+                    self.leave(&key)?;
                 }
                 Event::File(_) | Event::MembersChanged | Event::TrustChanged => {}
                 Event::Replaced => scan = true,
@@ -486,8 +483,10 @@ impl Inner {
     }
 
     /// A CID is no longer ours: unpin it, if we ever pinned it or were about to.
-    fn leave(&self, key: &[u8], record: Option<Record>) -> Result<()> {
+    fn leave(&self, key: &[u8]) -> Result<()> {
         let running = self.queue.lock().get(key).is_some_and(|p| p.running && p.op == Op::Pin);
+        // In this order: a job writes its record before it leaves the queue, so it shows in one of the two.
+        let record = self.record(key)?;
         if running && record.is_none() {
             // The pin may have gone through at this very moment: remember that it may be there.
             self.put_record(key, Some(&Record::pinned(PinMode::Recursive, Timestamp::now())))?;
@@ -652,8 +651,13 @@ async fn run(inner: Arc<Inner>, job: Job) {
             result = Ok(done);
         }
     }
+    let obsolete = matches!(result, Ok(Done::Obsolete));
     report(conclude(&inner, &job, result));
     forget_task(&inner, &job);
+    if obsolete {
+        // A scan that read the state just before the change may have queued this job in place of the unpin.
+        report(inner.requeue(&job.key, Scan::Unsettled).map(drop));
+    }
     inner.wake();
 }
 

@@ -361,6 +361,19 @@ fn what_does_not_fit_into_the_queue_is_found_by_scans() {
 }
 
 #[test]
+fn an_outdated_pin_in_the_queue_does_not_swallow_the_unpin() {
+    let bench = Bench::new(config());
+    bench.pin(1, PinMode::Recursive);
+    bench.wait_status(1, Status::Pinned);
+    // Keeps the keeper's first comparison from repairing it.
+    let _listing = block_on(bench.tracker.inner.listing.lock());
+    bench.put(cid(1).to_bytes(), Table::Pins, None);
+    bench.tracker.inner.queue.lock().offer(cid(1).to_bytes(), Op::Pin, false, 1, 0);
+    bench.tracker.inner.wake();
+    bench.wait("the unpin", || bench.ipfs.script().pins.is_empty());
+}
+
+#[test]
 fn an_ipfs_that_is_down_is_not_asked_in_circles() {
     let bench = Bench::new(PinTrackerSection { concurrent_pins: 64, ..config() });
     let many = MAX_QUEUED as u32 + 5_000;
