@@ -20,9 +20,9 @@ use super::setting::Setting;
 use super::{keys, old, unknown, Config, Env, Folder, Hidden, Key};
 use crate::advice::{here, own};
 use crate::durable::write_private;
+use crate::durable::Locked;
 use crate::error::{Context, Error, Result};
 use crate::input::value::unquoted;
-use rustix::fs::{flock, FlockOperation};
 use serde_json::{Map, Value};
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -317,13 +317,12 @@ impl Edit {
 
 /// Keeps two commands from editing one file at a time, until it is dropped. The daemon's own lock is left alone: it
 /// reads the file only when it starts.
-pub fn lock(folder: &Folder) -> Result<File> {
+pub fn lock(folder: &Folder) -> Result<Locked> {
     let path = folder.path();
     let held = File::open(path).context(format!("opening {}", path.display()))?;
-    flock(&held, FlockOperation::NonBlockingLockExclusive).map_err(|_| {
+    Locked::take(&held).map_err(|_| {
         Error::conflict(format!("another command is editing service.json in {}; try again", path.display()))
-    })?;
-    Ok(held)
+    })
 }
 
 /// Reads the new file as the daemon would. Gives it, and the warnings that the old one did not have.

@@ -4,9 +4,9 @@
 //! holds [`FolderLock`]; the kernel gives it back when the process ends, however it ends.
 
 use crate::durable::write_private;
+use crate::durable::Locked;
 use crate::error::{Context, Error, Result};
 use libp2p::Multiaddr;
-use rustix::fs::{flock, FlockOperation};
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, Write};
@@ -174,9 +174,9 @@ impl Folder {
             .mode(0o600)
             .open(&path)
             .context(format!("{doing}: opening {} (is the folder writable?)", path.display()))?;
-        match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-            Ok(()) => {}
-            Err(e) if e == rustix::io::Errno::WOULDBLOCK => {
+        let lock = match Locked::take(&file) {
+            Ok(lock) => lock,
+            Err(e) if e.kind() == std::io::ErrorKind::WouldBlock => {
                 let (holder, pid) = holder(&mut file);
                 let way_out = match pid.is_some_and(|pid| was_killed(&status_of(pid))) {
                     true => {
@@ -190,14 +190,14 @@ impl Folder {
                 )));
             }
             Err(e) => {
-                return Err(Error::from_io(format!("{doing}: locking {}", path.display()), &e.into()));
+                return Err(Error::from_io(format!("{doing}: locking {}", path.display()), &e));
             }
-        }
+        };
         // Who holds it is a courtesy to the next one. On a full disk the lock is good without it.
         let clean: String = what.chars().filter(|c| !c.is_control()).collect();
         let _ = file.set_len(0);
         let _ = write!(file, "{} {clean}", std::process::id());
-        Ok(FolderLock { file })
+        Ok(FolderLock { file, _lock: lock })
     }
 
     /// The addresses of the peerstore, and what was wrong with its lines. An absent file is an empty one.
@@ -263,6 +263,7 @@ fn was_killed(status: &str) -> bool {
 #[derive(Debug)]
 pub struct FolderLock {
     file: File,
+    _lock: Locked,
 }
 
 impl Drop for FolderLock {

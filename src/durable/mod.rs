@@ -5,9 +5,11 @@
 //! made it a moment ago: that somebody may have been killed before the flush.
 
 mod file;
+mod lock;
 mod spare;
 
 pub(crate) use file::{write_new_private, write_private, write_private_with};
+pub use lock::Locked;
 pub(crate) use spare::Spare;
 
 use crate::error::{Context as _, Result};

@@ -32,6 +32,7 @@ mod writer;
 pub(crate) use env::{lmdb, Tables};
 pub(crate) use leases::LeaseId;
 
+use crate::durable::Locked;
 use crate::error::{Context, Error, Result};
 use crate::ipfs::embedded::bitswap::BlockSource;
 use crate::ipfs::unixfs::hash;
@@ -44,7 +45,6 @@ use parking_lot::{Mutex, RwLock};
 use rustix::fs::OFlags;
 use segment::{Location, Segment};
 use std::collections::HashMap;
-use std::fs::File;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -170,7 +170,7 @@ struct Shared {
     /// Blocks in index and overlay.
     blocks: AtomicU64,
     /// Held while the store is open: one process per folder.
-    _lock: File,
+    _lock: Locked,
 }
 
 /// Segments open for reading, least recently used last.
@@ -442,16 +442,15 @@ impl BlockSource for BlockStore {
 }
 
 /// Takes the folder for this process.
-fn lock_folder(folder: &Held) -> Result<File> {
+fn lock_folder(folder: &Held) -> Result<Locked> {
     let doing = format!("opening {}", folder.shown("lock").display());
     let file = folder.file("lock", OFlags::CREATE | OFlags::WRONLY).context(&doing)?;
-    match rustix::fs::flock(&file, rustix::fs::FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(Error::conflict(format!(
+    match Locked::take(&file) {
+        Err(e) if e.kind() == std::io::ErrorKind::WouldBlock => Err(Error::conflict(format!(
             "another process uses the block store in {}: stop it first",
             folder.path().display()
         ))),
-        Err(e) => Err(Error::from_io(doing, &e.into())),
+        taken => taken.context(doing),
     }
 }
 

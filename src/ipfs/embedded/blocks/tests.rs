@@ -4,6 +4,7 @@ use super::*;
 use crate::error::Kind;
 use crate::ipfs::unixfs::hash::{cid_of, DAG_PB, RAW};
 use crate::runtime::block_on;
+use std::fs::File;
 use std::os::unix::fs::FileExt;
 
 /// Small segments, no reserve.
