@@ -100,10 +100,7 @@ impl Boards {
     }
 
     fn add_program(&self, name: &str, script: &str) {
-        use std::os::unix::fs::PermissionsExt;
-        let path = self.programs.join(name);
-        std::fs::write(&path, script).expect("a script");
-        std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).expect("a mode");
+        super::write_script(&self.programs.join(name), script);
     }
 
     /// Takes the boards' local network away and gives them one as a VPN makes it: an interface `tailscale0` with the

@@ -79,6 +79,14 @@ pub fn has(program: &str) -> bool {
     found
 }
 
+/// Writes an executable script. Another process writes it: a descriptor of ours could live on in another test's fork, and
+/// running the script would then fail with "Text file busy".
+pub fn write_script(path: &Path, text: &str) {
+    let mut shell = std::process::Command::new("sh");
+    shell.args(["-c", r#"printf %s "$0" > "$1" && chmod 755 "$1""#, text]).arg(path);
+    assert!(shell.status().expect("a shell").success(), "cannot write {}", path.display());
+}
+
 /// Copies a folder with all that is in it, but for the socket that a killed peer leaves.
 pub fn copy_tree(from: &Path, to: &Path) {
     std::fs::create_dir_all(to).expect("folder");

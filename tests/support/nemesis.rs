@@ -232,9 +232,7 @@ impl Arena {
                 inside.unwrap_or_default(),
                 executable().display()
             );
-            std::fs::write(&program, script).expect("a script");
-            let mode = <std::fs::Permissions as std::os::unix::fs::PermissionsExt>::from_mode(0o755);
-            std::fs::set_permissions(&program, mode).expect("a mode");
+            super::write_script(&program, &script);
             let address = peer.rest();
             let porter = arena.boards.as_ref().map(|b| b.porter(n));
             arena.doors.push(Door { address, porter });

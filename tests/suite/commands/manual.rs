@@ -6,7 +6,6 @@
 use crate::support;
 
 use std::collections::BTreeSet;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use support::cluster::{ok, run};
@@ -174,12 +173,10 @@ impl Shell {
         let listing = "12D3KooWEnbHdSKYsWy2jFd9srbdrcvABEUsL5vRQZk97cjJZdxy | attic | Sees 2 other peers\\n\
                        $(touch harm)`touch harm` | x | y\\n  > Addresses: none\\n\
                        12D3KooWQkSzyWLvsjnKVw4xPgqWoqLDHFQTf2WRvuk2FwPRDxdg | cellar | ERROR\\n";
-        std::fs::write(
+        support::write_script(
             &fake,
-            format!("#!/bin/sh\ncase \"$*\" in *'peers ls'*) printf '%b' '{listing}' ;; esac\n"),
-        )
-        .expect("fake");
-        std::fs::set_permissions(&fake, std::fs::Permissions::from_mode(0o755)).expect("chmod");
+            &format!("#!/bin/sh\ncase \"$*\" in *'peers ls'*) printf '%b' '{listing}' ;; esac\n"),
+        );
         Some(Shell { name, home })
     }
 

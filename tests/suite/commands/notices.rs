@@ -6,7 +6,6 @@ use serde_json::{json, Value};
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
 use std::os::fd::OwnedFd;
-use std::os::unix::fs::PermissionsExt as _;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
@@ -61,8 +60,7 @@ fn program(folder: &Path, name: &str) -> (PathBuf, PathBuf) {
         "#!/bin/sh\n(echo \"$PINFOLD_EVENT $PINFOLD_STATE $PINFOLD_BOARD $*\"; cat) >>'{}'\n",
         file.display()
     );
-    std::fs::write(&program, text).expect("a script");
-    std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).expect("a mode");
+    support::write_script(&program, &text);
     (program, file)
 }
 

@@ -35,9 +35,7 @@ fn joiner_by(
         Some(before) => {
             let script = tmp.path().join(format!("wrapped{}", free_port()));
             let text = format!("#!/bin/sh\n{before}\nexec {} \"$@\"\n", executable().display());
-            std::fs::write(&script, text).expect("script");
-            std::fs::set_permissions(&script, std::os::unix::fs::PermissionsExt::from_mode(0o755))
-                .expect("chmod");
+            support::write_script(&script, &text);
             peer.spawn_as(&script, &args);
         }
     }
