@@ -62,6 +62,7 @@ const FACILITIES: &[Facility] = &[
     facility("ipfshttp", &["pinfold::ipfs", "pinfold::ipfs::kubo"]),
     facility("embedded", &["pinfold::ipfs::embedded", "pinfold::ipfs::removable"]),
     facility("bitswap", &["pinfold::ipfs::embedded::bitswap"]),
+    facility("public", &["pinfold::public"]),
     facility("monitor", &["pinfold::monitor", "pinfold::api::metrics"]),
     facility("notices", &["pinfold::notices"]),
     // A line for every scrape would write to the card all day.

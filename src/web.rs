@@ -16,7 +16,16 @@ const MAX_HEADERS: usize = 64 << 10;
 
 /// A client that trusts whom this machine trusts, and goes through the environment's proxy if it names one. It blocks.
 pub(crate) fn agent() -> ureq::Agent {
-    let config = ureq::Agent::config_builder()
+    let config = config().build();
+    let connector = ConnectProxyConnector::default().chain(TcpConnector::default());
+    match tls::Https::new() {
+        Some(https) => ureq::Agent::with_parts(config, connector.chain(https), DefaultResolver::default()),
+        None => config.new_agent(),
+    }
+}
+
+pub(crate) fn config() -> ureq::config::ConfigBuilder<ureq::typestate::AgentScope> {
+    ureq::Agent::config_builder()
         .http_status_as_error(false)
         .timeout_connect(Some(CONNECT_TIMEOUT))
         .timeout_per_write(Some(WRITE_SILENCE))
@@ -25,11 +34,4 @@ pub(crate) fn agent() -> ureq::Agent {
         .output_buffer_size(BUFFER)
         .max_response_header_size(MAX_HEADERS)
         .user_agent(format!("pinfold/{}", crate::VERSION))
-        .build();
-    let connector = ConnectProxyConnector::default().chain(TcpConnector::default());
-    match tls::Https::new() {
-        Some(https) => ureq::Agent::with_parts(config, connector.chain(https), DefaultResolver::default()),
-        // ureq brings the authorities of the web for machines that keep none.
-        None => config.new_agent(),
-    }
 }

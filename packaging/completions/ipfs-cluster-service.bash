@@ -8,7 +8,7 @@ _ipfs_cluster_service_at() {
         children='init daemon state version help'
         flags='--config -c --loglevel -l --force -f --debug -d --help -h' ;;
     'init')
-        flags='--consensus --ipfs --swarm-key --witness --loopback --custom-secret -s --peers --force -f --randomports --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--consensus --ipfs --swarm-key --witness --loopback --public --custom-secret -s --peers --force -f --randomports --config -c --loglevel -l --debug -d --help -h' ;;
     'daemon')
         flags='--bootstrap -j --stats --upgrade -u --insecure-no-secret --config -c --loglevel -l --force -f --debug -d --help -h' ;;
     'state')
@@ -86,6 +86,7 @@ _ipfs_cluster_service_value() {
     'state export:file' | \
     'state export:f')
         value='file' ;;
+    'init:public' | \
     'init:peers' | \
     'daemon:bootstrap' | \
     'daemon:j' | \

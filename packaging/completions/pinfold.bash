@@ -5,14 +5,14 @@ _pinfold_at() {
     children='' flags='' arguments=''
     case "$1" in
     '')
-        children='init daemon up join invite open close swarm-key doctor hash-password state config overview id peers change-secret drain rebalance add get cat ls mkdir mv cp rm removed rewind versions share copies quota access user token pin status sync recover health ipfs backup restore notify completion man version help'
+        children='init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance add get cat ls mkdir mv cp rm removed rewind versions share copies quota access user token pin status sync recover health ipfs backup restore notify completion man version help'
         flags='--config -c --loglevel -l --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'init')
-        flags='--consensus --ipfs --swarm-key --witness --loopback --custom-secret -s --peers --force -f --randomports --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--consensus --ipfs --swarm-key --witness --loopback --public --custom-secret -s --peers --force -f --randomports --config -c --loglevel -l --debug -d --help -h' ;;
     'daemon')
         flags='--bootstrap -j --stats --upgrade -u --insecure-no-secret --config -c --loglevel -l --debug -d --help -h' ;;
     'up')
-        flags='--ipfs --swarm-key --witness --loopback --stats --upgrade -u --insecure-no-secret --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--ipfs --swarm-key --witness --loopback --public --stats --upgrade -u --insecure-no-secret --config -c --loglevel -l --debug -d --help -h' ;;
     'join')
         flags='--ipfs --swarm-key --witness --once --force -f --stats --config -c --loglevel -l --debug -d --help -h' ;;
     'invite')
@@ -21,6 +21,12 @@ _pinfold_at() {
     'open')
         flags='--user --password-stdin --config -c --loglevel -l --debug -d --help -h' ;;
     'close')
+        flags='--config -c --loglevel -l --debug -d --help -h' ;;
+    'public')
+        arguments='path'
+        flags='--all --marked --config -c --loglevel -l --debug -d --help -h' ;;
+    'private')
+        arguments='path'
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     'swarm-key')
         arguments='file'
@@ -81,7 +87,7 @@ _pinfold_at() {
         flags='--dry-run -n --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'add')
         arguments='file'
-        flags='--recursive -r --quiet -q --quieter -Q --no-stream --local --name -n --replication-min --rmin --replication-max --rmax --expire-in --metadata --allocations --allocs --no-pin --wait --wait-limit --wl --wait-timeout --wt --wrap-with-directory -w --format --layout --hidden -H --chunker -s --raw-leaves --cid-version --hash --nocopy --skip-unreadable --dereference-symlinks --replace --into --merge --config -c --host -l --https --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--recursive -r --quiet -q --quieter -Q --no-stream --local --name -n --replication-min --rmin --replication-max --rmax --expire-in --metadata --allocations --allocs --no-pin --wait --wait-limit --wl --wait-timeout --wt --wrap-with-directory -w --format --layout --hidden -H --chunker -s --raw-leaves --cid-version --hash --nocopy --skip-unreadable --dereference-symlinks --replace --into --merge --public --config -c --host -l --https --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'get')
         arguments='path'
         flags='--output -o --force -f --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http --debug -d --help -h' ;;
@@ -149,7 +155,7 @@ _pinfold_at() {
         children='add rm update import ls'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'pin add')
-        flags='--replication -r --replication-min --rmin --replication-max --rmax --allocations --allocs --name -n --mode --expire-in --metadata --no-status --ns --wait -w --wait-limit --wl --wait-timeout --wt --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--replication -r --replication-min --rmin --replication-max --rmax --allocations --allocs --name -n --mode --expire-in --metadata --no-status --ns --wait -w --wait-limit --wl --wait-timeout --wt --public --follow --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'pin rm')
         flags='--no-status --ns --wait -w --wait-limit --wl --wait-timeout --wt --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'pin update')
@@ -198,7 +204,7 @@ _pinfold_at() {
     'version')
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     'help')
-        arguments='words init daemon up join invite open close swarm-key doctor hash-password state config overview id peers change-secret drain rebalance add get cat ls mkdir mv cp rm removed rewind versions share copies quota access user token pin status sync recover health ipfs backup restore notify completion man version help'
+        arguments='words init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance add get cat ls mkdir mv cp rm removed rewind versions share copies quota access user token pin status sync recover health ipfs backup restore notify completion man version help'
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     *) return 1 ;;
     esac
@@ -224,6 +230,10 @@ _pinfold_value() {
     'open:c' | \
     'close:config' | \
     'close:c' | \
+    'public:config' | \
+    'public:c' | \
+    'private:config' | \
+    'private:c' | \
     'swarm-key:config' | \
     'swarm-key:c' | \
     'doctor:config' | \
@@ -385,6 +395,10 @@ _pinfold_value() {
     'open:l' | \
     'close:loglevel' | \
     'close:l' | \
+    'public:loglevel' | \
+    'public:l' | \
+    'private:loglevel' | \
+    'private:l' | \
     'swarm-key:loglevel' | \
     'swarm-key:l' | \
     'doctor:loglevel' | \
@@ -430,9 +444,11 @@ _pinfold_value() {
     ':timeout' | \
     ':t' | \
     ':basic-auth' | \
+    'init:public' | \
     'init:peers' | \
     'daemon:bootstrap' | \
     'daemon:j' | \
+    'up:public' | \
     'invite:boards' | \
     'invite:n' | \
     'invite:for' | \

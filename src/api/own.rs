@@ -140,7 +140,8 @@ impl OwnApi {
         self.send_body(&Method::POST, path, body.to_string().into())
     }
 
-    fn send_body(&self, method: &Method, path: &str, body: Bytes) -> Result<Value> {
+    /// The same with any method. Blocks.
+    pub fn send_body(&self, method: &Method, path: &str, body: Bytes) -> Result<Value> {
         let asking = runtime::timeout(self.limit, "asking the daemon", self.exchange(method, path, body));
         let (status, body) = runtime::block_on(asking).map_err(|e| Error::unavailable(e.to_string()))?;
         let body = String::from_utf8_lossy(&body);

@@ -107,6 +107,17 @@ const LOOPBACK: Flag = Flag::switch(
     &[],
     "a new peer listens only on this machine until `pinfold open`, an invitation, or joining others",
 );
+const SCOPE: Flag = Flag::value(
+    "public",
+    &[],
+    "WHAT",
+    "join the public IPFS network, and share all content or only what is marked: all or marked",
+);
+const PUBLIC: Flag = Flag::switch(
+    "public",
+    &[],
+    "mark it public: boards on the public network search for it, announce and serve it",
+);
 const REPLACE: Flag =
     Flag::switch("replace", &[], "replace what has the name, instead of numbering the new one");
 const RECURSIVE: Flag =
@@ -128,6 +139,7 @@ commands! {
         swarm_key: Option<String> = SWARM_KEY,
         witness: bool = WITNESS,
         loopback: bool = LOOPBACK,
+        public: Option<String> = SCOPE,
         custom_secret: bool = Flag::switch("custom-secret", &["s"], "ask for the cluster secret instead of making one"),
         peers: Option<String> = Flag::value("peers", &[], "ADDRESSES", "full addresses (comma-separated) of the \
             other peers"),
@@ -157,6 +169,7 @@ commands! {
         swarm_key: Option<String> = SWARM_KEY,
         witness: bool = WITNESS,
         loopback: bool = LOOPBACK,
+        public: Option<String> = SCOPE,
         leave: bool = Flag::switch("leave", &["x"], "leave the cluster when stopping").hidden(),
         stats: bool = Flag::switch("stats", &[], "serve metrics for Prometheus, whatever the configuration says"),
         upgrade: bool = UPGRADE,
@@ -212,6 +225,25 @@ commands! {
             "Takes effect at once, on this board. Users and tokens are kept. The ports between boards and the metrics \
              stay as they are.",
         ) => {}
+
+    Public = command("public", Faces::P, Side::Local, "Puts this board on the public IPFS network, or marks content as public")
+        .args("[path or CID]", 0, 1)
+        .completed_by(Values::Path)
+        .details(
+            "A public board finds, announces and serves public content, and tells the network nothing about the rest. The \
+             other boards can stay private. Without a flag or an argument, a private board explains the choice and asks, \
+             and a public one shows its state. What others have fetched cannot be taken back.",
+        ) => {
+        all: bool = Flag::switch("all", &[], "for a pinning node: share everything except private folders"),
+        marked: bool = Flag::switch("marked", &[], "for a family's cluster: share only what is marked public"),
+        [what: Option<String>]
+    }
+
+    Private = command("private", Faces::P, Side::Local, "Takes this board off the public network, or marks content as private")
+        .args("[path or CID]", 0, 1)
+        .completed_by(Values::Path) => {
+        [what: Option<String>]
+    }
 
     UserAdd = command("add", Faces::P, Side::Client, "Adds a user, for every board and every API")
         .args("<name>", 1, 1)
@@ -487,6 +519,7 @@ commands! {
         into: Option<String> = Flag::value("into", &[], "PATH", "the folder of the file tree to add to, created if necessary"),
         merge: bool = Flag::switch("merge", &[], "add a folder's contents to the folder of that name; files that differ \
             are both kept, unless --replace names the folder"),
+        public: bool = PUBLIC,
         [paths: Vec<String>]
     }
 
@@ -635,6 +668,8 @@ commands! {
         wait: bool = WAIT,
         wait_limit: Option<usize> = WAIT_LIMIT,
         wait_timeout: Option<String> = WAIT_TIMEOUT,
+        public: bool = PUBLIC,
+        follow: bool = Flag::switch("follow", &[], "for an /ipns/ name: keep its latest version pinned"),
         [what: Option<String>]
     }
 

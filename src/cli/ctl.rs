@@ -12,6 +12,7 @@ use super::wait::{self, Waiting};
 use super::{add, dot, get, import, moves, overview, restore, share, text, versions};
 use crate::advice::{elsewhere, here};
 use crate::clock::Timestamp;
+use crate::input::content::ContentPath;
 use crate::input::{content, percent};
 use crate::tracker::{Status, StatusFilter};
 use crate::types::{
@@ -221,6 +222,15 @@ impl Ctl<'_> {
         let words = PinWords { name: words.name.or(beside), allocations: allocations.as_deref(), ..words };
         let mut query = Query::default();
         words.put(&mut query)?;
+        if args.follow {
+            let name = ContentPath::parse(&word)
+                .ok()
+                .map(ContentPath::as_pinned)
+                .filter(|path| path.root_cid().is_none());
+            let name = name
+                .ok_or_else(|| Failure::Usage("--follow needs a name, such as /ipns/example.org".into()))?;
+            query.add(&format!("meta-{}", crate::types::FOLLOW_KEY), &name.to_string());
+        }
         if self.own {
             words.keep_the_rest(&mut query);
         }
@@ -266,7 +276,13 @@ impl Ctl<'_> {
             Some(shown) => shown,
             None => wait::soon(self.client, &pin, target)?,
         };
-        self.item(&info, &value, text::status)
+        self.one_status(&info, &value)
+    }
+
+    fn one_status(&mut self, info: &GlobalPinInfo, value: &Value) -> Outcome {
+        let search =
+            wait::search(value).map(|search| format!("    > public network: {search}\n")).unwrap_or_default();
+        self.item(info, value, |info| text::status(info) + &search)
     }
 
     fn pin_ls(&mut self, args: &commands::PinLs) -> Outcome {
@@ -295,7 +311,8 @@ impl Ctl<'_> {
             .map(|c| Ok(parse_cid(&self.content(c)?)?.to_string()))
             .collect::<Outcome<_>>()?;
         if let [one] = cids.as_slice() {
-            return self.one::<GlobalPinInfo>(&Method::GET, &query.on(&format!("/pins/{one}")), text::status);
+            let (info, value) = self.client.ask(&Method::GET, &query.on(&format!("/pins/{one}")))?;
+            return self.one_status(&info, &value);
         }
         if !cids.is_empty() {
             query.add("cids", &cids.join(","));

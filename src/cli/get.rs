@@ -51,19 +51,14 @@ fn named_path(ctl: &Ctl<'_>, word: &str) -> Outcome<(String, BString)> {
     Ok((path, if is_name { raw::bytes(written) } else { last }))
 }
 
-/// `/ipfs/<cid>/…`, escaped, from whatever names content by a CID; and its last part.
+/// `/ipfs/…` or `/ipns/…`, escaped, from whatever names content; and its last part.
 fn content_path(word: &str) -> Outcome<(String, BString)> {
     let odd = |why: &dyn std::fmt::Display| {
         Failure::argument("parsing path", format!("\"{}\": {why}", raw::shown(word)))
     };
     let path = ContentPath::parse(word).map_err(|why| odd(&why))?;
-    match path.root_cid() {
-        Some(cid) => {
-            let path = ContentPath { root: Root::Ipfs(cid), names: path.names };
-            Ok((path.escaped(), path.last()))
-        }
-        None => Err(odd(&"an IPNS name points to changing content; use the CID it stands for")),
-    }
+    let path = ContentPath { root: path.root_cid().map_or(path.root, Root::Ipfs), names: path.names };
+    Ok((path.escaped(), path.last()))
 }
 
 /// `cat`
@@ -544,7 +539,7 @@ mod tests {
         assert_eq!(content_path(CID).expect("cid"), (format!("/ipfs/{CID}"), CID.into()));
         let (path, last) = content_path(&format!("/ipfs/{CID}/a b/c")).expect("path");
         assert_eq!((path, last), (format!("/ipfs/{CID}/a%20b/c"), "c".into()));
-        for bad in ["", "nosuch", "/ipns/x", &format!("{CID}/..")] {
+        for bad in ["", "nosuch", &format!("{CID}/..")] {
             assert!(content_path(bad).is_err(), "{bad}");
         }
     }

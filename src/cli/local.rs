@@ -9,6 +9,7 @@ use super::face::Face;
 use super::failure::{Failure, Outcome};
 use super::globals::Globals;
 use super::output::Encoding;
+use super::public;
 use super::questions::{ask, must_agree, token, yes};
 use super::{doctor, manual, migrate, open, secrets, service, state};
 use crate::api::own::OwnApi;
@@ -66,6 +67,7 @@ pub fn run(face: Face, globals: &Globals, command: Parsed, encoding: Encoding) -
         Parsed::Up(args) => {
             let mut fresh = fresh(args.ipfs.as_deref(), args.swarm_key.as_deref(), args.witness)?;
             fresh.loopback = args.loopback;
+            fresh.public = public::scope(args.public.as_deref())?;
             let options = DaemonOptions {
                 leave: args.leave,
                 upgrade: args.upgrade,
@@ -84,6 +86,8 @@ pub fn run(face: Face, globals: &Globals, command: Parsed, encoding: Encoding) -
         }
         Parsed::Invite(args) => super::invite::run(&folder, &args, encoding),
         Parsed::Open(args) => open::open(&folder, &args),
+        Parsed::Public(args) => public::public(&folder, &args),
+        Parsed::Private(args) => public::private(&folder, args.what.as_deref()),
         Parsed::Close(_) => open::close(&folder),
         Parsed::SwarmKey(args) => swarm_key(&folder, &args),
         Parsed::Notify(args) if args.deliver => {
@@ -173,7 +177,7 @@ fn read_swarm_key(file: Option<&str>) -> Result<Option<SwarmKey>> {
 /// What `up` and `join` make of a fresh folder.
 fn fresh(ipfs: Option<&str>, swarm_key: Option<&str>, witness: bool) -> Outcome<FreshOptions> {
     let kubo = asks_for_kubo(ipfs)?.unwrap_or(false);
-    Ok(FreshOptions { kubo, swarm_key: read_swarm_key(swarm_key)?, witness, loopback: false })
+    Ok(FreshOptions { kubo, swarm_key: read_swarm_key(swarm_key)?, witness, ..FreshOptions::default() })
 }
 
 fn init(face: Face, folder: &Folder, args: &commands::Init, force: bool) -> Outcome {
@@ -216,6 +220,7 @@ fn init(face: Face, folder: &Folder, args: &commands::Init, force: bool) -> Outc
         swarm_key: read_swarm_key(args.swarm_key.as_deref())?,
         witness: args.witness,
         loopback: args.loopback,
+        public: public::scope(args.public.as_deref())?,
         bootstrap: Vec::new(),
     };
     let report = init::init(folder, &options, &Env::process())?;

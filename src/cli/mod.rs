@@ -55,6 +55,7 @@ mod moves;
 mod named;
 mod open;
 mod pinning;
+mod public;
 mod questions;
 mod recover;
 mod removed;

@@ -59,6 +59,12 @@ fn text(all: &Overview) -> String {
         out.push_str(line.trim_end());
         out.push('\n');
     }
+    for (member, public) in boards
+        .iter()
+        .filter_map(|member| Some((member, member.public.as_ref().filter(|_| member.connected)?)))
+    {
+        out.push_str(&format!("{} is {}\n", plain(member.label()), plain(&public.to_string())));
+    }
     let short = content.lost.count + content.awaited.count + content.short.count;
     let kept = things(content.pins);
     out.push_str(&match (content.pins, short) {
@@ -95,6 +101,7 @@ mod tests {
             certificate_ends: None,
             undelivered: String::new(),
             failed_logins: None,
+            public: None,
             drained: name == "shed",
         }
     }

@@ -37,13 +37,22 @@ pub struct PinWords<'a> {
     pub allocations: Option<&'a str>,
     pub expire_in: Option<&'a str>,
     pub metadata: &'a [String],
+    pub public: bool,
 }
 
 impl PinWords<'_> {
     /// Adds them to a query, checked as far as that needs no cluster.
     pub fn put(self, query: &mut Query) -> Outcome {
-        let PinWords { mode, name, replication_min, replication_max, allocations, expire_in, metadata } =
-            self;
+        let PinWords {
+            mode,
+            name,
+            replication_min,
+            replication_max,
+            allocations,
+            expire_in,
+            metadata,
+            public,
+        } = self;
         if let Some(odd) = mode.filter(|mode| !["recursive", "direct"].contains(mode)) {
             return Err(Failure::argument("parsing mode", format!("\"{odd}\" is not recursive or direct")));
         }
@@ -70,6 +79,7 @@ impl PinWords<'_> {
                 query.add("expire-in", &format_duration(wait));
             }
         }
+        query.switch(&format!("meta-{}", crate::types::PUBLIC_KEY), public);
         for pair in metadata {
             match pair.split_once('=') {
                 Some((key, value)) if !key.is_empty() => query.add(&format!("meta-{key}"), value),
@@ -122,19 +132,21 @@ macro_rules! shared {
             allocations: $args.allocations.as_deref(),
             expire_in: $args.expire_in.as_deref(),
             metadata: &$args.metadata,
+            public: false,
         }
     };
 }
 
 impl<'a> From<&'a commands::Add> for PinWords<'a> {
     fn from(args: &'a commands::Add) -> Self {
-        shared!(args)
+        PinWords { public: args.public, ..shared!(args) }
     }
 }
 
 impl<'a> From<&'a commands::PinAdd> for PinWords<'a> {
     fn from(args: &'a commands::PinAdd) -> Self {
-        PinWords { mode: args.mode.as_deref(), ..shared!(args) }.with_copies(args.replication)
+        PinWords { mode: args.mode.as_deref(), public: args.public, ..shared!(args) }
+            .with_copies(args.replication)
     }
 }
 

@@ -28,7 +28,7 @@ pub enum Unit {
 }
 
 struct Shared {
-    label: String,
+    label: Mutex<String>,
     unit: Unit,
     started: Instant,
     done: AtomicU64,
@@ -55,7 +55,7 @@ impl Progress {
             return Progress::none();
         }
         let shared = Arc::new(Shared {
-            label: label.to_string(),
+            label: Mutex::new(label.to_string()),
             unit,
             started: Instant::now(),
             done: AtomicU64::new(0),
@@ -90,6 +90,12 @@ impl Progress {
     /// A counter that may travel to another thread.
     pub fn counter(&self) -> Counter {
         Counter(self.shared.clone())
+    }
+
+    pub fn set_label(&self, label: String) {
+        if let Some(shared) = &self.shared {
+            *shared.label.lock() = label;
+        }
     }
 
     pub fn set_total(&self, total: u64) {
@@ -154,7 +160,7 @@ impl Shared {
             .filter(|c| *c > 0)
             .unwrap_or(COLUMNS);
         let line = line(
-            &self.label,
+            &self.label.lock(),
             self.unit,
             self.done.load(Relaxed),
             self.total.load(Relaxed),

@@ -16,6 +16,8 @@ type Release = (u64, u64);
 fn ignored(command: &Parsed) -> Option<Release> {
     match command {
         Parsed::PeersRm(args) if args.stolen => Some((0, 5)),
+        Parsed::Add(args) if args.public => Some((0, 10)),
+        Parsed::PinAdd(args) if args.public || args.follow => Some((0, 10)),
         Parsed::Add(args) if args.into.is_some() || args.merge => Some((0, 9)),
         Parsed::Share(args) if args.follow => Some((0, 9)),
         Parsed::Add(args) if args.replace.is_some() => Some((0, 7)),

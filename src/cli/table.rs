@@ -212,6 +212,11 @@ impl Command {
         self
     }
 
+    /// As ipfs-cluster-ctl shows it: without the last flags, which are ours.
+    const fn for_ctl(self, ours: usize) -> Command {
+        self.on(Faces::C).details("").flags(self.flags.split_at(self.flags.len() - ours).0)
+    }
+
     pub(super) const fn read_by(mut self, read: fn(&Given) -> Result<Parsed, Failure>) -> Command {
         self.does = Does::Run(read);
         self
@@ -274,6 +279,8 @@ pub const COMMANDS: &[Command] = &[
     Invite::COMMAND,
     Open::COMMAND,
     Close::COMMAND,
+    Public::COMMAND,
+    Private::COMMAND,
     SwarmKey::COMMAND,
     Doctor::COMMAND,
     HashPassword::COMMAND,
@@ -311,8 +318,7 @@ pub const COMMANDS: &[Command] = &[
     Drain::COMMAND,
     Rebalance::COMMAND,
     Add::COMMAND,
-    // The last five of its flags are ours.
-    Add::COMMAND.on(Faces::C).details("").flags(Add::COMMAND.flags.split_at(Add::COMMAND.flags.len() - 5).0),
+    Add::COMMAND.for_ctl(6),
     Get::COMMAND,
     Cat::COMMAND,
     Ls::COMMAND,
@@ -348,7 +354,7 @@ pub const COMMANDS: &[Command] = &[
         "Pins, unpins and lists content",
         &[
             PinAdd::COMMAND,
-            PinAdd::COMMAND.on(Faces::C).details(""),
+            PinAdd::COMMAND.for_ctl(2),
             PinRm::COMMAND,
             PinUpdate::COMMAND,
             PinImport::COMMAND,

@@ -49,6 +49,11 @@ fn ask(client: &Client, pin: &PinJson) -> Outcome<(GlobalPinInfo, Value)> {
     client.ask::<GlobalPinInfo>(&Method::GET, &format!("/pins/{}", pin.cid))
 }
 
+/// What a status says about the search on the public network.
+pub fn search(status: &Value) -> Option<String> {
+    Some(text::plain(status["progress"].as_str()?).into_owned())
+}
+
 /// The status a moment later.
 pub fn soon(client: &Client, pin: &PinJson, target: Status) -> Outcome<(GlobalPinInfo, Value)> {
     let started = Instant::now();
@@ -92,6 +97,7 @@ pub fn until(
                 });
             }
         }
+        progress.set_label(search(&answer.1).map_or_else(|| doing.to_owned(), |search| format!("{search};")));
         progress.set_total(of as u64);
         progress.counter().set(there as u64);
         if enough {

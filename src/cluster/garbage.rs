@@ -63,15 +63,17 @@ impl Wanted for WantedHere {
                 "nothing was collected: this peer is not a member of its cluster yet",
             ));
         };
+        let cluster = Cluster { inner: inner.clone() };
+        let (policy, folders) = (cluster.policy(), cluster.public_folders());
         let here = Pins::new(inner.state.clone()).stream().filter_map(move |pin| {
             let wanted = match pin {
-                Ok(pin) if me.is_to_hold(&pin) => Some(Ok((pin.cid, pin.mode))),
+                Ok(pin) if me.is_to_hold(&pin) || policy.stands_in_for(&pin) => Some(Ok((pin.cid, pin.mode))),
                 Ok(_) => None,
                 Err(error) => Some(Err(error)),
             };
             std::future::ready(wanted)
         });
-        Ok(here.boxed())
+        Ok(here.chain(futures::stream::iter(folders).map(|(cid, _)| Ok((cid, PinMode::Recursive)))).boxed())
     }
 }
 

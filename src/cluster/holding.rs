@@ -23,10 +23,11 @@ use futures::StreamExt;
 use libp2p::PeerId;
 use std::time::{Duration, Instant};
 
-/// Between two looks at a pin that is followed; Kubo tells its progress at the same pace.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
-/// The first look comes sooner: most pins are of things that are here already.
-const FIRST_LOOK: Duration = Duration::from_millis(20);
+/// Between two reports on a pin that is followed, as with Kubo.
+const REPORT: Duration = Duration::from_millis(500);
+const FIRST_REPORT: Duration = Duration::from_millis(20);
+/// Most pins are done in a moment, so the pause between two looks starts at this and grows with the time taken.
+const FIRST_LOOK: Duration = Duration::from_millis(4);
 /// How long a holder may take to say how far it is.
 const ASK_HOLDER: Duration = Duration::from_secs(5);
 /// An error that a holder had before the new attempt counts again after this long: it should have begun by then.
@@ -163,18 +164,26 @@ impl Cluster {
     /// Follows a pin; errors that are in `before` count only when they are still there after a while.
     fn watch_pin(&self, cid: Cid, before: Vec<Part>) -> BoxStream<'static, Result<u64>> {
         let (begun, cluster) = (Instant::now(), self.clone());
-        let first = (Some(FIRST_LOOK), 0);
+        let first = (Some(FIRST_REPORT), 0);
         stream::unfold(first, move |(wait, reached)| {
             let (cluster, before) = (cluster.clone(), before.clone());
             async move {
-                runtime::sleep(wait?).await;
-                let old: &[Part] = if begun.elapsed() < OLD_ERRORS { &before } else { &[] };
-                match cluster.look(&cid, old).await {
+                let due = Instant::now() + wait?;
+                let seen = loop {
+                    let pause = (begun.elapsed() / 5).max(FIRST_LOOK);
+                    runtime::sleep(pause.min(due.saturating_duration_since(Instant::now()))).await;
+                    let old: &[Part] = if begun.elapsed() < OLD_ERRORS { &before } else { &[] };
+                    match cluster.look(&cid, old).await {
+                        Ok((Holding::Waiting, _)) if Instant::now() < due => {}
+                        seen => break seen,
+                    }
+                };
+                match seen {
                     Ok((Holding::Held, _)) => None,
                     // Never less than before: holders that are done no longer count their blocks.
                     Ok((Holding::Waiting, blocks)) => {
                         let blocks = blocks.max(reached);
-                        Some((Ok(blocks), (Some(LOOK_AGAIN), blocks)))
+                        Some((Ok(blocks), (Some(REPORT), blocks)))
                     }
                     Ok((Holding::Failed(why), _)) => Some((Err(Error::ipfs(why)), (None, reached))),
                     Err(error) => Some((Err(error), (None, reached))),

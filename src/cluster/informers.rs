@@ -65,6 +65,7 @@ pub(super) fn start(cluster: &Cluster) -> Vec<smol::Task<()>> {
         runtime::spawn(super::repin::tell_away(cluster.clone())),
         runtime::spawn(super::vault::follow(cluster.clone())),
         runtime::spawn(super::users::replicate_usage(cluster.clone())),
+        runtime::spawn(super::public::watch(cluster.clone())),
         runtime::spawn(super::twins::watch(cluster.clone())),
         runtime::spawn(super::whereabouts::search(cluster.clone())),
     ];
@@ -268,6 +269,7 @@ impl Cluster {
             certificate_ends: *self.inner.certificate_ends.lock(),
             failed_logins: self.accounts().failures.alarm(),
             undelivered: self.inner.undelivered.lock().clone(),
+            public: self.public_board(&self.inner.me),
             ..Ping::default()
         };
         let limit = ASK_IPFS.min(settings.ping_interval / 2);

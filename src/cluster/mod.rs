@@ -30,6 +30,7 @@ mod options;
 mod overview;
 mod peers;
 mod pins;
+mod public;
 mod recent;
 mod repin;
 mod repos;
@@ -57,6 +58,7 @@ pub use informers::{Informer, Measure};
 pub use joining::{join, JoinReply, JoinRequest};
 pub use options::{Keep, PinOptions};
 pub use overview::{names, things, Attention, Concern, Overview};
+pub use public::Target;
 pub use repin::{MoveProgress, PeerShare};
 pub use standing::{RequestStatus, Stand};
 pub use trust::{Door, Introduction, Welcome};
@@ -64,7 +66,7 @@ pub use witness::join as join_as_witness;
 
 use crate::accounts::Accounts;
 use crate::clock::Timestamp;
-use crate::config::ContentKeys;
+use crate::config::{ContentKeys, EmbeddedSection, Folder};
 pub use crate::consensus::journal::Expired;
 use crate::consensus::Consensus;
 use crate::error::{Error, Result};
@@ -124,6 +126,9 @@ pub struct ClusterSettings {
     pub follower: bool,
     /// The keys to the content that this peer knows.
     pub content_keys: ContentKeys,
+    pub folder: Folder,
+    /// The embedded node's section as it was at the start; `None` without such a node.
+    pub public: Option<Box<EmbeddedSection>>,
 }
 
 struct Readings {
@@ -193,6 +198,7 @@ struct Inner {
     lanes: amend::Lanes,
     locks: files::LockTable,
     proposed: vault::Proposed,
+    public: public::State,
 }
 
 impl std::ops::Deref for Inner {
@@ -224,8 +230,10 @@ impl Cluster {
                 lanes: amend::Lanes::default(),
                 locks: files::LockTable::default(),
                 proposed: vault::Proposed::default(),
+                public: public::State::default(),
             }),
         };
+        cluster.wish_public(cluster.inner.settings.public.clone());
         rpc::answer(&cluster);
         garbage::tell(&cluster);
         let tasks = informers::start(&cluster);
@@ -239,6 +247,7 @@ impl Cluster {
         for task in tasks {
             task.cancel().await;
         }
+        self.leave_world().await;
     }
 
     pub fn me(&self) -> PeerId {

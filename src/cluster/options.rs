@@ -32,6 +32,10 @@ pub struct PinOptions {
 }
 
 impl PinOptions {
+    pub(super) fn is_public(&self) -> bool {
+        self.metadata.get(crate::types::PUBLIC_KEY).is_some_and(|word| word == "true")
+    }
+
     /// Those that a pin has.
     pub(super) fn of(pin: Pin) -> PinOptions {
         let Pin {

@@ -135,6 +135,7 @@ impl Cluster {
             connected: consensus.answers(&m),
             silent_since: consensus.silent_since(&m),
             certificate_ends: self.certificate_ends(&m.peer_id),
+            public: self.public_board(&m.peer_id),
             failed_logins: self.failed_logins(&m.peer_id),
             undelivered: self.undelivered(&m.peer_id),
             drained: self.is_drained(&m.peer_id),

@@ -185,20 +185,11 @@ impl Cluster {
     }
 
     /// Resolves `/ipfs/…`, `/ipns/…`, `/ipld/…`, then pins.
-    pub async fn pin_path(&self, path: ContentPath, options: PinOptions) -> Result<Pin> {
+    pub async fn pin_path(&self, path: ContentPath, mut options: PinOptions) -> Result<Pin> {
         self.check_writable()?;
         // What a name stands for changes with time; a pin is of what it stands for now.
-        let cid = self.resolve(&path.as_pinned()).await?;
+        let cid = Box::pin(self.resolve_for_pin(path.as_pinned(), &mut options)).await?;
         self.pin(cid, options).await
-    }
-
-    /// The CID that a path stands for.
-    pub async fn resolve(&self, path: &ContentPath) -> Result<Cid> {
-        // A bare CID needs no IPFS daemon.
-        match path.root_cid().filter(|_| path.names.is_empty()) {
-            Some(cid) => Ok(cid),
-            None => self.inner.ipfs.resolve(path).await,
-        }
     }
 
     /// Unpins; the pin as it was.

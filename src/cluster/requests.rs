@@ -5,6 +5,7 @@ use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::random;
 use crate::state::{Command, Pin, PinRequest, RequestChange, RequestId};
+use crate::types::{PublicBoard, Scope};
 use cid::Cid;
 
 impl Cluster {
@@ -59,7 +60,17 @@ impl Cluster {
         let members = self.inner.consensus.members();
         let holders = members.iter().filter(|member| member.is_to_hold(pin));
         let nodes = holders.filter_map(|member| readings.last_ping(&member.peer_id));
-        nodes.flat_map(|node| node.ipfs_addresses).collect()
+        // Clients outside can only reach the public addresses, and give them only public content.
+        let public = |board: &PublicBoard| pin.mark().unwrap_or(board.scope == Scope::All);
+        nodes
+            .flat_map(|node| {
+                node.public
+                    .filter(public)
+                    .into_iter()
+                    .flat_map(|board| board.addresses)
+                    .chain(node.ipfs_addresses)
+            })
+            .collect()
     }
 
     /// Ends a request, and the pin when nobody else wants it.

@@ -3,8 +3,8 @@
 //! Only joining and founding are open to whoever got through the secret; everything else is for members.
 
 use super::{
-    add, amend, clocks, content_key, files, holding, joining, peers, repin, repos, status, telling, vault,
-    whereabouts, witness, Cluster,
+    add, amend, clocks, content_key, files, holding, joining, peers, public, repin, repos, status, telling,
+    vault, whereabouts, witness, Cluster,
 };
 use crate::error::{Error, Result};
 use crate::net::rpc::Answers;
@@ -31,6 +31,7 @@ pub(super) fn answer(cluster: &Cluster) {
         holding::answers,
         joining::answers,
         peers::answers,
+        public::answers,
         repin::answers,
         repos::answers,
         status::answers,

@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::net::rpc::Method;
 use crate::runtime::{self, Backoff};
 use crate::state::roster::{Fingerprint, RosterChange};
-use crate::state::{version, Command};
+use crate::state::Command;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use libp2p::PeerId;
 use std::collections::BTreeSet;
@@ -69,7 +69,11 @@ pub(super) async fn follow(cluster: Cluster) {
 impl Cluster {
     /// Commits a change, and waits for the boards within reach to go by it.
     pub(super) async fn change_roster(&self, change: RosterChange) -> Result<()> {
-        self.consensus().propose(Command::Roster(change)).await?;
+        self.commit_and_spread(Command::Roster(change)).await
+    }
+
+    async fn commit_and_spread(&self, command: Command) -> Result<()> {
+        self.consensus().propose(command).await?;
         let told = self.other_holders().map(|peer| async move {
             if let Err(error) = self.inner.rpc.ask(peer, &REFRESH, &()).await {
                 log::warn!(target: "accounts", "{} will get this change later: {error}", self.peer_name(&peer));
@@ -85,14 +89,20 @@ impl Cluster {
         secret: String,
         change: impl FnOnce(Fingerprint) -> RosterChange,
     ) -> Result<()> {
+        let command = Command::Roster(change(fingerprint(&secret)));
+        self.commit_secret(secret, command).await
+    }
+
+    /// Commits a command that has the fingerprint of a new secret.
+    pub(super) async fn commit_secret(&self, secret: String, command: Command) -> Result<()> {
         self.consensus().majority().await?;
-        self.consensus().check_version(version::USERS)?;
+        self.consensus().check_version(command.needs())?;
         let new = fingerprint(&secret);
         self.inner.proposed.lock().push(new);
         self.accounts().vault.insert(secret);
         let saved = self.save_vault().await;
         let done = match &saved {
-            Ok(()) => self.change_roster(change(new)).await,
+            Ok(()) => self.commit_and_spread(command).await,
             Err(error) => Err(error.clone()),
         };
         let may_still_commit =
@@ -114,7 +124,8 @@ impl Cluster {
     }
 
     fn wanted_secrets(&self) -> Result<BTreeSet<Fingerprint>> {
-        Ok(self.accounts().roster()?.secrets().filter(|_| !self.is_witness()).collect())
+        let keys = self.publicity()?.keys.into_values().map(|key| key.secret);
+        Ok(self.accounts().roster()?.secrets().chain(keys).filter(|_| !self.is_witness()).collect())
     }
 
     /// Fetches the secrets that are missing here, and forgets those that nothing refers to.

@@ -85,6 +85,11 @@ pub(super) fn with_port(address: &Multiaddr, port: u16) -> Multiaddr {
         .collect()
 }
 
+/// `IP` or `IP:PORT`.
+pub fn dns_server(text: &str) -> Option<std::net::SocketAddr> {
+    text.parse().or_else(|_| text.parse().map(|ip| std::net::SocketAddr::new(ip, 53))).ok()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

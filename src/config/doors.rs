@@ -7,6 +7,7 @@ use super::keys::{GatewayConfig, IpfsProxyConfig, IpfsSection, MetricsSection, R
 use super::reach::is_local;
 use super::setting::Credentials;
 use super::Config;
+use crate::types::Scope;
 use libp2p::Multiaddr;
 use std::time::Duration;
 
@@ -20,11 +21,14 @@ pub enum Admits {
     Users,
     /// The same, but without a password whoever reaches it: there is nothing to command.
     Readers,
+    /// Any node of the public IPFS network.
+    Strangers,
 }
 
 impl Admits {
     pub fn sentence(self) -> &'static str {
         match self {
+            Admits::Strangers => "anyone, for public content only; closed until `pinfold public`",
             Admits::Boards => "boards of this cluster",
             Admits::Users => {
                 "users and tokens; unless a login is required, every program on this machine, and on others with `open_to_network`"
@@ -84,7 +88,7 @@ pub struct Door {
 }
 
 /// All of them, in the order in which they are opened and told.
-pub static DOORS: [Door; 7] = [
+pub static DOORS: [Door; 8] = [
     Door {
         section: "cluster",
         key: "listen_multiaddress",
@@ -188,6 +192,25 @@ pub static DOORS: [Door; 7] = [
         addresses: |config| match &mut config.ipfs {
             IpfsSection::Embedded(node) => Some(&mut node.listen_multiaddress),
             IpfsSection::Http(_) => None,
+        },
+        api: |_| None,
+        login_keys: |_| None,
+    },
+    Door {
+        section: "ipfs_connector.embedded",
+        key: "public_listen_multiaddress",
+        port: 4002,
+        admits: Admits::Strangers,
+        on_witness: false,
+        is_needed: false,
+        for_people: false,
+        name: "public",
+        purpose: "the public IPFS network",
+        addresses: |config| match &mut config.ipfs {
+            IpfsSection::Embedded(node) if node.public != Scope::Off => {
+                Some(&mut node.public_listen_multiaddress)
+            }
+            _ => None,
         },
         api: |_| None,
         login_keys: |_| None,
@@ -409,7 +432,10 @@ mod tests {
     fn a_door_has_its_port_where_nothing_is_said() {
         let mut config = Config {
             gateway: Some(GatewayConfig::default()),
-            ipfs: IpfsSection::Embedded(EmbeddedSection::default()),
+            ipfs: IpfsSection::Embedded(EmbeddedSection {
+                public: Scope::Marked,
+                ..EmbeddedSection::default()
+            }),
             ..Config::default()
         };
         config.observations.metrics.enable_stats = true;

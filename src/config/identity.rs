@@ -109,6 +109,16 @@ impl Identity {
         Ok((Self::from_stored(&source, &stored)?, notice))
     }
 
+    /// The key of an IPFS node, from a folder of its own; both are created on first use.
+    pub fn of_node(folder: &std::path::Path) -> Result<Keypair> {
+        let folder = Folder::new(folder);
+        folder.create()?;
+        if !folder.identity_json().exists() {
+            Identity::generate()?.save_new(&folder)?;
+        }
+        Ok(Identity::load(&folder, None, &Env::empty())?.0.keypair)
+    }
+
     /// Writes identity.json, which must not exist.
     pub fn save_new(&self, folder: &Folder) -> Result<()> {
         let stored = Stored { id: self.peer_id().to_string(), private_key: self.private_key.clone() };

@@ -65,6 +65,7 @@ pub struct InitOptions {
     pub witness: bool,
     /// Listen to this machine only, until somebody opens the peer ([`super::reach`]).
     pub loopback: bool,
+    pub public: Option<crate::types::Scope>,
     /// `cluster.bootstrap`: the peers to join through. In the file from its first moment on, so that a peer that is cut
     /// off while it joins never founds another cluster with the secret of this one.
     pub bootstrap: Vec<Multiaddr>,
@@ -144,6 +145,9 @@ pub fn new_config(options: &InitOptions) -> Result<Config> {
     }
     config.consensus.witness = options.witness;
     config.cluster.bootstrap.clone_from(&options.bootstrap);
+    if let Some(scope) = options.public {
+        super::public::section(&mut config)?.public = scope;
+    }
     if options.loopback {
         super::reach::close(&mut config);
     }

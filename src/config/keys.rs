@@ -10,8 +10,12 @@
 
 use super::address;
 use super::schema::{section, KeyAt, Node, Visitor};
-use super::setting::{ByteSize, Credentials, DiskMetric, Hidden, Network, Secret, Storage, WebhookFormat};
+use super::setting::{
+    ByteSize, Credentials, DiskMetric, Hidden, ImportProfile, Network, Provide, Secret, Storage,
+    WebhookFormat,
+};
 use crate::error::Result;
+use crate::types::Scope;
 use libp2p::Multiaddr;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -470,7 +474,8 @@ section! {
         listen_multiaddress: Vec<Multiaddr> = at(&["/ip4/0.0.0.0/tcp/4001", "/ip6/::/tcp/4001"]);
         /// Addresses to announce instead of those of the network interfaces.
         announce_multiaddress: Vec<Multiaddr> = Vec::new(), Optional, List;
-        /// Which nodes to connect to: "private" (those of this cluster) or "public" (any).
+        /// Who may connect to `listen_multiaddress`: "private" (the nodes of this cluster) or "public" (any node, unless the
+        /// key `public` is on). Neither contacts the public network.
         network: Network = Network::Private;
         /// Key file of the private network, relative to the folder; empty: the cluster provides the key.
         swarm_key_file: String = String::new();
@@ -483,6 +488,39 @@ section! {
         connect_swarms_delay: Duration = secs(1), Zero;
         /// How often to remove unpinned blocks; "0s": only on request, and when the store is full.
         gc_interval: Duration = Duration::ZERO, Optional, Zero;
+        /// How added files become blocks, with the CIDs of the Kubo profile of that name. Set it alike on all boards.
+        import_profile: ImportProfile = ImportProfile::V0, Optional;
+        /// What this board searches for, announces and serves on the public IPFS network. `pinfold public` and
+        /// `pinfold private` set it. The keys below have no effect while it is "off".
+        public: Scope = Scope::Off, Optional;
+        /// Where the board listens for the public network.
+        public_listen_multiaddress: Vec<Multiaddr> = at(&["/ip4/0.0.0.0/tcp/4002", "/ip6/::/tcp/4002"]), Optional;
+        /// Addresses at which the board is known to be reachable from outside; empty: it finds out by itself.
+        public_announce_multiaddress: Vec<Multiaddr> = Vec::new(), Optional, List;
+        /// Nodes through which to enter the public network.
+        bootstrap: Vec<Multiaddr> = at(&[
+            "/dnsaddr/bootstrap.libp2p.io",
+            "/ip4/104.131.131.82/tcp/4001/p2p/QmaCpDMGvV2BGHeYERUEnRQAwe3N8SzbUtfsmvsqQLuvuJ",
+        ]), Optional, List, Zero;
+        /// Delegated routers (`/routing/v1`), asked for providers and names alongside the DHT.
+        routers: Vec<String> = vec!["https://delegated-ipfs.dev".into()], Optional, List, Zero;
+        /// Trustless gateways, asked for blocks that no provider sends.
+        gateways: Vec<String> = vec!["https://trustless-gateway.link".into()], Optional, List, Zero;
+        /// DNS servers for DNSLink and /dnsaddr, as IP or IP:PORT; empty: those of /etc/resolv.conf.
+        dns_servers: Vec<String> = Vec::new(), Optional, List;
+        /// Which CIDs of public content to announce: "roots", "files" (also each file and folder in them) or "all"
+        /// (every block).
+        provide: Provide = Provide::Roots, Optional;
+        /// Do not ask the router to open the public port (NAT-PMP, UPnP, PCP).
+        disable_port_mapping: bool = false, Optional;
+        /// How often to renew the port mapping, retest reachability, and look up followed names.
+        public_check_interval: Duration = secs(300), Optional;
+        /// How many connections to the public network to keep open.
+        public_max_connections: u32 = 64, Optional;
+        /// How many new connections the board makes to the public network in a minute, and how many it accepts.
+        new_connections_per_minute: u32 = 240, Optional;
+        /// How much to send to the public network in a day (UTC); after that, strangers are served nothing.
+        daily_upload: ByteSize = ByteSize(5_000_000_000), Optional, Zero;
     }
 }
 

@@ -32,6 +32,7 @@ pub mod manual;
 mod old;
 mod own_api;
 mod ports;
+pub mod public;
 pub mod reach;
 mod schema;
 mod setting;
@@ -63,8 +64,8 @@ pub use old::Change;
 pub use own_api::{own_api, OwnApiKeys};
 pub use ports::{check_ports, random_ports, settle_ports, PortChange};
 pub use setting::{
-    ByteSize, Credentials, DiskMetric, Hidden, Network, Secret, Storage, WebhookFormat, MAX_ELEMENTS,
-    SAME_ORIGIN, SECRET_BYTES,
+    ByteSize, Credentials, DiskMetric, Hidden, ImportProfile, Network, Provide, Secret, Storage,
+    WebhookFormat, MAX_ELEMENTS, SAME_ORIGIN, SECRET_BYTES,
 };
 pub use swarm_key::SwarmKey;
 pub use token::{Invite, Opener, MAX_PEERS as MAX_INVITE_PEERS};

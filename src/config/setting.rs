@@ -10,6 +10,7 @@
 use crate::clock;
 use crate::input::value;
 use crate::random;
+use crate::types::Scope;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use libp2p::multiaddr::Protocol;
 use libp2p::Multiaddr;
@@ -520,6 +521,9 @@ macro_rules! words {
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum $name { $($(#[$doc])* $variant),+ }
 
+        words! { for $name: $what { $($variant = $word),+ } }
+    };
+    (for $name:ident: $what:literal { $($variant:ident = $word:literal),+ }) => {
         impl Setting for $name {
             const KIND: &'static str = $what;
 
@@ -541,8 +545,28 @@ words! {
     Network: "\"private\" or \"public\"" {
         /// Only to the nodes of this cluster, or to those that share the given swarm key.
         Private = "private",
-        /// To the public IPFS network.
+        /// To any node that it is connected to by hand.
         Public = "public",
+    }
+}
+
+words! { for Scope: "\"off\", \"marked\" or \"all\"" { Off = "off", Marked = "marked", All = "all" } }
+
+words! {
+    /// Which CIDs of public content are announced.
+    Provide: "\"roots\", \"files\" or \"all\"" {
+        Roots = "roots",
+        /// Also every file and folder below a root.
+        Files = "files",
+        All = "all",
+    }
+}
+
+words! {
+    /// How files become blocks, by the names of Kubo's profiles.
+    ImportProfile: "\"unixfs-v0-2015\" or \"unixfs-v1-2025\"" {
+        V0 = "unixfs-v0-2015",
+        V1 = "unixfs-v1-2025",
     }
 }
 

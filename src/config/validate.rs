@@ -516,8 +516,32 @@ fn ipfs(config: &Config) -> Result<()> {
                      remove swarm_key_file or use \"private\""
                 ));
             }
-            Ok(())
+            public_network(section, node)
         }
+    }
+}
+
+fn public_network(section: &str, node: &super::EmbeddedSection) -> Result<()> {
+    all_tcp(
+        &format!("{section}.public_listen_multiaddress"),
+        &node.public_listen_multiaddress,
+        "/ip4/0.0.0.0/tcp/4002",
+    )?;
+    let is_url = |url: &str| {
+        url.parse::<hyper::Uri>().is_ok_and(|url| matches!(url.scheme_str(), Some("http" | "https")))
+    };
+    for (key, urls) in [("routers", &node.routers), ("gateways", &node.gateways)] {
+        if let Some(odd) = urls.iter().find(|url| !is_url(url)) {
+            return fail(format!(
+                "{section}.{key} has {odd:?}; it needs addresses like \"https://example.org\""
+            ));
+        }
+    }
+    match node.dns_servers.iter().find(|server| super::address::dns_server(server).is_none()) {
+        Some(odd) => {
+            fail(format!("{section}.dns_servers has {odd:?}; it needs IP addresses like \"192.168.1.1\""))
+        }
+        None => Ok(()),
     }
 }
 

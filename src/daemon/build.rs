@@ -8,9 +8,9 @@ use crate::ipfs::embedded::EmbeddedConfig;
 use crate::ipfs::kubo::Kubo;
 use crate::ipfs::none::NoNode;
 use crate::ipfs::removable::{Place, Removable};
+use crate::ipfs::unixfs::ImportWish;
 use crate::ipfs::Ipfs;
 use crate::net::{HostConfig, Keys};
-use std::path::Path;
 use std::sync::Arc;
 
 pub(super) fn host(config: &Config, identity: &Identity, keys: Keys) -> HostConfig {
@@ -83,6 +83,8 @@ pub(super) fn settings(config: &Config, folder: &Folder) -> ClusterSettings {
         witness: config.consensus.witness,
         follower: config.cluster.follower_mode,
         content_keys: ContentKeys::of(folder),
+        folder: folder.clone(),
+        public: config::public::section(&mut config.clone()).ok().map(|section| Box::new(section.clone())),
     }
 }
 
@@ -123,8 +125,12 @@ pub(super) async fn ipfs(config: &Config, folder: &Folder, keys: &Keys) -> Resul
                         announce: section.announce_multiaddress.clone(),
                         storage_max: section.storage_max.limit(),
                         pin_timeout: section.pin_timeout,
+                        import: match section.import_profile {
+                            config::ImportProfile::V0 => ImportWish::default(),
+                            config::ImportProfile::V1 => ImportWish::v1_2025(),
+                        },
                         gc_interval: (!section.gc_interval.is_zero()).then_some(section.gc_interval),
-                        ..EmbeddedConfig::new(data.clone(), node_identity(&data)?)
+                        ..EmbeddedConfig::new(data.clone(), Identity::of_node(&data)?)
                     })
                 });
                 futures::FutureExt::boxed(made)
@@ -133,15 +139,4 @@ pub(super) async fn ipfs(config: &Config, folder: &Folder, keys: &Keys) -> Resul
             Ok(Arc::new(Removable::start(place, Arc::new(settings)).await?))
         }
     }
-}
-
-/// The embedded node has an identity of its own, beside its blocks.
-fn node_identity(data: &Path) -> Result<libp2p::identity::Keypair> {
-    let folder = Folder::new(data);
-    folder.create()?;
-    if !folder.identity_json().exists() {
-        Identity::generate()?.save_new(&folder)?;
-    }
-    let (identity, _) = Identity::load(&folder, None, &config::Env::empty())?;
-    Ok(identity.keypair().clone())
 }

@@ -52,6 +52,8 @@ pub(super) async fn prepare(
             create(folder, InitOptions::default(), fresh, env)?;
         } else if fresh.witness {
             witness::agrees(folder, &Config::load(folder, env)?.0)?;
+        } else if let Some(scope) = fresh.public {
+            crate::config::public::save(folder, scope)?;
         }
     }
     Ok(Prepared::default())
@@ -160,8 +162,15 @@ async fn destination(
 fn create(folder: &Folder, options: InitOptions, fresh: &FreshOptions, env: &Env) -> Result<()> {
     let swarm_key = fresh.swarm_key.clone();
     let (witness, loopback) = (fresh.witness, fresh.loopback);
-    let options =
-        InitOptions { embedded: !fresh.kubo, swarm_key, ports: Ports::Free, witness, loopback, ..options };
+    let options = InitOptions {
+        embedded: !fresh.kubo,
+        swarm_key,
+        ports: Ports::Free,
+        witness,
+        loopback,
+        public: fresh.public,
+        ..options
+    };
     let report = init::init(folder, &options, env)?;
     for message in &report.messages {
         say(message);

@@ -78,7 +78,11 @@ pub(super) fn of_node(
     };
     match node.network == Network::Private && node.swarm_key_file.is_empty() {
         true => Ok((Keys::unconfirmed(of_content(ring, &ContentKeys::of(folder), state)?.0), true)),
-        false => Ok((SwarmKey::of_node(config, folder)?.map(|key| key.psk()).into(), false)),
+        false => {
+            let keys = Keys::from(SwarmKey::of_node(config, folder)?.map(|key| key.psk()));
+            keys.restrict(node.public != crate::types::Scope::Off);
+            Ok((keys, false))
+        }
     }
 }
 

@@ -91,6 +91,8 @@ pub struct FreshOptions {
     pub witness: bool,
     /// Let it listen to this machine only.
     pub loopback: bool,
+    /// Also applies to a folder that is not fresh.
+    pub public: Option<crate::types::Scope>,
 }
 
 /// Options of `daemon`, `up` and `join`.

@@ -30,6 +30,7 @@ use crate::state::{transfer, Pins};
 use crate::store::{self, rotate, LogStore, StateStore, Table};
 use crate::tracker::Tracker;
 use crate::types::OpenDoor;
+use crate::types::Scope;
 use libp2p::multiaddr::Protocol;
 use libp2p::PeerId;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -420,6 +421,14 @@ impl Peer {
         }
         if let Some(room) = room {
             say(format_args!("  content may use {} more of this board's disk", human::bytes(room)));
+        }
+        if room.is_some() {
+            match self.cluster.public_status().board.scope {
+                Scope::Off => say(here("  network private; `pinfold public` joins the public IPFS network")),
+                _ => {
+                    say(here("  network public; `pinfold public` shows whether others can reach this board"))
+                }
+            }
         }
         let next = match (members.len(), self.state.count(Table::Pins)) {
             (1, 0) => "`pinfold add FILE` keeps a file, `pinfold invite` adds another board",

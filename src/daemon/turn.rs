@@ -120,6 +120,7 @@ mod tests {
             certificate_ends: None,
             undelivered: String::new(),
             failed_logins: None,
+            public: None,
             drained: false,
         };
         ConsensusHealth {

@@ -117,6 +117,7 @@ pub(super) fn look(
     members(&api, &removable, &mut told, findings);
     clocks(&api, findings);
     logins::look(&api, config, findings);
+    super::public::look(&api, config, findings);
     content::look(folder, config, findings);
     Some(told)
 }

@@ -10,6 +10,7 @@
 //! | `daemon` | the running daemon: leader, members, clocks, IPFS as it sees them |
 //! | `content` | whether every pin has its copies, and how full the stores are, as the daemon knows |
 //! | `logins` | users, failed logins, the certificate from the cluster |
+//! | `public` | whether a public board is reachable from outside |
 //! | `peers` | the addresses of the others: dialled with the cluster's secret, as the daemon would |
 //! | `ipfs` | the IPFS node: reachable, version, private network |
 //!
@@ -27,6 +28,7 @@ mod logins;
 mod machine;
 mod peers;
 mod ports;
+mod public;
 mod settings;
 
 use crate::advice::quoted;

@@ -18,7 +18,7 @@ const MAX_PATH: usize = 4_096;
 /// Most names in one path.
 const MAX_NAMES: usize = 256;
 /// Multicodec of a key: what a CID with it names is an IPNS name or a peer.
-const LIBP2P_KEY: u64 = 0x72;
+pub const LIBP2P_KEY: u64 = 0x72;
 /// What may stand around a CID that was copied.
 const QUOTES: [(char, char); 8] = [
     ('"', '"'),
@@ -321,7 +321,7 @@ fn web(text: &str) -> Option<Vec<BString>> {
             // <cid>.ipfs.<gateway>
             let mut labels = host.split('.');
             let (root, space) = (labels.next()?, labels.next().filter(|space| is_space(space))?);
-            (Some(space.to_owned()), format!("{}/{below}", label(root, space)))
+            (Some(space.to_owned()), format!("{}/{below}", from_label(root, space)))
         }
         _ => return None,
     };
@@ -336,7 +336,7 @@ fn is_space(word: &str) -> bool {
 }
 
 /// A name as the label of a host: `en-wikipedia--on--ipfs-org` is `en.wikipedia-on-ipfs.org`.
-fn label(text: &str, space: &str) -> String {
+pub fn from_label(text: &str, space: &str) -> String {
     if space == "ipfs" || text.parse::<Cid>().is_ok() {
         return text.to_owned();
     }

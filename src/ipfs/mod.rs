@@ -63,6 +63,12 @@ pub struct PinTask {
     pub providers: Vec<Multiaddr>,
 }
 
+impl PinTask {
+    pub fn new(cid: Cid, mode: PinMode) -> PinTask {
+        PinTask { cid, mode, update_from: None, providers: Vec::new() }
+    }
+}
+
 /// Told how many blocks a pin has reached so far; called often, must be quick.
 pub type Progress = Arc<dyn Fn(u64) + Send + Sync>;
 

@@ -77,6 +77,9 @@ pub struct Ping {
     /// Why its last notice did not reach people in some way.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub undelivered: String,
+    /// Absent for a private board.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public: Option<crate::types::PublicBoard>,
     /// Failed logins there, while they are enough for an alert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_logins: Option<FailedLogins>,

@@ -1,8 +1,10 @@
 //! What a host does on its connections: identify, ping, limits, raw streams.
 
+use super::strangers::{kademlia, Kademlia, Strangers};
 use super::streams::{self, Registry};
 use super::{handshakes, HostConfig};
 use libp2p::connection_limits::{self, ConnectionLimits};
+use libp2p::swarm::behaviour::toggle::Toggle;
 use libp2p::swarm::NetworkBehaviour;
 use libp2p::{identify, ping};
 use std::time::Duration;
@@ -23,6 +25,9 @@ pub(super) const PING_FAILURES: u8 = 2;
 /// How often identify repeats itself unasked; changes are pushed at once.
 const IDENTIFY_INTERVAL: Duration = Duration::from_secs(300);
 
+/// Ping and identify among strangers, where they would be most of the idle traffic.
+const PUBLIC_INTERVALS: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(24 * 3_600));
+
 #[derive(NetworkBehaviour)]
 pub(super) struct Behaviour {
     pub(super) limits: connection_limits::Behaviour,
@@ -30,24 +35,28 @@ pub(super) struct Behaviour {
     pub(super) identify: identify::Behaviour,
     pub(super) ping: ping::Behaviour,
     pub(super) streams: streams::Behaviour,
+    pub(super) dht: Toggle<Kademlia>,
 }
 
 impl Behaviour {
-    pub(super) fn new(config: &HostConfig, registry: Registry) -> Behaviour {
+    pub(super) fn new(config: &HostConfig, registry: Registry, strangers: Option<&Strangers>) -> Behaviour {
+        let (ping_interval, identify_interval) =
+            if strangers.is_some() { PUBLIC_INTERVALS } else { (PING_INTERVAL, IDENTIFY_INTERVAL) };
         // With announced addresses those are told (as external ones) and the real ones are kept back.
         let identify = identify::Config::new(config.protocol_version.clone(), config.keypair.public())
             .with_agent_version(config.agent.clone())
-            .with_interval(IDENTIFY_INTERVAL)
+            .with_interval(identify_interval)
             .with_push_listen_addr_updates(true)
             .with_cache_size(0)
-            .with_hide_listen_addrs(!config.announce.is_empty());
-        let ping = ping::Config::new().with_interval(PING_INTERVAL).with_timeout(PING_TIMEOUT);
+            .with_hide_listen_addrs(!config.announce.is_empty() || strangers.is_some());
+        let ping = ping::Config::new().with_interval(ping_interval).with_timeout(PING_TIMEOUT);
         Behaviour {
             limits: connection_limits::Behaviour::new(limits(config.max_connections, 0)),
             handshakes: handshakes::Behaviour::default(),
             identify: identify::Behaviour::new(identify),
             ping: ping::Behaviour::new(ping),
             streams: streams::Behaviour::new(registry),
+            dht: strangers.map(|strangers| kademlia(config.keypair.public().to_peer_id(), strangers)).into(),
         }
     }
 

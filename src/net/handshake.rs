@@ -14,6 +14,7 @@ use super::hello::{self, Way};
 use super::keys::{Key, Keys, Pass};
 use super::masked::Masked;
 use super::sealed::{self, Credentials, Terms};
+use super::strangers::{Backlog, Metered};
 use super::transport::Socket;
 use futures::io::{BufReader, BufWriter};
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -34,6 +35,8 @@ use std::time::Duration;
 const WRITE_BUFFER: usize = 64 << 10;
 /// Bytes read from the socket at once.
 const READ_BUFFER: usize = 64 << 10;
+/// Both, for strangers: there are many of them, on slower lines.
+const PUBLIC_BUFFER: usize = 8 << 10;
 /// Streams that may be open on one connection.
 const MAX_STREAMS: usize = 1024;
 /// What every multistream conversation begins with: its length, its name, a line feed.
@@ -113,6 +116,8 @@ pub(super) struct Handshake {
     credentials: Credentials,
     keys: Keys,
     limit: Duration,
+    /// Only on the public network.
+    pub(super) backlog: Option<Arc<Backlog>>,
 }
 
 enum Met {
@@ -139,7 +144,7 @@ impl Handshake {
         let noise = noise::Config::new(keypair).map_err(|error| useless(&error))?;
         let credentials = Credentials::new(keypair).map_err(|error| useless(&error))?;
         let local = keypair.public().to_peer_id();
-        Ok(Handshake { local, noise, credentials, keys, limit })
+        Ok(Handshake { local, noise, credentials, keys, limit, backlog: None })
     }
 
     /// Runs the handshake on a fresh connection.
@@ -177,8 +182,9 @@ impl Handshake {
         let dials = point.to_endpoint() == Endpoint::Dialer;
         let ring = self.keys.ring();
         let private = ring.present.is_some();
-        let buffered =
-            |socket| BufReader::with_capacity(READ_BUFFER, BufWriter::with_capacity(WRITE_BUFFER, socket));
+        let (read, write) =
+            if self.backlog.is_some() { (PUBLIC_BUFFER, PUBLIC_BUFFER) } else { (READ_BUFFER, WRITE_BUFFER) };
+        let buffered = |socket| BufReader::with_capacity(read, BufWriter::with_capacity(write, socket));
         let io: Box<dyn Io> = match &ring.present {
             None => Box::new(buffered(socket)),
             Some(present) => {
@@ -231,6 +237,12 @@ impl Handshake {
         if let Some(failure) = self.mistaken(peer, &point) {
             return Err(failure);
         }
+
+        if !private && !self.keys.lets_in_without_key(&peer) {
+            let reason = "a public board connects only to its cluster on this port".into();
+            return Err(Failure::Broken { step: Step::Noise, reason });
+        }
+        let io = Metered { io, peer, backlog: self.backlog.clone() };
 
         *step = Step::Yamux;
         let config = streams();

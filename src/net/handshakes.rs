@@ -3,7 +3,6 @@
 
 use libp2p::core::transport::PortUse;
 use libp2p::core::Endpoint;
-use libp2p::multiaddr::Protocol;
 use libp2p::swarm::{
     dummy, ConnectionDenied, ConnectionId, FromSwarm, ListenFailure, NetworkBehaviour, THandler,
     THandlerInEvent, THandlerOutEvent, ToSwarm,
@@ -22,19 +21,17 @@ pub(super) struct Behaviour {
     pending: HashMap<ConnectionId, IpAddr>,
 }
 
-/// Where a connection comes from; in IPv6 its network, all of which one machine may have. `None` for this machine, whose
-/// programs need no limit.
+/// Where a connection comes from; `None` for this machine, whose programs need no limit.
 fn source(address: &Multiaddr) -> Option<IpAddr> {
-    let ip = match address.iter().next()? {
-        Protocol::Ip4(ip) => IpAddr::V4(ip),
-        Protocol::Ip6(ip) => match ip.to_ipv4_mapped() {
-            Some(ip) => IpAddr::V4(ip),
-            None if ip.is_loopback() => return None,
-            None => IpAddr::V6(Ipv6Addr::from(u128::from(ip) >> 64 << 64)),
-        },
-        _ => return None,
-    };
-    (!ip.is_loopback()).then_some(ip)
+    super::strangers::ip_of(address).filter(|ip| !ip.to_canonical().is_loopback()).map(network_of)
+}
+
+/// An IPv4 address, or the network of an IPv6 address, all of which one machine may have.
+pub(super) fn network_of(ip: IpAddr) -> IpAddr {
+    match ip.to_canonical() {
+        IpAddr::V6(ip) => Ipv6Addr::from(u128::from(ip) >> 64 << 64).into(),
+        ip => ip,
+    }
 }
 
 impl NetworkBehaviour for Behaviour {

@@ -16,6 +16,7 @@ use event_listener::Event;
 use libp2p::PeerId;
 use parking_lot::RwLock;
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -75,6 +76,8 @@ struct Inner {
     /// While the keys are unconfirmed: the peers that a change of key has dropped.
     unconfirmed: RwLock<Option<Vec<PeerId>>>,
     confirmation: Event,
+    /// Restricts a network that has no key to the members.
+    is_restricted: AtomicBool,
 }
 
 impl From<Option<Key>> for Keys {
@@ -171,6 +174,21 @@ impl Keys {
 
     pub(super) fn porter(&self) -> Option<Arc<dyn Porter>> {
         self.inner.porter.read().clone()
+    }
+
+    /// Closes a network that has no key to all but the members, or opens it again.
+    pub fn restrict(&self, on: bool) {
+        self.inner.is_restricted.store(on && self.ring().present.is_none(), Ordering::Relaxed);
+        for host in self.inner.hosts.read().iter().filter_map(Weak::upgrade) {
+            host.connected()
+                .into_iter()
+                .filter(|peer| !self.lets_in_without_key(peer))
+                .for_each(|peer| host.drop_peer(peer));
+        }
+    }
+
+    pub(super) fn lets_in_without_key(&self, peer: &PeerId) -> bool {
+        !self.inner.is_restricted.load(Ordering::Relaxed) || self.lets_in(peer, Pass::Members)
     }
 
     /// Whether a peer may come in with a key that opens so far.

@@ -22,12 +22,14 @@ mod masked;
 pub mod rpc;
 mod sealed;
 mod sentences;
+pub mod strangers;
 mod streams;
 mod swarm;
 mod transport;
 mod version;
 
 pub use keys::{Key, Keyring, Keys, Pass, Porter};
+pub use transport::{multiaddr, socket_of};
 
 use crate::error::{Error, Result};
 use crate::runtime;
@@ -37,6 +39,7 @@ use libp2p::core::Transport;
 use libp2p::{Multiaddr, PeerId, Swarm};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
+use strangers::{Backlog, Dht, Finding, Order, Query, Strangers};
 use swarm::{Command, Shared};
 
 /// A connection that nothing uses and nobody keeps is closed after this.
@@ -47,6 +50,8 @@ const LISTEN_WAIT: Duration = Duration::from_secs(2);
 const ANSWER_SLACK: Duration = Duration::from_secs(2);
 /// Streams that one connection may be negotiating at once; more wait in the multiplexer.
 const NEGOTIATING_STREAMS: usize = 256;
+/// Findings of a query that may wait for their reader.
+const FINDINGS: usize = 64;
 
 /// A raw bidirectional byte stream to a peer (futures-io `AsyncRead + AsyncWrite`).
 pub type Stream = libp2p::Stream;
@@ -78,6 +83,8 @@ pub struct PeerInfo {
     /// Where it is connected, without `/p2p/…`.
     pub address: Option<Multiaddr>,
     pub outgoing: bool,
+    /// Our address as it reports it.
+    pub sees_us_at: Option<std::net::IpAddr>,
     /// What it calls itself; empty before identify.
     pub agent: String,
     /// Protocols it speaks, sorted; empty before identify.
@@ -120,6 +127,7 @@ struct Inner {
     traffic: Arc<transport::Traffic>,
     commands: async_channel::Sender<Command>,
     keys: Keys,
+    backlog: Option<Arc<Backlog>>,
 }
 
 impl Host {
@@ -127,21 +135,33 @@ impl Host {
     /// which address, why, what to do). Listen addresses that are not TCP are passed over with a warning
     /// (ipfs-cluster's default has a QUIC one) as long as one is TCP.
     pub async fn start(config: HostConfig) -> Result<Host> {
+        Host::start_among(config, None).await
+    }
+
+    /// The same; with `strangers`, as a host of the public network.
+    pub async fn start_among(config: HostConfig, strangers: Option<&Strangers>) -> Result<Host> {
+        let (gate, backlog) = strangers.map(|all| (all.gate.clone(), all.backlog.clone())).unzip();
         let peer = config.keypair.public().to_peer_id();
-        let traffic = Arc::new(transport::Traffic::default());
-        let handshake = handshake::Handshake::new(&config.keypair, config.keys.clone(), config.dial_timeout)?;
+        let traffic = Arc::new(transport::Traffic::new(gate.clone()));
+        let mut handshake =
+            handshake::Handshake::new(&config.keypair, config.keys.clone(), config.dial_timeout)?;
+        handshake.backlog.clone_from(&backlog);
         let transport = transport::Tcp::new(config.dial_timeout, traffic.clone())
             .map_err(handshake::Failure::Tcp)
             .and_then(move |socket, point| handshake.run(socket, point))
             .map_err(|error| error.into_inner())
             .boxed();
         let registry = streams::Registry::default();
-        let behaviour = behaviour::Behaviour::new(&config, registry.clone());
-        let settings = libp2p::swarm::Config::with_executor(|task| runtime::spawn(task).detach())
+        let behaviour = behaviour::Behaviour::new(&config, registry.clone(), strangers);
+        let mut settings = libp2p::swarm::Config::with_executor(|task| runtime::spawn(task).detach())
             .with_idle_connection_timeout(IDLE_CONNECTION)
             .with_max_negotiating_inbound_streams(NEGOTIATING_STREAMS)
             // Saves a round trip per stream; see `Host::open` for what follows from it.
             .with_substream_upgrade_protocol_override(Version::V1Lazy);
+        if strangers.is_some() {
+            // A stranger may name any number of addresses, and each attempt takes an entry in the router's table.
+            settings = settings.with_dial_concurrency_factor(std::num::NonZeroU8::MIN);
+        }
         let mut swarm = Swarm::new(transport, behaviour, peer, settings);
         for address in &config.announce {
             swarm.add_external_address(address.clone());
@@ -164,6 +184,9 @@ impl Host {
 
         let (shared, bell) = Shared::new();
         config.keys.tell(&shared);
+        if let Some(backlog) = &backlog {
+            backlog.host.get_or_init(|| Arc::downgrade(&shared));
+        }
         let (commands, orders) = async_channel::bounded(swarm::COMMAND_QUEUE);
         let mut task = swarm::Task {
             swarm,
@@ -177,6 +200,8 @@ impl Host {
             announce: config.announce.clone(),
             max_connections: config.max_connections,
             dials: swarm::Dials::default(),
+            dht: gate.map(Dht::new),
+            backlog: backlog.clone(),
         };
         task.await_listeners(&listeners, LISTEN_WAIT).await;
         task.discover();
@@ -190,6 +215,7 @@ impl Host {
             traffic,
             commands,
             keys: config.keys,
+            backlog,
         };
         Ok(Host { inner: Arc::new(inner) })
     }
@@ -369,6 +395,23 @@ impl Host {
     /// Bytes in and out since start, total of all connections (for health/bandwidth and metrics).
     pub fn bandwidth(&self) -> (u64, u64) {
         self.inner.traffic.totals()
+    }
+
+    /// Only a host of the public network has one.
+    pub fn backlog(&self) -> Option<&Arc<Backlog>> {
+        self.inner.backlog.as_ref()
+    }
+
+    /// Has no effect on a host that is private or closed.
+    pub async fn order(&self, order: Order) {
+        let _ = self.inner.commands.send(Command::Dht(order)).await;
+    }
+
+    /// Asks the DHT. Dropping the receiver ends the query.
+    pub async fn query(&self, query: Query) -> async_channel::Receiver<Finding> {
+        let (sender, findings) = async_channel::bounded(FINDINGS);
+        self.order(Order::Query(query, sender)).await;
+        findings
     }
 
     /// Closes connections and listeners. Everything that waits for this host ends with an error.

@@ -13,6 +13,7 @@ use super::book::Book;
 use super::discovery::{Announcement, Discovery};
 use super::keepalive::Keeper;
 use super::keys::Keys;
+use super::strangers::{ip_of, Backlog, Dht, Kademlia, Order};
 use super::streams::Registry;
 use super::version::{self, Spoken};
 use super::{book, sentences, transport, HostEvent};
@@ -26,6 +27,7 @@ use libp2p::swarm::{ConnectionId, SwarmEvent};
 use libp2p::{identify, ping, Multiaddr, PeerId, Swarm};
 use parking_lot::{Mutex, MutexGuard};
 use std::collections::{HashMap, HashSet};
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -46,9 +48,16 @@ const COMPLAINT_INTERVAL: Duration = Duration::from_secs(60);
 /// What the task is asked to do, with an answer.
 pub(super) enum Command {
     /// Dial these addresses of the peer (or of whoever answers).
-    Connect { peer: Option<PeerId>, addresses: Vec<Multiaddr>, reply: oneshot::Sender<Result<PeerId>> },
+    Connect {
+        peer: Option<PeerId>,
+        addresses: Vec<Multiaddr>,
+        reply: oneshot::Sender<Result<PeerId>>,
+    },
+    Dht(Order),
     /// Close everything and end.
-    Close { reply: oneshot::Sender<()> },
+    Close {
+        reply: oneshot::Sender<()>,
+    },
 }
 
 #[derive(Default)]
@@ -60,6 +69,7 @@ struct Peer {
     address: Option<Multiaddr>,
     /// Whether we dialled that.
     outgoing: bool,
+    sees_us_at: Option<IpAddr>,
 }
 
 /// The part of the state that hosts read and write directly.
@@ -169,7 +179,13 @@ impl Shared {
         let known = state.peers.get(peer)?;
         let Spoken { agent, mut protocols } = known.spoken.clone().unwrap_or_default();
         protocols.sort();
-        Some(super::PeerInfo { address: known.address.clone(), outgoing: known.outgoing, agent, protocols })
+        Some(super::PeerInfo {
+            address: known.address.clone(),
+            outgoing: known.outgoing,
+            sees_us_at: known.sees_us_at,
+            agent,
+            protocols,
+        })
     }
 
     /// What to say when the peer said what it speaks, and the protocol was not among it.
@@ -222,6 +238,9 @@ pub(super) struct Task {
     pub(super) announce: Vec<Multiaddr>,
     pub(super) max_connections: usize,
     pub(super) dials: Dials,
+    /// These two only on the public network.
+    pub(super) dht: Option<Dht>,
+    pub(super) backlog: Option<Arc<Backlog>>,
 }
 
 /// What the task remembers between turns besides the swarm.
@@ -256,7 +275,17 @@ impl Task {
     /// Runs until the host is closed or nobody holds it any more.
     pub(super) async fn run(mut self) {
         loop {
+            if let Some((dht, kad)) = self.dht() {
+                dht.advance(kad);
+                // Strangers can keep this task busy, and the cluster shares the executor.
+                smol::future::yield_now().await;
+            }
             match self.turn().await {
+                Turn::Command(Command::Dht(order)) => {
+                    if let Some(dht) = &mut self.dht {
+                        dht.order(&mut self.swarm, order);
+                    }
+                }
                 Turn::Command(Command::Connect { peer, addresses, reply }) => {
                     self.connect(peer, addresses, Some(reply));
                 }
@@ -282,8 +311,13 @@ impl Task {
         }
     }
 
+    fn dht(&mut self) -> Option<(&mut Dht, &mut Kademlia)> {
+        self.dht.as_mut().zip(self.swarm.behaviour_mut().dht.as_mut())
+    }
+
     async fn turn(&mut self) -> Turn {
-        let due = self.dials.keeper.next_due();
+        let due =
+            self.dials.keeper.next_due().into_iter().chain(self.dht.as_ref().and_then(|dht| dht.due)).min();
         let due = async {
             match due {
                 Some(at) => drop(async_io::Timer::at(at).await),
@@ -441,7 +475,7 @@ impl Task {
             }
             SwarmEvent::IncomingConnectionError { send_back_addr, error, .. } => {
                 let (sentence, important) = sentences::incoming(&send_back_addr, &error);
-                if important {
+                if important && self.dht.is_none() {
                     self.complain("secret", &sentence);
                 } else {
                     log::debug!("{sentence}");
@@ -478,6 +512,11 @@ impl Task {
             })) => {
                 self.on_identified(peer_id, info);
             }
+            SwarmEvent::Behaviour(BehaviourEvent::Dht(event)) => {
+                if let Some((dht, kad)) = self.dht() {
+                    dht.event(kad, event);
+                }
+            }
             SwarmEvent::Behaviour(BehaviourEvent::Ping(event)) => self.on_ping(&event),
             _ => {}
         }
@@ -504,6 +543,9 @@ impl Task {
 
     fn on_connected(&mut self, peer: PeerId, id: ConnectionId, endpoint: &ConnectedPoint, count: u32) {
         log::debug!("connected to peer {peer} at {}", endpoint.get_remote_address());
+        if let Some(backlog) = &self.backlog {
+            backlog.connected(peer);
+        }
         if endpoint.is_dialer() {
             self.dials.outgoing.insert(id);
             self.swarm.behaviour_mut().set_outgoing(self.max_connections, self.dials.outgoing.len());
@@ -548,6 +590,9 @@ impl Task {
             }
             return;
         }
+        if let Some(backlog) = &self.backlog {
+            backlog.disconnected(&peer);
+        }
         match cause {
             Some(cause) => log::debug!("disconnected from peer {peer}: {cause}"),
             None => log::debug!("disconnected from peer {peer}"),
@@ -564,6 +609,9 @@ impl Task {
     }
 
     fn on_identified(&mut self, peer: PeerId, info: identify::Info) {
+        if let Some((dht, kad)) = self.dht() {
+            dht.identified(kad, peer, &info);
+        }
         let addresses = book::clean(info.listen_addrs);
         let protocols: Vec<String> =
             info.protocols.iter().take(PROTOCOLS_PER_PEER).map(ToString::to_string).collect();
@@ -573,6 +621,7 @@ impl Task {
             let mut state = self.shared.lock();
             if let Some(known) = state.peers.get_mut(&peer) {
                 known.spoken = Some(spoken.clone());
+                known.sees_us_at = ip_of(&info.observed_addr);
             }
             state.book.learn(peer, addresses.clone());
         }
@@ -619,6 +668,7 @@ impl Task {
         while let Ok(command) = self.commands.try_recv() {
             match command {
                 Command::Connect { reply, .. } => drop(reply.send(Err(gone()))),
+                Command::Dht(_) => {}
                 Command::Close { reply } => drop(reply.send(())),
             }
         }

@@ -9,6 +9,7 @@
 //! the limit it was given. Source ports are never reused: that only serves hole punching, which we do not do.
 
 use super::interfaces::{Change, Interfaces};
+use super::strangers::Gate;
 use async_io::{Async, Timer};
 use futures::future::{self, BoxFuture, Ready};
 use futures::stream::SelectAll;
@@ -26,6 +27,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
+use std::time::Instant;
 
 /// Connections the kernel holds for us until we accept them.
 const BACKLOG: i32 = 1024;
@@ -36,14 +38,20 @@ const RESOLVED_MAX: usize = 8;
 /// Connections accepted in one go before other listeners and the swarm get their turn.
 const ACCEPT_BURST: usize = 32;
 
-/// Bytes that went over all sockets of one host.
-#[derive(Debug, Default)]
+/// Bytes that went over all sockets of one host, and the limits on new ones.
+#[derive(Default)]
 pub(super) struct Traffic {
     received: AtomicU64,
     sent: AtomicU64,
+    /// Only on the public network.
+    gate: Option<Arc<Gate>>,
 }
 
 impl Traffic {
+    pub(super) fn new(gate: Option<Arc<Gate>>) -> Traffic {
+        Traffic { gate, ..Traffic::default() }
+    }
+
     /// Bytes received and sent since the host started.
     pub(super) fn totals(&self) -> (u64, u64) {
         (self.received.load(Ordering::Relaxed), self.sent.load(Ordering::Relaxed))
@@ -161,6 +169,14 @@ pub(super) fn is_dialable(address: &Multiaddr) -> bool {
     }
 }
 
+/// The IP address and port of a plain TCP address.
+pub fn socket_of(address: &Multiaddr) -> Option<SocketAddr> {
+    match target(address)? {
+        Target::Address(socket) => Some(socket),
+        Target::Name { .. } => None,
+    }
+}
+
 /// Whether this transport can listen on the address.
 pub(super) fn is_listenable(address: &Multiaddr) -> bool {
     matches!(target(address), Some(Target::Address(_)))
@@ -180,7 +196,7 @@ fn is_link_local(ip: IpAddr) -> bool {
     matches!(ip, IpAddr::V6(ip) if ip.is_unicast_link_local())
 }
 
-fn multiaddr(ip: IpAddr, port: u16) -> Multiaddr {
+pub fn multiaddr(ip: IpAddr, port: u16) -> Multiaddr {
     Multiaddr::empty().with(ip.into()).with(Protocol::Tcp(port))
 }
 
@@ -252,12 +268,21 @@ async fn connect(target: Target, limit: Duration, traffic: Arc<Traffic>) -> io::
         };
         let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
         for address in addresses {
+            if let Some(Err(refusal)) = traffic.gate.as_ref().map(|gate| gate.dial(address, Instant::now())) {
+                failure = refusal;
+                continue;
+            }
             match Async::<TcpStream>::connect(address).await {
                 Ok(inner) => {
                     inner.get_ref().set_nodelay(true)?;
                     return Ok(Socket::new(inner, traffic));
                 }
                 Err(error) => failure = error,
+            }
+            if let (Some(gate), io::ErrorKind::NetworkUnreachable | io::ErrorKind::AddrNotAvailable) =
+                (&traffic.gate, failure.kind())
+            {
+                gate.refund();
             }
         }
         Err(failure)
@@ -423,6 +448,17 @@ impl Listener {
         loop {
             // The plain accept plus readiness needs no future that borrows the socket.
             match self.socket.get_ref().accept() {
+                Ok((_, remote))
+                    if self
+                        .traffic
+                        .gate
+                        .as_ref()
+                        .is_some_and(|gate| !gate.accept(remote.ip(), Instant::now())) =>
+                {
+                    // A flood must not keep the executor's thread.
+                    cx.waker().wake_by_ref();
+                    return Poll::Pending;
+                }
                 Ok((stream, remote)) => {
                     let incoming = self.incoming(stream, remote);
                     return Poll::Ready(

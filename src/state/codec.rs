@@ -36,6 +36,8 @@ pub(super) const FORMAT_5: u8 = 5;
 pub(super) const FORMAT_6: u8 = 6;
 /// Format of what came with cluster version 8.
 pub(super) const FORMAT_7: u8 = 7;
+/// What is public, and the keys of names.
+pub(super) const FORMAT_8: u8 = 8;
 
 /// Longest CID in bytes; a CIDv1 of a 64-byte hash has 68. It is a key of the store.
 pub const MAX_CID: usize = 128;

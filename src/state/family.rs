@@ -13,6 +13,7 @@ use super::draft::{Draft, Step};
 use super::links::LinkChange;
 use super::members::UpdateMember;
 use super::pins::PinChange;
+use super::public::PublicChange;
 use super::requests::RequestChange;
 use super::roster::RosterChange;
 use super::tree::TreeChange;
@@ -272,4 +273,6 @@ families! {
     Roster(RosterChange),
     /// Change files and folders.
     Tree(TreeChange),
+    /// Change what is public.
+    Public(PublicChange),
 }

@@ -20,6 +20,7 @@ mod moves;
 mod names;
 pub mod pin;
 mod pins;
+pub mod public;
 mod query;
 mod requests;
 pub mod roster;

@@ -24,7 +24,7 @@ use crate::store::{record, Table};
 /// What every pinfold speaks, and what a cluster speaks whose state does not say otherwise.
 pub const FIRST: u16 = 1;
 /// The highest version that this program speaks.
-pub const SPOKEN: u16 = 8;
+pub const SPOKEN: u16 = 9;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -44,10 +44,12 @@ pub const REQUESTS: u16 = 6;
 pub const USERS: u16 = 7;
 /// From this version on the cluster has a file tree.
 pub const FILES: u16 = 8;
+/// From this version on content can be marked public, and the cluster has keys for names.
+pub const PUBLIC: u16 = 9;
 
 /// Which releases speak which version: from this release (major, minor) on, until the next line. A release that
 /// is not out yet is above the last line and counts as that: it speaks whatever we do.
-const RELEASES: [((u64, u64), u16); 8] = [
+const RELEASES: [((u64, u64), u16); 9] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -55,7 +57,8 @@ const RELEASES: [((u64, u64), u16); 8] = [
     ((0, 6), OWN_KEYS),
     ((0, 7), REQUESTS),
     ((0, 8), USERS),
-    ((0, 9), SPOKEN),
+    ((0, 9), FILES),
+    ((0, 10), SPOKEN),
 ];
 
 /// What a release speaks at least, by its version (`0.2.1`, `0.3.0-rc1`): all that a joining peer tells of itself.
@@ -172,8 +175,9 @@ mod tests {
             ("0.7.0", 6),
             ("0.8.0", 7),
             ("0.9.0", 8),
-            ("0.99.0+git", 8),
-            ("7.0.0", 8),
+            ("0.10.0", 9),
+            ("0.99.0+git", 9),
+            ("7.0.0", 9),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),
@@ -187,7 +191,7 @@ mod tests {
         assert_eq!(first_release(WITNESS), "0.3.0 or newer");
         assert_eq!(first_release(TRUST), "0.5.0 or newer");
         assert_eq!(first_release(OWN_KEYS), "0.6.0 or newer");
-        assert_eq!(first_release(SPOKEN), "0.9.0 or newer");
+        assert_eq!(first_release(SPOKEN), "0.10.0 or newer");
         assert_eq!(first_release(SPOKEN + 1), "a newer one");
     }
 }

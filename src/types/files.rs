@@ -60,6 +60,9 @@ pub struct FileStat {
     pub copies: i32,
     /// Whether the folder's permissions let the caller change it.
     pub writable: bool,
+    /// Whether it is marked public, or in a folder that is.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub public: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

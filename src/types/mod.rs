@@ -10,6 +10,7 @@ pub mod json;
 mod names;
 mod peer;
 mod pin;
+mod public;
 mod status;
 
 pub use accounts::{Certificates, FailedLogins, OpenDoor, TokenInfo, UserInfo};
@@ -21,6 +22,7 @@ pub use peer::{
     Metric, Version,
 };
 pub use pin::{type_name, PinJson, PinMode, PinRequestJson, PinType, PIN_TYPES};
+pub use public::{PublicBoard, PublicStatus, Scope, FOLLOW_KEY, PUBLIC_KEY};
 pub use status::{GlobalPinInfo, PinInfo, Status, StatusFilter};
 
 use serde::{Deserialize, Serialize};

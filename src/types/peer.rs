@@ -132,6 +132,9 @@ pub struct MemberHealth {
     /// Why its last alert did not reach people in some way; empty when it did.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub undelivered: String,
+    /// Absent for a private board.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub public: Option<super::PublicBoard>,
     /// Failed logins there, while they are enough for an alert.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub failed_logins: Option<FailedLogins>,

@@ -6,9 +6,10 @@
 # runs until this script gets TERM. Needs root, iproute2 and nftables.
 #
 #   tests/peers/inside.sh DIR PLACE COMMAND…   runs a command there: p1 … p6 the Kubos, h1 and h2 computers at home, r1 and
-#                                              r2 their routers
+#                                              r2 their routers, web a server (see service.sh)
 #
-# DIR/bootstrap has the address of the first Kubo as soon as all know it.
+# The second home also has IPv6, behind a firewall. Each router counts packets to addresses that do not exist here, in the
+# nftables counter `stray`. DIR/bootstrap has the address of the first Kubo as soon as all know it.
 set -euo pipefail
 bin=$(cd "$1" && pwd)
 dir=$(mkdir -p "$2" && cd "$2" && pwd)
@@ -29,6 +30,9 @@ wire() {
     ip -n "$1" addr add "$3" dev "$2"
     ip -n "$1" link set "$2" up
     ip -n "$1" route add default dev "$2"
+    ip -n "$1" addr add "2a${3%%.*}:$(cut -d. -f2 <<< "$3")::1/128" dev "$2" nodad
+    ip -n "$1" -6 route add default dev "$2"
+    [ "$1" = r2 ] || ip -n "$1" route add 2a33:2:1::/64 via 2a33:2::1 dev "$2" onlink
 }
 
 # home N: a computer behind a router, which lets nothing in that it was not asked for.
@@ -44,13 +48,20 @@ home() {
     ip -n "h$1" route add default via "192.168.$1.1"
     ip netns exec "r$1" sysctl -qw net.ipv4.ip_forward=1
     ip netns exec "r$1" nft -f - <<'R'
-table ip nat {
-    chain arriving { type nat hook prerouting priority -100; }
-    chain leaving { type nat hook postrouting priority 100; oifname "outside" masquerade; }
-}
-table ip filter {
-    chain forwarded { type filter hook forward priority 0; policy drop; ct state established,related accept; iifname "inside" accept; ct status dnat accept; }
-    chain incoming { type filter hook input priority 0; policy accept; iifname "outside" ct state new drop; }
+table inet filter {
+    counter stray {}
+    chain miniupnpd {}
+    chain prerouting_miniupnpd {}
+    chain postrouting_miniupnpd {}
+    chain arriving { type nat hook prerouting priority -100; jump prerouting_miniupnpd; }
+    chain leaving { type nat hook postrouting priority 100; meta nfproto ipv4 oifname "outside" masquerade; }
+    chain forwarded {
+        type filter hook forward priority 0; policy drop;
+        iifname "inside" ip daddr != 21.0.0.0-33.255.255.255 counter name stray drop
+        ct state established,related accept; iifname "inside" accept; ct status dnat accept; jump miniupnpd
+        meta l4proto tcp reject with tcp reset
+    }
+    chain incoming { type filter hook input priority 0; iifname "outside" ct state new meta l4proto tcp reject with tcp reset; }
 }
 R
 }
@@ -68,12 +79,13 @@ config["Bootstrap"] = []
 config["Addresses"].update(
     API="/ip4/127.0.0.1/tcp/5001",
     Gateway=f"/ip4/{address}/tcp/8080",
-    Swarm=[f"/ip4/{address}/tcp/4001", f"/ip4/{address}/udp/4001/quic-v1"],
+    Swarm=[f"/ip4/{address}/tcp/4001", f"/ip4/{address}/udp/4001/quic-v1", "/ip6/::/tcp/4001"],
 )
 config["Discovery"]["MDNS"]["Enabled"] = False
 config["DNS"], config["Ipns"]["DelegatedPublishers"] = {"Resolvers": {}}, []
 config["Routing"] = {"Type": "dhtserver", "DelegatedRouters": []}
 config["Gateway"]["ExposeRoutingAPI"] = True
+config["Gateway"]["PublicGateways"] = {"localhost": {"Paths": ["/ipfs", "/ipns"], "UseSubdomains": True, "DeserializedResponses": True}}
 config["Swarm"].update(DisableNatPortMap=True, RelayClient={"Enabled": True}, RelayService={"Enabled": True})
 config["Internal"] = {"Libp2pForceReachability": "public"}
 config["Version"] = {"SwarmCheckEnabled": False}
@@ -95,7 +107,9 @@ introduce() {
     echo "$first" >"$dir/bootstrap"
 }
 
+resolver=$(readlink -m /etc/resolv.conf)
 mount -t tmpfs tmpfs /run
+[[ $resolver != /run/* ]] || install -D /dev/null "$resolver"
 mkdir /run/netns
 ip link set lo up
 ip link add name wide type bridge
@@ -103,6 +117,13 @@ ip link set wide up
 for i in 1 2 3 4 5 6; do wire "p$i" eth0 "${public[$i]}/32"; done
 home 1
 home 2
+ip netns exec r2 sysctl -qw net.ipv6.conf.all.forwarding=1
+ip -n r2 addr add 2a33:2:1::1/64 dev inside nodad
+ip -n h2 addr add 2a33:2:1::2/64 dev eth0 nodad
+ip -n h2 route add default via 2a33:2:1::1
+wire web eth0 31.7.0.1/32
+echo "nameserver 31.7.0.1" > "$dir/resolv.conf"
+mount --bind "$dir/resolv.conf" /etc/resolv.conf
 for i in 1 2 3 4 5 6; do
     export IPFS_PATH=$dir/kubo$i
     [ -e "$IPFS_PATH/config" ] || configure "${public[$i]}"

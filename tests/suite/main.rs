@@ -115,6 +115,14 @@ mod pins {
     mod versions;
 }
 
+mod public {
+    mod bad_days;
+    mod codecs;
+    mod internet;
+    mod names;
+    mod privacy;
+}
+
 mod machine {
     mod lifecycle;
     mod pages;

@@ -16,6 +16,7 @@ pub mod fold;
 pub mod foreign;
 pub mod history;
 pub mod http;
+pub mod internet;
 pub mod ipfs_cluster;
 pub mod kubo;
 pub mod linear;
@@ -24,6 +25,7 @@ pub mod loop_disk;
 pub mod nemesis;
 mod ports;
 pub mod proxied;
+pub mod public;
 mod skipped;
 pub mod slow_disk;
 

@@ -16,16 +16,20 @@ pub(super) enum HostName {
     Front(String),
     /// The origin of one content: its CID, and the name that it is below.
     Content(String, String),
-    /// A name of IPNS, which is not resolved here.
-    Name(String),
+    /// The same for an IPNS or DNSLink name.
+    Name(String, String),
 }
 
-/// Reads the name that a request came to, by way of a proxy perhaps. `names` are those below which contents have origins.
-pub(super) fn place(headers: &HeaderMap, names: &[String]) -> HostName {
-    let value = headers.get("x-forwarded-host").or_else(|| headers.get(HOST));
-    let Some(host) = value.and_then(|value| value.to_str().ok()) else { return HostName::Plain };
+/// The host that a request came to, by way of a proxy perhaps; with its port, and without.
+pub(super) fn of(headers: &HeaderMap) -> Option<(&str, &str)> {
+    let host = headers.get("x-forwarded-host").or_else(|| headers.get(HOST))?.to_str().ok()?;
     let bare = host.rsplit_once(':').filter(|(_, port)| port.bytes().all(|b| b.is_ascii_digit()));
-    let bare = bare.map_or(host, |(bare, _)| bare);
+    Some((host, bare.map_or(host, |(bare, _)| bare)))
+}
+
+/// What the host says about the content. `names` are those below which contents have origins.
+pub(super) fn place(headers: &HeaderMap, names: &[String]) -> HostName {
+    let Some((host, bare)) = of(headers) else { return HostName::Plain };
     for name in names {
         let Some(cut) = bare.len().checked_sub(name.len()).filter(|cut| bare.is_char_boundary(*cut)) else {
             continue;
@@ -43,7 +47,7 @@ pub(super) fn place(headers: &HeaderMap, names: &[String]) -> HostName {
             return HostName::Content(label.to_owned(), front);
         }
         if let Some(label) = label(".ipns.") {
-            return HostName::Name(label.to_owned());
+            return HostName::Name(label.to_owned(), front);
         }
     }
     HostName::Plain
@@ -85,7 +89,7 @@ mod tests {
         assert_eq!(of("localhost:8080"), HostName::Front("localhost:8080".into()));
         assert_eq!(of("bafy.ipfs.LocalHost:8080"), content("bafy", "LocalHost:8080"));
         assert_eq!(of("bafy.ipfs.gw.example"), content("bafy", "gw.example"));
-        assert_eq!(of("docs.ipns.gw.example"), HostName::Name("docs".into()));
+        assert_eq!(of("docs.ipns.gw.example"), HostName::Name("docs".into(), "gw.example".into()));
         fits(&"a".repeat(64)).expect_err("too long");
     }
 }

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `host`, `path` | which content is meant, and where its path leads |
 //! | `answer` | files, folders, blocks, and the headers by which copies are kept |
+//! | `names` | IPNS and DNSLink |
 //! | `page` | folders as pages |
 //! | `redirects` | `_redirects` of a site |
 //!
@@ -14,6 +15,7 @@
 
 mod answer;
 mod host;
+mod names;
 mod page;
 mod path;
 mod redirects;
@@ -99,13 +101,6 @@ fn text(response: Response, text: &str) -> Response {
     response
 }
 
-/// The refusal of a name of IPNS or DNSLink.
-fn no_names(name: &str) -> Refused {
-    let text =
-        format!("this gateway does not resolve names of IPNS or DNSLink, such as {name:?}: ask by CID");
-    Refused::new(StatusCode::NOT_IMPLEMENTED, &text)
-}
-
 /// An `ipfs://` or `ipns://` address as a path here. It is escaped already, but for letters that a header cannot have.
 fn path_of(uri: &str) -> Option<String> {
     let (scheme, rest) = uri.split_once("://").filter(|(scheme, _)| ["ipfs", "ipns"].contains(scheme))?;
@@ -185,7 +180,9 @@ impl Gateway {
                 host::fits(&cid)?;
                 (GatewayPath::new(&cid, path)?, Some(front))
             }
-            HostName::Name(name) => return Err(no_names(&name)),
+            HostName::Name(ref name, _) => {
+                return Box::pin(self.named(request, &query, &place, name, path)).await
+            }
             HostName::Plain | HostName::Front(_) => {
                 let space = ["/ipfs/", "/ipns/"].into_iter().find(|space| path.starts_with(space));
                 let Some((space, below)) = space.map(|space| (space, &path[space.len()..])) else {
@@ -193,7 +190,7 @@ impl Gateway {
                         "/ipfs" | "/ipns" => {
                             Ok(moved(StatusCode::TEMPORARY_REDIRECT, &with_query(&format!("{path}/"))))
                         }
-                        _ => Err(Refused::new(StatusCode::NOT_FOUND, "404 page not found")),
+                        _ => Box::pin(self.website(request, &query)).await,
                     };
                 };
                 if let Some(uri) = query.get("uri").filter(|_| below.is_empty()) {
@@ -218,7 +215,7 @@ impl Gateway {
                     return Err(Refused::new(StatusCode::BAD_REQUEST, &text));
                 }
                 if space == "/ipns/" {
-                    return Err(no_names(&decode(root, false).unwrap_or_default()));
+                    return Box::pin(self.named(request, &query, &place, root, names)).await;
                 }
                 let content = GatewayPath::new(root, names)?;
                 if let HostName::Front(front) = place {
@@ -231,14 +228,24 @@ impl Gateway {
                 (content, None)
             }
         };
+        Ok(self.serve(request, &query, content, origin).await)
+    }
+
+    async fn serve(
+        &self,
+        request: &Request,
+        query: &Query,
+        content: GatewayPath,
+        origin: Option<String>,
+    ) -> Response {
         let (shown, uri) = (content.to_string(), content.uri());
         let asked = Asked {
             path: content,
-            address: decode(path, false).unwrap_or_default(),
-            query: &query,
-            raw_query,
+            address: decode(request.uri().path(), false).unwrap_or_default(),
+            query,
+            raw_query: request.uri().query(),
             headers: request.headers(),
-            head: *method == Method::HEAD,
+            head: request.method() == Method::HEAD,
             origin,
         };
         let answer = self.content(&asked).await;
@@ -248,7 +255,7 @@ impl Gateway {
         if shown.bytes().all(|b| (b' '..=b'~').contains(&b)) {
             response.headers_mut().insert("x-ipfs-path", header(&shown));
         }
-        Ok(response)
+        response
     }
 
     fn refuse(refusal: Refusal) -> Response {

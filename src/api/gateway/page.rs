@@ -34,10 +34,12 @@ pub(super) struct Links {
 /// The beginning, with the way to what the page is about.
 fn index(path: &GatewayPath, links: &Links) -> String {
     let mut page = begin(&path.to_string());
-    page.push_str("<main><h1 class=\"index\">Index of /ipfs/");
-    let root = path.root_text();
-    let mut address = format!("{}/ipfs/{root}", links.front);
-    let _ = write!(page, "<a href=\"{address}\">{root}</a>");
+    let (space, root) = (path.namespace(), path.root_text());
+    let mut address =
+        if path.is_website { links.front.clone() } else { format!("{}/{space}/{root}", links.front) };
+    let slash = if path.is_website { "/" } else { "" };
+    let _ =
+        write!(page, "<main><h1 class=\"index\">Index of /{space}/<a href=\"{address}{slash}\">{root}</a>");
     for name in &path.names {
         let _ = write!(address, "/{}", percent::encode(name));
         let _ = write!(page, "/<a href=\"{address}\">");

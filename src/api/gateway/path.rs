@@ -1,6 +1,7 @@
 //! The content path of a request, and where it leads.
 
 use crate::api::query::decode;
+use crate::cluster::Target;
 use crate::error::{Error, Result};
 use crate::input::content::{self, exact_cid};
 use crate::input::{percent, raw};
@@ -15,6 +16,7 @@ use cid::Cid;
 use parking_lot::Mutex;
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Most names of a path.
 const MAX_NAMES: usize = 256;
@@ -26,6 +28,10 @@ pub(super) struct GatewayPath {
     root_text: String,
     pub(super) names: Vec<BString>,
     pub(super) ends_in_slash: bool,
+    /// What the root stands for, if it is a name.
+    target: Option<Box<Target>>,
+    /// Whether the name is the request's host.
+    pub(super) is_website: bool,
 }
 
 impl GatewayPath {
@@ -43,17 +49,46 @@ impl GatewayPath {
             return Err(bad(&format!("it has more than {MAX_NAMES} components")));
         }
         let ends_in_slash = decoded.ends_with('/');
-        Ok(GatewayPath { root, root_text: root_text.to_owned(), names, ends_in_slash })
+        Ok(GatewayPath {
+            root,
+            root_text: root_text.to_owned(),
+            names,
+            ends_in_slash,
+            target: None,
+            is_website: false,
+        })
+    }
+
+    /// The same below a name.
+    pub(super) fn named(name: &str, target: Target, below: &str, is_website: bool) -> Result<GatewayPath> {
+        let path = GatewayPath::new(&target.root.to_string(), below)?;
+        Ok(GatewayPath { root_text: name.to_owned(), target: Some(Box::new(target)), is_website, ..path })
+    }
+
+    pub(super) fn namespace(&self) -> &'static str {
+        if self.target.is_some() {
+            "ipns"
+        } else {
+            "ipfs"
+        }
+    }
+
+    pub(super) fn ttl(&self) -> Duration {
+        self.target.as_ref().map_or(Duration::MAX, |target| target.ttl)
     }
 
     /// Another file below the same root.
     pub(super) fn sibling(&self, below: &str) -> Result<GatewayPath> {
-        GatewayPath::new(&self.root_text, below)
+        let GatewayPath { names, ends_in_slash, .. } = GatewayPath::new(&self.root.to_string(), below)?;
+        Ok(GatewayPath { names, ends_in_slash, ..self.clone() })
     }
 
     /// `ipfs://…`, the one way to write it.
     pub(super) fn uri(&self) -> String {
-        let mut uri = format!("ipfs://{}", dns_label(&self.root));
+        let mut uri = match self.target {
+            Some(_) => format!("ipns://{}", self.root_text),
+            None => format!("ipfs://{}", dns_label(&self.root)),
+        };
         for name in &self.names {
             uri.push('/');
             uri.push_str(&percent::encode(name));
@@ -86,7 +121,7 @@ impl GatewayPath {
 
 impl fmt::Display for GatewayPath {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "/ipfs/{}", self.root_text)?;
+        write!(f, "/{}/{}", self.namespace(), self.root_text)?;
         for name in &self.names {
             write!(f, "/{}", name.to_str_lossy())?;
         }
@@ -135,10 +170,13 @@ fn no_link(name: &BStr, under: &Cid) -> Error {
 }
 
 pub(super) async fn follow(blocks: Arc<dyn BlockGetter>, path: &GatewayPath) -> Result<Resolved> {
+    // A name may point below a CID.
+    let names: Vec<BString> =
+        path.target.iter().flat_map(|target| &target.path.names).chain(&path.names).cloned().collect();
     let reader = Remembering { blocks, read: Mutex::new(Vec::new()) };
     let (mut cid, mut roots, mut at) = (path.root, vec![path.root], 0);
-    while at < path.names.len() {
-        let (name, block) = (path.names[at].as_ref(), reader.get(&cid).await?);
+    while at < names.len() {
+        let (name, block) = (names[at].as_ref(), reader.get(&cid).await?);
         if [DAG_PB, RAW].contains(&cid.codec()) {
             cid = match Node::read(&cid, block) {
                 Ok(folder @ (Node::Directory(_) | Node::Shard(..))) => {
@@ -149,7 +187,7 @@ pub(super) async fn follow(blocks: Arc<dyn BlockGetter>, path: &GatewayPath) -> 
             at += 1;
         } else {
             let value = ipld::decode(cid.codec(), &block).map_err(|_| no_link(name, &cid))?;
-            match inside(&cid, &value, &path.names[at..])? {
+            match inside(&cid, &value, &names[at..])? {
                 Some((target, steps)) => {
                     cid = target;
                     at += steps;
@@ -159,7 +197,7 @@ pub(super) async fn follow(blocks: Arc<dyn BlockGetter>, path: &GatewayPath) -> 
         }
         roots.push(cid);
     }
-    let rest = path.names[at..].to_vec();
+    let rest = names[at..].to_vec();
     let mut proof = reader.read.into_inner();
     proof.retain(|read| *read != cid);
     Ok(Resolved { cid, roots, proof, rest })

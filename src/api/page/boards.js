@@ -1,7 +1,7 @@
 // The boards, what wants attention, and how boards are emptied and removed.
 
 import { ask, at, bytes, make, moment, reasonOf, renewLines } from "./common.js";
-import { agreed, command, menu, sentence } from "./controls.js";
+import { agreed, choice, command, menu, sentence, showForm } from "./controls.js";
 import { named, plain } from "./names.js";
 
 /** What is done to boards just now, by their peer ids: `{ text, moved, total, failed }`. */
@@ -75,6 +75,9 @@ function row(board) {
     make("span", { className: board.connected ? "quiet" : "state", textContent: [state, ...more, board.version].filter(Boolean).join(", ") }),
     room,
     Object.assign(menu(`What to do with ${plain(label(board))}`, () => choices(board)), { className: "menu changes" }));
+  if (board.public && board.connected) {
+    line.append(make("div", { className: "job" }, sentence(`Public (${board.public.scope} content): ${board.public.reach}.`, "quiet")));
+  }
   if (job) {
     const said = make("div", { className: "job", role: "status" }, sentence(job.text, job.failed ? "state" : "quiet"));
     if (!job.ended) said.append(make("progress", job.total ? { max: job.total, value: job.moved, ariaLabel: "moved" } : { ariaLabel: "under way" }));
@@ -88,6 +91,7 @@ function choices(board) {
   const all = [];
   if (board.role !== "witness") {
     if (!runs) all.push({ text: board.drained ? "Empty it further …" : "Empty it …", run: () => drain(board) });
+    if (board.isOwn) all.push({ text: "Public network …", run: () => chooseScope(board) });
     if (board.drained) all.push({ text: "Let it take files again", run: () => move(board, true) });
   }
   if (!runs) all.push({ text: "Remove it …", run: () => remove(board) });
@@ -99,6 +103,16 @@ function tell(board, job) {
   if (job) jobs.set(board.peer, job); else jobs.delete(board.peer);
   showBoards();
   if (job?.ended && !job.failed) setTimeout(() => { if (jobs.get(board.peer) === job) tell(board, null); }, TOLD);
+}
+
+function chooseScope(board) {
+  const scopes = [["off", "Nothing: stay private"], ["marked", "Only what is marked public"], ["all", "Everything except private folders"]];
+  const words = make("p", { textContent: "On the public IPFS network, anyone can find and fetch what this board shares, and sees your " +
+    "Internet address. What others have fetched cannot be taken back." });
+  showForm([named(label(board)), " on the public network"], "Save", [choice("Share", "scope", scopes, board.public?.scope ?? "off"), words], async ({ scope }) => {
+    await ask("public", "POST", JSON.stringify({ scope }));
+    await showOverview();
+  });
 }
 
 async function drain(board) {

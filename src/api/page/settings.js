@@ -1,4 +1,4 @@
-// A folder's copies, and for a top-level folder its quota and who may use it.
+// A folder's copies and public mark, and for a top-level folder its quota and who may use it.
 
 import { ask, changed, route } from "./common.js";
 import { choice, field, showForm } from "./controls.js";
@@ -27,12 +27,17 @@ export async function showSettings(path) {
     fields.push(...users.map(({ name }, n) => choice(named(name), `user${n}`, [["", "Like everyone else"], ...RIGHTS], own(name))));
     fields.push(choice("Everyone else", "others", RIGHTS, access.others));
   }
+  if (path.length && (folder.public || members.some((board) => board.public?.scope === "marked"))) {
+    fields.push(choice("Public IPFS network", "public", [["", "Not shared"], ["yes", "Anyone can fetch it"]], folder.public ? "yes" : ""));
+  }
   const before = Object.fromEntries(fields.map(({ lastChild }) => [lastChild.name, lastChild.value]));
   showForm(["Settings of ", named(path.at(-1) ?? "Files")], "Save", fields, async (values) => {
     const patch = {};
     for (const key of Object.keys(values).filter((key) => values[key] !== before[key])) {
       if (key === "copies" || key === "quota") {
         patch[key] = values[key] === "" ? null : Math.round(values[key] * (key === "quota" ? GB : 1));
+      } else if (key === "public") {
+        patch.public = values.public === "yes";
       } else {
         patch.access = { others: values.others, users: Object.fromEntries(users.map(({ name }, n) => [name, values[`user${n}`]]).filter(([, right]) => right)) };
       }

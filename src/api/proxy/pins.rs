@@ -51,16 +51,19 @@ impl Proxy {
             ..PinOptions::default()
         };
         let progress = call.query.flag("progress", false)?;
-        let cids = self.resolved(&paths).await?;
+        let (mut cids, mut options) = (Vec::new(), vec![wanted; paths.len()]);
+        for (path, options) in paths.into_iter().zip(&mut options) {
+            cids.push(Box::pin(self.cluster.resolve_for_pin(path, options)).await?);
+        }
         if direct {
             self.none_recursive(&cids).await?;
         }
         if !progress {
-            let pin = |cid: &Cid| {
-                let (cid, options) = (*cid, self.cluster.options_of(cid, wanted.clone()));
+            let pin = |(cid, wanted): (&Cid, PinOptions)| {
+                let (cid, options) = (*cid, self.cluster.options_of(cid, wanted));
                 async move { self.cluster.pin(cid, options?).await }
             };
-            together(cids.iter().map(pin).collect()).await?;
+            together(cids.iter().zip(options).map(pin).collect()).await?;
             return words::answer(&pins(&cids));
         }
         if cids.len() > MAX_FOLLOWED {
@@ -70,8 +73,8 @@ impl Proxy {
             )));
         }
         let mut followed = Vec::new();
-        for cid in &cids {
-            followed.push(self.cluster.pin_and_follow(*cid, wanted.clone()).await?);
+        for (cid, wanted) in cids.iter().zip(options) {
+            followed.push(self.cluster.pin_and_follow(*cid, wanted).await?);
         }
         Ok(words::streamed(ndjson(progress_lines(followed, cids), OnSuccess::NoTrailer).await?))
     }

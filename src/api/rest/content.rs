@@ -23,7 +23,7 @@ use crate::api::serving::{car, media, together};
 use crate::error::{Error, Kind, Result};
 use crate::http::front::Routed as _;
 use crate::http::{full, streamed, Response};
-use crate::input::content::ContentPath;
+use crate::input::content::{ContentPath, Root};
 use crate::input::raw;
 use crate::ipfs::{unixfs, DirEntry, NodeKind};
 use crate::types::json;
@@ -79,7 +79,9 @@ pub(super) fn kind_name(kind: NodeKind) -> &'static str {
 
 impl Rest {
     pub(super) async fn content(&self, call: &RestCall) -> Result<Response> {
-        match self.content_at(call, &content_path(&call.path)?).await {
+        let target = self.cluster.target(content_path(&call.path)?, false).await?;
+        self.files(call).check_named(&target.root.to_string())?;
+        match self.content_at(call, &target.path).await {
             Err(error) => self.unread(error),
             found => found,
         }
@@ -219,7 +221,8 @@ fn content_path(path: &[String]) -> Result<ContentPath> {
     let components = path.get(1..).unwrap_or_default();
     let (root, names) =
         components.split_first().ok_or_else(|| Error::invalid("error parsing path: no CID"))?;
-    let mut all = ContentPath::from(decode_cid(root)?);
+    let root = if path[0] == "ipns" { Root::Ipns(root.clone()) } else { Root::Ipfs(decode_cid(root)?) };
+    let mut all = ContentPath { root, names: Vec::new() };
     for name in names {
         if ["", ".", ".."].contains(&name.as_str()) || name.contains(['/', '\0']) {
             return Err(Error::invalid(format!("error parsing path: \"{name}\" is not a name in a folder")));

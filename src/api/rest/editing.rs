@@ -25,6 +25,7 @@ enum Source {
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct Patch {
+    public: Option<bool>,
     #[serde(deserialize_with = "given")]
     copies: Option<Option<i32>>,
     #[serde(deserialize_with = "given")]
@@ -75,7 +76,7 @@ impl Rest {
     }
 
     pub(super) async fn change_file(&self, mut call: RestCall) -> Result<Response> {
-        let Patch { copies, quota, access } =
+        let Patch { public, copies, quota, access } =
             form(&mut call, r#"{"copies":2,"quota":1000000,"access":{"users":{"ann":"read"}}}"#).await?;
         if quota.is_some() || access.is_some() {
             let allowed = self
@@ -92,6 +93,9 @@ impl Rest {
         let copies = copies.map(|count| Setting::Copies(count.map(|count| Factors(count, count))));
         let settings = [copies, quota.map(Setting::Quota), access.map(Setting::Access)];
         let (files, path) = (self.editing(&call).await?, call.tree_path()?);
+        if let Some(public) = public {
+            files.mark(&files.get(&path)?, public).await?;
+        }
         files.set(&files.get(&path)?, settings.into_iter().flatten().collect()).await?;
         // Its owner may have given it away.
         files.find(&path)?.map_or_else(|| Ok(no_content()), |trail| answer(&stat(&files, &trail)?))

@@ -54,6 +54,7 @@ pub(super) fn stat(files: &Files, trail: &Trail) -> Result<FileStat> {
         info,
         path: trail.path(),
         copies: files.copies(trail).0,
+        public: files.is_marked(trail)?,
         writable: files.may_write(trail)?,
     })
 }

@@ -16,6 +16,7 @@ mod moves;
 mod names;
 mod peers;
 mod pins;
+mod public;
 mod reach;
 mod removed;
 mod routes;

@@ -12,7 +12,7 @@ use crate::input::raw;
 use crate::runtime;
 use crate::state::{Pin, PinType};
 use crate::tracker::StatusFilter;
-use crate::types::{GlobalPinInfo, PinJson, PIN_TYPES};
+use crate::types::{GlobalPinInfo, PinJson, Status, PIN_TYPES};
 use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
@@ -74,7 +74,21 @@ impl Rest {
     }
 
     pub(super) async fn status(&self, cid: &str, call: &RestCall) -> Result<Response> {
-        answer(&self.cluster.status(&decode_cid(cid)?, call.query.local()).await?)
+        #[derive(serde::Serialize)]
+        struct Searched {
+            #[serde(flatten)]
+            info: GlobalPinInfo,
+            progress: String,
+        }
+        let cid = decode_cid(cid)?;
+        let info = self.cluster.status(&cid, call.query.local()).await?;
+        let is = |status| info.peer_map.values().any(|on| on.status == status);
+        if is(Status::Pinning) && !is(Status::Pinned) {
+            if let Some(progress) = self.cluster.search_progress(&cid).await {
+                return answer(&Searched { info, progress });
+            }
+        }
+        answer(&info)
     }
 
     pub(super) async fn status_all(&self, call: &RestCall) -> Result<Response> {

@@ -103,7 +103,7 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.read_file(&call).await;
         POST "/files/PATH/.." Owner Pinfold Holders "Creates a folder (`parents`), or with JSON `move` or `copy` puts that path here; `taken` is `refuse`, `keep` or `replace`.",
             |api, call| api.create_file(call).await;
-        PATCH "/files/../" Owner Pinfold Holders "Sets `copies`, `quota` or `access`; JSON. The last two are only for admins.",
+        PATCH "/files/../" Owner Pinfold Holders "Sets `copies`, `public`, `quota` or `access`; JSON. The last two are only for admins.",
             |api, call| api.change_file(call).await;
         DELETE "/files/PATH/.." Owner Pinfold Holders "Moves a file or folder to Removed.",
             |api, call| api.remove_file(&call).await;
@@ -149,8 +149,19 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |_, call| Ok(dav::of_server(call.header("depth") != Some("0")));
         GET "/ipfs/CID/.." Reader Pinfold Holders "Content: a file, a folder listing, or an archive.",
             |api, call| api.content(&call).await;
+        GET "/ipns/NAME/.." Reader Pinfold Holders "The same for an IPNS or DNSLink name.",
+            |api, call| api.content(&call).await;
         POST "/ipfs/gc" Owner IpfsCluster Holders "Runs garbage collection on the IPFS nodes.",
             |api, call| answer(&api.cluster.gc(call.query.local()).await);
+
+        GET "/public" Reader Pinfold AllPeers "What this board shares on the public network, and whether it is reachable.",
+            |api, _| answer(&api.cluster.public_status());
+        POST "/public" Admin Pinfold Holders "Makes this board public or private; JSON with `scope`: `all`, `marked` or `off`.",
+            |api, call| api.switch_public(call).await;
+        POST "/public/CID" Owner Pinfold Holders "Marks a pin as public.",
+            |api, call| api.mark_pin(&call, true).await;
+        DELETE "/public/CID" Owner Pinfold Holders "Marks it as private.",
+            |api, call| api.mark_pin(&call, false).await;
 
         GET "/links" Owner Pinfold Holders "The share links.",
             |api, call| answer(&api.with_urls(api.files(&call).links().await?)?);

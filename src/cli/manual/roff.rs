@@ -157,7 +157,8 @@ pub(super) fn code(text: &str) -> String {
             c => push(&mut out, c),
         }
     }
-    out
+    // An address with a peer id is longer than a line.
+    out.replace("/p2p/", "/p2p/\\:")
 }
 
 /// Code that is to be typed as it is.

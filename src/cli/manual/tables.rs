@@ -17,7 +17,7 @@ pub(super) const FILES: &[(&str, &str)] = &[
     ),
     (
         "vault.json",
-        "Hashes of passwords and tokens, and the key of the certificate authority; a witness has none.",
+        "Hashes of passwords and tokens, IPNS keys, and the key of the certificate authority; a witness has none.",
     ),
     ("certificate.json", "The certificate that the cluster has issued to this board, and its key."),
     ("api.sock", "Lets commands run by the folder's owner reach the running peer without a password."),
@@ -27,6 +27,7 @@ pub(super) const FILES: &[(&str, &str)] = &[
         "The log and the state: the replicated pin list. `raft.old.N` and similar folders are earlier data.",
     ),
     ("ipfs/", "Blocks, index and pins of the embedded IPFS node."),
+    ("public/", "The board's identity on the public network, and what it has announced there."),
     (
         "backups/",
         "Exports of the pin list, written at each clean stop; `backups/daily` holds those of `pinfold \
@@ -56,6 +57,7 @@ pub(super) const VARIABLES: &[(&str, &str)] = &[
     ),
     ("HOME", "The folder to use if none is given."),
     ("IPFS_PATH", "Where `pinfold doctor` looks for Kubo's folder."),
+    ("IPFS_NS_MAP", "DNSLink names that are resolved without DNS, as with Kubo: `NAME:/ipfs/CID,…`."),
     ("NO_COLOR", "If not empty, log output on a terminal has no colours."),
     ("IPFS_LOGGING_FMT", "The same if it is `nocolor`."),
     ("TERM", "The same if it is `dumb`."),

@@ -6,6 +6,7 @@ use crate::cluster::{Cluster, PinOptions};
 use crate::error::Result;
 use crate::input::raw;
 use crate::ipfs::unixfs::{Attributes, Imported};
+use crate::state::public::PublicChange;
 use crate::state::tree::{Body, Id, Lookup as _, Op, StoredCid};
 use crate::state::Pin;
 use bstr::{BStr, BString, ByteSlice as _};
@@ -114,6 +115,12 @@ impl Filing {
             }
         }
         ops.extend(self.files.keeping(&pin)?);
-        Ok(Box::pin(self.files.graft(ops, outline, &self.target, true)).await?.path)
+        // The pin's mark covers only this version of a folder.
+        let folder = Some(outline.top.id).filter(|_| outline.top.is_folder() && options.is_public());
+        let placed = Box::pin(self.files.graft(ops, outline, &self.target, true)).await?;
+        if let Some(folder) = folder {
+            cluster.change_publicity(PublicChange::MarkEntry(folder, true)).await?;
+        }
+        Ok(placed.path)
     }
 }

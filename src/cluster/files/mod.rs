@@ -10,6 +10,7 @@
 //! | `removed` | restoring, versions, rewinding |
 //! | `links`, `locks` | share links; WebDAV locks |
 //! | `access` | private folders, and what their permissions mean for pins |
+//! | `public` | marks for the public network |
 //! | `copies` | how many copies files have, and should have |
 //! | `upkeep`, `upgrade` | the leader's tasks |
 //!
@@ -24,6 +25,7 @@ mod links;
 mod locks;
 mod outline;
 mod place;
+mod public;
 mod removed;
 mod upgrade;
 mod upkeep;

@@ -181,6 +181,12 @@ fn sample(key: &Key) -> (String, Value) {
         "allocator.balanced.allocate_by" => list(&["freespace", "pinqueue"]),
         "consensus.raft.trailing_logs" => ("7".into(), json!(7)),
         "notifications.webhook" => text("https://example.org/told"),
+        "ipfs_connector.embedded.import_profile" => text("unixfs-v1-2025"),
+        "ipfs_connector.embedded.public" | "ipfs_connector.embedded.provide" => text("all"),
+        "ipfs_connector.embedded.routers" | "ipfs_connector.embedded.gateways" => {
+            list(&["https://example.org"])
+        }
+        "ipfs_connector.embedded.dns_servers" => list(&["127.0.0.1:5353"]),
         "notifications.command" => text("/usr/bin/true"),
         "notifications.mail_to" => text("ann@example.org"),
         _ => match key.kind {

@@ -19,6 +19,7 @@ pub mod blocks;
 mod gc;
 pub mod local;
 mod node;
+mod outside;
 mod pins;
 #[cfg(test)]
 mod tests;
@@ -27,7 +28,7 @@ mod walk;
 use super::unixfs::{self, BlockGetter};
 use super::{Block, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoStat, Wanted};
 use crate::config::EmbeddedSection;
-use crate::error::{Error, Result};
+use crate::error::Result;
 use crate::input::content::ContentPath;
 use crate::net::{Host, HostConfig, Keys};
 use crate::runtime;
@@ -35,6 +36,8 @@ use crate::types::PinMode;
 use async_trait::async_trait;
 use bitswap::Bitswap;
 pub use blocks::{survey, Lease};
+pub use node::Fetch;
+pub use outside::{Outside, Purpose};
 
 use blocks::{BlockStore, StoreConfig};
 use bytes::Bytes;
@@ -51,7 +54,7 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Addresses of likely holders that one pin dials.
 const MAX_PROVIDERS: usize = 10;
 /// What identify calls IPFS nodes; Kubo says the same.
-const PROTOCOL_VERSION: &str = "ipfs/0.1.0";
+pub const PROTOCOL_VERSION: &str = "ipfs/0.1.0";
 
 #[derive(Clone)]
 pub struct EmbeddedConfig {
@@ -76,6 +79,7 @@ pub struct EmbeddedConfig {
     /// Service name and interval of multicast discovery; `None` is off.
     pub mdns: Option<(String, Duration)>,
     pub max_connections: usize,
+    pub import: unixfs::ImportWish,
 }
 
 impl EmbeddedConfig {
@@ -97,6 +101,7 @@ impl EmbeddedConfig {
             keys: Keys::default(),
             mdns: None,
             max_connections: Self::MAX_CONNECTIONS,
+            import: unixfs::ImportWish::default(),
         }
     }
 }
@@ -112,6 +117,7 @@ pub struct Embedded {
     _collecting: Option<Arc<smol::Task<()>>>,
     public_key: libp2p::identity::PublicKey,
     meter: Arc<local::Meter>,
+    import: Arc<unixfs::ImportWish>,
 }
 
 impl Embedded {
@@ -170,6 +176,7 @@ impl Embedded {
             _collecting: collecting,
             public_key,
             meter: Arc::default(),
+            import: Arc::new(config.import),
         })
     }
 
@@ -185,18 +192,27 @@ impl Embedded {
         &self.node.store
     }
 
-    fn getter(&self) -> Arc<Getter> {
-        Arc::new(Getter::new(&self.node))
+    /// Whether the two are clones.
+    pub fn is(&self, other: &Embedded) -> bool {
+        Arc::ptr_eq(&self.node.outside, &other.node.outside)
     }
 
-    async fn resolve_here(&self, getter: &Getter, path: &ContentPath) -> Result<Cid> {
-        if path.root_cid().is_none() {
-            return Err(Error::invalid(format!(
-                "{path}: the embedded IPFS node cannot resolve /ipns names; use the /ipfs path, or a Kubo daemon \
-                 (ipfs_connector.ipfshttp)"
-            )));
-        }
-        unixfs::resolve(getter, path).await
+    /// Attaches the public network, or with `None` detaches it.
+    pub fn attach(&self, outside: Option<Arc<dyn Outside>>) {
+        *self.node.outside.write() = outside;
+    }
+
+    /// Fetches content without pinning it. Only [`Wanted`] keeps it from being collected.
+    pub async fn copy(&self, task: PinTask) -> Result<()> {
+        self.node.bring(task, Arc::new(|_| ())).await.map(drop)
+    }
+
+    /// Whether a pin of the node covers this one. Blocks.
+    pub fn holds(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
+        Ok(matches!(
+            (self.node.pins.get(cid)?, mode),
+            (IpfsPin::Recursive, _) | (IpfsPin::Direct, PinMode::Direct)
+        ))
     }
 }
 
@@ -226,7 +242,7 @@ impl Ipfs for Embedded {
                 })
             })
             .collect();
-        self.node.pin(request.cid, request.mode, progress).await
+        self.node.pin(request, progress).await
     }
 
     async fn unpin(&self, cid: &Cid) -> Result<()> {
@@ -280,11 +296,15 @@ impl Ipfs for Embedded {
     }
 
     async fn resolve(&self, path: &ContentPath) -> Result<Cid> {
-        self.resolve_here(&self.getter(), path).await
+        unixfs::resolve(&Getter::new(&self.node), path).await
     }
 
     fn block_reader(&self, fetch: bool) -> Result<Arc<dyn BlockGetter>> {
         Ok(self.reader(!fetch))
+    }
+
+    async fn import_settings(&self) -> Result<unixfs::ImportWish> {
+        Ok((*self.import).clone())
     }
 
     async fn close(&self) {

@@ -3,12 +3,14 @@
 //! The tests drive this very code with an exchange in memory; [`super::Embedded`] gives it Bitswap.
 
 use super::blocks::{BlockStore, Durability, Lease, LeaseId};
+use super::outside::{Purpose, Session, Slot};
 use super::pins::Pins;
 use super::walk::Walk;
 use super::{bitswap, gc};
 use crate::clock::format_duration;
 use crate::error::{Error, Kind, Result};
 use crate::ipfs::unixfs::BlockGetter;
+use crate::ipfs::PinTask;
 use crate::ipfs::{Block, IpfsPin, Progress, Wanted};
 use crate::runtime;
 use crate::types::PinMode;
@@ -54,7 +56,7 @@ pub(super) trait Exchange: Send + Sync + 'static {
 
 /// A group of fetches. Waits until the block comes; the caller sets the limit; dropping a fetch cancels it.
 #[async_trait]
-pub(super) trait Fetch: Send + Sync {
+pub trait Fetch: Send + Sync {
     /// One block, its hash checked.
     async fn fetch(&self, cid: Cid) -> Result<Bytes>;
 }
@@ -82,6 +84,7 @@ pub(super) struct Node {
     pub(super) store: BlockStore,
     pub(super) pins: Pins,
     exchange: Arc<dyn Exchange>,
+    pub(super) outside: Slot,
     /// No progress for this long is the end of a pin or a read.
     timeout: Duration,
     /// What the peer is to hold, once it can tell.
@@ -100,6 +103,7 @@ impl Node {
             pins,
             exchange,
             timeout,
+            outside: Slot::default(),
             wanted: Arc::default(),
             collecting: Arc::default(),
             tidied: Arc::default(),
@@ -131,7 +135,8 @@ impl Node {
     }
 
     /// Pins; see [`crate::ipfs::Ipfs::pin`].
-    pub(super) async fn pin(&self, cid: Cid, mode: PinMode, progress: Progress) -> Result<()> {
+    pub(super) async fn pin(&self, task: PinTask, progress: Progress) -> Result<()> {
+        let (cid, mode) = (task.cid, task.mode);
         let wanted = match mode {
             PinMode::Recursive => IpfsPin::Recursive,
             PinMode::Direct => IpfsPin::Direct,
@@ -140,13 +145,27 @@ impl Node {
             return Ok(());
         }
         // Until the pin is durable, or given up.
-        let lease = self.lease().await;
-        match mode {
-            PinMode::Recursive => self.fetch_all(cid, lease.id(), &progress).await?,
-            PinMode::Direct => self.fetch_one(cid, lease.id(), &progress).await?,
+        let _lease = self.bring(task, progress).await?;
+        self.blocking(move |node| node.pins.set(&cid, mode)).await?;
+        if let Some(outside) = &*self.outside.read() {
+            outside.was_pinned();
         }
-        self.store.sync().await?;
-        self.blocking(move |node| node.pins.set(&cid, mode)).await
+        Ok(())
+    }
+
+    /// Stores all blocks of a pin durably; they stay at least as long as the lease.
+    pub(super) async fn bring(&self, task: PinTask, progress: Progress) -> Result<Lease> {
+        let (cid, mode, lease) = (task.cid, task.mode, self.lease().await);
+        let session = self.session(Purpose::Pin(Arc::new(task)));
+        match mode {
+            PinMode::Recursive => self.fetch_all(&session, cid, lease.id(), &progress).await?,
+            PinMode::Direct => self.fetch_one(&session, cid, lease.id(), &progress).await?,
+        }
+        self.store.sync().await.map(|()| lease)
+    }
+
+    fn session(&self, purpose: Purpose) -> Session {
+        Session::new(self.exchange.session(), self.outside.clone(), purpose)
     }
 
     /// Somebody begins to work on blocks that belong together.
@@ -154,13 +173,19 @@ impl Node {
         self.blocking(|node| node.store.lease()).await
     }
 
-    async fn fetch_one(&self, cid: Cid, lease: LeaseId, progress: &Progress) -> Result<()> {
+    async fn fetch_one(
+        &self,
+        session: &Session,
+        cid: Cid,
+        lease: LeaseId,
+        progress: &Progress,
+    ) -> Result<()> {
         let here = self.blocking(move |node| {
             node.store.touch(lease, cid.hash());
             node.store.size(&cid)
         });
         if here.await?.is_none() {
-            let block = self.fetch(&*self.exchange.session(), cid).await?;
+            let block = self.fetch(session, cid).await?;
             self.store(lease, vec![(cid, block)], Durability::Written).await?;
             self.exchange.notify(&[cid]);
         }
@@ -170,8 +195,13 @@ impl Node {
 
     /// Brings the whole DAG here: what is stored is walked on a blocking thread, what is missing is asked for, at most
     /// [`WINDOW`] blocks at once, and walked on when it comes. More are asked for while those that came are written.
-    async fn fetch_all(&self, root: Cid, lease: LeaseId, progress: &Progress) -> Result<()> {
-        let session = self.exchange.session();
+    async fn fetch_all(
+        &self,
+        session: &Session,
+        root: Cid,
+        lease: LeaseId,
+        progress: &Progress,
+    ) -> Result<()> {
         let mut walk = Walk::new();
         walk.begin(root);
         let mut fetching = FuturesUnordered::new();
@@ -244,7 +274,8 @@ impl Node {
     fn nobody_has(&self, root: &Cid, missing: &Cid) -> Error {
         Error::timeout(format!(
             "no provider found for {missing}: no block of {root} arrived for {} (pin_timeout), and no connected node \
-             has it; start or connect one that does",
+             has it; start or connect one that does. Content on the public network needs `pinfold public` and \
+             `pin add --public`",
             format_duration(self.timeout)
         ))
     }
@@ -336,7 +367,7 @@ impl Node {
             Ok(Some(block)) => Ok(block),
             Ok(None) if !fetch => Err(Error::not_found(format!("block {cid} is not stored here"))),
             Err(error) if !fetch || error.kind() != Kind::Corrupt => Err(error),
-            Ok(None) | Err(_) => self.fetch(&*self.exchange.session(), cid).await,
+            Ok(None) | Err(_) => self.fetch(&self.session(Purpose::Read), cid).await,
         }
     }
 
@@ -415,12 +446,12 @@ where
 /// Blocks for the UnixFS reader: from here or from the exchange.
 pub(super) struct Getter {
     node: Node,
-    session: Box<dyn Fetch>,
+    session: Session,
 }
 
 impl Getter {
     pub(super) fn new(node: &Node) -> Self {
-        Getter { node: node.clone(), session: node.exchange.session() }
+        Getter { node: node.clone(), session: node.session(Purpose::Read) }
     }
 }
 
@@ -428,11 +459,15 @@ impl Getter {
 impl BlockGetter for Getter {
     async fn get(&self, cid: &Cid) -> Result<Bytes> {
         let wanted = *cid;
-        match self.node.blocking(move |node| node.store.get(&wanted)).await {
+        let block = match self.node.blocking(move |node| node.store.get(&wanted)).await {
             Ok(Some(block)) => Ok(block),
             Err(error) if error.kind() != Kind::Corrupt => Err(error),
-            Ok(None) | Err(_) => self.node.fetch(&*self.session, wanted).await,
+            Ok(None) | Err(_) => self.node.fetch(&self.session, wanted).await,
+        }?;
+        if let Some(outside) = &*self.node.outside.read() {
+            outside.was_read(cid, &block);
         }
+        Ok(block)
     }
 
     async fn size(&self, cid: &Cid) -> Result<Option<u64>> {

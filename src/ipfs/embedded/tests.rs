@@ -99,7 +99,7 @@ impl Bench {
     }
 
     fn pin(&self, cid: Cid) -> Result<()> {
-        block_on(self.node.pin(cid, PinMode::Recursive, quiet()))
+        block_on(self.node.pin(PinTask::new(cid, PinMode::Recursive), quiet()))
     }
 
     fn gc(&self) -> Result<HashSet<Cid>> {
@@ -149,7 +149,7 @@ fn a_recursive_pin_brings_every_block_and_survives_a_restart() {
     let progress: Progress = Arc::new(move |n| {
         assert!(n >= seen.swap(n, Ordering::SeqCst), "progress goes back");
     });
-    block_on(bench.node.pin(root, PinMode::Recursive, progress)).unwrap();
+    block_on(bench.node.pin(PinTask::new(root, PinMode::Recursive), progress)).unwrap();
     assert_eq!(reached.load(Ordering::SeqCst), blocks.len() as u64);
     assert!(bench.neighbour.0.peak.load(Ordering::SeqCst) > 4, "blocks are asked for together");
     let bench = bench.restart();
@@ -170,7 +170,7 @@ fn single_blocks_are_removed_unless_a_pin_holds_them() {
     let put = [(direct, Bytes::from_static(b"direct")), (free, Bytes::from_static(b"free"))];
     block_on(bench.node.store.put(put.to_vec(), Durability::Flushed)).unwrap();
     bench.pin(root).unwrap();
-    block_on(bench.node.pin(direct, PinMode::Direct, quiet())).unwrap();
+    block_on(bench.node.pin(PinTask::new(direct, PinMode::Direct), quiet())).unwrap();
     let below = blocks.iter().map(|(cid, _)| *cid).find(|cid| *cid != root).unwrap();
     // By another version of its CID it is the same block.
     let other = Cid::new_v1(RAW, *below.hash());
@@ -243,11 +243,11 @@ fn progress_prolongs_a_pin_beyond_its_timeout() {
         block_on(bench.node.store.put(vec![(cid, data)], Durability::Flushed)).unwrap();
         let reached = Arc::new(AtomicU64::new(0));
         let seen = reached.clone();
-        let result = block_on(bench.node.pin(
-            root,
-            PinMode::Recursive,
-            Arc::new(move |n| seen.store(n, Ordering::SeqCst)),
-        ));
+        let result =
+            block_on(bench.node.pin(
+                PinTask::new(root, PinMode::Recursive),
+                Arc::new(move |n| seen.store(n, Ordering::SeqCst)),
+            ));
         let now = reached.load(Ordering::SeqCst);
         assert!(now >= last);
         last = now;
@@ -263,7 +263,7 @@ fn dropping_a_pin_cancels_it() {
     let bench = Bench::new();
     let cid = cid_of(1, RAW, b"nobody has it");
     let node = bench.node.clone();
-    let task = runtime::spawn(async move { node.pin(cid, PinMode::Recursive, quiet()).await });
+    let task = runtime::spawn(async move { node.pin(PinTask::new(cid, PinMode::Recursive), quiet()).await });
     let running = || bench.neighbour.0.running.load(Ordering::SeqCst);
     let deadline = std::time::Instant::now() + Duration::from_secs(5);
     while running() == 0 && std::time::Instant::now() < deadline {
@@ -278,7 +278,7 @@ fn dropping_a_pin_cancels_it() {
 fn a_direct_pin_holds_its_one_block() {
     let bench = Bench::new();
     let (root, blocks) = bench.tree(1, 5);
-    block_on(bench.node.pin(root, PinMode::Direct, quiet())).unwrap();
+    block_on(bench.node.pin(PinTask::new(root, PinMode::Direct), quiet())).unwrap();
     assert_eq!(block_on(bench.node.pin_state(root)).unwrap(), IpfsPin::Direct);
     assert_eq!(bench.gc().unwrap(), HashSet::new());
     assert_eq!(blocks.iter().filter(|(cid, _)| bench.has(cid)).count(), 1);
@@ -441,9 +441,9 @@ fn a_dag_cbor_pin_follows_its_links() {
     bench.pin(root).unwrap();
     assert!(bench.has(&leaf_cid));
     assert_eq!(bench.gc().unwrap(), HashSet::new());
-    let unknown = cid_of(1, 0x78, b"git");
-    bench.neighbour.0.blocks.lock().insert(unknown, Bytes::from_static(b"git"));
-    assert!(bench.pin(unknown).unwrap_err().message().contains("0x78"));
+    let unknown = cid_of(1, 0x90, b"eth");
+    bench.neighbour.0.blocks.lock().insert(unknown, Bytes::from_static(b"eth"));
+    assert!(bench.pin(unknown).unwrap_err().message().contains("0x90"));
 }
 
 #[test]
@@ -554,7 +554,7 @@ fn two_nodes_exchange_a_folder_over_their_own_swarm() {
         let parts = unixfs::cat(reader, third, Some(10..20)).await.unwrap();
         assert_eq!(parts.map(|p| p.unwrap().len()).fold(0, |a, n| async move { a + n }).await, 10);
         let error = b.resolve(&path("/ipns/example.org")).await.unwrap_err();
-        assert!(error.message().contains("embedded"), "{error}");
+        assert!(error.message().contains("cannot be resolved here"), "{error}");
         let stat = b.repo_stat().await.unwrap();
         assert!(stat.repo_size > 0 && stat.objects == Some(blocks.len() as u64));
         // What a has is no pin there: it goes.

@@ -6,8 +6,8 @@
 
 use super::blocks::{BlockStore, Hash, LeaseId};
 use crate::error::{Error, Kind, Result};
-use crate::ipfs::unixfs::hash::{inline_content, DAG_CBOR, DAG_JSON, DAG_PB};
-use crate::ipfs::unixfs::{links_of, may_link};
+use crate::ipfs::unixfs::hash::inline_content;
+use crate::ipfs::unixfs::{links_of, may_link, LINKING};
 use bytes::Bytes;
 use cid::Cid;
 use std::collections::HashSet;
@@ -86,8 +86,9 @@ impl Walk {
 
     /// Whether a block was visited, under whatever codec.
     pub(super) fn has_visited(&self, hash: &Hash) -> bool {
-        [None, Some(DAG_PB), Some(DAG_CBOR), Some(DAG_JSON)]
+        [None]
             .into_iter()
+            .chain(LINKING.map(Some))
             .any(|codec| self.visited.contains(&self.fingerprint(hash, codec)))
     }
 

@@ -487,6 +487,10 @@ impl Ipfs for Removable {
         self.node()?.block_reader(fetch)
     }
 
+    async fn import_settings(&self) -> Result<super::unixfs::ImportWish> {
+        self.node()?.import_settings().await
+    }
+
     async fn close(&self) {
         // First the watch: it must not open what is being closed.
         let watch = self.0.watch.lock().take();

@@ -18,6 +18,8 @@ pub const RAW: u64 = 0x55;
 pub const DAG_PB: u64 = 0x70;
 pub const DAG_CBOR: u64 = 0x71;
 pub const DAG_JSON: u64 = 0x0129;
+pub const DAG_JOSE: u64 = 0x85;
+pub const GIT_RAW: u64 = 0x78;
 /// Multicodecs of plain JSON and CBOR, which know no links.
 pub const JSON: u64 = 0x0200;
 pub const CBOR: u64 = 0x51;

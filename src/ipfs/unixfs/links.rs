@@ -4,13 +4,17 @@
 //! CBOR without building anything (dag-json, which is rare, is read as a value). Depth, lengths and the number of links are bounded by the block itself.
 
 use super::hash::{CBOR, DAG_CBOR, DAG_JSON, DAG_PB, JSON, RAW};
+use super::hash::{DAG_JOSE, GIT_RAW};
 use super::node::{PbNode, MAX_BLOCK, MAX_LINKS};
 use crate::error::{Error, Result};
+use crate::ipfs::ipld::{self, Value};
 use bytes::Bytes;
 use cid::Cid;
 
 /// Deepest nesting of a dag-cbor block; recursion stays far from the stack's end.
 const MAX_CBOR_DEPTH: usize = 128;
+/// Multicodecs whose links are followed.
+pub const LINKING: [u64; 5] = [DAG_PB, DAG_CBOR, DAG_JSON, DAG_JOSE, GIT_RAW];
 /// Multicodecs whose blocks cannot hold links that IPFS follows: json, cbor and the libp2p key.
 const LINKLESS: [u64; 3] = [JSON, CBOR, 0x72];
 
@@ -23,10 +27,13 @@ pub fn links_of(cid: &Cid, block: &Bytes) -> Result<Vec<Cid>> {
         RAW => Ok(Vec::new()),
         DAG_PB => PbNode::decode(block).map(|node| node.links.into_iter().map(|l| l.cid).collect()),
         DAG_CBOR => scan_cbor(block),
-        DAG_JSON => crate::ipfs::ipld::decode(DAG_JSON, block).map(|value| value.links()),
+        DAG_JSON => ipld::decode(DAG_JSON, block).map(|value| value.links()),
+        DAG_JOSE => jose(block),
+        GIT_RAW => super::git::links(block),
         codec if LINKLESS.contains(&codec) => Ok(Vec::new()),
         codec => Err(Error::invalid(format!(
-            "blocks of codec 0x{codec:x} cannot be followed: only raw, dag-pb, dag-cbor and dag-json can be pinned recursively"
+            "blocks of codec 0x{codec:x} cannot be followed: only raw, dag-pb, dag-cbor, dag-json, dag-jose and git-raw \
+             can be pinned recursively"
         ))),
     };
     links.map_err(|e| e.context(format!("block {cid}")))
@@ -35,6 +42,16 @@ pub fn links_of(cid: &Cid, block: &Bytes) -> Result<Vec<Cid>> {
 /// Whether a block of this CID can have links at all: those without need not be read to be pinned.
 pub fn may_link(cid: &Cid) -> bool {
     cid.codec() != RAW && !LINKLESS.contains(&cid.codec())
+}
+
+/// A signature links to what it signs: its payload is a CID.
+fn jose(block: &Bytes) -> Result<Vec<Cid>> {
+    let value = ipld::decode(DAG_CBOR, block)?;
+    let mut links = value.links();
+    if let Ok(Value::Bytes(payload)) = value.lookup("payload") {
+        links.extend(Cid::try_from(&payload[..]));
+    }
+    Ok(links)
 }
 
 fn bad(what: &str) -> Error {
@@ -67,7 +84,7 @@ impl<'a> Scanner<'a> {
     }
 
     /// Major type and argument of the next item; no argument for what goes on until a break. That is not canonical, but
-    /// Kubo takes it, and [`ipld`](crate::ipfs::ipld) too: what can be read must be possible to follow.
+    /// Kubo takes it, and [`ipld`] too: what can be read must be possible to follow.
     fn head(&mut self) -> Result<(u8, Option<u64>)> {
         let first = self.take(1)?[0];
         let major = first >> 5;
@@ -134,7 +151,8 @@ impl<'a> Scanner<'a> {
             4 => self.elements(argument, 1, depth)?,
             5 => self.elements(argument, 2, depth)?,
             _ if argument == Some(42) => self.link()?,
-            _ => return Err(bad("a tag that is not 42")),
+            // Kubo ignores other tags.
+            _ => self.value(depth + 1)?,
         }
         Ok(())
     }
@@ -208,8 +226,8 @@ mod tests {
 
     #[test]
     fn an_unknown_codec_is_named() {
-        let cid = cid_of(1, 0x78, b"git");
-        assert!(links_of(&cid, &Bytes::from_static(b"git")).unwrap_err().message().contains("0x78"));
+        let cid = cid_of(1, 0x90, b"eth");
+        assert!(links_of(&cid, &Bytes::from_static(b"eth")).unwrap_err().message().contains("0x90"));
         assert!(links_of(&cid_of(1, RAW, b"r"), &Bytes::from_static(b"r")).unwrap().is_empty());
     }
 }

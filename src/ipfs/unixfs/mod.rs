@@ -14,7 +14,7 @@
 //! | `entries`, `directory`, `hamt` | what lies in a folder; entries to a folder; big folders to shards |
 //! | `cat`, `read` | a tree to bytes in order; paths, listings |
 //! | `stamp` | another mode or time for an existing file |
-//! | `links` | what a block of any known codec links to: what a pin must hold |
+//! | `links`, `git` | what a block of any known codec links to: what a pin must hold |
 //!
 //! The room must never: trust a size, a depth or a name that comes from a block; hold more than a bounded window of
 //! blocks; panic on any bytes whatever.
@@ -23,6 +23,7 @@ mod cat;
 mod chunk;
 mod directory;
 mod entries;
+mod git;
 mod hamt;
 pub mod hash;
 mod import;
@@ -30,7 +31,7 @@ mod layout;
 mod links;
 pub mod node;
 mod options;
-pub(in crate::ipfs) mod proto;
+pub(crate) mod proto;
 mod read;
 mod stamp;
 #[cfg(test)]
@@ -47,7 +48,7 @@ pub use chunk::Chunker;
 pub use directory::build_directory;
 pub use entries::Entries;
 pub use import::{build_symlink, FileImporter};
-pub use links::{links_of, may_link};
+pub use links::{links_of, may_link, LINKING};
 pub use node::{size, Attributes};
 pub use options::{ImportOptions, ImportWish, Layout, Sharding};
 pub use read::{child, describe, links, ls, resolve, Node};

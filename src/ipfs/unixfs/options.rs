@@ -113,6 +113,17 @@ pub struct ImportWish {
 }
 
 impl ImportWish {
+    /// Kubo's profile `unixfs-v1-2025`.
+    pub fn v1_2025() -> ImportWish {
+        ImportWish {
+            cid_version: Some(1),
+            chunker: Some(Chunker::Size(1 << 20)),
+            links: Some(1_024),
+            shard_by_block: Some(true),
+            ..ImportWish::default()
+        }
+    }
+
     /// This wish, and the other's where it says nothing.
     #[must_use]
     pub fn or(self, other: ImportWish) -> ImportWish {

@@ -13,8 +13,8 @@ pub enum Value<'a> {
     Bytes(&'a [u8]),
     /// Wire type 5.
     Fixed(u32),
-    /// Wire type 1, whose content nobody here uses.
-    Long,
+    /// Wire type 1.
+    Long(u64),
 }
 
 /// Reads fields one after the other.
@@ -36,7 +36,7 @@ impl<'a> Fields<'a> {
         let tag = self.varint()?;
         let value = match tag & 7 {
             0 => Value::Varint(self.varint()?),
-            1 => self.take(8).map(|_| Value::Long)?,
+            1 => Value::Long(self.take(8)?.iter().rev().fold(0, |n, b| n << 8 | u64::from(*b))),
             2 => {
                 let len = self.varint()?;
                 Value::Bytes(self.take(usize::try_from(len).unwrap_or(usize::MAX))?)
@@ -64,6 +64,15 @@ impl<'a> Fields<'a> {
         self.rest = rest;
         Ok(taken)
     }
+}
+
+/// The last value of a field.
+pub fn field(message: &[u8], number: u64) -> Result<Option<Value<'_>>> {
+    let (mut fields, mut found) = (Fields::new(message), None);
+    while let Some((field, value)) = fields.next()? {
+        found = (field == number).then_some(value).or(found);
+    }
+    Ok(found)
 }
 
 fn malformed(what: &str) -> Error {

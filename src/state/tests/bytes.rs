@@ -22,7 +22,29 @@ fn every_command() -> Vec<Command> {
         Command::Trust(Trust::MembershipKey([3; 32])),
         Command::Trust(Trust::ContentKey([4; 32])),
     ];
-    commands().into_iter().chain(others).chain(roster_changes()).chain([tree_change()]).collect()
+    commands()
+        .into_iter()
+        .chain(others)
+        .chain(roster_changes())
+        .chain([tree_change()])
+        .chain(public_changes())
+        .collect()
+}
+
+fn public_changes() -> impl Iterator<Item = Command> {
+    use crate::state::public::{PublicChange::*, Published};
+    let [lifetime, ttl] = [600, 5].map(std::time::Duration::from_secs);
+    let changes = [
+        Everything { on: true, unless_decided: false },
+        MarkPin(crate::state::tree::StoredCid(cid("c")), true),
+        AddKey { name: "a".into(), id: "k1".into(), secret: [1; 32] },
+        AddKey { name: "b".into(), id: "k2".into(), secret: [2; 32] },
+        RemoveKey("b".into()),
+        RenameKey { from: "a".into(), to: "b".into(), replace: true },
+        Publish("b".into(), Published { value: "/ipfs/bafkqaaa".into(), sequence: 7, lifetime, ttl }),
+        MarkEntry(300, true),
+    ];
+    changes.into_iter().map(Command::Public)
 }
 
 fn tree_change() -> Command {
@@ -72,6 +94,10 @@ fn every_row() -> Vec<(Table, Vec<u8>, Vec<u8>)> {
     all.extend(rows(Table::Meta).filter(|(_, key, _)| key == b"roster"));
     machine.apply_entry(at(50), &tree_change().encode()).expect("the disk works").0.expect("applied");
     all.extend(rows(Table::Meta).filter(|(_, key, _)| key.starts_with(b"t/")));
+    for (index, change) in (51..).zip(public_changes()) {
+        machine.apply_entry(at(index), &change.encode()).expect("the disk works").0.expect("applied");
+    }
+    all.extend(rows(Table::Meta).filter(|(_, key, _)| key == b"public"));
     all
 }
 

@@ -24,6 +24,12 @@ pub fn seeds(target: &str) -> Vec<Vec<u8>> {
         "rpc_frames" => rpc_frames(),
         "cluster_calls" => cluster_calls(),
         "raft_frames" => raft_frames(),
+        "strangers" => vec![
+            b"\0\0\x01\x81\x80\0\x01\0\x01\0\0\0\0\x01a\0\0\x10\0\x01\xc0\x0c\0\x10\0\x01\0\0\0\x3c\0\x0a\x09dnslink=x".to_vec(),
+            format!("\x01{{\"Providers\":[{{\"ID\":\"{PEER}\",\"Addrs\":[\"/dns/a.test/tcp/443/https\"]}}]}}").into_bytes(),
+            b"\x03\xa5\x63TTL\x01\x65Value\x41/\x68Sequence\x01\x68Validity\x542030-01-01T00:00:00Z\x6cValidityType\0".to_vec(),
+            b"\x05tree 29\x00100644 a\0abcdefghijklmnopqrst".to_vec(),
+        ],
         "founding" => founding(),
         "records" => records(),
         "commands" => records().into_iter().map(|r| [&[1, r.len() as u8], &r[..]].concat()).collect(),

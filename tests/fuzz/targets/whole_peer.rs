@@ -38,6 +38,11 @@ fn whole() -> &'static Whole {
         init(&here, &options, &Env::empty()).expect("a fresh folder");
         let (mut config, _) = Config::load(&here, &Env::empty()).expect("a configuration");
         config.cluster.mdns_interval = Duration::ZERO;
+        // An input may switch the board to public, which must not leave this machine.
+        let node = crate::config::public::section(&mut config).expect("an embedded node");
+        (node.bootstrap, node.routers, node.gateways) = Default::default();
+        (node.dns_servers, node.disable_port_mapping) = (vec!["127.0.0.1:1".into()], true);
+        node.public_listen_multiaddress = vec!["/ip4/127.0.0.1/tcp/0".parse().expect("an address")];
         config.save(&here).expect("saved");
         let options = DaemonOptions::new(here, RunMode::Daemon);
         let peer = block_on(Box::pin(start(&options))).expect("a peer");

@@ -249,6 +249,7 @@ guides! {
     monitoring: "monitoring.md" on 1;
     container: "container.md" on 1;
     private_network: "private-network.md" on 4;
+    public_network: "public-network.md" on 1;
     security: "security.md" on 2;
     upgrading: "upgrading.md" on 3;
     backup_and_restore: "backup-and-restore.md" on 1;

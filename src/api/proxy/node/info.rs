@@ -6,7 +6,6 @@ use super::table::{Opt, COMMANDS, GLOBAL};
 use super::{Node, KUBO_VERSION, REPO_VERSION};
 use crate::api::human;
 use crate::error::{Error, Result};
-use cid::multibase::Base;
 use cid::Cid;
 use data_encoding::BASE64;
 use futures::{stream, StreamExt};
@@ -266,29 +265,6 @@ pub(super) async fn config(node: &Node, call: &NodeCall) -> Result<Reply> {
     Reply::either(call.text, &json!({ "Key": key, "Value": value }), || match value {
         Value::String(text) => format!("{text}\n"),
         other => indented(other, "  ") + "\n",
-    })
-}
-
-/// `key/list`: the node's own key and no other.
-pub(super) fn key_list(node: &Node, call: &NodeCall) -> Result<Reply> {
-    let peer = node.embedded()?.host().peer_id();
-    let base = match call.option("ipns-base").filter(|base| !base.is_empty()) {
-        Some("b58mh") => None,
-        Some(base) => Some(base_of(base)?),
-        None => Some(Base::Base36Lower),
-    };
-    let id = match base {
-        None => peer.to_string(),
-        Some(base) => Cid::new_v1(LIBP2P_KEY, multihash_of(&peer)?)
-            .to_string_of_base(base)
-            .map_err(|e| Error::invalid(format!("ipns-base: {e}")))?,
-    };
-    Reply::either(call.text, &json!({ "Keys": [{ "Name": "self", "Id": id }] }), || {
-        if call.flag("l", false) {
-            format!("{id} self \n")
-        } else {
-            "self\n".into()
-        }
     })
 }
 

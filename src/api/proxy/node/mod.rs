@@ -11,11 +11,12 @@
 //! | `block`, `upload` | block/…; the parts of a form, one at a time |
 //! | `dag`, `archive`, `refs` | dag/…; CAR out and in; refs |
 //! | `files`, `mfs` | files/stat; the other calls of `ipfs files`, on the file tree |
+//! | `names` | name/…, key/…, routing/get and put |
 //! | `info`, `swarm` | who and how much; with whom |
 //!
 //! Texts, statuses and headers are those of Kubo 0.42, recorded (`golden/kubo.json`) and tried against the real one.
 //! Where Kubo accepts what this node cannot keep (hashes that it cannot check, blocks that cannot travel) or does what it
-//! does not do (IPNS, pubsub, the DHT), the answer is an error of one sentence in Kubo's form, never a silent no.
+//! does not do (pubsub, raw DHT queries), the answer is an error of one sentence in Kubo's form, never a silent no.
 //!
 //! It must never: pin or unpin (that is the cluster's), hold a file, an archive or a DAG in memory, wait without the
 //! client's deadline or the node's own, or panic on anything a client sends.
@@ -29,6 +30,7 @@ mod files;
 mod gzip;
 mod info;
 mod mfs;
+mod names;
 mod path;
 mod refs;
 mod reply;
@@ -88,7 +90,12 @@ pub(super) async fn answer(node: &Node, request: Request) -> Response {
     }
 }
 
-async fn dispatch(node: &Node, tree: &Files, call: NodeCall, form: Form) -> Result<Reply> {
+async fn dispatch(node: &Node, tree: &Files, mut call: NodeCall, form: Form) -> Result<Reply> {
+    for path in call.args.iter_mut().take(call.command.does.content_paths()) {
+        if path.starts_with("/ipns/") || path.starts_with("ipns://") {
+            *path = names::resolved(node, path, false).await?;
+        }
+    }
     // Some may have come in the body.
     call.args.iter().try_for_each(|argument| tree.check_named(argument))?;
     match call.command.does {
@@ -117,7 +124,7 @@ async fn dispatch(node: &Node, tree: &Files, call: NodeCall, form: Form) -> Resu
         Does::Commands => info::commands(&call),
         Does::ConfigShow => info::config_show(node).await,
         Does::Config => info::config(node, &call).await,
-        Does::KeyList => info::key_list(node, &call),
+        Does::Names(verb) => Box::pin(names::answer(verb, node, &call, form)).await,
         Does::RepoStat => info::repo_stat(node, &call).await,
         Does::RepoVersion => info::repo_version(&call),
         Does::RepoVerify => info::repo_verify(node).await,

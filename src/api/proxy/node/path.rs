@@ -68,10 +68,7 @@ impl Path {
         let namespace = match namespace {
             "ipfs" => "ipfs",
             "ipld" => "ipld",
-            "ipns" => return Err(bad(
-                "the embedded IPFS node does not resolve /ipns names: use an /ipfs path, or a Kubo daemon \
-                 (ipfs_connector.ipfshttp)",
-            )),
+            "ipns" => return Err(bad("this call does not take /ipns names: use the /ipfs path")),
             other => return Err(bad(&format!("unknown namespace: {other:?}"))),
         };
         let root = content::cid(root).map_err(|e| bad(e.message()))?;

@@ -54,14 +54,14 @@ struct Peer {
 /// `swarm/peers`. Nobody is `null`, not an empty list: so Kubo says it.
 pub(super) fn peers(node: &Node, call: &NodeCall) -> Result<Reply> {
     let embedded = node.embedded()?;
-    let host = embedded.host();
+    let world = node.cluster.world();
+    let hosts = [embedded.host()].into_iter().chain(world.iter().map(|world| world.host()));
     let verbose = call.flag("verbose", false);
     let direction = verbose || call.flag("direction", false);
     let identify = verbose || call.flag("identify", false);
-    let peers: Vec<Peer> = host
-        .connected()
-        .into_iter()
-        .filter_map(|peer| {
+    let peers: Vec<Peer> = hosts
+        .flat_map(|host| host.connected().into_iter().map(move |peer| (host, peer)))
+        .filter_map(|(host, peer)| {
             let info = host.peer_info(&peer)?;
             let told = identify.then(|| {
                 let addresses = host.addresses_of(&peer).iter().map(|a| format!("{a}/p2p/{peer}")).collect();
@@ -144,7 +144,10 @@ pub(super) async fn connect(node: &Node, call: &NodeCall) -> Result<Reply> {
         }
         let known = split_p2p(&address).map(|(_, rest)| rest).ok().filter(|rest| !rest.is_empty());
         let done = match known {
-            Some(_) => host.connect_addr(address).await.map(drop),
+            Some(_) => match (host.connect_addr(address.clone()).await, node.cluster.world()) {
+                (Err(_), Ok(world)) => world.connect(address).await,
+                (inside, _) => inside.map(drop),
+            },
             // Only the peer's name: its addresses are known or not.
             None => host.connect(peer, Vec::new()).await,
         };

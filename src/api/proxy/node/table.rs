@@ -34,7 +34,7 @@ pub(super) enum Does {
     Commands,
     ConfigShow,
     Config,
-    KeyList,
+    Names(Naming),
     RepoStat,
     RepoVersion,
     RepoVerify,
@@ -48,6 +48,19 @@ pub(super) enum Does {
     SwarmAddrsLocal,
     /// An empty list of peers.
     NoPeers,
+}
+
+impl Does {
+    /// How many of its first arguments are paths to content, and so may begin with a name.
+    pub(super) fn content_paths(self) -> usize {
+        use Does::*;
+        match self {
+            Cat | Get | Ls | BlockGet | BlockStat | DagGet | DagResolve | DagStat | DagExport | Refs
+            | Resolve => usize::MAX,
+            FilesStat | Files(Verb::Cp) => 1,
+            _ => 0,
+        }
+    }
 }
 
 /// What kind of value an option takes.
@@ -91,6 +104,7 @@ impl Command {
 }
 
 use super::mfs::Verb;
+use super::names::Naming;
 use Arg::{Many, Maybe, One};
 use Kind::{Bool, Int, Int64, Text};
 
@@ -117,23 +131,17 @@ const CID_VERSION: Opt = (&["cid-version", "cid-ver"], Int);
 const ELSEWHERE: Does = Does::Refuse(
     "this call is not offered by the embedded IPFS node: use a Kubo daemon (ipfs_connector.ipfshttp)",
 );
-const NAMES: Does = Does::Refuse(
-    "the embedded IPFS node works offline and does not offer IPNS names: use /ipfs paths, or a Kubo daemon \
-     (ipfs_connector.ipfshttp)",
-);
-const KEYS: Does = Does::Refuse(
-    "keys other than the node's own are for IPNS, which the embedded IPFS node does not offer: use a Kubo daemon \
-     (ipfs_connector.ipfshttp)",
-);
+const BASE: Opt = (&["ipns-base"], Text);
+const ALLOW_OFFLINE: Opt = (&["allow-offline"], Bool);
+const EXPORT: Does = Does::Refuse("keys do not leave the boards through this API: they are in vault.json");
 const ROUTING: Does = Does::Refuse(
-    "the embedded IPFS node does not take part in a DHT and asks only the nodes it is connected to: connect to one \
-     that has the content (ipfs swarm connect), or use a Kubo daemon (ipfs_connector.ipfshttp)",
+    "the embedded IPFS node does not offer raw DHT queries: a public board finds and announces public content by itself \
+     (pinfold public)",
 );
 const PUBSUB: Does =
     Does::Refuse("the embedded IPFS node does not offer pubsub: use a Kubo daemon (ipfs_connector.ipfshttp)");
 const BOOTSTRAP: Does = Does::Refuse(
-    "the embedded IPFS node has no bootstrap list: the cluster's peers connect to each other; use ipfs swarm connect \
-     for others",
+    "the bootstrap list is set in service.json (ipfs_connector.embedded.bootstrap), not through this API",
 );
 const SHUTDOWN: Does = Does::Refuse(
     "this IPFS node is part of the pinfold daemon and cannot be shut down separately: stop the daemon (systemctl \
@@ -305,13 +313,23 @@ pub(super) const COMMANDS: &[Command] = &[
     ),
     call("id", &[Maybe], &[(&["format", "f"], Text), (&["peerid-base"], Text)], Does::Id),
     call("key", &[], &[], Does::List),
-    call("key/export", &[], &[], KEYS),
-    call("key/gen", &[One("name")], &[(&["type", "t"], Text), (&["size", "s"], Int)], KEYS),
-    call("key/import", &[], &[], KEYS),
-    call("key/list", &[], &[(&["l"], Bool), (&["ipns-base"], Text)], Does::KeyList),
-    call("key/ls", &[], &[(&["l"], Bool), (&["ipns-base"], Text)], Does::KeyList),
-    call("key/rename", &[], &[], KEYS),
-    call("key/rm", &[], &[], KEYS),
+    call("key/export", &[], &[], EXPORT),
+    call(
+        "key/gen",
+        &[One("name")],
+        &[(&["type", "t"], Text), (&["size", "s"], Int), BASE],
+        Does::Names(Naming::Generate),
+    ),
+    call("key/import", &[One("name"), Arg::File("key")], &[BASE], Does::Names(Naming::Import)),
+    call("key/list", &[], &[(&["l"], Bool), BASE], Does::Names(Naming::List)),
+    call("key/ls", &[], &[(&["l"], Bool), BASE], Does::Names(Naming::List)),
+    call(
+        "key/rename",
+        &[One("name"), One("newName")],
+        &[(&["force", "f"], Bool), BASE],
+        Does::Names(Naming::Rename),
+    ),
+    call("key/rm", &[Many("name")], &[(&["l"], Bool), BASE], Does::Names(Naming::Remove)),
     call(
         "ls",
         &[Many("ipfs-path")],
@@ -330,8 +348,26 @@ pub(super) const COMMANDS: &[Command] = &[
     call("multibase/list", &[], &[], ELSEWHERE),
     call("multibase/transcode", &[], &[], ELSEWHERE),
     call("name", &[], &[], Does::List),
-    call("name/publish", &[One("ipfs-path")], &[(&["key", "k"], Text)], NAMES),
-    call("name/resolve", &[Maybe], &[(&["recursive", "r"], Bool), (&["nocache", "n"], Bool)], NAMES),
+    call(
+        "name/publish",
+        &[One("ipfs-path")],
+        &[
+            (&["key", "k"], Text),
+            (&["resolve"], Bool),
+            (&["lifetime", "t"], Text),
+            (&["ttl"], Text),
+            (&["sequence"], Int64),
+            ALLOW_OFFLINE,
+            BASE,
+        ],
+        Does::Names(Naming::Publish),
+    ),
+    call(
+        "name/resolve",
+        &[Maybe],
+        &[(&["recursive", "r"], Bool), (&["nocache", "n"], Bool)],
+        Does::Names(Naming::Resolve),
+    ),
     call("object/data", &[], &[], OBJECT),
     call("object/get", &[], &[], OBJECT),
     call("object/links", &[], &[], OBJECT),
@@ -408,9 +444,14 @@ pub(super) const COMMANDS: &[Command] = &[
         &[(&["verbose", "v"], Bool), (&["num-providers", "n"], Int)],
         ROUTING,
     ),
-    call("routing/get", &[Many("key")], &[], ROUTING),
+    call("routing/get", &[One("key")], &[], Does::Names(Naming::GetRecord)),
     call("routing/provide", &[Many("key")], &[(&["recursive", "r"], Bool)], ROUTING),
-    call("routing/put", &[One("key")], &[], ROUTING),
+    call(
+        "routing/put",
+        &[One("key"), Arg::File("value-file")],
+        &[ALLOW_OFFLINE],
+        Does::Names(Naming::PutRecord),
+    ),
     call("dht/findpeer", &[Many("peerID")], &[], ROUTING),
     call("dht/findprovs", &[Many("key")], &[], ROUTING),
     call("dht/provide", &[Many("key")], &[], ROUTING),

@@ -74,6 +74,8 @@ struct View {
     loading: usize,
     /// Last block or beginning of loading.
     progress: Instant,
+    /// It was silent and has sent no wanted block since. It is still asked, but nobody waits for it.
+    has_stalled: bool,
     refreshed: Instant,
     /// The next message replaces the peer's whole list.
     full: bool,
@@ -88,6 +90,7 @@ impl View {
             dirty: VecDeque::new(),
             loading: 0,
             progress: now,
+            has_stalled: false,
             refreshed: now,
             full: true,
             allowed: UNASKED_BLOCKS,
@@ -251,11 +254,11 @@ impl Client {
     }
 
     /// Blocks have come from a peer (wanted or not). False when it sent more than it was ever asked for.
-    pub fn count(&mut self, peer: &PeerId, blocks: u64, now: Instant) -> bool {
+    pub fn count(&mut self, peer: &PeerId, blocks: u64, any_wanted: bool, now: Instant) -> bool {
         let Some(view) = self.peers.get_mut(peer) else { return true };
         view.received += blocks;
-        if blocks > 0 {
-            view.progress = now;
+        if any_wanted {
+            (view.progress, view.has_stalled) = (now, false);
         }
         view.received <= view.allowed
     }
@@ -285,6 +288,9 @@ impl Client {
         want.without.remove(peer);
         if want.asked == Some(*peer) || want.holders.contains(peer) {
             return;
+        }
+        if view.has_stalled {
+            return self.tell(cid, *peer, WantKind::Block);
         }
         view.settled(cid);
         self.sessions.entry(want.session).or_default().entry(*peer).or_insert(1);
@@ -323,6 +329,7 @@ impl Client {
             .map(|(p, _)| *p)
             .collect();
         for peer in stalled {
+            self.peers.entry(peer).and_modify(|view| view.has_stalled = true);
             for credits in self.sessions.values_mut() {
                 credits.remove(&peer);
             }
@@ -681,7 +688,7 @@ mod tests {
         let mut bench = Bench::new(&[a]);
         let _w = bench.want(raw_cid(b"1"));
         bench.told(&a);
-        assert!(bench.client.count(&a, UNASKED_BLOCKS + 1, bench.now));
-        assert!(!bench.client.count(&a, 1, bench.now));
+        assert!(bench.client.count(&a, UNASKED_BLOCKS + 1, false, bench.now));
+        assert!(!bench.client.count(&a, 1, false, bench.now));
     }
 }

@@ -14,6 +14,8 @@ use std::collections::{HashMap, VecDeque};
 /// Most wants that are remembered per peer. Beyond it a new want is answered "don't have" (if it asked for
 /// that) and forgotten; the peer's next full want-list brings it again.
 pub const MAX_WANTS: usize = 4_096;
+/// The same for a peer on the public network.
+const MAX_STRANGER_WANTS: usize = 512;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Task {
@@ -34,6 +36,7 @@ struct Wanted {
 /// The wants of one peer.
 #[derive(Debug, Default)]
 pub struct Ledger {
+    is_stranger: bool,
     wants: HashMap<Cid, Wanted>,
     queue: VecDeque<Cid>,
     /// Turned away at the limit, to be told so.
@@ -41,8 +44,20 @@ pub struct Ledger {
 }
 
 impl Ledger {
+    pub fn new(is_stranger: bool) -> Ledger {
+        Ledger { is_stranger, ..Ledger::default() }
+    }
+
+    /// The block is not here. Strangers ask everyone for everything, so their want is forgotten.
+    pub fn missed(&mut self, task: &Task) {
+        if self.is_stranger {
+            self.answered(task);
+        }
+    }
+
     /// Takes the peer's changes in.
     pub fn receive(&mut self, entries: &[Entry], full: bool) {
+        let most = if self.is_stranger { MAX_STRANGER_WANTS } else { MAX_WANTS };
         if full {
             self.wants.clear();
             self.queue.clear();
@@ -63,16 +78,16 @@ impl Ledger {
                     wanted.queued = true;
                     self.queue.push_back(entry.cid);
                 }
-            } else if self.wants.len() < MAX_WANTS {
+            } else if self.wants.len() < most {
                 let wanted = Wanted { kind: entry.kind, send_dont_have: entry.send_dont_have, queued: true };
                 self.wants.insert(entry.cid, wanted);
                 self.queue.push_back(entry.cid);
-            } else if entry.send_dont_have && self.refused.len() < MAX_WANTS {
+            } else if entry.send_dont_have && self.refused.len() < most {
                 self.refused.push_back(entry.cid);
             }
         }
         // Cancelled entries leave stale names in the queue; do not let them pile up.
-        if self.queue.len() > 2 * MAX_WANTS {
+        if self.queue.len() > 2 * most {
             let wants = &self.wants;
             let mut seen = std::collections::HashSet::new();
             self.queue.retain(|cid| wants.get(cid).is_some_and(|w| w.queued) && seen.insert(*cid));

@@ -103,6 +103,8 @@ pub(super) struct Shared {
     pub(super) active: Semaphore,
     in_flight: Semaphore,
     arriving: Semaphore,
+    /// Held while blocks are read for a stranger: together they get one thread of the blocking pool.
+    reading: Semaphore,
 }
 
 /// A message ready to be written.
@@ -142,6 +144,7 @@ impl Shared {
             active: Semaphore::new(MAX_ACTIVE),
             in_flight: Semaphore::new(MESSAGES_IN_FLIGHT),
             arriving: Semaphore::new(MESSAGES_ARRIVING),
+            reading: Semaphore::new(1),
         });
         let acceptor = shared.clone();
         let accept = runtime::spawn(async move {
@@ -332,7 +335,7 @@ impl Shared {
             return;
         }
         let entry = Peer {
-            ledger: Ledger::default(),
+            ledger: Ledger::new(self.host.backlog().is_some()),
             wake: async_channel::bounded(1).0,
             sender: None,
             readers: Vec::new(),
@@ -380,7 +383,8 @@ impl Shared {
 
     /// Drops a peer that does not play by the rules.
     fn ban(&self, peer: PeerId, why: &Error) {
-        log::warn!(target: "bitswap", "dropping {peer} for {BAN:?}: {why}");
+        let level = if self.host.backlog().is_some() { log::Level::Debug } else { log::Level::Warn };
+        log::log!(target: "bitswap", level, "dropping {peer} for {BAN:?}: {why}");
         let now = Instant::now();
         let entry = {
             let mut state = self.state.lock();
@@ -402,6 +406,7 @@ impl Shared {
     // ---- what peers say ----------------------------------------------------------------------------------
 
     async fn read_from(self: Arc<Self>, peer: PeerId, stream: Stream, gate: &Semaphore) {
+        let _buffers = self.host.backlog().map(|backlog| backlog.charge(peer, READ_BUFFER + LARGE_MESSAGE));
         let mut stream = BufReader::with_capacity(READ_BUFFER, stream);
         let mut arrived = None;
         loop {
@@ -448,6 +453,9 @@ impl Shared {
     }
 
     async fn receive(&self, peer: PeerId, frame: Bytes) -> Result<()> {
+        if let Some(backlog) = self.host.backlog() {
+            backlog.credit(&peer, frame.len());
+        }
         // Hashing a large one takes as long as sending it: not where others wait for their turn.
         let (message, blocks) = match frame.len() > LARGE_MESSAGE {
             true => runtime::unblock(move || open(frame)).await?,
@@ -458,11 +466,13 @@ impl Shared {
         let state = &mut *state;
         let Some(entry) = state.peers.get_mut(&peer) else { return Ok(()) };
         state.stats.messages_received += 1;
+        let before = state.stats.blocks_received;
         for (cid, data) in &blocks {
             let size = data.len() as u64;
             entry.bytes_received += size;
             match cid {
                 Some(cid) if state.client.block(Some(&peer), cid, data) => {
+                    self.host.hear(&peer);
                     state.stats.blocks_received += 1;
                     state.stats.bytes_received += size;
                 }
@@ -484,7 +494,7 @@ impl Shared {
                 let _ = entry.wake.try_send(());
             }
         }
-        let fair = state.client.count(&peer, blocks.len() as u64, now);
+        let fair = state.client.count(&peer, blocks.len() as u64, state.stats.blocks_received > before, now);
         state.wake();
         match fair {
             true => Ok(()),
@@ -605,6 +615,7 @@ impl Shared {
             let mut permit = None;
             if !jobs.is_empty() {
                 permit = Some(self.in_flight.acquire().await);
+                let _turn = self.strangers_turn().await;
                 let store = self.store.clone();
                 let (written, found, rest) = runtime::unblock(move || {
                     let (found, rest, bytes) = look_up(&*store, jobs);
@@ -623,6 +634,15 @@ impl Shared {
         }
     }
 
+    async fn strangers_turn(&self) -> Option<SemaphoreGuard<'_>> {
+        self.host.backlog()?;
+        let turn = self.reading.acquire().await;
+        if let Some(delay) = self.store.delay() {
+            runtime::sleep(delay).await;
+        }
+        Some(turn)
+    }
+
     fn settle(&self, peer: PeerId, found: &[Answer], rest: &[Job]) {
         let mut state = self.state.lock();
         let state = &mut *state;
@@ -633,11 +653,12 @@ impl Shared {
                 Answer::Block(job, data) => {
                     entry.ledger.answered(job);
                     entry.bytes_sent += data.len() as u64;
+                    self.host.hear(&peer);
                     state.stats.blocks_sent += 1;
                     state.stats.bytes_sent += data.len() as u64;
                 }
                 Answer::Have(job) => entry.ledger.answered(job),
-                Answer::Missing(_) => {}
+                Answer::Missing(job) => entry.ledger.missed(job),
             }
         }
     }

@@ -56,6 +56,10 @@ pub trait BlockSource: Send + Sync + 'static {
     fn get(&self, cid: &Cid) -> Result<Option<Bytes>>;
     /// Its size without reading it, `None` if it is not here.
     fn size(&self, cid: &Cid) -> Result<Option<u64>>;
+    /// How long strangers should wait for their next message, because the cluster needs the disk and the line.
+    fn delay(&self) -> Option<std::time::Duration> {
+        None
+    }
 }
 
 /// What went over the wire since the start.

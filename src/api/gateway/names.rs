@@ -1,0 +1,159 @@
+//! IPNS and DNSLink names: in a path, as a subdomain, and as the host of a website.
+
+use super::answer::moved;
+use super::host::{self, HostName};
+use super::path::GatewayPath;
+use super::{header, Gateway, Refused};
+use crate::api::query::Query;
+use crate::api::serving::conditions::judge;
+use crate::api::serving::form::{Form, Wish};
+use crate::api::serving::name::{disposition, given};
+use crate::cluster::Target;
+use crate::error::{Error, Kind};
+use crate::http::entrance::viewer;
+use crate::http::{full, is_https, Request, Response};
+use crate::input::content::{exact_cid, from_label, ContentPath, Root};
+use crate::public::{ipns, names};
+use hyper::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, ETAG, X_CONTENT_TYPE_OPTIONS};
+use hyper::StatusCode;
+use std::time::Duration;
+
+impl Gateway {
+    /// Answers for `below` under a name, which is in the host or in the path.
+    pub(super) async fn named(
+        &self,
+        request: &Request,
+        query: &Query,
+        place: &HostName,
+        written: &str,
+        below: &str,
+    ) -> Result<Response, Refused> {
+        // People also write a key as a CID of another codec.
+        let key = ipns::parse(written).or_else(|| ipns::of_hash(&exact_cid(written).ok()?));
+        let name = match key {
+            Some(key) => ipns::text(&key),
+            None if written.contains('.') => names::canonical(written)?,
+            None => names::canonical(&from_label(written, "ipns"))?,
+        };
+        let rest = |below: &str| {
+            request.uri().query().map_or_else(|| below.to_owned(), |query| format!("{below}?{query}"))
+        };
+        let to_subdomain = |front: &str| {
+            // A wildcard certificate covers only one label.
+            let (scheme, label) = match is_https(request) {
+                true => ("https", host::fits(&name.replace('-', "--").replace('.', "-"))?),
+                false => ("http", name.clone()),
+            };
+            let address = format!(
+                "{scheme}://{label}.ipns.{front}{}",
+                rest(if below.is_empty() { "/" } else { below })
+            );
+            Ok(moved(StatusCode::MOVED_PERMANENTLY, &address))
+        };
+        let origin = match place {
+            HostName::Front(front) => return to_subdomain(front),
+            HostName::Name(_, front)
+                if key.is_some() && (ipns::parse(written).is_none() || host::fits(written).is_err()) =>
+            {
+                return to_subdomain(front)
+            }
+            HostName::Name(_, front) => Some(front.clone()),
+            _ if key.is_some() && name != written => {
+                return Ok(moved(StatusCode::FOUND, &format!("/ipns/{name}{}", rest(below))))
+            }
+            _ => None,
+        };
+        if Wish::of(query, request.headers()).form == Some(Form::IpnsRecord) {
+            return match key.is_some() && below.len() <= 1 {
+                true => self.record(request, query, &name).await,
+                false => Err(Error::invalid(
+                    "only the name of a key has an IPNS record: ask for /ipns/k51… without a path",
+                )
+                .into()),
+            };
+        }
+        let target = self.target(request, &name).await.map_err(|error| unresolved(&name, &error))?;
+        Ok(self.changing(request, query, GatewayPath::named(&name, target, below, false)?, origin).await)
+    }
+
+    /// The website of a host that has a DNSLink.
+    pub(super) async fn website(&self, request: &Request, query: &Query) -> Result<Response, Refused> {
+        let not_found = || Refused::new(StatusCode::NOT_FOUND, "404 page not found");
+        let (host, bare) = host::of(request.headers()).ok_or_else(not_found)?;
+        let name = Some(bare.to_ascii_lowercase())
+            .filter(|name| names::is_domain(name) && !name.ends_with(".local"));
+        let name = name.ok_or_else(not_found)?;
+        self.cluster.look_up(&name, false).await.map_err(|_| not_found())?;
+        let target = self.target(request, &name).await.map_err(|error| unresolved(&name, &error))?;
+        Ok(self
+            .changing(
+                request,
+                query,
+                GatewayPath::named(&name, target, request.uri().path(), true)?,
+                Some(host.to_owned()),
+            )
+            .await)
+    }
+
+    async fn target(&self, request: &Request, name: &str) -> crate::Result<Target> {
+        let target = self
+            .cluster
+            .target(ContentPath { root: Root::Ipns(name.to_owned()), names: Vec::new() }, false)
+            .await?;
+        self.cluster.files(viewer(request.extensions())).check_named(&target.root.to_string())?;
+        Ok(target)
+    }
+
+    /// Content that may be cached only as long as its name.
+    async fn changing(
+        &self,
+        request: &Request,
+        query: &Query,
+        path: GatewayPath,
+        origin: Option<String>,
+    ) -> Response {
+        let ttl = path.ttl();
+        let mut response = self.serve(request, query, path, origin).await;
+        if response.headers_mut().remove(CACHE_CONTROL).is_some() && !ttl.is_zero() {
+            response.headers_mut().insert(CACHE_CONTROL, header(&cached_for(ttl)));
+        }
+        response
+    }
+
+    async fn record(&self, request: &Request, query: &Query, name: &str) -> Result<Response, Refused> {
+        let (pointer, _) =
+            self.cluster.look_up(name, false).await.map_err(|error| unresolved(name, &error))?;
+        let (tag, kept) =
+            (format!("\"{:08x}.ipns-record\"", crc32fast::hash(&pointer.record)), cached_for(pointer.ttl));
+        if let Err(instead) = judge(request.headers(), &[&tag]) {
+            return Ok(instead.response(&tag, &kept));
+        }
+        let mut response = Response::new(full(pointer.record));
+        response.headers_mut().extend([
+            (CONTENT_TYPE, header(ipns::MEDIA)),
+            (ETAG, header(&tag)),
+            (CACHE_CONTROL, header(&kept)),
+            (X_CONTENT_TYPE_OPTIONS, header("nosniff")),
+            (
+                CONTENT_DISPOSITION,
+                disposition("attachment", &given(query).unwrap_or_else(|| format!("{name}.ipns-record"))),
+            ),
+        ]);
+        Ok(response)
+    }
+}
+
+fn cached_for(ttl: Duration) -> String {
+    format!("public, max-age={}", ttl.as_secs())
+}
+
+fn unresolved(name: &str, error: &Error) -> Refused {
+    let status = match error.kind() {
+        Kind::Forbidden => StatusCode::FORBIDDEN,
+        // No board is public.
+        Kind::Invalid if names::canonical(name).is_ok() => StatusCode::NOT_IMPLEMENTED,
+        Kind::Timeout => StatusCode::GATEWAY_TIMEOUT,
+        _ => StatusCode::INTERNAL_SERVER_ERROR,
+    };
+    Refused::new(status, &format!("failed to resolve /ipns/{name}: {error}"))
+}

@@ -1,0 +1,83 @@
+//! Marking files, folders and pins as public.
+
+use super::Files;
+use crate::error::{Error, Result};
+use crate::runtime;
+use crate::state::public::PublicChange;
+use crate::state::tree::{StoredCid, Trail, Viewer, ROOT};
+use cid::Cid;
+
+impl Files {
+    /// Whether it is marked, or in a marked folder.
+    pub fn is_marked(&self, what: &Trail) -> Result<bool> {
+        Ok(self.marked(what)?.is_some())
+    }
+
+    /// The name of the outermost marked entry on the way, and whether that is the last one.
+    fn marked(&self, what: &Trail) -> Result<Option<(String, bool)>> {
+        let entries = self.cluster.publicity()?.entries;
+        for node in what.nodes() {
+            if entries.contains(&node.id) || self.marked_pin(node.cid())?.is_some() {
+                return Ok(Some((node.name.clone(), node.id == what.node.id)));
+            }
+        }
+        Ok(None)
+    }
+
+    fn marked_pin(&self, cid: Option<Cid>) -> Result<Option<Cid>> {
+        let pin = cid.map_or(Ok(None), |cid| self.cluster.find(&cid))?;
+        Ok(cid.filter(|_| pin.is_some_and(|pin| pin.mark() == Some(true))))
+    }
+
+    pub async fn mark(&self, what: &Trail, public: bool) -> Result<()> {
+        self.check_owner(what)?;
+        if !public {
+            self.check_private(what)?;
+            if let Some(cid) = self.marked_pin(what.node.cid())? {
+                self.cluster.change_publicity(PublicChange::MarkPin(StoredCid(cid), false)).await?;
+            }
+        }
+        self.cluster.change_publicity(PublicChange::MarkEntry(what.node.id, public)).await
+    }
+
+    /// Refuses if removing its own mark would leave it public.
+    fn check_private(&self, what: &Trail) -> Result<()> {
+        if let Some((folder, false)) = self.marked(what)? {
+            return Err(Error::conflict(format!(
+                "{:?} is in the public folder {folder:?}: move it out of there",
+                what.node.name
+            )));
+        }
+        match self.cluster.shares_everything() && Viewer::Other.sees(what.access()) {
+            true => Err(Error::conflict(format!(
+                "this cluster shares all its content: move {:?} to a private folder",
+                what.node.name
+            ))),
+            false => Ok(()),
+        }
+    }
+
+    /// Making a pin private also unmarks the files and folders with its CID.
+    pub async fn mark_pin(&self, cid: Cid, public: bool) -> Result<()> {
+        self.check_pin(cid).await?;
+        self.cluster.change_publicity(PublicChange::MarkPin(StoredCid(cid), public)).await?;
+        if public {
+            return Ok(());
+        }
+        let files = self.clone();
+        let marked = runtime::unblock(move || {
+            let mut marked = Vec::new();
+            files.tree.any_user(&cid, |trail| {
+                let is_it =
+                    trail.area() == ROOT && trail.node.cid() == Some(cid) && files.is_marked(&trail)?;
+                marked.extend(is_it.then_some(trail));
+                Ok(false)
+            })?;
+            Ok::<_, Error>(marked)
+        });
+        for trail in marked.await? {
+            self.mark(&trail, false).await?;
+        }
+        Ok(())
+    }
+}

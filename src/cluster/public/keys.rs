@@ -1,0 +1,188 @@
+//! The cluster's own IPNS names. Every board with content has the keys and the log has the values, so any public board can keep
+//! a name alive. A record goes outside only while its target is public.
+
+use crate::accounts::fingerprint;
+use crate::advice::here;
+use crate::clock::Timestamp;
+use crate::cluster::rpc::Calls;
+use crate::cluster::Cluster;
+use crate::error::{Context as _, Error, Kind, Result};
+use crate::input::content::ContentPath;
+use crate::net::rpc::Method;
+use crate::public::ipns::{self, Record};
+use crate::public::names::{canonical, Pointer};
+use crate::public::World;
+use crate::runtime;
+use crate::state::public::{NameKey, PublicChange, Published, OWN_KEY};
+use crate::state::{version, Command};
+use data_encoding::BASE64;
+use libp2p::identity::Keypair;
+use libp2p::PeerId;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const REPUBLISH: Duration = Duration::from_secs(4 * 3_600);
+const LOOK: Duration = Duration::from_secs(10);
+const RETRY: Duration = Duration::from_secs(60);
+/// How long a folder that has just changed may take to be served.
+const REVIEW: Duration = Duration::from_secs(3);
+const LIMIT: Duration = Duration::from_secs(150);
+const LIFETIMES: std::ops::RangeInclusive<Duration> =
+    Duration::from_secs(60)..=Duration::from_secs(200 * 365 * 86_400);
+
+/// Fails unless this path may be published.
+const CHECK: Method<String, ()> = Method::of_holders("public.check", LIMIT);
+/// Publishes the current value of this key.
+const PUBLISH: Method<String, ()> = Method::of_holders("public.publish", LIMIT);
+
+pub(super) fn answers(calls: &Calls<'_>) {
+    calls.one(&CHECK, |cluster, _, path| {
+        Box::pin(async move {
+            cluster.catch_up().await?;
+            let began = Instant::now();
+            while cluster.check_public(&path).await.is_err() && began.elapsed() < REVIEW {
+                runtime::sleep(REVIEW / 20).await;
+            }
+            cluster.check_public(&path).await
+        })
+    });
+    calls.one(&PUBLISH, |cluster, _, name| {
+        Box::pin(async move {
+            cluster.catch_up().await?;
+            cluster.send_record(cluster.publicity()?.key(&name)?.1).await
+        })
+    });
+}
+
+pub(super) async fn republish(cluster: Cluster, world: Arc<World>) {
+    cluster.keys().until_confirmed().await;
+    // By id: the sequence number that was sent, and when to send it again.
+    let mut plan: BTreeMap<String, (u64, Instant)> = BTreeMap::new();
+    loop {
+        runtime::sleep(LOOK.min(world.settings.public_check_interval)).await;
+        let before = std::mem::take(&mut plan);
+        for key in cluster.publicity().unwrap_or_default().keys.into_values() {
+            let Some(Published { sequence, lifetime, .. }) = key.published else { continue };
+            let due = match before.get(&key.id) {
+                Some(&(sent, due)) if sent == sequence && due > Instant::now() => due,
+                _ => match cluster.send_record(&key).await {
+                    Ok(()) => Instant::now() + REPUBLISH.min(lifetime / 2),
+                    Err(error) => {
+                        log::debug!(target: "public", "cannot publish /ipns/{}: {error}", key.id);
+                        Instant::now() + RETRY.min(world.settings.public_check_interval)
+                    }
+                },
+            };
+            plan.insert(key.id, (sequence, due));
+        }
+    }
+}
+
+fn keypair(encoded: &[u8]) -> Result<Keypair> {
+    Keypair::from_protobuf_encoding(encoded).map_err(|_| {
+        Error::invalid("this is not an Ed25519 or RSA key as `ipfs key export` writes it by default")
+    })
+}
+
+impl Cluster {
+    /// Imports a private key, or creates one.
+    pub async fn add_key(&self, name: &str, given: Option<Vec<u8>>) -> Result<PeerId> {
+        self.check_writable()?;
+        let new = || {
+            Keypair::generate_ed25519()
+                .to_protobuf_encoding()
+                .map_err(|error| Error::internal(error.to_string()))
+        };
+        let encoded = given.map_or_else(new, Ok)?;
+        let id = keypair(&encoded)?.public().to_peer_id();
+        let secret = BASE64.encode(&encoded);
+        let change =
+            PublicChange::AddKey { name: name.to_owned(), id: ipns::text(&id), secret: fingerprint(&secret) };
+        self.commit_secret(secret, Command::Public(change)).await.map(|()| id)
+    }
+
+    /// Creates the key `self` on first use. It is not a node's identity, which must stay on its board.
+    pub async fn need_own_key(&self) -> Result<()> {
+        self.catch_up().await?;
+        self.consensus().check_version(version::PUBLIC)?;
+        if self.publicity()?.key(OWN_KEY).is_ok() {
+            return Ok(());
+        }
+        match self.add_key(OWN_KEY, None).await {
+            Err(error) if error.kind() == Kind::Conflict && self.publicity()?.key(OWN_KEY).is_ok() => Ok(()),
+            added => added.map(drop),
+        }
+    }
+
+    /// Points the name of a key to a path; the name. With `offline`, it need not reach the public network now.
+    pub async fn publish(&self, key: &str, mut new: Published, offline: bool) -> Result<String> {
+        if !LIFETIMES.contains(&new.lifetime) {
+            return Err(Error::invalid("the lifetime of a record must be between one minute and 200 years"));
+        }
+        let envoy = (!offline)
+            .then(|| self.envoy())
+            .transpose()
+            .context("without --allow-offline, a name is published outside")?;
+        if let Some(envoy) = envoy {
+            self.inner.rpc.ask(envoy, &CHECK, &new.value).await?;
+        }
+        self.need_own_key().await?;
+        let row = self.publicity()?;
+        let (name, key) = row.key(key).or_else(|unknown| row.key(&canonical(key).or(Err(unknown))?))?;
+        // Far above any counter that an imported key has reached elsewhere.
+        new.sequence = new.sequence.max(Timestamp::now().secs.max(0).unsigned_abs());
+        self.change_publicity(PublicChange::Publish(name.clone(), new)).await?;
+        if let Some(envoy) = envoy {
+            self.inner
+                .rpc
+                .ask(envoy, &PUBLISH, name)
+                .await
+                .context("the name is set, and publishing it will be retried")?;
+        }
+        Ok(key.id.clone())
+    }
+
+    async fn check_public(&self, path: &str) -> Result<()> {
+        let root = ContentPath::parse(path).map_err(|why| Error::invalid(why.to_string()))?.root_cid();
+        let (cluster, world) = (self.clone(), self.world()?);
+        match runtime::unblock(move || root.filter(|root| !world.serves(root) && !cluster.is_public(root)))
+            .await
+        {
+            None => Ok(()),
+            Some(root) => Err(Error::forbidden(here(format!(
+                "{root} is not public, and a name would reveal it: mark it with `pinfold public {root}`"
+            )))),
+        }
+    }
+
+    async fn send_record(&self, key: &NameKey) -> Result<()> {
+        let (Some(name), Some(pointer)) = (ipns::parse(&key.id), self.signed(key)?) else { return Ok(()) };
+        self.check_public(&pointer.value).await?;
+        self.world()?.publish(&name, pointer.record).await
+    }
+
+    pub(super) fn own_pointer(&self, id: &str) -> Result<Option<Pointer>> {
+        self.publicity()?.keys.values().find(|key| key.id == id).map_or(Ok(None), |key| self.signed(key))
+    }
+
+    fn signed(&self, key: &NameKey) -> Result<Option<Pointer>> {
+        let Some(Published { value, sequence, lifetime, ttl }) = key.published.clone() else {
+            return Ok(None);
+        };
+        let secret =
+            self.accounts().vault.get(&key.secret).and_then(|text| BASE64.decode(text.as_bytes()).ok());
+        let missing = || {
+            Error::unavailable(format!(
+                "the key of /ipns/{} has not reached this board yet: start the other boards",
+                key.id
+            ))
+        };
+        let record = Record { sequence, expires: Timestamp::now().plus(lifetime).trunc(), value, ttl };
+        Ok(Some(Pointer {
+            record: record.sign(&keypair(&secret.ok_or_else(missing)?)?)?,
+            value: record.value,
+            ttl,
+        }))
+    }
+}

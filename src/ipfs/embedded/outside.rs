@@ -1,0 +1,104 @@
+//! Where the node meets the public network: a second source of blocks, which can be attached while pins are waiting.
+//!
+//! The node does not know what is public. Whoever is attached decides that before any CID leaves the board.
+
+use super::node::Fetch;
+use crate::error::Result;
+use crate::runtime;
+use async_trait::async_trait;
+use bytes::Bytes;
+use cid::Cid;
+use libp2p::Multiaddr;
+use parking_lot::{Mutex, RwLock};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// After a block from the cluster, the next one is expected from there for this long.
+const INSIDE_FIRST: Duration = Duration::from_secs(2);
+/// The cluster's head start for a read.
+const READ_DELAY: Duration = Duration::from_millis(300);
+/// Between two checks of whether the board or the content has become public.
+const RECHECK: Duration = Duration::from_secs(2);
+
+/// Why blocks are wanted.
+#[derive(Clone)]
+pub enum Purpose {
+    Read,
+    Pin(Arc<crate::ipfs::PinTask>),
+}
+
+impl Purpose {
+    pub fn origins(&self) -> &[Multiaddr] {
+        match self {
+            Purpose::Read => &[],
+            Purpose::Pin(task) => &task.providers,
+        }
+    }
+}
+
+pub trait Outside: Send + Sync + 'static {
+    /// Its fetches fail for what is not public, and once the board has left the network.
+    fn search(self: Arc<Self>, purpose: Purpose) -> Arc<dyn Fetch>;
+    /// A block was read, wherever it came from.
+    fn was_read(&self, cid: &Cid, block: &Bytes);
+    fn was_pinned(&self);
+}
+
+pub(super) type Slot = Arc<RwLock<Option<Arc<dyn Outside>>>>;
+
+/// Asks the cluster, and the public network if the cluster does not deliver.
+pub(super) struct Session {
+    inside: Box<dyn Fetch>,
+    slot: Slot,
+    purpose: Purpose,
+    search: Mutex<Option<(Arc<dyn Outside>, Arc<dyn Fetch>)>>,
+    /// `None` once the public network has delivered.
+    inside_until: Mutex<Option<Instant>>,
+}
+
+impl Session {
+    pub(super) fn new(inside: Box<dyn Fetch>, slot: Slot, purpose: Purpose) -> Session {
+        let delay = if matches!(purpose, Purpose::Read) { READ_DELAY } else { Duration::ZERO };
+        Session {
+            inside,
+            slot,
+            purpose,
+            search: Mutex::default(),
+            inside_until: Mutex::new(Some(Instant::now() + delay)),
+        }
+    }
+
+    fn search(&self) -> Option<Arc<dyn Fetch>> {
+        let (outside, mut known) = (self.slot.read().clone()?, self.search.lock());
+        known.take_if(|(of, _)| !Arc::ptr_eq(of, &outside));
+        Some(known.get_or_insert_with(|| (outside.clone(), outside.search(self.purpose.clone()))).1.clone())
+    }
+
+    async fn outside(&self, cid: Cid) -> Result<Bytes> {
+        loop {
+            let head_start =
+                self.inside_until.lock().and_then(|until| until.checked_duration_since(Instant::now()));
+            if let Some(search) = self.search().filter(|_| head_start.is_none()) {
+                if let Ok(block) = search.fetch(cid).await {
+                    *self.inside_until.lock() = None;
+                    return Ok(block);
+                }
+            }
+            runtime::sleep(head_start.unwrap_or(RECHECK)).await;
+        }
+    }
+}
+
+#[async_trait]
+impl Fetch for Session {
+    async fn fetch(&self, cid: Cid) -> Result<Bytes> {
+        let inside = async {
+            let block = self.inside.fetch(cid).await?;
+            if let Some(until) = &mut *self.inside_until.lock() {
+                *until = Instant::now() + INSIDE_FIRST;
+            }
+            Ok(block)
+        };
+        smol::future::or(inside, self.outside(cid)).await
+    }
+}

@@ -1,0 +1,223 @@
+//! What the cluster has declared public, and the names that it publishes.
+//!
+//! A pin's mark is in its metadata, so it travels with exports and through every API. The rest is one row. It has no secrets:
+//! the keys of names are in the vault, like passwords.
+//!
+//! These types are their own encoding: a new field means a new format, and new variants go to the end.
+
+use super::codec::{check_cid, FORMAT_8};
+use super::draft::{Draft, Failure, Step};
+use super::family::{self, Encoded, Family, Form};
+use super::roster::Fingerprint;
+use super::tree::{Id, Lookup as _, StoredCid};
+use super::{version, Event, Outcome, Pin};
+use crate::error::{Error, Kind, Result};
+use crate::store::{record, StateStore, Table};
+use crate::types::PUBLIC_KEY;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+const ROW: &[u8] = b"public";
+const MAX_ENTRIES: usize = 1_024;
+const MAX_KEYS: usize = 128;
+/// Of a key's name, and of its id.
+const MAX_NAME: usize = 128;
+const MAX_VALUE: usize = 1_024;
+const CHANGE: Form = (FORMAT_8, 0);
+/// The key that `ipfs name publish` uses by default.
+pub const OWN_KEY: &str = "self";
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Publicity {
+    /// Whether boards may share all content; `None` until someone decides.
+    pub everything: Option<bool>,
+    /// Marked files and folders. A copy has another id, and so is not marked.
+    pub entries: BTreeSet<Id>,
+    pub keys: BTreeMap<String, NameKey>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NameKey {
+    /// The IPNS name, `k51…`.
+    pub id: String,
+    pub secret: Fingerprint,
+    pub published: Option<Published>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Published {
+    pub value: String,
+    /// In a proposal, the least that it should be.
+    pub sequence: u64,
+    pub lifetime: Duration,
+    pub ttl: Duration,
+}
+
+/// From [`version::PUBLIC`] on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PublicChange {
+    Everything { on: bool, unless_decided: bool },
+    MarkEntry(Id, bool),
+    MarkPin(StoredCid, bool),
+    AddKey { name: String, id: String, secret: Fingerprint },
+    RenameKey { from: String, to: String, replace: bool },
+    RemoveKey(String),
+    Publish(String, Published),
+}
+
+impl Pin {
+    /// `None` if nobody has said whether it is public.
+    pub fn mark(&self) -> Option<bool> {
+        self.metadata.get(PUBLIC_KEY).map(|word| word == "true")
+    }
+}
+
+impl Publicity {
+    pub fn read(store: &dyn StateStore) -> Result<Publicity> {
+        Publicity::decode(store.get(Table::Meta, ROW)?)
+    }
+
+    fn decode(row: Option<Vec<u8>>) -> Result<Publicity> {
+        let Some(row) = row else { return Ok(Publicity::default()) };
+        record::decode(FORMAT_8, &row)
+            .map_err(|fault| fault.into_error("the list of public content", Kind::Corrupt))
+    }
+
+    /// By its name or its id.
+    pub fn key(&self, word: &str) -> Result<(&String, &NameKey)> {
+        let found =
+            self.keys.get_key_value(word).or_else(|| self.keys.iter().find(|(_, key)| key.id == word));
+        found.ok_or_else(|| unknown(word))
+    }
+
+    fn take(&mut self, name: &str) -> Result<NameKey> {
+        if name == OWN_KEY {
+            return Err(Error::invalid("the key \"self\" cannot be renamed, replaced or removed"));
+        }
+        self.keys.remove(name).ok_or_else(|| unknown(name))
+    }
+
+    fn add(&mut self, name: String, key: NameKey) -> Result<()> {
+        if let Some((known, _)) =
+            self.keys.iter().find(|(known, other)| **known == name || other.id == key.id)
+        {
+            return Err(Error::conflict(format!("key with name '{known}' already exists")));
+        }
+        if self.keys.len() >= MAX_KEYS {
+            return Err(Error::too_large(format!(
+                "a cluster can have at most {MAX_KEYS} keys: remove one first"
+            )));
+        }
+        self.keys.insert(name, key);
+        Ok(())
+    }
+
+    fn change(&mut self, change: PublicChange) -> Result<()> {
+        match change {
+            PublicChange::Everything { on, unless_decided } => {
+                self.everything = self.everything.filter(|_| unless_decided).or(Some(on))
+            }
+            PublicChange::MarkEntry(id, true)
+                if self.entries.len() >= MAX_ENTRIES && !self.entries.contains(&id) =>
+            {
+                return Err(Error::too_large(format!("at most {MAX_ENTRIES} files and folders can be marked public: move them into one public folder")));
+            }
+            PublicChange::MarkEntry(id, true) => _ = self.entries.insert(id),
+            PublicChange::MarkEntry(id, false) => _ = self.entries.remove(&id),
+            PublicChange::MarkPin(..) => {}
+            PublicChange::AddKey { name, id, secret } => {
+                self.add(name, NameKey { id, secret, published: None })?
+            }
+            PublicChange::RenameKey { from, to, replace } => {
+                let key = self.take(&from)?;
+                if replace && self.keys.contains_key(&to) {
+                    self.take(&to)?;
+                }
+                self.add(to, key)?;
+            }
+            PublicChange::RemoveKey(name) => drop(self.take(&name)?),
+            PublicChange::Publish(name, new) => {
+                let published = &mut self.keys.get_mut(&name).ok_or_else(|| unknown(&name))?.published;
+                let next = published.as_ref().map_or(0, |old| old.sequence.saturating_add(1));
+                *published = Some(Published { sequence: new.sequence.max(next), ..new });
+            }
+        }
+        Ok(())
+    }
+}
+
+fn unknown(name: &str) -> Error {
+    Error::not_found(format!("no key named {name} was found: `ipfs key ls` lists them"))
+}
+
+fn mark_pin(draft: &mut Draft, cid: &cid::Cid, on: bool) -> Step<Event> {
+    let missing = || {
+        Failure::Answer(Error::not_found(format!("{cid} is not pinned: name a pin, or a file by its path")))
+    };
+    let mut pin = draft.pin(cid)?.ok_or_else(missing)?;
+    pin.metadata.insert(PUBLIC_KEY.to_owned(), on.to_string());
+    // A request's metadata becomes the pin's when the others end.
+    for request in pin.requests.iter_mut().filter(|_| !on) {
+        request.metadata.remove(PUBLIC_KEY);
+    }
+    pin.check().map_err(Failure::Answer)?;
+    draft.put_pin(&pin)?;
+    Ok(Event::Pinned(Arc::new(pin)))
+}
+
+impl Family for PublicChange {
+    type Model = ();
+    const FORMAT: u8 = FORMAT_8;
+
+    fn encode(&self) -> Vec<u8> {
+        family::encode(CHANGE, self)
+    }
+
+    fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>> {
+        (encoded.form == CHANGE).then(|| encoded.fields()).transpose()
+    }
+
+    fn check(&self) -> Result<()> {
+        let fits = |what: &str, text: &str, most: usize| match (1..=most).contains(&text.len())
+            && !text.contains(char::is_control)
+        {
+            true => Ok(()),
+            false => {
+                Err(Error::invalid(format!("{what} must have 1 to {most} bytes, and no control characters")))
+            }
+        };
+        let name = |text: &str| fits("the name of a key", text, MAX_NAME);
+        match self {
+            PublicChange::Everything { .. } | PublicChange::MarkEntry(..) => Ok(()),
+            PublicChange::MarkPin(cid, _) => check_cid(&cid.0),
+            PublicChange::AddKey { name: a, id: b, .. } | PublicChange::RenameKey { from: a, to: b, .. } => {
+                name(a).and(name(b))
+            }
+            PublicChange::RemoveKey(key) => name(key),
+            PublicChange::Publish(key, new) => name(key).and(fits("a published path", &new.value, MAX_VALUE)),
+        }
+    }
+
+    fn needs(&self) -> u16 {
+        version::PUBLIC
+    }
+
+    fn takes_room(&self) -> bool {
+        matches!(self, PublicChange::AddKey { .. })
+    }
+
+    fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
+        if let PublicChange::MarkPin(cid, on) = self {
+            return Ok((Outcome::Done, vec![mark_pin(draft, &cid.0, on)?, Event::TrustChanged]));
+        }
+        let mut row = Publicity::decode(draft.get(Table::Meta, ROW)?)?;
+        for id in std::mem::take(&mut row.entries) {
+            row.entries.extend(draft.node(id)?.map(|_| id));
+        }
+        row.change(self).map_err(Failure::Answer)?;
+        draft.put(Table::Meta, ROW.to_vec(), Some(record::encode(FORMAT_8, &row)))?;
+        Ok((Outcome::Done, vec![Event::TrustChanged]))
+    }
+}

@@ -1,0 +1,55 @@
+//! A board on the public network, as the API and the other boards see it.
+
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// A pin with `true` under this key of its metadata is public.
+pub const PUBLIC_KEY: &str = "pinfold.public";
+/// The `/ipns/…` path that a pin follows.
+pub const FOLLOW_KEY: &str = "pinfold.follow";
+
+/// What a board shares.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Scope {
+    #[default]
+    Off,
+    Marked,
+    All,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PublicBoard {
+    pub scope: Scope,
+    /// Whether it can be reached from outside, in a sentence.
+    pub reach: String,
+    /// Where, with its public peer id; empty if nowhere.
+    pub addresses: Vec<String>,
+}
+
+impl fmt::Display for PublicBoard {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.scope {
+            Scope::Off => f.write_str("private"),
+            Scope::Marked => write!(f, "public (marked content): {}", self.reach),
+            Scope::All => write!(f, "public (all content): {}", self.reach),
+        }
+    }
+}
+
+/// `GET /public`
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PublicStatus {
+    pub board: PublicBoard,
+    /// Whether the result of the first reachability test is still to come.
+    pub testing: bool,
+    pub connections: usize,
+    /// Pins and folders that are being served.
+    pub roots: usize,
+    /// CIDs that were announced within the last day.
+    pub announced: usize,
+    pub sent_today: u64,
+    pub daily_upload: u64,
+}

@@ -1,0 +1,39 @@
+//! What the public network answers: DNS, delegated routers, IPNS records, and blocks of rare codecs.
+
+use super::ipns::Record;
+use crate::clock::Timestamp;
+use crate::fuzz::Input;
+use crate::ipfs::unixfs::hash::{cid_of, DAG_JOSE, GIT_RAW};
+use crate::ipfs::unixfs::links_of;
+use crate::ipfs::unixfs::proto::put_bytes;
+use libp2p::identity::Keypair;
+use std::time::Duration;
+
+/// Nothing panics, and no change to a record changes what it says.
+pub(crate) fn answers(data: &[u8]) {
+    let mut input = Input(data);
+    let (kind, bytes) = (input.below(6), input.rest());
+    let key = Keypair::ed25519_from_bytes([7; 32]).expect("a key");
+    let verify = |record: &[u8]| Record::verify(&key.public().to_peer_id(), record, Timestamp::from_secs(0));
+    match kind {
+        0 => drop(super::dns::texts(bytes, "dnslink=")),
+        1 => drop(super::routers::peers(bytes)),
+        2 => {
+            let real = Record {
+                sequence: 1,
+                expires: Timestamp::from_secs(9),
+                value: "/ipfs/bafkqaaa".into(),
+                ttl: Duration::ZERO,
+            };
+            let changed = [&real.sign(&key).expect("signed")[..], bytes].concat();
+            assert!(verify(&changed).into_iter().all(|read| read == real));
+        }
+        3 => {
+            let mut record = Vec::new();
+            put_bytes(&mut record, 8, &key.sign(&[b"ipns-signature:", bytes].concat()).expect("signed"));
+            put_bytes(&mut record, 9, bytes);
+            drop(verify(&record));
+        }
+        _ => drop(links_of(&cid_of(1, [DAG_JOSE, GIT_RAW][kind % 2], bytes), &bytes.to_vec().into())),
+    }
+}

@@ -1,0 +1,46 @@
+#!/usr/bin/env bash
+# usage: tests/peers/service.sh DIR router N natpmp|upnp [OUTER-ADDRESS]
+#        tests/peers/service.sh DIR dns [NAME,TEXT…]
+#        tests/peers/service.sh DIR gateway
+#
+# Runs one more service in the small Internet that internet.sh made with DIR, until it gets TERM.
+#
+#   router   port mapping on router N (miniupnpd-nftables), which has forgotten all mappings; natpmp includes PCP
+#   dns      these TXT records, and web.test (dnsmasq-base); queries are logged to DIR/dns.log
+#   gateway  https://web.test, with HTTP/2: the sixth Kubo's trustless gateway and /routing/v1 (nginx-light); its certificate
+#            is DIR/web.crt
+set -euo pipefail
+inside=$(cd "$(dirname "$0")" && pwd)/inside.sh
+dir=$1 service=$2
+shift 2
+case $service in
+router)
+    on() { [ "$1" = "$2" ] && echo yes || echo no; }
+    printf '%s\n' ext_ifname=outside listening_ip=inside secure_mode=yes "enable_natpmp=$(on "$2" natpmp)" \
+        "enable_upnp=$(on "$2" upnp)" ${3:+"ext_ip=$3"} upnp_table_name=filter upnp_nat_table_name=filter \
+        uuid=00000000-0000-4000-8000-000000000001 > "$dir/router$1.conf"
+    "$inside" "$dir" "r$1" nft 'flush chain inet filter miniupnpd; flush chain inet filter prerouting_miniupnpd'
+    rm -f "$dir/router$1.pid"
+    exec "$inside" "$dir" "r$1" miniupnpd -d -f "$dir/router$1.conf" -P "$dir/router$1.pid"
+    ;;
+dns)
+    exec "$inside" "$dir" web dnsmasq --no-daemon --conf-file=/dev/null --no-resolv --no-hosts --local=/test/ --local-ttl=60 \
+        --log-queries --log-facility="$dir/dns.log" --host-record=web.test,31.7.0.1 "${@/#/--txt-record=}"
+    ;;
+gateway)
+    openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=web.test -addext subjectAltName=DNS:web.test \
+        -keyout "$dir/web.key" -out "$dir/web.crt" 2> /dev/null
+    cat > "$dir/nginx.conf" <<N
+daemon off; master_process off; pid $dir/nginx.pid; events {}
+http {
+    access_log $dir/web.log; proxy_buffering off; client_body_temp_path $dir/body; proxy_temp_path $dir/proxy;
+    server {
+        listen 443 ssl http2; ssl_certificate $dir/web.crt; ssl_certificate_key $dir/web.key;
+        location / { proxy_pass http://30.6.0.1:8080; }
+    }
+}
+N
+    exec "$inside" "$dir" web nginx -e stderr -c "$dir/nginx.conf"
+    ;;
+*) echo "service.sh: there is no $service; there are router, dns and gateway" >&2 && exit 2 ;;
+esac

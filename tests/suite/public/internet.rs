@@ -1,0 +1,117 @@
+//! Boards at home, behind real routers, among real Kubos.
+
+use crate::support;
+
+use serde_json::json;
+use support::cluster::{ok, Peer};
+use support::files::becomes;
+use support::internet::Internet;
+
+fn pins(board: &Peer, what: &str) {
+    board.does(&["pin", "add", "--public", "--wait", "--wait-timeout", "100s", what]);
+}
+
+#[test]
+fn content_and_names_travel_between_a_home_and_kubos() {
+    let Some(net) = Internet::start() else { return };
+    net.file("site/index.html", "<p>a site");
+    net.file("site/large", "large".repeat(200_000));
+    let site = net.kubo(3, &format!("add -Qr {}", net.path("site")));
+    let key = net.kubo(3, "key gen --type rsa old");
+    net.kubo(3, &format!("name publish --key old --ttl 30m {site}"));
+    // Too long for a datagram.
+    let padding = format!("_dnslink.site.test,{0},{0},{0}", "x".repeat(250));
+    let records = [
+        format!("_dnslink.site.test,dnslink=/ipns/{key}"),
+        format!("_dnsaddr.entry.test,dnsaddr={}", net.bootstrap),
+    ];
+    let _services =
+        [&["dns", &records[0], &records[1], &padding][..], &["router", "1", "natpmp"], &["gateway"]]
+            .map(|args| net.service(args));
+    let mut board = net.board("h1", "home", &json!({ "bootstrap": ["/dnsaddr/entry.test"] }));
+    board.start(&["up", "--public", "marked"]);
+    board.says(&["public"], "/ip4/33.1.0.1/tcp/4002/");
+    let ipfs = |words: &str| net.ipfs("h1", board.proxy().port(), words).expect(words);
+
+    assert_eq!(ipfs("cat /ipns/site.test/index.html"), "<p>a site");
+    assert_eq!(ipfs("resolve /ipns/site.test/large"), net.kubo(2, "resolve /ipns/site.test/large"));
+    let shown = "%{http_code}|%header{etag}|%header{location}|%header{x-ipfs-path}|%header{x-ipfs-roots}";
+    for (host, path) in [
+        ("site.test", "/"),
+        ("127.0.0.1", "/ipns/site.test/large"),
+        ("localhost", "/ipns/site.test/"),
+        ("site-test.ipns.localhost", "/large"),
+    ] {
+        let ask = |at: &str| {
+            ok(net.run(
+                "h1",
+                &format!("curl -s --noproxy * -o /dev/null -w {shown} -H Host:{host} http://{at}{path}"),
+            ))
+        };
+        assert_eq!(ask(&board.gateway().to_string()), ask("26.3.0.1:8080"), "{host}{path}");
+    }
+    ipfs("--timeout 100s pin add --progress /ipns/site.test");
+
+    let (photo, poster) =
+        (board.add_bytes("photo", "a photo", &[]), board.add_bytes("poster", "a poster", &["--public"]));
+    becomes(false, || net.kubo(4, &format!("routing findprovs -n 1 {poster}")).is_empty());
+    let name = ipfs(&format!("name publish -Q {poster}"));
+    assert_eq!(net.kubo(5, &format!("cat /ipns/{name}")), "a poster");
+    assert!(net.ipfs("p5", 5001, &format!("--timeout 2s cat {photo}")).is_err());
+    // Kubo stores a key as it exports it, under its name in base32.
+    assert_eq!(ipfs(&format!("key import old {}", net.path("kubo3/keystore/key_n5wgi"))), key);
+    ipfs(&format!("name publish --key old {poster}"));
+    becomes(format!("/ipfs/{poster}"), || net.kubo(2, &format!("name resolve --nocache {key}")));
+
+    // Without the DHT: by a delegated router alone, and by a gateway alone.
+    for way in ["routers", "gateways"] {
+        let mut other = net.board("h2", way, &json!({ "bootstrap": [], way: ["https://web.test"] }));
+        other.start(&["up", "--public", "marked"]);
+        pins(&other, &format!("/ipfs/{site}/large"));
+    }
+    net.assert_contained();
+}
+
+#[test]
+fn a_board_gets_through_its_router_or_says_why_not() {
+    let Some(net) = Internet::start() else { return };
+    let _dns = net.service(&["dns"]);
+    let [board, six] = ["h1", "h2"].map(|home| {
+        let mut board = net.board(home, home, &json!({}));
+        board.start(&["up", "--public", "marked"]);
+        board
+    });
+    board.says(&["doctor"], "forward port 4002 to 192.168.1.2");
+    // Kubo tests IPv6 addresses only after a hundred such dials of its own, so the pinhole is tried directly.
+    let is_open = || net.run("p1", "bash -c :>/dev/tcp/2a33:2:1::2/4002").status.success();
+    assert!(!is_open());
+    let router = net.service(&["router", "2", "natpmp"]);
+    becomes(true, is_open);
+    drop((six, router));
+
+    let router = net.service(&["router", "1", "upnp", "33.9.9.9"]);
+    board.says(&["overview"], "your provider shares your public address");
+    drop(router);
+    let is_mapped =
+        || ok(net.run("r1", "nft list chain inet filter prerouting_miniupnpd")).contains("192.168.1.2:4002");
+    let router = net.service(&["router", "1", "upnp"]);
+    board.says(&["public"], "/ip4/33.1.0.1/tcp/4002/");
+
+    // The router restarts, forgets its mappings, and comes back with another address.
+    drop(router);
+    ok(net.run("r1", "ip addr del 33.1.0.1/32 dev outside"));
+    let film = net.kubo(2, &format!("add -Q {}", net.file("film", "a film")));
+    board.does(&["pin", "add", "--public", &film]);
+    let poster = board.add_bytes("poster", "added while offline", &["--public", "--wait"]);
+    ok(net.run("r1", "ip addr add 33.1.0.7/32 dev outside"));
+    ok(net.run("r1", "ip route replace default dev outside"));
+    let _router = net.service(&["router", "1", "upnp"]);
+    board.says(&["public"], "/ip4/33.1.0.7/tcp/4002/");
+    board.says(&["status", &film], "PINNED");
+    assert_eq!(net.kubo(4, &format!("cat {poster}")), "added while offline");
+
+    assert!(is_mapped());
+    board.does(&["private"]);
+    becomes(false, is_mapped);
+    net.assert_contained();
+}

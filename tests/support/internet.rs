@@ -1,0 +1,133 @@
+//! The small Internet of `tests/peers/internet.sh`: six Kubos and two homes, without a link to any other network.
+
+use super::cluster::{ok, Peer, PATIENCE, SECRET};
+use super::executable::executable;
+use super::{has, kubo, skip, wait_for, write_script};
+use serde_json::{json, Value};
+use std::fs::File;
+use std::path::PathBuf;
+use std::process::{Child, Command, Output, Stdio};
+
+const PEERS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/peers");
+
+/// A process that gets TERM when this is dropped.
+pub struct Service(Child);
+
+impl Drop for Service {
+    fn drop(&mut self) {
+        super::signal(self.0.id(), "TERM");
+        let _ = self.0.wait();
+    }
+}
+
+pub struct Internet {
+    _running: Service,
+    kubo: PathBuf,
+    /// The address of the first Kubo.
+    pub bootstrap: String,
+    folder: tempfile::TempDir,
+}
+
+fn spawn(command: &mut Command, log: PathBuf) -> Service {
+    let log = File::create(log).expect("a log");
+    Service(
+        command
+            .stdin(Stdio::null())
+            .stdout(log.try_clone().expect("a log"))
+            .stderr(log)
+            .spawn()
+            .expect("started"),
+    )
+}
+
+impl Internet {
+    pub fn start() -> Option<Internet> {
+        let kubo = kubo::needed().filter(|_| {
+            ["ip", "nft", "miniupnpd", "dnsmasq", "nginx", "openssl", "curl"].into_iter().all(has)
+        })?;
+        if !Command::new("unshare").args(["-nm", "true"]).output().is_ok_and(|output| output.status.success())
+        {
+            skip("boards need root that may make network namespaces");
+            return None;
+        }
+        let folder = tempfile::tempdir().expect("a folder");
+        let (mut command, log) = (Command::new("unshare"), folder.path().join("internet.log"));
+        command
+            .args(["--net", "--mount", &format!("{PEERS}/internet.sh")])
+            .arg(kubo.parent()?)
+            .arg(folder.path());
+        let running = spawn(&mut command, log.clone());
+        let bootstrap = wait_for("six connected Kubos", 2 * PATIENCE, || {
+            let line = std::fs::read_to_string(folder.path().join("bootstrap")).unwrap_or_default();
+            line.strip_suffix('\n')
+                .map(str::to_owned)
+                .ok_or_else(|| std::fs::read_to_string(&log).unwrap_or_default())
+        });
+        Some(Internet { _running: running, kubo, bootstrap, folder })
+    }
+
+    pub fn path(&self, name: &str) -> String {
+        self.folder.path().join(name).display().to_string()
+    }
+
+    pub fn file(&self, name: &str, content: impl AsRef<[u8]>) -> String {
+        let path = self.folder.path().join(name);
+        std::fs::create_dir_all(path.parent().expect("a folder"))
+            .and_then(|()| std::fs::write(&path, content))
+            .expect("written");
+        self.path(name)
+    }
+
+    /// One of `service.sh`.
+    pub fn service(&self, args: &[&str]) -> Service {
+        let mut command = Command::new(format!("{PEERS}/service.sh"));
+        spawn(command.arg(self.folder.path()).args(args), self.folder.path().join(format!("{}.out", args[0])))
+    }
+
+    /// Runs words without spaces in them at a place.
+    pub fn run(&self, place: &str, words: &str) -> Output {
+        let mut command = Command::new(format!("{PEERS}/inside.sh"));
+        command
+            .arg(self.folder.path())
+            .arg(place)
+            .args(words.split(' '))
+            .stdin(Stdio::null())
+            .output()
+            .expect("started")
+    }
+
+    /// `ipfs` with the API at this port of a place; what it printed, or its error.
+    pub fn ipfs(&self, place: &str, port: u16, words: &str) -> Result<String, String> {
+        let output =
+            self.run(place, &format!("{} --api /ip4/127.0.0.1/tcp/{port} {words}", self.kubo.display()));
+        let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).trim_end().to_owned();
+        output.status.success().then(|| text(&output.stdout)).ok_or_else(|| text(&output.stderr))
+    }
+
+    /// Repeats it until it succeeds: the DHT of six new nodes takes a moment.
+    pub fn kubo(&self, n: usize, words: &str) -> String {
+        wait_for(words, PATIENCE, || self.ipfs(&format!("p{n}"), 5001, &format!("--timeout 15s {words}")))
+    }
+
+    /// A board that knows nothing but this network; not started.
+    pub fn board(&self, place: &str, name: &str, settings: &Value) -> Peer {
+        let (program, folder) = (self.folder.path().join(format!("{name}.sh")), self.path(""));
+        write_script(&program, &format!("#!/bin/sh\nSSL_CERT_FILE={folder}web.crt exec {PEERS}/inside.sh {folder} {place} {} \"$@\"\n", executable().display()));
+        let board = Peer::init_by(&program, self.folder.path().join(name), name, SECRET);
+        board.edit(|config| {
+            super::public::set(config, &json!({ "bootstrap": [self.bootstrap], "routers": [], "gateways": [], "public_check_interval": "2s" }));
+            super::public::set(config, settings);
+        });
+        board
+    }
+
+    /// Fails if a home tried to reach a host of the real Internet, such as a default bootstrap node.
+    pub fn assert_contained(&self) {
+        for router in ["r1", "r2"] {
+            let counter = ok(self.run(router, "nft list counter inet filter stray"));
+            assert!(counter.contains("packets 0 "), "{counter}");
+        }
+        let queries = std::fs::read_to_string(self.path("dns.log")).unwrap_or_default();
+        assert_eq!(queries.lines().find(|line| line.contains("query[") && !line.contains(".test ")), None);
+    }
+}

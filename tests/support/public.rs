@@ -1,0 +1,221 @@
+//! A public network on loopback: boards whose every outside address is replaced, and strangers who watch them.
+
+use super::cluster::{free_port, Cluster, Peer, PATIENCE};
+use super::wait_for;
+use bytes::Bytes;
+use cid::Cid;
+use futures::AsyncWriteExt as _;
+use libp2p::PeerId;
+use parking_lot::Mutex;
+use pinfold::ipfs::embedded::bitswap::wire::{self, Encoder, Entry, Message, WantKind};
+use pinfold::ipfs::embedded::bitswap::{verify, PROTOCOL};
+use pinfold::net::strangers::{Finding, Gate, Query, Strangers};
+use pinfold::net::{Host, HostConfig, Keys, Stream};
+use pinfold::runtime::{block_on, spawn};
+use serde_json::{json, Value};
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+/// Sets keys of the embedded node.
+pub fn set(config: &mut Value, keys: &Value) {
+    let section = config["ipfs_connector"]["embedded"].as_object_mut().expect("an embedded node");
+    section.extend(keys.as_object().expect("keys").clone());
+}
+
+/// Makes a board stay on loopback when it is made public.
+pub fn confine(config: &mut Value) {
+    let (address, nobody) = (format!("/ip4/127.0.0.1/tcp/{}", free_port()), free_port());
+    let local = json!({
+        "public_listen_multiaddress": address, "public_announce_multiaddress": [address], "disable_port_mapping": true,
+        "bootstrap": [format!("/ip4/127.0.0.1/tcp/{nobody}")], "dns_servers": [format!("127.0.0.1:{nobody}")],
+        "routers": [], "gateways": [], "public_check_interval": "1s",
+    });
+    set(config, &local);
+}
+
+/// Confined boards with these keys.
+pub fn boards(n: usize, keys: &Value) -> Cluster {
+    Cluster::with(n, |_, config| {
+        confine(config);
+        set(config, keys);
+    })
+}
+
+impl Peer {
+    /// Switches it, and gives its public address.
+    pub fn go_public(&self, flag: &str) -> String {
+        self.does(&["public", flag]);
+        wait_for("a public address", PATIENCE, || {
+            let status = self.json("GET", "/public");
+            status["board"]["addresses"][0].as_str().map(str::to_owned).ok_or(status.to_string())
+        })
+    }
+
+    /// Waits until a command prints these words.
+    pub fn says(&self, args: &[&str], words: &str) {
+        wait_for(words, 2 * PATIENCE, || {
+            let said = String::from_utf8_lossy(&self.ctl(args).stdout).into_owned();
+            // Each attempt is a process.
+            std::thread::sleep(std::time::Duration::from_millis(if said.contains(words) { 0 } else { 200 }));
+            said.contains(words).then_some(()).ok_or(said)
+        });
+    }
+
+    /// Adds a file; its CID.
+    pub fn add_bytes(&self, name: &str, content: impl AsRef<[u8]>, flags: &[&str]) -> String {
+        let file = self.folder.with_file_name(name);
+        std::fs::write(&file, content).expect("written");
+        self.does(&[&["add", "-Q"], flags, &[file.to_str().expect("UTF-8")]].concat()).trim().to_owned()
+    }
+}
+
+#[derive(Default)]
+struct Heard {
+    wants: HashSet<Cid>,
+    /// Whether the block came.
+    answers: HashMap<Cid, bool>,
+}
+
+/// A node that has no blocks, and notes all that it is told over Bitswap.
+pub struct Stranger {
+    pub host: Host,
+    heard: Arc<Mutex<Heard>>,
+    _listening: smol::Task<()>,
+}
+
+impl Stranger {
+    /// One that `lies` claims to have every block, and sends other bytes.
+    pub fn new(lies: bool) -> Stranger {
+        let config = HostConfig {
+            keypair: libp2p::identity::Keypair::generate_ed25519(),
+            keys: Keys::default(),
+            listen: vec!["/ip4/127.0.0.1/tcp/0".parse().expect("an address")],
+            listen_key: "",
+            announce: Vec::new(),
+            agent: "stranger".into(),
+            protocol_version: "ipfs/0.1.0".into(),
+            dial_timeout: PATIENCE,
+            mdns: None,
+            max_connections: 64,
+        };
+        let strangers = Strangers {
+            gate: Arc::new(Gate::new(10_000)),
+            backlog: Arc::default(),
+            validator: |_, _, _| true,
+        };
+        strangers.gate.allow(([127, 0, 0, 1], 0).into());
+        let host = block_on(Box::pin(Host::start_among(config, Some(&strangers)))).expect("a host");
+        let (streams, heard) = (host.accept(PROTOCOL).expect("Bitswap"), Arc::<Mutex<Heard>>::default());
+        let (notes, liar) = (heard.clone(), lies.then(|| host.clone()));
+        let listening = spawn(async move {
+            while let Ok((peer, stream)) = streams.recv().await {
+                spawn(listen(peer, stream, notes.clone(), liar.clone())).detach();
+            }
+        });
+        Stranger { host, heard, _listening: listening }
+    }
+
+    pub fn at(address: &str) -> Stranger {
+        let stranger = Stranger::new(false);
+        assert!(stranger.connects(address), "{address}");
+        stranger
+    }
+
+    pub fn connects(&self, address: &str) -> bool {
+        block_on(self.host.connect_addr(address.parse().expect("an address"))).is_ok()
+    }
+
+    /// Whether the board that it is connected to sends this block.
+    pub fn gets(&self, cid: &str) -> bool {
+        let (cid, mut message): (Cid, _) = (cid.parse().expect("a CID"), Encoder::new());
+        message.wantlist(
+            &[Entry { cid, priority: 1, kind: WantKind::Block, cancel: false, send_dont_have: true }],
+            false,
+        );
+        block_on(send(&self.host, self.host.connected()[0], message.finish())).expect("sent");
+        wait_for("an answer", PATIENCE, || self.heard.lock().answers.remove(&cid).ok_or_else(String::new))
+    }
+
+    pub fn was_asked_for(&self, cid: &str) -> bool {
+        self.heard.lock().wants.contains(&cid.parse().expect("a CID"))
+    }
+
+    /// Whether the DHT names a provider.
+    pub fn finds(&self, cid: &str) -> bool {
+        let query = Query::Providers(cid.parse::<Cid>().expect("a CID").hash().to_bytes());
+        matches!(block_on(self.host.query(query)).recv_blocking(), Ok(Finding::Peer(..)))
+    }
+}
+
+async fn send(host: &Host, peer: PeerId, message: Bytes) -> pinfold::Result<()> {
+    let mut stream = host.open(peer, PROTOCOL, PATIENCE).await?;
+    stream.write_all(&message).await?;
+    stream.close().await?;
+    // Dropping it before the other side has read it would reset it.
+    Ok(futures::io::copy(stream, &mut futures::io::sink()).await.map(drop)?)
+}
+
+async fn listen(
+    peer: PeerId,
+    mut stream: Stream,
+    heard: Arc<Mutex<Heard>>,
+    liar: Option<Host>,
+) -> pinfold::Result<()> {
+    while let Some(length) = wire::read_length(&mut stream).await? {
+        let (message, mut lies) =
+            (Message::decode(wire::read_body(&mut stream, length).await?)?, Encoder::new());
+        let blocks = message
+            .blocks
+            .iter()
+            .filter_map(|block| Some((verify::cid_of(&block.prefix, &block.data)?, true)));
+        heard.lock().answers.extend(blocks.chain(message.presences));
+        for want in message.wants.iter().filter(|want| !want.cancel) {
+            heard.lock().wants.insert(want.cid);
+            lies.presence(&want.cid, true);
+            lies.block(&want.cid, b"something else");
+        }
+        if let Some(host) = &liar {
+            send(host, peer, lies.finish()).await?;
+        }
+    }
+    Ok(())
+}
+
+/// A web server that notes the paths that it is asked for.
+pub struct WebServer {
+    pub url: String,
+    asked: Arc<Mutex<Vec<String>>>,
+    server: Arc<tiny_http::Server>,
+}
+
+impl WebServer {
+    /// Where `answer` gives nothing, it hangs.
+    pub fn new(answer: impl Fn(&str) -> Option<Vec<u8>> + Send + 'static) -> WebServer {
+        let (server, asked) = (
+            Arc::new(tiny_http::Server::http("127.0.0.1:0").expect("a port")),
+            Arc::<Mutex<Vec<_>>>::default(),
+        );
+        let (serving, notes) = (server.clone(), asked.clone());
+        std::thread::spawn(move || {
+            let mut hanging = Vec::new();
+            for request in serving.incoming_requests() {
+                notes.lock().push(request.url().to_owned());
+                match answer(request.url()) {
+                    Some(body) => drop(request.respond(tiny_http::Response::from_data(body))),
+                    None => hanging.push(request),
+                }
+            }
+        });
+        WebServer { url: format!("http://{}", server.server_addr()), asked, server }
+    }
+
+    pub fn was_asked_for(&self, words: &str) -> bool {
+        self.asked.lock().iter().any(|path| path.contains(words))
+    }
+}
+
+impl Drop for WebServer {
+    fn drop(&mut self) {
+        self.server.unblock();
+    }
+}
