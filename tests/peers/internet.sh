@@ -85,7 +85,9 @@ config["Discovery"]["MDNS"]["Enabled"] = False
 config["DNS"], config["Ipns"]["DelegatedPublishers"] = {"Resolvers": {}}, []
 config["Routing"] = {"Type": "dhtserver", "DelegatedRouters": []}
 config["Gateway"]["ExposeRoutingAPI"] = True
-config["Gateway"]["PublicGateways"] = {"localhost": {"Paths": ["/ipfs", "/ipns"], "UseSubdomains": True, "DeserializedResponses": True}}
+config["Gateway"]["PublicGateways"] = {
+    "localhost": {"Paths": ["/ipfs", "/ipns"], "UseSubdomains": True, "InlineDNSLink": True, "DeserializedResponses": True}
+}
 config["Swarm"].update(DisableNatPortMap=True, RelayClient={"Enabled": True}, RelayService={"Enabled": True})
 config["Internal"] = {"Libp2pForceReachability": "public"}
 config["Version"] = {"SwarmCheckEnabled": False}

@@ -39,10 +39,11 @@ impl Gateway {
             request.uri().query().map_or_else(|| below.to_owned(), |query| format!("{below}?{query}"))
         };
         let to_subdomain = |front: &str| {
-            // A wildcard certificate covers only one label.
+            // One label keeps the cookies of sites apart, and a wildcard certificate covers no more.
+            let inlined = host::fits(&name.replace('-', "--").replace('.', "-"));
             let (scheme, label) = match is_https(request) {
-                true => ("https", host::fits(&name.replace('-', "--").replace('.', "-"))?),
-                false => ("http", name.clone()),
+                true => ("https", inlined?),
+                false => ("http", inlined.unwrap_or_else(|_| name.clone())),
             };
             let address = format!(
                 "{scheme}://{label}.ipns.{front}{}",

@@ -27,7 +27,10 @@ const DESCEND: Method<(Vec<u8>, Vec<Vec<u8>>), Vec<u8>> = Method::of_holders("pu
 
 pub(super) fn answers(calls: &Calls<'_>) {
     calls.one(&LOOK_UP, |cluster, _, (name, fresh)| {
-        Box::pin(async move { cluster.world()?.look_up(&canonical(&name)?, fresh).await })
+        Box::pin(async move {
+            cluster.refuse_content(&name)?;
+            cluster.world()?.look_up(&canonical(&name)?, fresh).await
+        })
     });
     calls.one(&DESCEND, |cluster, _, (root, names)| {
         Box::pin(async move {
@@ -62,6 +65,21 @@ fn fixed(name: &str) -> Option<Pointer> {
 }
 
 impl Cluster {
+    /// `Qm…` is also the form of an RSA key's name, so typing /ipns/ for /ipfs/ would send a private CID outside.
+    fn refuse_content(&self, name: &str) -> Result<()> {
+        let Some(cid) = ipns::parse(name).and_then(|key| Cid::new_v0(key.as_ref().resize().ok()?).ok())
+        else {
+            return Ok(());
+        };
+        let stored = self.ipfs().embedded().map_or(Ok(None), |node| node.blocks().size(&cid))?;
+        if stored.is_some() || self.find(&cid)?.is_some() {
+            return Err(Error::not_found(format!(
+                "{cid} is content, not a name: use /ipfs/ instead of /ipns/"
+            )));
+        }
+        Ok(())
+    }
+
     /// What one name points to, and whether that came from outside.
     pub async fn look_up(&self, name: &str, fresh: bool) -> Result<(Pointer, bool)> {
         let name = canonical(name)?;

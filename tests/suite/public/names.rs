@@ -67,6 +67,7 @@ fn a_name_of_private_content_stays_inside() {
     ipfs(board, &format!("name/publish?arg={poster}&key=x&allow-offline=true"));
     becomes(true, || router.was_asked_for(&other));
     assert!(!router.was_asked_for(&own));
+    board.refuses(&["cat", &format!("/ipns/{}", board.add_bytes("letter", "a letter", &[]))], "not a name");
 
     assert_eq!(ipfs(board, "key/rename?arg=x&arg=y")["Id"], other);
     for refused in [
@@ -124,7 +125,8 @@ fn the_gateway_serves_names_by_path_subdomain_and_host() {
         ("127.0.0.1", "/ipns/other.test", 501, "public"),
         ("127.0.0.1", "/ipns/%3Cb%3E.test", 400, "not a name"),
         ("localhost", "/ipns/B58", 301, "http://KEY.ipns.localhost/"),
-        ("localhost", "/ipns/my-site.test/a", 301, "http://my-site.test.ipns.localhost/a"),
+        ("localhost", "/ipns/my-site.test/a", 301, "http://my--site-test.ipns.localhost/a"),
+        ("my-site.test.ipns.localhost", "/a/page", 200, "a page"),
         ("KEY.ipns.localhost", "/a/page", 200, "a page"),
         ("my--site-test.ipns.localhost", "/a/page", 200, "a page"),
         ("my-site.test:8080", "/a/page", 200, "a page"),
