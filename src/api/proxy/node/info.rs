@@ -6,6 +6,7 @@ use super::table::{Opt, COMMANDS, GLOBAL};
 use super::{Node, KUBO_VERSION, REPO_VERSION};
 use crate::api::human;
 use crate::error::{Error, Result};
+use crate::input::content::LIBP2P_KEY;
 use cid::Cid;
 use data_encoding::BASE64;
 use futures::{stream, StreamExt};
@@ -14,8 +15,6 @@ use serde::Serialize;
 use serde_json::{json, Value};
 use std::collections::BTreeMap;
 
-/// Multicodec of a peer id written as a CID.
-const LIBP2P_KEY: u64 = 0x72;
 /// Protocols that this node speaks.
 const PROTOCOLS: [&str; 4] =
     [crate::ipfs::embedded::bitswap::PROTOCOL, "/ipfs/id/1.0.0", "/ipfs/id/push/1.0.0", "/ipfs/ping/1.0.0"];
