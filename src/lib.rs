@@ -26,7 +26,7 @@ pub mod config;
 pub mod consensus;
 pub mod daemon;
 pub mod doctor;
-pub(crate) mod durable;
+pub mod durable;
 pub mod error;
 #[cfg(any(test, fuzzing))]
 #[path = "../tests/fuzz/targets/mod.rs"]
@@ -42,7 +42,7 @@ pub mod notices;
 pub mod password;
 pub mod planted;
 pub mod public;
-pub(crate) mod random;
+pub mod random;
 pub mod runtime;
 pub mod sim;
 #[cfg(test)]
@@ -62,4 +62,4 @@ pub use error::{Error, Kind, Result};
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Version and date of this release, for manual pages and for boards without a clock. A test asks for a new date when the
 /// version changes; no clock is asked, so that builds are reproducible.
-pub(crate) const RELEASE: (&str, &str) = ("0.10.0", "2026-12-25");
+pub(crate) const RELEASE: (&str, &str) = ("0.11.0", "2026-12-25");

@@ -24,6 +24,8 @@ TARGETS = (
     "armv7-unknown-linux-musleabihf",
     "arm-unknown-linux-musleabihf",
 )
+# The package's programs, each with the dependencies that only the other one uses.
+PROGRAMS = {"pinfold": ("rqrr",), "pinfold-card": ()}
 
 
 class Trouble(Exception):
@@ -66,11 +68,11 @@ def version():
     return tomllib.loads((ROOT / "Cargo.toml").read_text())["package"]["version"]
 
 
-def _tree(target):
+def _tree(target: str, program: str) -> dict:
     """Name and version of all that is linked, and for each what it uses itself."""
-    text = cargo(
-        *"tree --locked --edges normal,no-proc-macro --prefix depth --no-dedupe".split(), "--target", target, "--format", " {p}"
-    )
+    pruned = [f"--prune={crate}" for crate in PROGRAMS[program]]
+    words = "tree --locked --edges normal,no-proc-macro --prefix depth --no-dedupe".split()
+    text = cargo(*words, *pruned, "--target", target, "--format", " {p}")
     uses, path = {}, []
     for line in text.splitlines():
         match = re.match(r"(\d+) (\S+) v(\S+)", line)
@@ -92,9 +94,9 @@ def _licence_files(folder):
     return sorted(found, key=lambda path: path.name)
 
 
-def crates(target):
+def crates(target: str, program: str) -> tuple:
     """Every crate in the executable but pinfold itself, sorted, and what pinfold uses directly."""
-    uses = _tree(target)
+    uses = _tree(target, program)
     known = {
         (package["name"], package["version"]): package
         for package in json.loads(cargo(*"metadata --locked --format-version 1 --filter-platform".split(), target))["packages"]
@@ -223,9 +225,9 @@ def libraries(target, parts):
     return found
 
 
-def linked(target):
+def linked(target: str, program: str = "pinfold") -> tuple:
     """All parts of the executable for a target: (crates and libraries, what pinfold uses directly)."""
-    parts, own = crates(target)
+    parts, own = crates(target, program)
     return parts + libraries(target, parts), own
 
 

@@ -30,7 +30,7 @@ mod listing;
 pub mod metrics;
 pub mod multipart;
 pub mod own;
-mod page;
+pub mod page;
 pub mod pinning;
 pub mod proxy;
 pub mod query;
@@ -62,7 +62,7 @@ pub fn documentation() -> String {
 }
 
 /// The status of an error where no client of ipfs-cluster expects a 500.
-fn precise_status(kind: Kind) -> StatusCode {
+pub fn precise_status(kind: Kind) -> StatusCode {
     match kind {
         Kind::Conflict => StatusCode::CONFLICT,
         Kind::Timeout => StatusCode::GATEWAY_TIMEOUT,

@@ -10,14 +10,13 @@ use crate::clock::Timestamp;
 use crate::config::{host_port, Config, Folder, RestApiConfig, Secret};
 use crate::error::{Context, Error, Kind, Result};
 use crate::http::auth::token::{self, Claims};
-use crate::http::endpoint::{speak, Address, Endpoint};
+use crate::http::endpoint::{Address, Endpoint};
 use crate::password::{Password, PREFIX};
 use crate::runtime;
 use crate::types::ErrorBody;
 use bytes::Bytes;
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, HOST};
-use hyper::{Method, Request};
+use hyper::header::AUTHORIZATION;
+use hyper::{Method, Request, StatusCode};
 use serde_json::Value;
 use std::fmt::Display;
 use std::time::Duration;
@@ -145,10 +144,12 @@ impl OwnApi {
         let asking = runtime::timeout(self.limit, "asking the daemon", self.exchange(method, path, body));
         let (status, body) = runtime::block_on(asking).map_err(|e| Error::unavailable(e.to_string()))?;
         let body = String::from_utf8_lossy(&body);
-        if status >= 400 {
+        if status.as_u16() >= 400 {
             let said: Option<ErrorBody> = serde_json::from_str(&body).ok();
-            let said =
-                said.map_or_else(|| format!("status {status}: {}", body.trim()), |error| error.message);
+            let said = said.map_or_else(
+                || format!("status {}: {}", status.as_u16(), body.trim()),
+                |error| error.message,
+            );
             return Err(Error::new(Kind::Conflict, said));
         }
         // Streamed answers are one value per line.
@@ -160,7 +161,7 @@ impl OwnApi {
     }
 
     /// Status and body of the answer.
-    async fn exchange(&self, method: &Method, path: &str, body: Bytes) -> Result<(u16, Bytes)> {
+    async fn exchange(&self, method: &Method, path: &str, body: Bytes) -> Result<(StatusCode, Bytes)> {
         let failed = |error: &dyn Display| Error::unavailable(error.to_string());
         let mut refused = None;
         for endpoint in self.at.socket.iter().chain(&self.at.endpoints) {
@@ -173,22 +174,11 @@ impl OwnApi {
                 }
             };
             let wire = endpoint.secure(plain, false).await.map_err(|e| failed(&e))?;
-            let mut request = Request::builder().method(method).uri(path).header(HOST, endpoint.authority());
-            if *method != Method::GET {
-                request = request.header(CONTENT_LENGTH, body.len());
-            }
+            let mut request = Request::builder().method(method).uri(path);
             if let Some(authorization) = &self.at.authorization {
                 request = request.header(AUTHORIZATION, authorization);
             }
-            let request = request.body(Full::new(body)).map_err(|e| failed(&e))?;
-            let (mut sender, _connection) = speak(wire).await.map_err(|e| failed(&e))?;
-            let answer = sender.send_request(request).await.map_err(|e| failed(&e))?;
-            let status = answer.status().as_u16();
-            let body = Limited::new(answer.into_body(), MAX_ANSWER).collect().await;
-            return Ok((
-                status,
-                body.map_err(|e| failed(&format!("the response was cut off: {e}")))?.to_bytes(),
-            ));
+            return endpoint.exchange(wire, request, body, MAX_ANSWER).await;
         }
         Err(refused.unwrap_or_else(|| Error::internal("a folder's API has at least one address")))
     }

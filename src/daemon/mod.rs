@@ -42,7 +42,7 @@ pub use offline::{open, state_cleanup, state_export};
 pub use place::{remote, Remote};
 pub use recover::{look, majority_of, state_recover, Done, Look, Offer};
 pub use run::run;
-pub use turn::{await_turn, Turn};
+pub use turn::{await_turn, reason_to_stay, Turn};
 pub use upgrade::{state_upgrade, Upgraded};
 
 use crate::config::{Folder, SwarmKey};

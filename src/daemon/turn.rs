@@ -48,12 +48,7 @@ pub fn await_turn(folder: &Folder, limit: Duration, tell: &mut dyn FnMut(&str)) 
         let Ok(health) = own::ask::<ConsensusHealth>(folder, &config, "/health/consensus", ASK_DAEMON) else {
             return Ok(Turn::NotRunning);
         };
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        let why = match missing(&health, &us) {
-            None if is_ours(&health, &us, now) => return Ok(Turn::Now),
-            None => "another board may be about to start".to_owned(),
-            Some(why) => why,
-        };
+        let Some(why) = reason_to_stay(&health, &us) else { return Ok(Turn::Now) };
         if Instant::now() >= until {
             return Err(Error::unavailable(format!("the others need this peer: {why}")));
         }
@@ -63,6 +58,13 @@ pub fn await_turn(folder: &Folder, limit: Duration, tell: &mut dyn FnMut(&str)) 
         }
         std::thread::sleep(AGAIN);
     }
+}
+
+/// Why the peer `us` must not stop at this moment; `None` if it is its turn.
+pub fn reason_to_stay(health: &ConsensusHealth, us: &str) -> Option<String> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let is_turn = is_ours(health, us, now);
+    missing(health, us).or_else(|| (!is_turn).then(|| "another board may be about to start".to_owned()))
 }
 
 /// The peer ids of the voters, in order.

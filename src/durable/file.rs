@@ -18,7 +18,7 @@ const FORGOTTEN: Duration = Duration::from_secs(24 * 3_600);
 ///
 /// # Errors
 /// Names the file and what the system said; the file is then as it was.
-pub(crate) fn write_private(path: &Path, bytes: &[u8]) -> Result<()> {
+pub fn write_private(path: &Path, bytes: &[u8]) -> Result<()> {
     write_private_with(path, |file| file.write_all(bytes).context(format!("writing {}", path.display())))
 }
 

@@ -8,7 +8,8 @@ mod file;
 mod lock;
 mod spare;
 
-pub(crate) use file::{write_new_private, write_private, write_private_with};
+pub use file::write_private;
+pub(crate) use file::{write_new_private, write_private_with};
 pub use lock::Locked;
 pub(crate) use spare::Spare;
 

@@ -162,7 +162,7 @@ fn is_embedded(headers: &HeaderMap) -> bool {
 }
 
 /// Whether no page of another origin has caused a request.
-pub(super) fn is_from_own_page(headers: &HeaderMap) -> bool {
+pub fn is_from_own_page(headers: &HeaderMap) -> bool {
     let origin = text(headers, ORIGIN.as_str());
     matches!(text(headers, "sec-fetch-site"), "" | "none" | "same-origin")
         && (origin.is_empty() || is_own(origin, headers))
@@ -181,7 +181,7 @@ fn is_own(origin: &str, headers: &HeaderMap) -> bool {
 }
 
 /// Host without port; IPv6 addresses keep their brackets off.
-fn without_port(host: &str) -> &str {
+pub fn without_port(host: &str) -> &str {
     if let Some(rest) = host.strip_prefix('[') {
         return rest.split(']').next().unwrap_or(rest);
     }
@@ -194,7 +194,7 @@ fn plain(name: &str) -> String {
 }
 
 /// Whether no page of a stranger can be under this name.
-fn is_local(name: &str) -> bool {
+pub fn is_local(name: &str) -> bool {
     name.parse::<IpAddr>().is_ok()
         || !name.contains('.')
         || LOCAL_ZONES.iter().any(|zone| name.strip_suffix(zone).is_some_and(|rest| rest.ends_with('.')))

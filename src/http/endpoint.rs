@@ -1,16 +1,26 @@
 //! Where an API is, and a connection to it, for programs that ask.
 
+use crate::error::{Error, Result};
 use crate::runtime;
 use crate::tls;
+use bytes::Bytes;
 use futures::{AsyncRead, AsyncWrite};
 use futures_rustls::rustls::pki_types::ServerName;
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Body;
 use hyper::client::conn::http1::{self, SendRequest};
+use hyper::header::{CONTENT_LENGTH, HOST};
+use hyper::http::request;
+use hyper::{Method, Request, StatusCode};
 use smol::net::{unix::UnixStream, TcpStream};
 use smol_hyper::rt::FuturesIo;
+use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+
+/// Largest answer that [`Endpoint::ask`] reads, bytes.
+const MAX_ANSWER: usize = 1 << 20;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Address {
@@ -80,6 +90,31 @@ impl Endpoint {
             .map_err(|_| io::Error::other(format!("\"{host}\" is not a valid name for a certificate")))?;
         let connector = futures_rustls::TlsConnector::from(Arc::new(config));
         Ok(Box::new(connector.connect(name, plain).await?))
+    }
+
+    /// Sends one request over a connection to it. The status of the answer, and its body of at most `limit` bytes.
+    pub async fn exchange(
+        &self,
+        wire: Box<dyn Connection>,
+        mut request: request::Builder,
+        body: Bytes,
+        limit: usize,
+    ) -> Result<(StatusCode, Bytes)> {
+        let failed = |error: &dyn Display| Error::unavailable(error.to_string());
+        if request.method_ref() != Some(&Method::GET) {
+            request = request.header(CONTENT_LENGTH, body.len());
+        }
+        let request = request.header(HOST, self.authority()).body(Full::new(body)).map_err(|e| failed(&e))?;
+        let (mut sender, _connection) = speak(wire).await.map_err(|e| failed(&e))?;
+        let (head, body) = sender.send_request(request).await.map_err(|e| failed(&e))?.into_parts();
+        let body = Limited::new(body, limit).collect().await;
+        Ok((head.status, body.map_err(|e| failed(&format!("the response was cut off: {e}")))?.to_bytes()))
+    }
+
+    /// The same on a new connection, without TLS or credentials.
+    pub async fn ask(&self, method: Method, path: &str, body: Bytes) -> Result<(StatusCode, Bytes)> {
+        let wire = self.connect().await.map_err(|error| Error::unavailable(error.to_string()))?;
+        self.exchange(wire, Request::builder().method(method).uri(path), body, MAX_ANSWER).await
     }
 }
 

@@ -26,6 +26,7 @@ mod doors {
     mod composite;
     mod gateway;
     mod kubo_cluster;
+    mod machine;
     mod node_ipfs_cli;
     mod node_rpc;
     mod open_doors;

@@ -105,12 +105,16 @@ impl Browser {
     /// Puts a picture of the window into the folder that `$PINFOLD_PICTURES` names, for people to look at.
     pub fn picture(&self, name: &str) {
         let Some(folder) = std::env::var_os("PINFOLD_PICTURES") else { return };
+        let file = std::path::Path::new(&folder).join(format!("{name}.png"));
+        std::fs::write(file, self.screenshot()).expect("written");
+    }
+
+    /// A picture of the window as PNG.
+    pub fn screenshot(&self) -> Vec<u8> {
         let answer = self.agent.get(format!("{}/screenshot", self.session)).call();
         let text = answer.expect("an answer").body_mut().read_to_string().expect("text");
         let value: Value = serde_json::from_str(&text).expect("JSON");
-        let picture = data_encoding::BASE64.decode(value["value"].as_str().expect("a picture").as_bytes());
-        let file = std::path::Path::new(&folder).join(format!("{name}.png"));
-        std::fs::write(file, picture.expect("base64")).expect("written");
+        data_encoding::BASE64.decode(value["value"].as_str().expect("a picture").as_bytes()).expect("base64")
     }
 
     /// Fills in the page's sign-in form and sends it.

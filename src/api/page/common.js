@@ -64,6 +64,7 @@ const numbers = new Intl.NumberFormat();
 
 export const day = (time) => days.format(new Date(time));
 export const moment = (time) => times.format(new Date(time));
+export const seconds = () => Math.round(Date.now() / 1000);
 export const number = (count) => numbers.format(count);
 export const address = (cid, names) => `ipfs/${cid}${names.map((name) => `/${encodeURIComponent(name)}`).join("")}`;
 export const items = (count) => (count === 1 ? "1 item" : `${number(count)} items`);

@@ -131,6 +131,11 @@ export function sentence(text, className = "") {
   return make("p", { className }, ...parts);
 }
 
+/** The same as a sentence of its own, with a capital and a full stop; file names keep their case. */
+export function report(text, className = "state") {
+  return sentence(text.replace(/^(?!pinfold)./, (first) => first.toUpperCase()).replace(/[^.?…]$/, "$&."), className);
+}
+
 export function choice(text, name, options, value) {
   const select = make("select", { name }, ...options.map(([value, textContent]) => make("option", { value, textContent })));
   select.value = value;

@@ -28,7 +28,7 @@ export async function showInvitations() {
 
 function show(invited) {
   const steps = make("ol", {},
-    make("li", {}, "Install pinfold on the new board, in the same network."),
+    make("li", {}, "Install pinfold on the new board, in the same network. If it runs the card image, give what follows to its set-up page."),
     make("li", {}, "Run this there; without sudo, where it is no service:", command(invited.command)));
   const shown = [steps];
   if (invited.qr) {

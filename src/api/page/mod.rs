@@ -8,6 +8,9 @@ use crate::http::{full, Response};
 use hyper::header::{HeaderName, HeaderValue, CACHE_CONTROL, CONTENT_TYPE};
 use hyper::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
 
+pub const HTML: &str = "text/html; charset=utf-8";
+pub const SCRIPT: &str = "text/javascript; charset=utf-8";
+
 /// What the page may load, and who may show it: itself, and nobody.
 const POLICY: &str =
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; media-src 'self' blob:; \
@@ -15,8 +18,15 @@ const POLICY: &str =
 
 /// One of its files; the page itself only for who reads pages: programs get what they always got.
 pub(super) fn file(call: &Call) -> Result<Response> {
-    let (kind, text) = match call.word(0) {
-        "" if is_wanted(&call.headers) => ("text/html; charset=utf-8", include_str!("page.html")),
+    match call.word(0) {
+        "" if is_wanted(&call.headers) => Ok(served(HTML, include_str!("page.html"))),
+        name => part(name),
+    }
+}
+
+/// The style sheet or a script, by name. The card's set-up page uses them too.
+pub fn part(name: &str) -> Result<Response> {
+    let (kind, text) = match name {
         "page.css" => (
             "text/css; charset=utf-8",
             concat!(
@@ -28,7 +38,7 @@ pub(super) fn file(call: &Call) -> Result<Response> {
             ),
         ),
         script => (
-            "text/javascript; charset=utf-8",
+            SCRIPT,
             match script {
                 "page.js" => include_str!("page.js"),
                 "actions.js" => include_str!("actions.js"),
@@ -40,6 +50,7 @@ pub(super) fn file(call: &Call) -> Result<Response> {
                 "guest.js" => include_str!("guest.js"),
                 "invitations.js" => include_str!("invitations.js"),
                 "links.js" => include_str!("links.js"),
+                "machine.js" => include_str!("machine.js"),
                 "names.js" => include_str!("names.js"),
                 "people.js" => include_str!("people.js"),
                 "pins.js" => include_str!("pins.js"),
@@ -56,6 +67,11 @@ pub(super) fn file(call: &Call) -> Result<Response> {
             },
         ),
     };
+    Ok(served(kind, text))
+}
+
+/// A text of this media type, with the headers that every part of a page has.
+pub fn served(kind: &'static str, text: &'static str) -> Response {
     let mut response = Response::new(full(text));
     let said: [(HeaderName, &str); 5] = [
         (CONTENT_TYPE, kind),
@@ -66,5 +82,5 @@ pub(super) fn file(call: &Call) -> Result<Response> {
         (CACHE_CONTROL, "no-cache"),
     ];
     response.headers_mut().extend(said.map(|(name, value)| (name, HeaderValue::from_static(value))));
-    Ok(response)
+    response
 }

@@ -5,6 +5,7 @@ import { showOverview } from "./boards.js";
 import { prepareFiles, showFiles } from "./files.js";
 import { prepareInviting, showInvitations } from "./invitations.js";
 import { showLinks } from "./links.js";
+import { prepareMachine } from "./machine.js";
 import { preparePeople, showPeople } from "./people.js";
 import { offerPins, preparePins, renewPins } from "./pins.js";
 import { here, openPlace } from "./places.js";
@@ -75,6 +76,7 @@ document.addEventListener("drop", async (event) => {
 const visitor = await enter();
 if (visitor) {
   preparePeople(visitor);
+  prepareMachine(visitor);
   document.addEventListener("visibilitychange", () => { listen(); renew(); });
   setInterval(() => {
     // A browser does not try again where it was refused.

@@ -12,6 +12,7 @@ mod content;
 mod editing;
 mod events;
 mod files;
+mod machine;
 mod moves;
 mod names;
 mod peers;
@@ -29,6 +30,7 @@ mod users;
 mod versions;
 
 pub use content::Listed;
+pub use machine::MAX_PACKAGE;
 pub(super) use routes::ROUTES;
 pub(super) use uploads::Uploads;
 

@@ -1,8 +1,9 @@
 //! The table of this API's routes. What `docs/api.md` says of them is made of it.
 
-use super::{answer, no_content, Rest};
+use super::{answer, machine, no_content, Rest};
 use crate::api::{dav, page};
 use crate::http::routes::{routes, Routes};
+use hyper::Method;
 use std::sync::LazyLock;
 
 pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
@@ -223,6 +224,10 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, _| api.authority().await;
         POST "/doors" Socket Pinfold AllPeers "Reopens the HTTP APIs as service.json says now, and lists those on the network.",
             |api, _| api.reload_doors().await;
+        GET "/machine" Admin Pinfold Holders "On a [card](card-image.md#api): its disks, updates and problems, and new boards nearby.",
+            |_, call| machine::forward(Method::GET, call).await;
+        POST "/machine/ACTION" Admin Pinfold Holders "On a card: adds a new board, moves the content to a disk, updates, restarts or resets.",
+            |_, call| machine::forward(Method::POST, call).await;
 
         GET "/" Anyone Pinfold AllPeers "The web page, for browsers.",
             |_, call| page::file(&call);

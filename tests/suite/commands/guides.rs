@@ -234,7 +234,9 @@ macro_rules! guides {
             let played = [$($file),*];
             for entry in std::fs::read_dir(folder()).expect("docs/guides") {
                 let name = entry.expect("an entry").file_name().into_string().expect("UTF-8");
-                assert!(name == "README.md" || played.contains(&name.as_str()), "{name} is played by no test");
+                // card.md has no commands; tests/card follows it in a browser.
+                let is_exempt = ["README.md", "card.md"].contains(&name.as_str());
+                assert!(is_exempt || played.contains(&name.as_str()), "{name} is played by no test");
             }
         }
     };

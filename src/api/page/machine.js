@@ -1,0 +1,115 @@
+// On a card image: new boards and disks nearby, updates, the clock, restart and reset.
+
+import { ask, at, button, bytes, make, moment, renewLines, seconds } from "./common.js";
+import { agreed, checkbox, field, report, showForm, toast } from "./controls.js";
+import { named } from "./names.js";
+
+/** Between two questions while the board works, and while it does not, in milliseconds. */
+const BUSY = 2_000;
+const IDLE = 15_000;
+/** A clock that is off by more than this is worth a word, in milliseconds. */
+const DRIFT = 300_000;
+
+const PLACES = { card: "Files are kept on the card. Plug in a USB disk for more room.", disk: "Files are kept on a disk.", missing_disk: "The disk with the files is missing: plug it in again." };
+const ONE_AT_A_TIME = "The board restarts when the others can do without it. Repeat this on each board.";
+
+let timer;
+let machine = null;
+
+async function order(action, values) {
+  await ask(`machine/${action}`, "POST", values instanceof Blob ? values : JSON.stringify(values));
+  if (action !== "package") await renew();
+}
+
+const offer = (text, run) => button(text, async () => { try { await run(); } catch (error) { toast(error.message); } });
+
+async function adopt({ name, address }) {
+  if (!await agreed(["Add ", named(name), "?"], "Add it", `The device at ${address} will get a copy of your files, and a vote. Add it only if you have just plugged it in yourself.`)) return;
+  const { token } = await ask("invitations?boards=1&for=15m&token=true", "POST");
+  await order("adopt", { address, token });
+}
+
+async function useDisk({ id, model, size, holds }) {
+  const after = machine.content === "card" ? "The files then move there from the card. This page is unavailable until that is done."
+    : "The board gives up the missing disk, and fetches its files from the other boards. What only that disk had is lost.";
+  const erased = make("p", {}, "Everything on this disk is erased", ...(holds.length ? [", including ", named(holds.join(", "))] : []), ".");
+  if (await agreed(["Use ", named(model), ` (${bytes(size)})?`], "Erase and use it", erased, after)) await order("disk", { id });
+}
+
+function uploadPackages() {
+  showForm(["Update from files"], "Update", [field("pinfold_….deb and pinfold-card_….deb", { type: "file", accept: ".deb", multiple: true }), report(ONE_AT_A_TIME, "quiet")], async () => {
+    for (const file of at("form").querySelector("[type=file]").files) await order("package", file);
+    await order("update", { from: "uploads" });
+  });
+}
+
+function chooseRepository() {
+  const fields = [field("Address (empty for none)", { name: "url", value: machine.repository ?? "", required: false }), field("Its key, pinfold.gpg", { name: "key", type: "file", required: false })];
+  showForm(["Repository for updates"], "Save", fields, async ({ url, key }) => {
+    const first = new Uint8Array(await key.slice(0, 32_768).arrayBuffer());
+    await order("repository", { url, key: btoa(String.fromCharCode(...first)) });
+  });
+}
+
+async function restart() {
+  if (await agreed(["Restart this board?"], "Restart", "It waits until the others can do without it.")) await order("restart", {});
+}
+
+function reset() {
+  const words = report("The board stops and shows its set-up page again, to anyone on your network. Its files are kept unless you erase them.", "");
+  showForm(["Reset this board"], "Reset", [words, checkbox("Also erase everything on it, for good", "erase")], async ({ erase }) => {
+    await ask("machine/reset", "POST", JSON.stringify({ erase: Boolean(erase) }));
+    setTimeout(() => location.assign(`http://${location.hostname}/`), BUSY);
+  });
+}
+
+const line = (text, ...controls) => make("li", { className: "row" }, make("div", { className: "name" }, text), ...controls);
+const show = (list, lines) => renewLines(list, lines, ([kind, item]) => `${kind} ${JSON.stringify(item)}`, ([kind, item]) => LINES[kind](item));
+
+const LINES = {
+  board: (board) => line(named(`A new board is here: ${board.name}. Add it?`), offer("Add it …", () => adopt(board))),
+  disk: (disk) => line(named(`A disk is here: ${disk.model}, ${bytes(disk.size)}. Keep the files on it?`), offer("Use it …", () => useDisk(disk))),
+  clock: () => line("This board has no time server, and its clock differs from yours.", offer("Set it to this device's time", () => order("clock", { now: seconds() }))),
+  job: ({ text, state }) => line(state === "running" ? make("p", { role: "status" }, named(`${text} …`)) : report(text, state === "failed" ? "state" : "")),
+  problem: (text) => line(report(text)),
+  content: (place) => line(PLACES[place]),
+  debian: (checked) => line(`Debian's security updates are installed daily if there is Internet. Last check: ${checked ? moment(checked) : "never"}.`),
+  pinfold: (url) => line(named(url ? `pinfold is updated from ${url}` : "pinfold is updated when you ask."),
+    ...(url ? [offer("Update now", () => order("update", { from: "repository" }))] : []), offer("Update from files …", uploadPackages), offer("Repository …", chooseRepository)),
+  power: (needed) => line(needed ? "An update takes effect at the next restart." : "You can unplug this board at any time.", offer("Restart …", restart), offer("Reset …", reset)),
+};
+
+function showMachine() {
+  const { job, new_boards, disks, problems } = machine;
+  const each = (kind, items) => items.map((item) => [kind, item]);
+  const runs = job?.state === "running";
+  const isOff = !machine.time_server && Math.abs(Date.parse(machine.now) - Date.now()) > DRIFT;
+  // A built-in disk is always there, so it is no news.
+  const news = runs ? [["job", job]] : [...each("board", new_boards), ...each("disk", disks.filter((disk) => disk.usb)), ...(isOff ? [["clock", null]] : [])];
+  show(at("news"), news);
+  at("news").hidden = !news.length;
+  at("machine").hidden = false;
+  show(at("machine").querySelector("ul"), [...(job && !runs ? [["job", job]] : []), ...each("problem", problems), ["content", machine.content],
+    ...each("disk", disks.filter((disk) => !disk.usb)), ["debian", machine.checked], ["pinfold", machine.repository], ["power", machine.restart_needed]]);
+}
+
+async function renew() {
+  try {
+    if (!document.hidden) {
+      const before = machine;
+      machine = await ask("machine");
+      showMachine();
+      const { job } = machine;
+      if (before && job && job.state !== "running" && job.text !== before.job?.text) toast(job.text);
+    }
+  } catch (error) {
+    // Not a card. Anything else passes: a job may have stopped the peer for a while.
+    if (error.status === 404) return;
+  }
+  clearTimeout(timer);
+  timer = setTimeout(renew, machine?.job?.state === "running" || document.hidden ? BUSY : IDLE);
+}
+
+export function prepareMachine({ admin }) {
+  if (admin) renew();
+}

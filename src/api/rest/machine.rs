@@ -1,0 +1,27 @@
+//! `/machine`: on a card image, what only root can do to the board. `pinfold-card` does it; the peer checks who asks, and
+//! passes the request on through the socket that `$PINFOLD_MACHINE` names.
+
+use super::{as_json, RestCall};
+use crate::error::{Context as _, Error, Result};
+use crate::http::endpoint::{Address, Endpoint};
+use crate::http::{full, Response};
+use crate::input::percent;
+use hyper::Method;
+
+const SOCKET: &str = "PINFOLD_MACHINE";
+/// Largest request body, bytes: an uploaded package is held in memory.
+pub const MAX_PACKAGE: usize = 32 << 20;
+
+pub(super) async fn forward(method: Method, call: RestCall) -> Result<Response> {
+    let socket = std::env::var_os(SOCKET).filter(|path| !path.is_empty());
+    let socket = socket.ok_or_else(|| Error::not_found("this board does not run pinfold's card image"))?;
+    let path = format!("/{}", percent::encode(call.word(1).as_bytes()));
+    let body = call.body.collect(MAX_PACKAGE).await?;
+    let card = Endpoint { place: Address::Unix(socket.into()), https: false };
+    let answer = card.ask(method, &path, body).await;
+    let (status, body) =
+        answer.context("the card's service does not answer; try again, or restart the board")?;
+    let mut response = as_json(Response::new(full(body)));
+    *response.status_mut() = status;
+    Ok(response)
+}

@@ -1,0 +1,41 @@
+//! `/machine`: what the peer passes on to the card's service, here a stand-in. `access` has who may ask; `tests/card` has
+//! the real one.
+
+use crate::support;
+
+use support::cluster::{Peer, SECRET};
+use support::http::send;
+
+#[test]
+fn requests_and_answers_pass_through_on_a_card_only() {
+    let tmp = tempfile::tempdir().expect("folder");
+    let socket = tmp.path().join("card");
+    let mut peer = Peer::init(tmp.path().join("p"), "attic", SECRET);
+    let ask = |peer: &Peer, method: &str, path: &str, body: Option<&[u8]>| {
+        let answer = send(peer.rest(), method, path, &[], body).expect("an answer");
+        format!("{} {}", answer.status, answer.text())
+    };
+    peer.start(&["daemon"]);
+    let plain = ask(&peer, "GET", "/machine", None);
+    assert!(plain.starts_with("404 ") && plain.contains("card image"), "{plain}");
+    peer.stop();
+
+    peer.spawn_with(&["daemon"], |command| {
+        command.env("PINFOLD_MACHINE", &socket);
+    });
+    peer.wait_ready();
+    let absent = ask(&peer, "GET", "/machine", None);
+    assert!(absent.starts_with("500 ") && absent.contains("does not answer"), "{absent}");
+
+    let card = tiny_http::Server::http_unix(&socket).expect("a socket");
+    std::thread::spawn(move || {
+        for mut request in card.incoming_requests().take(3) {
+            let body = std::io::read_to_string(request.as_reader()).expect("a body");
+            let heard = format!("{} {} {body}", request.method(), request.url());
+            request.respond(tiny_http::Response::from_string(heard).with_status_code(409)).expect("sent");
+        }
+    });
+    assert_eq!(ask(&peer, "GET", "/machine", None), "409 GET / ");
+    assert_eq!(ask(&peer, "POST", "/machine/reset", Some(b"{}")), "409 POST /reset {}");
+    assert_eq!(ask(&peer, "POST", "/machine/a%20b%3F", Some(b"")), "409 POST /a%20b%3F ");
+}
