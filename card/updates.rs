@@ -79,7 +79,7 @@ pub fn restart(board: &Board) -> Result<Option<String>> {
     board.reboot()
 }
 
-/// Keeps an uploaded package for the next update. apt refuses a downgrade, and a package for another processor.
+/// Keeps an uploaded package for the next update. The script checks its version and architecture.
 pub fn accept(places: &Places, package: &[u8]) -> Result<()> {
     let named = programs::feed(Command::new("dpkg-deb").args(["--field", "/dev/stdin", "Package"]), package);
     let name = named.ok().and_then(|name| PACKAGES.into_iter().find(|known| *known == name.trim()));

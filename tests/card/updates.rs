@@ -91,7 +91,7 @@ fn a_bad_update_leaves_the_board_as_it_was() {
     containing(board.upload(&other).expect_err("refused"), "not a package of pinfold").expect("told");
     for (revision, change, told) in [
         (0, ":", "downgraded"),
-        (3, "sed -i s/amd64/arm64/ DEBIAN/control", "cannot be installed"),
+        (3, "sed -i s/amd64/arm64/ DEBIAN/control", "ends in _amd64.deb"),
         (4, "echo 'exit 1' > usr/bin/pinfold", "the new pinfold does not run"),
     ] {
         board.upload(&revised(&lan, "pinfold", revision, change)).expect("accepted");
