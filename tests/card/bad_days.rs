@@ -54,12 +54,13 @@ fn two_boards_and_a_cable_need_no_router() {
     first.await_file("later.txt", "rain");
 }
 
-/// Two simulated radios: the board's own, and that of an access point.
+/// Two simulated radios: the board's own, and that of an access point, whose state is hidden from the board.
 const ACCESS_POINT: &str = r#"set -e
     systemctl mask --runtime pinfold-card-wifi@wlan1.service
     modprobe mac80211_hwsim radios=2
     printf 'network={\nssid="Café"\nmode=2\nfrequency=2412\nkey_mgmt=WPA-PSK\nproto=RSN\npairwise=CCMP\npsk="sun # sea"\n}\n' > /run/router.conf
     udevadm settle
+    mount --bind /dev/null /sys/class/net/wlan1/operstate
     wpa_supplicant -B -f /dev/null -i wlan1 -c /run/router.conf"#;
 
 #[test]
