@@ -32,7 +32,7 @@ pub(super) fn query(data: &[u8]) {
     let _ = (query.strong(), query.local());
     match query.pin_options() {
         Ok(options) => {
-            assert_eq!(options.name, query.get("name").unwrap_or_default());
+            assert_eq!(options.name, query.get("name").or(query.get("name-if-none")).unwrap_or_default());
             assert!(options.metadata.keys().all(|key| !key.is_empty()));
             if query.get("expire-in").is_some() && query.get("expire-at").is_none() {
                 assert!(options.expire_at.is_some_and(|at| at >= Timestamp::now().trunc()));
