@@ -14,9 +14,11 @@ pub use timer::Timer;
 
 use crate::error::{Error, Result};
 use futures::stream::{self, BoxStream, StreamExt as _};
+use futures::FutureExt as _;
+use parking_lot::Mutex;
 use smol::Executor;
 use std::future::Future;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 /// Executor threads. Two use both halves of a small board's time without costing memory.
@@ -48,13 +50,23 @@ fn executor() -> &'static Executor<'static> {
 
 /// Starts a task. Dropping the handle cancels it; `.detach()` lets it run.
 pub fn spawn<T: Send + 'static>(future: impl Future<Output = T> + Send + 'static) -> smol::Task<T> {
-    executor().spawn(future)
+    // Boxed, because a task's machinery is compiled anew for each type of future.
+    executor().spawn(future.boxed())
 }
 
 /// Runs a blocking closure on the bounded pool.
 pub async fn unblock<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
+    // The result bypasses the task, so that one type of task serves all callers.
+    let result = Arc::new(Mutex::new(None));
+    let slot = result.clone();
+    on_the_pool(Box::new(move || *slot.lock() = Some(work()))).await;
+    let result = result.lock().take();
+    result.expect("the task has ended")
+}
+
+fn on_the_pool(work: Box<dyn FnOnce() + Send>) -> smol::Task<()> {
     executor();
-    smol::unblock(work).await
+    smol::unblock(work)
 }
 
 /// Runs a future on the calling thread until it is done, with the executor alive beside it.
