@@ -372,8 +372,13 @@ fn a_dead_peer_is_emptied_by_drain_too() {
 
 #[test]
 fn a_new_peer_gets_its_share_by_rebalance() {
-    let mut cluster = Cluster::with(2, |_, c| {
+    // Shares go by capacity, which otherwise follows the free space of a disk that other tests write to.
+    let alike = |c: &mut Value| {
         quick(c);
+        c["ipfs_connector"]["embedded"]["storage_max"] = "1GB".into();
+    };
+    let mut cluster = Cluster::with(2, |_, c| {
+        alike(c);
         copies(c, 1, 2);
     });
     let cids: Vec<String> =
@@ -383,7 +388,7 @@ fn a_new_peer_gets_its_share_by_rebalance() {
     cluster.peers[0].json("POST", &format!("/pins/{everywhere}?replication-min=-1&replication-max=-1"));
 
     let mut newcomer = Peer::init(cluster.path("p2"), "p2", SECRET);
-    newcomer.edit(quick);
+    newcomer.edit(alike);
     newcomer.start(&["daemon", "--bootstrap", &cluster.peers[0].address()]);
     cluster.peers.push(newcomer);
     for peer in &cluster.peers {

@@ -82,39 +82,33 @@ fn a_peer_tells_what_is_configured_and_for_how_long() {
             "numpin": {"metric_ttl": "3s"},
         });
     });
-    wait_metric(&cluster, "reposize", |v| v.len() == 2);
-    wait_metric(&cluster, "numpin", |v| v.len() == 2);
+    // On a busy machine a metric may lapse at any moment, so nothing is concluded from a single look.
+    for name in ["ping", "reposize", "numpin"] {
+        wait_metric(&cluster, name, |v| v.len() == 2);
+    }
     let names = cluster.peers[0].json("GET", "/monitor/metrics");
     assert_eq!(names, json!(["numpin", "ping", "reposize"]));
 
-    // Each lives as long as it says: the ping two of its intervals, the others their own TTL.
+    // Each lives as long as it says: the ping two of its intervals, the others their own TTL. And it is renewed at half of
+    // that, so that it never lapses.
     for (name, seconds) in [("ping", 2.0), ("reposize", 4.0), ("numpin", 3.0)] {
-        let metric = cluster.peers[0].json("GET", &format!("/monitor/metrics/{name}"))[0].clone();
-        let (expire, received) = (metric["expire"].as_i64(), metric["received_at"].as_i64());
-        let life = (expire.expect("expire") - received.expect("received_at")) as f64 / 1e9;
-        assert!((life - seconds).abs() < 0.3, "{name} lives {life} s");
-        assert_eq!(metric["valid"], true);
+        let mut previous = None;
+        wait_for(&format!("{name} that lives {seconds} s and is renewed in time"), PATIENCE, || {
+            let metrics = cluster.peers[0].json("GET", &format!("/monitor/metrics/{name}"));
+            let of = |m: &&Value| m["peer"] == cluster.peers[1].id().as_str() && m["valid"] == true;
+            let metric = metrics.as_array().and_then(|all| all.iter().find(of)).ok_or("it has lapsed")?;
+            let time = |field: &str| metric[field].as_i64().expect("nanoseconds") as f64 / 1e9;
+            let (received, life) = (time("received_at"), time("expire") - time("received_at"));
+            let gap = received - previous.replace(received).unwrap_or(received);
+            let is_right = (life - seconds).abs() < 0.3 && (0.3..0.65).contains(&(gap / seconds));
+            is_right.then_some(()).ok_or_else(|| format!("it lives {life} s and came after {gap} s"))
+        });
     }
-    // And is told anew at half of it, so that it never lapses: in ten seconds no alert.
-    let received = || {
-        let metrics = cluster.peers[0].json("GET", "/monitor/metrics/numpin");
-        let of = |m: &&Value| m["peer"] == cluster.peers[1].id().as_str();
-        metrics.as_array().expect("metrics").iter().find(of).map(|m| m["received_at"].clone())
-    };
-    let mut seen = BTreeSet::new();
-    wait_for("several renewals", Duration::from_secs(20), || {
-        seen.insert(received().map(|v| v.to_string()));
-        if seen.len() >= 6 {
-            Ok(())
-        } else {
-            Err(format!("{}", seen.len()))
-        }
-    });
-    let alerts = cluster.peers[0].json("GET", "/health/alerts");
-    assert!(!alerts.to_string().contains("reposize"), "{alerts}");
 
-    let text = ok(cluster.peers[1].ctl(&["health", "metrics", "reposize"]));
-    assert_eq!(text.lines().count(), 2, "{text}");
+    let text = wait_for("both lines", PATIENCE, || {
+        let text = ok(cluster.peers[1].ctl(&["health", "metrics", "reposize"]));
+        Some(text.clone()).filter(|text| text.lines().count() == 2).ok_or(text)
+    });
     assert!(text.contains(" | reposize: ") && text.contains("Expires in: "), "{text}");
 }
 

@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use support::kubo::KuboDaemon;
 
-/// A pin without progress is given up after this in these tests.
+/// A pin without progress is given up after this in the tests that wait for it.
 pub const PIN_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A running node, and what keeps it so.
@@ -38,12 +38,12 @@ impl Node {
 }
 
 /// A Kubo behind the connector; `None` where there is no Kubo.
-pub fn kubo(psk: Option<[u8; 32]>) -> Option<Node> {
+pub fn kubo(psk: Option<[u8; 32]>, pin_timeout: Duration) -> Option<Node> {
     let daemon = KuboDaemon::start(psk)?;
     let config = IpfsHttpConfig {
         node_multiaddress: vec![daemon.api.clone()],
         ipfs_request_timeout: Duration::from_secs(20),
-        pin_timeout: PIN_TIMEOUT,
+        pin_timeout,
         ..IpfsHttpConfig::default()
     };
     let ipfs = Arc::new(Kubo::new(&config).expect("connector"));
@@ -51,26 +51,26 @@ pub fn kubo(psk: Option<[u8; 32]>) -> Option<Node> {
 }
 
 /// An embedded node.
-pub async fn embedded(psk: Option<[u8; 32]>) -> Node {
+pub async fn embedded(psk: Option<[u8; 32]>, pin_timeout: Duration) -> Node {
     let folder = tempfile::tempdir().expect("folder");
     let mut config = EmbeddedConfig::new(folder.path().join("ipfs"), Keypair::generate_ed25519());
     config.listen = vec!["/ip4/127.0.0.1/tcp/0".parse().expect("address")];
     config.keys = psk.into();
-    config.pin_timeout = PIN_TIMEOUT;
+    config.pin_timeout = pin_timeout;
     let ipfs = Arc::new(Embedded::open(config).await.expect("embedded node"));
     Node { ipfs, _keep: Box::new(folder) }
 }
 
 #[test]
 fn kubo_passes_the_acceptance_tests() {
-    let (Some(node), Some(neighbour)) = (kubo(None), kubo(None)) else { return };
+    let (Some(node), Some(neighbour)) = (kubo(None, PIN_TIMEOUT), kubo(None, PIN_TIMEOUT)) else { return };
     pinfold::runtime::block_on(steps::all(&node, &neighbour));
 }
 
 #[test]
 fn the_embedded_node_passes_the_acceptance_tests() {
     pinfold::runtime::block_on(async {
-        let (node, neighbour) = (embedded(None).await, embedded(None).await);
+        let (node, neighbour) = (embedded(None, PIN_TIMEOUT).await, embedded(None, PIN_TIMEOUT).await);
         steps::all(&node, &neighbour).await;
         node.ipfs.close().await;
         neighbour.ipfs.close().await;

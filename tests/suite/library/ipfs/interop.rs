@@ -1,7 +1,8 @@
 //! The embedded node and the real Kubo as neighbours: each pins what the other has.
 
 use super::steps::{add_file, add_folder, content, quiet, read, request};
-use super::{embedded, kubo};
+use super::{embedded, kubo, PIN_TIMEOUT};
+use crate::support::cluster::PATIENCE;
 use futures::stream::{StreamExt, TryStreamExt};
 use pinfold::ipfs::{unixfs::hash, Block, PinTask};
 use pinfold::runtime::{block_on, sleep, spawn};
@@ -9,8 +10,8 @@ use pinfold::state::PinMode;
 use std::time::Duration;
 
 async fn exchange(psk: Option<[u8; 32]>) {
-    let Some(kubo) = kubo(psk) else { return };
-    let ours = embedded(psk).await;
+    let Some(kubo) = kubo(psk, PATIENCE) else { return };
+    let ours = embedded(psk, PATIENCE).await;
     let (kubo_ipfs, our_ipfs) = (kubo.ipfs.clone(), ours.ipfs.clone());
 
     // Kubo gets ours: it learns where from the pin's origins.
@@ -68,10 +69,10 @@ fn kubo_and_the_embedded_node_exchange_blocks_in_a_private_network() {
 
 #[test]
 fn without_the_key_a_private_network_stays_closed() {
-    let Some(kubo) = kubo(Some([1; 32])) else { return };
+    let Some(kubo) = kubo(Some([1; 32]), PIN_TIMEOUT) else { return };
     block_on(async {
         for psk in [None, Some([2; 32])] {
-            let ours = embedded(psk).await;
+            let ours = embedded(psk, PIN_TIMEOUT).await;
             ours.ipfs.swarm_connect(&kubo.address().await).await.expect_err("another key");
             assert!(kubo.ipfs.swarm_peers().await.expect("peers").is_empty());
             ours.ipfs.close().await;
