@@ -116,7 +116,7 @@ impl Board {
 
     /// Takes the time from a browser or another board, in seconds since 1970, unless a time server has set the clock.
     pub fn set_clock(&self, seconds: i64) -> Result<()> {
-        let now = Timestamp::now().unix_nanos() / 1_000_000_000;
+        let now = Timestamp::now().secs;
         if self.has_time_server() || now.abs_diff(seconds) < CLOCK_TOLERANCE {
             return Ok(());
         }
@@ -136,7 +136,7 @@ impl Board {
 /// From the year before this release, for devices that lag, to 50 years after it.
 fn is_plausible(seconds: i64) -> bool {
     const YEAR: i64 = 365 * 24 * 3_600;
-    let released = Timestamp::released().unix_nanos() / 1_000_000_000;
+    let released = Timestamp::released().secs;
     (released - YEAR..released + 50 * YEAR).contains(&seconds)
 }
 
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn a_clock_is_not_set_to_nonsense() {
-        assert!(is_plausible(Timestamp::released().unix_nanos() / 1_000_000_000));
+        assert!(is_plausible(Timestamp::released().secs));
         assert!(![0, -1, i64::MAX, 1 << 40].into_iter().any(is_plausible));
     }
 }

@@ -114,7 +114,7 @@ pub async fn adopt(address: Ipv4Addr, token: &str) -> Result<String> {
     /// A join takes two minutes to fail.
     const LOOKS: usize = 300;
     let page = set_up_page(address)?;
-    let now = Timestamp::now().unix_nanos() / 1_000_000_000;
+    let now = Timestamp::now().secs;
     web::ask::<Value>(&page, Method::POST, "/join", &json!({ "token": token, "now": now }), ANSWER * 10)
         .await?;
     for _ in 0..LOOKS {
