@@ -27,8 +27,8 @@ def memory(pid):
 
 def processor(pid):
     """Processor seconds of a process until now, of threads that have ended, too."""
-    fields = open(f"/proc/{pid}/stat").read().rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+    # The clock that clock_getcpuclockid(3) names; /proc counts in ticks, which is too coarse for an idle peer.
+    return time.clock_gettime(~pid << 3 | 2)
 
 
 def written(pid):

@@ -5,7 +5,12 @@ use std::process::ExitCode;
 /// See docs/decisions/0017-allocator.md.
 #[cfg(all(target_env = "musl", target_pointer_width = "64"))]
 #[global_allocator]
-static ALLOCATOR: dlmalloc::GlobalDlmalloc = dlmalloc::GlobalDlmalloc;
+static ALLOCATOR: pinfold::runtime::Cached<dlmalloc::GlobalDlmalloc> =
+    pinfold::runtime::Cached(dlmalloc::GlobalDlmalloc);
+
+#[cfg(all(target_env = "musl", target_pointer_width = "32"))]
+#[global_allocator]
+static ALLOCATOR: pinfold::runtime::Cached<std::alloc::System> = pinfold::runtime::Cached(std::alloc::System);
 
 fn main() -> ExitCode {
     pinfold::log::abort_on_panic();

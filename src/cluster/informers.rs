@@ -87,7 +87,7 @@ async fn ping(cluster: Cluster) {
         cluster.ping_all().await;
         // Rounds begin at this interval, however long one takes.
         let rest = cluster.inner.settings.ping_interval.saturating_sub(began.elapsed());
-        runtime::sleep(rest.max(SHORTEST_PAUSE)).await;
+        runtime::doze(rest.max(SHORTEST_PAUSE)).await;
     }
 }
 
@@ -123,7 +123,7 @@ async fn inform(cluster: Cluster, informer: Informer) {
                 _ => std::future::pending().await,
             }
         };
-        let pause = runtime::sleep(pause.saturating_sub(began.elapsed()).max(SHORTEST_PAUSE));
+        let pause = runtime::doze(pause.saturating_sub(began.elapsed()).max(SHORTEST_PAUSE));
         let pause = smol::future::or(pause, refused);
         if triggered {
             smol::future::or(pause, cluster.tracker().wait_pinned(pinned + trigger - 1)).await;
@@ -169,7 +169,7 @@ async fn check(cluster: Cluster) {
     let interval = cluster.inner.settings.check_interval;
     loop {
         let began = Instant::now();
-        runtime::sleep(interval).await;
+        runtime::doze(interval).await;
         if began.elapsed() > interval + HELD_UP {
             // It was us who heard nobody: what they told meanwhile is taken in before the next look.
             continue;

@@ -180,6 +180,8 @@ struct Inner {
     readings: Arc<Readings>,
     /// Members that have not heard all of our metrics, and are told.
     missed: Mutex<BTreeMap<PeerId, telling::Missed>>,
+    /// The calls that metrics travel on, while they are not in use.
+    metrics_calls: Mutex<BTreeMap<PeerId, crate::net::rpc::Call>>,
     /// Rings when a member told of an IPFS node that is new to us: it need not wait for the next round.
     new_node: Bell,
     repin: repin::Shared,
@@ -218,6 +220,7 @@ impl Cluster {
                 parts,
                 readings: Arc::default(),
                 missed: Mutex::default(),
+                metrics_calls: Mutex::default(),
                 new_node: Bell::default(),
                 uploads: Arc::default(),
                 next_expiry: Mutex::new(None),

@@ -189,7 +189,7 @@ pub(super) async fn lead(cluster: Cluster) {
                 true
             },
             async {
-                runtime::sleep(tick).await;
+                runtime::doze(tick).await;
                 false
             },
         )

@@ -42,7 +42,9 @@ pub(super) struct Missed {
 const METRICS: Method<Vec<Reading>, ()> = Method::of_members("cluster.metrics", PUSH_TIMEOUT);
 
 pub(super) fn answers(calls: &Calls<'_>) {
-    calls.one(&METRICS, |cluster, teller, readings| Box::pin(async move { hear(cluster, teller, readings) }));
+    calls.repeatedly(&METRICS, |cluster, teller, readings| {
+        Box::pin(async move { hear(cluster, teller, readings) })
+    });
 }
 
 fn hear(cluster: &Cluster, teller: PeerId, readings: Vec<Reading>) -> Result<()> {
@@ -78,8 +80,10 @@ impl Cluster {
     /// Tells every member that is connected; who does not take it is told again.
     pub(super) async fn tell_all(&self, readings: &[Reading]) {
         let host = self.inner.rpc.host();
-        let connected = self.member_ids().into_iter().filter(|p| *p != self.inner.me && host.is_connected(p));
-        let told = connected.map(|peer| async move {
+        let mut connected = self.member_ids();
+        connected.retain(|peer| *peer != self.inner.me && host.is_connected(peer));
+        self.inner.metrics_calls.lock().retain(|peer, _| connected.contains(peer));
+        let told = connected.into_iter().map(|peer| async move {
             if self.tell(peer, readings).await.is_err() {
                 self.tell_until_heard(peer, readings, AGAIN);
             }
@@ -90,7 +94,10 @@ impl Cluster {
     async fn tell(&self, peer: PeerId, readings: &[Reading]) -> Result<()> {
         // A peer that hangs must not delay what the others hear beyond its TTL.
         let limit = PUSH_TIMEOUT.min(self.inner.settings.ping_interval / 2);
-        let told = self.inner.rpc.ask(peer, &METRICS.within(limit), &readings.to_vec()).await;
+        let mut call = self.inner.metrics_calls.lock().remove(&peer);
+        let told =
+            self.inner.rpc.ask_again(peer, &METRICS.within(limit), &readings.to_vec(), &mut call).await;
+        self.inner.metrics_calls.lock().extend(call.map(|call| (peer, call)));
         if let Err(error) = &told {
             log::debug!(target: "monitor", "metrics did not reach {peer}: {error}");
         }

@@ -52,6 +52,6 @@ pub(super) async fn watch(cluster: Cluster) {
             log::info!(target: "cluster", "our IPFS node no longer shares its identity with another");
         }
         known = now;
-        runtime::sleep(cluster.inner.settings.ping_interval).await;
+        runtime::doze(cluster.inner.settings.ping_interval).await;
     }
 }

@@ -23,7 +23,7 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(5);
 pub(super) async fn agree(cluster: Cluster) {
     let pause = LOOK_INTERVAL.min(cluster.inner.settings.ping_interval);
     loop {
-        runtime::sleep(pause).await;
+        runtime::doze(pause).await;
         if let Err(error) = cluster.raise_version().await {
             log::debug!(target: "cluster", "the cluster version has not been raised yet: {error}");
         }

@@ -35,7 +35,7 @@ pub(super) fn answers(calls: &Calls<'_>) {
 pub(super) async fn search(cluster: Cluster) {
     let mut round = 0;
     loop {
-        runtime::sleep(LOOK).await;
+        runtime::doze(LOOK).await;
         let host = cluster.inner.rpc.host();
         let others = cluster.member_ids().into_iter().filter(|peer| *peer != cluster.inner.me);
         let (mut there, missing): (Vec<_>, Vec<_>) = others.partition(|peer| host.answers(peer));

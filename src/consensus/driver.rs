@@ -2,7 +2,7 @@
 //!
 //! A [`Driver`] has no clock, no thread, no socket and no randomness but its seed. It is fed [`Input`]s (a tick, a
 //! frame, a proposal …), then [`Driver::turn`] does everything that follows from them and hands what must leave
-//! to the [`Outlet`]. `thread.rs` drives it in the daemon, `crate::sim` in the simulator: the same code.
+//! to the [`Outlet`]. `pump.rs` drives it in the daemon, `crate::sim` in the simulator: the same code.
 //!
 //! The order of a turn is the heart of the matter (see [`Driver::turn`]): a leader's messages leave before its
 //! own disk is asked, because the followers' disks may work at the same time; a follower's answers leave only
@@ -12,12 +12,13 @@
 //!
 //! Its parts: this file turns and ticks; `messages` hears and speaks, `strangers` says whom it hears, `commands` proposes
 //! and applies, `members` plans changes of membership, `office` is what a leader owes the others, `candidacy` what follows
-//! from its death.
+//! from its death, `calm` whether it may rest.
 //!
 //! Any error that comes out of here is the end of this peer's consensus. It must never be caught and
 //! continued: the memory's idea of the disk is no longer sure.
 
 mod bugs;
+mod calm;
 mod candidacy;
 mod commands;
 mod members;
@@ -26,6 +27,7 @@ mod office;
 mod strangers;
 mod superseded;
 
+pub use calm::Calm;
 pub use office::NEWS_WAIT;
 pub use superseded::Superseded;
 
@@ -119,6 +121,8 @@ pub trait Outlet {
     /// The driver has come a step further, and sets to work that may take a while. Until the next step this may be said
     /// for it.
     fn step(&mut self, presence: Presence);
+    /// The driver is about to wait for the disk; what it has sent so far should not.
+    fn before_write(&mut self) {}
     /// Shows the members as they are from now on. Comes before the events and answers that follow from it, so that
     /// whoever is told of a change finds it done.
     fn show_members(&mut self, members: &BTreeMap<RaftId, Member>);
@@ -257,6 +261,7 @@ impl Driver {
             if ready.must_sync() {
                 batch.hard_state = Some(ready.hs().cloned().unwrap_or_else(|| self.node.raft.hard_state()));
                 self.proposals.logged(&batch.entries);
+                out.before_write();
                 let late = self.planted_in_log(&mut batch)?;
                 self.node.raft.mut_store().append(batch)?;
                 self.planted_after_log(late, &mut ready, out)?;

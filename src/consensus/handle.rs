@@ -10,12 +10,13 @@ pub(super) mod incoming;
 mod quorum;
 
 use super::driver::{Driver, Input};
+use super::inbox::{self, Inbox, Mail, Refusal};
 use super::journal::Journal;
 use super::presence::Watch;
 use super::proposals::{Committed, Reply};
+use super::pump::{self, Pump};
 use super::settings::RaftSettings;
 use super::shared::Shared;
-use super::thread::{self, Mail, Post};
 use super::wire::{MemberRequest, MemberRequestKind, ProposeRequest, Wire};
 use super::{bootstrap, ConsensusConfig, Start, Status};
 use crate::advice::here;
@@ -27,7 +28,7 @@ use crate::store::{LogStore, StateStore};
 use libp2p::{Multiaddr, PeerId};
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::sync::{mpsc, Arc, Weak};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 /// Before the leader is asked for a change of members again, unless something changed.
@@ -41,11 +42,10 @@ pub(super) struct Inner {
     config: ConsensusConfig,
     pub(super) raft_id: RaftId,
     pub(super) cluster_id: u64,
-    inbox: mpsc::SyncSender<Mail>,
-    results: mpsc::Sender<Input>,
+    pub(super) inbox: Arc<Inbox>,
     pub(super) shared: Arc<Shared>,
     pub(super) wire: Arc<dyn Wire>,
-    state: Arc<dyn StateStore>,
+    pub(super) state: Arc<dyn StateStore>,
     next_id: AtomicU64,
     streams: AtomicUsize,
 }
@@ -53,7 +53,13 @@ pub(super) struct Inner {
 impl Inner {
     /// Gives the driver a result that must not get lost.
     pub(super) fn deliver(&self, result: Input) {
-        thread::deliver(&self.results, &self.inbox, result);
+        self.inbox.deliver(Mail::Input(result));
+    }
+}
+
+impl Drop for Inner {
+    fn drop(&mut self) {
+        self.inbox.close();
     }
 }
 
@@ -83,7 +89,7 @@ enum LeaderIs {
 }
 
 impl Consensus {
-    /// Starts consensus on these stores: prepares them, then starts the pump's thread. Blocks on the disk.
+    /// Starts consensus on these stores: prepares them, then starts the pump. Blocks on the disk.
     pub fn start(
         config: ConsensusConfig,
         start: Start,
@@ -95,32 +101,23 @@ impl Consensus {
         let cluster_id = bootstrap::prepare(&start, config.peer_id, &config.name, random, &mut *log, &state)?;
         let raft_id = log.incarnation().raft_id;
         let settings = RaftSettings::new(&config, raft_id, cluster_id, seed);
-        let (tick, first_id) = (settings.tick, settings.mix(3));
-        let heartbeat = tick.saturating_mul(settings.heartbeat_ticks as u32);
-        let watch = Watch::new(settings.heartbeat_ticks, heartbeat);
         let failure = super::storage::Failure::default();
-        let driver = Driver::open(settings, log, state.clone(), failure.clone())?;
-        let ((inbox, letters), (results, taken)) = (mpsc::sync_channel(thread::INBOX), mpsc::channel());
-        let post = Post { inbox: letters, results: taken };
+        let driver = Driver::open(settings.clone(), log, state.clone(), failure.clone())?;
         let shared = Arc::new(Shared::new(&driver));
         let inner = Arc::new(Inner {
             config,
             raft_id,
             cluster_id,
-            inbox,
-            results,
+            inbox: Arc::default(),
             shared: shared.clone(),
             wire,
-            state: state.clone(),
-            next_id: AtomicU64::new(first_id),
+            state,
+            next_id: AtomicU64::new(settings.mix(3)),
             streams: AtomicUsize::new(0),
         });
-        let weak = Arc::downgrade(&inner);
-        runtime::spawn(thread::speak(weak.clone(), heartbeat, watch)).detach();
-        std::thread::Builder::new()
-            .name("pinfold-raft".to_owned())
-            .spawn(move || thread::run(driver, post, tick, weak, shared, state, failure))
-            .map_err(|e| Error::from_io("starting the consensus thread", &e))?;
+        let watch = Watch::new(settings.heartbeat_ticks, settings.heartbeat());
+        runtime::spawn(pump::speak(Arc::downgrade(&inner), shared, settings.heartbeat(), watch)).detach();
+        runtime::spawn(Pump::new(driver, &settings, &inner).run(failure)).detach();
         Ok(Consensus { inner })
     }
 
@@ -222,10 +219,18 @@ impl Consensus {
         self.ask(self.inner.config.network_timeout, "the read", Input::Read).await
     }
 
-    /// Steps of the driver so far, at least one per tick: a watchdog that sees it stand still knows that the
-    /// driver hangs (a disk that does not answer).
+    /// Steps of the driver so far: a watchdog that sees it stand still knows that the driver hangs (a disk that does
+    /// not answer). Finding it idle counts as a step.
     pub fn beats(&self) -> u64 {
-        self.inner.shared.beats.load(std::sync::atomic::Ordering::Relaxed)
+        let shared = &self.inner.shared;
+        let idle = u64::from(shared.waiting.load(Ordering::Relaxed));
+        shared.beats.fetch_add(idle, Ordering::Relaxed) + idle
+    }
+
+    /// Returns after the next change of the [`Status`] other than progress of the log, counting from this call.
+    pub fn next_change(&self) -> impl Future<Output = ()> {
+        let watch = self.inner.shared.watch();
+        async move { _ = watch.recv().await }
     }
 
     /// What Raft thinks now.
@@ -458,15 +463,7 @@ impl Consensus {
     /// Flushes the state and stops the driver.
     pub async fn stop(&self) {
         let (done, wait) = async_channel::bounded(1);
-        let mut mail = Mail::Stop(done);
-        let deadline = Instant::now() + STOP;
-        while let Err(mpsc::TrySendError::Full(back)) = self.inner.inbox.try_send(mail) {
-            if Instant::now() >= deadline {
-                return;
-            }
-            mail = back;
-            runtime::sleep(PAUSE).await;
-        }
+        self.inner.inbox.deliver(Mail::Stop(done));
         either(wait, STOP).await;
     }
 
@@ -542,12 +539,12 @@ impl Consensus {
     /// Asks the driver and waits for its answer.
     async fn ask<T>(&self, limit: Duration, what: &str, input: impl FnOnce(Reply<T>) -> Input) -> Result<T> {
         let (reply, answer) = async_channel::bounded(1);
-        self.inner.inbox.try_send(Mail::Input(input(reply))).map_err(|e| match e {
-            mpsc::TrySendError::Full(_) => Error::unavailable(format!(
+        self.inner.inbox.offer(input(reply)).map_err(|refusal| match refusal {
+            Refusal::Full => Error::unavailable(format!(
                 "{} requests are already waiting for consensus: try again later",
-                thread::INBOX
+                inbox::CAPACITY
             )),
-            mpsc::TrySendError::Disconnected(_) => self.ended(),
+            Refusal::Closed => self.ended(),
         })?;
         let wait = async { answer.recv().await.unwrap_or_else(|_| Err(self.ended())) };
         runtime::timeout(limit + GRACE, what, wait).await

@@ -14,6 +14,7 @@ use crate::error::{Error, Result};
 use crate::state::{Applied, Command, RaftId};
 use bytes::Bytes;
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
+use std::time::Duration;
 
 /// Format of a frame; a peer that speaks another one is told so.
 pub const VERSION: u8 = 1;
@@ -53,6 +54,13 @@ pub enum Body {
     Prove,
     /// It is one: see [`membership_proof`](crate::state::membership_proof).
     Proof([u8; PROOF_BYTES]),
+    /// The leader of this term sends its next heartbeat so much later ([`super::rest`]). Only said where every member
+    /// understands it.
+    Rest {
+        term: u64,
+        /// Whole milliseconds.
+        length: Duration,
+    },
 }
 
 /// What travels from one Raft id to another.
@@ -115,6 +123,7 @@ pub fn encode_notice(cluster_id: u64, from: RaftId, to: RaftId, body: &Body) -> 
         Body::Recovered { .. } => 3,
         Body::Prove => 4,
         Body::Proof(_) => 5,
+        Body::Rest { .. } => 6,
     };
     let mut out = finish(cluster_id, from, to, kind, 0, &[]);
     match body {
@@ -124,6 +133,11 @@ pub fn encode_notice(cluster_id: u64, from: RaftId, to: RaftId, body: &Body) -> 
             }
         }
         Body::Proof(proof) => out.extend_from_slice(proof),
+        Body::Rest { term, length } => {
+            for n in [*term, u64::try_from(length.as_millis()).unwrap_or(u64::MAX)] {
+                out.extend_from_slice(&n.to_be_bytes());
+            }
+        }
         Body::Messages(_) | Body::Removed | Body::AmIRemoved | Body::Prove => (),
     }
     out
@@ -191,6 +205,7 @@ pub fn decode(bytes: &[u8]) -> Result<Frame> {
             proof.copy_from_slice(r.take(PROOF_BYTES)?);
             Body::Proof(proof)
         }
+        6 => Body::Rest { term: r.fixed_u64()?, length: Duration::from_millis(r.fixed_u64()?) },
         _ => return Err(bad("an unknown kind of frame")),
     };
     r.end()?;
@@ -518,7 +533,8 @@ mod tests {
         let frame = decode(&frames[0]).unwrap();
         assert_eq!(frame, Frame { cluster_id: 7, from: 1, to: 2, body: Body::Messages(samples()) });
         let recovered = Body::Recovered { into: 5, upto: Applied { index: 6, term: 7 } };
-        for body in [Body::Removed, Body::AmIRemoved, recovered, Body::Prove, Body::Proof([7; 32])] {
+        let rest = Body::Rest { term: 3, length: Duration::from_millis(900) };
+        for body in [Body::Removed, Body::AmIRemoved, recovered, Body::Prove, Body::Proof([7; 32]), rest] {
             assert_eq!(decode(&encode_notice(7, 1, 2, &body)).unwrap().body, body);
         }
     }

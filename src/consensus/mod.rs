@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!  Consensus (handle.rs) ──Input──> inbox ──> Driver (driver.rs) ──> LogStore, StateStore
-//!      ^   ^                         ^  (thread.rs: the pump)  │
+//!      ^   ^                         ^  (pump.rs)              │
 //!   propose, read …         frames from peers                  └──Outlet──> Wire (wire.rs, wire_rpc.rs)
 //! ```
 //!
@@ -13,14 +13,14 @@
 //!
 //! 1. [`Consensus::propose`] checks and encodes the command, and puts [`driver::Input::Propose`] into the leader's inbox, its
 //!    own or, by [`Wire::propose`] and `handle_propose`, another peer's.
-//! 2. `thread::pump` hands what the inbox has to [`driver::Driver::input`], where the proposal waits in a batch with others.
+//! 2. The pump hands what the inbox has to [`driver::Driver::input`], where the proposal waits in a batch with others.
 //! 3. [`driver::Driver::turn`] proposes the batch to raft-rs, sends the entries to the followers, and appends them to the
 //!    log, which flushes. A follower does the same in its own `turn` and acknowledges.
 //! 4. With a majority of acknowledgements the entries are committed: `Driver::apply` gives each to
 //!    [`Machine::apply_entry`](crate::state::Machine::apply_entry), and `Proposals::applied` answers who waits in `propose`.
 //! 5. What applying changed goes out as [`Event`](crate::state::Event)s, to the tracker among others.
 //!
-//! Read in this order: `driver`, `proposals`, `reads`, `membership`, `snapshot`, `bootstrap`, `thread`, `presence`, `handle`.
+//! Read in this order: `driver`, `proposals`, `reads`, `membership`, `snapshot`, `bootstrap`, `pump`, `rest`, `presence`, `handle`.
 //!
 //! What holds: a command is answered only when a majority has it durably and this peer has applied it; every
 //! queue is bounded and refuses when full; nothing waits for ever; a disk error ends this peer's consensus
@@ -31,18 +31,20 @@ pub mod driver;
 mod forward;
 pub mod founding;
 mod handle;
+mod inbox;
 pub mod journal;
 pub mod membership;
 pub mod message;
 pub mod presence;
 pub mod proposals;
+mod pump;
 pub mod reads;
 pub mod recover;
+mod rest;
 pub mod settings;
 mod shared;
 pub mod snapshot;
 pub mod storage;
-mod thread;
 mod waiter;
 pub mod wire;
 pub mod wire_rpc;

@@ -1,6 +1,6 @@
 //! That a peer is there, said while its driver is at work.
 //!
-//! The driver is one thread, and that thread waits for the log's flushes: a worn card takes a second and longer now and
+//! The driver waits for the log's flushes: a worn card takes a second and longer now and
 //! then. A leader's heartbeats would wait with it, and so would a follower's answers, and the others would elect somebody
 //! for nothing. So the driver says what it is before it sets to work ([`Presence`]), and while it has no time for its ticks
 //! somebody else repeats that, once in a heartbeat interval ([`Watch`]).

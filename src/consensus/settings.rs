@@ -104,6 +104,11 @@ impl RaftSettings {
         }
     }
 
+    /// The time between two heartbeats, in whole ticks.
+    pub fn heartbeat(&self) -> Duration {
+        self.tick.saturating_mul(self.heartbeat_ticks as u32)
+    }
+
     /// raft-rs's settings for a state that is applied up to `applied`.
     pub fn raft(&self, applied: u64) -> Config {
         Config {

@@ -1,6 +1,6 @@
 //! What the pump shows to everyone else: status, members, and the stream of events.
 //!
-//! Written by the pump's thread alone, the status after each turn, the members as soon as they change; read by
+//! Written by the pump alone, the status after each turn, the members as soon as they change; read by
 //! anybody without waiting for it.
 
 use super::driver::Driver;
@@ -9,6 +9,7 @@ use super::presence::Presence;
 use super::snapshot::ConfHistory;
 use super::Status;
 use crate::error::Error;
+use crate::runtime::Bell;
 use crate::state::{Event, Member, RaftId};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
@@ -61,7 +62,10 @@ pub(super) struct Shared {
     pub(super) beats: AtomicU64,
     pub(super) ticks: AtomicU64,
     /// Whether it lets some pass, as nothing is due.
-    pub(super) resting: AtomicBool,
+    pub(super) waiting: AtomicBool,
+    /// Whether it [rests](super::rest).
+    resting: AtomicBool,
+    rest_is_over: Bell,
 }
 
 impl Shared {
@@ -77,7 +81,9 @@ impl Shared {
             presence: Mutex::default(),
             beats: AtomicU64::new(0),
             ticks: AtomicU64::new(0),
+            waiting: AtomicBool::new(false),
             resting: AtomicBool::new(false),
+            rest_is_over: Bell::default(),
         }
     }
 
@@ -111,7 +117,8 @@ impl Shared {
         if *status == new {
             return;
         }
-        let woken = status.leader != new.leader || status.removed != new.removed || status.term != new.term;
+        let news = |of: &Status| (of.leader, of.term, of.removed, of.superseded);
+        let woken = news(&status) != news(&new);
         *status = new;
         drop(status);
         if woken {
@@ -123,6 +130,19 @@ impl Shared {
     pub(super) fn step(&self, presence: Presence) {
         *self.presence.lock() = presence;
         self.beats.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_resting(&self, resting: bool) {
+        if self.resting.swap(resting, Ordering::Relaxed) && !resting {
+            self.rest_is_over.ring();
+        }
+    }
+
+    /// For one task only.
+    pub(super) async fn until_rest_is_over(&self) {
+        while self.resting.load(Ordering::Relaxed) {
+            self.rest_is_over.wait().await;
+        }
     }
 
     pub(super) fn presence(&self) -> Presence {

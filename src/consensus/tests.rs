@@ -1,5 +1,7 @@
 //! Consensus as the daemon runs it: threads, real time, several peers in one process.
 
+mod resting;
+
 use super::snapshot::{Chunk, ChunkStream, SnapshotRequest};
 use super::wire::{MemberRequest, ProposeAnswer, ProposeRequest};
 use super::*;
@@ -49,6 +51,9 @@ struct Switch {
     peers: Mutex<HashMap<PeerId, WeakConsensus>>,
     deaf: Mutex<HashSet<PeerId>>,
     asked: AtomicUsize,
+    /// Frames that were sent, and those of them that announce a rest.
+    frames: AtomicUsize,
+    rests: AtomicUsize,
 }
 
 struct Port {
@@ -79,6 +84,9 @@ impl ChunkStream for Chunks {
 #[async_trait]
 impl Wire for Port {
     fn send(&self, to: &Member, _raft_id: RaftId, frame: Vec<u8>) {
+        let is_rest = matches!(message::decode(&frame).unwrap().body, message::Body::Rest { .. });
+        self.switch.frames.fetch_add(1, Ordering::Relaxed);
+        self.switch.rests.fetch_add(usize::from(is_rest), Ordering::Relaxed);
         if let Ok(peer) = self.reach(&to.peer_id) {
             let _ = peer.handle_frame(self.us, &frame);
         }

@@ -104,7 +104,7 @@ impl RpcWire {
             Box::pin(async move { running(consensus)?.handle_members(caller, request).await })
         });
         calls.each(&SNAPSHOT, |consensus, request, out| Box::pin(give_snapshot(consensus, request, out)));
-        runtime::spawn(tell_losses(self.rpc.host().events(), weak)).detach();
+        runtime::spawn(tell_connections(self.rpc.host().events(), weak)).detach();
     }
 
     /// Tells the host where a member can be dialled, unless it knows better.
@@ -184,12 +184,14 @@ impl Wire for RpcWire {
     }
 }
 
-/// Tells consensus whose connection is gone, until either of them ends.
-async fn tell_losses(events: async_channel::Receiver<HostEvent>, consensus: WeakConsensus) {
+/// Tells consensus who connects and disconnects, until either of them ends.
+async fn tell_connections(events: async_channel::Receiver<HostEvent>, consensus: WeakConsensus) {
     while let Ok(event) = events.recv().await {
-        if let HostEvent::Disconnected(peer) = event {
-            let Some(consensus) = consensus.upgrade() else { return };
-            consensus.handle_lost(peer);
+        let Some(consensus) = consensus.upgrade() else { return };
+        match event {
+            HostEvent::Connected(_) => consensus.handle_connected(),
+            HostEvent::Disconnected(peer) => consensus.handle_lost(peer),
+            _ => (),
         }
     }
 }

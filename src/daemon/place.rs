@@ -104,9 +104,9 @@ impl Mounted {
     /// Ends when the disk is gone, telling `trouble`.
     pub(super) async fn watch(self, trouble: impl FnOnce(&Error)) {
         loop {
-            runtime::sleep(LOOK).await;
-            let place = self.clone();
-            if !runtime::unblock(move || place.is_there()).await {
+            runtime::doze(LOOK).await;
+            // Not on the pool, which would cost an idle peer two more wake-ups a second.
+            if !runtime::in_place(|| self.is_there()) {
                 let gone = self.folder.display();
                 return trouble(&Error::unavailable(format!(
                     "the disk of {gone} is no longer mounted: mount it and restart the peer (systemd does that by \

@@ -142,7 +142,7 @@ pub(super) fn show(me: PeerId, cluster: Cluster, state: Arc<dyn StateStore>) -> 
                     notify(&format!("STATUS={line}"));
                     shown = line;
                 }
-                runtime::sleep(LOOK).await;
+                runtime::doze(LOOK).await;
             }
         })
     })

@@ -37,8 +37,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-/// Between two looks at whether consensus still runs.
-const HEALTH_INTERVAL: Duration = Duration::from_millis(500);
 /// Limit of the hand-over of leadership in a clean stop.
 const HAND_OVER_LIMIT: Duration = Duration::from_millis(1_500);
 /// Limit of leaving the cluster in a stop that leaves, moving the content included: a third of what systemd grants.
@@ -444,8 +442,9 @@ impl Peer {
     async fn wait(&self, stop: &mut Stop) -> Ending {
         let watch = async {
             loop {
+                let changed = self.consensus.next_change();
                 let status = self.consensus.status();
-                if let Some(error) = status.failed.or_else(|| self.damage.get()) {
+                if let Some(error) = status.failed {
                     return Ending::Failed(error);
                 }
                 if let Some(news) = status.superseded.filter(|news| news.covered) {
@@ -454,9 +453,10 @@ impl Peer {
                 if status.removed {
                     return Ending::Removed;
                 }
-                runtime::sleep(HEALTH_INTERVAL).await;
+                changed.await;
             }
         };
+        let watch = smol::future::or(watch, async { Ending::Failed(self.damage.found().await) });
         smol::future::or(async { Ending::Signal(stop.wait().await) }, watch).await
     }
 

@@ -13,9 +13,9 @@ use crate::error::{Context as _, Error, Result};
 use crate::runtime;
 use crate::state::{digest, Machine};
 use crate::store::{StateStore, Table};
-use parking_lot::Mutex;
+use smol::lock::OnceCell;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// States of up to this many pins are read before the start: some tens of milliseconds.
 const SMALL: u64 = 20_000;
@@ -32,17 +32,17 @@ const PAUSE: Duration = Duration::from_millis(2);
 
 /// What was found wrong while running.
 #[derive(Clone, Default)]
-pub(super) struct Damage(Arc<Mutex<Option<Error>>>);
+pub(super) struct Damage(Arc<OnceCell<Error>>);
 
 impl Damage {
-    /// The first that was found.
-    pub(super) fn get(&self) -> Option<Error> {
-        self.0.lock().clone()
+    /// Waits for the first that is found.
+    pub(super) async fn found(&self) -> Error {
+        self.0.wait().await.clone()
     }
 
     /// Ends the peer with this error.
     pub(super) fn set(&self, error: &Error) {
-        self.0.lock().get_or_insert_with(|| error.clone());
+        let _ = self.0.set_blocking(error.clone());
     }
 }
 
@@ -61,10 +61,9 @@ pub(super) fn before_start(state: &Arc<dyn StateStore>) -> Result<()> {
 pub(super) async fn watch(state: Arc<dyn StateStore>, consensus: WeakConsensus, damage: Damage) {
     let mut wait = if state.count(Table::Pins) > SMALL { FIRST } else { AGAIN };
     loop {
-        let mut waited = Duration::ZERO;
-        while waited < wait {
-            runtime::sleep(LOOK).await;
-            waited += LOOK;
+        let began = Instant::now();
+        while began.elapsed() < wait {
+            runtime::doze(LOOK).await;
             if consensus.upgrade().is_none() {
                 return;
             }

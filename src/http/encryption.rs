@@ -34,14 +34,10 @@ impl Encryption {
     pub(super) async fn acceptor(&self, socket: &Socket) -> Result<Option<TlsAcceptor>> {
         match (self, socket) {
             (Encryption::Configured(tls), _) => Ok(Some(tls.acceptor().await)),
-            (Encryption::Issued(issuer), Socket::Tcp(stream)) => {
-                let mut first = [0];
-                stream.peek(&mut first).await?;
-                match first {
-                    [HANDSHAKE] => issuer.acceptor().await.map(Some),
-                    _ => Ok(None),
-                }
-            }
+            (Encryption::Issued(issuer), Socket::Tcp(stream)) => match stream.peek().await? {
+                Some(HANDSHAKE) => issuer.acceptor().await.map(Some),
+                _ => Ok(None),
+            },
             (Encryption::Issued(_), Socket::Unix(_)) => Ok(None),
         }
     }

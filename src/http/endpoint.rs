@@ -13,7 +13,6 @@ use hyper::header::{CONTENT_LENGTH, HOST};
 use hyper::http::request;
 use hyper::{Method, Request, StatusCode};
 use smol::net::{unix::UnixStream, TcpStream};
-use smol_hyper::rt::FuturesIo;
 use std::fmt::Display;
 use std::io;
 use std::path::PathBuf;
@@ -127,7 +126,7 @@ pub async fn speak<B>(wire: Box<dyn Connection>) -> hyper::Result<(SendRequest<B
 where
     B: Body<Data: Send, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
 {
-    let (sender, connection) = http1::handshake(FuturesIo::new(wire)).await?;
+    let (sender, connection) = http1::handshake(runtime::HyperIo(wire)).await?;
     let connection = runtime::spawn(async move {
         // What goes wrong here shows where the answer is read.
         let _ = connection.await;

@@ -9,7 +9,7 @@ use crate::runtime;
 use async_io::Async;
 use rustix::net::{bind, listen, socket_with, sockopt, AddressFamily, SocketFlags, SocketType};
 use std::io::ErrorKind;
-use std::net::{IpAddr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr, TcpListener, ToSocketAddrs};
 use std::os::unix::fs::FileTypeExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::path::{Path, PathBuf};
@@ -64,8 +64,8 @@ pub(super) enum Listener {
 
 #[derive(Debug)]
 pub(super) enum Socket {
-    Tcp(Async<TcpStream>),
-    Unix(Async<UnixStream>),
+    Tcp(runtime::Socket),
+    Unix(runtime::Socket),
 }
 
 impl Listener {
@@ -88,12 +88,15 @@ impl Listener {
     pub(super) async fn accept(&self) -> std::io::Result<(Socket, Option<SocketAddr>)> {
         match self {
             Listener::Tcp(listener) => {
-                let (socket, remote) = listener.accept().await?;
+                let (socket, remote) = listener.read_with(TcpListener::accept).await?;
                 // Answers are written whole: waiting to fill a segment only adds delay.
-                let _ = socket.get_ref().set_nodelay(true);
-                Ok((Socket::Tcp(socket), Some(remote)))
+                let _ = socket.set_nodelay(true);
+                Ok((Socket::Tcp(runtime::Socket::new(socket)?), Some(remote)))
             }
-            Listener::Unix(listener, _) => Ok((Socket::Unix(listener.accept().await?.0), None)),
+            Listener::Unix(listener, _) => {
+                let (socket, _) = listener.read_with(UnixListener::accept).await?;
+                Ok((Socket::Unix(runtime::Socket::new(socket)?), None))
+            }
         }
     }
 

@@ -29,7 +29,6 @@ use hyper::body::{Frame, Incoming, SizeHint};
 use hyper::header::{HeaderValue, CONNECTION, EXPECT, HOST};
 use hyper::server::conn::http1;
 use parking_lot::Mutex;
-use smol_hyper::rt::FuturesIo;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::future::Future;
@@ -394,10 +393,8 @@ async fn refuse(socket: Socket, shared: Arc<Shared>) {
 }
 
 fn duplex(socket: Socket) -> Box<dyn Duplex> {
-    match socket {
-        Socket::Tcp(stream) => Box::new(stream),
-        Socket::Unix(stream) => Box::new(stream),
-    }
+    let (Socket::Tcp(stream) | Socket::Unix(stream)) = socket;
+    Box::new(stream)
 }
 
 async fn serve(
@@ -430,7 +427,7 @@ async fn serve(
     };
     let patience =
         Patience { head: limits.header_timeout, idle: limits.idle_timeout, write: limits.write_timeout };
-    let io = FuturesIo::new(Gate::new(stream, connection.clone(), patience, shared.room.clone()));
+    let io = runtime::HyperIo(Gate::new(stream, connection.clone(), patience, shared.room.clone()));
     let head = limits.header_bytes + HEADER_SLOP;
     let entry = Entry { shared: shared.clone(), connection, remote, encrypted, stopped: stopped.clone() };
     let serving = http1::Builder::new()

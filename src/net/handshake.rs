@@ -158,7 +158,7 @@ impl Handshake {
         let outcome = {
             let work = self.steps(socket, point, &mut step);
             smol::future::or(async { Some(work.await) }, async {
-                async_io::Timer::after(limit).await;
+                crate::runtime::sleep(limit).await;
                 None
             })
             .await

@@ -18,6 +18,7 @@ use super::streams::Registry;
 use super::version::{self, Spoken};
 use super::{book, sentences, transport, HostEvent};
 use crate::error::{Error, Result};
+use crate::runtime;
 use futures::channel::oneshot;
 use futures::StreamExt;
 use libp2p::core::transport::ListenerId;
@@ -260,7 +261,7 @@ impl Task {
         let deadline = Instant::now() + limit;
         while !silent.is_empty() {
             let event = smol::future::or(async { Some(self.swarm.select_next_some().await) }, async {
-                async_io::Timer::at(deadline).await;
+                runtime::Timer::exactly(deadline).await;
                 None
             })
             .await;
@@ -320,7 +321,7 @@ impl Task {
             self.dials.keeper.next_due().into_iter().chain(self.dht.as_ref().and_then(|dht| dht.due)).min();
         let due = async {
             match due {
-                Some(at) => drop(async_io::Timer::at(at).await),
+                Some(at) => runtime::Timer::at(at).await,
                 None => std::future::pending().await,
             }
             Turn::Due
@@ -688,7 +689,7 @@ impl Task {
             }
         };
         smol::future::or(goodbye, async {
-            async_io::Timer::after(FAREWELL).await;
+            runtime::sleep(FAREWELL).await;
         })
         .await;
         let mut state = self.shared.lock();

@@ -1,4 +1,4 @@
-//! TCP for libp2p, over async-io.
+//! TCP for libp2p, on our event loop.
 //!
 //! rust-libp2p ships a TCP transport for tokio only, so this is ours: IPv4 and IPv6, names resolved by the
 //! system (`/dns`, `/dns4`, `/dns6`, on the blocking pool), and wildcard listeners that report the addresses
@@ -10,7 +10,8 @@
 
 use super::interfaces::{Change, Interfaces};
 use super::strangers::Gate;
-use async_io::{Async, Timer};
+use crate::runtime::{self, Timer};
+use async_io::Async;
 use futures::future::{self, BoxFuture, Ready};
 use futures::stream::SelectAll;
 use futures::{ready, AsyncRead, AsyncWrite, FutureExt, Stream, StreamExt};
@@ -20,7 +21,7 @@ use libp2p::multiaddr::{Multiaddr, Protocol};
 use rustix::net::{sockopt, AddressFamily, SocketFlags, SocketType};
 use std::collections::{HashSet, VecDeque};
 use std::future::Future;
-use std::io::{self, Read as _};
+use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpListener, TcpStream, ToSocketAddrs, UdpSocket};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -60,22 +61,21 @@ impl Traffic {
 
 /// One TCP connection that counts its bytes.
 pub(super) struct Socket {
-    inner: Async<TcpStream>,
+    inner: runtime::Socket,
     traffic: Arc<Traffic>,
-    /// Nothing is here until the system says so: a connection is looked at many times for each message that comes.
-    is_dry: bool,
 }
 
 impl Socket {
-    fn new(inner: Async<TcpStream>, traffic: Arc<Traffic>) -> Socket {
-        Socket { inner, traffic, is_dry: false }
+    fn new(stream: TcpStream, traffic: Arc<Traffic>) -> io::Result<Socket> {
+        stream.set_nodelay(true)?;
+        Ok(Socket { inner: runtime::Socket::new(stream)?, traffic })
     }
 }
 
 #[cfg(test)]
 impl Socket {
     pub(super) fn of(stream: TcpStream) -> Socket {
-        Socket::new(Async::new(stream).expect("a socket that the system lets wait"), Arc::default())
+        Socket::new(stream, Arc::default()).expect("a socket that the system lets wait")
     }
 }
 
@@ -85,24 +85,9 @@ impl AsyncRead for Socket {
         cx: &mut Context<'_>,
         buffer: &mut [u8],
     ) -> Poll<io::Result<usize>> {
-        loop {
-            if self.is_dry {
-                ready!(self.inner.poll_readable(cx))?;
-                self.is_dry = false;
-            }
-            let mut stream: &TcpStream = self.inner.get_ref();
-            match stream.read(buffer) {
-                Err(error) if error.kind() == io::ErrorKind::WouldBlock => self.is_dry = true,
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => (),
-                Ok(n) => {
-                    self.traffic.received.fetch_add(n as u64, Ordering::Relaxed);
-                    // What came did not fill the buffer, so that was all.
-                    self.is_dry = n > 0 && n < buffer.len();
-                    return Poll::Ready(Ok(n));
-                }
-                Err(error) => return Poll::Ready(Err(error)),
-            }
-        }
+        let read = ready!(Pin::new(&mut self.inner).poll_read(cx, buffer))?;
+        self.traffic.received.fetch_add(read as u64, Ordering::Relaxed);
+        Poll::Ready(Ok(read))
     }
 }
 
@@ -253,8 +238,7 @@ async fn connect(target: Target, limit: Duration, traffic: Arc<Traffic>) -> io::
             Target::Address(address) => vec![address],
             Target::Name { name, port, family } => {
                 let asked = name.clone();
-                let resolved =
-                    crate::runtime::unblock(move || (asked.as_str(), port).to_socket_addrs()).await;
+                let resolved = runtime::unblock(move || (asked.as_str(), port).to_socket_addrs()).await;
                 // The system's words name neither the name nor what to do, and their kind is none of its own.
                 let resolved = resolved.map_err(|error| {
                     let words = format!("the name {name} has no address ({error}){}", not_asked(&name));
@@ -273,10 +257,7 @@ async fn connect(target: Target, limit: Duration, traffic: Arc<Traffic>) -> io::
                 continue;
             }
             match Async::<TcpStream>::connect(address).await {
-                Ok(inner) => {
-                    inner.get_ref().set_nodelay(true)?;
-                    return Ok(Socket::new(inner, traffic));
-                }
+                Ok(stream) => return Socket::new(stream.into_inner()?, traffic),
                 Err(error) => failure = error,
             }
             if let (Some(gate), io::ErrorKind::NetworkUnreachable | io::ErrorKind::AddrNotAvailable) =
@@ -486,8 +467,7 @@ impl Listener {
 
     fn incoming(&self, stream: TcpStream, remote: SocketAddr) -> io::Result<Event> {
         let local = stream.local_addr()?;
-        stream.set_nodelay(true)?;
-        let socket = Socket::new(Async::new(stream)?, self.traffic.clone());
+        let socket = Socket::new(stream, self.traffic.clone())?;
         Ok(TransportEvent::Incoming {
             listener_id: self.id,
             upgrade: future::ok(socket),

@@ -1,11 +1,10 @@
-//! Timers for limits: cheap to start and to drop, a little late.
+//! Timers: cheap to start and to drop, and sharing their wake-ups.
 //!
-//! Nearly every call here runs under a limit of seconds that is dropped unused a millisecond later. async-io wakes
-//! its reactor for each timer that is set; at thousands of calls per second that is most of what the
-//! threads do (measured: 6 of 10 wake-ups per committed pin). So a wait of [`COARSE`] or more is kept in a table that
-//! one task looks at when something in it is due; it ends up to [`GRAIN`] late, never early. Shorter waits are
-//! async-io's own and precise. With an empty table nothing runs.
+//! A timer may end anywhere within a window. The kernel's one alarm is set to where the first window closes, and whenever
+//! the event loop is awake for any reason, it ends all timers whose window is open. So limits that are dropped unused cost
+//! no system call, and an idle peer does its chores when a heartbeat wakes it anyway.
 
+use super::poller::POLLER;
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -13,111 +12,164 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-/// Waits of at least this are kept in the table.
-pub const COARSE: Duration = Duration::from_secs(1);
-/// How late a wait may end; the table is not looked at more often.
-pub const GRAIN: Duration = Duration::from_millis(100);
+/// Waits of at least this may end [`GRAIN`] late.
+const COARSE: Duration = Duration::from_secs(1);
+const GRAIN: Duration = Duration::from_millis(100);
+/// How early a chore may be, at most.
+const EARLIEST: Duration = Duration::from_secs(1);
+/// While a thread is awake, the alarm is never further away than this. If that thread gets stuck, the alarm wakes another.
+const WATCHDOG: Duration = Duration::from_millis(100);
 
-/// When, and a number that tells waits apart.
+/// When the window opens, and a number that tells timers apart.
 type Key = (Instant, u64);
 
 struct Table {
-    waits: BTreeMap<Key, Waker>,
+    /// When each window closes, and who waits.
+    waits: BTreeMap<Key, (Instant, Waker)>,
     next: u64,
-    /// Whether the task runs.
-    watched: bool,
+    alarm: Option<Instant>,
+    /// Threads of the event loop that are awake.
+    awake: usize,
 }
 
-static TABLE: Mutex<Table> = Mutex::new(Table { waits: BTreeMap::new(), next: 0, watched: false });
+static TABLE: Mutex<Table> = Mutex::new(Table { waits: BTreeMap::new(), next: 0, alarm: None, awake: 0 });
 
-/// A point in time to wait for; dropping it costs nothing.
-#[derive(Debug)]
-pub struct Timer(Kind);
+impl Table {
+    /// When the first window closes.
+    fn deadline(&self) -> Option<Instant> {
+        let mut first: Option<Instant> = None;
+        for ((opens, _), (closes, _)) in &self.waits {
+            if first.is_some_and(|first| first <= *opens) {
+                break;
+            }
+            first = Some(first.map_or(*closes, |first| first.min(*closes)));
+        }
+        first
+    }
 
-#[derive(Debug)]
-enum Kind {
-    Fine(async_io::Timer),
-    Coarse { at: Instant, key: Option<Key> },
-}
-
-impl Timer {
-    /// Ends after `wait`. A wait too long for the clock never ends.
-    pub fn after(wait: Duration) -> Timer {
-        match Instant::now().checked_add(wait) {
-            Some(at) if wait >= COARSE => Timer(Kind::Coarse { at, key: None }),
-            _ => Timer(Kind::Fine(async_io::Timer::after(wait))),
+    fn set_alarm(&mut self, at: Option<Instant>) {
+        if self.alarm != at {
+            self.alarm = at;
+            POLLER.set_alarm(at.map(|at| at.saturating_duration_since(Instant::now())));
         }
     }
 
-    pub fn at(at: Instant) -> Timer {
-        if at.saturating_duration_since(Instant::now()) >= COARSE {
-            Timer(Kind::Coarse { at, key: None })
-        } else {
-            Timer(Kind::Fine(async_io::Timer::at(at)))
+    fn wake_by(&mut self, at: Instant) {
+        if self.alarm.is_none_or(|alarm| alarm > at) {
+            self.set_alarm(Some(at));
         }
+    }
+}
+
+/// A thread of the event loop has woken; returns the time.
+pub(super) fn thread_wakes() -> Instant {
+    TABLE.lock().awake += 1;
+    fire()
+}
+
+/// A thread of the event loop goes to sleep. The last one postpones the alarm as far as the timers allow.
+pub(super) fn thread_sleeps() {
+    let mut table = TABLE.lock();
+    table.awake -= 1;
+    if table.awake == 0 {
+        let deadline = table.deadline();
+        table.set_alarm(deadline);
+    }
+}
+
+/// Ends the timers whose window is open. Only for threads of the event loop; returns the time.
+pub(super) fn fire() -> Instant {
+    let mut table = TABLE.lock();
+    let (now, mut due) = (Instant::now(), Vec::new());
+    while let Some(first) = table.waits.first_entry().filter(|first| first.key().0 <= now) {
+        due.push(first.remove().1);
+    }
+    let watchdog = now + WATCHDOG;
+    if table.alarm.is_none_or(|alarm| alarm <= now || alarm > watchdog) {
+        let at = table.deadline().map_or(watchdog, |deadline| deadline.min(watchdog));
+        table.set_alarm(Some(at));
+    }
+    drop(table);
+    due.into_iter().for_each(Waker::wake);
+    now
+}
+
+/// A time to wait for.
+#[derive(Debug)]
+pub struct Timer {
+    /// When it may end, and when it must; `None` beyond the end of the clock.
+    window: Option<(Instant, Instant)>,
+    /// Its number, once it is in the table.
+    number: Option<u64>,
+}
+
+impl Timer {
+    /// Ends after `wait`: never early, and up to a tenth of a second late if the wait is a second or longer.
+    pub fn after(wait: Duration) -> Timer {
+        Timer::between(wait, wait.saturating_add(grain(wait)))
+    }
+
+    /// Like [`Timer::after`].
+    pub fn at(at: Instant) -> Timer {
+        let late = grain(at.saturating_duration_since(Instant::now()));
+        Timer { window: Some((at, at.checked_add(late).unwrap_or(at))), number: None }
+    }
+
+    /// Ends at `at`, however far away that is.
+    pub fn exactly(at: Instant) -> Timer {
+        Timer { window: Some((at, at)), number: None }
+    }
+
+    /// Like [`Timer::after`], but a wait of a second or longer may be up to a tenth shorter, if that saves a wake-up.
+    pub fn about(wait: Duration) -> Timer {
+        let early = if wait >= COARSE { (wait / 10).min(EARLIEST) } else { Duration::ZERO };
+        Timer::between(wait - early, wait.saturating_add(grain(wait)))
+    }
+
+    fn between(shortest: Duration, longest: Duration) -> Timer {
+        let now = Instant::now();
+        Timer { window: now.checked_add(longest).map(|closes| (now + shortest, closes)), number: None }
+    }
+}
+
+fn grain(wait: Duration) -> Duration {
+    if wait >= COARSE {
+        GRAIN
+    } else {
+        Duration::ZERO
     }
 }
 
 impl Future for Timer {
-    type Output = Instant;
+    type Output = ();
 
-    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Instant> {
-        match &mut self.0 {
-            Kind::Fine(timer) => Pin::new(timer).poll(cx),
-            Kind::Coarse { at, key } => {
-                if Instant::now() >= *at {
-                    if let Some(key) = key.take() {
-                        TABLE.lock().waits.remove(&key);
-                    }
-                    return Poll::Ready(*at);
-                }
-                let mut table = TABLE.lock();
-                let known = *key.get_or_insert_with(|| {
-                    table.next += 1;
-                    (*at, table.next)
-                });
-                match table.waits.get_mut(&known) {
-                    Some(waker) => waker.clone_from(cx.waker()),
-                    None => {
-                        table.waits.insert(known, cx.waker().clone());
-                    }
-                }
-                if !table.watched {
-                    table.watched = true;
-                    super::spawn(watch()).detach();
-                }
-                Poll::Pending
+    fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        let Some((opens, closes)) = self.window else { return Poll::Pending };
+        if Instant::now() >= opens {
+            return Poll::Ready(());
+        }
+        super::executor::start();
+        let mut table = TABLE.lock();
+        let number = *self.number.get_or_insert_with(|| {
+            table.next += 1;
+            table.next
+        });
+        match table.waits.get_mut(&(opens, number)) {
+            Some((_, waker)) => waker.clone_from(cx.waker()),
+            None => {
+                table.waits.insert((opens, number), (closes, cx.waker().clone()));
+                table.wake_by(closes);
             }
         }
+        Poll::Pending
     }
 }
 
 impl Drop for Timer {
     fn drop(&mut self) {
-        if let Kind::Coarse { key: Some(key), .. } = &self.0 {
-            TABLE.lock().waits.remove(key);
+        if let (Some((opens, _)), Some(number)) = (self.window, self.number) {
+            TABLE.lock().waits.remove(&(opens, number));
         }
-    }
-}
-
-/// Wakes what is due, until nothing waits.
-async fn watch() {
-    loop {
-        let first = TABLE.lock().waits.keys().next().map(|(at, _)| *at);
-        // What is set meanwhile lasts for COARSE at least, and must not end later than it may.
-        let rest = first.map_or(GRAIN, |at| at.saturating_duration_since(Instant::now()));
-        async_io::Timer::after(rest.clamp(GRAIN, COARSE - GRAIN)).await;
-        let due: Vec<Waker> = {
-            let mut table = TABLE.lock();
-            if table.waits.is_empty() {
-                table.watched = false;
-                return;
-            }
-            let later = table.waits.split_off(&(Instant::now(), u64::MAX));
-            std::mem::replace(&mut table.waits, later).into_values().collect()
-        };
-        // Outside the lock: whoever wakes may set the next timer at once.
-        due.into_iter().for_each(Waker::wake);
     }
 }
 
@@ -126,7 +178,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn waits_end_in_order_and_never_early() {
+    fn waits_never_end_early() {
         let start = Instant::now();
         let wait = |ms: u64| {
             crate::runtime::spawn(async move {
@@ -153,5 +205,27 @@ mod tests {
         assert_eq!(waiting(), 1);
         drop(timer);
         assert_eq!(waiting(), 0);
+    }
+
+    #[test]
+    fn the_alarm_goes_off_when_the_first_window_closes() {
+        let zero = Instant::now();
+        let at = |ms: u64| zero + Duration::from_millis(ms);
+        let deadline = |windows: &[(u64, u64)]| {
+            let wait = |(opens, closes): &(u64, u64)| ((at(*opens), 0), (at(*closes), Waker::noop().clone()));
+            Table { waits: windows.iter().map(wait).collect(), next: 0, alarm: None, awake: 0 }.deadline()
+        };
+        assert_eq!(deadline(&[]), None);
+        assert_eq!(deadline(&[(750, 1_100), (2_000, 2_000)]), Some(at(1_100)));
+        assert_eq!(deadline(&[(750, 1_100), (800, 5_000), (900, 900)]), Some(at(900)));
+    }
+
+    #[test]
+    fn a_chore_may_be_early_and_a_wait_beyond_the_clock_never_ends() {
+        let width = |timer: Timer| timer.window.map(|(opens, closes)| (closes - opens).as_millis());
+        assert_eq!(width(Timer::about(Duration::from_millis(500))), Some(0));
+        assert_eq!(width(Timer::about(Duration::from_secs(2))), Some(300));
+        assert_eq!(width(Timer::about(Duration::from_secs(60))), Some(1_100));
+        assert_eq!(width(Timer::after(Duration::MAX)), None);
     }
 }

@@ -65,10 +65,20 @@ const RELEASES: [((u64, u64), u16); 9] = [
 /// What is no version speaks the first.
 #[must_use]
 pub fn spoken_by(release: &str) -> u16 {
-    let mut numbers = release.trim_start_matches('v').split(['.', '-', '+']).map(str::parse::<u64>);
-    let (Some(Ok(major)), Some(Ok(minor))) = (numbers.next(), numbers.next()) else { return FIRST };
-    let known = RELEASES.iter().rev().find(|(from, _)| (major, minor) >= *from);
+    let known = RELEASES.iter().rev().find(|(from, _)| major_minor(release) >= Some(*from));
     known.map_or(FIRST, |(_, version)| *version)
+}
+
+/// Whether a release understands a leader's announcement of a rest. That never enters the log, so it needs no cluster
+/// version.
+#[must_use]
+pub fn rests(release: &str) -> bool {
+    major_minor(release) >= Some((0, 11))
+}
+
+fn major_minor(release: &str) -> Option<(u64, u64)> {
+    let mut numbers = release.trim_start_matches('v').split(['.', '-', '+']).map(|part| part.parse().ok());
+    Some((numbers.next()??, numbers.next()??))
 }
 
 /// The first release that speaks this version, for sentences that say what to install.
@@ -192,6 +202,7 @@ mod tests {
         assert_eq!(first_release(TRUST), "0.5.0 or newer");
         assert_eq!(first_release(OWN_KEYS), "0.6.0 or newer");
         assert_eq!(first_release(SPOKEN), "0.10.0 or newer");
+        assert_eq!(["", "0.10.3", "0.11.0", "1.0.0"].map(rests), [false, false, true, true]);
         assert_eq!(first_release(SPOKEN + 1), "a newer one");
     }
 }

@@ -62,6 +62,7 @@ mod faults {
     mod linear;
     mod metrics;
     mod nemesis;
+    mod resting;
     mod rolling_restart;
     mod state_check;
 }

@@ -64,7 +64,7 @@ fn repeat<S: Default + Send + 'static>(
     runtime::spawn(async move {
         let (mut memory, mut rest, mut has_failed) = (S::default(), pause, false);
         loop {
-            runtime::sleep(rest).await;
+            runtime::doze(rest).await;
             let (cluster, began) = (&files.cluster, Instant::now());
             if cluster.leads() && cluster.has_tree() && !cluster.is_witness() {
                 let done = task(&files, &mut memory).await;

@@ -77,7 +77,7 @@ pub(super) async fn watch(cluster: Cluster) {
             }
             _ => {}
         }
-        runtime::sleep(WATCH).await;
+        runtime::doze(WATCH).await;
     }
 }
 

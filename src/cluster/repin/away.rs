@@ -13,7 +13,7 @@ use libp2p::PeerId;
 use std::time::Duration;
 
 /// Between two looks at whether the content came or went.
-const LOOK: Duration = Duration::from_millis(500);
+const LOOK: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// What the others are told with each ping, while the content cannot be had.
@@ -61,7 +61,7 @@ pub(in crate::cluster) async fn tell(cluster: Cluster) {
             cluster.keep(vec![told.clone()]);
             cluster.tell_all(&[told]).await;
         }
-        runtime::sleep(LOOK).await;
+        runtime::doze(LOOK).await;
     }
 }
 

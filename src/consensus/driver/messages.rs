@@ -91,6 +91,8 @@ impl Driver {
                     self.step(message, out)?;
                 }
             }
+            // The pump's business.
+            Body::Rest { .. } => (),
             // Nothing is to be said to it, or a stranger has no say in this.
             Body::AmIRemoved | Body::Removed | Body::Recovered { .. } | Body::Messages(_) => (),
         }

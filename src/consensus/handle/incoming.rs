@@ -5,16 +5,16 @@
 
 use super::{Consensus, Inner};
 use crate::consensus::driver::Input;
+use crate::consensus::inbox::{Mail, Refusal};
 use crate::consensus::message;
 use crate::consensus::snapshot::{self, Chunk, Giver, SnapshotRequest};
-use crate::consensus::thread::Mail;
 use crate::consensus::wire::{MemberRequest, MemberRequestKind, ProposeAnswer, ProposeRequest};
 use crate::error::{Error, Kind, Result};
 use crate::runtime;
 use crate::state::{came_as_witness, invitations, recoveries, Command, Member, RaftId, UpdateMember};
 use libp2p::PeerId;
 use std::sync::atomic::Ordering;
-use std::sync::{mpsc, Arc};
+use std::sync::Arc;
 
 impl Consensus {
     /// Takes a Raft frame from a peer whose identity is proven. Dropped when the inbox is full.
@@ -26,8 +26,8 @@ impl Consensus {
                 return Err(error);
             }
         }
-        match self.inner.inbox.try_send(Mail::Input(Input::Frame(from, frame))) {
-            Err(mpsc::TrySendError::Disconnected(_)) => Err(self.ended()),
+        match self.inner.inbox.offer(Input::Frame(from, frame)) {
+            Err(Refusal::Closed) => Err(self.ended()),
             // Full: the network loses messages, Raft repeats them.
             _ => Ok(()),
         }
@@ -35,12 +35,17 @@ impl Consensus {
 
     /// A frame to this Raft id could not be delivered.
     pub fn handle_unreachable(&self, raft_id: RaftId) {
-        let _ = self.inner.inbox.try_send(Mail::Input(Input::Unreachable(raft_id)));
+        self.inner.inbox.hint(Mail::Input(Input::Unreachable(raft_id)));
     }
 
     /// The last connection to this peer is gone.
     pub fn handle_lost(&self, peer: PeerId) {
-        let _ = self.inner.inbox.try_send(Mail::Input(Input::Lost(peer)));
+        self.inner.inbox.hint(Mail::Input(Input::Lost(peer)));
+    }
+
+    /// A peer has connected.
+    pub fn handle_connected(&self) {
+        self.inner.inbox.hint(Mail::Connected);
     }
 
     /// Commits a command for another member, if we lead. `since`: the index at or below which it is in no log,
@@ -71,7 +76,7 @@ impl Consensus {
         let limit = self.inner.config.network_timeout;
         let committed = self.propose_here(request.id, since, request.command, limit).await?;
         // Who asks waits until it has applied this.
-        let _ = self.inner.inbox.try_send(Mail::Input(Input::TellCommits));
+        self.inner.inbox.hint(Mail::Input(Input::TellCommits));
         Ok(ProposeAnswer::new(&committed))
     }
 

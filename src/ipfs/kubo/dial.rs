@@ -8,11 +8,15 @@
 
 use crate::error::{Error, Kind, Result};
 use crate::runtime;
+use async_io::Async;
 use futures_rustls::rustls::pki_types::ServerName;
 use futures_rustls::TlsConnector;
 use libp2p::{multiaddr::Protocol, Multiaddr};
 use rustix::net::sockopt;
 use smol::io::{AsyncRead, AsyncWrite};
+use std::io;
+use std::net::{SocketAddr, TcpStream, ToSocketAddrs as _};
+use std::os::unix::net::UnixStream;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
@@ -125,29 +129,49 @@ impl Dialer {
     }
 
     async fn open(&self, target: &Target) -> Result<Box<dyn Socket>> {
-        let why = |error: std::io::Error| {
+        let why = |error: io::Error| {
             Error::unavailable(match error.kind() {
-                std::io::ErrorKind::ConnectionRefused => "connection refused".to_string(),
+                io::ErrorKind::ConnectionRefused => "connection refused".to_string(),
                 _ => error.to_string(),
             })
         };
         let (host, port) = match &target.way {
             Way::Tcp(host, port) => (host.as_str(), *port),
             Way::Unix(path) => {
-                return Ok(Box::new(smol::net::unix::UnixStream::connect(path).await.map_err(why)?))
+                let stream =
+                    Async::<UnixStream>::connect(path).await.and_then(Async::into_inner).map_err(why)?;
+                return Ok(Box::new(runtime::Socket::new(stream).map_err(why)?));
             }
         };
-        let stream = smol::net::TcpStream::connect((host, port)).await.map_err(why)?;
+        let stream = connect(host, port).await.map_err(why)?;
         // Requests are small and wait for their answer.
         stream.set_nodelay(true).map_err(why)?;
         // Best effort: without it a lost machine is only noticed when something is sent.
         let _ = sockopt::set_socket_keepalive(&stream, true);
         let _ = sockopt::set_tcp_keepidle(&stream, KEEPALIVE);
+        let stream = runtime::Socket::new(stream).map_err(why)?;
         let Some(tls) = &self.tls else { return Ok(Box::new(stream)) };
         let name = ServerName::try_from(host.to_owned())
             .map_err(|e| Error::invalid(format!("{host:?} is no name for a certificate: {e}")))?;
         Ok(Box::new(tls.connect(name, stream).await.map_err(why)?))
     }
+}
+
+/// Connects to the first address of this host that answers.
+async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
+    let name = host.to_owned();
+    let addresses: Vec<SocketAddr> = match host.parse() {
+        Ok(ip) => vec![SocketAddr::new(ip, port)],
+        Err(_) => runtime::unblock(move || (name, port).to_socket_addrs()).await?.collect(),
+    };
+    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
+    for address in addresses {
+        match Async::<TcpStream>::connect(address).await {
+            Ok(stream) => return stream.into_inner(),
+            Err(error) => failure = error,
+        }
+    }
+    Err(failure)
 }
 
 fn target(key: &str, node: &Multiaddr) -> Result<Target> {

@@ -29,8 +29,8 @@ use std::time::{Duration, Instant};
 pub const COMPOSITE: &str = "x-pinfold-composite";
 /// Connections to the daemon at the same time; further calls wait in line.
 pub const MAX_CONNECTIONS: usize = 64;
-/// Idle connections that are kept for the next call.
-pub const MAX_IDLE: usize = 8;
+/// Idle connections that are kept for the next call: more than the pins that run at once by default.
+pub const MAX_IDLE: usize = 16;
 /// Failures to reach the daemon in a row after which calls are spread out.
 pub const QUICK_FAILURES: u32 = 10;
 /// Distance of calls while the daemon is down.

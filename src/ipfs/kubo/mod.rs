@@ -15,6 +15,7 @@
 //! | `http` | connections, limits, back-off |
 //! | `words` | the daemon's refusals as sentences |
 //! | `watch` | whether the daemon is still the one that it was |
+//! | `listing` | which pins the daemon has, while many new ones follow each other |
 //! | `room` | whether the repository has room for more |
 //! | `answers` | the shapes of Kubo's answers |
 //! | `upload` | blocks as multipart bodies |
@@ -22,6 +23,7 @@
 mod answers;
 pub(crate) mod dial;
 mod http;
+mod listing;
 pub(crate) mod pool;
 mod room;
 mod upload;
@@ -82,6 +84,7 @@ pub struct Kubo {
     config: IpfsHttpConfig,
     watch: Arc<Watch>,
     room: Arc<room::Room>,
+    listing: Arc<listing::Listing>,
     /// See [`PROVIDERS_AT_ONCE`].
     dials: Arc<Semaphore>,
 }
@@ -100,6 +103,7 @@ impl Kubo {
             config: config.clone(),
             watch: Arc::default(),
             room: Arc::default(),
+            listing: Arc::default(),
             dials: Arc::new(Semaphore::new(PROVIDERS_AT_ONCE)),
         })
     }
@@ -230,7 +234,7 @@ impl Kubo {
     /// Pins through one address of the daemon.
     async fn pin_once(&self, request: &PinTask, progress: &Progress) -> Result<()> {
         let cid = &request.cid;
-        if self.is_pinned(cid, request.mode).await? {
+        if self.has_pin(cid, request.mode).await? {
             return Ok(());
         }
         let grows = self.must_have_room_for(cid).await?;

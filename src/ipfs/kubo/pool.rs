@@ -11,7 +11,6 @@ use hyper::body::Body;
 use hyper::client::conn::http1;
 use parking_lot::Mutex;
 use smol::Task;
-use smol_hyper::rt::FuturesIo;
 use std::time::{Duration, Instant};
 
 /// An idle connection older than this is not used again: the daemon may be closing it.
@@ -38,7 +37,7 @@ where
         socket: Box<dyn Socket>,
         target: &Target,
     ) -> hyper::Result<Connection<B>> {
-        let (sender, connection) = builder.handshake(FuturesIo::new(socket)).await?;
+        let (sender, connection) = builder.handshake(runtime::HyperIo(socket)).await?;
         let driver = runtime::spawn(async move {
             // Its errors reach whoever waits for the answer.
             let _ = connection.await;

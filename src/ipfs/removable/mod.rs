@@ -334,7 +334,7 @@ impl Inner {
 async fn watch(inner: Weak<Inner>) {
     let mut pause = LOOK;
     loop {
-        runtime::sleep(pause).await;
+        runtime::doze(pause).await;
         let Some(inner) = inner.upgrade() else { return };
         pause = LOOK;
         let looker = inner.clone();

@@ -18,6 +18,9 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+/// How long a call that is kept for the next request may stay unused.
+const KEPT: Duration = Duration::from_secs(120);
+
 /// A call: its name, who may make it, how long it may take, and what is said in it. `Q` is the request; `A` is the answer,
 /// [`Each`] of many, or [`Freely`].
 pub struct Method<Q, A> {
@@ -156,6 +159,38 @@ impl Rpc {
         })
     }
 
+    /// Like [`Rpc::ask`], but on the call that is `kept` from the last time, which saves opening a stream. For requests that
+    /// may arrive twice: one that fails on a kept call is sent again on a new one.
+    pub async fn ask_again<Q, A>(
+        &self,
+        peer: PeerId,
+        method: &Method<Q, A>,
+        request: &Q,
+        kept: &mut Option<Call>,
+    ) -> Result<A>
+    where
+        Q: Serialize + Sync,
+        A: DeserializeOwned,
+    {
+        let exchange = |mut call: Call| async move {
+            call.send(request).await?;
+            Ok((call.need().await?, call))
+        };
+        let Method { name, limit, .. } = *method;
+        let before = kept.take();
+        let (answer, call) = runtime::timeout(limit, &format!("the call \"{name}\" to peer {peer}"), async {
+            if let Some(call) = before {
+                if let Ok(done) = exchange(call).await {
+                    return Ok(done);
+                }
+            }
+            exchange(self.open(peer, method).await?).await
+        })
+        .await?;
+        *kept = Some(call);
+        Ok(answer)
+    }
+
     /// One request, many answers.
     pub async fn each<Q, I>(&self, peer: PeerId, method: &Method<Q, Each<I>>, request: &Q) -> Result<Items<I>>
     where
@@ -202,6 +237,15 @@ impl<C: Clone + Send + Sync + 'static> Answers<'_, C> {
         self.serve(method, AnswerOne(self.with.clone(), answer));
     }
 
+    /// The same for any number of requests on one call: see [`Rpc::ask_again`].
+    pub fn repeatedly<Q, A>(&self, method: &Method<Q, A>, answer: One<C, Q, A>)
+    where
+        Q: DeserializeOwned + Send + 'static,
+        A: Serialize + Send + Sync + 'static,
+    {
+        self.serve(method, AnswerRepeatedly(self.with.clone(), answer));
+    }
+
     pub fn each<Q, I>(&self, method: &Method<Q, Each<I>>, answer: Many<C, Q, I>)
     where
         Q: DeserializeOwned + Send + 'static,
@@ -232,6 +276,25 @@ where
         let request = call.need().await?;
         let answer = (self.1)(&self.0, call.peer(), request).await?;
         call.send(&answer).await
+    }
+}
+
+struct AnswerRepeatedly<C, Q, A>(C, One<C, Q, A>);
+
+#[async_trait]
+impl<C, Q, A> Handler for AnswerRepeatedly<C, Q, A>
+where
+    C: Send + Sync + 'static,
+    Q: DeserializeOwned + Send + 'static,
+    A: Serialize + Send + Sync + 'static,
+{
+    async fn handle(&self, call: &mut Call) -> Result<()> {
+        while let Some(request) = call.recv().await? {
+            let answer = (self.1)(&self.0, call.peer(), request).await?;
+            call.send(&answer).await?;
+            call.set_idle(KEPT);
+        }
+        Ok(())
     }
 }
 

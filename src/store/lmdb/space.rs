@@ -64,7 +64,9 @@ impl Space {
     /// Refuses to write when even the room for work already agreed on is used up.
     pub(super) fn check(&self) -> Result<()> {
         match self.measure() {
-            Some(now) if now.free.max(self.spare.left()) < now.reserve / LAST_PART => {
+            Some(now)
+                if now.free < now.reserve / LAST_PART && self.spare.left() < now.reserve / LAST_PART =>
+            {
                 Err(Error::full(self.sentence(now)))
             }
             _ => Ok(()),

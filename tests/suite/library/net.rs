@@ -487,6 +487,26 @@ fn calls_answer_fail_and_are_unknown() {
 }
 
 #[test]
+fn a_kept_call_is_used_again_and_replaced_where_the_other_end_answers_only_once() {
+    const AGAIN: Method<u64, u64> = Method::open("again", LIMIT);
+    block_on(async {
+        let (a, b) = pair().await;
+        b.answers(()).repeatedly(&AGAIN, |(), _, n| Box::pin(async move { Ok(n * 2) }));
+        let peer = b.host().peer_id();
+        let mut sent = Vec::new();
+        for method in [AGAIN, DOUBLE] {
+            let (mut kept, before) = (None, a.host().bandwidth().1);
+            for n in 0..100 {
+                assert_eq!(a.ask_again(peer, &method, &n, &mut kept).await.expect("an answer"), n * 2);
+            }
+            sent.push(a.host().bandwidth().1 - before);
+        }
+        assert!(sent[0] * 2 < sent[1], "no streams are opened: {sent:?} bytes");
+        assert_eq!(a.ask(peer, &AGAIN, &21).await.expect("an older caller"), 42);
+    });
+}
+
+#[test]
 fn a_hundred_thousand_rows_stream_and_an_upload_is_summed() {
     block_on(async {
         let (a, b) = pair().await;

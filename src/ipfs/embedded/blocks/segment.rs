@@ -18,9 +18,11 @@ use crate::ipfs::unixfs::node::MAX_BLOCK;
 use bytes::Bytes;
 use cid::Hash;
 use rustix::buffer::spare_capacity;
-use rustix::fs::{FallocateFlags, OFlags};
+use rustix::fs::{fadvise, Advice, FallocateFlags, OFlags};
 use std::fs::File;
 use std::io::Read;
+use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
 
 /// Where a record has its sum.
@@ -191,6 +193,12 @@ impl Segment {
         }
         self.file.write_all_at(&gathered, start)?;
         Ok(locations)
+    }
+
+    /// Has the disk begin to write this range, without waiting for it.
+    pub(super) fn write_ahead(&self, range: Range<u64>) {
+        // Linux starts the writeback, and keeps the pages that are still being written. Errors come with the flush.
+        let _ = fadvise(&self.file, range.start, NonZeroU64::new(range.end - range.start), Advice::DontNeed);
     }
 
     /// Makes everything appended durable.

@@ -29,6 +29,8 @@ const IDLE: Duration = Duration::from_secs(1);
 const MAX_PAUSE: Duration = Duration::from_secs(64);
 /// Most bytes that one flush is made to wait for.
 const GROUP_BYTES: usize = 32 << 20;
+/// The disk is set to work after each stretch of this many bytes, so that it writes while more is received and hashed.
+const WRITE_AHEAD: u64 = 4 << 20;
 /// When the index cannot be written (a full disk), this many unwritten entries are the end of patience.
 const MAX_OVERLAY: usize = 4 * INDEX_BLOCKS;
 
@@ -293,6 +295,10 @@ impl Writer {
             let written = self.segment.append(self.end, now, checked);
             locations.extend(written.context(format!("writing to {}", self.shared.config.folder.display()))?);
             let length: u64 = now.iter().map(|(hash, data)| record_len(hash, data.len())).sum();
+            let stretch = |at: u64| at - at % WRITE_AHEAD;
+            if stretch(self.end) < stretch(self.end + length) {
+                self.segment.write_ahead(stretch(self.end)..stretch(self.end + length));
+            }
             self.end += length;
             self.unindexed += length;
             self.shared.bytes.fetch_add(length, Ordering::Relaxed);
