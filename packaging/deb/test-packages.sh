@@ -29,7 +29,7 @@ done
 rm -rf "$work/again"
 step "two builds give the same bytes"
 
-if [ -z "$options" ]; then
+if [ -z "${options# --fast}" ]; then
     lintian --allow-root --fail-on error,warning "$work/one"/*.deb >"$work/lintian" 2>&1 ||
         fail "lintian: $(cat "$work/lintian")"
     step "lintian has no error and no warning"

@@ -35,14 +35,18 @@ use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
+const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+
 /// Waits until `condition` gives something, at most `limit`; panics with `what` and the last word otherwise.
 pub fn wait_for<T>(what: &str, limit: Duration, mut condition: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + limit;
+    let began = Instant::now();
     loop {
         match condition() {
             Ok(value) => return value,
-            Err(last) if Instant::now() >= deadline => panic!("{what}: not within {limit:?}; last: {last}"),
-            Err(_) => std::thread::sleep(Duration::from_millis(20)),
+            Err(last) if began.elapsed() >= limit => panic!("{what}: not within {limit:?}; last: {last}"),
+            // Many conditions start a process, and long waits would take the cores from what they wait for.
+            Err(_) => std::thread::sleep((began.elapsed() / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)),
         }
     }
 }
