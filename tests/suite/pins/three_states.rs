@@ -130,9 +130,14 @@ fn a_block_of_a_pinned_folder_is_not_taken_for_a_pin_of_its_own() {
         peer.json("POST", &format!("/pins/{cid}"));
         peer.wait_status(cid, "pinned", 1);
     }
-    kubo.ok(&["pin", "rm", &child]);
+    // The comparison soon after the start may notice the loss first, and repair it.
+    let items = wait_for("a sync that finds the loss", PATIENCE, || {
+        fold.wait_held(&child, &[0]);
+        kubo.ok(&["pin", "rm", &child]);
+        let items = posted(peer, "/pins/sync");
+        Some(items).filter(|items| !items.is_empty()).ok_or_else(|| "it found nothing".to_owned())
+    });
     assert!(!kubo.ok(&["pin", "ls", "--type=indirect"]).is_empty(), "the child is still there by the folder");
-    let items = posted(peer, "/pins/sync");
     assert_eq!(items.len(), 1, "{items:?}");
     assert_eq!(
         (items[0]["cid"].as_str(), status_of(&items[0], peer)),
