@@ -98,6 +98,9 @@ impl Pump {
     }
 
     async fn pump(&mut self) -> Result<Option<Stopped>> {
+        // A lone voter commits its first entry in this turn. A read that came before it would be dropped by raft-rs, and
+        // repeated only some ticks later.
+        runtime::in_place(|| self.work(1, Vec::new()))?;
         loop {
             // On an idle board several ticks pass at once.
             let ticks = if self.more { 1 } else { self.driver.quiet_ticks() };

@@ -196,6 +196,21 @@ fn cluster_with(switch: &Arc<Switch>, peers: u64, change: impl Fn(&mut Consensus
     all
 }
 
+#[test]
+fn a_lone_peer_is_ready_without_waiting_for_a_tick() {
+    for _ in 0..20 {
+        let config =
+            ConsensusConfig { heartbeat: LIMIT * 10, election: LIMIT * 50, ..config(PeerId::random()) };
+        let start = async move {
+            let (state, log) = (MemoryState::new(), MemoryLog::new(1));
+            let peer = Peer::run_with(&Arc::default(), config, 1, Start::Found, state, log);
+            peer.consensus.wait_ready(LIMIT).await
+        };
+        // In a task, the question is asked before the pump has run.
+        block_on(crate::runtime::spawn(start)).unwrap();
+    }
+}
+
 fn until(what: &str, done: impl Fn() -> bool) {
     let deadline = Instant::now() + LIMIT;
     while !done() {
