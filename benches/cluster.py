@@ -25,8 +25,8 @@ def memory(pid):
 class Pinfold:
     """Three peers, the IPFS daemon being the mock on ports 15101..15103 (or embedded)."""
 
-    def __init__(self, folder, bins, embedded=False, change=lambda i, config: None):
-        self.folder, self.procs, self.mock = folder, [], None
+    def __init__(self, folder, bins, embedded=False, change=lambda i, config: None, wrapper=()):
+        self.folder, self.procs, self.mock, self.wrapper = folder, [], None, wrapper
         if not embedded:
             self.mock = subprocess.Popen([f"{bins}/mockipfs", "127.0.0.1:15101", "3"], stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
         self.embedded = embedded
@@ -60,7 +60,7 @@ class Pinfold:
 
     def start(self, i, args=()):
         log = open(os.path.join(self.folder, f"{i}.log"), "a")
-        p = subprocess.Popen([PINFOLD, "-c", os.path.join(self.folder, str(i)), "daemon", *args], stdout=log, stderr=log)
+        p = subprocess.Popen([*self.wrapper, PINFOLD, "-c", os.path.join(self.folder, str(i)), "daemon", *args], stdout=log, stderr=log)
         if i < len(self.procs):
             self.procs[i] = p
         else:

@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""System calls per pin. Unlike times, they hardly depend on how busy the machine is.
+"""System calls and instructions per pin. Unlike times, they hardly depend on how busy the machine is.
 
 usage: benches/counts.py [--pins 1000] [--clients 1]
-Three peers with the mock IPFS daemon; the pins are sent to the leader. Needs strace, which slows the peers
+Three peers with the mock IPFS daemon; the pins are sent to the leader. Needs strace and valgrind. Both slow the peers
 down, so heartbeats and other chores weigh more than they do at full speed.
 """
 import argparse, os, re, signal, subprocess, tempfile, time
@@ -40,13 +40,33 @@ def system_calls(folder: str, bins: str, clients: int, pins: int) -> None:
         side.stop()
 
 
+def instructions(folder: str, bins: str, clients: int, pins: int) -> None:
+    counter = ["valgrind", "--tool=callgrind", "--instr-atstart=no", f"--callgrind-out-file={folder}/%p.out"]
+    side = cluster.Pinfold(folder, bins, change=patient, wrapper=counter)
+    pids = side.pids()[: len(ROLES)]
+
+    def count(switch: str) -> None:
+        subprocess.run(["callgrind_control", "-i", switch, *map(str, pids)], check=True, capture_output=True)
+
+    try:
+        count("on")
+        pin(side, bins, clients, pins)
+        count("off")
+    finally:
+        side.stop()
+    for role, pid in zip(ROLES, pids):
+        total = re.search(r"^totals: (\d+)", open(f"{folder}/{pid}.out").read(), re.M).group(1)
+        print(f"{role}: {int(total) / pins:,.0f} instructions per pin", flush=True)
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--pins", type=int, default=1_000)
     parser.add_argument("--clients", type=int, default=1)
     options, bins = parser.parse_args(), fleet.tools()
-    with tempfile.TemporaryDirectory(prefix="pinfold-counts-") as folder:
-        system_calls(folder, bins, options.clients, options.pins)
+    for measure in (system_calls, instructions):
+        with tempfile.TemporaryDirectory(prefix="pinfold-counts-") as folder:
+            measure(folder, bins, options.clients, options.pins)
 
 
 if __name__ == "__main__":

@@ -51,9 +51,12 @@ impl Timestamp {
     /// have 32 bits, and end the process instead. Asked once, before anything else, so that a clock that woke up in the far
     /// future is told in words.
     pub fn can_be_told() -> Result<()> {
+        if usize::BITS >= 64 {
+            return Ok(());
+        }
         // The kernel itself counts on.
         let now = rustix::time::clock_gettime(rustix::time::ClockId::Realtime).tv_sec;
-        within(now, if usize::BITS < 64 { i64::from(i32::MAX) } else { i64::MAX })
+        within(now, i64::from(i32::MAX))
     }
 
     /// A time of whole seconds since 1970.
