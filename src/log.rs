@@ -238,8 +238,13 @@ pub(crate) fn plain(text: &str) -> Cow<'_, str> {
 
 /// A message made safe for one line of the log: control characters are shown, line breaks are indented.
 fn sanitise(message: &str, out: &mut String) {
+    let message = message.trim_end();
+    // Every request is logged.
+    if message.len() <= MAX_LINE && message.bytes().all(|byte| matches!(byte, b' '..=b'~')) {
+        return out.push_str(message);
+    }
     let limit = out.len() + MAX_LINE;
-    for c in message.trim_end().chars() {
+    for c in message.chars() {
         if out.len() >= limit {
             out.push('…');
             return;

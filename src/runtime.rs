@@ -11,6 +11,8 @@
 
 mod backoff;
 mod bell;
+#[cfg(any(test, target_env = "musl"))]
+mod compare;
 mod executor;
 mod heap;
 mod hyper_io;

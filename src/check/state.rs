@@ -163,7 +163,7 @@ fn machine(g: Gathered, look: &mut Look, findings: &mut Findings) {
     let stored = g.sum.stored;
     let store = MemoryState::new();
     let applied = Some(Applied { index: look.applied.index.max(1), ..look.applied });
-    if let Err(error) = store.write(WriteBatch { writes: g.small, applied }) {
+    if let Err(error) = store.write(WriteBatch::new(g.small, applied)) {
         return findings.damage(PART, "rows", error.message());
     }
     let machine = match Machine::open(Arc::new(store)) {

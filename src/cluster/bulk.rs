@@ -25,7 +25,7 @@ use crate::allocator::{self, Candidate, Request};
 use crate::clock::Timestamp;
 use crate::cluster::{Keep, PinOptions};
 use crate::error::{Error, Kind, Result};
-use crate::input::content::must_be_content;
+use crate::input::content::{must_be_content, ContentPath};
 use crate::input::pins::{Entry, Listed};
 use crate::runtime;
 use crate::state::{transfer, Command, Pin, PinChange, PinMode, PinType};
@@ -260,6 +260,10 @@ impl Cluster {
 
     /// A batch with CIDs in place of the paths that lead to them now.
     async fn looked_up(&self, batch: Vec<Entry>) -> Vec<Entry> {
+        let is_path = |what: &ContentPath| what.root_cid().is_none() || !what.names.is_empty();
+        if !batch.iter().any(|entry| matches!(entry, Entry::Pin { pin, .. } if is_path(&pin.what))) {
+            return batch;
+        }
         let look_up = |entry: Entry| async move {
             let Entry::Pin { line, mut pin } = entry else { return entry };
             match self.resolve(&pin.what).await {

@@ -146,7 +146,7 @@ impl Cluster {
         current: &[PeerId],
         preferred: &[PeerId],
     ) -> Result<Vec<PeerId>> {
-        let candidates = self.candidates();
+        let candidates = if pin.is_everywhere() { Vec::new() } else { self.candidates() };
         let (min, max) = (pin.replication_min, pin.replication_max);
         allocator::allocate(&Request { min, max, current, preferred, candidates: &candidates })
     }

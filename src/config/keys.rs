@@ -177,7 +177,9 @@ section! {
         /// default of "1s", is taken as the time without a heartbeat before an election starts, and the interval is a
         /// fifth of it.
         heartbeat_timeout: Duration = secs(1);
-        /// Minimum time without a leader before an election starts; the actual time is random, up to twice as long.
+        /// Minimum time without a leader before an election starts; the actual time is random, up to twice as long. An
+        /// idle cluster sends about one heartbeat per election_timeout, and may take that much longer to notice a lost
+        /// leader.
         election_timeout: Duration = secs(1);
         /// Maximum delay until a follower learns of a commit if the message about it was lost, in steps of a quarter of
         /// a heartbeat; normally it learns immediately.

@@ -104,7 +104,10 @@ impl Shared {
     pub(super) fn watch(&self) -> async_channel::Receiver<()> {
         let (sender, receiver) = async_channel::bounded(1);
         let mut watchers = self.watchers.lock();
-        watchers.retain(|w| !w.is_closed());
+        // Not on every call: each proposal under way has one here.
+        if watchers.len() == watchers.capacity() {
+            watchers.retain(|w| !w.is_closed());
+        }
         watchers.push(sender);
         receiver
     }

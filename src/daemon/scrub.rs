@@ -131,11 +131,11 @@ mod tests {
                 Some(digest::row(Table::Pins, b"k", b"v").to_be_bytes().to_vec()),
             ),
         ];
-        state.write(WriteBatch { writes: rows, applied: None }).expect("rows");
+        state.write(WriteBatch::new(rows, None)).expect("rows");
         let store: Arc<dyn StateStore> = Arc::new(state.clone());
         before_start(&store).expect("as it was written");
         let other = vec![(Table::Pins, b"k".to_vec(), Some(b"w".to_vec()))];
-        state.write(WriteBatch { writes: other, applied: None }).expect("a flipped bit");
+        state.write(WriteBatch::new(other, None)).expect("a flipped bit");
         assert_eq!(before_start(&store).expect_err("damaged").kind(), crate::Kind::Corrupt);
     }
 }

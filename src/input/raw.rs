@@ -14,6 +14,9 @@ fn is_stand_in(c: char) -> bool {
 
 /// Any bytes as text, from which [`bytes()`] gets them back.
 pub fn text(bytes: &[u8]) -> String {
+    if let Some(ascii) = std::str::from_utf8(bytes).ok().filter(|text| text.is_ascii()) {
+        return ascii.to_owned();
+    }
     let mut text = String::with_capacity(bytes.len());
     let stand_in = |byte: &u8| char::from_u32(BASE + u32::from(*byte));
     for chunk in bytes.utf8_chunks() {

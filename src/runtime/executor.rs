@@ -105,7 +105,10 @@ fn call(mut queue: MutexGuard<'_, Queue>) {
 
 fn add_threads(queue: &mut Queue) {
     while queue.threads < THREADS + queue.blocked {
-        match std::thread::Builder::new().name(format!("pinfold-{}", queue.threads)).spawn(run) {
+        match std::thread::Builder::new()
+            .name(format!("pinfold-{}", queue.threads))
+            .spawn(|| heap::with_cache(run))
+        {
             Ok(_) => queue.threads += 1,
             Err(error) if queue.threads < THREADS => panic!("cannot start the event loop's threads: {error}"),
             // Tasks have fewer threads until the next attempt.
@@ -115,7 +118,6 @@ fn add_threads(queue: &mut Queue) {
 }
 
 fn run() {
-    heap::cache_on_this_thread();
     let mut events = Vec::with_capacity(EVENTS);
     SLICE_BEGAN.set(Some(timer::thread_wakes()));
     loop {

@@ -1,8 +1,8 @@
-//! A cache of small blocks for each thread of the event loop, in front of the static executables' allocator.
+//! A cache of small blocks for each thread of the event loop and the pool, in front of the static executables' allocator.
 //!
 //! That allocator takes one lock for every call, and a request makes hundreds of calls ([decision 17]). The cache keeps
-//! freed blocks by size and hands them out again without any lock. Other threads have none, because they end, and a
-//! global allocator cannot clean up after a thread.
+//! freed blocks by size and hands them out again without any lock. Other threads have none, because a global
+//! allocator cannot clean up after a thread.
 //!
 //! [decision 17]: ../../docs/decisions/0017-allocator.md
 
@@ -42,9 +42,17 @@ thread_local! {
     };
 }
 
-/// Gives this thread a cache. Its blocks are lost if the thread ends.
-pub(super) fn cache_on_this_thread() {
+/// Gives this thread a cache while it does this work.
+pub(super) fn with_cache(work: impl FnOnce()) {
     CACHE.with(|cache| cache.is_on.set(true));
+    work();
+    CACHE.with(|cache| cache.is_on.set(false));
+    for class in (0..CLASSES).map(Class) {
+        while let Some(block) = class.take() {
+            // SAFETY: blocks get into a cache only through the global allocator, with the layout of their class.
+            unsafe { std::alloc::dealloc(block.as_ptr(), class.layout()) };
+        }
+    }
 }
 
 /// A size of blocks. Every thread rounds up to it, since a block may be freed by another thread than its maker.
@@ -92,7 +100,7 @@ impl Class {
     }
 }
 
-/// The allocator `A` behind the caches. They do not know allocators apart, so a program may have only one.
+/// The allocator `A` behind the caches. They do not know allocators apart, so it must be the global one.
 pub struct Cached<A>(pub A);
 
 // SAFETY: a small block is always allocated from and returned to `A` with the layout of its class, which covers the layout
@@ -179,9 +187,7 @@ mod tests {
     fn on_a_thread(cached: bool, work: impl FnOnce() + Send) {
         std::thread::scope(|scope| {
             scope.spawn(|| {
-                if cached {
-                    cache_on_this_thread();
-                }
+                CACHE.with(|cache| cache.is_on.set(cached));
                 work();
             });
         });
@@ -242,5 +248,20 @@ mod tests {
             });
             assert_eq!((heap.0.living.lock().len(), *heap.0.calls.lock()), (kept, 2_000 - kept));
         }
+    }
+
+    #[test]
+    fn a_thread_gives_its_blocks_back_after_its_work() {
+        // The tests' global allocator is this one too.
+        let (heap, layout) = (Cached(System), Layout::new::<[u8; 100]>());
+        let kept = || CACHE.with(|cache| cache.lists.iter().map(|list| list.bytes.get()).sum::<usize>());
+        let free_one = || unsafe { heap.dealloc(heap.alloc(layout), layout) };
+        with_cache(|| {
+            free_one();
+            assert_eq!(kept(), 104);
+        });
+        assert_eq!(kept(), 0);
+        free_one();
+        assert_eq!(kept(), 0, "the cache is off again");
     }
 }

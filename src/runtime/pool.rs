@@ -3,6 +3,7 @@
 //! smol's own pool wakes each of its threads twice a second for as long as the process lives, which would be most of
 //! what an idle peer does.
 
+use super::heap;
 use async_task::Runnable;
 use parking_lot::{Condvar, Mutex, MutexGuard};
 use std::collections::VecDeque;
@@ -39,7 +40,7 @@ fn schedule(job: Runnable) {
     let mut pool = POOL.lock();
     pool.jobs.push_back(job);
     if pool.jobs.len() > pool.idle && pool.threads < *LIMIT {
-        match std::thread::Builder::new().name("pinfold-pool".to_owned()).spawn(run) {
+        match std::thread::Builder::new().name("pinfold-pool".to_owned()).spawn(|| heap::with_cache(run)) {
             Ok(_) => pool.threads += 1,
             // The job waits for one of the others, or for the next attempt.
             Err(error) => log::warn!("cannot start a thread: {error}"),

@@ -158,7 +158,7 @@ impl<'a> PinV1<'a> {
             only_requested: _,
         } = pin;
         PinV1 {
-            cid: cid.to_bytes().into(),
+            cid: cid::key(cid).into(),
             kind: KINDS.iter().position(|known| known == kind).unwrap_or(0) as u8,
             direct: *mode == PinMode::Direct,
             name,

@@ -8,7 +8,7 @@
 use super::machine::DIGEST_KEY;
 use crate::error::Result;
 use crate::store::{StateStore, Table};
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
 
 /// Rows per read transaction of [`compute`].
 const PAGE: usize = 1_000;
@@ -21,15 +21,15 @@ pub(crate) fn row(table: Table, key: &[u8], value: &[u8]) -> u128 {
         Table::Meta => 3,
         Table::Local => 4,
     };
-    let mut hash = Sha256::new();
-    hash.update([tag]);
+    let mut hash = Context::new(&SHA256);
+    hash.update(&[tag]);
     // Lengths first, so that no two rows are the same bytes.
-    hash.update((key.len() as u64).to_be_bytes());
+    hash.update(&(key.len() as u64).to_be_bytes());
     hash.update(key);
     hash.update(value);
-    let hash = hash.finalize();
+    let hash = hash.finish();
     let mut first = [0; 16];
-    first.copy_from_slice(&hash[..16]);
+    first.copy_from_slice(&hash.as_ref()[..16]);
     u128::from_be_bytes(first)
 }
 

@@ -15,7 +15,7 @@ pub(super) struct Draft {
     pub(super) batch: WriteBatch,
     /// Where in the batch each key is.
     written: BTreeMap<(Table, Vec<u8>), usize>,
-    /// The last row of the store that was looked up: it is asked for again where it is replaced.
+    /// The row that was looked up since the last write: it is asked for again where it is replaced.
     looked_up: Option<(Table, Vec<u8>, Option<Vec<u8>>)>,
     /// That of the state with these writes.
     pub(super) digest: u128,
@@ -24,18 +24,15 @@ pub(super) struct Draft {
 impl Draft {
     /// Nothing written yet, over a state with this digest.
     pub(super) fn new(store: Arc<dyn StateStore>, at: Applied, digest: u128) -> Draft {
-        let batch = WriteBatch { writes: Vec::new(), applied: Some(at) };
+        let batch = WriteBatch::new(Vec::new(), Some(at));
         Draft { store, batch, written: BTreeMap::new(), looked_up: None, digest }
     }
 
     pub(super) fn get(&mut self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        if let Some(&at) = self.written.get(&(table, key.to_vec())) {
-            return Ok(self.batch.writes[at].2.clone());
-        }
         match &self.looked_up {
             Some((known, of, value)) if *known == table && of == key => Ok(value.clone()),
             _ => {
-                let value = self.store.get(table, key)?;
+                let value = self.peek(table, key)?;
                 self.looked_up = Some((table, key.to_vec(), value.clone()));
                 Ok(value)
             }
@@ -71,14 +68,18 @@ impl Draft {
     }
 
     pub(super) fn pin(&mut self, cid: &Cid) -> Result<Option<Pin>> {
-        self.get(Table::Pins, &cid.to_bytes())?.map(|record| Pin::decode(&record)).transpose()
+        self.get(Table::Pins, &cid::key(cid))?.map(|record| Pin::decode(&record)).transpose()
     }
 
     /// Writes a row and keeps the digest in step with it.
     pub(super) fn put(&mut self, table: Table, key: Vec<u8>, value: Option<Vec<u8>>) -> Result<()> {
         let kept = planted::is(Bug::DigestKeepsDeleted) && value.is_none();
-        if let Some(old) = self.get(table, &key)?.filter(|_| !kept) {
-            self.digest = self.digest.wrapping_sub(digest::row(table, &key, &old));
+        let old = match self.looked_up.take() {
+            Some((known, of, value)) if known == table && of == key => value,
+            _ => self.peek(table, &key)?,
+        };
+        if let Some(old) = old.as_ref().filter(|_| !kept) {
+            self.digest = self.digest.wrapping_sub(digest::row(table, &key, old));
         }
         if let Some(new) = &value {
             self.digest = self.digest.wrapping_add(digest::row(table, &key, new));
@@ -87,13 +88,16 @@ impl Draft {
         let at = *self.written.entry((table, key.clone())).or_insert(writes.len());
         match writes.get_mut(at) {
             Some(earlier) => earlier.2 = value,
-            None => writes.push((table, key, value)),
+            None => {
+                writes.push((table, key, value));
+                self.batch.existed.push(old.is_some());
+            }
         }
         Ok(())
     }
 
     pub(super) fn put_pin(&mut self, pin: &Pin) -> Result<()> {
-        self.put(Table::Pins, pin.cid.to_bytes(), Some(pin.encode()))
+        self.put(Table::Pins, cid::key(&pin.cid), Some(pin.encode()))
     }
 }
 

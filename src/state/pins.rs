@@ -135,7 +135,7 @@ fn put(draft: &mut Draft, pin: Pin) -> Step<Pin> {
     let mut pin = Pin { requests: Vec::new(), only_requested: false, ..pin.as_stored() };
     pin.check().map_err(Failure::Answer)?;
     let requested = |record: &Vec<u8>| Pin::is_requested(record);
-    if let Some(old) = draft.get(Table::Pins, &pin.cid.to_bytes())?.filter(requested) {
+    if let Some(old) = draft.get(Table::Pins, &cid::key(&pin.cid))?.filter(requested) {
         pin.requests = Pin::decode(&old)?.requests;
     }
     if pin.mode == PinMode::Direct {

@@ -22,7 +22,7 @@ pub const PAGE: usize = 1_000;
 
 /// The pin, if it is the one of this key: the database's pages carry no checksums.
 fn named(pin: Pin, key: &[u8]) -> Result<Pin> {
-    if pin.cid.to_bytes() == key {
+    if cid::key(&pin.cid) == key {
         return Ok(pin);
     }
     Err(Error::corrupt(here(format!(
@@ -50,10 +50,9 @@ impl Pins {
 
     /// One pin, `None` when it is not part of the pinset.
     pub fn get(&self, cid: &Cid) -> Result<Option<Pin>> {
-        let record = self.store.get(Table::Pins, &cid.to_bytes())?;
-        record
-            .map(|bytes| Pin::decode(&bytes).and_then(|pin| named(pin, &cid.to_bytes())).context(cid))
-            .transpose()
+        let key = cid::key(cid);
+        let record = self.store.get(Table::Pins, &key)?;
+        record.map(|bytes| Pin::decode(&bytes).and_then(|pin| named(pin, &key)).context(cid)).transpose()
     }
 
     /// At most `limit` pins after `after` (`None`: from the start), in key order.

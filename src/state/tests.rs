@@ -542,7 +542,7 @@ fn damage_shows_in_the_digest() {
     let mut other = full_pin("a");
     other.name.push('!');
     let writes = vec![(Table::Pins, other.cid.to_bytes(), Some(other.encode()))];
-    store.write(crate::store::WriteBatch { writes, applied: None }).expect("write");
+    store.write(crate::store::WriteBatch::new(writes, None)).expect("write");
     assert_eq!(machine.verify().expect_err("damaged").kind(), Kind::Corrupt);
 }
 

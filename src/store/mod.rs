@@ -72,6 +72,14 @@ pub struct WriteBatch {
     pub writes: Vec<(Table, Vec<u8>, Option<Vec<u8>>)>,
     /// The applied mark that these writes bring; `None` for local records.
     pub applied: Option<Applied>,
+    /// Whether the rows of the first writes existed before this batch, if the writer has looked: the store then does not.
+    pub existed: Vec<bool>,
+}
+
+impl WriteBatch {
+    pub fn new(writes: Vec<(Table, Vec<u8>, Option<Vec<u8>>)>, applied: Option<Applied>) -> WriteBatch {
+        WriteBatch { writes, applied, existed: Vec::new() }
+    }
 }
 
 /// The state environment, as the machine, the tracker and queries see it. Thread-safe; all calls block.

@@ -61,16 +61,19 @@ impl Layer {
         self.tables[slot(table)].get(key).map(Option::as_deref)
     }
 
-    fn put(&mut self, table: Table, key: Vec<u8>, value: Option<Vec<u8>>) {
+    /// Whether the row existed, if this layer knew.
+    fn put(&mut self, table: Table, key: Vec<u8>, value: Option<Vec<u8>>) -> Option<bool> {
         let size = |value: &Option<Vec<u8>>| value.as_ref().map_or(0, Vec::len);
         let (key_len, new) = (key.len(), size(&value));
-        match self.tables[slot(table)].insert(key, value) {
-            Some(old) => self.bytes = self.bytes + new - size(&old),
+        let old = self.tables[slot(table)].insert(key, value);
+        match &old {
+            Some(old) => self.bytes = self.bytes + new - size(old),
             None => {
                 self.rows += 1;
                 self.bytes += key_len + new + ENTRY_OVERHEAD;
             }
         }
+        old.map(|old| old.is_some())
     }
 
     fn after<'a>(&'a self, table: Table, after: Option<&[u8]>) -> LayerIter<'a> {
@@ -126,7 +129,8 @@ impl Overlay {
         (self.active.rows, self.active.bytes)
     }
 
-    /// Adds a batch. `in_base` says whether the base has a key, and is only asked when no layer knows it.
+    /// Adds a batch. `in_base` says whether the base has a key, and is only asked when neither the batch
+    /// nor a layer knows it.
     ///
     /// # Errors
     /// When a row is out of bounds or the base cannot be read; then nothing was added.
@@ -135,26 +139,28 @@ impl Overlay {
         batch: WriteBatch,
         mut in_base: impl FnMut(Table, &[u8]) -> Result<bool>,
     ) -> Result<()> {
-        let mut existed = Vec::with_capacity(batch.writes.len());
-        for (table, key, value) in &batch.writes {
+        let WriteBatch { writes, applied, mut existed } = batch;
+        for (at, (table, key, value)) in writes.iter().enumerate() {
             check_row(*table, key, value.as_deref())?;
-            existed.push(match self.get(*table, key) {
-                Some(seen) => seen.is_some(),
-                None => in_base(*table, key)?,
-            });
+            if at >= existed.len() {
+                existed.push(match self.get(*table, key) {
+                    Some(seen) => seen.is_some(),
+                    None => in_base(*table, key)?,
+                });
+            }
         }
-        for ((table, key, value), existed) in batch.writes.into_iter().zip(existed) {
+        for ((table, key, value), existed) in writes.into_iter().zip(existed) {
+            let exists = value.is_some();
             // An earlier write of the same batch may have changed the answer.
-            let existed = self.active.get(table, &key).map_or(existed, |seen| seen.is_some());
+            let existed = self.active.put(table, key, value).unwrap_or(existed);
             let count = &mut self.counts[slot(table)];
-            match (existed, value.is_some()) {
+            match (existed, exists) {
                 (false, true) => *count += 1,
                 (true, false) => *count = count.saturating_sub(1),
                 _ => {}
             }
-            self.active.put(table, key, value);
         }
-        if let Some(applied) = batch.applied {
+        if let Some(applied) = applied {
             self.applied = applied;
         }
         Ok(())
@@ -261,7 +267,7 @@ mod tests {
             .iter()
             .map(|(k, v)| (Table::Pins, k.as_bytes().to_vec(), v.map(|v| v.as_bytes().to_vec())))
             .collect();
-        WriteBatch { writes, applied: None }
+        WriteBatch::new(writes, None)
     }
 
     fn seen(overlay: &Overlay, base: &Base, after: Option<&str>, limit: usize) -> String {
@@ -322,5 +328,19 @@ mod tests {
         assert!(error.is_err());
         assert_eq!(overlay.count(Table::Pins), 0);
         assert_eq!(overlay.waiting().0, 0);
+    }
+
+    #[test]
+    fn rows_that_the_writer_has_looked_up_are_counted_without_asking_the_base() {
+        let mut overlay = Overlay::new([2, 0, 0, 0], Applied::default());
+        let rows =
+            batch(&[("new", Some("1")), ("changed", Some("1")), ("gone", None), ("unknown", Some("1"))]);
+        let mut asked = Vec::new();
+        let in_base = |_, key: &[u8]| {
+            asked.push(key.to_vec());
+            Ok(false)
+        };
+        overlay.write(WriteBatch { existed: vec![false, true, true], ..rows }, in_base).expect("write");
+        assert_eq!((overlay.count(Table::Pins), asked), (3, vec![b"unknown".to_vec()]));
     }
 }

@@ -33,8 +33,13 @@ impl Fault {
     }
 }
 
+/// Room for most records, so that they are not moved while they grow.
+const USUAL: usize = 96;
+
 pub(crate) fn encode<T: Serialize>(version: u8, value: &T) -> Vec<u8> {
-    postcard::to_extend(value, vec![version]).expect("a plain struct always has a postcard form")
+    let mut bytes = Vec::with_capacity(USUAL);
+    bytes.push(version);
+    postcard::to_extend(value, bytes).expect("a plain struct always has a postcard form")
 }
 
 /// Bytes of a checksum behind a record.

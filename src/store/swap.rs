@@ -141,7 +141,7 @@ pub(super) mod fixture {
         log.set_cluster_id(cluster).expect("cluster id");
         let row = |n: u32| (Table::Pins, format!("{n:04}").into_bytes(), Some(vec![1; 300]));
         let applied = Some(Applied { index: 3, term: 1 });
-        state.write(WriteBatch { writes: (0..100).map(row).collect(), applied }).expect("rows");
+        state.write(WriteBatch::new((0..100).map(row).collect(), applied)).expect("rows");
         state.flush().expect("flush");
         data
     }

@@ -154,7 +154,7 @@ fn both_states_tell_the_same_history() {
                             (table, vec![b'k', random.below(30) as u8], value)
                         })
                         .collect();
-                    let batch = WriteBatch { writes, applied: Some(Applied { index, term: step }) };
+                    let batch = WriteBatch::new(writes, Some(Applied { index, term: step }));
                     disk.write(batch.clone()).expect("disk");
                     memory.write(batch).expect("memory");
                 }
@@ -180,7 +180,7 @@ fn child_that_writes_until_it_is_killed() {
             println!("acknowledged {index}");
         }
         let writes = vec![(Table::Pins, index.to_be_bytes().to_vec(), Some(vec![1]))];
-        state.write(WriteBatch { writes, applied: Some(Applied { index, term: 1 }) }).expect("write");
+        state.write(WriteBatch::new(writes, Some(Applied { index, term: 1 }))).expect("write");
         if index % 7 == 0 {
             let durable = state.flush().expect("flush").index;
             log.truncate(durable.saturating_sub(20)).expect("truncate");

@@ -332,7 +332,7 @@ impl Inner {
 
     fn put_record(&self, key: &[u8], record: Option<&Record>) -> Result<()> {
         let writes = vec![(Table::Local, key.to_vec(), record.map(|record| record.encode(key)))];
-        self.store.write(WriteBatch { writes, applied: None })?;
+        self.store.write(WriteBatch::new(writes, None))?;
         let _ = self.dirty.try_send(());
         Ok(())
     }
@@ -447,7 +447,7 @@ impl Inner {
         for event in events {
             match event {
                 Event::Pinned(pin) => {
-                    let key = pin.cid.to_bytes();
+                    let key = cid::key(&pin.cid);
                     if plan::is_here(pin, &self.me) {
                         // Also when IPFS has it already: pinning again is how a user repairs a pin that was
                         // removed behind our back, and costs one question when it was not. The record stays
@@ -459,7 +459,7 @@ impl Inner {
                     }
                 }
                 Event::Moved(pin) => {
-                    let key = pin.cid.to_bytes();
+                    let key = cid::key(&pin.cid);
                     let leaving = self.queue.lock().get(&key).is_some_and(|p| p.op == Op::Unpin);
                     if !plan::is_here(pin, &self.me) {
                         self.leave(&key)?;
@@ -472,7 +472,7 @@ impl Inner {
                     }
                 }
                 Event::Unpinned(pin) | Event::Expired(pin) => {
-                    let key = pin.cid.to_bytes();
+                    let key = cid::key(&pin.cid);
                     self.leave(&key)?;
                 }
                 Event::File(_) | Event::MembersChanged | Event::TrustChanged => {}

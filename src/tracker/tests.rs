@@ -78,7 +78,7 @@ impl Bench {
     }
 
     fn put(&self, key: Vec<u8>, table: Table, value: Option<Vec<u8>>) {
-        let batch = WriteBatch { writes: vec![(table, key, value)], applied: None };
+        let batch = WriteBatch::new(vec![(table, key, value)], None);
         self.store.write(batch).expect("written");
     }
 

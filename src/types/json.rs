@@ -8,6 +8,9 @@ use serde::Serialize;
 use serde_json::ser::{CompactFormatter, Formatter};
 use std::io::{self, Write};
 
+/// Room for a pin, the most frequent answer.
+const USUAL: usize = 512;
+
 /// Appends a value and a newline.
 ///
 /// # Errors
@@ -26,7 +29,7 @@ pub fn append<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) -> Result<()>
 /// # Errors
 /// Only when the value cannot be JSON at all (a defect).
 pub fn to_vec<T: Serialize + ?Sized>(value: &T) -> Result<Vec<u8>> {
-    let mut out = Vec::new();
+    let mut out = Vec::with_capacity(USUAL);
     append(&mut out, value)?;
     Ok(out)
 }

@@ -42,8 +42,7 @@ fn state(rng: &mut Rng, dir: &Path) -> Result<(), String> {
         match rng.below(10) {
             0..=5 => {
                 at += 1;
-                let mut batch =
-                    WriteBatch { writes: Vec::new(), applied: Some(Applied { index: at, term: 1 }) };
+                let mut batch = WriteBatch::new(Vec::new(), Some(Applied { index: at, term: 1 }));
                 for _ in 0..=rng.below(4) {
                     let table = Table::REPLICATED[rng.below(3) as usize];
                     let key = vec![b'k', rng.below(KEYS) as u8];

@@ -8,3 +8,10 @@ pub const MAX_DIGEST: usize = 128;
 
 pub type Cid = CidGeneric<MAX_DIGEST>;
 pub type Hash = multihash::Multihash<MAX_DIGEST>;
+
+/// The same as [`Cid::to_bytes`], which grows its buffer three times on the way.
+pub fn key(cid: &Cid) -> Vec<u8> {
+    let mut bytes = Vec::with_capacity(cid.encoded_len());
+    cid.write_bytes(&mut bytes).expect("a vector takes any bytes");
+    bytes
+}

@@ -124,7 +124,9 @@ impl Cluster {
                 let name = match &path.root {
                     Root::Ipns(name) => name.clone(),
                     &Root::Ipfs(root) | &Root::Ipld(root) => {
-                        self.world().iter().filter(|_| is_foreign).for_each(|world| world.reveal(&root));
+                        if is_foreign {
+                            self.world().iter().for_each(|world| world.reveal(&root));
+                        }
                         return Ok(Target { root, path, ttl, is_foreign });
                     }
                 };

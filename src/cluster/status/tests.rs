@@ -66,7 +66,7 @@ impl Model {
         let pins: Vec<Pin> = (0..pins).map(|n| pin(n, &members)).collect();
         let state = MemoryState::new();
         let writes = pins.iter().map(|p| (Table::Pins, p.cid.to_bytes(), Some(p.encode()))).collect();
-        state.write(WriteBatch { writes, applied: None }).expect("written");
+        state.write(WriteBatch::new(writes, None)).expect("written");
         Model { members, pins, state: Arc::new(state) }
     }
 

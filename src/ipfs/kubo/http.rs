@@ -499,7 +499,8 @@ impl Lines {
 
 /// `name=value` for a query, the value escaped.
 pub(super) fn arg(name: &str, value: &str) -> String {
-    let mut out = format!("{name}=");
+    let mut out = String::with_capacity(name.len() + 1 + value.len());
+    out.extend([name, "="]);
     for byte in value.bytes() {
         match byte {
             b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' | b'/' | b':' => {

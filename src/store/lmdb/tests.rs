@@ -32,7 +32,7 @@ fn at(index: u64) -> Applied {
 fn batch(index: u64, rows: &[(Table, &str, Option<&str>)]) -> WriteBatch {
     let bytes = |s: &str| s.as_bytes().to_vec();
     let writes = rows.iter().map(|(table, k, v)| (*table, bytes(k), v.map(bytes))).collect();
-    WriteBatch { writes, applied: (index > 0).then(|| at(index)) }
+    WriteBatch::new(writes, (index > 0).then(|| at(index)))
 }
 
 fn get(store: &LmdbState, table: Table, key: &str) -> Option<String> {
@@ -198,7 +198,7 @@ fn the_overlay_flushes_itself_before_it_grows_without_bound() {
     let rows = super::state::MAX_OVERLAY_ROWS as u64;
     for n in 0..rows {
         let writes = vec![(Table::Pins, n.to_be_bytes().to_vec(), Some(vec![1]))];
-        store.write(WriteBatch { writes, applied: Some(at(n + 1)) }).expect("write");
+        store.write(WriteBatch::new(writes, Some(at(n + 1)))).expect("write");
     }
     assert_eq!(store.durable(), at(rows));
 }

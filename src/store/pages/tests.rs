@@ -58,9 +58,7 @@ fn whatever_lmdb_writes_is_whole() {
                 };
                 writes.push((table, key, value));
             }
-            state
-                .write(WriteBatch { writes, applied: Some(Applied { index: round, term: 1 }) })
-                .expect("write");
+            state.write(WriteBatch::new(writes, Some(Applied { index: round, term: 1 }))).expect("write");
             state.flush().expect("flush");
             let (found, read) = rows(&file);
             assert!(found.is_whole(), "seed {seed}, round {round}: {found:#?}");
@@ -123,9 +121,7 @@ fn no_flipped_byte_of_a_page_in_use_is_read_as_something_else_but_in_a_value() {
                 (Table::Pins, (n * 7).to_be_bytes().to_vec(), Some(vec![n as u8; 100 + n as usize * 9]))
             };
             let writes = (0..300).filter(|n| u64::from(*n) % 6 < round).map(row).collect();
-            state
-                .write(WriteBatch { writes, applied: Some(Applied { index: round, term: 1 }) })
-                .expect("write");
+            state.write(WriteBatch::new(writes, Some(Applied { index: round, term: 1 }))).expect("write");
             state.flush().expect("flush");
         }
     }

@@ -88,7 +88,7 @@ fn make_data(data: &Path) {
             let record =
                 Record::pinned(PinMode::Recursive, Timestamp::from_secs(n as i64)).encode(&cid(n).to_bytes());
             let writes = vec![(Table::Local, cid(n).to_bytes(), Some(record))];
-            state.write(WriteBatch { writes, applied: None }).expect("a local record");
+            state.write(WriteBatch::new(writes, None)).expect("a local record");
         }
         if n % 50 == 0 {
             state.flush().expect("flush");

@@ -308,7 +308,7 @@ fn a_board_comes_back() {
     let state = open_state(&folder.join("state"), &Options::default()).expect("state");
     let row = |n: u32| (n.to_be_bytes().to_vec(), vec![7; 60]);
     let local = (0..PINS).map(row).map(|(key, value)| (Table::Local, key, Some(value))).collect();
-    state.write(WriteBatch { writes: local, applied: Some(Applied { index: 5, term: 1 }) }).expect("records");
+    state.write(WriteBatch::new(local, Some(Applied { index: 5, term: 1 }))).expect("records");
     state.flush().expect("flush");
     disk.takes(WORN);
     let applied = Applied { index: 900_000, term: 3 };

@@ -515,7 +515,7 @@ impl Live {
                 Step::Apply(upto) => live.apply(*upto)?,
                 Step::Local(key, value) => {
                     let writes = vec![(Table::Local, key.clone(), value.clone())];
-                    live.state.write(pinfold::store::WriteBatch { writes, applied: None })?;
+                    live.state.write(pinfold::store::WriteBatch::new(writes, None))?;
                 }
                 Step::Flush => flush(&live.state)?,
                 Step::FlushBeside(batches) => std::thread::scope(|scope| {
