@@ -189,8 +189,11 @@ impl Keeper {
 
     /// A file that cannot be written keeps a secret that only this peer's data explains; the next start goes by that.
     async fn write_down(&self, present: Key) {
-        let folder = self.folder.clone();
-        if let Err(error) = runtime::unblock(move || save(&folder, present)).await {
+        let (folder, state) = (self.folder.clone(), self.state.clone());
+        // The state goes first. After a power cut, a secret that it does not know would pass for the owner's own, and this
+        // peer would refuse the members that still have the old one.
+        let write = move || state.flush().and_then(|_| save(&folder, present));
+        if let Err(error) = runtime::unblock(write).await {
             log::warn!(
                 target: "cluster",
                 "cannot write the cluster's new secret to {}: {error}",

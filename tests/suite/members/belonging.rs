@@ -193,6 +193,21 @@ fn a_board_that_missed_the_removal_serves_nothing_to_the_stolen_one() {
 }
 
 #[test]
+fn a_new_secret_is_in_the_durable_state_before_it_is_in_the_file() {
+    let mut cluster = Cluster::of(1);
+    let peer = &mut cluster.peers[0];
+    let old = secret(peer);
+    ok(peer.ctl(&["change-secret"]));
+    let new = wait_for("the new secret in service.json", PATIENCE, || {
+        Some(secret(peer)).filter(|now| *now != old).ok_or_else(|| "it has the old one".to_owned())
+    });
+    peer.kill();
+    let (_log, state) = pinfold::store::open(&peer.folder.join("raft")).expect("stores");
+    let known = pinfold::state::secrets(&state).expect("readable").expect("the state knows of the change");
+    assert_eq!([known.former[0], known.present].map(|key| HEXLOWER.encode(&key)), [old, new]);
+}
+
+#[test]
 fn a_join_that_fails_on_its_own_machine_leaves_the_invitation_unused() {
     let cluster = Cluster::of(1);
     let token = invite(&cluster.peers[0], &[]);
