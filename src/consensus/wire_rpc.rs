@@ -13,7 +13,7 @@ use super::forward::{self, Forward};
 use super::snapshot::{Chunk, ChunkStream, SnapshotRequest, IDLE, OPEN};
 use super::wire::{MemberRequest, ProposeAnswer, ProposeRequest, ProposeSince, Wire};
 use super::{Consensus, WeakConsensus};
-use crate::error::{Error, Result};
+use crate::error::{Error, Kind, Result};
 use crate::net::rpc::{Call, Each, Freely, Items, Method, Out, Rpc};
 use crate::net::{Host, HostEvent};
 use crate::runtime::{self, Backoff};
@@ -224,7 +224,7 @@ impl Outbox {
                 continue;
             }
             let raft_id = letter.raft_id;
-            match self.write(&mut call, letter).await {
+            match self.deliver(&mut call, letter).await {
                 Ok(()) => backoff.reset(),
                 Err(error) => {
                     log::debug!(target: super::LOG, "Raft messages to peer {} are lost: {error}", self.peer);
@@ -245,7 +245,7 @@ impl Outbox {
                 async { self.letters.recv().await.map_err(|_| Error::cancelled("the link was closed")) };
             match runtime::timeout(LINK_IDLE, "the next Raft message", letter).await {
                 Ok(letter) => return Some(letter),
-                Err(error) if error.kind() == crate::Kind::Cancelled => return None,
+                Err(error) if error.kind() == Kind::Cancelled => return None,
                 Err(_) => {
                     let links = self.links.upgrade()?;
                     let mut links = links.lock();
@@ -259,16 +259,32 @@ impl Outbox {
         }
     }
 
-    /// Writes a letter and all that wait behind it, then flushes once.
-    async fn write(&self, call: &mut Option<Call>, first: Letter) -> Result<()> {
+    /// Writes a letter, on a new stream if the kept one has died with an earlier connection. Followers write to each other
+    /// only in an election, so the letter that finds this out is a request for a vote.
+    async fn deliver(&self, call: &mut Option<Call>, letter: Letter) -> Result<()> {
+        let (was_kept, frame) = (call.is_some(), Bytes::from(letter.frame));
+        match self.write(call, frame.clone()).await {
+            Err(error)
+                if was_kept && error.kind() != Kind::Timeout && self.rpc.host().is_connected(&self.peer) =>
+            {
+                *call = None;
+                // The letters behind it may be lost.
+                unreachable(&self.consensus, letter.raft_id);
+                self.write(call, frame).await
+            }
+            result => result,
+        }
+    }
+
+    /// Writes a frame and all that wait behind it, then flushes once.
+    async fn write(&self, call: &mut Option<Call>, first: Bytes) -> Result<()> {
         let open = match call {
             Some(open) => open,
             None => call.insert(self.rpc.open(self.peer, &RAFT).await?),
         };
-        let mut next = Some(first);
-        while let Some(letter) = next {
+        open.send_bytes(first).await?;
+        while let Ok(letter) = self.letters.try_recv() {
             open.send_bytes(Bytes::from(letter.frame)).await?;
-            next = self.letters.try_recv().ok();
         }
         open.flush().await
     }
@@ -360,8 +376,8 @@ mod tests {
         member: Member,
     }
 
-    async fn peer(raft_id: RaftId, start: Start) -> Peer {
-        let host = Host::start(HostConfig {
+    async fn host() -> Host {
+        Host::start(HostConfig {
             listen_key: "cluster.listen_multiaddress",
             keypair: libp2p::identity::Keypair::generate_ed25519(),
             keys: Some([7; 32]).into(),
@@ -374,7 +390,11 @@ mod tests {
             max_connections: 50,
         })
         .await
-        .unwrap();
+        .unwrap()
+    }
+
+    async fn peer(raft_id: RaftId, start: Start) -> Peer {
+        let host = host().await;
         let gate = Arc::new(Gate::default());
         let wire = RpcWire::new(Rpc::start(host.clone(), gate.clone()).unwrap());
         let state = MemoryState::new();
@@ -382,7 +402,11 @@ mod tests {
         let consensus = Consensus::start(config(host.peer_id()), start, log, store, wire.clone()).unwrap();
         let _ = gate.0.set(consensus.downgrade());
         wire.serve(&consensus);
-        let member = Member {
+        Peer { member: member(&host, raft_id), host, consensus, state }
+    }
+
+    fn member(host: &Host, raft_id: RaftId) -> Member {
+        Member {
             raft_id,
             peer_id: host.peer_id(),
             name: format!("m{raft_id}"),
@@ -390,8 +414,7 @@ mod tests {
             role: Role::Learner,
             version: String::new(),
             witness: false,
-        };
-        Peer { host, consensus, state, member }
+        }
     }
 
     fn pin(n: u64) -> Command {
@@ -429,10 +452,43 @@ mod tests {
                 asks.add_member(accomplice).await.map(drop),
                 asks.remove_member(board.member.peer_id).await,
             ] {
-                assert_eq!(refused.unwrap_err().kind(), crate::Kind::Forbidden);
+                assert_eq!(refused.unwrap_err().kind(), Kind::Forbidden);
             }
             asks.update_self(witness.host.addresses(), true).await.unwrap();
             asks.remove_member(witness.member.peer_id).await.unwrap();
+        });
+    }
+
+    #[test]
+    fn the_first_frame_after_a_reconnection_arrives() {
+        block_on(async {
+            let (ours, theirs) = (host().await, host().await);
+            let rpc = |host: &Host| Rpc::start(host.clone(), Arc::new(Gate::default())).unwrap();
+            let (wire, receiver, to) = (RpcWire::new(rpc(&ours)), rpc(&theirs), member(&theirs, 2));
+            let (frames, arrived) = async_channel::unbounded::<Option<u8>>();
+            receiver.answers(frames).freely(&RAFT, |frames, call| {
+                Box::pin(async move {
+                    while let Ok(Some(frame)) = call.recv_bytes().await {
+                        frames.try_send(Some(frame[0])).unwrap();
+                    }
+                    let _ = frames.try_send(None);
+                    Ok(())
+                })
+            });
+            let next =
+                || runtime::timeout(LIMIT, "the receiver", async { Ok(arrived.recv().await.unwrap()) });
+            for n in 0..3 {
+                ours.connect(to.peer_id, to.addresses.clone()).await.unwrap();
+                wire.send(&to, to.raft_id, vec![n]);
+                assert_eq!(next().await.unwrap(), Some(n));
+                ours.disconnect(to.peer_id);
+                assert_eq!(next().await.unwrap(), None, "the stream has ended");
+                let deadline = Instant::now() + LIMIT;
+                while ours.is_connected(&to.peer_id) {
+                    assert!(Instant::now() < deadline, "the connection closes");
+                    runtime::sleep(Duration::from_millis(10)).await;
+                }
+            }
         });
     }
 
