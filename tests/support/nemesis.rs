@@ -133,14 +133,14 @@ const IN_TURN: [[Fault; 2]; 3] = [
 ];
 
 /// A shuffled deck with at least this many kills.
-pub fn deck(dice: &mut Dice, peers: usize, kills: usize) -> Vec<Fault> {
+pub fn deck(dice: &mut Dice, arena: &Arena, kills: usize) -> Vec<Fault> {
     let (mut deck, mut planned, mut rounds) = (Vec::new(), 0, 0);
     while planned < kills {
         let mut round = ROUND.to_vec();
         round.truncate(ROUND.len() - 2);
         round.extend(IN_TURN[rounds % IN_TURN.len()]);
-        round.retain(|f| is_root() || !matches!(f, Fault::Partition(_) | Fault::FullDisk));
-        planned += round.iter().map(|f| f.kills(peers)).sum::<usize>();
+        round.retain(|f| arena.has_boards() || !matches!(f, Fault::Partition(_) | Fault::FullDisk));
+        planned += round.iter().map(|f| f.kills(arena.peers.len())).sum::<usize>();
         dice.shuffle(&mut round);
         deck.extend(round);
         rounds += 1;
@@ -184,12 +184,17 @@ pub struct Arena {
 }
 
 impl Arena {
+    /// Whether the peers have networks and disks of their own.
+    pub fn has_boards(&self) -> bool {
+        self.boards.is_some()
+    }
+
     /// A cluster of so many peers.
     pub fn new(count: usize) -> Arena {
         let boards = if is_root() { Boards::new(count) } else { None };
         let folder = boards.is_none().then(|| tempfile::tempdir().expect("a folder"));
         if boards.is_none() {
-            skip("without root there are no cut networks and no full disks, only kills and pauses");
+            skip("without root and `ip` there are no cut networks and no full disks, only kills and pauses");
         }
         let mut arena = Arena {
             peers: Vec::new(),

@@ -167,7 +167,7 @@ fn run(name: &str, peers: usize, clients: usize, kills: usize) {
     let mut dice = Dice::new(name);
     let mut arena = Arena::new(peers);
     let load = Load::new(arena.doors.clone());
-    let faults = deck(&mut dice, peers, kills);
+    let faults = deck(&mut dice, &arena, kills);
     let began = Instant::now();
     std::thread::scope(|scope| {
         for client in 0..clients * peers {

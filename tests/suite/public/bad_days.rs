@@ -121,8 +121,6 @@ fn a_stranger_who_trickles_and_hoards_is_dropped() {
     let (address, poster) = (home.peers[0].go_public("--all"), home.peers[0].put("poster", "a poster"));
     let (hoarder, honest) = (Stranger::at(&address), Stranger::at(&address));
     let board = hoarder.host.connected()[0];
-    let streams: Vec<_> =
-        (0..250).map(|_| block_on(hoarder.host.open(board, PROTOCOL, PATIENCE)).expect("a stream")).collect();
     // Messages of 2 MiB that are never finished.
     let hoard = |mut stream: pinfold::net::Stream| async move {
         let mut piece = [&[0x80, 0x80, 0x80, 1][..], &vec![0; 250_000]].concat();
@@ -131,8 +129,18 @@ fn a_stranger_who_trickles_and_hoards_is_dropped() {
             sleep(Duration::from_secs(1)).await;
         }
     };
-    let _hoarding: Vec<_> = streams.into_iter().map(hoard).map(spawn).collect();
-    becomes(false, || hoarder.host.is_connected(&board));
+    let mut hoarding: Vec<smol::Task<()>> = Vec::new();
+    support::wait_for("the end of the hoarder's connection", PATIENCE, || {
+        if !hoarder.host.is_connected(&board) {
+            return Ok(());
+        }
+        // If a busy board resets some streams, the others alone may stay below its limit.
+        hoarding.retain(|task| !task.is_finished());
+        let open = |_| block_on(hoarder.host.open(board, PROTOCOL, PATIENCE)).ok();
+        let streams: Vec<_> = (hoarding.len()..250).filter_map(open).collect();
+        hoarding.extend(streams.into_iter().map(hoard).map(spawn));
+        Err(format!("it has {} streams", hoarding.len()))
+    });
     becomes(true, || honest.gets(&poster));
 }
 
