@@ -260,7 +260,7 @@ impl Outbox {
     }
 
     /// Writes a letter, on a new stream if the kept one has died with an earlier connection. Followers write to each other
-    /// only in an election, so the letter that finds this out is a request for a vote.
+    /// only in an election, so this letter is often a request for a vote.
     async fn deliver(&self, call: &mut Option<Call>, letter: Letter) -> Result<()> {
         let (was_kept, frame) = (call.is_some(), Bytes::from(letter.frame));
         match self.write(call, frame.clone()).await {
