@@ -4,7 +4,7 @@
 //! behind and is counted.
 
 use super::unixfs::BlockGetter;
-use super::{Block, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoStat};
+use super::{Away, Block, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoStat};
 use crate::error::{Error, Result};
 use crate::input::content::ContentPath;
 use crate::runtime;
@@ -34,6 +34,8 @@ pub(crate) struct Script {
     pub(crate) searching: bool,
     /// Every call fails, as when the daemon is not there.
     pub(crate) down: bool,
+    /// What the node says of its disk; the tracker starts no job while that is away.
+    pub(crate) away: Option<Away>,
     /// Storing blocks fails.
     pub(crate) full: bool,
     /// Pins that ended, well or badly, and unpins: `pin <cid>`, `unpin <cid>`, in order.
@@ -168,6 +170,10 @@ impl Ipfs for Scripted {
 
     fn block_reader(&self, _fetch: bool) -> Result<Arc<dyn BlockGetter>> {
         Ok(Arc::new(self.clone()))
+    }
+
+    fn away(&self) -> Option<Away> {
+        self.script().away.clone()
     }
 
     async fn close(&self) {}

@@ -6,6 +6,7 @@ use super::*;
 use crate::clock::Timestamp;
 use crate::config::{ClusterConfig, PinTrackerSection};
 use crate::ipfs::scripted::Scripted;
+use crate::ipfs::Away;
 use crate::runtime::{self, block_on};
 use crate::state::{Event, Pin, PinMode};
 use crate::store::memory::MemoryState;
@@ -242,19 +243,23 @@ fn an_unpin_after_a_repeated_pin_reaches_ipfs() {
 
 #[test]
 fn what_was_never_pinned_here_is_never_unpinned() {
-    let bench = Bench::new(PinTrackerSection { concurrent_pins: 1, ..config() });
-    // Somebody has it in IPFS, and our pin of it has not begun.
-    bench.ipfs.script().pins.insert(cid(1), PinMode::Recursive);
-    bench.ipfs.script().hanging.insert(cid(2));
-    bench.pin(2, PinMode::Recursive);
-    bench.wait_status(2, Status::Pinning);
+    let bench = Bench::new(config());
+    // Our pin cannot begin, however long this test is held up.
+    bench.ipfs.script().away = Some(Away { cause: "the disk is unplugged".into(), since: Instant::now() });
     bench.pin(1, PinMode::Recursive);
-    bench.wait_status(1, Status::PinQueued);
+    bench.wait("the pin in the queue", || bench.tracker.waiting_pins() == 1);
     bench.unpin(1);
-    bench.wait_status(1, Status::Unpinned);
-    bench.ipfs.script().hanging.clear();
+    // Somebody has it in IPFS. Not earlier: a comparison would adopt it.
+    bench.ipfs.script().pins.insert(cid(1), PinMode::Recursive);
+    // Events are taken in order, so the unpin is done with once this one is in the queue.
+    bench.pin(2, PinMode::Recursive);
+    bench.wait("the second pin in the queue", || {
+        bench.tracker.inner.queue.lock().get(&cid(2).to_bytes()).is_some()
+    });
+    bench.ipfs.script().away = None;
+    bench.skip(0);
     bench.wait_status(2, Status::Pinned);
-    assert!(bench.ipfs.script().pins.contains_key(&cid(1)));
+    bench.wait_status(1, Status::Unpinned);
     assert!(bench.recover_all().is_empty());
     assert!(bench.ipfs.script().pins.contains_key(&cid(1)));
 }
