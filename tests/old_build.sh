@@ -1,17 +1,17 @@
 #!/bin/sh
-# Builds the releases that tests start from, out of the history of this repository: the first, 0.1.0 (data format 1), and the
-# one before this version, as target/old/RELEASE/pinfold. Crates are compiled as for the ordinary build, which shares them,
-# and the executables are kept in the user's cache. Says so and succeeds when the clone is too shallow.
+# Builds the releases that tests start from, out of the history of this repository, as target/old/RELEASE/pinfold: the first
+# (data format 1), the last without users and files, and the one before this version. Crates are compiled as for the ordinary
+# build, which shares them, and the executables are kept in the user's cache. Says so and succeeds when the clone is too
+# shallow.
 set -eu
-releases="0.1.0:cc218c36b142652f6277879725bd4fd641856f0d 0.7.0:60d7f0568b8afc0b81fd6306f14311d9ff046e37"
+releases="0.1.0:cc218c36b142652f6277879725bd4fd641856f0d 0.7.0:60d7f0568b8afc0b81fd6306f14311d9ff046e37
+0.11.0:ae510742db38c8fe0381c3c1d01320806f3dfbae"
 cd "$(dirname "$0")/.."
 root=$(pwd)
 target=${CARGO_TARGET_DIR:-$root/target}
 old=$root/target/old
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/pinfold-old
 mkdir -p "$old" "$cache"
-# The profile of today: theirs would compile every crate once more.
-awk '/^\[/ { wanted = /^\[profile\.dev/ } wanted' Cargo.toml >"$old/profile.toml"
 
 for release in $releases; do
     commit=${release#*:}
@@ -25,7 +25,12 @@ for release in $releases; do
         rm -rf "$tree"
         mkdir "$tree"
         git archive "$commit" | tar -x -C "$tree"
-        (cd "$tree" && CARGO_TARGET_DIR=$target cargo build --quiet --locked --bin pinfold --config "$old/profile.toml")
+        # Today's profile in place of theirs, which would compile every crate once more.
+        {
+            git show "$commit:Cargo.toml" | awk '/^\[/ { profile = /^\[profile\./ } !profile'
+            awk '/^\[/ { profile = /^\[profile\.dev/ } profile' Cargo.toml
+        } >"$tree/Cargo.toml"
+        (cd "$tree" && CARGO_TARGET_DIR=$target cargo build --quiet --locked --bin pinfold)
         rm -rf "$tree"
         # Whole or not at all, and from another file system.
         mv "$target/debug/pinfold" "$cache/$commit.new"

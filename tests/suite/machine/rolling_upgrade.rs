@@ -1,7 +1,7 @@
-//! Three peers of an older release, upgraded one after the other while somebody writes: from the first release, and from
-//! the one before this.
+//! Three peers of an older release, upgraded one after the other while somebody writes: from the first release, from the
+//! last one without users and files, and from the one before this.
 //!
-//! `tests/old_build.sh` builds both from this repository's history. Where they are not there (a shallow clone), the tests
+//! `tests/old_build.sh` builds them from this repository's history. Where they are not there (a shallow clone), the tests
 //! say so and are no failure: the fixture in `tests/data/format1` is always there, and `tests/suite/machine/upgrade.rs` with it.
 
 use crate::support;
@@ -38,8 +38,12 @@ impl Old {
         Old::find("0.1.0", true)
     }
 
-    fn last() -> Option<Old> {
+    fn without_users() -> Option<Old> {
         Old::find("0.7.0", false)
+    }
+
+    fn last() -> Option<Old> {
+        Old::find("0.11.0", false)
     }
 
     /// Three peers that this release has initialised, and that start as this build.
@@ -188,6 +192,13 @@ fn three_peers_of_the_first_release_are_upgraded_one_by_one_under_load() {
 }
 
 #[test]
+fn three_peers_of_a_release_without_users_are_upgraded_one_by_one_under_load() {
+    if let Some(old) = Old::without_users() {
+        upgrade_one_by_one(&old);
+    }
+}
+
+#[test]
 fn three_peers_of_the_last_release_are_upgraded_one_by_one_under_load() {
     if let Some(old) = Old::last() {
         upgrade_one_by_one(&old);
@@ -331,6 +342,13 @@ fn refuse_late(old: &Old, folder: &Path, member: &Peer) {
 #[test]
 fn peers_of_the_first_release_and_new_ones_join_each_other_and_keep_the_same_state() {
     if let Some(old) = Old::first() {
+        mix(&old);
+    }
+}
+
+#[test]
+fn peers_of_a_release_without_users_and_new_ones_join_each_other_and_keep_the_same_state() {
+    if let Some(old) = Old::without_users() {
         mix(&old);
     }
 }
