@@ -9,7 +9,6 @@ use crate::runtime::block_on;
 use futures::StreamExt;
 use parking_lot::Mutex;
 use serde_json::Value;
-use sha2::{Digest, Sha256};
 use std::collections::HashMap;
 use std::sync::Arc;
 
@@ -44,13 +43,11 @@ impl BlockGetter for Memory {
 /// The recorded cases' content.
 fn content(size: usize) -> Vec<u8> {
     let mut out = Vec::with_capacity(size + 32);
-    for n in 0u64.. {
-        if out.len() >= size {
-            break;
-        }
-        out.extend_from_slice(
-            &Sha256::new().chain_update("pinfold").chain_update(n.to_be_bytes()).finalize(),
-        );
+    let mut seed = *b"pinfold........";
+    for n in 0..size.div_ceil(32) as u64 {
+        seed[7..].copy_from_slice(&n.to_be_bytes());
+        // Not the crate sha2: its generic code would be compiled here, without optimisation.
+        out.extend_from_slice(ring::digest::digest(&ring::digest::SHA256, &seed).as_ref());
     }
     out.truncate(size);
     out
