@@ -388,11 +388,11 @@ fn an_ipfs_that_is_down_is_not_asked_in_circles() {
         bench.pin(n, PinMode::Recursive);
     }
     let rows = || {
-        let due = 1 + began.elapsed().as_millis() as u64 / RETRY_FIRST_MS;
         let (mut failed, mut reader) =
             (0, bench.tracker.rows(StatusFilter::parse("pin_error").expect("filter")));
         while let Some(page) = reader.next_page(500).expect("rows") {
             failed += page.len() as u32;
+            let due = 1 + began.elapsed().as_millis() as u64 / RETRY_FIRST_MS;
             assert!(
                 page.iter().all(|row| (1..=due).contains(&u64::from(row.attempts))),
                 "each is tried once before its back-off ends"
