@@ -3,7 +3,7 @@
 use super::Files;
 use crate::error::{Error, Kind, Result};
 use crate::input::path::{is_clutter, Name, TreePath};
-use crate::state::tree::{Batch, Entry, Id, Lookup as _, Node, Op, Seen, Setting, Trail, ROOT};
+use crate::state::tree::{Batch, Entry, Id, Lookup, Node, Op, Seen, Setting, Trail, ROOT};
 use futures::TryStreamExt as _;
 
 /// How often a write starts over because another one took its name first. Each round has a winner.
@@ -115,25 +115,8 @@ impl Files {
     ) -> Result<(Vec<Op>, Placed)> {
         let (folder, mut entry) = (self.folder_of(target)?, arrival.entry.clone());
         let wanted = target.name.clone().map_or_else(|| Name::new(&entry.name), Ok)?;
-        let holder = |name: &Name| {
-            Ok::<_, Error>(
-                self.tree.child(target.folder, &name.key)?.filter(|node| node.id != arrival.entry.id),
-            )
-        };
         let repeats = |node: &Node| arrival.repeats(node) && self.viewer.sees(node.access());
-        let name = match target.taken {
-            Taken::KeepBoth => {
-                wanted.or_numbered(entry.is_folder(), |name| match (holder(name)?, beside) {
-                    (Some(node), _) => Ok(repeats(&node)),
-                    (None, Some(beside)) if *name != wanted => {
-                        Ok(self.tree.child(beside, &name.key)?.is_none())
-                    }
-                    (None, _) => Ok(true),
-                })?
-            }
-            _ => wanted,
-        };
-        let old = holder(&name)?;
+        let (name, old) = choose_name(&self.tree, &entry, &wanted, target, beside, repeats)?;
         let path = [folder.path(), name.text.clone()].join("/").trim_start_matches('/').to_owned();
         match target.taken {
             Taken::Refuse if old.is_some() => {
@@ -201,6 +184,31 @@ impl Files {
     }
 }
 
+/// The name that an entry gets in the target, and the node that has it now. To keep both, it is a free name, or that of a
+/// node that `repeats` the entry.
+///
+/// Each name is looked up once: the tree changes meanwhile, and a file that only a second look found would be replaced.
+fn choose_name(
+    tree: &impl Lookup,
+    entry: &Entry,
+    wanted: &Name,
+    target: &Target,
+    beside: Option<Id>,
+    repeats: impl Fn(&Node) -> bool,
+) -> Result<(Name, Option<Node>)> {
+    let mut holder = None;
+    let name = wanted.or_numbered(entry.is_folder(), |name| {
+        holder = tree.child(target.folder, &name.key)?.filter(|node| node.id != entry.id);
+        match (&holder, beside) {
+            _ if target.taken != Taken::KeepBoth => Ok(true),
+            (Some(node), _) => Ok(repeats(node)),
+            (None, Some(beside)) if name != wanted => Ok(tree.child(beside, &name.key)?.is_none()),
+            (None, _) => Ok(true),
+        }
+    })?;
+    Ok((name, holder))
+}
+
 /// Passes on to an entry what belongs to the name that it takes over; returns what has to be set once it is there.
 fn inherit(entry: &mut Entry, old: &Node, arrival: &Arrival) -> Vec<Setting> {
     entry.line = old.line;
@@ -215,4 +223,45 @@ fn inherit(entry: &mut Entry, old: &Node, arrival: &Arrival) -> Vec<Setting> {
         settings.extend(folder.quota.map(|quota| Setting::Quota(Some(quota))));
     }
     settings
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::state::tree::{Body, Folder};
+    use std::cell::Cell;
+
+    fn entry(id: Id) -> Entry {
+        Entry::new(id, "photos", Body::Folder(Folder::default()), 0)
+    }
+
+    /// A tree in which somebody else takes the name `photos` after so many lookups.
+    struct TakenAfter(Cell<usize>);
+
+    impl Lookup for TakenAfter {
+        fn row(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+            let is_taken = self.0.replace(self.0.get().saturating_sub(1)) == 0;
+            Ok((is_taken && key.ends_with(b"photos")).then(|| entry(200).encode()))
+        }
+
+        fn rows_after(&self, _: &[u8], _: usize) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
+            Ok(Vec::new())
+        }
+    }
+
+    #[test]
+    fn keeping_both_never_replaces_what_arrives_meanwhile() {
+        let wanted = Name::new("photos").expect("a name");
+        let choose = |taken: Taken, lookups: usize| {
+            let target = Target { folder: ROOT, name: None, taken, merge: false };
+            let tree = TakenAfter(Cell::new(lookups));
+            let (name, holder) =
+                choose_name(&tree, &entry(100), &wanted, &target, None, |_| false).expect("a name");
+            (name.text, holder.map(|node| node.id))
+        };
+        assert_eq!(choose(Taken::KeepBoth, 0), ("photos (2)".into(), None));
+        // The commit finds the name taken, and the write starts over.
+        assert_eq!(choose(Taken::KeepBoth, 1), ("photos".into(), None));
+        assert_eq!(choose(Taken::Replace, 0), ("photos".into(), Some(200)));
+    }
 }

@@ -62,8 +62,14 @@ impl Files {
         let ((mut path, _), access) = (TreePath::parse(&origin.path)?.split()?, self.tree.access_at(origin)?);
         let Some(top) = path.0.first_mut() else { return Ok(ROOT) };
         let fits = |node: Node| node.is_folder() && node.access() == access.as_ref();
-        *top = top.or_numbered(true, |name| Ok(self.tree.child(ROOT, &name.key)?.is_none_or(fits)))?;
-        if self.tree.child(ROOT, &top.key)?.is_none() {
+        // One look at each name: a folder that appears after it may have other permissions.
+        let mut exists = false;
+        *top = top.or_numbered(true, |name| {
+            let there = self.tree.child(ROOT, &name.key)?;
+            exists = there.is_some();
+            Ok(there.is_none_or(fits))
+        })?;
+        if !exists {
             let target = Target { folder: ROOT, name: Some(top.clone()), taken: Taken::Refuse, merge: false };
             self.make_folder(&target, Folder { access, ..Folder::default() }).await?;
         }
