@@ -22,7 +22,7 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 /// Flips per kind of file, unless told otherwise: log and state, and the block store.
 const FLIPS: u64 = 4_500;
@@ -43,10 +43,12 @@ fn random(seed: u64, n: u64) -> u64 {
     z ^ z >> 31
 }
 
+fn cid_of(bytes: &[u8]) -> cid::Cid {
+    cid::Cid::new_v1(0x55, pinfold::ipfs::unixfs::hash::sha256(bytes))
+}
+
 fn cid(n: u64) -> cid::Cid {
-    use sha2::Digest as _;
-    let hash = multihash::Multihash::wrap(0x12, &sha2::Sha256::digest(n.to_be_bytes())).expect("32 bytes");
-    cid::Cid::new_v1(0x55, hash)
+    cid_of(&n.to_be_bytes())
 }
 
 /// A folder on the fastest disk there is: this writes the same few megabytes ten thousand times.
@@ -144,20 +146,19 @@ fn read_data(data: &Path) -> Result<Vec<String>, String> {
     Ok(all)
 }
 
-fn block(n: u64) -> (cid::Cid, bytes::Bytes) {
-    use sha2::Digest as _;
-    let bytes: Vec<u8> = (0..200 + n * 37 % 3_000).map(|i| random(n, i) as u8).collect();
-    let hash = multihash::Multihash::wrap(0x12, &sha2::Sha256::digest(&bytes)).expect("32 bytes");
-    (cid::Cid::new_v1(0x55, hash), bytes.into())
-}
+/// Made once: every flip is compared with all of them.
+static BLOCKS: LazyLock<Vec<(cid::Cid, bytes::Bytes)>> = LazyLock::new(|| (0..100).map(block).collect());
 
-const BLOCKS: u64 = 100;
+fn block(n: u64) -> (cid::Cid, bytes::Bytes) {
+    let bytes: Vec<u8> = (0..200 + n * 37 % 3_000).map(|i| random(n, i) as u8).collect();
+    (cid_of(&bytes), bytes.into())
+}
 
 fn make_blocks(folder: &Path) {
     let store =
         BlockStore::open(StoreConfig { reserve: 0, ..StoreConfig::new(folder, 1 << 30) }).expect("store");
-    for n in (0..BLOCKS).step_by(20) {
-        let put = store.put((n..n + 20).map(block).collect(), Durability::Flushed);
+    for blocks in BLOCKS.chunks(20) {
+        let put = store.put(blocks.to_vec(), Durability::Flushed);
         smol::block_on(put).expect("stored");
     }
     smol::block_on(store.close());
@@ -169,9 +170,9 @@ fn read_blocks(folder: &Path) -> Result<Vec<String>, String> {
     let store = BlockStore::open(config).map_err(|e| e.to_string())?;
     let mut all = Vec::new();
     let mut missing = 0;
-    for n in 0..BLOCKS {
-        match store.get(&block(n).0) {
-            Ok(Some(bytes)) if bytes == block(n).1 => all.push(format!("{n}")),
+    for (n, (cid, stored)) in BLOCKS.iter().enumerate() {
+        match store.get(cid) {
+            Ok(Some(bytes)) if bytes == stored => all.push(format!("{n}")),
             Ok(Some(_)) => all.push(format!("{n} with other bytes")),
             Ok(None) | Err(_) => missing += 1,
         }

@@ -52,6 +52,15 @@ fn pin_until_refused(peer: &Peer, first: u64) -> (Vec<String>, String) {
     unreachable!("numbers do not end")
 }
 
+/// The `n`-th content of this size. No block occurs twice, in it or in another one.
+fn content(size: usize, n: u32) -> Vec<u8> {
+    let mut bytes = vec![0xa5; size];
+    for (at, page) in (0_u32..).zip(bytes.chunks_exact_mut(4_096)) {
+        page[..8].copy_from_slice([at.to_le_bytes(), n.to_le_bytes()].as_flattened());
+    }
+    bytes
+}
+
 /// Whether a message says that the disk is the trouble.
 fn names_the_disk(said: &str) -> bool {
     ["disk", "No space left"].iter().any(|words| said.contains(words))
@@ -195,8 +204,7 @@ fn an_add_to_a_full_disk_is_refused_and_what_was_there_stays() {
     let file = on._tmp.path().join("file");
     let big = on._tmp.path().join("big");
     std::fs::write(&file, "hello world\n").expect("file");
-    std::fs::write(&big, (0..40_000_000u32 / 4).flat_map(u32::to_le_bytes).collect::<Vec<u8>>())
-        .expect("file");
+    std::fs::write(&big, content(40_000_000, 0)).expect("file");
     let (file, big) = (file.to_str().expect("UTF-8"), big.to_str().expect("UTF-8"));
     let root = ok(on.peer.ctl(&["add", "-Q", file])).trim().to_string();
     // Room for the beginning of the big one only.
@@ -229,8 +237,7 @@ fn an_add_to_a_full_disk_is_refused_and_what_was_there_stays() {
 
 /// Adds the `n`-th of many files, of 8 MiB, written to this path first.
 fn add_file(peer: &Peer, at: &Path, n: u32) -> Output {
-    let words = (0..8u32 << 20).step_by(4).map(|i| i.wrapping_mul(2_654_435_761) ^ n);
-    std::fs::write(at, words.flat_map(u32::to_le_bytes).collect::<Vec<u8>>()).expect("file");
+    std::fs::write(at, content(8 << 20, n)).expect("file");
     peer.ctl(&["add", "-Q", at.to_str().expect("UTF-8")])
 }
 
