@@ -11,7 +11,7 @@ import argparse, os, re, resource, shutil, subprocess, tempfile, time
 import cluster, fleet, ipfs, pins
 
 # Seconds for which peers are left alone.
-IDLE = 20
+IDLE = 30
 
 
 class Table:
@@ -42,12 +42,25 @@ def kubo_pids(folder):
     return [int(open(os.path.join(folder, f"{i}.pid")).read()) for i in range(2)]
 
 
+def disk_speed(file: str, copy: str) -> float:
+    """MiB a second at which the disk takes a copy of this file, flush included."""
+    os.sync()
+    began = time.monotonic()
+    with open(file, "rb") as source, open(copy, "wb") as target:
+        shutil.copyfileobj(source, target, 1 << 20)
+        target.flush()
+        os.fsync(target.fileno())
+    took = time.monotonic() - began
+    os.remove(copy)
+    return os.path.getsize(file) / took / (1 << 20)
+
+
 def content(table, a, tmp, bins):
     """A large file and many small ones, added and fetched by a neighbour."""
     data = os.path.join(tmp, "data")
     os.mkdir(data)
     big, small = ipfs.content(data, a.mib, a.files)
-    found = {}
+    disk, found = disk_speed(big, os.path.join(data, "copy")), {}
 
     def timed(name, pids, work):
         before = spent(pids) + command_time()
@@ -77,20 +90,37 @@ def content(table, a, tmp, bins):
         shutil.rmtree(data)
     names = [f"add {a.mib} MiB", f"fetch {a.mib} MiB from another peer", f"add {a.files:,} files of 4 KiB", "fetch them from another peer"]
     units = [(a.mib, "MiB/s")] * 2 + [(a.files, "files/s")] * 2
+    table.add(f"the disk: write and flush {a.mib} MiB", disk, None, "MiB/s")
     for name, (amount, unit), ours, theirs in zip(names, units, found["pinfold"], found["kubo"]):
         table.add(name, amount / ours[0], amount / theirs[0], unit)
     for name, ours, theirs in list(zip(names, found["pinfold"], found["kubo"]))[:2]:
         table.add(f"CPU time: {name}", ours[1], theirs[1], "s", less_is_better=True)
 
 
+def idle_share(pids: list[int]) -> float:
+    """Per cent of a core that each of these peers uses when it is left alone."""
+    time.sleep(10)
+    before = spent(pids)
+    time.sleep(IDLE)
+    return (spent(pids) - before) / len(pids) / IDLE * 100
+
+
+def idle_by_default(kind: type[cluster.Pinfold | cluster.Reference], folder: str, bins: str) -> float:
+    """The same for peers that send their metrics at the default interval, where the other rows have 2 s."""
+    os.environ["CLUSTER_MONITORPINGINTERVAL"] = "15s"
+    side = kind(folder, bins)
+    del os.environ["CLUSTER_MONITORPINGINTERVAL"]
+    try:
+        return idle_share(side.pids())
+    finally:
+        side.stop()
+
+
 def commits(side, a, bins):
     """What one side does with its pins: rates, processor time, and what it costs to be there."""
     pids, found = side.pids(), {}
     try:
-        time.sleep(10)
-        before = spent(pids)
-        time.sleep(IDLE)
-        found["idle"] = (spent(pids) - before) / len(pids) / IDLE * 100
+        found["idle"] = idle_share(pids)
         found["memory"] = cluster.memory(pids[0])[0]
         for clients in (1, 16, 64):
             before = spent(pids)
@@ -146,7 +176,9 @@ def main():
         for clients in (1, 64):
             name = f"CPU time per pin on three peers, clients: {clients}"
             table.add(name, ours[clients][1], theirs[clients][1], "µs", less_is_better=True)
-        table.add("idle peer, one of three: CPU", ours["idle"], theirs["idle"], "% of a core", less_is_better=True)
+        resting = [idle_by_default(kind, os.path.join(tmp, kind.__name__), bins) for kind in (cluster.Pinfold, cluster.Reference)]
+        table.add("idle peer, one of three: CPU", *resting, "% of a core", less_is_better=True)
+        table.add("the same with metrics every 2 s", ours["idle"], theirs["idle"], "% of a core", less_is_better=True)
         table.add("idle peer, one of three: memory (RSS)", ours["memory"], theirs["memory"], "MB", less_is_better=True)
         many(table, a, tmp, bins)
     finally:
