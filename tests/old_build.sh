@@ -24,7 +24,8 @@ for release in $releases; do
         tree=$old/tree
         rm -rf "$tree"
         mkdir "$tree"
-        git archive "$commit" | tar -x -C "$tree"
+        # With new file times, or cargo would keep what it has compiled of another release in this folder.
+        git archive "$commit" | tar -x --touch -C "$tree"
         # Today's profile in place of theirs, which would compile every crate once more.
         {
             git show "$commit:Cargo.toml" | awk '/^\[/ { profile = /^\[profile\./ } !profile'
