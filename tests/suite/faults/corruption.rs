@@ -14,6 +14,7 @@ use pinfold::check;
 use pinfold::clock::Timestamp;
 use pinfold::consensus::{bootstrap, Start};
 use pinfold::ipfs::embedded::blocks::{BlockStore, Durability, StoreConfig};
+use pinfold::ipfs::unixfs::hash::{cid_of, RAW};
 use pinfold::state::{Applied, Command, Machine, Pin, PinChange, PinMode};
 use pinfold::store::{self, LogBatch, LogStore as _, StateStore, Table, WriteBatch};
 use pinfold::tracker::plan::Record;
@@ -43,12 +44,8 @@ fn random(seed: u64, n: u64) -> u64 {
     z ^ z >> 31
 }
 
-fn cid_of(bytes: &[u8]) -> cid::Cid {
-    cid::Cid::new_v1(0x55, pinfold::ipfs::unixfs::hash::sha256(bytes))
-}
-
 fn cid(n: u64) -> cid::Cid {
-    cid_of(&n.to_be_bytes())
+    cid_of(1, RAW, &n.to_be_bytes())
 }
 
 /// A folder on the fastest disk there is: this writes the same few megabytes ten thousand times.
@@ -151,7 +148,7 @@ static BLOCKS: LazyLock<Vec<(cid::Cid, bytes::Bytes)>> = LazyLock::new(|| (0..10
 
 fn block(n: u64) -> (cid::Cid, bytes::Bytes) {
     let bytes: Vec<u8> = (0..200 + n * 37 % 3_000).map(|i| random(n, i) as u8).collect();
-    (cid_of(&bytes), bytes.into())
+    (cid_of(1, RAW, &bytes), bytes.into())
 }
 
 fn make_blocks(folder: &Path) {
