@@ -18,7 +18,8 @@
 //! What is indented instead of fenced (the lines of a file, commands for a real disk) is read by people only. Blocks inside
 //! an HTML comment, which a rendered page does not show, set up what the reader of that guide has already.
 //!
-//! `ipfs-cluster-service` is the real one, and `ipfs-cluster-ctl` is pinfold under that name.
+//! `ipfs-cluster-service` is the real one, and `ipfs-cluster-ctl` is pinfold under that name. Kubos are connected by hand
+//! once they are ready, with mDNS off: a Kubo never fetches from a node that it met while starting (ipfs/boxo#1201).
 
 use crate::support;
 
