@@ -358,10 +358,10 @@ impl Cluster {
     /// Connects our IPFS node with those of the members that are alive; whether it was with all of them before.
     async fn connect_swarm(&self) -> Result<bool> {
         let connected = runtime::timeout(ASK_IPFS, "the IPFS daemon", self.inner.ipfs.swarm_peers()).await?;
-        let (missing, unknown) = {
+        let (present, missing, unknown) = {
             let readings = &self.inner.readings;
             let (monitor, now) = (readings.lock(), readings.now_ms());
-            let (mut missing, mut unknown) = (Vec::new(), false);
+            let (mut present, mut missing, mut unknown) = (Vec::new(), Vec::new(), false);
             let own = monitor.last_ping(&self.inner.me).and_then(|ping| ping.ipfs_id.parse::<PeerId>().ok());
             for peer in self.member_ids().into_iter().filter(|p| *p != self.inner.me) {
                 if monitor.reading(PING, &peer, now).is_none() {
@@ -371,15 +371,20 @@ impl Cluster {
                 }
                 let Some(ping) = monitor.last_ping(&peer) else { continue };
                 // One with our own identity cannot be connected with, see `twins`.
-                let (theirs, ours) = (ping.ipfs_id.parse::<PeerId>(), own.as_ref());
-                if theirs.is_ok_and(|id| Some(&id) != ours && !connected.contains(&id)) {
+                let Some(node) = ping.ipfs_id.parse::<PeerId>().ok().filter(|id| Some(*id) != own) else {
+                    continue;
+                };
+                if connected.contains(&node) {
+                    present.push(node);
+                } else {
                     let addresses = ping.ipfs_addresses.iter().filter_map(|a| a.parse::<Multiaddr>().ok());
                     missing.push(addresses.collect::<Vec<_>>());
                 }
             }
-            (missing, unknown)
+            (present, missing, unknown)
         };
-        let all = missing.is_empty() && !unknown;
+        let dropped = self.inner.ipfs.swarm_drop_stalled(&present).await;
+        let all = missing.is_empty() && !unknown && !dropped;
         let dials = missing.into_iter().take(MAX_SWARM_DIALS).map(|addresses| {
             runtime::timeout(SWARM_DIAL, "the IPFS node of a member", async move {
                 let mut last = Ok(());

@@ -220,6 +220,11 @@ pub trait Ipfs: Send + Sync + 'static {
     async fn swarm_peers(&self) -> Result<Vec<PeerId>>;
     /// Connects to `…/p2p/<id>`.
     async fn swarm_connect(&self, address: &Multiaddr) -> Result<()>;
+    /// If a pin has stalled, disconnects from those of `nodes` that a new connection may help with; whether there were
+    /// any. The caller connects them again after a pause, for Kubo loses a node that is back at once (ipfs/boxo#1163).
+    async fn swarm_drop_stalled(&self, _nodes: &[PeerId]) -> bool {
+        false
+    }
     async fn resolve(&self, path: &ContentPath) -> Result<Cid>;
     /// Blocks for reading files and folders ([`unixfs`]), from disk or, with `fetch`, from others too.
     fn block_reader(&self, fetch: bool) -> Result<Arc<dyn unixfs::BlockGetter>>;

@@ -90,6 +90,22 @@ pub(super) struct ConnectAnswer {
     _words: Vec<String>,
 }
 
+/// `swarm/disconnect`, which answers 200 to a failure as well.
+#[derive(Deserialize)]
+pub(super) struct DisconnectAnswer {
+    #[serde(rename = "Strings")]
+    words: Vec<String>,
+}
+
+impl DisconnectAnswer {
+    pub(super) fn into_result(self) -> Result<()> {
+        match self.words.iter().any(|words| words.ends_with("success")) {
+            true => Ok(()),
+            false => Err(Error::ipfs(self.words.join("; "))),
+        }
+    }
+}
+
 /// One line of `pin/ls?stream=true`.
 #[derive(Deserialize)]
 pub(super) struct PinLine {

@@ -17,6 +17,7 @@
 //! | `watch` | whether the daemon is still the one that it was |
 //! | `listing` | which pins the daemon has, while many new ones follow each other |
 //! | `room` | whether the repository has room for more |
+//! | `stall` | connections that the daemon does not fetch through |
 //! | `answers` | the shapes of Kubo's answers |
 //! | `upload` | blocks as multipart bodies |
 
@@ -26,6 +27,7 @@ mod http;
 mod listing;
 pub(crate) mod pool;
 mod room;
+mod stall;
 mod upload;
 mod watch;
 mod words;
@@ -85,6 +87,7 @@ pub struct Kubo {
     watch: Arc<Watch>,
     room: Arc<room::Room>,
     listing: Arc<listing::Listing>,
+    stall: Arc<stall::Stall>,
     /// See [`PROVIDERS_AT_ONCE`].
     dials: Arc<Semaphore>,
 }
@@ -104,6 +107,7 @@ impl Kubo {
             watch: Arc::default(),
             room: Arc::default(),
             listing: Arc::default(),
+            stall: Arc::default(),
             dials: Arc::new(Semaphore::new(PROVIDERS_AT_ONCE)),
         })
     }
@@ -200,7 +204,9 @@ impl Kubo {
         let called = self.client.call_long(&path, limit).await;
         let mut lines = called.map_err(|error| stuck(cid, 0, limit, error))?.lines();
         loop {
-            let left = limit.saturating_sub(moved.elapsed());
+            let waited = moved.elapsed();
+            self.stall.note_wait(waited, limit);
+            let left = limit.saturating_sub(waited);
             if left.is_zero() {
                 return Err(stuck(cid, blocks, limit, Error::timeout("")));
             }
@@ -333,7 +339,7 @@ impl Ipfs for Kubo {
     }
 
     async fn current_run(&self) -> Result<Run> {
-        self.watch.current_run(&self.client).await
+        self.watch.current_run(&self.client).await.inspect(|run| self.stall.note_run(run))
     }
 
     async fn run_over(&self) {
@@ -478,6 +484,10 @@ impl Ipfs for Kubo {
 
     async fn swarm_connect(&self, address: &Multiaddr) -> Result<()> {
         self.connect(address, self.config.ipfs_request_timeout).await
+    }
+
+    async fn swarm_drop_stalled(&self, nodes: &[PeerId]) -> bool {
+        self.drop_stalled(nodes).await
     }
 
     async fn resolve(&self, path: &ContentPath) -> Result<Cid> {

@@ -460,6 +460,36 @@ fn a_run_is_told_by_identity_and_start() {
 }
 
 #[test]
+fn a_stalled_pin_drops_each_connection_once_per_run() {
+    let (first, second, gone) = (PeerId::random(), PeerId::random(), PeerId::random());
+    let fake = Fake::start(&[
+        ("pin/add", Say::Lines { lines: vec![(20, "{}\n".into()); 100], end: true }),
+        ("swarm/disconnect", Say::Json(r#"{"Strings":["disconnect 12D3 success"]}"#.into())),
+        (
+            &format!("swarm/disconnect?{}", arg("arg", &format!("/p2p/{gone}"))),
+            Say::Json(r#"{"Strings":["disconnect 12D3 failure: conn not found"]}"#.into()),
+        ),
+    ]);
+    let kubo = kubo(&fake);
+    let run = |started: &str| Run { id: first, started: Some(started.into()) };
+    let stall = || block_on(kubo.pin(request(PinMode::Recursive), quiet())).expect_err("nothing arrives");
+    let drops = |nodes: &[PeerId]| block_on(kubo.swarm_drop_stalled(nodes));
+
+    kubo.stall.note_run(&run("1"));
+    assert!(!drops(&[first]), "no pin has stalled");
+    stall();
+    assert!(drops(&[first]));
+    assert!(!drops(&[second]), "no pin has stalled since");
+    kubo.stall.note_run(&run("1"));
+    stall();
+    assert!(!drops(&[first, gone]));
+    assert_eq!((fake.count(&first.to_string()), fake.count(&gone.to_string())), (1, 1));
+    kubo.stall.note_run(&run("2"));
+    stall();
+    assert!(drops(&[first]), "a restarted daemon may have overlooked it again");
+}
+
+#[test]
 fn what_was_not_confirmed_was_not_done() {
     let address: Multiaddr = "/ip4/127.0.0.1/tcp/1/p2p/12D3KooWKWqnCCKgxL8E7T4M1dz6YmkdihGUoo1NDrsZPAGH8AMH"
         .parse()

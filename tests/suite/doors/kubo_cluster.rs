@@ -143,6 +143,18 @@ fn three_peers_keep_content_in_three_kubos() {
 }
 
 #[test]
+fn a_kubo_whose_pin_stalls_is_connected_anew() {
+    let Some(fold) = Fold::of(2, NEVER) else { return };
+    let (peer, kubos) = (fold.peer(0), &fold.kubos);
+    peer.json("POST", &format!("/pins/{}?replication=1&user-allocations={}", cid_of(1), peer.id()));
+    let words = format!("reconnecting the IPFS daemon to {}", kubos[1].id());
+    wait_for(&words, PATIENCE, || peer.log().contains(&words).then_some(()).ok_or_else(|| peer.log()));
+    let only = kubos[1].add(b"over the new connection", &["--pin=false"]);
+    peer.json("POST", &format!("/pins/{only}"));
+    peer.wait_status(&only, "pinned", 2);
+}
+
+#[test]
 fn what_others_do_in_kubo_is_noticed_or_left_alone() {
     let Some(fold) = Fold::of(1, NEVER) else { return };
     let (peer, kubo) = (fold.peer(0), &fold.kubos[0]);
