@@ -36,7 +36,7 @@ use crate::allocator::repin::HolderState;
 use crate::allocator::Candidate;
 use crate::monitor::liveness::{Liveness, Presence};
 use crate::monitor::{DRAINED, PING};
-use crate::runtime::{self, Bell};
+use crate::runtime::{Bell, Timer};
 use cid::Cid;
 use libp2p::PeerId;
 use parking_lot::Mutex;
@@ -48,7 +48,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The leader looks at who lives at least this often …
+/// The leader looks at who lives about this often at least …
 const LONGEST_TICK: Duration = Duration::from_secs(1);
 /// … and at most this often.
 const SHORTEST_TICK: Duration = Duration::from_millis(50);
@@ -189,7 +189,8 @@ pub(super) async fn lead(cluster: Cluster) {
                 true
             },
             async {
-                runtime::doze(tick).await;
+                // A resting peer wakes for a heartbeat within a second, so this needs no wake-up of its own.
+                Timer::between(tick - tick / 10, LONGEST_TICK + LONGEST_TICK / 10).await;
                 false
             },
         )

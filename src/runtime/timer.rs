@@ -126,7 +126,8 @@ impl Timer {
         Timer::between(wait - early, wait.saturating_add(grain(wait)))
     }
 
-    fn between(shortest: Duration, longest: Duration) -> Timer {
+    /// Ends after `shortest` as soon as the event loop is awake anyway, and after `longest` at the latest.
+    pub fn between(shortest: Duration, longest: Duration) -> Timer {
         let now = Instant::now();
         Timer { window: now.checked_add(longest).map(|closes| (now + shortest, closes)), number: None }
     }
