@@ -286,9 +286,9 @@ impl Cluster {
     fn check_now(&self, batch: &[Entry], options: &PinOptions) -> Result<Checked> {
         let (members, candidates) = (self.holder_ids(), self.candidates());
         let (keeps, now) = (options.keep != Keep::default(), Timestamp::now());
-        let mut checked = Checked::default();
+        let mut checked = Checked { ready: Vec::with_capacity(batch.len()), ..Checked::default() };
         // What earlier lines of this batch bring, by position in `ready`.
-        let mut drafted: HashMap<Cid, usize> = HashMap::new();
+        let mut drafted: HashMap<Cid, usize> = HashMap::with_capacity(batch.len());
         for entry in batch {
             let line = entry.line();
             let wanted = match entry {

@@ -2,7 +2,7 @@
 
 use super::Listed;
 use crate::clock::Timestamp;
-use crate::input::content::{split_name, ContentPath};
+use crate::input::content::{exact_cid, split_name, ContentPath};
 
 /// What was meant to be a CID begins so, or is as long as a word never is; the shortest have 46 letters.
 const BEGINNINGS: [&str; 6] = ["Qm", "bafy", "bafk", "bafz", "k51q", "k2k4"];
@@ -28,6 +28,12 @@ pub(super) enum Row {
 }
 
 pub(super) fn read(line: &str) -> Row {
+    // Long lists are mostly bare CIDs.
+    if line.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+        if let Ok(cid) = exact_cid(line) {
+            return Row::Pins(vec![ContentPath::from(cid).as_pinned().into()]);
+        }
+    }
     let (text, is_quoted) = undecorated(line.trim());
     let is_rule = |c: char| BETWEEN.contains(&c) || "-=*_:~ ".contains(c);
     if text.chars().all(is_rule) || text.starts_with("sep=") || is_quoted && is_status(text) {
