@@ -31,7 +31,8 @@ impl Decimal {
     fn new(whole: &str, fraction: &str) -> Option<Decimal> {
         let number = |digits: &str| match digits.len() {
             0 => Some(0),
-            1..=18 => digits.parse().ok(),
+            // As many as `u64::MAX` has.
+            1..=20 => digits.parse().ok(),
             _ => None,
         };
         if whole.is_empty() && fraction.is_empty() {
@@ -122,7 +123,7 @@ pub fn duration(text: &str) -> Result<Duration> {
                 || names.iter().any(|name| name.len() > 2 && name.eq_ignore_ascii_case(word))
         };
         match TIMES.iter().find(known) {
-            Some((_, scale)) => total += value.times(*scale),
+            Some((_, scale)) => total = total.saturating_add(value.times(*scale)),
             None if unit.is_empty() && digits == bare => {
                 return refuse(&format!(
                     "needs a unit: write {digits}s for seconds or {digits}m for minutes"
@@ -330,10 +331,13 @@ mod tests {
             ("0", 0),
             ("7", 7),
             ("7B", 7),
+            ("18446744073709551615", u64::MAX),
         ] {
             assert_eq!(size(text), Ok(bytes), "{text}");
             assert_eq!(size_doubt(text), None, "{text}");
         }
+        size("18446744073709551616").expect_err("too large");
+        duration(&"99999999999999999999w".repeat(6_000)).expect_err("too long");
         for bad in ["", "GB", "10XB", "-1GB", "1..2GB", "99999999999999999999PB", "1GB2", ".5GB", "1.5,5GB"] {
             assert!(size(bad).is_err(), "{bad}");
         }
