@@ -5,12 +5,19 @@
 //! process hold is limited by the target's allowance, whatever lengths and counts the input claims.
 //!
 //! `PINFOLD_FUZZ=list` prints the names and the longest input of each target instead; `PINFOLD_FUZZ=seeds` writes what
-//! fuzzing begins with into the folder that `PINFOLD_FUZZ_SEEDS` names, a folder per target.
+//! fuzzing begins with into the folder that `PINFOLD_FUZZ_SEEDS` names, a folder per target. With
+//! `PINFOLD_FUZZ_MUTANTS="COUNT SEED FOLDER"`, it writes the target's [`mutants`] and prints their paths instead of running.
 
 #![cfg_attr(fuzzing, no_main)]
 
 #[cfg(fuzzing)]
+#[allow(dead_code)]
+#[path = "../../support/dice.rs"]
+mod dice;
+#[cfg(fuzzing)]
 mod memory;
+#[cfg(fuzzing)]
+mod mutants;
 
 #[cfg(not(fuzzing))]
 fn main() {
@@ -20,10 +27,11 @@ fn main() {
 
 #[cfg(fuzzing)]
 mod fuzzer {
-    use super::memory;
+    use super::{memory, mutants};
     use libfuzzer_sys::fuzz_target;
     use pinfold::fuzz::{seeds, Target, TARGETS};
-    use std::path::PathBuf;
+    use std::io::Write as _;
+    use std::path::{Path, PathBuf};
     use std::sync::OnceLock;
 
     #[global_allocator]
@@ -56,6 +64,16 @@ mod fuzzer {
         Ok(())
     }
 
+    /// Prints the paths as libFuzzer's `-seed_inputs` takes them.
+    fn write_mutants(target: &Target, wish: &str) -> Result<(), Box<dyn std::error::Error>> {
+        let [count, seed, folder] = wish.splitn(3, ' ').collect::<Vec<_>>()[..] else {
+            return Err("PINFOLD_FUZZ_MUTANTS must be COUNT SEED FOLDER".into());
+        };
+        let files = mutants::write(target, count.parse()?, seed.parse()?, Path::new(folder))?;
+        print!("{}", files.iter().map(|file| file.to_string_lossy()).collect::<Vec<_>>().join(","));
+        Ok(std::io::stdout().flush()?)
+    }
+
     fn choose() {
         let name = std::env::var("PINFOLD_FUZZ").unwrap_or_default();
         if name == "list" {
@@ -72,6 +90,10 @@ mod fuzzer {
             eprintln!("PINFOLD_FUZZ names no target ({name:?}); `list` lists them");
             std::process::exit(2);
         };
+        if let Ok(wish) = std::env::var("PINFOLD_FUZZ_MUTANTS") {
+            write_mutants(target, &wish).expect("the mutants are written");
+            std::process::exit(0);
+        }
         let _ = CHOSEN.set(target);
         let _ = log::set_logger(&Formatted);
         log::set_max_level(log::LevelFilter::Debug);
