@@ -100,7 +100,10 @@ fn make_data(data: &Path) {
 /// Everything that a daemon can read from its data, as text.
 fn read_data(data: &Path) -> Result<Vec<String>, String> {
     let said = |e: pinfold::Error| e.to_string();
-    let (log, state) = store::open(data).map_err(said)?;
+    // Setting room aside takes longer than everything else that a flip does.
+    let options = store::Options { reserve: 0, ..store::Options::default() };
+    let log = store::open_log(&data.join("log"), &options).map_err(said)?;
+    let state = store::open_state(&data.join("state"), &options).map_err(said)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
     // As the daemon does before it answers (`daemon::scrub`).
     let machine = Machine::open(state.clone()).map_err(said)?;
