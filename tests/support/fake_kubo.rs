@@ -61,7 +61,7 @@ pub const GARBAGE: [&str; 2] = [
     "bafkreia5soyosjro42brn4n2jrwu77la6log53d4yvh5tvfgqwzy7a4u2y",
 ];
 
-/// Steps of a slow pin, and the pause before each.
+/// Steps of a slow pin, and the pause after each.
 pub const STEPS: (u32, Duration) = (8, Duration::from_millis(500));
 
 /// What it has and was asked.
@@ -244,10 +244,7 @@ impl Shared {
                     self.count(-1);
                 }
                 (Mood::Slow, Some(query)) => {
-                    self.count(1);
-                    let cid = argument(query, "arg");
-                    let _ = self.steps(request, &cid);
-                    self.count(-1);
+                    let _ = self.steps(request, &argument(query, "arg"));
                 }
                 (Mood::TrailerError, Some(_)) => {
                     let mut out = request.into_writer();
@@ -307,10 +304,13 @@ impl Shared {
             write!(out, "{:x}\r\n{text}\r\n", text.len())?;
             out.flush()
         };
-        for step in 1..=STEPS.0 {
-            std::thread::sleep(STEPS.1);
-            line(format!("{{\"Progress\":{step}}}\n"))?;
-        }
+        self.count(1);
+        let stepped = (1..=STEPS.0).try_for_each(|step| {
+            line(format!("{{\"Progress\":{step}}}\n")).map(|()| std::thread::sleep(STEPS.1))
+        });
+        // Before the confirmation, for the next pin may follow it at once.
+        self.count(-1);
+        stepped?;
         self.store.lock().expect("lock").pins.insert(cid.to_string());
         line(format!("{{\"Pins\":[\"{cid}\"]}}\n"))?;
         out.write_all(b"0\r\n\r\n")?;
