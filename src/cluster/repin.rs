@@ -48,7 +48,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// The leader looks at who lives about this often at least …
+/// The leader checks who is alive at least this often, give or take a tenth, …
 const LONGEST_TICK: Duration = Duration::from_secs(1);
 /// … and at most this often.
 const SHORTEST_TICK: Duration = Duration::from_millis(50);

@@ -182,7 +182,11 @@ impl Kubo {
     }
 
     async fn pin_add(&self, cid: &Cid, mode: PinMode, grows: bool, progress: &Progress) -> Result<()> {
-        self.pin_by("", cid, mode, grows, progress).await
+        let pinned = self.pin_by("", cid, mode, grows, progress).await;
+        if pinned.as_ref().is_err_and(|error| error.kind() == Kind::Timeout) {
+            self.stall.note();
+        }
+        pinned
     }
 
     /// Pins by a call with these options, too.
@@ -205,7 +209,9 @@ impl Kubo {
         let mut lines = called.map_err(|error| stuck(cid, 0, limit, error))?.lines();
         loop {
             let waited = moved.elapsed();
-            self.stall.note_wait(waited, limit);
+            if waited >= stall::STALLED {
+                self.stall.note();
+            }
             let left = limit.saturating_sub(waited);
             if left.is_zero() {
                 return Err(stuck(cid, blocks, limit, Error::timeout("")));

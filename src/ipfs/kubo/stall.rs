@@ -15,8 +15,8 @@ use parking_lot::Mutex;
 use std::collections::HashSet;
 use std::time::Duration;
 
-/// A pin without progress for this long has stalled.
-const STALLED: Duration = Duration::from_secs(10);
+/// A pin without progress for this long has stalled, and so has one that times out sooner.
+pub(super) const STALLED: Duration = Duration::from_secs(10);
 /// How long the daemon may take to drop a connection.
 const ASK: Duration = Duration::from_secs(10);
 
@@ -33,11 +33,9 @@ struct Noted {
 }
 
 impl Stall {
-    /// A pin that is given up after `limit` has been without progress for `waited`.
-    pub(super) fn note_wait(&self, waited: Duration, limit: Duration) {
-        if waited >= STALLED.min(limit / 2) {
-            self.0.lock().stalled = true;
-        }
+    /// A pin has stalled.
+    pub(super) fn note(&self) {
+        self.0.lock().stalled = true;
     }
 
     /// This run of the daemon answers now. One that does not tell when it began may be a new one.
