@@ -25,6 +25,10 @@ pub mod cluster;
 pub mod config;
 pub mod consensus;
 pub mod daemon;
+#[cfg(test)]
+#[path = "../tests/support/deadline.rs"]
+#[allow(dead_code)]
+mod deadline;
 pub mod doctor;
 pub mod durable;
 pub mod error;
@@ -62,4 +66,4 @@ pub use error::{Error, Kind, Result};
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Version and date of this release, for manual pages and for boards without a clock. A test asks for a new date when the
 /// version changes; no clock is asked, so that builds are reproducible.
-pub(crate) const RELEASE: (&str, &str) = ("0.11.1", "2026-12-26");
+pub(crate) const RELEASE: (&str, &str) = ("0.12.0", "2026-12-26");

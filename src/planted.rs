@@ -123,6 +123,28 @@ bugs! {
     AcceptedIgnored,
     /// Half of the listed peers can decide.
     HalfIsEnough,
+
+    // --- keeping and giving up copies (allocator, tracker/plan.rs)
+    /// A copy is given up because the other holders' records say that they have theirs.
+    RecordsAsProof,
+    /// A copy that was verified for an earlier action counts for later ones too.
+    VerifiedOnceForAll,
+    /// A damaged copy counts as no copy at all, and is dropped even if there is no better one.
+    DamagedCountsAsEmpty,
+    /// The removal of a board ignores content that is kept on every board.
+    RemovalSkipsEverywhere,
+    /// A full board counts as a holder although it could not store its copy.
+    FullBoardCounts,
+    /// A folder's pin is released as soon as its files have pins, whatever their holders have.
+    SplitWithoutCopies,
+    /// A copy that was found damaged is never fetched again.
+    DamageNotRepaired,
+
+    // --- claims (state/claims.rs)
+    /// A plain pin sets the number of copies, even if a file with the same content wants more.
+    PinOverrulesFiles,
+    /// An unpin ends the claim of files with the same content too.
+    UnpinTakesFiles,
 }
 
 /// Whether this bug is to be made here.

@@ -2,10 +2,10 @@
 # Builds the releases that tests start from, out of the history of this repository, as target/old/RELEASE/pinfold: the first
 # (data format 1), the last without users and files, and the one before this version. Crates are compiled as for the ordinary
 # build, which shares them, and the executables are kept in the user's cache. Says so and succeeds when the clone is too
-# shallow.
+# shallow; the tests that need the missing release are then skipped.
 set -eu
 releases="0.1.0:cc218c36b142652f6277879725bd4fd641856f0d 0.7.0:60d7f0568b8afc0b81fd6306f14311d9ff046e37
-0.11.0:ae510742db38c8fe0381c3c1d01320806f3dfbae"
+0.11.1:922cb63811d34ce01c83245b0bf3233eac39c996"
 cd "$(dirname "$0")/.."
 root=$(pwd)
 target=${CARGO_TARGET_DIR:-$root/target}

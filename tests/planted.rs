@@ -10,7 +10,7 @@
 mod stores;
 
 use pinfold::planted::{with, Bug};
-use pinfold::sim::{self, founding, Knobs};
+use pinfold::sim::{self, content, founding, Knobs};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::panic::{catch_unwind, AssertUnwindSafe};
@@ -27,6 +27,9 @@ const LIMIT: u64 = 2_500;
 /// Seeds of the founding's tests within which a bug must be found; they are much shorter.
 const FOUNDING_LIMIT: u64 = 10_000;
 
+/// Seeds of the simulated content within which a bug must be found.
+const CONTENT_LIMIT: u64 = 500;
+
 /// Runs of the stores beside maps within which a bug must be found.
 const STORES_LIMIT: u64 = 100;
 
@@ -39,6 +42,8 @@ enum Detector {
     Founding,
     /// The stores on LMDB beside plain maps.
     Stores,
+    /// Copies under damage, full disks and the commands that give them up.
+    Content,
 }
 
 impl Detector {
@@ -51,6 +56,15 @@ impl Detector {
             Bug::DeletionNotSeen | Bug::SnapshotOnTop | Bug::ConflictingTailStays => {
                 &[Detector::Simulator, Detector::Stores]
             }
+            Bug::RecordsAsProof
+            | Bug::VerifiedOnceForAll
+            | Bug::DamagedCountsAsEmpty
+            | Bug::RemovalSkipsEverywhere
+            | Bug::FullBoardCounts
+            | Bug::SplitWithoutCopies
+            | Bug::DamageNotRepaired
+            | Bug::PinOverrulesFiles
+            | Bug::UnpinTakesFiles => &[Detector::Content],
             _ => &[Detector::Simulator],
         }
     }
@@ -60,6 +74,7 @@ impl Detector {
             Detector::Simulator => "simulator",
             Detector::Founding => "founding",
             Detector::Stores => "LMDB",
+            Detector::Content => "content",
         }
     }
 
@@ -68,6 +83,7 @@ impl Detector {
             Detector::Simulator => number("PINFOLD_LIMIT").unwrap_or(LIMIT),
             Detector::Founding => FOUNDING_LIMIT,
             Detector::Stores => STORES_LIMIT,
+            Detector::Content => CONTENT_LIMIT,
         }
     }
 
@@ -80,6 +96,7 @@ impl Detector {
             Detector::Founding if seed.is_multiple_of(2) => founding::disorder(seed).err(),
             Detector::Founding => founding::storm(seed).err(),
             Detector::Stores => stores::run(seed).err(),
+            Detector::Content => content::run(seed).err(),
         };
         match catch_unwind(AssertUnwindSafe(|| with(bug, work))) {
             Ok(found) => found,

@@ -5,10 +5,10 @@ _pinfold_at() {
     children='' flags='' arguments=''
     case "$1" in
     '')
-        children='init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance add get cat ls mkdir mv cp rm removed rewind versions share copies quota access user token pin status sync recover health ipfs backup restore notify completion man version help'
+        children='init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota access user token pin status sync recover health ipfs backup restore notify completion man version help'
         flags='--config -c --loglevel -l --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'init')
-        flags='--consensus --ipfs --swarm-key --witness --loopback --public --custom-secret -s --peers --force -f --randomports --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--consensus --ipfs --swarm-key --witness --loopback --public --custom-secret -s --peers --force -f --randomports --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'daemon')
         flags='--bootstrap -j --stats --upgrade -u --insecure-no-secret --config -c --loglevel -l --debug -d --help -h' ;;
     'up')
@@ -17,53 +17,53 @@ _pinfold_at() {
         flags='--ipfs --swarm-key --witness --once --force -f --stats --config -c --loglevel -l --debug -d --help -h' ;;
     'invite')
         arguments='words ls rm'
-        flags='--boards -n --for --witness --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--boards -n --for --witness --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'open')
-        flags='--user --password-stdin --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--user --password-stdin --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'close')
-        flags='--config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'public')
         arguments='path'
-        flags='--all --marked --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--all --marked --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'private')
         arguments='path'
-        flags='--config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'swarm-key')
         arguments='file'
-        flags='--show --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--show --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'doctor')
         flags='--config -c --loglevel -l --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'hash-password')
-        flags='--config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'state')
         children='export import cleanup upgrade check recover'
-        flags='--config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'state export')
-        flags='--file -f --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--file -f --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'state import')
         arguments='file'
-        flags='--force -f --replication-min --rmin --replication-max --rmax --allocations --allocs --reallocate --skip-bad --drop-copied-expiries --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--force -f --replication-min --rmin --replication-max --rmax --allocations --allocs --reallocate --skip-bad --drop-copied-expiries --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'state cleanup')
-        flags='--force -f --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--force -f --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'state upgrade')
-        flags='--force -f --yes -y --turn --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--force -f --yes -y --turn --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'state check')
         arguments='folder'
-        flags='--blocks -b --json -j --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--blocks -b --json -j --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'state recover')
         arguments='folder'
-        flags='--look -l --json -j --force -f --yes -y --config -c --loglevel --debug -d --help -h' ;;
+        flags='--look -l --json -j --force -f --yes -y --config -c --loglevel --encoding --enc --debug -d --help -h' ;;
     'config')
         children='upgrade check set keys'
-        flags='--config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'config upgrade')
-        flags='--users --dry-run -n --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--users --dry-run -n --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'config check')
-        flags='--config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'config set')
-        flags='--stdin -i --dry-run -n --managed -m --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--stdin -i --dry-run -n --managed -m --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'config keys')
-        flags='--markdown --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--markdown --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'overview')
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'id')
@@ -85,6 +85,8 @@ _pinfold_at() {
         flags='--undo --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'rebalance')
         flags='--dry-run -n --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'scrub')
+        flags='--wait -w --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'add')
         arguments='file'
         flags='--recursive -r --quiet -q --quieter -Q --no-stream --local --name -n --replication-min --rmin --replication-max --rmax --expire-in --metadata --allocations --allocs --no-pin --wait --wait-limit --wl --wait-timeout --wt --wrap-with-directory -w --format --layout --hidden -H --chunker -s --raw-leaves --cid-version --hash --nocopy --skip-unreadable --dereference-symlinks --replace --into --merge --public --config -c --host -l --https --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
@@ -96,7 +98,7 @@ _pinfold_at() {
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'ls')
         arguments='path'
-        flags='--search -s --limit -n --pins --cid --config -c --host -l --https --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--search -s --limit -n --pins --cid --lost --at-risk --config -c --host -l --https --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'mkdir')
         arguments='path'
         flags='--parents -p --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
@@ -122,7 +124,7 @@ _pinfold_at() {
         flags='--for --follow --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'copies')
         arguments='path'
-        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--min --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'quota')
         arguments='path'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
@@ -189,12 +191,12 @@ _pinfold_at() {
         flags='--local --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'backup')
         arguments='folder'
-        flags='--content --keep -k --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--content --keep -k --no-secrets --secrets --verify --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'restore')
         arguments='folder'
-        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--accounts --no-accounts --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'notify')
-        flags='--config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'completion')
         arguments='words bash zsh fish'
         flags='--name -n --config -c --loglevel -l --debug -d --help -h' ;;
@@ -202,9 +204,9 @@ _pinfold_at() {
         arguments='words pinfold.1 pinfold.5 ipfs-cluster-service.1 ipfs-cluster-ctl.1'
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     'version')
-        flags='--config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'help')
-        arguments='words init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance add get cat ls mkdir mv cp rm removed rewind versions share copies quota access user token pin status sync recover health ipfs backup restore notify completion man version help'
+        arguments='words init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota access user token pin status sync recover health ipfs backup restore notify completion man version help'
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     *) return 1 ;;
     esac
@@ -282,6 +284,8 @@ _pinfold_value() {
     'drain:c' | \
     'rebalance:config' | \
     'rebalance:c' | \
+    'scrub:config' | \
+    'scrub:c' | \
     'add:config' | \
     'add:c' | \
     'get:config' | \
@@ -508,6 +512,11 @@ _pinfold_value() {
     'rebalance:timeout' | \
     'rebalance:t' | \
     'rebalance:basic-auth' | \
+    'scrub:host' | \
+    'scrub:l' | \
+    'scrub:timeout' | \
+    'scrub:t' | \
+    'scrub:basic-auth' | \
     'add:name' | \
     'add:n' | \
     'add:replication-min' | \
@@ -596,6 +605,7 @@ _pinfold_value() {
     'share:timeout' | \
     'share:t' | \
     'share:basic-auth' | \
+    'copies:min' | \
     'copies:host' | \
     'copies:l' | \
     'copies:timeout' | \
@@ -797,8 +807,48 @@ _pinfold_value() {
         value='' ;;
     ':encoding' | \
     ':enc' | \
+    'init:encoding' | \
+    'init:enc' | \
+    'invite:encoding' | \
+    'invite:enc' | \
+    'open:encoding' | \
+    'open:enc' | \
+    'close:encoding' | \
+    'close:enc' | \
+    'public:encoding' | \
+    'public:enc' | \
+    'private:encoding' | \
+    'private:enc' | \
+    'swarm-key:encoding' | \
+    'swarm-key:enc' | \
     'doctor:encoding' | \
     'doctor:enc' | \
+    'hash-password:encoding' | \
+    'hash-password:enc' | \
+    'state:encoding' | \
+    'state:enc' | \
+    'state export:encoding' | \
+    'state export:enc' | \
+    'state import:encoding' | \
+    'state import:enc' | \
+    'state cleanup:encoding' | \
+    'state cleanup:enc' | \
+    'state upgrade:encoding' | \
+    'state upgrade:enc' | \
+    'state check:encoding' | \
+    'state check:enc' | \
+    'state recover:encoding' | \
+    'state recover:enc' | \
+    'config:encoding' | \
+    'config:enc' | \
+    'config upgrade:encoding' | \
+    'config upgrade:enc' | \
+    'config check:encoding' | \
+    'config check:enc' | \
+    'config set:encoding' | \
+    'config set:enc' | \
+    'config keys:encoding' | \
+    'config keys:enc' | \
     'overview:encoding' | \
     'overview:enc' | \
     'id:encoding' | \
@@ -817,6 +867,8 @@ _pinfold_value() {
     'drain:enc' | \
     'rebalance:encoding' | \
     'rebalance:enc' | \
+    'scrub:encoding' | \
+    'scrub:enc' | \
     'add:encoding' | \
     'add:enc' | \
     'get:encoding' | \
@@ -902,7 +954,11 @@ _pinfold_value() {
     'backup:encoding' | \
     'backup:enc' | \
     'restore:encoding' | \
-    'restore:enc')
+    'restore:enc' | \
+    'notify:encoding' | \
+    'notify:enc' | \
+    'version:encoding' | \
+    'version:enc')
         value='words text json' ;;
     'init:consensus')
         value='words raft crdt' ;;

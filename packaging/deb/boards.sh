@@ -131,7 +131,7 @@ wait_for() {
     shift 2
     until_=$(($(date +%s) + seconds))
     until "$@"; do
-        [ "$(date +%s)" -lt "$until_" ] || fail "waited $seconds s for $what"
+        [ "$(date +%s)" -lt "$until_" ] || fail "missed deadline: waited $seconds s for $what"
         sleep 0.1
     done
 }

@@ -135,7 +135,7 @@ n=0
 longest=0
 while [ ! -e /stop ]; do
     n=$((n + 1))
-    cid=$(pinfold add --quieter --name "write $n" /usr/bin/env --chunker "size-$((1024 + n))" 2>&1) || { echo "write $n: $cid" >>/failed; continue; }
+    cid=$(pinfold add --quieter --name "write $n" /usr/bin/env --chunker "size-$((1024 + n))" 2>/said) || { echo "write $n: $cid $(cat /said)" >>/failed; continue; }
     echo "$cid" >>/acknowledged
     now=$(date +%s%N)
     took=$(((now - ${before:-$now}) / 1000000))

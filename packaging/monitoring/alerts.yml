@@ -22,7 +22,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $value }} pins have no copy in reach"
-          description: "Start the boards that had them; pinfold doctor names one."
+          description: "Start the boards that had them; pinfold ls --lost names the files."
       - alert: PinfoldContentShort
         expr: max(pinfold_pins_short) > 0
         for: 6h
@@ -44,6 +44,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has used {{ $value | humanizePercentage }} of its room for content"
           description: "Raise ipfs_connector.embedded.storage_max, or add a board and run pinfold rebalance."
+      - alert: PinfoldDiskFailing
+        expr: pinfold_disk_failing == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} keeps finding damaged blocks"
+          description: "Replace its card or disk: pinfold doctor says how."
       - alert: PinfoldSlowDisk
         expr: rate(pinfold_log_flush_seconds_sum[30m]) / rate(pinfold_log_flush_seconds_count[30m]) > 0.5
         for: 30m

@@ -3,16 +3,20 @@
 //! The rules are ipfs-cluster's: holders that are alive stay, user allocations come first,
 //! the rest is spread by the `allocate_by` metrics: a partitionable metric (a tag) groups the
 //! candidates and the next copy goes to the group that has fewest; any other metric orders by weight, best first.
-//! [`repin`] decides what moves when holders die, return or leave, [`rebalance`] what moves for evenness' sake.
+//! Before all metrics, copies go to different machines where that is possible.
+//! [`repin`] decides what moves when holders die, return or leave, [`rebalance`] what moves for evenness' sake,
+//! and [`guard`] whether a copy may be given up.
 //! The function reads no clock, no network and no state: whoever proposes a pin gathers the
 //! [`Candidate`]s and commits the answer, so that every peer stores the same allocations.
 
+pub mod guard;
 pub mod rebalance;
 pub mod repin;
+pub mod verification;
 
 use crate::error::{Error, Result};
 use libp2p::PeerId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// One metric of a candidate, in the order of `allocate_by`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,6 +33,8 @@ pub struct Weighed {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Candidate {
     pub peer: PeerId,
+    /// Equal for peers on one machine.
+    pub machine: u64,
     /// Its metrics, one per `allocate_by` name.
     pub metrics: Vec<Weighed>,
 }
@@ -119,10 +125,25 @@ pub fn allocate(request: &Request<'_>) -> Result<Vec<PeerId>> {
     Ok(chosen)
 }
 
-/// Candidates in the order in which further copies should be placed, where `held` have one already: by the first
-/// metric, and among what it calls equal (or of one group) by the next.
+/// Candidates in the order in which further copies should be placed, where `held` have one already: on the machines
+/// with the fewest copies, there by the first metric, and among what it calls equal (or of one group) by the next.
 pub fn rank(candidates: &[&Candidate], held: &[&Candidate]) -> Vec<PeerId> {
-    balanced(candidates, held, 0)
+    let machines: BTreeSet<u64> = candidates.iter().chain(held).map(|c| c.machine).collect();
+    if machines.len() == 1 || machines.len() == candidates.len() + held.len() {
+        return balanced(candidates, held, 0);
+    }
+    let mut rest = candidates.to_vec();
+    let mut held = held.to_vec();
+    let mut order = Vec::with_capacity(rest.len());
+    loop {
+        let copies = |c: &Candidate| held.iter().filter(|h| h.machine == c.machine).count();
+        let fewest = rest.iter().map(|c| copies(c)).min();
+        let open: Vec<&Candidate> = rest.iter().copied().filter(|c| Some(copies(c)) == fewest).collect();
+        let best = balanced(&open, &held, 0).first().copied();
+        let Some(next) = rest.iter().position(|c| Some(c.peer) == best) else { return order };
+        order.push(rest[next].peer);
+        held.push(rest.remove(next));
+    }
 }
 
 fn balanced(candidates: &[&Candidate], held: &[&Candidate], level: usize) -> Vec<PeerId> {

@@ -2,7 +2,7 @@
 //!
 //! Allocation looks forward only: a board that joins later gets new pins and none of the old ones. The
 //! [`Planner`] walks over all pins once and says, one pin at a time, which copy should go from where to where, so
-//! that in the end allocation is about as if it had been made anew: copies of one pin lie in as many groups (tags) as
+//! that in the end allocation is about as if it had been made anew: copies of one pin lie in as many groups (machines, tags) as
 //! they can, and within that every peer holds copies in proportion to its capacity. It goes by the number of copies,
 //! which the replicated state tells exactly, and not by measured space, which lags behind (what was
 //! unpinned is there until garbage is collected); so a second run has nothing left to do.
@@ -95,7 +95,7 @@ impl Planner {
         found
     }
 
-    /// Over how many groups these peers are spread, by the first tag, by the first two together, and so on.
+    /// Over how many groups these peers are spread: by machine, by the first tag, by the first two together, and so on.
     fn spread(&self, peers: impl Iterator<Item = usize> + Clone) -> Vec<usize> {
         let tags = |i: usize| -> Vec<&str> {
             let metrics = &self.slots[i].candidate.metrics;
@@ -103,13 +103,13 @@ impl Planner {
         };
         let levels =
             self.slots.first().map_or(0, |s| s.candidate.metrics.iter().filter(|m| m.partitionable).count());
-        (1..=levels)
-            .map(|level| {
-                let groups: BTreeSet<Vec<&str>> =
-                    peers.clone().map(|i| tags(i).into_iter().take(level).collect()).collect();
-                groups.len()
-            })
-            .collect()
+        let machines: BTreeSet<u64> = peers.clone().map(|i| self.slots[i].candidate.machine).collect();
+        let by_tags = (1..=levels).map(|level| {
+            let groups: BTreeSet<Vec<&str>> =
+                peers.clone().map(|i| tags(i).into_iter().take(level).collect()).collect();
+            groups.len()
+        });
+        std::iter::once(machines.len()).chain(by_tags).collect()
     }
 
     /// Whether the giver has more than its share and the taker less; or, in the second round, whether the giver, one

@@ -4,15 +4,18 @@
 //! of what was done before: whoever decides next (another leader, after any crash) goes on from what it finds.
 //!
 //! * [`grow`] adds the holders that are missing. The dead and the leaving stay listed beside them.
-//! * [`settle`] removes who is too many, once the ones that stay say that they have the content.
+//! * [`settle`] chooses who is too many; they go once the [guard](super::guard) agrees.
 //!
 //! So a dead holder that comes back before its replacement is ready simply goes on, at no cost, and what only it had
 //! is not lost; a holder that is emptied keeps its copy until others have one. A pin whose live holders are at
 //! least its minimum is left alone. Neither function takes the last holder away, and when no one can be added
 //! nothing is taken away either.
 
+use super::guard::{judge, Evidence, Release, Verdict};
 use super::{rank, Candidate};
+use crate::planted::{self, Bug};
 use libp2p::PeerId;
+use std::collections::BTreeMap;
 
 /// What a holder is at the moment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,12 +23,28 @@ pub enum HolderState {
     Live,
     /// It has not told for a moment; it counts as a holder, but nobody knows what it has.
     Silent,
-    /// It lives, and is to be emptied.
+    /// It is to be emptied.
     Leaving,
     /// Silent for longer than the grace time.
     Gone,
-    /// Gone for good: no member any more, or emptied while it is dead. Nothing of it is waited for.
+    /// No member any more. Nothing of it is waited for.
     Expelled,
+}
+
+impl HolderState {
+    pub fn is_staying(self) -> bool {
+        matches!(self, HolderState::Live | HolderState::Silent)
+    }
+
+    /// What a holder is for one pin. A full board that has failed to store its copy is replaced like a dead one.
+    pub fn for_copy(self, is_full: bool, copy: Evidence) -> HolderState {
+        let has_failed = is_full && copy == Evidence::Failed && !planted::is(Bug::FullBoardCounts);
+        if self == HolderState::Live && has_failed {
+            HolderState::Gone
+        } else {
+            self
+        }
+    }
 }
 
 /// What a holder says about its copy.
@@ -47,6 +66,20 @@ pub struct Subject<'a> {
     pub holders: &'a [PeerId],
 }
 
+impl Subject<'_> {
+    /// Whether it has more or fewer holders than its factors allow.
+    pub fn is_miscounted(&self) -> bool {
+        !(self.min..=self.max).contains(&self.holders.len())
+    }
+
+    /// Whether [`grow`] or [`settle`] may have something to do.
+    pub fn needs_attention(&self, standing: &dyn Fn(&PeerId) -> HolderState, repin: bool) -> bool {
+        let is_going = |peer| matches!(standing(peer), HolderState::Leaving | HolderState::Expelled);
+        let staying = self.holders.iter().filter(|peer| standing(peer).is_staying()).count();
+        self.is_miscounted() || self.holders.iter().any(is_going) || repin && staying < self.min
+    }
+}
+
 /// The peers that may get copies. What is handed out is taken into account for the next pin, because the metrics
 /// themselves are told anew only much later: ten thousand pins must not all go to the peer that was the
 /// emptiest when it was last asked.
@@ -54,12 +87,14 @@ pub struct Subject<'a> {
 pub struct Pool {
     candidates: Vec<Candidate>,
     costs: Vec<i64>,
+    /// How many copies each peer has been chosen to give up.
+    released: BTreeMap<PeerId, i64>,
 }
 
 impl Pool {
     /// `costs`: by how much one copy lowers each metric, in the order of the candidates' metrics.
     pub fn new(candidates: Vec<Candidate>, costs: Vec<i64>) -> Self {
-        Pool { candidates, costs }
+        Pool { candidates, costs, released: BTreeMap::new() }
     }
 
     /// By how much one copy lowers each metric; empty while nobody has said.
@@ -82,11 +117,37 @@ impl Pool {
         chosen
     }
 
-    /// These peers, the best first; those without metrics last, as they came.
-    fn sorted(&self, peers: &[PeerId]) -> Vec<PeerId> {
-        let known: Vec<&Candidate> = self.candidates.iter().filter(|c| peers.contains(&c.peer)).collect();
-        let mut order = rank(&known, &[]);
-        order.extend(peers.iter().filter(|p| !known.iter().any(|c| c.peer == **p)));
+    /// Takes into account for the next pin that these peers will have one copy less.
+    pub fn release(&mut self, peers: &[PeerId]) {
+        for peer in peers {
+            *self.released.entry(*peer).or_default() += 1;
+        }
+    }
+
+    /// A candidate as it will be without the copies that it gives up. Its share of those adds up to a tenth to its
+    /// metrics, so that peers with nearly equal space take turns even where the pins are small.
+    fn relieved(&self, candidate: &Candidate) -> Candidate {
+        let own = self.released.get(&candidate.peer).copied().unwrap_or(0);
+        let all: i64 = self.released.values().sum();
+        let mut candidate = candidate.clone();
+        for (metric, cost) in candidate.metrics.iter_mut().zip(&self.costs).filter(|(_, cost)| **cost > 0) {
+            let share = (metric.weight.saturating_abs() / 10 / (all + 1)).saturating_mul(own);
+            metric.weight = metric.weight.saturating_add(cost.saturating_mul(own)).saturating_add(share);
+        }
+        candidate
+    }
+
+    /// The best `count` of these peers: the preferred, then as copies would be placed, and those without metrics last.
+    fn best(&self, count: usize, peers: &[PeerId], preferred: &[PeerId]) -> Vec<PeerId> {
+        let mut order: Vec<PeerId> = Vec::with_capacity(peers.len());
+        let known: Vec<Candidate> =
+            self.candidates.iter().filter(|c| peers.contains(&c.peer)).map(|c| self.relieved(c)).collect();
+        let (held, others): (Vec<&Candidate>, _) = known.iter().partition(|c| preferred.contains(&c.peer));
+        for peer in preferred.iter().chain(&rank(&others, &held)).chain(peers) {
+            if order.len() < count && peers.contains(peer) && !order.contains(peer) {
+                order.push(*peer);
+            }
+        }
         order
     }
 }
@@ -120,7 +181,8 @@ fn sort(holders: &[PeerId], standing: &dyn Fn(&PeerId) -> HolderState) -> Sorted
     sorted
 }
 
-/// Adds holders where live ones are fewer than the minimum (only with `repin`), or are to be emptied.
+/// Adds holders where the minimum has risen, where live ones are fewer than the minimum (only with `repin`), or where
+/// some are to be emptied.
 pub fn grow(
     pin: &Subject<'_>,
     standing: &dyn Fn(&PeerId) -> HolderState,
@@ -134,6 +196,8 @@ pub fn grow(
         now.max(pin.min).min(pin.max).max(staying.len())
     } else if repin && staying.len() < pin.min {
         pin.max
+    } else if pin.holders.len() < pin.min {
+        staying.len() + pin.max - pin.holders.len()
     } else {
         staying.len()
     };
@@ -144,39 +208,69 @@ pub fn grow(
     if have > 0 {
         to.retain(|p| !expelled.contains(p));
     }
-    let cares = repin || !leaving.is_empty() || !expelled.is_empty();
+    let cares = repin || pin.holders.len() < pin.min || !leaving.is_empty() || !expelled.is_empty();
     let ask = added.is_empty() && have >= pin.min.max(1) && (to.len() > pin.max || !leaving.is_empty());
     let short = if cares { pin.min.saturating_sub(have) } else { 0 };
     Growth { to: (to != pin.holders).then_some(to), short, ask }
 }
 
-/// Removes the leaving, and whoever is beyond the maximum, as far as the others say that they have the content. The
-/// allocations as they should be, or `None` when it is too early (or nothing is to be done).
+/// Chooses which copies to give up: those of the leaving, and those beyond the maximum. `None` while the guard would have
+/// every choice wait. Among equally good holders, the `preferred` stay.
 pub fn settle(
     pin: &Subject<'_>,
     standing: &dyn Fn(&PeerId) -> HolderState,
     pool: &Pool,
-    held: &dyn Fn(&PeerId) -> Held,
-) -> Option<Vec<PeerId>> {
+    evidence: &dyn Fn(&PeerId) -> Evidence,
+    preferred: &[PeerId],
+) -> Option<Release> {
     let Sorted { staying, leaving, .. } = sort(pin.holders, standing);
-    let pinned: Vec<PeerId> = staying.iter().filter(|p| held(p) == Held::Pinned).copied().collect();
-    let coming = staying.iter().any(|p| held(p) == Held::Coming);
-    let mut to = pin.holders.to_vec();
-    if staying.len() >= pin.min.max(1) {
-        let safe = pinned.len() >= pin.min.max(1) && !coming;
-        // What it has not got cannot be lost with it: content that nobody has must not hold up the leaving.
-        let worthless = |p: &PeerId| matches!(held(p), Held::Coming | Held::Failed);
-        to.retain(|p| !leaving.contains(p) || !safe && !worthless(p));
+    let complete: Vec<PeerId> = staying.iter().filter(|peer| evidence(peer).is_complete()).copied().collect();
+    let all_but = |keeping: Vec<PeerId>, of: &[PeerId]| {
+        let giving_up = of.iter().filter(|peer| !keeping.contains(peer)).copied().collect();
+        Release { giving_up, keeping, fewest: pin.max }
+    };
+    if complete.len() >= pin.max {
+        let release = all_but(pool.best(pin.max, &complete, preferred), pin.holders);
+        return (!release.giving_up.is_empty()).then_some(release);
     }
-    if to.len() > pin.max && pinned.len() >= pin.max {
-        let mut best = pool.sorted(&pinned);
-        best.truncate(pin.max);
-        to.retain(|p| best.contains(p));
-    } else if pinned.len() >= pin.min {
-        while to.len() > pin.max {
-            let Some(gone) = to.iter().rposition(|p| standing(p) == HolderState::Gone) else { break };
-            to.remove(gone);
-        }
-    }
-    (to != pin.holders).then_some(to)
+    let surplus = pin.holders.len().saturating_sub(pin.max);
+    let gone = pin.holders.iter().rev().filter(|peer| standing(peer) == HolderState::Gone);
+    let choices = [
+        Release { giving_up: leaving, keeping: staying.clone(), fewest: pin.min },
+        Release { giving_up: gone.take(surplus).copied().collect(), keeping: complete, fewest: pin.min },
+        // Only for content that nobody has.
+        all_but(pool.best(pin.max, &staying, preferred), &staying),
+    ];
+    choices.into_iter().find(|release| {
+        let is_possible = !release.giving_up.is_empty() && release.keeping.len() >= pin.min.max(1);
+        is_possible && judge(release, evidence) != Verdict::Wait
+    })
+}
+
+/// Whether a peer has a copy to give up when it is removed.
+pub fn is_held_by(peer: &PeerId, is_everywhere: bool, allocations: &[PeerId]) -> bool {
+    is_everywhere && !planted::is(Bug::RemovalSkipsEverywhere) || allocations.contains(peer)
+}
+
+/// The release by which a peer is removed although no other can take its place: one verified copy is the least.
+pub fn removal(peer: PeerId, holders: &[PeerId], standing: &dyn Fn(&PeerId) -> HolderState) -> Release {
+    let mut keeping = sort(holders, standing).staying;
+    keeping.retain(|holder| *holder != peer);
+    Release { giving_up: vec![peer], keeping, fewest: 1 }
+}
+
+/// The release that ends a move between two peers, both of which are among the `holders`.
+pub fn exchange(giver: PeerId, holders: &[PeerId], standing: &dyn Fn(&PeerId) -> HolderState) -> Release {
+    Release { fewest: holders.len() - 1, ..removal(giver, holders, standing) }
+}
+
+/// The release by which a pin takes over content from another pin. It needs its minimum of copies, or one on each of the
+/// `members` that stay, if those are fewer.
+pub fn replacement(
+    pin: &Subject<'_>,
+    standing: &dyn Fn(&PeerId) -> HolderState,
+    members: &[PeerId],
+) -> Release {
+    let fewest = pin.min.min(sort(members, standing).staying.len());
+    Release { giving_up: Vec::new(), keeping: sort(pin.holders, standing).staying, fewest }
 }

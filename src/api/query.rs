@@ -51,6 +51,7 @@ impl Query {
             mode,
             replication_min,
             replication_max,
+            min_boards: 0,
             shard_size,
             user_allocations,
             expire_at,

@@ -14,11 +14,12 @@ use super::progress::{Progress, Unit};
 use super::upload::{self, Notes, Rules, Source};
 use super::wait::{self, Waiting};
 use super::{commands, text};
+use crate::advice::{here, quoted};
 use crate::input::path::TreePath;
 use crate::input::raw;
 use crate::input::value::duration;
 use crate::tracker::Status;
-use crate::types::{AddedOutput, PinJson};
+use crate::types::{AddedOutput, PinJson, Shortfall};
 use hyper::Method;
 use serde_json::Value;
 use std::ffi::OsStr;
@@ -60,6 +61,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
     let mut answer = ctl.client.upload(&query.on("/add"), upload)?;
 
     let mut last = None;
+    let mut merged = None;
     if args.no_stream {
         let whole = answer.read_whole(MAX_COLLECTED)?;
         progress = Progress::none();
@@ -71,6 +73,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         }
         for item in items {
             show(ctl, args, &item, None)?;
+            merged = item.path.or(merged);
             last = item.cid.or(last);
         }
     } else {
@@ -88,6 +91,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
                     ctl.out.flush()
                 }
             })?;
+            merged = item.path;
             last = item.cid;
         }
     }
@@ -101,6 +105,9 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
     notes.take().iter().for_each(|note| tell(note));
     if let Some(hidden) = hidden {
         tell(&hidden);
+    }
+    if let Some(cid) = last.as_deref().filter(|_| args.merge) {
+        tell_lifetime(ctl, cid, merged.as_deref());
     }
     let Some(cid) = last.filter(|_| !args.no_pin && (waiting.wait || args.expire_in.is_some())) else {
         return Ok(());
@@ -120,6 +127,21 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         wait::until(ctl.client, &pin, Status::Pinned, &waiting, limit)?;
     }
     Ok(())
+}
+
+/// Says so if the CID of an upload is not that of the folder it was merged into, and so is not kept.
+fn tell_lifetime(ctl: &Ctl<'_>, cid: &str, path: Option<&str>) {
+    let Some(Ok((folder, _))) = path.and_then(|path| TreePath::parse(path).ok()).map(|path| ctl.stat(&path))
+    else {
+        return;
+    };
+    if folder.info.cid != cid {
+        tell(&here(format!(
+            "{cid} is only what was uploaded, and may be gone after the next garbage collection; `pinfold ls --cid {}` gives the \
+             CID of the merged folder",
+            quoted(Path::new(&folder.path))
+        )));
+    }
 }
 
 /// Tells what is no result.
@@ -150,6 +172,12 @@ fn odd(error: serde_json::Error) -> Failure {
 
 /// Prints one result; in JSON `value` as it came.
 fn show(ctl: &mut Ctl<'_>, args: &commands::Add, item: &AddedOutput, value: Option<&Value>) -> Outcome {
+    if let Some(Shortfall { boards, wanted }) = item.shortfall {
+        tell(&here(format!(
+            "warning: only {boards} of {wanted} boards could take \"{}\"; `pinfold overview` says why",
+            item.name
+        )));
+    }
     if let Some(path) = item.path.as_ref().filter(|_| args.replace.is_none()) {
         let usual = || usual_name(&args.paths).filter(|_| wraps(args) || args.paths.len() == 1);
         let name = args

@@ -1,32 +1,35 @@
-//! `backup --content`: what pins keep, as CAR archives beside the lists, or in one tar archive on standard output.
+//! `backup --content`: what pins keep, as CAR archives beside the lists, or in a tar archive on standard output.
 //!
 //! ```text
-//! FOLDER/pinset-000042.ndjson    a list, as `backup` writes it
-//! FOLDER/content/CID.car         what a pin of these lists keeps
+//! FOLDER/content/CID.car        what one pin keeps
+//! FOLDER/content/pack-ID.car    many small pins
 //! ```
 //!
-//! Content never changes: an archive that is there stays as it is, and a backup that was interrupted goes on. An archive
-//! goes when no list names it any more. In a stream the list comes last, so that one that was cut off is known by its
-//! lack; and because a tar tells the length of a file before its bytes, a large archive comes in numbered pieces.
+//! Content never changes: what is there is not fetched again, so a backup that was interrupted goes on. It is deleted when no list
+//! names it any more. A tar tells the length of a file before its bytes, so in a stream a large archive comes in numbered pieces.
 
-use super::backup;
+use super::backup::list::{key, pins, Listed};
+use super::backup::pack::{self, is_pack, Pack, Packed};
+use super::backup::Room;
 use super::client::stream::Answer;
 use super::client::Client;
 use super::failure::{Failure, Outcome};
 use super::humanize;
-use super::progress::{Progress, Unit};
+use super::progress::{Counter, Progress, Unit};
 use super::text::plain;
-use crate::advice::here;
-use crate::durable::{make_folder, write_private_with};
+use crate::durable::{make_folder, write_private, write_private_with};
 use crate::error::{Context as _, Error, Result};
+use crate::ipfs::car;
 use crate::state::transfer::Shelf;
+use crate::state::PinMode;
+use bytes::Bytes;
 use cid::Cid;
 use hyper::Method;
-use serde::Deserialize;
-use std::collections::BTreeMap;
+use serde::Serialize;
+use std::collections::HashSet;
 use std::fs::{self, File};
-use std::io::{self, BufRead, BufReader, BufWriter, IsTerminal, Read, Seek, Write};
-use std::path::{Path, PathBuf};
+use std::io::{self, BufWriter, Read, StdoutLock, Write};
+use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Where the archives are, beside the lists.
@@ -34,49 +37,10 @@ pub(super) const FOLDER: &str = "content";
 const CAR: &str = ".car";
 /// Bytes of a piece of an archive in a stream: it is held in memory.
 const PIECE: usize = 8 << 20;
-/// Pins without content that are named; the others are counted.
-pub(super) const MAX_NAMED: u64 = 20;
-/// The number of the list in a stream.
-const ONLY: u64 = 1;
-
-/// What of a line of a list says which content the pin keeps.
-#[derive(Deserialize)]
-pub(super) struct Kept {
-    cid: String,
-    #[serde(default)]
-    name: String,
-    #[serde(default)]
-    max_depth: Option<i32>,
-}
-
-impl Kept {
-    /// The CID that is pinned.
-    pub(super) fn cid(&self) -> Result<Cid> {
-        self.cid.parse().map_err(|e| Error::invalid(format!("\"{}\" is no CID: {e}", plain(&self.cid))))
-    }
-
-    /// Its CID and its name.
-    pub(super) fn label(&self) -> String {
-        format!("{} {}", plain(&self.cid), plain(&self.name)).trim_end().to_owned()
-    }
-
-    fn open(&self, client: &Client) -> Outcome<Answer> {
-        let scope = if self.max_depth == Some(0) { "&dag-scope=block" } else { "" };
-        client.open(&Method::GET, &format!("/ipfs/{}?format=car{scope}", self.cid()?))
-    }
-}
-
-pub(super) fn pins(list: impl Read) -> impl Iterator<Item = Result<Kept>> {
-    let all = BufReader::new(list).lines().map(|line| {
-        let line = line.context("reading a list of pins")?;
-        serde_json::from_str(&line).map_err(|e| Error::invalid(format!("invalid line in the pin list: {e}")))
-    });
-    // The last pin is repeated if the tree needs more lines.
-    let mut last = String::new();
-    all.filter(move |pin: &Result<Kept>| {
-        pin.as_ref().map_or(true, |pin| std::mem::replace(&mut last, pin.cid.clone()) != pin.cid)
-    })
-}
+/// Fewer small pins than this get an archive each, which is easier to find.
+const MIN_PACKED: usize = 16;
+/// Most bytes of the archive of a direct pin, which has one block.
+const MAX_DIRECT: usize = 4 << 20;
 
 /// The name of an archive or, with a number, of a piece of it.
 fn file_name(cid: &Cid, piece: Option<u32>) -> String {
@@ -96,183 +60,294 @@ pub(super) fn archive_of(name: &str) -> Option<(Cid, Option<u32>)> {
     Some((cid.parse().ok()?, piece?))
 }
 
-#[derive(Default)]
-struct Done {
-    there: u64,
-    fetched: u64,
+/// The names in a folder, sorted.
+pub(super) fn names_in(folder: &Path) -> Result<Vec<String>> {
+    let reading = || format!("reading {}", folder.display());
+    let mut names = Vec::new();
+    for entry in fs::read_dir(folder).context(reading())? {
+        names.extend(entry.context(reading())?.file_name().into_string());
+    }
+    names.sort_unstable();
+    Ok(names)
+}
+
+#[derive(Default, Serialize)]
+pub(super) struct Copied {
+    /// Pins whose content the backup holds.
+    pins: u64,
+    new: u64,
+    /// Of the new ones.
     bytes: u64,
-    missing: u64,
+    pub(super) unavailable: u64,
 }
 
-impl Done {
-    /// Takes the result for one pin. Of content that nobody gives the others are none the worse.
-    fn take(&mut self, pin: &Kept, fetched: Outcome<u64>, progress: &Progress) -> Outcome {
-        match fetched {
-            Ok(bytes) => {
-                self.fetched += 1;
-                self.bytes += bytes;
-            }
-            Err(Failure::Api(body)) => {
-                self.missing += 1;
-                if self.missing <= MAX_NAMED {
-                    let (pin, why) = (pin.label(), plain(&body.message));
-                    progress.print(|| writeln!(io::stderr(), "not in the backup: {pin}: {why}"))?;
-                }
-            }
-            Err(failure) => return Err(failure),
-        }
-        Ok(())
-    }
-
-    /// What to say of the content that is in `place`, and how the command ends.
-    fn end(&self, place: &str) -> (String, Outcome) {
-        let (all, new, size) = (self.there + self.fetched, self.fetched, humanize::bytes(self.bytes));
-        let told = format!("{place} now holds the content of {all} pins ({new} new, {size})");
-        match self.missing {
-            0 => (told, Ok(())),
-            missing => {
-                (format!("{told}; the content of {missing} is currently unavailable"), Err(Failure::Found))
-            }
+impl Copied {
+    /// What to say of the content that is in `place`.
+    pub(super) fn text(&self, place: &str) -> String {
+        let size = humanize::bytes(self.bytes);
+        let told = format!("{place} now holds the content of {} pins ({} new, {size})", self.pins, self.new);
+        match self.unavailable {
+            0 => format!("{told}\n"),
+            missing => format!("{told}; the content of {missing} is currently unavailable\n"),
         }
     }
 }
 
-/// Brings the archives in a folder to what its lists name.
-///
-/// # Errors
-/// The folder cannot be written, or the API is gone; [`Failure::Found`] when nobody gives some of the content.
-pub(super) fn into_folder(client: &Client, folder: &Path) -> Outcome {
-    let place = folder.join(FOLDER);
-    make_folder(&place)?;
-    let Some(newest) = Shelf::of(folder)?.newest() else { return Ok(()) };
+/// An archive that the peer is sending.
+struct Download {
+    answer: Answer,
+    counter: Counter,
+    bytes: u64,
+}
+
+impl Download {
+    fn next(&mut self) -> Outcome<Option<Bytes>> {
+        let piece = self.answer.next_piece()?;
+        let length = piece.as_ref().map_or(0, |piece| piece.len() as u64);
+        self.bytes += length;
+        self.counter.add(length);
+        Ok(piece)
+    }
+
+    /// Appends to `buffer` until that has more than `limit` bytes; whether the archive has ended before.
+    fn fill(&mut self, buffer: &mut Vec<u8>, limit: usize) -> Outcome<bool> {
+        while buffer.len() <= limit {
+            let Some(piece) = self.next()? else { return Ok(true) };
+            buffer.extend_from_slice(&piece);
+        }
+        Ok(false)
+    }
+}
+
+/// Where archives go.
+trait Target {
+    fn write(&mut self, name: &str, bytes: &[u8]) -> Outcome;
+
+    /// Writes an archive that begins with `start`.
+    fn write_large(&mut self, cid: &Cid, start: Vec<u8>, rest: &mut Download) -> Outcome;
+}
+
+/// Copies the content of a list's pins, except those that the target `has`.
+fn copy(
+    client: &Client,
+    list: &File,
+    target: &mut dyn Target,
+    has: impl Fn(&Listed) -> bool,
+) -> Outcome<Copied> {
     let progress = Progress::start("copying", Unit::Bytes, 0);
-    let counter = progress.counter();
-    let mut done = Done::default();
-    for pin in pins(open(&newest)?) {
+    let mut copied = Copied::default();
+    let mut pack = Pack::default();
+    for pin in pins(list) {
         let pin = pin?;
-        let path = place.join(file_name(&pin.cid()?, None));
-        if path.exists() {
-            done.there += 1;
+        if has(&pin) {
+            copied.pins += 1;
             continue;
         }
-        let fetched = pin.open(client).and_then(|mut answer| {
-            let (mut bytes, mut room, mut failure) = (0, backup::Room::on(folder), None);
-            let written = write_private_with(&path, |out| {
-                while let Some(piece) = answer.next_piece().map_err(|e| {
-                    failure = Some(e);
-                    backup::stopped()
-                })? {
-                    room.take(piece.len())?;
-                    out.write_all(&piece).context(format!("writing {}", path.display()))?;
-                    bytes += piece.len() as u64;
-                    counter.add(piece.len() as u64);
+        let why = match copy_one(client, &pin, progress.counter(), target, &mut pack) {
+            Ok(bytes) => {
+                copied.pins += 1;
+                copied.new += 1;
+                copied.bytes += bytes;
+                if pack.is_full() {
+                    write_small(std::mem::take(&mut pack), target)?;
                 }
-                Ok(())
-            });
-            match failure {
-                Some(failure) => Err(failure),
-                None => Ok(written.map(|()| bytes)?),
+                continue;
             }
+            Err(Failure::Api(body)) => body.message,
+            // A peer that misses a block in the middle of an archive can only break off.
+            Err(Failure::Transport(why)) if client.call(&Method::GET, "/version").is_ok() => why,
+            Err(failure) => return Err(failure),
+        };
+        copied.unavailable += 1;
+        progress.print(|| writeln!(io::stderr(), "not in the backup: {}: {}", pin.label(), plain(&why)))?;
+    }
+    write_small(pack, target)?;
+    Ok(copied)
+}
+
+/// Writes a large archive, and adds a small one to `pack`; its bytes.
+fn copy_one(
+    client: &Client,
+    pin: &Listed,
+    counter: Counter,
+    target: &mut dyn Target,
+    pack: &mut Pack,
+) -> Outcome<u64> {
+    let (scope, limit) = match pin.mode {
+        PinMode::Direct => ("&dag-scope=block", MAX_DIRECT),
+        PinMode::Recursive => ("", pack::SMALL),
+    };
+    let answer = client.open(&Method::GET, &format!("/ipfs/{}?format=car{scope}", pin.cid))?;
+    let mut download = Download { answer, counter, bytes: 0 };
+    let mut start = Vec::new();
+    let header = car::header(&[pin.cid]);
+    if download.fill(&mut start, limit)? && start.starts_with(&header) {
+        pack.pins.push(Packed {
+            cid: pin.cid,
+            mode: pin.mode,
+            blocks: Bytes::from(start).slice(header.len()..),
         });
-        done.take(&pin, fetched, &progress)?;
+    } else {
+        target.write_large(&pin.cid, start, &mut download)?;
     }
-    drop(progress);
-    forget(folder, &place)?;
-    let (told, end) = done.end(&place.display().to_string());
-    writeln!(io::stdout(), "{told}")?;
-    end
+    Ok(download.bytes)
 }
 
-fn open(list: &Path) -> Result<File> {
-    File::open(list).context(format!("reading {}", list.display()))
+fn write_small(mut pack: Pack, target: &mut dyn Target) -> Outcome {
+    if pack.pins.len() < MIN_PACKED {
+        // Only an index can say that an archive has just the first block: the pin may become recursive later.
+        let (single, direct): (Vec<_>, _) =
+            pack.pins.into_iter().partition(|pin| pin.mode == PinMode::Recursive);
+        for pin in single {
+            target.write(&file_name(&pin.cid, None), &pin.archive())?;
+        }
+        pack.pins = direct;
+    }
+    if pack.pins.is_empty() {
+        return Ok(());
+    }
+    let (name, bytes) = pack.encode()?;
+    target.write(&name, &bytes)
 }
 
-/// Removes the archives that no list names.
-fn forget(folder: &Path, place: &Path) -> Result<()> {
-    let reading = || format!("reading {}", place.display());
-    let mut unnamed: BTreeMap<Vec<u8>, Vec<PathBuf>> = BTreeMap::new();
-    for entry in fs::read_dir(place).context(reading())? {
-        let entry = entry.context(reading())?;
-        // Whatever else somebody put there is not ours to remove.
-        if let Some((cid, _)) = entry.file_name().to_str().and_then(archive_of) {
-            unnamed.entry(cid.to_bytes()).or_default().push(entry.path());
+struct Disk<'a> {
+    place: &'a Path,
+    room: Room<'a>,
+}
+
+impl Target for Disk<'_> {
+    fn write(&mut self, name: &str, bytes: &[u8]) -> Outcome {
+        self.room.take(bytes.len())?;
+        Ok(write_private(&self.place.join(name), bytes)?)
+    }
+
+    fn write_large(&mut self, cid: &Cid, start: Vec<u8>, rest: &mut Download) -> Outcome {
+        let path = self.place.join(file_name(cid, None));
+        let mut failure = None;
+        let written = write_private_with(&path, |out| {
+            let mut next = Some(Bytes::from(start));
+            while let Some(piece) = next {
+                self.room.take(piece.len())?;
+                out.write_all(&piece).context(format!("writing {}", path.display()))?;
+                next = rest.next().map_err(|cause| {
+                    failure = Some(cause);
+                    Error::cancelled("the download broke off")
+                })?;
+            }
+            Ok(())
+        });
+        failure.map_or(written.map_err(Failure::Local), Err)
+    }
+}
+
+/// Copies what `list` names into a folder, and deletes what none of the folder's lists name.
+///
+/// # Errors
+/// The folder cannot be written, or the API is gone.
+pub(super) fn into_folder(client: &Client, folder: &Path, list: &Path) -> Outcome<Copied> {
+    let place = folder.join(FOLDER);
+    make_folder(&place)?;
+    let mut whole = HashSet::new();
+    let mut direct = HashSet::new();
+    for name in names_in(&place)? {
+        for (cid, mode) in contents(&place, &name) {
+            let keys = if mode == PinMode::Direct { &mut direct } else { &mut whole };
+            keys.insert(key(&cid));
         }
     }
+    let has = move |pin: &Listed| {
+        whole.contains(&key(&pin.cid)) || pin.mode == PinMode::Direct && direct.contains(&key(&pin.cid))
+    };
+    let mut disk = Disk { place: &place, room: Room::on(folder) };
+    let copied = copy(client, &open(list)?, &mut disk, has)?;
+    forget(folder, &mut disk)?;
+    Ok(copied)
+}
+
+/// The pins that a file holds. Those of a pack that cannot be read are fetched again.
+fn contents(place: &Path, name: &str) -> Vec<(Cid, PinMode)> {
+    match archive_of(name) {
+        Some((cid, None)) => vec![(cid, PinMode::Recursive)],
+        None if is_pack(name) => open(&place.join(name)).and_then(pack::contents).unwrap_or_default(),
+        _ => Vec::new(),
+    }
+}
+
+fn open(path: &Path) -> Result<File> {
+    File::open(path).context(format!("reading {}", path.display()))
+}
+
+/// Deletes the content that no list names. Whatever else somebody has put there stays.
+fn forget(folder: &Path, disk: &mut Disk<'_>) -> Outcome {
+    // Before the lists are read, so that the archives of a backup that begins meanwhile are not among them.
+    let names = names_in(disk.place)?;
+    let mut named = HashSet::new();
     for list in Shelf::of(folder)?.all() {
-        for pin in pins(open(&list)?) {
-            unnamed.remove(&pin?.cid()?.to_bytes());
+        for pin in pins(&open(&list)?) {
+            named.insert(key(&pin?.cid));
         }
     }
-    for path in unnamed.into_values().flatten() {
+    let is_named = |cid: &Cid| named.contains(&key(cid));
+    for name in names {
+        let path = disk.place.join(&name);
+        match archive_of(&name) {
+            Some((cid, _)) if !is_named(&cid) => {}
+            None if contents(disk.place, &name).iter().any(|(cid, _)| !is_named(cid)) => {
+                let mut pack = Pack::read(open(&path)?)?;
+                pack.pins.retain(|pin| is_named(&pin.cid));
+                write_small(pack, disk)?;
+            }
+            _ => continue,
+        }
         fs::remove_file(&path).context(format!("removing {}", path.display()))?;
     }
     Ok(())
 }
 
-/// Writes everything to standard output.
-pub(super) fn into_stream(client: &Client) -> Outcome {
-    if io::stdout().is_terminal() {
-        let why = "standard output is a terminal: redirect it to a file or program, as in `pinfold backup --content \
-            - | ssh nas 'cat >pins.tar'`";
-        return Err(Failure::argument("writing the backup", here(why)));
-    }
-    let spool = |error: io::Error| Error::from_io("writing the pin list to a temporary file", &error);
-    let mut list = BufWriter::new(tempfile::tempfile().map_err(spool)?);
-    let mut answer = client.open(&Method::GET, backup::LIST)?;
-    while let Some(line) = answer.next_line()? {
-        list.write_all(&line).and_then(|()| list.write_all(b"\n")).map_err(spool)?;
-    }
-    let mut list = list.into_inner().map_err(|e| spool(e.into_error()))?;
-    list.rewind().map_err(spool)?;
+pub(super) struct Tar(tar::Builder<BufWriter<StdoutLock<'static>>>);
 
-    let progress = Progress::start("copying", Unit::Bytes, 0);
-    let counter = progress.counter();
-    let mut out = tar::Builder::new(BufWriter::new(io::stdout().lock()));
-    let mut done = Done::default();
-    for pin in pins(&list) {
-        let pin = pin?;
-        let cid = pin.cid()?;
-        let fetched = pin.open(client).and_then(|mut answer| {
-            let (mut piece, mut number, mut bytes) = (Vec::new(), 0, 0);
-            while let Some(more) = answer.next_piece()? {
-                counter.add(more.len() as u64);
-                bytes += more.len() as u64;
-                if piece.len() + more.len() > PIECE {
-                    number += 1;
-                    append(&mut out, &file_name(&cid, Some(number)), &mut &piece[..], piece.len() as u64)?;
-                    piece.clear();
-                }
-                piece.extend_from_slice(&more);
-            }
-            let name = file_name(&cid, Some(number + 1).filter(|_| number > 0));
-            append(&mut out, &name, &mut &piece[..], piece.len() as u64)?;
-            Ok(bytes)
-        });
-        done.take(&pin, fetched, &progress)?;
+impl Tar {
+    pub(super) fn on_stdout() -> Tar {
+        Tar(tar::Builder::new(BufWriter::new(io::stdout().lock())))
     }
-    let length = list.stream_position().map_err(spool)?;
-    list.rewind().map_err(spool)?;
-    append(&mut out, &Shelf::name_of(ONLY), &mut list, length)?;
-    out.into_inner()?.flush()?;
-    drop(progress);
-    let (told, end) = done.end("the archive");
-    let _ = writeln!(io::stderr(), "{told}");
-    end
+
+    pub(super) fn append(&mut self, name: &str, content: &mut dyn Read, length: u64) -> io::Result<()> {
+        let mut header = tar::Header::new_gnu();
+        header.set_size(length);
+        header.set_mode(0o600);
+        header.set_mtime(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
+        self.0.append_data(&mut header, name, content)
+    }
+
+    pub(super) fn append_bytes(&mut self, name: &str, mut bytes: &[u8]) -> io::Result<()> {
+        let length = bytes.len() as u64;
+        self.append(name, &mut bytes, length)
+    }
+
+    pub(super) fn finish(self) -> io::Result<()> {
+        self.0.into_inner()?.flush()
+    }
 }
 
-/// Adds a file to a tar archive.
-fn append(
-    out: &mut tar::Builder<impl Write>,
-    name: &str,
-    content: &mut dyn Read,
-    length: u64,
-) -> io::Result<()> {
-    let mut header = tar::Header::new_gnu();
-    header.set_size(length);
-    header.set_mode(0o600);
-    header.set_mtime(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs());
-    let place = if archive_of(name).is_some() { format!("{FOLDER}/{name}") } else { name.to_owned() };
-    out.append_data(&mut header, place, content)
+impl Target for Tar {
+    fn write(&mut self, name: &str, bytes: &[u8]) -> Outcome {
+        Ok(self.append_bytes(&format!("{FOLDER}/{name}"), bytes)?)
+    }
+
+    fn write_large(&mut self, cid: &Cid, mut piece: Vec<u8>, rest: &mut Download) -> Outcome {
+        let mut number = 1;
+        while !rest.fill(&mut piece, PIECE)? {
+            self.write(&file_name(cid, Some(number)), &piece)?;
+            piece.clear();
+            number += 1;
+        }
+        self.write(&file_name(cid, Some(number).filter(|number| *number > 1)), &piece)
+    }
+}
+
+/// Appends the content of a list's pins to a stream.
+pub(super) fn into_stream(client: &Client, list: &File, tar: &mut Tar) -> Outcome<Copied> {
+    copy(client, list, tar, |_| false)
 }
 
 #[cfg(test)]

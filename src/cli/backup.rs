@@ -1,35 +1,51 @@
-//! `backup`: the pin list of a running peer as one more file, and the oldest files away.
+//! `backup`: a snapshot of a running peer as one more numbered backup in a folder, or as a tar archive on standard output.
 //!
-//! `state export` needs the peer stopped, because it opens its data. This asks the API instead, so that a timer can do
-//! it every day. A file is there as a whole or not at all; it has the lines of `state export`, so that `state import`
-//! and `pin import` both take it back.
+//! | file | contents |
+//! |---|---|
+//! | `manifest` | the files of one backup |
+//! | `snapshot` | fetching them from the peer |
+//! | `list`, `pack` | the pin list; archives with many pins |
+//! | `reading` | reading a backup, for `restore` too |
+//! | `verify` | `--verify` |
 //!
-//! It must never push good backups out. A list like that of the newest file makes no new one; an empty list makes none
-//! where there are backups, for it is more likely a board that lost its data than a list that somebody emptied; and
-//! what would fill the disk is given up before it does.
+//! The content is copied by `archives`. It must never push good backups out. A snapshot like the newest makes no new one; one
+//! without pins makes none where there are others, because it is more likely a board that lost its data than a list that somebody
+//! emptied; and what would fill the disk is given up before it does.
 
-use super::archives;
+pub(super) mod list;
+pub(super) mod manifest;
+pub(super) mod pack;
+pub(super) mod reading;
+mod snapshot;
+mod verify;
+
+use super::archives::{self, Copied, Tar};
 use super::client::Client;
 use super::commands::{self, Parsed};
 use super::failure::{Failure, Outcome};
+use super::output::{pretty, Encoding, Output};
 use super::service;
+use super::text::plain;
 use crate::advice::here;
+use crate::cluster::backup::{LeftOut, Secrets};
 use crate::config::{Face, Folder};
+use crate::durable::{write_private, write_private_with};
 use crate::error::{Context as _, Error, Result};
 use crate::state::transfer::Shelf;
 use hyper::Method;
-use serde::Deserialize;
-use std::cell::RefCell;
-use std::fs::File;
-use std::io::{BufReader, IsTerminal as _, Read, Seek, Write};
+use manifest::{read_json, sha256, to_json, Content, Manifest, Part};
+use serde_json::json;
+use snapshot::{Fetched, WithSecrets};
+use std::fs::{self, File};
+use std::io::{self, IsTerminal as _, Write};
 use std::path::{Path, PathBuf};
 
-/// The pins with the file tree. Older boards ignore the option.
-pub(super) const LIST: &str = "/allocations?tree=true";
 /// Backups that are kept, unless --keep says otherwise.
 const KEEP: usize = 14;
-/// Standard output, as a folder's name.
-const STDOUT: &str = "-";
+/// Standard output or input, as a folder's name.
+const STANDARD_STREAM: &str = "-";
+/// The number of the backup in a stream.
+const ONLY: u64 = 1;
 /// Where they are, in the folder of the peer: beside those of clean stops, which have numbers of their own.
 const PLACE: &str = "backups/daily";
 /// Free space that a backup leaves: twice of what the peer itself needs in order to take new pins.
@@ -38,21 +54,13 @@ const RESERVE: u64 = 128 << 20;
 const LARGEST_PART: u64 = 10;
 /// After so many bytes the free space is measured again.
 const MEASURE: u64 = 1 << 20;
-/// Bytes that are compared at once.
-const PIECE: usize = 64 << 10;
-
-/// What must be in a line for it to be a pin.
-#[derive(Deserialize)]
-struct Line {
-    cid: String,
-}
 
 /// Writes into the folder of a service as its owner, when root asks for it; `None` when that is not so.
-pub fn on_behalf(config: Option<&str>, command: &Parsed) -> Option<Outcome> {
+pub fn on_behalf(config: Option<&str>, command: &Parsed, encoding: Encoding) -> Option<Outcome> {
     match command {
         Parsed::Backup(commands::Backup { folder: None, .. }) => {
             let folder = Folder::find(config.map(Path::new), Face::Pinfold).ok()?;
-            service::on_behalf(&folder, command)
+            service::on_behalf(&folder, command, encoding)
         }
         _ => None,
     }
@@ -65,124 +73,233 @@ fn is_witness(client: &Client) -> bool {
 /// Runs `backup`.
 ///
 /// # Errors
-/// The API does not answer, or the folder cannot be written; older backups then stay as they are.
-pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup) -> Outcome {
-    if !client.is_this_machine()
-        && client
-            .call(&Method::GET, "/session")
-            .is_ok_and(|who| who.is_some_and(|who| who["login_required"] == true))
-    {
-        eprintln!(
-            "Other users' private folders are left out: only a backup on a board itself has everything."
-        );
-    }
-    match args.folder.as_deref() {
-        Some(STDOUT) if args.content => return archives::into_stream(client),
-        None if args.content => {
-            let why = "--content saves the files themselves: name a FOLDER on another disk, or - for standard output";
-            return Err(Failure::argument("parsing flags", why));
-        }
-        _ => {}
-    }
-    let keep = args.keep.unwrap_or(KEEP);
-    if keep == 0 {
-        return Err(Failure::argument("parsing flags", "--keep 0 would keep no backups: use at least 1"));
+/// The API does not answer, or the folder cannot be written; older backups then stay as they are. [`Failure::Found`] when no
+/// board gives some of the content.
+pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encoding: Encoding) -> Outcome {
+    let wrong = |why: &str| Err(Failure::argument("parsing flags", why));
+    let is_stream = args.folder.as_deref() == Some(STANDARD_STREAM);
+    let secrets = match (args.secrets, args.no_secrets) {
+        (true, true) => return wrong("--secrets and --no-secrets contradict each other: use one"),
+        (true, false) => WithSecrets::Required,
+        (false, false) if !is_stream => WithSecrets::IfAllowed,
+        (false, _) => WithSecrets::No,
+    };
+    if args.keep == Some(0) {
+        return wrong("--keep 0 would keep no backups: use at least 1");
     }
     let dir = match &args.folder {
         Some(folder) => PathBuf::from(folder),
+        None if args.content => return wrong(
+            "--content saves the files themselves: name a FOLDER on another disk, or - for standard output",
+        ),
         None => Folder::find(config.map(Path::new), Face::Pinfold)?.path().join(PLACE),
     };
+    if args.verify {
+        return verify::run(&dir.to_string_lossy(), &mut Output::stdout(encoding));
+    }
+    if is_stream {
+        return into_stream(client, args.content, secrets, encoding);
+    }
     // Asked before anything is made on disk.
-    let answer = match client.open(&Method::GET, LIST) {
+    let arriving = match snapshot::ask(client, secrets) {
         // The packages start a daily backup on every board.
         Err(Failure::Api(_)) if args.folder.is_none() && is_witness(client) => {
-            return Ok(writeln!(
-                std::io::stderr(),
-                "this peer is a witness: the other boards back up the pins"
-            )?);
+            return Ok(writeln!(io::stderr(), "this peer is a witness: the other boards back up the pins")?);
         }
-        answer => RefCell::new(answer?),
+        arriving => arriving?,
     };
     let shelf = Shelf::of(&dir)?;
-    let newest = shelf.newest();
-    let (failure, mut pins, mut why_not) = (RefCell::new(None), 0_u64, None);
-    let written = shelf.add(keep, |out| {
-        let mut sink = Sink { out, dir: &dir, room: Room::on(&dir), same: Same::to(newest.as_deref()) };
-        let mut last = String::new();
-        loop {
-            let line = answer.borrow_mut().next_line().map_err(|e| {
-                *failure.borrow_mut() = Some(e);
-                stopped()
-            })?;
-            let Some(line) = line else { break };
-            let Line { cid } = serde_json::from_slice(&line).map_err(|e| {
-                Error::unavailable(format!("invalid line in the answer to GET /allocations: {e}"))
-            })?;
-            sink.line(&line)?;
-            // The last pin is repeated if the tree needs more lines.
-            pins += u64::from(cid != last);
-            last = cid;
+    let fetched = arriving.fetch(&dir)?;
+    into_folder(client, &dir, store(shelf, &dir, fetched, args)?, args.content, encoding)
+}
+
+/// The newest backup of a folder.
+struct Stored {
+    number: u64,
+    /// `None` if an earlier release wrote it.
+    manifest: Option<Manifest>,
+    /// Of the snapshot that was fetched.
+    pins: u64,
+    /// Why that was not stored.
+    not_saved: Option<&'static str>,
+}
+
+fn store(shelf: Shelf, dir: &Path, fetched: Fetched, args: &commands::Backup) -> Result<Stored> {
+    let pins = fetched.manifest.pins;
+    let newest = shelf.newest().and_then(|list| Shelf::number_of(list.file_name()?.to_str()?));
+    if let Some(number) = newest {
+        let open = |part: Part| File::open(dir.join(part.name(number))).ok();
+        let manifest = open(Part::Manifest).and_then(|file| Manifest::read(&file).ok());
+        let has_pins =
+            open(Part::List).and_then(|list| list.metadata().ok()).is_none_or(|list| list.len() > 0);
+        if pins == 0 && has_pins {
+            let why = "the peer has no pins, and an empty backup does not replace existing ones";
+            return Ok(Stored { number, manifest, pins, not_saved: Some(why) });
         }
-        why_not = match &newest {
-            Some(newest) if pins == 0 && !is_empty(newest) => {
-                Some("the peer has no pins, and an empty backup does not replace existing ones")
-            }
-            Some(_) if sink.same.is_the_same() => Some("nothing has changed since then"),
-            _ => None,
-        };
-        match why_not {
-            Some(_) => Err(stopped()),
-            None => Ok(()),
+        if manifest.as_ref().is_some_and(|old| is_unchanged(&fetched, old, open)) {
+            return Ok(Stored { number, manifest, pins, not_saved: Some("nothing has changed since then") });
         }
+    }
+    let number = newest.map_or(1, |newest| newest.saturating_add(1));
+    let Fetched { mut manifest, mut files, .. } = fetched;
+    manifest.content = if args.content { Content::Unfinished } else { Content::None };
+    let mut room = Room::on(dir);
+    let mut copy = |mut file: File, out: &mut dyn Write| {
+        let writing = || format!("writing a backup to {}", dir.display());
+        room.take(usize::try_from(file.metadata().context(writing())?.len()).unwrap_or(usize::MAX))?;
+        io::copy(&mut file, out).map(drop).context(writing())
+    };
+    // What an interrupted backup left under this number must not become part of this one.
+    remove_strays(dir)?;
+    let added = shelf.add(args.keep.unwrap_or(KEEP), |out| {
+        files.remove(&Part::List).map_or(Ok(()), |list| copy(list, out))?;
+        for (part, file) in files {
+            write_private_with(&dir.join(part.name(number)), |out| copy(file, out))?;
+        }
+        write_private(&dir.join(Part::Manifest.name(number)), &to_json(&manifest)?)
     });
-    let mut out = std::io::stdout();
-    match (written, failure.into_inner(), why_not, newest) {
-        (Ok(path), ..) => writeln!(out, "saved {pins} pins to {}", path.display())?,
-        (Err(_), Some(failure), ..) => return Err(failure),
-        (Err(_), None, Some(why), Some(newest)) => {
-            writeln!(out, "{} remains the newest backup: {why}", newest.display())?
+    added.and(remove_strays(dir))?;
+    Ok(Stored { number, manifest: Some(manifest), pins, not_saved: None })
+}
+
+/// Whether an older backup is intact, and holds just what was fetched.
+fn is_unchanged(new: &Fetched, old: &Manifest, open: impl Fn(Part) -> Option<File>) -> bool {
+    let is_intact = |(part, sum): (&Part, &String)| {
+        open(*part).is_some_and(|file| sha256(&file).is_ok_and(|is| is == *sum))
+    };
+    let has_same_secrets = match (&new.secrets, open(Part::Secrets)) {
+        (Some(new), Some(file)) => read_json::<Secrets>(&file).is_ok_and(|old| old.is_like(new)),
+        (new, file) => new.is_none() && file.is_none(),
+    };
+    let new = &new.manifest;
+    has_same_secrets
+        && [Part::List, Part::Entries].iter().all(|part| new.sha256.get(part) == old.sha256.get(part))
+        && new.snapshot.sharing == old.snapshot.sharing
+        && new.snapshot.left_out == old.snapshot.left_out
+        && old.sha256.iter().all(is_intact)
+}
+
+/// Removes the files of backups whose list is gone.
+fn remove_strays(dir: &Path) -> Result<()> {
+    for name in archives::names_in(dir)? {
+        if Part::of(&name)
+            .is_some_and(|(part, number)| part != Part::List && !dir.join(Part::List.name(number)).exists())
+        {
+            let path = dir.join(name);
+            fs::remove_file(&path).context(format!("removing {}", path.display()))?;
         }
-        (Err(error), ..) => return Err(error.into()),
-    }
-    out.flush()?;
-    if args.content {
-        return archives::into_folder(client, &dir);
-    }
-    if std::io::stderr().is_terminal() {
-        eprintln!(
-            "{}",
-            here("This is only the list; `pinfold backup --content FOLDER` saves the files too.")
-        );
     }
     Ok(())
 }
 
-/// Ends the writing of a file; the reason is elsewhere.
-pub(super) fn stopped() -> Error {
-    Error::new(crate::Kind::Cancelled, "the backup was cancelled")
-}
-
-fn is_empty(path: &Path) -> bool {
-    path.metadata().is_ok_and(|about| about.len() == 0)
-}
-
-/// Where lines go.
-struct Sink<'a> {
-    out: &'a mut dyn Write,
-    dir: &'a Path,
-    room: Room<'a>,
-    same: Same,
-}
-
-impl Sink<'_> {
-    fn line(&mut self, line: &[u8]) -> Result<()> {
-        self.room.take(line.len())?;
-        for part in [line, b"\n"] {
-            self.same.compare(part);
-            self.out.write_all(part).context(format!("writing a backup to {}", self.dir.display()))?;
-        }
-        Ok(())
+/// Copies the content of the newest backup if that is wanted, and says what the folder holds.
+fn into_folder(
+    client: &Client,
+    dir: &Path,
+    stored: Stored,
+    with_content: bool,
+    encoding: Encoding,
+) -> Outcome {
+    let Stored { number, mut manifest, pins, not_saved } = stored;
+    let mut out = Output::stdout(encoding);
+    let list = dir.join(Part::List.name(number));
+    if encoding == Encoding::Text {
+        out.text(&match not_saved {
+            None => format!("saved {pins} pins to {}\n", list.display()),
+            Some(why) => format!("{} remains the newest backup: {why}\n", list.display()),
+        })?;
+        out.flush()?;
     }
+    let copied = with_content.then(|| archives::into_folder(client, dir, &list)).transpose()?;
+    if let Some((manifest, copied)) = manifest.as_mut().zip(copied.as_ref()) {
+        if (manifest.content, manifest.unavailable) != (Content::Saved, copied.unavailable) {
+            manifest.content = Content::Saved;
+            manifest.unavailable = copied.unavailable;
+            write_private(&dir.join(Part::Manifest.name(number)), &to_json(manifest)?)?;
+        }
+    }
+    let has_secrets = manifest.as_ref().is_some_and(|manifest| manifest.sha256.contains_key(&Part::Secrets));
+    let secrets = has_secrets.then(|| dir.join(Part::Secrets.name(number)).display().to_string());
+    let left_out = manifest.as_ref().map(Manifest::left_out).unwrap_or_default();
+    match (encoding, &copied) {
+        (Encoding::Json, _) => out.json(&json!({
+            "list": list.display().to_string(),
+            "saved": not_saved.is_none(),
+            "reason": not_saved,
+            "pins": pins,
+            "secrets": secrets,
+            "content": copied,
+            "left_out": left_out,
+        }))?,
+        (Encoding::Text, Some(copied)) => {
+            out.text(&copied.text(&dir.join(archives::FOLDER).display().to_string()))?
+        }
+        (Encoding::Text, None) => {}
+    }
+    out.flush()?;
+    if encoding == Encoding::Text {
+        secrets.as_deref().map(tell_secrets).transpose()?;
+        tell_left_out(&left_out)?;
+    }
+    outcome(copied.as_ref())
+}
+
+/// The list comes before the archives, so that a restore can pin each as it arrives. The manifest comes first and, with content,
+/// again at the end: a stream that was cut off says that it is unfinished.
+fn into_stream(client: &Client, with_content: bool, secrets: WithSecrets, encoding: Encoding) -> Outcome {
+    if io::stdout().is_terminal() {
+        let why = "standard output is a terminal: redirect it to a file or program, as in `pinfold backup --content \
+            - | ssh nas 'cat >pins.tar'`";
+        return Err(Failure::argument("writing the backup", here(why)));
+    }
+    let Fetched { mut manifest, files, .. } = snapshot::ask(client, secrets)?.fetch(&std::env::temp_dir())?;
+    manifest.streamed = true;
+    manifest.content = if with_content { Content::Unfinished } else { Content::None };
+    let mut tar = Tar::on_stdout();
+    tar.append_bytes(&Part::Manifest.name(ONLY), &to_json(&manifest)?)?;
+    for (part, mut file) in &files {
+        let length = file.metadata()?.len();
+        tar.append(&part.name(ONLY), &mut file, length)?;
+    }
+    let list = files.get(&Part::List).filter(|_| with_content);
+    let copied = list.map(|list| archives::into_stream(client, list, &mut tar)).transpose()?;
+    if let Some(copied) = &copied {
+        manifest.content = Content::Saved;
+        manifest.unavailable = copied.unavailable;
+        tar.append_bytes(&Part::Manifest.name(ONLY), &to_json(&manifest)?)?;
+    }
+    tar.finish()?;
+    let secrets = files.contains_key(&Part::Secrets).then(|| Part::Secrets.name(ONLY));
+    let left_out = manifest.left_out();
+    if encoding == Encoding::Json {
+        let report = json!({
+            "list": Part::List.name(ONLY),
+            "saved": true,
+            "reason": null,
+            "pins": manifest.pins,
+            "secrets": secrets,
+            "content": copied,
+            "left_out": left_out,
+        });
+        write!(io::stderr(), "{}", pretty(&report))?;
+    } else {
+        copied.as_ref().map(|copied| write!(io::stderr(), "{}", copied.text("the archive"))).transpose()?;
+        secrets.as_deref().map(tell_secrets).transpose()?;
+        tell_left_out(&left_out)?;
+    }
+    outcome(copied.as_ref())
+}
+
+fn outcome(copied: Option<&Copied>) -> Outcome {
+    copied.is_none_or(|copied| copied.unavailable == 0).then_some(()).ok_or(Failure::Found)
+}
+
+fn tell_secrets(file: &str) -> io::Result<()> {
+    writeln!(io::stderr(), "{file} (mode 0600) has the cluster's keys and password hashes: keep it private")
+}
+
+pub(super) fn tell_left_out(left_out: &[LeftOut]) -> io::Result<()> {
+    left_out.iter().try_for_each(|left_out| writeln!(io::stderr(), "left out: {}", plain(&left_out.text)))
 }
 
 /// The room on the disk that a backup leaves to others.
@@ -215,37 +332,5 @@ impl Room<'_> {
             free >> 20,
             self.dir.display()
         )))
-    }
-}
-
-/// Compares what is written with a file, as it is written.
-struct Same {
-    /// `None`: there is none, or it is different already.
-    other: Option<BufReader<File>>,
-}
-
-impl Same {
-    fn to(path: Option<&Path>) -> Same {
-        Same {
-            other: path
-                .and_then(|path| File::open(path).ok())
-                .map(|file| BufReader::with_capacity(PIECE, file)),
-        }
-    }
-
-    fn compare(&mut self, bytes: &[u8]) {
-        let Some(other) = &mut self.other else { return };
-        let mut theirs = vec![0; bytes.len()];
-        if other.read_exact(&mut theirs).is_err() || theirs != bytes {
-            self.other = None;
-        }
-    }
-
-    /// Whether all that was written is all of the file.
-    fn is_the_same(&mut self) -> bool {
-        self.other.as_mut().is_some_and(|other| {
-            let at = other.stream_position().ok();
-            at.is_some() && at == other.get_ref().metadata().ok().map(|about| about.len())
-        })
     }
 }

@@ -2,7 +2,7 @@
 
 use super::commands::StateCheck;
 use super::failure::{Failure, Outcome};
-use super::output;
+use super::output::{self, Encoding};
 use crate::check::{self, Report, Wish};
 use crate::config::Folder;
 use crate::error::Error;
@@ -13,7 +13,7 @@ use std::path::Path;
 ///
 /// # Errors
 /// [`crate::Kind::Corrupt`] when something is damaged; the report has been printed then.
-pub(super) fn run(folder: &Folder, args: &StateCheck) -> Outcome {
+pub(super) fn run(folder: &Folder, args: &StateCheck, encoding: Encoding) -> Outcome {
     let wish = Wish { blocks: args.blocks };
     let folders: Vec<Folder> = match args.folders.as_slice() {
         [] => vec![folder.clone()],
@@ -24,7 +24,7 @@ pub(super) fn run(folder: &Folder, args: &StateCheck) -> Outcome {
         reports.push(check::examine(folder, wish, &mut progress())?);
     }
     let mut out = std::io::stdout();
-    if args.json {
+    if args.json || encoding == Encoding::Json {
         let all: Vec<serde_json::Value> =
             reports.iter().filter_map(|report| serde_json::to_value(report).ok()).collect();
         out.write_all(output::pretty(&serde_json::Value::Array(all)).as_bytes())?;

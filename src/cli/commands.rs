@@ -149,6 +149,7 @@ commands! {
     }
 
     Daemon = command("daemon", Faces::PS, Side::Local, "Runs the peer")
+        .text_only()
         .details("Runs until SIGINT, SIGTERM or SIGHUP. Run `init` (or `up`, or `join`) first.") => {
         bootstrap: Option<String> = Flag::value("bootstrap", &["j"], "ADDRESSES", "join the cluster of these peers \
             (comma-separated)"),
@@ -161,6 +162,7 @@ commands! {
     }
 
     Up = command("up", Faces::P, Side::Local, "Runs a peer, creating its configuration if there is none")
+        .text_only()
         .details(
             "In a fresh folder: creates identity, secret and configuration, picks free ports if the usual ones are \
              taken, starts a cluster of one and prints where everything is. After that, the same as `daemon`.",
@@ -177,6 +179,7 @@ commands! {
     }
 
     Join = command("join", Faces::P, Side::Local, "Creates a peer that joins a cluster, and runs it")
+        .text_only()
         .args("[TOKEN]", 0, 1)
         .details(
             "The token comes from `pinfold invite` on any peer of the cluster. If omitted, pinfold asks for it or \
@@ -434,7 +437,12 @@ commands! {
 
     PeersRm = command("rm", Faces::P, Side::Client, "Removes a peer from the cluster; its copies move to others")
         .args("<peer ID>", 0, 1)
-        .completed_by(Values::Peer) => {
+        .completed_by(Values::Peer)
+        .details(
+            "A running peer is removed once the others have verified their copies of its content. Interrupting this \
+             command does not stop the removal; drain --undo does. A peer that does not answer is removed at once, \
+             and what is lost with it is named.",
+        ) => {
         stolen: bool = Flag::switch("stolen", &[], "it was stolen: remove it immediately and change the cluster's \
             secret"),
         [what: Option<String>]
@@ -450,7 +458,7 @@ commands! {
         .args("<name or peer ID>", 1, 1)
         .completed_by(Values::Peer)
         .details(
-            "The peer keeps each copy until another peer has one, and stays drained across restarts. Interrupting \
+            "The peer keeps each copy until the others are verified, and stays drained across restarts. Interrupting \
              this command does not stop the draining; --undo does. Pins that are kept on every peer stay.",
         ) => {
         undo: bool = Flag::switch("undo", &[], "let the peer take pins again; existing ones do not move back by \
@@ -467,6 +475,15 @@ commands! {
              continue.",
         ) => {
         dry_run: bool = Flag::switch("dry-run", &["n"], "only show what would move"),
+    }
+
+    Scrub = command("scrub", Faces::P, Side::Client, "Verifies all stored blocks now, and repairs damaged ones")
+        .details(
+            "Every board reads its blocks, checks their hashes, and fetches damaged or missing ones from the others. \
+             Boards also do this by themselves, slowly, once a month. Exits with 1 if a board cannot be scrubbed, or \
+             with --wait if a block is still damaged at the end.",
+        ) => {
+        wait: bool = Flag::switch("wait", &["w"], "wait until all boards have finished, and show the progress"),
     }
 
     Add = command("add", Faces::P, Side::Client, "Adds files or folders, copies them to the peers and pins them")
@@ -553,6 +570,8 @@ commands! {
         limit: Option<usize> = Flag::value("limit", &["n"], "N", "how many to show; 0 shows all").or("50"),
         pins: bool = Flag::switch("pins", &[], "only what was pinned, without the file tree"),
         cid: bool = Flag::switch("cid", &[], "print only the CID of this file or folder, computing it if necessary"),
+        lost: bool = Flag::switch("lost", &[], "list all files that have no copy on a reachable board"),
+        at_risk: bool = Flag::switch("at-risk", &[], "list all files that have a copy, but too few"),
         complete: bool = Flag::switch("complete", &[], "for shells: the paths that begin like this").hidden(),
         [what: Vec<String>]
     }
@@ -602,6 +621,7 @@ commands! {
         .args("<path> [N | all | inherit]", 1, 2)
         .completed_by(Values::Path)
         .details("Everything in the folder inherits the number, unless it has its own. Identical files get the highest.") => {
+        min: Option<String> = Flag::value("min", &[], "M", "uploads wait until M boards have them, or fail; `inherit` ends that"),
         [words: Vec<String>]
     }
     Quota = command("quota", Faces::P, Side::Client, "Shows or limits the size of a top-level folder")
@@ -674,7 +694,11 @@ commands! {
     }
 
     PinRm = command("rm", Faces::PC, Side::Client, "Unpins a CID or an IPFS path")
-        .args("<CID or path>", 0, 1) => {
+        .args("<CID or path>", 0, 1)
+        .details(
+            "Ends the pin of the CID and its pinning-service requests. If it has no pin, it takes what `pinfold add` \
+             made with this CID out of the file tree; by name, only that entry. Other files with the same content stay.",
+        ) => {
         no_status: bool = NO_STATUS,
         wait: bool = WAIT,
         wait_limit: Option<usize> = WAIT_LIMIT,
@@ -698,8 +722,8 @@ commands! {
         .completed_by(Values::File)
         .details(
                 "FILE (- for standard input) is a list in any usual form: CIDs, paths or links, with or without names, a \
-                 table (CSV), JSON, or what `state export`, `pin ls` and `ipfs pin ls` print. Flags apply to new pins for \
-                 which the list gives no value. Existing pins stay as they are, but they get a name if they have none, \
+                 table (CSV), JSON, or what `state export`, `pin ls` and `ipfs pin ls` print. Flags apply where the list \
+                 gives no value. Existing pins change only in what the flags name, but they get a name if they have none, \
                  and lose an expiry that neither the list nor --expire-in sets. Lines that are not pins are reported, and \
                  the others are pinned. --dry-run only shows what would be pinned.",
         ) => {
@@ -764,30 +788,36 @@ commands! {
         [what: Option<String>]
     }
 
-    Backup = command("backup", Faces::P, Side::Client, "Saves the running peer's pin list to a new file and removes \
-        the oldest; with --content, the files too")
+    Backup = command("backup", Faces::P, Side::Client, "Saves a snapshot of the running cluster and removes the oldest; \
+        with --content, the files too")
         .args("[FOLDER]", 0, 1)
         .completed_by(Values::Folder)
         .details(
-            "Saves to backups/daily in the peer's folder unless FOLDER is given. `state import` and `pin import` \
-             restore a file. A list that equals the newest file creates no new one, and an empty list never \
-             replaces another. With --content, files and folders are stored in FOLDER/content, each once, for as \
-             long as a list there names them; `restore` brings everything back. If FOLDER is -, everything goes to \
-             standard output as a tar archive.",
+            "Saves pins, folders, links and accounts to backups/daily in the peer's folder unless FOLDER is given, and \
+             says what it left out. `restore` brings them back. Secrets are saved only on a board, in a file of their \
+             own. A snapshot that equals the newest creates no new one, and one without pins never replaces another. \
+             With --content, files are stored in FOLDER/content, each once, for as long as a snapshot there names \
+             them. If FOLDER is -, everything goes to standard output as a tar archive.",
         ) => {
         content: bool = Flag::switch("content", &[], "save the files themselves too; requires FOLDER"),
         keep: Option<usize> = Flag::value("keep", &["k"], "N", "how many backups to keep").or("14"),
+        no_secrets: bool = Flag::switch("no-secrets", &[], "leave out users, tokens, keys and the addresses of links"),
+        secrets: bool = Flag::switch("secrets", &[], "insist on them; standard output gets them only with this flag"),
+        verify: bool = Flag::switch("verify", &[], "check the backup in FOLDER, or on standard input, and save nothing"),
         [folder: Option<String>]
     }
 
-    Restore = command("restore", Faces::P, Side::Client, "Restores files and pins saved by `backup --content`")
+    Restore = command("restore", Faces::P, Side::Client, "Restores what `backup` saved")
         .args("<FOLDER>", 1, 1)
         .completed_by(Values::Folder)
         .details(
-            "Adds them to the running cluster. FOLDER can also be one of the lists in it, to restore that point in \
-             time, or - for the output of `backup --content -` on standard input. After an interruption, run it \
-             again.",
+            "Adds it to the running cluster. FOLDER can also be one of the lists in it, to restore that point in \
+             time, or - for the output of `backup -` on standard input. Users, tokens, keys, links and public marks \
+             come back only if the cluster has no users yet, or with --accounts. Whatever does not come back is \
+             named, and the exit code is 1. After an interruption, run it again.",
         ) => {
+        accounts: bool = Flag::switch("accounts", &[], "restore users, tokens, keys, links and public marks although the cluster has users"),
+        no_accounts: bool = Flag::switch("no-accounts", &[], "restore only files and pins"),
         [from: String]
     }
 
@@ -799,6 +829,7 @@ commands! {
     }
 
     Completion = command("completion", Faces::P, Side::Local, "Prints a completion script for your shell")
+        .text_only()
         .args("SHELL", 1, 1)
         .completed_by(Values::Words(&SHELLS))
         .details(
@@ -812,6 +843,7 @@ commands! {
     }
 
     Man = command("man", Faces::P, Side::Local, "Prints a manual page")
+        .text_only()
         .args("[PAGE]", 0, 1)
         .completed_by(Values::Words(&PAGES))
         .details(

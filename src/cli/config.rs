@@ -5,19 +5,21 @@
 
 use super::commands::ConfigSet;
 use super::failure::{Failure, Outcome};
+use super::output::Encoding;
 use crate::advice::here;
 use crate::config::edit::{self, Assignments, Edit};
 use crate::config::{self, Change, Config, Env, Folder, Key, Upgrade, MAX_FILE_BYTES};
 use crate::daemon::{check_files, check_start};
 use crate::error::{Context, Error};
 use crate::input::text;
+use serde_json::{json, Value};
 use std::io::{Read, Write};
 use std::path::Path;
 
 /// `config check`: reads the configuration as the daemon would, variables included.
-pub fn check(folder: &Folder) -> Outcome {
+pub fn check(folder: &Folder, encoding: Encoding) -> Outcome {
     let (config, warnings, changes) = Config::inspect(folder, &Env::process())?;
-    let mut out = std::io::stdout().lock();
+    let mut out = encoding.text_out();
     list(&mut out, &changes)?;
     warn(&warnings)?;
     config.check_exposure(false)?;
@@ -25,11 +27,15 @@ pub fn check(folder: &Folder) -> Outcome {
     let old = if changes.is_empty() { "" } else { "; `pinfold config upgrade` writes today's file" };
     let old = here(old);
     writeln!(out, "{} is valid: {} warnings{old}", folder.service_json().display(), warnings.len())?;
-    Ok(out.flush()?)
+    encoding.print_json(&json!({
+        "file": folder.service_json().to_string_lossy(),
+        "changes": changes.iter().map(change_json).collect::<Vec<_>>(),
+        "warnings": warnings,
+    }))
 }
 
 /// `config set`.
-pub fn set(folder: &Folder, args: &ConfigSet) -> Outcome {
+pub fn set(folder: &Folder, args: &ConfigSet, encoding: Encoding) -> Outcome {
     let mut given = Assignments::default();
     for word in &args.words {
         given.word(word)?;
@@ -51,15 +57,24 @@ pub fn set(folder: &Folder, args: &ConfigSet) -> Outcome {
         }
         warn(&[error.to_string()])?;
     }
-    let (path, mut out) = (folder.service_json(), std::io::stdout().lock());
+    let path = folder.service_json();
+    let mut out = encoding.text_out();
     for change in &plan.changes {
         let said = |value: &Option<String>| value.clone().unwrap_or_else(|| "(nothing)".into());
         writeln!(out, "{}: {} -> {}", change.key, said(&change.before), said(&change.after))?;
     }
     let count = plan.changes.len();
+    let changes = plan.changes.iter();
+    let changes =
+        changes.map(|change| json!({ "key": change.key, "before": change.before, "after": change.after }));
+    let result = json!({
+        "file": path.to_string_lossy(),
+        "changed": !args.dry_run && count > 0,
+        "changes": changes.collect::<Vec<_>>(),
+    });
     if args.dry_run {
         writeln!(out, "nothing was written: {count} keys of {} would change", path.display())?;
-        return Ok(out.flush()?);
+        return encoding.print_json(&result);
     }
     plan.apply(folder, managed)?;
     drop(lock);
@@ -72,7 +87,7 @@ pub fn set(folder: &Folder, args: &ConfigSet) -> Outcome {
             path.display()
         )?;
     }
-    Ok(out.flush()?)
+    encoding.print_json(&result)
 }
 
 /// All of standard input, up to what a configuration may have.
@@ -89,16 +104,21 @@ fn standard_input() -> Outcome<String> {
 }
 
 /// `config upgrade`.
-pub fn upgrade(folder: &Folder, dry_run: bool) -> Outcome {
+pub fn upgrade(folder: &Folder, dry_run: bool, encoding: Encoding) -> Outcome {
     // Reading needs no lock; what is written must be what was read under it.
     let lock = if dry_run || !folder.path().is_dir() { None } else { Some(folder.lock("config upgrade")?) };
     let plan = Upgrade::plan(folder)?;
     let path = folder.service_json();
-    let mut out = std::io::stdout().lock();
+    let mut out = encoding.text_out();
     warn(&plan.warnings)?;
+    let mut result = json!({
+        "file": path.to_string_lossy(),
+        "changed": plan.is_needed() && !dry_run,
+        "changes": plan.changes.iter().map(change_json).collect::<Vec<_>>(),
+    });
     if !plan.is_needed() {
         writeln!(out, "nothing to do: {} is up to date", path.display())?;
-        return Ok(out.flush()?);
+        return encoding.print_json(&result);
     }
     list(&mut out, &plan.changes)?;
     let count = |kind: fn(&Change) -> bool| plan.changes.iter().filter(|change| kind(change)).count();
@@ -109,7 +129,7 @@ pub fn upgrade(folder: &Folder, dry_run: bool) -> Outcome {
     );
     if dry_run {
         writeln!(out, "nothing was written: would move {moved} keys, drop {dropped} and add {added}")?;
-        return Ok(out.flush()?);
+        return encoding.print_json(&result);
     }
     let written = plan.apply(folder)?;
     drop(lock);
@@ -118,7 +138,16 @@ pub fn upgrade(folder: &Folder, dry_run: bool) -> Outcome {
         writeln!(out, "the identity is now in {}", identity.display())?;
     }
     writeln!(out, "the old file is {}", written.backup.display())?;
-    Ok(out.flush()?)
+    result["backup"] = written.backup.to_string_lossy().into();
+    encoding.print_json(&result)
+}
+
+fn change_json(change: &Change) -> Value {
+    match change {
+        Change::Moved { from, to } => json!({ "change": "moved", "key": from, "to": to }),
+        Change::Dropped { key, why } => json!({ "change": "dropped", "key": key, "reason": why }),
+        Change::Added { key, value } => json!({ "change": "added", "key": key, "value": value }),
+    }
 }
 
 fn list(out: &mut impl Write, changes: &[Change]) -> Outcome {
@@ -141,7 +170,7 @@ fn warn(warnings: &[String]) -> Outcome {
 }
 
 /// `config keys`.
-pub fn explain(prefix: Option<&str>, markdown: bool) -> Outcome {
+pub fn explain(prefix: Option<&str>, markdown: bool, encoding: Encoding) -> Outcome {
     let prefix = prefix.unwrap_or_default();
     let keys: Vec<&Key> = config::keys().iter().filter(|key| key.path.starts_with(prefix)).collect();
     if keys.is_empty() {
@@ -149,7 +178,18 @@ pub fn explain(prefix: Option<&str>, markdown: bool) -> Outcome {
         return Err(Failure::Local(Error::not_found(error)));
     }
     let text = if markdown { config::manual::page(&keys) } else { config::manual::plain(&keys) };
-    let mut out = std::io::stdout().lock();
-    out.write_all(text.as_bytes())?;
-    Ok(out.flush()?)
+    encoding.text_out().write_all(text.as_bytes())?;
+    encoding.print_json(&keys.into_iter().map(key_json).collect())
+}
+
+fn key_json(key: &Key) -> Value {
+    json!({
+        "key": key.path,
+        "meaning": key.meaning,
+        "type": key.kind,
+        "unit": key.unit,
+        "default": key.default,
+        "variable": key.env,
+        "no_effect": key.no_effect,
+    })
 }

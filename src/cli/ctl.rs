@@ -9,17 +9,18 @@ use super::failure::{Failure, Outcome};
 use super::output::{Encoding, Output};
 use super::pinning::{parse_cid, pin_path, PinWords};
 use super::wait::{self, Waiting};
-use super::{add, dot, get, import, moves, overview, restore, share, text, versions};
+use super::{add, at_risk, dot, get, import, moves, overview, restore, scrub, share, text, versions};
 use crate::advice::{elsewhere, here};
 use crate::clock::Timestamp;
 use crate::input::content::ContentPath;
 use crate::input::{content, percent};
 use crate::tracker::{Status, StatusFilter};
 use crate::types::{
-    Alert, Bandwidth, ConnectGraph, GlobalPinInfo, GlobalRepoGc, Id, Metric, PinJson, Version,
+    Alert, Bandwidth, ConnectGraph, GlobalPinInfo, GlobalRepoGc, Id, Metric, PinJson, Unpinned, Version,
 };
 use hyper::Method;
 use serde::de::DeserializeOwned;
+use serde::Deserialize as _;
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::io::Write as _;
@@ -56,9 +57,12 @@ impl Ctl<'_> {
             Parsed::PeersLs(_) => self.each::<Id>(&Method::GET, "/peers", text::id),
             Parsed::PeersAdd(args) => peers_add(&args.what.unwrap_or_default()),
             Parsed::PeersRm(args) => self.peers_rm(&args.what.unwrap_or_default(), args.stolen),
-            Parsed::ChangeSecret(_) => self.change_keys(&Method::POST, "/secret"),
+            Parsed::ChangeSecret(_) => {
+                self.change_keys(|| self.client.call(&Method::POST, "/secret").map(drop))
+            }
             Parsed::Drain(args) => moves::drain(self, &args),
             Parsed::Rebalance(args) => moves::rebalance(self, &args),
+            Parsed::Scrub(args) => scrub::run(self, &args),
             Parsed::Add(args) => add::run(self, &args),
             Parsed::Get(args) => get::get(self, &args),
             Parsed::Cat(args) => get::cat(self, &args.what),
@@ -68,11 +72,12 @@ impl Ctl<'_> {
             Parsed::Rm(args) => self.rm(&args.paths),
             Parsed::Removed(args) => self.removed(&args),
             Parsed::Rewind(args) => self.rewind(&args.words),
-            Parsed::Copies(args) => self.copies(&args.words),
+            Parsed::Copies(args) => self.copies(&args),
             Parsed::Quota(args) => self.quota(&args.words),
             Parsed::Access(args) => self.access(&args),
             Parsed::Ls(args) => match args.what.first().map(String::as_str) {
                 word if args.complete => self.complete(word.unwrap_or_default()),
+                _ if args.lost || args.at_risk => at_risk::run(self, &args),
                 word if args.cid => self.cid(word.unwrap_or_default()),
                 Some(word) => get::ls(self, word, args.search.as_deref()),
                 None => self.names(&args),
@@ -91,7 +96,7 @@ impl Ctl<'_> {
             Parsed::PinRm(args) => self.pin_rm(&args),
             Parsed::PinUpdate(args) => self.pin_update(&args),
             Parsed::PinImport(args) => import::run(self, &args),
-            Parsed::Restore(args) => restore::run(self, &args.from),
+            Parsed::Restore(args) => restore::run(self, &args),
             Parsed::PinLs(args) => self.pin_ls(&args),
             Parsed::Status(args) => self.status(&args),
             Parsed::Sync(args) => self.on_pins("sync", args.local, args.what.as_deref()),
@@ -138,7 +143,12 @@ impl Ctl<'_> {
     }
 
     /// A streamed answer; every line is an item.
-    fn each<T: DeserializeOwned>(&mut self, method: &Method, path: &str, words: fn(&T) -> String) -> Outcome {
+    pub(super) fn each<T: DeserializeOwned>(
+        &mut self,
+        method: &Method,
+        path: &str,
+        words: fn(&T) -> String,
+    ) -> Outcome {
         self.each_line(method, path, |line| serde_json::from_slice(line).map(|item| words(&item)))
     }
 
@@ -168,18 +178,20 @@ impl Ctl<'_> {
         let id = self.board(peer)?;
         let mut query = Query::default();
         query.switch("stolen", stolen);
-        let path = query.on(&format!("/peers/{id}"));
-        match stolen {
-            true => self.change_keys(&Method::DELETE, &path),
-            false => self.client.call(&Method::DELETE, &path).map(drop),
+        query.switch("progress", true);
+        let remove = || moves::remove(self.client, &query.on(&format!("/peers/{id}")));
+        if stolen {
+            self.change_keys(remove)
+        } else {
+            remove()
         }
     }
 
     /// Makes a call that replaces the cluster's keys, and says what that means for people.
-    fn change_keys(&self, method: &Method, path: &str) -> Outcome {
+    fn change_keys(&self, call: impl FnOnce() -> Outcome) -> Outcome {
         let has_users =
             self.client.ask::<Vec<Value>>(&Method::GET, "/users").is_ok_and(|(all, _)| !all.is_empty());
-        self.client.call(method, path)?;
+        call()?;
         if has_users {
             writeln!(
                 std::io::stderr(),
@@ -198,14 +210,10 @@ impl Ctl<'_> {
         limit: Option<usize>,
         timeout: Option<&str>,
     ) -> Waiting {
-        if self.own && !wait && (limit.is_some() || timeout.is_some()) {
-            // As in ipfs-cluster-ctl, which does not say so.
-            let _ =
-                writeln!(std::io::stderr(), "--wait-limit and --wait-timeout have no effect without --wait");
-        }
         Waiting {
             no_status,
-            wait,
+            // ipfs-cluster-ctl ignores these two without --wait.
+            wait: wait || self.own && (limit.is_some() || timeout.is_some()),
             limit: limit.unwrap_or(0),
             timeout: timeout.map(str::to_owned),
             patient: self.own,
@@ -239,9 +247,18 @@ impl Ctl<'_> {
     }
 
     fn pin_rm(&mut self, args: &commands::PinRm) -> Outcome {
-        let path = pin_path(&self.content(args.what.as_deref().unwrap_or_default())?)?;
+        let word = args.what.as_deref().unwrap_or_default();
+        let content = self.content(word)?;
+        let path = pin_path(&content)?;
+        let name = word.trim_end_matches('/');
+        let mut query = Query::default();
+        // A CID, or the beginning of one, stands for all its entries.
+        query.option(
+            "entry",
+            Some(name).filter(|name| !content.starts_with(name.split('/').next().unwrap_or(name))),
+        );
         let waiting = self.waiting(args.no_status, args.wait, args.wait_limit, args.wait_timeout.as_deref());
-        self.change(&Method::DELETE, &format!("/pins{path}"), &waiting, Status::Unpinned)
+        self.change(&Method::DELETE, &query.on(&format!("/pins{path}")), &waiting, Status::Unpinned)
     }
 
     fn pin_update(&mut self, args: &commands::PinUpdate) -> Outcome {
@@ -265,8 +282,12 @@ impl Ctl<'_> {
     fn change(&mut self, method: &Method, path: &str, waiting: &Waiting, target: Status) -> Outcome {
         let limit = wait::timeout(waiting)?;
         let (pin, value) = self.client.ask::<PinJson>(method, path)?;
+        let unpinned = Unpinned::deserialize(&value["unpinned"]).unwrap_or_default();
+        std::io::stderr().write_all(super::removed::unpinned(&unpinned).as_bytes())?;
+        // The claim has ended, and the boards have nothing to release.
+        let target = if unpinned.still_kept { Status::Pinned } else { target };
         let mut shown = None;
-        if waiting.wait {
+        if waiting.wait && !unpinned.still_kept {
             shown = Some(wait::until(self.client, &pin, target, waiting, limit)?);
         }
         if waiting.no_status {

@@ -29,7 +29,7 @@ pub(super) fn shown(text: &str) -> String {
 }
 
 impl Ctl<'_> {
-    fn stat(&self, path: &TreePath) -> Outcome<(FileStat, Value)> {
+    pub(super) fn stat(&self, path: &TreePath) -> Outcome<(FileStat, Value)> {
         self.client.ask(&Method::GET, &format!("{}?format=stat", address(path)))
     }
 
@@ -98,7 +98,8 @@ impl Ctl<'_> {
         self.print(&value, &format!("/{}: {}\n", shown(&stat.path), plain(&words(&stat))))
     }
 
-    pub(super) fn copies(&mut self, words: &[String]) -> Outcome {
+    pub(super) fn copies(&mut self, args: &commands::Copies) -> Outcome {
+        let words = &args.words;
         let count = words.get(1).map(|word| match word.as_str() {
             "all" => Ok(Some(-1)),
             "inherit" => Ok(None),
@@ -107,15 +108,25 @@ impl Ctl<'_> {
                 .map(Some)
                 .map_err(|_| Failure::Usage("copies must be a number, `all` or `inherit`".into())),
         });
-        self.setting(
-            &words[0],
-            count.transpose()?.map(|count: Option<i32>| json!({ "copies": count })),
-            |stat| match stat.copies {
+        let min =
+            args.min.as_deref().map(|word| (word != "inherit").then(|| word.parse::<u16>()).transpose());
+        let min =
+            min.transpose().map_err(|_| Failure::Usage("--min must be a number or `inherit`".into()))?;
+        let mut change = serde_json::Map::new();
+        change.extend(count.transpose()?.map(|count: Option<i32>| ("copies".to_owned(), json!(count))));
+        change.extend(min.map(|min| ("min".to_owned(), json!(min))));
+        self.setting(&words[0], (!change.is_empty()).then(|| change.into()), |stat| {
+            let copies = match stat.copies {
                 -1 => "a copy on every board".into(),
                 1 => "1 copy".into(),
                 count => format!("{count} copies"),
-            },
-        )
+            };
+            match stat.min {
+                None => copies,
+                Some(1) => format!("{copies}; uploads wait for at least 1 board"),
+                Some(min) => format!("{copies}; uploads wait for {min} boards"),
+            }
+        })
     }
 
     pub(super) fn quota(&mut self, words: &[String]) -> Outcome {

@@ -3,7 +3,8 @@
 //! `get` unpacks a tar stream beside the destination and moves it into place at the end, so that a
 //! download that breaks off leaves nothing that looks finished. The stream comes from a peer and is not
 //! trusted: names must be relative and without `..`, nothing is written through a link of the stream's
-//! own making (links are made last), and nothing that exists is replaced unless `--force` says so.
+//! own making (links are made last), and nothing that exists is replaced unless `--force` says so. Even then only
+//! files of the same name are: folders are merged.
 
 #[cfg(any(test, fuzzing))]
 #[path = "../../tests/fuzz/targets/tar.rs"]
@@ -158,6 +159,10 @@ pub fn get(ctl: &mut Ctl<'_>, args: &commands::Get) -> Outcome {
         (Err(e), None) => return Err(Failure::argument(format!("writing {}", target.display()), e)),
         (Ok(what), None) => what,
     };
+    if ctl.out.encoding == Encoding::Json {
+        let path = target.to_string_lossy();
+        return ctl.out.json(&serde_json::json!({ "path": path, "files": what.files, "bytes": what.bytes }));
+    }
     let files = if what.files == 1 { "1 file".into() } else { format!("{} files", what.files) };
     ctl.out.text(&format!(
         "Saved {} ({files}, {})\n",
@@ -182,10 +187,9 @@ fn destination(output: Option<&str>, name: &BString) -> PathBuf {
     }
 }
 
-/// A place next to the target, taken away again unless the download is moved into place.
+/// A place next to the target. Whatever is not moved out of it is removed.
 struct Beside {
     path: PathBuf,
-    done: bool,
 }
 
 impl Beside {
@@ -195,28 +199,67 @@ impl Beside {
         let mut name = std::ffi::OsString::from(".");
         name.push(target.file_name().ok_or_else(|| io::Error::other("it has no name"))?);
         name.push(format!(".{}.part", data_encoding::HEXLOWER.encode(&random)));
-        Ok(Beside { path: target.with_file_name(name), done: false })
+        Ok(Beside { path: target.with_file_name(name) })
     }
 
-    fn into_place(mut self, target: &Path, force: bool) -> io::Result<()> {
-        if force {
-            remove(target)?;
-        } else if fs::symlink_metadata(target).is_ok() {
+    fn into_place(self, target: &Path, force: bool) -> io::Result<()> {
+        if !force && fs::symlink_metadata(target).is_ok() {
             return Err(io::Error::other("it appeared during the download; --force overwrites it"));
         }
-        fs::rename(&self.path, target)?;
-        self.done = true;
-        Ok(())
+        // The first pass finds conflicts before anything has changed.
+        merge(&self.path, target, |_, _| Ok(()))?;
+        merge(&self.path, target, overwrite)
     }
 }
 
 impl Drop for Beside {
     fn drop(&mut self) {
-        if !self.done {
-            // What cannot be removed is hidden and named .part: it deceives nobody.
-            let _ = remove(&self.path);
+        // What cannot be removed is hidden and named .part: it deceives nobody.
+        let _ = remove(&self.path);
+    }
+}
+
+/// Descends through the folders that both trees have, and calls `place` with everything else in `new` and its destination.
+/// A local link counts as a file, so nothing is written through it.
+fn merge(new: &Path, local: &Path, place: fn(&Path, &Path) -> io::Result<()>) -> io::Result<()> {
+    let mut shared = Vec::new();
+    let visit = |new: PathBuf, local: PathBuf, shared: &mut Vec<(PathBuf, PathBuf)>| {
+        if !is_folder(&local)? {
+            return place(&new, &local);
+        }
+        if !is_folder(&new)? {
+            return Err(io::Error::other(format!(
+                "{} is a folder here but a file in the cluster; move the folder away, or use -o for another name",
+                text::plain(&local.display().to_string())
+            )));
+        }
+        shared.push((new, local));
+        Ok(())
+    };
+    visit(new.to_owned(), local.to_owned(), &mut shared)?;
+    while let Some((new, local)) = shared.pop() {
+        for entry in fs::read_dir(new)? {
+            let entry = entry?;
+            visit(entry.path(), local.join(entry.file_name()), &mut shared)?;
         }
     }
+    Ok(())
+}
+
+fn is_folder(path: &Path) -> io::Result<bool> {
+    match fs::symlink_metadata(path) {
+        Err(e) if e.kind() == io::ErrorKind::NotFound => Ok(false),
+        found => Ok(found?.is_dir()),
+    }
+}
+
+/// Moves `new` to `local`, which is no folder.
+fn overwrite(new: &Path, local: &Path) -> io::Result<()> {
+    // A rename replaces a file only with another file.
+    if is_folder(new)? && fs::symlink_metadata(local).is_ok() {
+        fs::remove_file(local)?;
+    }
+    fs::rename(new, local)
 }
 
 fn remove(path: &Path) -> io::Result<()> {

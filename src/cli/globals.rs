@@ -52,7 +52,7 @@ globals! {
         Faces::PC, Side::Client, Flag::switch("no-check-certificate", &[], "do not verify the server's certificate");
     ]
     encoding: Option<String> = [
-        Faces::PC, Side::Client, Flag::value("encoding", &["enc"], "FORMAT", "output format: text or json").or("text");
+        Faces::PC, Side::Both, Flag::value("encoding", &["enc"], "FORMAT", "output format: text or json").or("text");
     ]
     timeout: Option<u64> = [
         Faces::PC, Side::Client, Flag::value("timeout", &["t"], "SECONDS", "request timeout; 0 for none").or("0");

@@ -31,6 +31,7 @@ const STDIN: &str = "-";
 pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
     let (mut query, words) = (Query::default(), PinWords::from(args));
     words.put(&mut query)?;
+    let has_options = query != Query::default();
     if ctl.own {
         words.keep_the_rest(&mut query);
     }
@@ -44,7 +45,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
                 return Err(failed(io::Error::from(io::ErrorKind::IsADirectory)));
             }
             if about.is_file() && !args.dry_run {
-                return send_file(ctl, &query, file, path);
+                return send_file(ctl, &query, file, path, has_options);
             }
             (Box::new(file), about.len())
         }
@@ -52,24 +53,55 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
     send(ctl, &query, List { source, name: &args.file, total }, args.dry_run)
 }
 
-/// Sends the pins in a file, and then the file tree if it has one.
-pub(super) fn send_file(ctl: &mut Ctl<'_>, query: &Query, mut file: File, name: &str) -> Outcome {
+/// Sends the pins in a file, and then its file tree. A list without one may have names with versions, which become files unless
+/// options have made other pins of them.
+fn send_file(ctl: &mut Ctl<'_>, query: &Query, mut file: File, name: &str, has_options: bool) -> Outcome {
     let failed = |e: io::Error| Failure::argument(format!("reading {name}"), e);
     let end = end_of_pins(BufReader::new(&file)).map_err(failed)?;
     let total = end.unwrap_or(file.metadata().map_err(failed)?.len());
     file.rewind().map_err(failed)?;
     let source = Box::new(file.try_clone().map_err(failed)?.take(end.unwrap_or(u64::MAX)));
     let pinned = send(ctl, query, List { source, name, total }, false);
-    if end.is_some() && matches!(pinned, Ok(()) | Err(Failure::Found)) {
-        file.rewind().map_err(failed)?;
-        let upload = read(Box::new(file), name, Progress::none().counter())?;
-        let answer = ctl.client.upload("/tree", upload)?.read_whole(PIECE as u64)?;
-        let done: serde_json::Value = serde_json::from_slice(&answer)
-            .map_err(|e| Failure::Transport(format!("unexpected answer to POST /tree: {e}")))?;
+    if !matches!(pinned, Ok(()) | Err(Failure::Found)) {
+        return pinned;
+    }
+    if end.is_some() {
+        let done = send_tree(ctl, "/tree", file, name)?;
         let (restored, skipped) = (&done["restored"], &done["skipped"]);
         writeln!(io::stderr(), "files and folders: {restored} restored, {skipped} without their pin")?;
+    } else if !has_options && has_versions(&mut file).map_err(failed)? {
+        match send_tree(ctl, "/tree?convert=true&versions=true", file, name) {
+            Ok(done) => writeln!(io::stderr(), "files and folders: {} made from versions", done["restored"])?,
+            // The pins are there, which is what was asked for.
+            Err(Failure::Api(refusal)) => {
+                writeln!(io::stderr(), "versions did not become files: {}", plain(&refusal.message))?
+            }
+            Err(failure) => return Err(failure),
+        }
     }
     pinned
+}
+
+fn send_tree(ctl: &Ctl<'_>, path: &str, mut file: File, name: &str) -> Outcome<serde_json::Value> {
+    file.rewind().map_err(|e| Failure::argument(format!("reading {name}"), e))?;
+    let upload = read(Box::new(file), name, Progress::none().counter())?;
+    let answer = ctl.client.upload(path, upload)?.read_whole(PIECE as u64)?;
+    serde_json::from_slice(&answer)
+        .map_err(|e| Failure::Transport(format!("unexpected answer to POST /tree: {e}")))
+}
+
+/// Whether a list has the field that marks an older version of a name.
+fn has_versions(file: &mut File) -> io::Result<bool> {
+    const FIELD: &[u8] = b"\"replaced\":";
+    file.rewind()?;
+    let mut window = Vec::new();
+    while Read::take(&*file, PIECE as u64).read_to_end(&mut window)? > 0 {
+        if memchr::memmem::find(&window, FIELD).is_some() {
+            return Ok(true);
+        }
+        window.drain(..window.len().saturating_sub(FIELD.len()));
+    }
+    Ok(false)
 }
 
 /// A list of pins on its way.
@@ -111,7 +143,7 @@ fn send(ctl: &mut Ctl<'_>, query: &Query, list: List<'_>, dry_run: bool) -> Outc
 }
 
 /// Starts reading; the body comes out of what is returned.
-fn read(mut source: Box<dyn Read + Send>, name: &str, counter: Counter) -> Outcome<Upload> {
+pub(super) fn read(mut source: Box<dyn Read + Send>, name: &str, counter: Counter) -> Outcome<Upload> {
     let (sender, pieces) = async_channel::bounded(UPLOAD_PIECES);
     let name = name.to_owned();
     let work = move || loop {
@@ -139,7 +171,7 @@ fn read(mut source: Box<dyn Read + Send>, name: &str, counter: Counter) -> Outco
     Ok(Upload { content_type: "application/x-ndjson".to_owned(), pieces })
 }
 
-fn text(done: &Imported) -> String {
+pub(super) fn text(done: &Imported) -> String {
     let mut words = String::new();
     for note in &done.notes {
         words.push_str(&format!("line {}: {}\n", note.line, plain(&note.text)));

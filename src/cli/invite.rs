@@ -2,17 +2,17 @@
 
 use super::commands;
 use super::failure::{Failure, Outcome};
-use super::output::{pretty, Encoding};
+use super::output::Encoding;
 use super::text::plain;
 use crate::config::Folder;
 use crate::daemon::{self, Wanted};
-use crate::error::Error;
 use crate::types::Invitation;
+use serde_json::json;
 use std::io::Write;
 
 /// Runs it.
 pub(super) fn run(folder: &Folder, args: &commands::Invite, encoding: Encoding) -> Outcome {
-    let mut out = std::io::stdout().lock();
+    let mut out = encoding.text_out();
     match args.what.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
         [] => {
             let wanted = Wanted { boards: args.boards, life: args.life.clone(), witness: args.witness };
@@ -20,15 +20,12 @@ pub(super) fn run(folder: &Folder, args: &commands::Invite, encoding: Encoding) 
             writeln!(out, "{}", invited.token)?;
             // Not among what a script takes for the token.
             writeln!(std::io::stderr(), "{}", invited.notice)?;
+            encoding.print_json(&json!({ "token": invited.token }))?;
         }
         ["ls"] => {
             let all = daemon::invitations(folder)?;
-            if encoding == Encoding::Json {
-                let value = serde_json::to_value(&all).map_err(|e| Error::internal(e.to_string()))?;
-                write!(out, "{}", pretty(&value))?;
-            } else {
-                all.iter().try_for_each(|known| write!(out, "{}", text(known)))?;
-            }
+            all.iter().try_for_each(|known| write!(out, "{}", text(known)))?;
+            encoding.print_json(&json!(all))?;
         }
         ["rm", id] => daemon::withdraw(folder, id)?,
         ["rm"] => {

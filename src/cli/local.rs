@@ -22,6 +22,7 @@ use crate::ipfs::removable;
 use crate::notices;
 use hyper::Method;
 use libp2p::Multiaddr;
+use serde_json::json;
 use std::io::Write;
 use std::path::Path;
 use std::time::Duration;
@@ -31,14 +32,12 @@ const ALERT_LIMIT: Duration = Duration::from_secs(180);
 
 /// Runs a local command.
 pub fn run(face: Face, globals: &Globals, command: Parsed, encoding: Encoding) -> Outcome {
-    if let Parsed::Version(_) = command {
-        writeln!(std::io::stdout(), "{}", crate::VERSION)?;
-        return Ok(());
-    }
-    if let Parsed::HashPassword(_) = command {
-        return secrets::hash_password();
-    }
     match &command {
+        Parsed::Version(_) => {
+            writeln!(encoding.text_out(), "{}", crate::VERSION)?;
+            return encoding.print_json(&json!({ "version": crate::VERSION }));
+        }
+        Parsed::HashPassword(_) => return secrets::hash_password(encoding),
         Parsed::Completion(args) => return manual::completion(&args.shell, args.name.as_deref()),
         Parsed::Man(args) => return manual::man(args.what.as_deref()),
         _ => {}
@@ -47,11 +46,11 @@ pub fn run(face: Face, globals: &Globals, command: Parsed, encoding: Encoding) -
     let home = if face == Face::Pinfold { config::Face::Pinfold } else { config::Face::IpfsCluster };
     let folder = Folder::find(globals.config.as_ref().map(Path::new), home)?;
     face.reader(folder.path()).listens();
-    if let Some(done) = service::on_behalf(&folder, &command) {
+    if let Some(done) = service::on_behalf(&folder, &command, encoding) {
         return done;
     }
     match command {
-        Parsed::Init(args) => init(face, &folder, &args, globals.force),
+        Parsed::Init(args) => init(face, &folder, &args, globals.force, encoding),
         Parsed::Daemon(args) => {
             let bootstrap = addresses("--bootstrap", args.bootstrap.as_deref())?;
             let options = DaemonOptions {
@@ -85,44 +84,45 @@ pub fn run(face: Face, globals: &Globals, command: Parsed, encoding: Encoding) -
             daemon(args.stats, options)
         }
         Parsed::Invite(args) => super::invite::run(&folder, &args, encoding),
-        Parsed::Open(args) => open::open(&folder, &args),
-        Parsed::Public(args) => public::public(&folder, &args),
-        Parsed::Private(args) => public::private(&folder, args.what.as_deref()),
-        Parsed::Close(_) => open::close(&folder),
-        Parsed::SwarmKey(args) => swarm_key(&folder, &args),
+        Parsed::Open(args) => open::open(&folder, &args, encoding),
+        Parsed::Public(args) => public::public(&folder, &args, encoding),
+        Parsed::Private(args) => public::private(&folder, args.what.as_deref(), encoding),
+        Parsed::Close(_) => open::close(&folder, encoding),
+        Parsed::SwarmKey(args) => swarm_key(&folder, &args, encoding),
         Parsed::Notify(args) if args.deliver => {
             Ok(notices::deliver(std::io::stdin().lock(), std::io::stdout().lock())?)
         }
-        Parsed::Notify(args) => notify(&folder, args.message),
+        Parsed::Notify(args) => notify(&folder, args.message, encoding),
         Parsed::Doctor(_) => doctor::run(&folder, encoding),
         Parsed::StateExport(args) => state::export(&folder, args.file.as_deref()),
-        Parsed::StateImport(args) => state::import(&folder, &args, globals.force),
+        Parsed::StateImport(args) => state::import(&folder, &args, globals.force, encoding),
         Parsed::StateCleanup(args) => {
             let question = "The peer state will be removed.  Existing pins may be lost. Continue? [y/n]:";
-            if args.force || globals.force || must_agree(question)? {
+            let agreed = args.force || globals.force || must_agree(question)?;
+            if agreed {
                 daemon::state_cleanup(&folder)?;
             }
-            Ok(())
+            encoding.print_json(&json!({ "changed": agreed }))
         }
-        Parsed::ConfigUpgrade(args) if args.users => migrate::run(&folder, args.dry_run),
+        Parsed::ConfigUpgrade(args) if args.users => migrate::run(&folder, args.dry_run, encoding),
         Parsed::ConfigUpgrade(args) => {
-            super::config::upgrade(&folder, args.dry_run).and(migrate::offer(&folder))
+            super::config::upgrade(&folder, args.dry_run, encoding).and(migrate::offer(&folder))
         }
-        Parsed::ConfigCheck(_) => super::config::check(&folder),
-        Parsed::ConfigSet(args) => super::config::set(&folder, &args),
-        Parsed::ConfigKeys(args) => super::config::explain(args.prefix.as_deref(), args.markdown),
+        Parsed::ConfigCheck(_) => super::config::check(&folder, encoding),
+        Parsed::ConfigSet(args) => super::config::set(&folder, &args, encoding),
+        Parsed::ConfigKeys(args) => super::config::explain(args.prefix.as_deref(), args.markdown, encoding),
         Parsed::StateUpgrade(args) => match &args.turn {
-            Some(limit) => state::await_turn(&folder, limit),
-            None => state::upgrade(&folder, args.force || args.yes || globals.force),
+            Some(limit) => state::await_turn(&folder, limit, encoding),
+            None => state::upgrade(&folder, args.force || args.yes || globals.force, encoding),
         },
-        Parsed::StateCheck(args) => super::check::run(&folder, &args),
-        Parsed::StateRecover(args) => super::recover::run(&folder, &args),
+        Parsed::StateCheck(args) => super::check::run(&folder, &args, encoding),
+        Parsed::StateRecover(args) => super::recover::run(&folder, &args, encoding),
         other => Err(Failure::Usage(format!("{other:?} is not a command for this machine"))),
     }
 }
 
 /// By the running peer, whose alerts may take another way than those of a person's command: a service may start no program.
-fn notify(folder: &Folder, message: Option<String>) -> Outcome {
+fn notify(folder: &Folder, message: Option<String>, encoding: Encoding) -> Outcome {
     let message = message.unwrap_or_default();
     let (config, _) = Config::load(folder, &Env::process())?;
     let path = format!("/alerts/test?message={}", percent::encode(message.as_bytes()));
@@ -136,8 +136,8 @@ fn notify(folder: &Folder, message: Option<String>) -> Outcome {
         // It does not run, or it is an older one.
         Err(_) => notices::try_out(folder, message)?,
     }
-    writeln!(std::io::stdout(), "sent")?;
-    Ok(())
+    writeln!(encoding.text_out(), "sent")?;
+    encoding.print_json(&json!({ "sent": true }))
 }
 
 /// The log levels that were asked for.
@@ -180,7 +180,7 @@ fn fresh(ipfs: Option<&str>, swarm_key: Option<&str>, witness: bool) -> Outcome<
     Ok(FreshOptions { kubo, swarm_key: read_swarm_key(swarm_key)?, witness, ..FreshOptions::default() })
 }
 
-fn init(face: Face, folder: &Folder, args: &commands::Init, force: bool) -> Outcome {
+fn init(face: Face, folder: &Folder, args: &commands::Init, force: bool, encoding: Encoding) -> Outcome {
     let consensus =
         args.consensus.as_deref().unwrap_or("raft").parse().map_err(|_| {
             Failure::argument("choosing consensus", "flag value must be set to 'raft' or 'crdt'")
@@ -201,7 +201,7 @@ fn init(face: Face, folder: &Folder, args: &commands::Init, force: bool) -> Outc
     // Scripts for ipfs-cluster-service know that it ends with 0.
     let agrees = if face == Face::Pinfold { must_agree } else { yes };
     if init::would_overwrite(folder).is_some() && !args.force && !force && !agrees(question)? {
-        return Ok(());
+        return encoding.print_json(&json!({ "changed": false }));
     }
     let secret = if args.custom_secret {
         let text = ask("Enter cluster secret (32-byte hex string): ")?.unwrap_or_default();
@@ -234,10 +234,14 @@ fn init(face: Face, folder: &Folder, args: &commands::Init, force: bool) -> Outc
     for message in &report.messages {
         writeln!(err, "{message}")?;
     }
-    Ok(())
+    encoding.print_json(&json!({
+        "changed": true,
+        "folder": folder.path().to_string_lossy(),
+        "peer_id": report.peer_id.to_string(),
+    }))
 }
 
-fn swarm_key(folder: &Folder, args: &commands::SwarmKey) -> Outcome {
+fn swarm_key(folder: &Folder, args: &commands::SwarmKey, encoding: Encoding) -> Outcome {
     let key = if args.show {
         let (config, _) = Config::load(folder, &Env::process())?;
         SwarmKey::of_node(&config, folder)?.ok_or_else(|| {
@@ -249,11 +253,12 @@ fn swarm_key(folder: &Folder, args: &commands::SwarmKey) -> Outcome {
     } else {
         SwarmKey::generate()?
     };
-    match &args.file {
-        Some(file) => key.write_new(Path::new(file))?,
-        None => write!(std::io::stdout(), "{}", key.to_text())?,
+    if let Some(file) = &args.file {
+        key.write_new(Path::new(file))?;
+        return encoding.print_json(&json!({ "file": file }));
     }
-    Ok(())
+    write!(encoding.text_out(), "{}", key.to_text())?;
+    encoding.print_json(&json!({ "key": key.to_text() }))
 }
 
 /// A comma list of addresses.

@@ -4,12 +4,13 @@
 
 use super::failure::Outcome;
 use super::open::{peer, reload, rewrite};
+use super::output::Encoding;
 use crate::advice::here;
 use crate::config::{users, Config, Env, Folder};
 use crate::error::Error;
 use crate::input::login::quoted;
 use serde_json::json;
-use std::io::{stderr, stdout, Write as _};
+use std::io::{stderr, Write as _};
 
 /// Points to the migration, if there is anyone to migrate.
 pub(super) fn offer(folder: &Folder) -> Outcome {
@@ -22,13 +23,16 @@ pub(super) fn offer(folder: &Folder) -> Outcome {
     Ok(())
 }
 
-pub(super) fn run(folder: &Folder, dry_run: bool) -> Outcome {
+pub(super) fn run(folder: &Folder, dry_run: bool, encoding: Encoding) -> Outcome {
     let all = users::list(&Config::load(folder, &Env::process())?.0);
+    let mut out = encoding.text_out();
     if all.is_empty() {
-        return Ok(writeln!(stdout(), "nothing to do: {} has no users", folder.service_json().display())?);
+        writeln!(out, "nothing to do: {} has no users", folder.service_json().display())?;
+        return encoding.print_json(&json!({ "changed": false, "moved": [], "kept": [] }));
     }
     let peer = (!dry_run).then(|| peer(folder)).transpose()?;
     let (mut moved, mut failed) = (Vec::new(), 0);
+    let mut kept = Vec::new();
     for (name, user) in all {
         let imported = user.and_then(|user| {
             let Some(peer) = &peer else { return Ok(()) };
@@ -40,15 +44,23 @@ pub(super) fn run(folder: &Folder, dry_run: bool) -> Outcome {
         });
         match imported {
             Ok(()) => {
-                writeln!(stdout(), "moved    {}", quoted(&name))?;
+                writeln!(out, "moved    {}", quoted(&name))?;
                 moved.push(name);
             }
-            Err(why) => writeln!(stdout(), "kept     {}: {why}", quoted(&name))?,
+            Err(why) => {
+                writeln!(out, "kept     {}: {why}", quoted(&name))?;
+                kept.push(json!({ "name": name, "reason": why }));
+            }
         }
     }
-    let Some(peer) = peer else { return Ok(writeln!(stdout(), "nothing was written")?) };
+    let result = json!({ "changed": !dry_run && !moved.is_empty(), "moved": moved, "kept": kept });
+    let Some(peer) = peer else {
+        writeln!(out, "nothing was written")?;
+        return encoding.print_json(&result);
+    };
     rewrite(folder, |config| moved.iter().for_each(|name| users::remove(config, name)))?;
     reload(&peer)?;
+    encoding.print_json(&result)?;
     match failed {
         0 => Ok(()),
         _ => Err(Error::conflict(

@@ -35,6 +35,7 @@ pub mod wait;
 
 mod add;
 mod archives;
+mod at_risk;
 mod backup;
 mod check;
 mod config;
@@ -60,6 +61,7 @@ mod questions;
 mod recover;
 mod removed;
 mod restore;
+mod scrub;
 mod secrets;
 mod service;
 mod share;
@@ -126,6 +128,11 @@ pub fn understand(argv: impl IntoIterator<Item = OsString>) -> Result<Invocation
             if let Parsed::Commands(_) = parsed {
                 return Err(print(face, &(help::command_lines(face).join("\n") + "\n"), 0));
             }
+            if given.command().is_text_only && globals.encoding.as_deref() == Some("json") {
+                let failure =
+                    Failure::Usage("this command has no result to print as JSON: omit --enc".into());
+                return Err(end(face, &failure));
+            }
             // Names of files and of what is in IPFS are bytes; everything else is text.
             let names = matches!(
                 parsed,
@@ -178,14 +185,14 @@ impl Invocation {
 
     fn ask(self, encoding: Encoding) -> Outcome {
         self.face.client_reader(&self.globals).listens();
-        if let Some(done) = backup::on_behalf(self.globals.config.as_deref(), &self.command) {
+        if let Some(done) = backup::on_behalf(self.globals.config.as_deref(), &self.command, encoding) {
             return done;
         }
         let client = client::Client::new(self.face, &self.globals, &Env::process())?;
         let own = self.face == Face::Pinfold;
         let run = |command| {
             if let Parsed::Backup(args) = &command {
-                return backup::run(&client, self.globals.config.as_deref(), args);
+                return backup::run(&client, self.globals.config.as_deref(), args, encoding);
             }
             let mut out = Output::stdout(encoding);
             ctl::Ctl { client: &client, out: &mut out, own }.run(command)

@@ -1,9 +1,9 @@
-//! `drain` and `rebalance`: a peer does the work and tells how far it is; this prints it.
+//! `drain`, `rebalance` and `peers rm`: a peer does the work and tells how far it is; this prints it.
 //!
 //! In text, a line appears when the numbers have changed, so that a log of the output reads well; in JSON every line
 //! that the peer sends.
 
-use super::client::Query;
+use super::client::{Client, Query};
 use super::commands;
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
@@ -13,6 +13,7 @@ use crate::advice::answered;
 use crate::cluster::MoveProgress;
 use crate::input::percent;
 use hyper::Method;
+use std::io::Write as _;
 
 /// `drain`.
 pub fn drain(ctl: &mut Ctl<'_>, args: &commands::Drain) -> Outcome {
@@ -27,6 +28,21 @@ pub fn rebalance(ctl: &mut Ctl<'_>, args: &commands::Rebalance) -> Outcome {
     let mut query = Query::default();
     query.switch("dry-run", args.dry_run);
     follow(ctl, &query.on("/rebalance"))
+}
+
+/// Makes the call of `peers rm`. Its progress, and what is lost, go to standard error: the command has no output.
+pub fn remove(client: &Client, path: &str) -> Outcome {
+    let mut answer = client.open(&Method::DELETE, path)?;
+    let mut last = String::new();
+    while let Some(line) = answer.next_line()? {
+        // Other servers know no progress, and may answer anything.
+        let Ok(progress) = serde_json::from_slice::<MoveProgress>(&line) else { continue };
+        if !progress.message.is_empty() && progress.message != last {
+            write!(std::io::stderr(), "{}", text(&progress))?;
+            last = progress.message;
+        }
+    }
+    Ok(())
 }
 
 fn follow(ctl: &mut Ctl<'_>, path: &str) -> Outcome {

@@ -2,6 +2,7 @@
 
 use super::commands::Open;
 use super::failure::{Failure, Outcome};
+use super::output::Encoding;
 use super::questions::{ask, is_attended, yes};
 use super::secrets::new_password;
 use crate::advice::here;
@@ -49,7 +50,7 @@ pub(super) fn reload(peer: &OwnApi) -> Result<Vec<OpenDoor>> {
     peer.typed(&Method::POST, "/doors")
 }
 
-pub(super) fn open(folder: &Folder, args: &Open) -> Outcome {
+pub(super) fn open(folder: &Folder, args: &Open, encoding: Encoding) -> Outcome {
     if args.password_stdin && args.user.is_none() {
         return Err(Failure::Usage("--password-stdin needs --user NAME".into()));
     }
@@ -58,7 +59,7 @@ pub(super) fn open(folder: &Folder, args: &Open) -> Outcome {
         if changes.is_empty() {
             writeln!(stderr(), "other machines can already reach this peer")?;
         }
-        return Ok(changes.iter().try_for_each(|change| writeln!(stdout(), "{change}"))?);
+        return print_changes(&changes, encoding);
     }
     let peer = peer(folder)?;
     need_user(&peer, args)?;
@@ -75,7 +76,12 @@ pub(super) fn open(folder: &Folder, args: &Open) -> Outcome {
     let doors = reload(&peer).or_else(|error| rewrite(folder, |config| *config = before).and(Err(error)))?;
     let is_issued = effective(folder)?.restapi.is_some_and(|api| !api.tls());
     let certificates = is_issued.then(|| peer.typed(&Method::GET, "/certificate")).transpose();
-    show(&doors, certificates.context("the page is open, but has no certificate yet")?)
+    show(&doors, certificates.context("the page is open, but has no certificate yet")?, encoding)
+}
+
+fn print_changes(changes: &[String], encoding: Encoding) -> Outcome {
+    changes.iter().try_for_each(|change| writeln!(encoding.text_out(), "{change}"))?;
+    encoding.print_json(&json!({ "changes": changes }))
 }
 
 /// Asks a person, unless the page is open already: then they want to see its address.
@@ -109,8 +115,12 @@ fn need_user(peer: &OwnApi, args: &Open) -> Outcome {
     Ok(())
 }
 
-fn show(doors: &[OpenDoor], certificates: Option<Certificates>) -> Outcome {
+fn show(doors: &[OpenDoor], certificates: Option<Certificates>, encoding: Encoding) -> Outcome {
     let page = doors.iter().find(|door| door.is_page()).ok_or_else(|| overridden("api.restapi"))?;
+    if encoding == Encoding::Json {
+        return encoding
+            .print_json(&json!({ "page": page.urls(), "listeners": doors, "certificates": certificates }));
+    }
     let mut out = stdout().lock();
     match page.urls().as_slice() {
         [] => writeln!(out, "The page is open, but this board has no network address yet.")?,
@@ -160,7 +170,7 @@ fn overridden(section: &str) -> Error {
     ))
 }
 
-pub(super) fn close(folder: &Folder) -> Outcome {
+pub(super) fn close(folder: &Folder, encoding: Encoding) -> Outcome {
     let config = effective(folder)?;
     // Without its login such a door would keep the peer from starting.
     let fixed = config.http_doors().find(|http| {
@@ -172,7 +182,7 @@ pub(super) fn close(folder: &Folder) -> Outcome {
         return Err(overridden(http.door.section).into());
     }
     let changes = rewrite(folder, reach::close_to_users)?;
-    changes.iter().try_for_each(|change| writeln!(stdout(), "{change}"))?;
+    print_changes(&changes, encoding)?;
     let Ok(peer) = peer(folder) else {
         return Ok(writeln!(
             stderr(),

@@ -18,6 +18,24 @@ pub enum Encoding {
     Json,
 }
 
+impl Encoding {
+    /// Standard output for the text form of a result; with JSON, it discards what is written.
+    pub fn text_out(self) -> Box<dyn Write> {
+        match self {
+            Encoding::Text => Box::new(std::io::stdout()),
+            Encoding::Json => Box::new(std::io::sink()),
+        }
+    }
+
+    /// Prints the JSON form of a result, if that is the one that was asked for.
+    pub fn print_json(self, result: &Value) -> Result<(), Failure> {
+        if self == Encoding::Json {
+            std::io::stdout().write_all(pretty(result).as_bytes())?;
+        }
+        Ok(std::io::stdout().flush()?)
+    }
+}
+
 /// Where results go.
 pub struct Output {
     out: std::io::BufWriter<Box<dyn Write>>,

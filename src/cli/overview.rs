@@ -8,7 +8,7 @@ use super::humanize::bytes;
 use super::output::Encoding;
 use super::text::plain;
 use crate::advice::{answer, own};
-use crate::cluster::{things, Attention, Overview, StoreOf};
+use crate::cluster::{things, Attention, Overview, ScrubStatus, StoreOf};
 use crate::types::MemberHealth;
 use hyper::Method;
 
@@ -34,7 +34,10 @@ fn text(all: &Overview) -> String {
     let state = |member: &MemberHealth| match (member.connected, member.silent_since) {
         (true, _) => {
             let leads = leader.as_deref() == Some(&member.peer);
-            let more = [(leads, ", leads"), (member.drained, ", takes no new files")];
+            let verifying =
+                member.verifying.map(|count| format!(", verifying {count} pin(s)")).unwrap_or_default();
+            let more =
+                [(leads, ", leads"), (member.drained, ", takes no new files"), (true, verifying.as_str())];
             more.iter().filter(|(is, _)| *is).fold("up".to_owned(), |words, (_, word)| words + word)
         }
         (false, Some(since)) => format!("silent since {}", since.plain()),
@@ -65,7 +68,14 @@ fn text(all: &Overview) -> String {
     {
         out.push_str(&format!("{} is {}\n", plain(member.label()), plain(&public.to_string())));
     }
-    let short = content.lost.count + content.awaited.count + content.short.count;
+    let has_news = |scrub: &ScrubStatus| {
+        scrub.running || scrub.finished.is_some() || scrub.repaired + scrub.unrepaired > 0
+    };
+    if content.scrubs.iter().any(|board| has_news(&board.status)) {
+        out.push('\n');
+        out.extend(content.scrubs.iter().map(super::scrub::line));
+    }
+    let short = content.lost.count + content.awaited.count + content.short.count + content.copying.count;
     let kept = things(content.pins);
     out.push_str(&match (content.pins, short) {
         (0, _) => format!("\nNothing is kept yet: {}\n", own("add FILE")),
@@ -103,6 +113,7 @@ mod tests {
             failed_logins: None,
             public: None,
             drained: name == "shed",
+            verifying: None,
         }
     }
 
@@ -139,7 +150,7 @@ mod tests {
             \n7 things, 1 of them still missing copies: pinfold ls\n\
             \nWhat wants attention:\n";
         assert!(said.starts_with(wanted), "{said}");
-        for command in ["peers rm attic", "status bafkqaaa", "pinfold ls"] {
+        for command in ["peers rm attic", "ls --at-risk", "pinfold ls"] {
             assert!(said.contains(command), "{said}");
         }
         let mut twins = health.clone();

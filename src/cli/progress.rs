@@ -25,6 +25,8 @@ pub enum Unit {
     Bytes,
     /// Peers that have reached a state.
     Peers,
+    /// Steps of which only the share that is done matters.
+    Share,
 }
 
 struct Shared {
@@ -179,6 +181,9 @@ fn line(label: &str, unit: Unit, done: u64, total: u64, elapsed: Duration, colum
     let (before, after) = match unit {
         Unit::Peers if total > 0 => (format!("{label} {done}/{total} peers"), humanize::short(elapsed)),
         Unit::Peers => (label.to_string(), humanize::short(elapsed)),
+        Unit::Share => {
+            (label.to_string(), format!("{:3.0}%  {}", (share * 100.0).floor(), humanize::short(elapsed)))
+        }
         Unit::Bytes => {
             let rate = done as f64 / elapsed.as_secs_f64().max(0.001);
             let rate_text = format!("{}/s", humanize::bytes(rate as u64));

@@ -5,6 +5,7 @@ use super::failure::{Failure, Outcome};
 use super::files::{address, shown, tree_path};
 use super::humanize::bytes;
 use super::open::peer;
+use super::output::Encoding;
 use super::questions::{ask, is_attended};
 use super::text::plain;
 use crate::advice::here;
@@ -15,7 +16,7 @@ use crate::input::content;
 use crate::types::{ConsensusHealth, FileStat, PublicStatus, Scope};
 use hyper::Method;
 use serde_json::json;
-use std::io::{stderr, stdout, Write as _};
+use std::io::{stderr, Write as _};
 use std::time::{Duration, Instant};
 
 /// How long to wait for the first reachability test.
@@ -36,24 +37,30 @@ pub(super) fn scope(word: Option<&str>) -> Outcome<Option<Scope>> {
     parsed.map_err(|_| Failure::Usage("the choice must be all, marked or off".into()))
 }
 
-pub(super) fn public(folder: &Folder, args: &Public) -> Outcome {
+pub(super) fn public(folder: &Folder, args: &Public, encoding: Encoding) -> Outcome {
     match (args.all, args.marked, &args.what) {
-        (true, false, None) => switch(folder, Scope::All),
-        (false, true, None) => switch(folder, Scope::Marked),
-        (false, false, Some(what)) => mark(&peer(folder)?, what, true),
-        (false, false, None) => show_or_ask(folder),
+        (true, false, None) => switch(folder, Scope::All, encoding),
+        (false, true, None) => switch(folder, Scope::Marked, encoding),
+        (false, false, Some(what)) => mark(&peer(folder)?, what, true, encoding),
+        (false, false, None) => show_or_ask(folder, encoding),
         _ => Err(Failure::Usage("give only one of --all, --marked, and something to mark".into())),
     }
 }
 
-pub(super) fn private(folder: &Folder, what: Option<&str>) -> Outcome {
-    what.map_or_else(|| switch(folder, Scope::Off), |what| mark(&peer(folder)?, what, false))
+pub(super) fn private(folder: &Folder, what: Option<&str>, encoding: Encoding) -> Outcome {
+    what.map_or_else(
+        || switch(folder, Scope::Off, encoding),
+        |what| mark(&peer(folder)?, what, false, encoding),
+    )
 }
 
-fn show_or_ask(folder: &Folder) -> Outcome {
+fn show_or_ask(folder: &Folder, encoding: Encoding) -> Outcome {
     let (mut settings, _) = config::Config::load(folder, &config::Env::process())?;
     if config::public::section(&mut settings)?.public != Scope::Off {
-        return show(&peer(folder)?);
+        return show(&peer(folder)?, encoding);
+    }
+    if encoding == Encoding::Json {
+        return encoding.print_json(&json!({ "board": { "scope": Scope::Off } }));
     }
     writeln!(stderr(), "{CHOICE}")?;
     if !is_attended() {
@@ -63,17 +70,18 @@ fn show_or_ask(folder: &Folder) -> Outcome {
         .into());
     }
     let answer = ask("Type marked or all, or press Enter to stay private: ")?.filter(|word| !word.is_empty());
-    scope(answer.as_deref())?.map_or(Ok(()), |scope| switch(folder, scope))
+    scope(answer.as_deref())?.map_or(Ok(()), |scope| switch(folder, scope, encoding))
 }
 
-fn switch(folder: &Folder, scope: Scope) -> Outcome {
+fn switch(folder: &Folder, scope: Scope, encoding: Encoding) -> Outcome {
     // A daemon that runs but cannot be asked must not be taken for a stopped one: it would stay public.
     match folder.lock("public") {
         Err(error) if error.kind() == Kind::Conflict => {}
         lock => {
             let _lock = lock?;
             config::public::save(folder, scope)?;
-            return Ok(writeln!(stderr(), "The peer is not running; this takes effect at its next start.")?);
+            writeln!(stderr(), "The peer is not running; this takes effect at its next start.")?;
+            return encoding.print_json(&json!({ "board": { "scope": scope } }));
         }
     }
     let peer = peer(folder)?;
@@ -81,7 +89,7 @@ fn switch(folder: &Folder, scope: Scope) -> Outcome {
         "not found" => Error::version("the running peer is an older pinfold: restart it first"),
         _ => error,
     })?;
-    show(&peer)?;
+    show(&peer, encoding)?;
     let others = public_boards(&peer)?;
     match scope {
         Scope::Off if !others.is_empty() => {
@@ -106,7 +114,7 @@ fn public_boards(peer: &OwnApi) -> Outcome<Vec<String>> {
         .collect())
 }
 
-fn show(peer: &OwnApi) -> Outcome {
+fn show(peer: &OwnApi, encoding: Encoding) -> Outcome {
     let (began, ask) = (Instant::now(), || peer.typed::<PublicStatus>(&Method::GET, "/public"));
     if is_attended() && ask()?.testing {
         writeln!(stderr(), "Testing whether others can reach this board …")?;
@@ -114,7 +122,8 @@ fn show(peer: &OwnApi) -> Outcome {
             std::thread::sleep(TESTING / 100);
         }
     }
-    let (status, mut out) = (ask()?, stdout().lock());
+    let status = ask()?;
+    let mut out = encoding.text_out();
     writeln!(out, "This board is {}.", plain(&status.board.to_string()))?;
     if status.board.scope != Scope::Off {
         status
@@ -127,11 +136,12 @@ fn show(peer: &OwnApi) -> Outcome {
         writeln!(out, "  announced    {} CIDs", status.announced)?;
         writeln!(out, "  sent today   {} of {}", bytes(status.sent_today), bytes(status.daily_upload))?;
     }
-    Ok(())
+    encoding.print_json(&json!(status))
 }
 
-fn mark(peer: &OwnApi, what: &str, public: bool) -> Outcome {
+fn mark(peer: &OwnApi, what: &str, public: bool, encoding: Encoding) -> Outcome {
     let mut state = if public { "public" } else { "private" }.to_owned();
+    let mut result = json!({ "what": what, "public": public });
     if let Ok(cid) = content::cid(what) {
         peer.send(if public { &Method::POST } else { &Method::DELETE }, &format!("/public/{cid}"))?;
     } else {
@@ -140,9 +150,11 @@ fn mark(peer: &OwnApi, what: &str, public: bool) -> Outcome {
         if public {
             let stat: FileStat = peer.typed(&Method::GET, &format!("{file}?format=stat&cid=true"))?;
             state += &format!(": /ipfs/{}", plain(&stat.info.cid));
+            result["cid"] = stat.info.cid.into();
         }
     }
-    writeln!(stdout(), "{} is marked {state}", shown(what))?;
+    writeln!(encoding.text_out(), "{} is marked {state}", shown(what))?;
+    encoding.print_json(&result)?;
     if public && public_boards(peer)?.is_empty() {
         writeln!(
             stderr(),

@@ -2,7 +2,7 @@
 
 use super::commands::StateRecover;
 use super::failure::{Failure, Outcome};
-use super::output;
+use super::output::{self, Encoding};
 use crate::advice::{elsewhere, here};
 use crate::config::Folder;
 use crate::daemon::{self, Done, Look, Offer};
@@ -10,14 +10,14 @@ use crate::error::Error;
 use crate::state::Role;
 use serde_json::{json, Value};
 use std::fmt::Write as _;
-use std::io::{IsTerminal as _, Write as _};
+use std::io::{IsTerminal as _, Write};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-pub(super) fn run(folder: &Folder, args: &StateRecover) -> Outcome {
+pub(super) fn run(folder: &Folder, args: &StateRecover, encoding: Encoding) -> Outcome {
     let agreed = args.yes;
     if args.look {
-        return show(folder, &args.folders, args.json);
+        return show(folder, &args.folders, args.json || encoding == Encoding::Json);
     }
     if !args.folders.is_empty() {
         return Err(Failure::Usage(
@@ -31,17 +31,29 @@ pub(super) fn run(folder: &Folder, args: &StateRecover) -> Outcome {
         )));
     }
     let done = daemon::state_recover(folder, args.force, &mut |offer| {
-        let mut out = std::io::stdout();
+        let mut out: Box<dyn Write> = match encoding {
+            Encoding::Text => Box::new(std::io::stdout()),
+            Encoding::Json => Box::new(std::io::stderr()),
+        };
         out.write_all(explained(offer).as_bytes())?;
         out.flush()?;
         Ok(agreed || super::questions::yes("Make a new cluster from this peer alone? [y/n]:")?)
     })?;
-    let mut out = std::io::stdout();
-    match done {
-        None => writeln!(out, "nothing was changed")?,
-        Some(done) => out.write_all(told(&done).as_bytes())?,
-    }
-    Ok(())
+    let Some(done) = done else {
+        writeln!(encoding.text_out(), "nothing was changed")?;
+        return encoding.print_json(&json!({ "changed": false }));
+    };
+    encoding.text_out().write_all(told(&done).as_bytes())?;
+    let recovered = &done.recovered;
+    encoding.print_json(&json!({
+        "changed": true,
+        "cluster_id": format!("{:016x}", recovered.into),
+        "pins": recovered.pins,
+        "replayed": recovered.replayed,
+        "uncommitted": recovered.uncommitted,
+        "given_up": recovered.given_up.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "backup": done.backup.to_string_lossy(),
+    }))
 }
 
 /// `--look`.

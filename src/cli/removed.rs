@@ -5,15 +5,33 @@ use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
 use super::files::{shown, tree_path};
 use super::{commands, humanize};
+use crate::advice::here;
 use crate::clock::Timestamp;
 use crate::input::path::TreePath;
 use crate::input::value::duration;
-use crate::types::{RemovedFile, RemovedPage, Rewound};
+use crate::types::{RemovedFile, RemovedPage, Rewound, Unpinned};
 use hyper::Method;
 use serde_json::Value;
 
 /// What is listed unless --limit says otherwise.
 const USUAL: usize = 50;
+
+/// What an unpin has done to files, in lines for people.
+pub(super) fn unpinned(went: &Unpinned) -> String {
+    let mut lines = String::new();
+    for path in &went.files {
+        let undo = here("`pinfold removed --restore` brings it back until the next garbage collection");
+        lines += &format!("unpinned \"{}\"; {undo}\n", shown(path));
+    }
+    for path in &went.removed {
+        let free = here("`pinfold removed --forget` and then `pinfold ipfs gc` free its space");
+        lines += &format!("\"{}\" is in Removed, because an earlier release made it; {free}\n", shown(path));
+    }
+    if went.still_kept && went.removed.is_empty() {
+        lines += &here("the content stays, because files need it; `pinfold rm` removes files\n");
+    }
+    lines
+}
 
 impl Ctl<'_> {
     pub(super) fn removed(&mut self, args: &commands::Removed) -> Outcome {
@@ -66,7 +84,13 @@ impl Ctl<'_> {
         let (page, value) = self.removed_page(args.search.as_deref(), limit)?;
         let line = |one: &RemovedFile| {
             let (how, slash) = (
-                if one.replaced { "replaced" } else { "removed " },
+                if one.unpinned {
+                    "unpinned"
+                } else if one.replaced {
+                    "replaced"
+                } else {
+                    "removed "
+                },
                 if one.kind == "directory" { "/" } else { "" },
             );
             format!(

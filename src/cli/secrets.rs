@@ -4,6 +4,7 @@
 //! keeps them. A person is asked, and does not see what is typed.
 
 use super::failure::{Failure, Outcome};
+use super::output::Encoding;
 use crate::error::Error;
 use crate::input::{login, text};
 use crate::password::{Hashed, MAX_PASSWORD};
@@ -11,11 +12,11 @@ use rustix::termios::{self, LocalModes, OptionalActions, Termios};
 use std::io::{BufRead, IsTerminal, Read, Write};
 
 /// Reads one line and prints its hash.
-pub(super) fn hash_password() -> Outcome {
+pub(super) fn hash_password(encoding: Encoding) -> Outcome {
     let password = line("Password", MAX_PASSWORD)?;
-    let hashed = Hashed::new(&password)?;
-    writeln!(std::io::stdout(), "{}", hashed.to_text())?;
-    Ok(())
+    let hash = Hashed::new(&password)?.to_text();
+    writeln!(encoding.text_out(), "{hash}")?;
+    encoding.print_json(&serde_json::json!({ "hash": hash }))
 }
 
 /// A user's new password. A person types it twice, and gets further tries.

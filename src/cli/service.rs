@@ -12,6 +12,7 @@
 
 use super::commands::{self, Parsed};
 use super::failure::{Failure, Outcome};
+use super::output::Encoding;
 use super::{questions, state};
 use crate::advice::here;
 use crate::config::{Folder, SERVICE_FOLDER};
@@ -39,7 +40,7 @@ struct Service<'a> {
 }
 
 /// Does a command in the place of the owner of a service's folder; `None` when it is to be done right here.
-pub(super) fn on_behalf(folder: &Folder, command: &Parsed) -> Option<Outcome> {
+pub(super) fn on_behalf(folder: &Folder, command: &Parsed, encoding: Encoding) -> Option<Outcome> {
     let unit = unit_of(folder.path())?;
     if !works_on_folder(command) {
         return None;
@@ -56,7 +57,7 @@ pub(super) fn on_behalf(folder: &Folder, command: &Parsed) -> Option<Outcome> {
         )))));
     }
     let service = Service { folder: folder.path(), uid: owner.uid(), gid: owner.gid(), unit };
-    Some(service.run(command))
+    Some(service.run(command, encoding))
 }
 
 fn unit_of(folder: &Path) -> Option<String> {
@@ -79,7 +80,7 @@ fn works_on_folder(command: &Parsed) -> bool {
 }
 
 impl Service<'_> {
-    fn run(&self, command: &Parsed) -> Outcome {
+    fn run(&self, command: &Parsed, encoding: Encoding) -> Outcome {
         match command {
             Parsed::Join(args) if !args.once && self.is_managed() => self.join(args),
             Parsed::Invite(args) if args.what.is_empty() && self.is_managed() => {
@@ -89,7 +90,7 @@ impl Service<'_> {
             Parsed::Open(args) if self.is_managed() => {
                 // Only the ports between boards need root's restart; the running peer opens the page by itself.
                 let is_done = self.open()? && *args == commands::Open::default() && !questions::is_attended();
-                if is_done {
+                if is_done && encoding == Encoding::Text {
                     Ok(())
                 } else {
                     self.become_owner()
@@ -100,7 +101,7 @@ impl Service<'_> {
                 let mut export = self.as_owner(["state", "export"]);
                 ended(export.stdout(file).status().context("starting the export")?)
             }
-            Parsed::StateImport(args) if args.file.is_some() => self.import(args),
+            Parsed::StateImport(args) if args.file.is_some() => self.import(args, encoding),
             _ => self.become_owner(),
         }
     }
@@ -189,15 +190,20 @@ impl Service<'_> {
     }
 
     /// `state import FILE`, of a file that its owner need not be able to read.
-    fn import(&self, args: &commands::StateImport) -> Outcome {
+    fn import(&self, args: &commands::StateImport, encoding: Encoding) -> Outcome {
         let name = args.file.as_deref().unwrap_or_default();
         let file = File::open(name).context(format!("reading {name}"))?;
         if !args.force && !questions::must_agree(state::REPLACE)? {
-            return Ok(());
+            return encoding.print_json(&serde_json::json!({ "changed": false }));
         }
         let numbers =
             [("--replication-min", args.replication_min), ("--replication-max", args.replication_max)];
-        let switches = [(args.reallocate, "--reallocate"), (args.skip_bad, "--skip-bad")];
+        let switches = [
+            (args.reallocate, "--reallocate"),
+            (args.skip_bad, "--skip-bad"),
+            (args.drop_copied_expiries, "--drop-copied-expiries"),
+            (encoding == Encoding::Json, "--enc=json"),
+        ];
         let mut words: Vec<String> = ["state", "import", "--force"].map(String::from).into();
         words.extend(numbers.iter().filter_map(|(flag, n)| n.map(|n| format!("{flag}={n}"))));
         words.extend(args.allocations.iter().map(|peers| format!("--allocations={peers}")));
@@ -251,7 +257,8 @@ mod tests {
     #[test]
     fn a_folder_of_ones_own_is_worked_on_right_here() {
         let dir = tempfile::tempdir().expect("temp dir");
-        assert!(on_behalf(&Folder::new(dir.path()), &Parsed::Doctor(commands::Doctor::default())).is_none());
+        let doctor = Parsed::Doctor(commands::Doctor::default());
+        assert!(on_behalf(&Folder::new(dir.path()), &doctor, Encoding::Text).is_none());
     }
 
     #[test]

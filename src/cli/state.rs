@@ -2,6 +2,7 @@
 
 use super::commands;
 use super::failure::{Failure, Outcome};
+use super::output::Encoding;
 use super::questions::{must_agree, yes};
 use super::text::plain;
 use crate::config::Folder;
@@ -9,8 +10,10 @@ use crate::daemon::{self, ImportOverrides, Imported, Turn, Upgraded};
 use crate::error::{Context, Error, Result};
 use crate::input::value::duration;
 use crate::state::Pin;
+use serde_json::json;
 use std::fs::File;
 use std::io::{BufWriter, Write};
+use std::path::Path;
 
 /// Asked before `state import`.
 pub(super) const REPLACE: &str = "The pinset (state) of this peer will be replaced. Continue? [y/n]:";
@@ -35,7 +38,12 @@ pub(super) fn export(folder: &Folder, file: Option<&str>) -> Outcome {
     Ok(())
 }
 
-pub(super) fn import(folder: &Folder, args: &commands::StateImport, force: bool) -> Outcome {
+pub(super) fn import(
+    folder: &Folder,
+    args: &commands::StateImport,
+    force: bool,
+    encoding: Encoding,
+) -> Outcome {
     let mut overrides = ImportOverrides {
         replication_min: args.replication_min.unwrap_or(0),
         replication_max: args.replication_max.unwrap_or(0),
@@ -54,7 +62,7 @@ pub(super) fn import(folder: &Folder, args: &commands::StateImport, force: bool)
     }
     let asks = !args.force && !force;
     if asks && !must_agree(REPLACE)? {
-        return Ok(());
+        return encoding.print_json(&json!({ "changed": false }));
     }
     // Without a file, standard input has the pins and no answers.
     let asks = asks && args.file.is_some();
@@ -70,7 +78,13 @@ pub(super) fn import(folder: &Folder, args: &commands::StateImport, force: bool)
             daemon::state_import(folder, &mut file, &overrides, &mut judge)?
         }
     };
-    tell_import(&imported)
+    tell_import(&imported)?;
+    encoding.print_json(&json!({
+        "changed": true,
+        "pins": imported.pins,
+        "skipped": imported.report.fault_count,
+        "backup": imported.rotated.as_deref().map(Path::to_string_lossy),
+    }))
 }
 
 /// Names the pins whose expiry may be a copy; whether they are to stay for good.
@@ -155,7 +169,7 @@ fn tell_import(imported: &Imported) -> Outcome {
     Ok(())
 }
 
-pub(super) fn upgrade(folder: &Folder, agreed: bool) -> Outcome {
+pub(super) fn upgrade(folder: &Folder, agreed: bool, encoding: Encoding) -> Outcome {
     let done = daemon::state_upgrade(folder, &mut |plan| {
         let question = format!(
             "The data of this peer ({} pins, {} members) will be upgraded from format {} to {}; the old data is kept \
@@ -168,8 +182,8 @@ pub(super) fn upgrade(folder: &Folder, agreed: bool) -> Outcome {
         );
         Ok(agreed || yes(&question)?)
     })?;
-    let mut out = std::io::stdout();
-    match done {
+    let mut out = encoding.text_out();
+    match &done {
         Upgraded::NoData => writeln!(out, "nothing to upgrade: this folder has no data yet")?,
         Upgraded::Current(format, None) => {
             writeln!(out, "nothing to upgrade: the data already has the present format, {format}")?;
@@ -182,20 +196,26 @@ pub(super) fn upgrade(folder: &Folder, agreed: bool) -> Outcome {
         Upgraded::Declined => writeln!(out, "nothing was changed")?,
         Upgraded::Done(plan) => writeln!(out, "{plan}")?,
     }
-    Ok(())
+    let (format, backup) = match &done {
+        Upgraded::NoData | Upgraded::Declined => (None, None),
+        Upgraded::Current(format, backup) => (Some(*format), backup.as_deref()),
+        Upgraded::Done(plan) => (Some(plan.to), Some(plan.backup.as_path())),
+    };
+    let backup = backup.map(Path::to_string_lossy);
+    encoding.print_json(&json!({ "changed": backup.is_some(), "format": format, "backup": backup }))
 }
 
 /// `state upgrade --turn`.
-pub(super) fn await_turn(folder: &Folder, limit: &str) -> Outcome {
+pub(super) fn await_turn(folder: &Folder, limit: &str, encoding: Encoding) -> Outcome {
     let limit = duration(limit).map_err(|e| Failure::argument("parsing turn", e))?;
     let turn = daemon::await_turn(folder, limit, &mut |why| {
         let _ = writeln!(std::io::stderr(), "waiting until the others can do without this peer: {why}");
     })?;
-    let mut out = std::io::stdout();
-    match turn {
-        Turn::NothingToUpgrade => writeln!(out, "nothing to upgrade")?,
-        Turn::NotRunning => writeln!(out, "this peer is not running: upgrade its data now")?,
-        Turn::Now => writeln!(out, "the others can do without this peer: stop it, and upgrade its data now")?,
-    }
-    Ok(())
+    let (turn, text) = match turn {
+        Turn::NothingToUpgrade => ("not_needed", "nothing to upgrade"),
+        Turn::NotRunning => ("not_running", "this peer is not running: upgrade its data now"),
+        Turn::Now => ("now", "the others can do without this peer: stop it, and upgrade its data now"),
+    };
+    writeln!(encoding.text_out(), "{text}")?;
+    encoding.print_json(&json!({ "turn": turn }))
 }

@@ -160,6 +160,8 @@ pub struct Command {
     pub side: Side,
     /// Accepted, not listed.
     pub hidden: bool,
+    /// It runs a peer, or prints a script or help, and so has no result to print as JSON.
+    pub is_text_only: bool,
 }
 
 /// What a command does.
@@ -190,6 +192,7 @@ pub(super) const fn command(name: &'static str, faces: Faces, side: Side, about:
         faces,
         side,
         hidden: false,
+        is_text_only: false,
     }
 }
 
@@ -254,6 +257,11 @@ impl Command {
         self
     }
 
+    pub(super) const fn text_only(mut self) -> Command {
+        self.is_text_only = true;
+        self
+    }
+
     /// Whether `word` names this command on `face`.
     pub fn is(&self, word: &str, face: Face) -> bool {
         self.faces.has(face) && (self.name == word || self.aliases.contains(&word))
@@ -267,7 +275,7 @@ const HELP: Command = {
     let about = "Shows a list of commands or help for one command";
     let mut help = command("help", Faces::ALL, Side::Local, about);
     help.does = Does::Help;
-    help.aliases(&["h"]).args("[command]", 0, ANY).completed_by(Values::Commands)
+    help.aliases(&["h"]).args("[command]", 0, ANY).completed_by(Values::Commands).text_only()
 };
 
 /// All commands, in the order in which they are shown.
@@ -317,6 +325,7 @@ pub const COMMANDS: &[Command] = &[
     ChangeSecret::COMMAND,
     Drain::COMMAND,
     Rebalance::COMMAND,
+    Scrub::COMMAND,
     Add::COMMAND,
     Add::COMMAND.for_ctl(6),
     Get::COMMAND,

@@ -1,26 +1,20 @@
 //! `add`: uploaded files to blocks on the allocated peers to a pin.
 //!
-//! The importer runs here, once; every block goes to each holder in batches, over one stream per
-//! holder, with back-pressure from the slowest. A holder that fails is left behind (its tracker fetches the
-//! content from the others later); the add fails only when all have failed. Memory is bounded by
-//! [`BATCH_BYTES`] × [`BATCHES_AHEAD`] per holder, whatever the size of the upload. An add that fails leaves nothing
-//! behind that the next garbage collection does not free, on any holder ([`holder`]).
+//! The importer runs here, once, and every block goes to the holders ([`spread`]). An add that fails leaves nothing behind that
+//! the next garbage collection does not free, on any holder ([`holder`]).
 
 use super::files::{folder_body, Target};
 use super::Cluster;
+use crate::allocator;
 use crate::clock::Timestamp;
 use crate::cluster::PinOptions;
 use crate::error::{Error, Result};
 use crate::input::raw;
-use crate::ipfs::unixfs::{
-    self, Attributes, BlockSink, Entries, FileImporter, ImportOptions, ImportWish, Imported,
-};
-use crate::ipfs::Block;
+use crate::ipfs::unixfs::{self, Attributes, Entries, FileImporter, ImportOptions, ImportWish, Imported};
 use crate::runtime;
 use crate::state::tree::{Body, Viewer};
 use crate::state::{Pin, PinMode, RequestId};
-use crate::types::AddedOutput;
-use async_trait::async_trait;
+use crate::types::{AddedOutput, Shortfall};
 use bstr::{BStr, BString, ByteSlice};
 use bytes::Bytes;
 use filing::Filing;
@@ -28,27 +22,22 @@ use futures::stream::BoxStream;
 use futures::StreamExt;
 use libp2p::PeerId;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 mod archive;
 mod blocks;
 mod filing;
 mod holder;
+mod spread;
 mod storing;
 #[cfg(test)]
 mod tests;
 
 pub(super) use holder::answers;
-use holder::{store_here, store_there, Committing, Kept};
+use holder::{store_here, store_there, Committing};
+use spread::{Board, Holder, Needs, Spare, Spread};
 pub(super) use storing::Storing;
 
-/// A batch of blocks is sent when it holds this many bytes …
-const BATCH_BYTES: usize = 2 << 20;
-/// … or this many blocks.
-const BATCH_BLOCKS: usize = 512;
-/// Batches waiting per holder.
-const BATCHES_AHEAD: usize = 3;
 /// Between two progress lines of a file.
 const PROGRESS_BYTES: u64 = 262_144;
 /// How long an upload waits for the settings of the IPFS node.
@@ -84,6 +73,10 @@ pub struct AddOptions {
     pub replace: Option<String>,
     /// Who puts it where in the file tree; `None` only pins it.
     pub into: Option<(Viewer, Target)>,
+    /// Who uploads it, if an expiring upload is to change that person's added entries of the same content, as a pin does.
+    pub uploader: Option<Viewer>,
+    /// Whether it becomes an added entry there, which an unpin ends, and not an ordinary file.
+    pub is_added: bool,
     /// Store nothing and pin nothing: only say what the CIDs would be.
     pub only_hash: bool,
 }
@@ -164,108 +157,6 @@ fn twice(name: &BStr) -> Error {
     ))
 }
 
-/// One holder: batches go in; what keeps them until they are pinned comes out.
-struct Holder {
-    batches: async_channel::Sender<Arc<Vec<Block>>>,
-    task: smol::Task<Result<Kept>>,
-    peer: PeerId,
-}
-
-/// Sends every block to every holder.
-struct Spread {
-    holders: Vec<Holder>,
-    batch: Vec<Block>,
-    bytes: usize,
-    last: [Option<cid::Cid>; 2],
-    first_failure: Option<Error>,
-    /// Blocks go nowhere.
-    discard: bool,
-}
-
-#[async_trait]
-impl BlockSink for Spread {
-    async fn put(&mut self, block: Block) -> Result<()> {
-        if self.discard {
-            return Ok(());
-        }
-        // Runs of equal blocks (a file of zeros) are sent once.
-        if self.last.contains(&Some(block.cid)) {
-            return Ok(());
-        }
-        self.last = [self.last[1], Some(block.cid)];
-        self.bytes += block.data.len();
-        self.batch.push(block);
-        if self.bytes >= BATCH_BYTES || self.batch.len() >= BATCH_BLOCKS {
-            self.send().await?;
-        }
-        Ok(())
-    }
-}
-
-impl Spread {
-    async fn send(&mut self) -> Result<()> {
-        if self.batch.is_empty() {
-            return Ok(());
-        }
-        let batch = Arc::new(std::mem::take(&mut self.batch));
-        self.bytes = 0;
-        let mut alive = Vec::new();
-        for holder in std::mem::take(&mut self.holders) {
-            let sent = runtime::timeout(STORE_TIMEOUT, "a holder", async {
-                holder.batches.send(batch.clone()).await.map_err(|_| Error::unavailable("the stream ended"))
-            });
-            match sent.await {
-                Ok(()) => alive.push(holder),
-                Err(late) => {
-                    let error = if holder.batches.is_closed() {
-                        holder.task.await.err().unwrap_or(late)
-                    } else {
-                        late
-                    };
-                    self.lost(holder.peer, error);
-                }
-            }
-        }
-        self.holders = alive;
-        self.check()
-    }
-
-    fn lost(&mut self, peer: PeerId, error: Error) {
-        log::warn!(target: "adder", "no longer sending blocks to {peer}: {error}");
-        self.first_failure.get_or_insert(error);
-    }
-
-    fn check(&self) -> Result<()> {
-        if !self.holders.is_empty() {
-            return Ok(());
-        }
-        Err(match &self.first_failure {
-            Some(e) => Error::new(e.kind(), format!("failed to put block on all destinations: {e}")),
-            None => Error::unavailable("failed to put block on all destinations"),
-        })
-    }
-
-    /// Waits until every holder has everything durably; at least one must. They keep it while what comes back lives.
-    async fn finish(mut self) -> Result<Vec<Kept>> {
-        if self.discard {
-            return Ok(Vec::new());
-        }
-        self.send().await?;
-        let mut stored = Vec::new();
-        for holder in std::mem::take(&mut self.holders) {
-            drop(holder.batches);
-            match holder.task.await {
-                Ok(kept) => stored.push(kept),
-                Err(error) => self.lost(holder.peer, error),
-            }
-        }
-        if stored.is_empty() {
-            self.check()?;
-        }
-        Ok(stored)
-    }
-}
-
 impl Cluster {
     /// Imports uploaded files: blocks go to the allocated peers, then each root is pinned. Yields lines as
     /// `POST /add` prints them.
@@ -283,6 +174,8 @@ impl Cluster {
         self.check_clock(options.pin.expire_at).await?;
         let import = options.import.clone().or(self.import_settings().await).settle()?;
         let filing = Filing::of(self, &mut options)?;
+        // A folder that demands several boards overrules the client.
+        options.local &= options.pin.min_boards <= 1;
         let (holders, allocations) = match options.only_hash {
             true => (Vec::new(), Vec::new()),
             false => self.holders(&options.pin, options.local).await?,
@@ -299,8 +192,14 @@ impl Cluster {
             }
             None => None,
         };
-        let mut spread = self.spread(&holders);
-        spread.discard = options.only_hash;
+        let needs = Needs { all: options.no_pin, ..self.needs(&options.pin) };
+        let spread = if options.only_hash {
+            Spread::nowhere()
+        } else if options.local {
+            self.spread(&holders, &[], Needs { wanted: 1, ..needs })?
+        } else {
+            self.spread(&holders, &allocations, needs)?
+        };
         let (lines, out) = async_channel::bounded(LINES_AHEAD);
         let mut import = Import {
             cluster: self.clone(),
@@ -310,6 +209,7 @@ impl Cluster {
             allocations,
             spread,
             lines: lines.clone(),
+            shortfall: None,
             replaced,
             filing,
             entries: 0,
@@ -377,28 +277,38 @@ impl Cluster {
         self.holder_ids().into_iter().filter(alive).collect()
     }
 
-    fn spread(&self, holders: &[PeerId]) -> Spread {
-        let holders = holders
-            .iter()
-            .map(|peer| {
-                let (batches, incoming) = async_channel::bounded(BATCHES_AHEAD);
-                // This peer is not asked by a call: that would copy every byte of an upload twice more.
-                let task = if *peer == self.inner.me {
-                    runtime::spawn(store_here(self.clone(), incoming))
-                } else {
-                    runtime::spawn(store_there(self.clone(), *peer, incoming))
-                };
-                Holder { batches, task, peer: *peer }
-            })
-            .collect();
-        Spread {
-            holders,
-            batch: Vec::new(),
-            bytes: 0,
-            last: [None, None],
-            first_failure: None,
-            discard: false,
+    /// Starts to send blocks to these holders. The pin's `allocations` tell whether other boards can stand in for them.
+    fn spread(&self, holders: &[PeerId], allocations: &[PeerId], needs: Needs) -> Result<Spread> {
+        let mut spares = Vec::new();
+        if !allocations.is_empty() {
+            let candidates = self.candidates();
+            let (held, free): (Vec<_>, Vec<_>) =
+                candidates.iter().partition(|candidate| holders.contains(&candidate.peer));
+            spares = allocator::rank(&free, &held);
         }
+        let board = |peer: &PeerId| Board { peer: *peer, machine: self.machine_of(peer) };
+        needs.check(&holders.iter().chain(&spares).map(board).collect::<Vec<_>>())?;
+        let spare = |board: Board| -> Spare {
+            let cluster = self.clone();
+            Box::new(move || cluster.holder(board))
+        };
+        let holders = holders.iter().map(|peer| self.holder(board(peer))).collect();
+        Ok(Spread::new(needs, holders, spares.iter().map(board).map(spare).collect()))
+    }
+
+    fn holder(&self, board: Board) -> Holder {
+        let cluster = self.clone();
+        // This peer is not asked by a call: that would copy every byte of an upload twice more.
+        if board.peer == self.inner.me {
+            return Holder::start(board, |batches, accept| store_here(cluster, batches, accept));
+        }
+        Holder::start(board, |batches, accept| store_there(cluster, board.peer, batches, accept))
+    }
+
+    fn needs(&self, options: &PinOptions) -> Needs {
+        let (fewest, _) = self.factors_or_defaults(options);
+        let wanted = usize::try_from(fewest).unwrap_or_else(|_| self.holder_ids().len());
+        Needs { wanted, min: options.min_boards.into(), all: false }
     }
 }
 
@@ -409,6 +319,7 @@ struct Import {
     holders: Vec<String>,
     allocations: Vec<PeerId>,
     spread: Spread,
+    shortfall: Option<Shortfall>,
     /// What had the name that this upload takes.
     replaced: Option<RequestId>,
     lines: async_channel::Sender<Result<AddedOutput>>,
@@ -547,9 +458,7 @@ impl Import {
                 roots.len()
             )));
         }
-        let spread = std::mem::replace(&mut self.spread, self.cluster.spread(&[]));
-        let kept = spread.finish().await?;
-        let committing = Committing { cluster: self.cluster.clone(), kept };
+        let committing = self.stored().await?;
         for (name, done) in roots {
             let mut line = self.line(name.as_ref(), &done);
             if !(self.options.no_pin || self.options.only_hash) {
@@ -559,6 +468,18 @@ impl Import {
         }
         committing.done();
         Ok(())
+    }
+
+    /// Waits until enough holders have all blocks.
+    async fn stored(&mut self) -> Result<Committing> {
+        let stored = Box::pin(std::mem::replace(&mut self.spread, Spread::nowhere()).finish()).await?;
+        let planned = self.allocations.clone();
+        stored.correct(&mut self.allocations);
+        if self.allocations != planned {
+            self.holders = self.allocations.iter().map(ToString::to_string).collect();
+        }
+        self.shortfall = stored.shortfall;
+        Ok(Committing::new(&self.cluster, stored))
     }
 
     /// Builds a folder, its folders first.
@@ -592,6 +513,13 @@ impl Import {
             pin.name.clone_from(name);
             return self.cluster.replace(pin, self.replaced).await.map(|()| None);
         }
+        if let Some(uploader) = self.options.uploader.clone().filter(|_| !pin.expire_at.is_zero()) {
+            self.cluster.catch_up().await?;
+            let files = self.cluster.files(uploader);
+            if files.repin(pin.cid, &self.options.pin, Some(&pin.allocations)).await?.is_some() {
+                return Ok(None);
+            }
+        }
         self.cluster.pin_uploaded(pin, self.options.pin.keep).await.map(|_| None)
     }
 
@@ -603,6 +531,7 @@ impl Import {
             size: done.dag_size,
             allocations: self.holders.clone(),
             path: None,
+            shortfall: self.shortfall,
         }
     }
 
@@ -612,5 +541,13 @@ impl Import {
 }
 
 fn progress(path: &BStr, bytes: u64) -> AddedOutput {
-    AddedOutput { name: path.to_string(), cid: None, bytes, size: 0, allocations: Vec::new(), path: None }
+    AddedOutput {
+        name: path.to_string(),
+        cid: None,
+        bytes,
+        size: 0,
+        allocations: Vec::new(),
+        path: None,
+        shortfall: None,
+    }
 }

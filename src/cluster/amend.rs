@@ -71,11 +71,15 @@ pub(super) fn answers(calls: &Calls<'_>) {
 impl Cluster {
     /// Pins with what `options` gives, and keeps of a pin that exists what they leave open.
     pub(super) async fn pin_again(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
-        // Whether the factors go together shows when both are known.
+        self.amend(self.left_open(cid, options)?, options.keep, &options.user_allocations, false).await
+    }
+
+    /// A pin with defaults for what the options leave open. Whether its factors go together shows when both are known.
+    pub(super) fn left_open(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
         let open = PinOptions { replication_min: 0, replication_max: 0, ..options.clone() };
         let mut pin = self.described(cid, &open)?;
         (pin.replication_min, pin.replication_max) = self.factors_or_defaults(options);
-        self.amend(pin, options.keep, &options.user_allocations, false).await
+        Ok(pin)
     }
 
     /// Pins what was uploaded and lies with those that `pin` names.
@@ -84,6 +88,17 @@ impl Cluster {
             return self.commit(pin).await;
         }
         self.amend(pin, keep, &[], true).await
+    }
+
+    /// Makes the plain pin of a CID last, if it has one that expires: to add without an expiry is to pin for good.
+    pub(super) async fn lift_expiry(&self, cid: Cid) -> Result<()> {
+        match self
+            .find_plain(&cid)?
+            .filter(|plain| !plain.expire_at.is_zero() && !plain.is_over(Timestamp::now()))
+        {
+            Some(plain) => self.commit(Pin { expire_at: Timestamp::ZERO, ..plain }).await.map(drop),
+            None => Ok(()),
+        }
     }
 
     async fn amend(&self, pin: Pin, keep: Keep, preferred: &[PeerId], uploaded: bool) -> Result<Pin> {
@@ -129,7 +144,7 @@ impl Cluster {
         self.inner.consensus.majority().await?;
         let now = Timestamp::now();
         // One that is over is only waiting to be removed.
-        let old = self.find(&pin.cid)?.filter(|old| !old.is_over(now));
+        let old = self.find_plain(&pin.cid)?.filter(|old| !old.is_over(now));
         let before = (pin.replication_min, pin.replication_max);
         if let Some(old) = &old {
             keep_open(&mut pin, old, asked.keep);
@@ -137,7 +152,10 @@ impl Cluster {
         if !asked.uploaded {
             pin = self.placed(pin, old.as_ref(), &preferred).await?;
         } else if let Some(old) = &old {
-            keep_alive(&mut pin, old);
+            // Other claims keep the content for their own time.
+            if !(old.only_requested && self.has_claims()) {
+                keep_alive(&mut pin, old);
+            }
             if before != (pin.replication_min, pin.replication_max) {
                 // Who has it anyway, or has just got it; if those are too few now, the failover finds others.
                 let current = if pin.allocations.is_empty() { &old.allocations } else { &pin.allocations };
@@ -150,7 +168,7 @@ impl Cluster {
 }
 
 /// Takes over what was left open, but for an expiry.
-fn keep_open(pin: &mut Pin, old: &Pin, keep: Keep) {
+pub(super) fn keep_open(pin: &mut Pin, old: &Pin, keep: Keep) {
     // What came without a name may get one.
     if keep.name && !old.name.is_empty() {
         pin.name.clone_from(&old.name);
@@ -178,7 +196,7 @@ fn keep_open(pin: &mut Pin, old: &Pin, keep: Keep) {
 }
 
 /// An upload brings all of the content, for at least as long as it was to be kept.
-fn keep_alive(pin: &mut Pin, old: &Pin) {
+pub(super) fn keep_alive(pin: &mut Pin, old: &Pin) {
     pin.mode = PinMode::Recursive;
     if !pin.expire_at.is_zero() && (old.expire_at.is_zero() || old.expire_at > pin.expire_at) {
         pin.expire_at = old.expire_at;

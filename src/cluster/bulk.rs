@@ -2,23 +2,25 @@
 //!
 //! Every line stands for itself: it becomes a pin as `POST /pins/CID` would make it (defaults filled in, checked,
 //! allocated), or it is refused with its number and the reason, and the others go on. The pins of a batch are one entry
-//! of the log, [`PinChange::PutMany`], so that a thousand of them cost what one costs: two flushes on a majority. Batches
+//! of the log, [`PinChange::Claim`], so that a thousand of them cost what one costs: two flushes on a majority. Batches
 //! are committed in the order of the lines, a few at a time under way ([`IN_FLIGHT`]); a CID that is in one of those is
 //! not sent again before they are done, so that of two lines about one CID the later one wins. A pin that is in
 //! the state already, as the line wants it, is left alone: an import that broke off can be repeated from its beginning.
 //!
-//! With `keep=true`, as `pinfold` sends it, pins that exist stay as they are, whatever the list says of them. One without a
-//! name may get one, and an expiry goes that neither the list nor the options give, because it would delete what the list
+//! With `keep=true`, as `pinfold` sends it, pins that exist take the options that are given, and otherwise stay as they are,
+//! whatever the list says of them. One without a name may get one, and an expiry goes that neither the list nor the options give, because it would delete what the list
 //! is to keep.
 //!
 //! What ends an import (no majority, a full disk, a list that is mostly rubbish) is told with the number of the last
 //! line before which everything is done. It must never hold more than the batches under way, whatever the length of the
 //! list, nor go on reading faster than the majority commits.
 
+mod given;
 mod preview;
 
 pub use preview::Planned;
 
+use super::files::Files;
 use super::Cluster;
 use crate::advice::here;
 use crate::allocator::{self, Candidate, Request};
@@ -28,6 +30,7 @@ use crate::error::{Error, Kind, Result};
 use crate::input::content::{must_be_content, ContentPath};
 use crate::input::pins::{Entry, Listed};
 use crate::runtime;
+use crate::state::tree::Viewer;
 use crate::state::{transfer, Command, Pin, PinChange, PinMode, PinType};
 use crate::types::PinJson;
 use cid::Cid;
@@ -120,6 +123,12 @@ impl Imported {
     }
 }
 
+/// Who sends a list, and with which options.
+struct Importer {
+    files: Files,
+    options: PinOptions,
+}
+
 /// A pin that may be committed, and where it comes from.
 struct Ready {
     line: u64,
@@ -137,6 +146,8 @@ struct Asks {
 struct Checked {
     ready: Vec<Ready>,
     asks: Vec<Asks>,
+    /// Lines that change added entries, by their numbers.
+    repins: Vec<(u64, Cid, PinOptions)>,
     /// Whether one of them has an expiry of its own.
     expires: bool,
     told: Imported,
@@ -188,7 +199,7 @@ impl Cluster {
     ///
     /// # Errors
     /// What ended it early, with the last line that is done.
-    pub async fn import<S>(&self, lines: S, options: PinOptions) -> Result<Imported>
+    pub async fn import<S>(&self, viewer: Viewer, lines: S, options: PinOptions) -> Result<Imported>
     where
         S: Stream<Item = Result<Entry>> + Unpin,
     {
@@ -199,7 +210,9 @@ impl Cluster {
         // A line is left out when its pin is there already: that must not be one whose removal was acknowledged.
         self.catch_up().await?;
         let mut flights = Flights::default();
-        let ended = self.take_all(lines, Arc::new(options), &mut flights).await;
+        let ended = self
+            .take_all(lines, Arc::new(Importer { files: self.files(viewer), options }), &mut flights)
+            .await;
         let landed = flights.land(0).await;
         let Flights { total, upto, .. } = flights;
         let first = total.errors.first().map(|r| format!("line {}: {}", r.line, r.error)).unwrap_or_default();
@@ -223,7 +236,7 @@ impl Cluster {
         self.factors(options)
     }
 
-    async fn take_all<S>(&self, entries: S, options: Arc<PinOptions>, flights: &mut Flights) -> Result<()>
+    async fn take_all<S>(&self, entries: S, importer: Arc<Importer>, flights: &mut Flights) -> Result<()>
     where
         S: Stream<Item = Result<Entry>> + Unpin,
     {
@@ -231,11 +244,11 @@ impl Cluster {
         let (mut refused, mut lines, mut clocks) = (0, 0, false);
         while let Some(batch) = reader.next().await? {
             let (last, batch) = (batch.last().map_or(0, Entry::line), Arc::new(self.looked_up(batch).await));
-            let mut checked = self.check_lines(batch.clone(), options.clone()).await?;
+            let mut checked = self.check_lines(batch.clone(), importer.clone()).await?;
             if flights.have(&checked) {
                 // What those bring must be seen first.
                 flights.land(0).await?;
-                checked = self.check_lines(batch, options.clone()).await?;
+                checked = self.check_lines(batch, importer.clone()).await?;
             }
             if checked.expires && !clocks {
                 self.check_clock(Some(Timestamp::now())).await?;
@@ -245,7 +258,8 @@ impl Cluster {
             lines += checked.told.lines;
             let cids = checked.cids().copied().collect();
             let cluster = self.clone();
-            let task = runtime::spawn(async move { cluster.commit_batch(checked).await });
+            let files = importer.files.clone();
+            let task = runtime::spawn(async move { cluster.commit_batch(checked, files).await });
             flights.under_way.push_back(Flight { last, cids, task });
             if refused >= MAX_REFUSED && refused > lines / 2 {
                 return Err(Error::invalid(format!(
@@ -278,12 +292,13 @@ impl Cluster {
     }
 
     /// Reads, completes and allocates a batch, off the executor.
-    async fn check_lines(&self, batch: Arc<Vec<Entry>>, options: Arc<PinOptions>) -> Result<Checked> {
+    async fn check_lines(&self, batch: Arc<Vec<Entry>>, importer: Arc<Importer>) -> Result<Checked> {
         let cluster = self.clone();
-        runtime::unblock(move || cluster.check_now(&batch, &options)).await
+        runtime::unblock(move || cluster.check_now(&batch, &importer)).await
     }
 
-    fn check_now(&self, batch: &[Entry], options: &PinOptions) -> Result<Checked> {
+    fn check_now(&self, batch: &[Entry], importer: &Importer) -> Result<Checked> {
+        let Importer { files, options } = importer;
         let (members, candidates) = (self.holder_ids(), self.candidates());
         let (keeps, now) = (options.keep != Keep::default(), Timestamp::now());
         let mut checked = Checked { ready: Vec::with_capacity(batch.len()), ..Checked::default() };
@@ -291,6 +306,7 @@ impl Cluster {
         let mut drafted: HashMap<Cid, usize> = HashMap::with_capacity(batch.len());
         for entry in batch {
             let line = entry.line();
+            let mut is_for_files = false;
             let wanted = match entry {
                 Entry::Object { key, bytes, .. } => {
                     let json = transfer::read_object(key.clone(), bytes);
@@ -298,6 +314,8 @@ impl Cluster {
                     let Some(json) = json.map_err(|e| e.context("not a pin")).transpose() else {
                         continue;
                     };
+                    is_for_files =
+                        json.as_ref().is_ok_and(|json| json.only_requested && json.requests.is_empty());
                     json.and_then(|json| self.whole(&json, options, &members))
                 }
                 Entry::Pin { pin, .. } => self.listed(pin, options),
@@ -308,7 +326,7 @@ impl Cluster {
                 Entry::Bad { why, .. } => Err(Error::invalid(why.clone())),
             };
             checked.told.lines += 1;
-            let pin = match wanted {
+            let mut pin = match wanted.and_then(|pin| files.check_claim(&pin.cid, pin.mark()).map(|()| pin)) {
                 Ok(pin) => pin,
                 Err(error) => {
                     checked.told.refuse(line, &error);
@@ -319,20 +337,41 @@ impl Cluster {
             let existing = match earlier {
                 Some(earlier) => Some(earlier),
                 // Not this line's fault: the state cannot be read.
-                None => self.find(&pin.cid)?,
+                None => self.find_plain(&pin.cid)?,
             };
             let (cid, new) = (pin.cid, existing.is_none());
-            if let Some(old) = existing.as_ref().filter(|old| keeps && !old.is_over(now)) {
-                let kept = as_it_is(old, &pin);
-                if kept == *old {
-                    checked.told.unchanged += 1;
+            // The line is there for the entries that follow it.
+            if is_for_files && existing.as_ref().is_some_and(|old| old.mode == PinMode::Recursive) {
+                checked.told.unchanged += 1;
+                continue;
+            }
+            if let Some(old) = existing.as_ref().filter(|old| files.is_listed_entry(old)) {
+                if !keeps {
+                    checked.repins.push((line, cid, PinOptions::of(pin)));
+                } else if given::apply(old, &pin, options) != *old || !files.keeps_for_good(old) {
+                    checked.repins.push((line, cid, options.clone()));
                 } else {
-                    drafted.insert(cid, checked.ready.len());
-                    checked.ready.push(Ready { line, pin: kept, new });
+                    checked.told.unchanged += 1;
                 }
                 continue;
             }
-            if let Err(error) = super::pins::check_expiry(&pin) {
+            if let Some(old) = existing.as_ref().filter(|old| keeps && !old.is_over(now)) {
+                let kept = as_it_is(old, &pin);
+                pin = given::apply(&kept, &pin, options);
+                if pin == *old {
+                    checked.told.unchanged += 1;
+                    continue;
+                }
+                if pin == kept {
+                    drafted.insert(cid, checked.ready.len());
+                    checked.ready.push(Ready { line, pin, new });
+                    continue;
+                }
+            }
+            let factors = allocator::check_factors(pin.replication_min, pin.replication_max);
+            if let Err(error) =
+                factors.and_then(|()| pin.check()).and_then(|()| super::pins::check_expiry(&pin))
+            {
                 checked.told.refuse(line, &error);
                 continue;
             }
@@ -419,8 +458,15 @@ impl Cluster {
 
     /// Commits what was checked. A batch that the state refuses as a whole (somebody pinned otherwise meanwhile) is
     /// brought pin by pin.
-    async fn commit_batch(&self, checked: Checked) -> Result<Imported> {
-        let Checked { mut ready, asks, mut told, .. } = checked;
+    async fn commit_batch(&self, checked: Checked, files: Files) -> Result<Imported> {
+        let Checked { mut ready, asks, repins, mut told, .. } = checked;
+        for (line, cid, options) in repins {
+            match Box::pin(files.pin(cid, options)).await {
+                Ok(_) => told.changed += 1,
+                Err(error) if error.kind().is_deterministic() => told.refuse(line, &error),
+                Err(error) => return Err(error),
+            }
+        }
         let candidates = if asks.is_empty() { Vec::new() } else { self.candidates() };
         for Asks { ready: mut one, existing } in asks {
             let current = self.holders_to_keep(&existing, one.pin.replication_max).await;
@@ -436,7 +482,8 @@ impl Cluster {
             let (now, later) = rest.split_at(fitting(rest));
             rest = later;
             let pins: Vec<Pin> = now.iter().map(|ready| ready.pin.clone()).collect();
-            match self.inner.consensus.propose(Command::Pin(PinChange::PutMany(pins))).await {
+            let change = if self.has_claims() { PinChange::Claim(pins) } else { PinChange::PutMany(pins) };
+            match self.inner.consensus.propose(Command::Pin(change)).await {
                 Ok(_) => now.iter().for_each(|ready| told.count(ready)),
                 Err(error) if error.kind() == Kind::Conflict => {
                     for ready in now {
@@ -465,7 +512,8 @@ impl Imported {
 
 impl Checked {
     fn cids(&self) -> impl Iterator<Item = &Cid> {
-        self.ready.iter().chain(self.asks.iter().map(|asks| &asks.ready)).map(|ready| &ready.pin.cid)
+        let pins = self.ready.iter().chain(self.asks.iter().map(|asks| &asks.ready));
+        pins.map(|ready| &ready.pin.cid).chain(self.repins.iter().map(|(_, cid, _)| cid))
     }
 }
 

@@ -9,6 +9,7 @@ use super::Cluster;
 use crate::clock::Timestamp;
 use crate::error::Error;
 use crate::net::rpc::Method;
+use crate::state::Member;
 use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
@@ -37,8 +38,11 @@ pub(super) fn answers(calls: &Calls<'_>) {
 impl Cluster {
     /// The clocks of all other members, asked at once.
     pub async fn clocks(&self) -> Vec<ClockOf> {
-        let me = self.inner.me;
-        let others = self.inner.consensus.members().into_iter().filter(|member| member.peer_id != me);
+        self.clocks_of(self.inner.consensus.members()).await
+    }
+
+    pub(super) async fn clocks_of(&self, members: Vec<Member>) -> Vec<ClockOf> {
+        let others = members.into_iter().filter(|member| member.peer_id != self.inner.me);
         join_all(others.map(|member| async move {
             let began = Instant::now();
             let answer = self.inner.rpc.ask(member.peer_id, &CLOCK, &()).await;

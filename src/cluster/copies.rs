@@ -7,17 +7,18 @@
 //! `GET /health/content` puts the copies of all pins together, and tells how full the stores are that hold them. The look
 //! over the pins ends after a while, and the answer says so: it is for a person who waits.
 
-use super::{repos, Cluster};
+use super::{repos, BoardScrub, Cluster};
 use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::runtime;
-use crate::state::Pin;
+use crate::state::{Member, Pin};
 use crate::tracker::Status;
 use crate::types::GlobalPinInfo;
 use cid::Cid;
 use futures::future::join_all;
 use futures::StreamExt;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// How long the look over the pins may take.
@@ -87,8 +88,14 @@ pub struct ContentHealth {
     pub lost: Group,
     /// Those that no peer in reach has yet.
     pub awaited: Group,
-    /// Those that have a copy, and fewer than they should.
+    /// Those that have a copy, and fewer than they should, even with the ones that are being made.
     pub short: Group,
+    /// Those that have a copy, and whose missing ones are being made.
+    #[serde(default)]
+    pub copying: Group,
+    /// Those with several copies on one machine.
+    #[serde(default)]
+    pub colocated: Group,
     /// Those that nobody has, although all holders have tried for a day; they are among the lost or the awaited, too.
     #[serde(default)]
     pub failed: Named,
@@ -96,6 +103,9 @@ pub struct ContentHealth {
     pub complete: bool,
     /// The stores of all members that hold content.
     pub stores: Vec<StoreOf>,
+    /// How the scrub stands on those that can tell.
+    #[serde(default)]
+    pub scrubs: Vec<BoardScrub>,
     /// Whether removed files were deleted early within the last day, for lack of space.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub squeezed: bool,
@@ -121,6 +131,8 @@ pub(super) struct Copies {
     pub(super) queued: usize,
     /// Those that tried and could not, or lost it.
     pub(super) failed: usize,
+    /// Of those that are fetching it or will, the ones that have not failed before.
+    hopeful: usize,
     /// Those that cannot be asked.
     silent: usize,
     /// Those that have tried so often that people should know.
@@ -132,6 +144,7 @@ pub(super) struct Copies {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Kept,
+    Copying,
     Short,
     Awaited,
     Lost,
@@ -144,6 +157,7 @@ impl Copies {
         for Said { status, attempts } in said {
             copies.named += 1;
             copies.given_up += usize::from(attempts >= MANY);
+            let fetching = copies.pinning + copies.queued;
             *match status {
                 Status::Pinned | Status::Sharded => &mut copies.there,
                 Status::Pinning => &mut copies.pinning,
@@ -151,31 +165,44 @@ impl Copies {
                 Status::PinError | Status::UnexpectedlyUnpinned => &mut copies.failed,
                 _ => &mut copies.queued,
             } += 1;
+            copies.hopeful += usize::from(attempts <= 1 && copies.pinning + copies.queued > fetching);
         }
         copies
     }
 
-    pub(super) fn judge(self) -> Verdict {
+    /// How many it should have at least.
+    pub(super) fn wanted(self) -> usize {
         // What is on every peer need not be on one that is off: nobody else is to take its place.
-        let fewest = self.fewest.unwrap_or(self.named.saturating_sub(self.silent)).max(1);
+        self.fewest.unwrap_or(self.named.saturating_sub(self.silent)).max(1)
+    }
+
+    pub(super) fn judge(self) -> Verdict {
         match self.there {
-            0 if self.pinning + self.queued > 0 => Verdict::Awaited,
+            0 if self.hopeful > 0 => Verdict::Awaited,
             0 => Verdict::Lost,
-            there if there < fewest => Verdict::Short,
-            _ => Verdict::Kept,
+            there if there >= self.wanted() => Verdict::Kept,
+            there if there + self.hopeful >= self.wanted() => Verdict::Copying,
+            _ => Verdict::Short,
         }
     }
 }
 
 impl ContentHealth {
-    fn count(&mut self, cid: &Cid, copies: Copies) {
-        match copies.judge() {
+    fn count(&mut self, cid: &Cid, verdict: Verdict) {
+        match verdict {
             Verdict::Kept => {}
+            Verdict::Copying => self.copying.add(cid),
             Verdict::Short => self.short.add(cid),
             Verdict::Awaited => self.awaited.add(cid),
             Verdict::Lost => self.lost.add(cid),
         }
     }
+}
+
+/// Whether two holders of a pin run on one machine.
+fn is_colocated(pin: &Pin, machines: &[(u64, Member)]) -> bool {
+    let used = machines.iter().filter(|(_, member)| member.is_to_hold(pin)).map(|(machine, _)| machine);
+    used.clone().enumerate().any(|(n, machine)| used.clone().take(n).any(|earlier| earlier == machine))
 }
 
 /// Whether a pin that no holder has will hardly ever be had, as far as its holders have tried.
@@ -189,15 +216,26 @@ impl Cluster {
     pub(super) async fn look_at_content(&self) -> Result<ContentHealth> {
         let mut health =
             ContentHealth { pins: self.count(), squeezed: self.was_squeezed()?, ..ContentHealth::default() };
-        let (stores, complete) = futures::join!(self.stores(), self.look_at_copies(&mut health));
-        (health.stores, health.complete) = (stores, complete?);
+        let (stores, scrubs, complete) =
+            futures::join!(self.stores(), self.scrubs(), self.look_at_copies(&mut health));
+        health.stores = stores;
+        // A board that could not be asked has reported nothing but the error.
+        health.scrubs = scrubs
+            .into_iter()
+            .filter(|board| board.status.error.is_empty() || board.status.total > 0)
+            .collect();
+        health.complete = complete?;
         Ok(health)
     }
 
     /// Counts the pins that lack copies; whether that came to its end.
     async fn look_at_copies(&self, health: &mut ContentHealth) -> Result<bool> {
         let until = Instant::now() + LOOK;
-        let mut pages = self.pins_with_copies(|pin| Some((pin.cid, pin.timestamp))).await?;
+        let members = self.inner.consensus.members().into_iter();
+        let machines: Arc<[(u64, Member)]> =
+            members.map(|member| (self.machine_of(&member.peer_id), member)).collect();
+        let facts = move |pin: &Pin| Some((pin.cid, pin.timestamp, is_colocated(pin, &machines)));
+        let mut pages = self.pins_with_copies(facts).await?;
         loop {
             let rest = until.saturating_duration_since(Instant::now());
             let Ok(page) = runtime::timeout(rest, "the copies", async { Ok(pages.next().await) }).await
@@ -205,12 +243,17 @@ impl Cluster {
                 return Ok(false);
             };
             let Some(page) = page.transpose()? else { return Ok(true) };
-            for ((cid, made), copies) in page {
+            let awaited = page.iter().filter(|(_, copies)| copies.judge() == Verdict::Awaited);
+            let lost = self.lost_among(awaited.map(|((cid, ..), _)| *cid).collect()).await?;
+            for ((cid, made, colocated), copies) in page {
+                if colocated {
+                    health.colocated.add(&cid);
+                }
                 let age = u64::try_from(Timestamp::now().secs - made.secs).unwrap_or(0);
                 if is_hopeless(copies, Duration::from_secs(age)) {
                     self.find(&cid)?.iter().for_each(|pin| health.failed.add(pin));
                 }
-                health.count(&cid, copies);
+                health.count(&cid, if lost.contains(&cid) { Verdict::Lost } else { copies.judge() });
             }
         }
     }
@@ -266,17 +309,20 @@ mod tests {
         for (fewest, said, verdict, why) in [
             (2, &[Pinned, Pinned][..], Verdict::Kept, ""),
             (2, &[Pinned, Pinned, ClusterError], Verdict::Kept, "more than it needs"),
-            (2, &[Pinned, Pinning], Verdict::Short, "the second is on its way"),
+            (2, &[Pinned, Pinning], Verdict::Copying, "the second is on its way"),
+            (3, &[Pinned, Pinning, PinError], Verdict::Short, "the second is, but the third failed"),
             (2, &[Pinned], Verdict::Short, "one member was removed"),
             (1, &[], Verdict::Lost, "all were"),
             (1, &[ClusterError, ClusterError], Verdict::Lost, "both are off"),
             (1, &[Pinning, ClusterError], Verdict::Awaited, ""),
             (-1, &[Pinned, Pinned, ClusterError], Verdict::Kept, "everywhere, and one is off"),
             (-1, &[Pinned, Pinned, UnexpectedlyUnpinned], Verdict::Short, "everywhere, and one has lost it"),
-            (-1, &[Pinned, Pinned, Unpinned], Verdict::Short, "everywhere, and one has not heard of it"),
+            (-1, &[Pinned, Pinned, Unpinned], Verdict::Copying, "everywhere, and one has not heard of it"),
             (-1, &[PinError, PinError, PinError], Verdict::Lost, ""),
         ] {
             assert_eq!(copies(fewest, said, 0).judge(), verdict, "{fewest} {said:?} {why}");
         }
+        assert_eq!(copies(2, &[Pinned, Pinning], 2).judge(), Verdict::Short, "it has failed before");
+        assert_eq!(copies(1, &[Pinning], 2).judge(), Verdict::Lost);
     }
 }

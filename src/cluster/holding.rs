@@ -119,7 +119,7 @@ impl Cluster {
     /// The options of a pin that is there already, with this name if it is one: pinning again changes nothing that
     /// was not asked for.
     pub fn options_of(&self, cid: &Cid, wanted: PinOptions) -> Result<PinOptions> {
-        let Some(pin) = self.find(cid)? else { return Ok(wanted) };
+        let Some(pin) = self.find_plain(cid)? else { return Ok(wanted) };
         let known = PinOptions::of(pin);
         let name = if wanted.name.is_empty() { known.name } else { wanted.name };
         Ok(PinOptions { name, mode: wanted.mode, ..known })
@@ -140,9 +140,9 @@ impl Cluster {
             self.catch_up().await?;
             existing = self.find(&cid)?;
         }
-        let same = existing
-            .as_ref()
-            .filter(|p| p.mode == options.mode && (options.name.is_empty() || options.name == p.name));
+        let same = existing.as_ref().filter(|p| {
+            !p.only_requested && p.mode == options.mode && (options.name.is_empty() || options.name == p.name)
+        });
         let mut before = Vec::new();
         if let Some(pin) = &existing {
             before = self.parts(pin).await;

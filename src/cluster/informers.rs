@@ -67,6 +67,7 @@ pub(super) fn start(cluster: &Cluster) -> Vec<smol::Task<()>> {
         runtime::spawn(super::users::replicate_usage(cluster.clone())),
         runtime::spawn(super::public::watch(cluster.clone())),
         runtime::spawn(super::twins::watch(cluster.clone())),
+        runtime::spawn(super::scrub::run(cluster.clone())),
         runtime::spawn(super::whereabouts::search(cluster.clone())),
     ];
     tasks.extend(super::files::tasks(cluster));
@@ -265,6 +266,8 @@ impl Cluster {
             peer_name: self.inner.name.clone(),
             version: crate::VERSION.into(),
             speaks: version::SPOKEN,
+            machine: self.own_machine(),
+            verifying: self.verifying(&self.inner.me),
             told: self.inner.told.lock().clone(),
             certificate_ends: *self.inner.certificate_ends.lock(),
             failed_logins: self.accounts().failures.alarm(),

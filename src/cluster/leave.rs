@@ -1,64 +1,122 @@
 //! Taking leave: removing a member, and leaving by oneself.
 //!
-//! A member that goes takes its copies with it, so its pins are given to others first (unless `disable_repinning`
-//! says that nobody wants that): content with one copy is copied while the old holder still serves it; a dead
-//! member's pins are given to others as far as somebody else has the content. Both callers wait for bounded time
-//! only: a client at the other end of `DELETE /peers/{id}`, and an init system that will kill a stop that takes
-//! long. What is not moved by then stays where it is and the member stays a member: the only copy of something is
-//! never given up to be on time. Whoever wants the peer gone all the same stops it first: of a dead one there is
-//! nothing left to save.
+//! A live member goes only once the guard has agreed that the others can do without its copies. A removal waits for that
+//! in the background ([`removal`]); a peer that leaves as it stops has only seconds, and stays a member if they are not
+//! enough. A dead member is removed at once: nothing can be saved from it, and the caller is told what is lost.
 
-use super::Cluster;
-use crate::advice::here;
+use super::repin::removal::{self, Drained};
+use super::{Cluster, MoveProgress};
 use crate::error::{Error, Kind, Result};
+use crate::monitor::PING;
 use crate::runtime;
-use futures::StreamExt;
+use crate::state::tree::Viewer;
+use async_channel::Sender;
+use futures::stream::BoxStream;
 use libp2p::PeerId;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-/// How long a removal may move content before it gives up; beyond that is `drain`'s work, which shows progress.
+/// How long a caller that sees no progress is kept waiting for a removal.
 const MOVE_LIMIT: Duration = Duration::from_secs(60);
-/// How long a peer that stops may move its content.
+/// How long a peer that stops may hand over its content.
 const LEAVE_MOVE_LIMIT: Duration = Duration::from_secs(20);
 /// How long leadership may take to change hands before a leader is removed.
 const HAND_OVER: Duration = Duration::from_secs(5);
+/// A removal that ends sooner than this reports no progress.
+const QUIET: Duration = Duration::from_secs(2);
 
 impl Cluster {
-    /// `DELETE /peers/{id}`: removes a member, running, dead, ourselves or the leader, when its pins are elsewhere.
+    /// `DELETE /peers/{id}`: removes a member, running, dead, ourselves or the leader.
     ///
     /// # Errors
-    /// Unavailable without a majority, NotFound for a stranger, Conflict for the last peer or when content could not be
-    /// moved in time.
+    /// Unavailable without a majority, NotFound for a stranger, Conflict for the last peer, when the guard refuses, or
+    /// when it has not agreed yet; in that case the removal goes on.
     pub async fn peer_remove(&self, peer: PeerId) -> Result<()> {
-        let consensus = &self.inner.consensus;
-        let explained = |error: Error| {
-            Error::new(
-                error.kind(),
-                here(format!(
-                    "peer {peer} remains a member, because removing one needs a majority: {error}. Start the missing \
-                     peers; if they are gone for good, stop this peer and run `pinfold state recover`"
-                )),
-            )
+        let late = async {
+            runtime::sleep(MOVE_LIMIT).await;
+            let why = format!("peer {peer} remains a member until its content is verified on other peers");
+            Err(removal::still_running(peer, &Error::conflict(why)))
         };
+        smol::future::or(self.follow_removal(peer, &Viewer::Other, None), late).await.map(drop)
+    }
+
+    /// The same without a time limit, and with progress. The last message names what a dead peer took with it.
+    pub fn peer_removal(&self, peer: PeerId, viewer: Viewer) -> BoxStream<'static, Result<MoveProgress>> {
+        self.as_stream(
+            move |cluster, tell| async move { cluster.follow_removal(peer, &viewer, Some(tell)).await },
+        )
+    }
+
+    async fn follow_removal(
+        &self,
+        peer: PeerId,
+        viewer: &Viewer,
+        tell: Option<Sender<MoveProgress>>,
+    ) -> Result<MoveProgress> {
+        let began = Instant::now();
+        let done = |message| MoveProgress { done: true, message, ..MoveProgress::default() };
         // Before anything is moved, which takes long and would be for nothing.
-        consensus.majority().await.map_err(explained)?;
-        let lost = async { Err(explained(consensus.majority_lost().await)) };
-        smol::future::or(self.give_away(peer, MOVE_LIMIT), lost).await?;
-        self.remove(peer).await
+        self.inner.consensus.majority().await.map_err(|error| removal::needs_majority(peer, &error))?;
+        if !self.has_copies_to_hand_over(peer)? {
+            return self.remove(peer).await.map(|()| done(String::new()));
+        }
+        let Some(drained) = self.drain_if_alive(peer).await? else {
+            self.remove(peer).await?;
+            return Ok(done(self.lost_with(peer, viewer).await));
+        };
+        let news = self.start_removal(peer, drained).await;
+        loop {
+            let progress = news.recv().await.map_err(|_| Error::unavailable("this peer is stopping"))??;
+            if progress.done {
+                return Ok(progress);
+            }
+            if let Some(tell) = tell.as_ref().filter(|_| began.elapsed() >= QUIET) {
+                tell.send(progress).await.map_err(|_| Error::cancelled("the caller is gone"))?;
+            }
+        }
+    }
+
+    /// `None` for a peer that is dead.
+    async fn drain_if_alive(&self, peer: PeerId) -> Result<Option<Drained>> {
+        let answers = || peer == self.inner.me || self.inner.rpc.host().answers(&peer);
+        let readings = &self.inner.readings;
+        let ping = readings.lock().valid_until(PING, &peer);
+        if !answers() && ping.is_some_and(|until| until <= readings.now_ms()) {
+            return Ok(None);
+        }
+        let drained = if self.is_drained(&peer) { Drained::Before } else { Drained::ForRemoval };
+        match self.set_drained(peer, true).await {
+            Ok(()) => Ok(Some(drained)),
+            Err(error) if error.kind() == Kind::Version => Ok(Some(Drained::No)),
+            Err(error) if answers() => Err(removal::remains(peer, &error)),
+            Err(_) => Ok(None),
+        }
     }
 
     /// Leaves the cluster (`leave_on_shutdown`); whether it did. The last member never does.
     ///
     /// # Errors
-    /// As [`Cluster::peer_remove`]; then this peer is still a member.
+    /// As [`Cluster::peer_remove`]; then this peer is still a member, and nothing goes on.
     pub async fn leave(&self) -> Result<bool> {
+        let me = self.inner.me;
         if self.member_ids().len() < 2 {
             log::info!(target: "cluster", "this peer is the last member of its cluster, so it does not leave it");
             return Ok(false);
         }
         self.inner.consensus.majority().await?;
-        self.give_away(self.inner.me, LEAVE_MOVE_LIMIT).await?;
-        self.remove(self.inner.me).await.map(|()| true)
+        if self.has_copies_to_hand_over(me)? {
+            let was_drained = self.announce_drained(true).await;
+            let late = async {
+                runtime::sleep(LEAVE_MOVE_LIMIT).await;
+                Err(Error::conflict(format!(
+                    "its content is not yet verified on other peers after {LEAVE_MOVE_LIMIT:?}"
+                )))
+            };
+            if let Err(why) = smol::future::or(Box::pin(self.hand_over_copies(me, &|_| {})), late).await {
+                self.announce_drained(was_drained).await;
+                return Err(removal::remains(me, &why));
+            }
+        }
+        self.remove(me).await.map(|()| true)
     }
 
     pub(super) async fn remove(&self, peer: PeerId) -> Result<()> {
@@ -72,12 +130,11 @@ impl Cluster {
         self.inner.consensus.remove_member(peer).await
     }
 
-    /// Moves a member's pins to others, within `limit`.
-    async fn give_away(&self, peer: PeerId, limit: Duration) -> Result<()> {
+    fn has_copies_to_hand_over(&self, peer: PeerId) -> Result<bool> {
         let members = self.member_ids();
         // A stranger, or the last one: consensus has the sentence. A witness has nothing to give.
         if !members.contains(&peer) || members.len() < 2 || self.consensus().is_witness(&peer) {
-            return Ok(());
+            return Ok(false);
         }
         if self.holder_ids() == [peer] {
             return Err(Error::conflict(format!(
@@ -85,58 +142,6 @@ impl Cluster {
                  that holds content first"
             )));
         }
-        if !self.inner.settings.repin {
-            let alone = self.only_copies(peer).await?;
-            if alone > 0 {
-                log::warn!(
-                    target: "cluster",
-                    "removing peer {peer} with the only copies of {alone} pins, because cluster.disable_repinning is \
-                     set"
-                );
-            }
-            return Ok(());
-        }
-        let moved = runtime::timeout(limit, "moving its content", self.vacate(peer, None)).await;
-        let reachable = peer == self.inner.me || self.inner.rpc.host().is_connected(&peer);
-        let why = match moved {
-            Ok(last) if last.left() == 0 => return Ok(()),
-            Ok(last) if last.left() == last.short && self.only_copies(peer).await? == 0 => {
-                log::warn!(target: "cluster", "removing peer {peer}; some pins now have fewer copies: {}", last.message);
-                return Ok(());
-            }
-            Ok(last) => Error::conflict(last.message),
-            Err(error) if error.kind() == Kind::Timeout => {
-                Error::conflict(format!("its content is not yet on other peers after {limit:?}"))
-            }
-            Err(error) => error,
-        };
-        if !reachable {
-            log::warn!(target: "cluster", "removing peer {peer} although it is unreachable: {why}");
-            return Ok(());
-        }
-        Err(Error::new(
-            why.kind(),
-            here(format!(
-                "peer {peer} remains a member: {why}. `pinfold drain {peer}` moves its content, however long that \
-                 takes, and shows the progress; then remove it. To remove it anyway, stop it first"
-            )),
-        ))
-    }
-
-    /// How many pins no peer in reach holds but this one.
-    async fn only_copies(&self, peer: PeerId) -> Result<u64> {
-        let host = self.inner.rpc.host();
-        let others: Vec<PeerId> = self
-            .holder_ids()
-            .into_iter()
-            .filter(|p| *p != peer && (*p == self.inner.me || host.is_connected(p)))
-            .collect();
-        let mut pins = self.allocations();
-        let mut alone = 0;
-        while let Some(pin) = pins.next().await {
-            let holders = pin?.allocations;
-            alone += u64::from(holders.contains(&peer) && !holders.iter().any(|p| others.contains(p)));
-        }
-        Ok(alone)
+        Ok(true)
     }
 }

@@ -7,6 +7,8 @@
 
 mod add;
 mod amend;
+mod at_risk;
+pub mod backup;
 mod bulk;
 mod clocks;
 mod content;
@@ -30,12 +32,14 @@ mod options;
 mod overview;
 mod peers;
 mod pins;
+mod placement;
 mod public;
 mod recent;
 mod repin;
 mod repos;
 mod requests;
 mod rpc;
+mod scrub;
 mod standing;
 mod status;
 mod telling;
@@ -50,6 +54,7 @@ mod whereabouts;
 mod witness;
 
 pub use add::{AddOptions, AddPart, PartKind, Preserve, MAX_DEPTH as MAX_FOLDERS, MAX_ENTRIES};
+pub use at_risk::{FileAtRisk, RiskFilter};
 pub use bulk::{Imported, Planned, Refused};
 pub use copies::{ContentHealth, Group, Named, StoreOf};
 pub use following::{Follower, Happening, Place, Start, MAX_FOLLOWERS};
@@ -60,6 +65,7 @@ pub use options::{Keep, PinOptions};
 pub use overview::{names, things, Attention, Concern, Overview};
 pub use public::Target;
 pub use repin::{MoveProgress, PeerShare};
+pub use scrub::{BoardScrub, ScrubStatus};
 pub use standing::{RequestStatus, Stand};
 pub use trust::{Door, Introduction, Welcome};
 pub use witness::join as join_as_witness;
@@ -187,6 +193,8 @@ struct Inner {
     repin: repin::Shared,
     /// Uploads share it, a collection of an IPFS daemon that knows nothing of them takes it.
     uploads: Arc<smol::lock::RwLock<()>>,
+    /// Cloned by every upload that this peer is storing.
+    receiving: Arc<()>,
     /// The earliest expiry of all pins (`None`: no pin has one) as of this applied index.
     next_expiry: Mutex<Option<(u64, Option<Timestamp>)>>,
     /// What people know from our notices.
@@ -201,6 +209,7 @@ struct Inner {
     locks: files::LockTable,
     proposed: vault::Proposed,
     public: public::State,
+    scrubber: scrub::Scrubber,
 }
 
 impl std::ops::Deref for Inner {
@@ -217,12 +226,14 @@ impl Cluster {
         let cluster = Cluster {
             inner: Arc::new(Inner {
                 repin,
+                scrubber: scrub::Scrubber::new(parts.settings.folder.path()),
                 parts,
                 readings: Arc::default(),
                 missed: Mutex::default(),
                 metrics_calls: Mutex::default(),
                 new_node: Bell::default(),
                 uploads: Arc::default(),
+                receiving: Arc::default(),
                 next_expiry: Mutex::new(None),
                 told: Mutex::default(),
                 last_look: smol::lock::Mutex::default(),

@@ -17,6 +17,8 @@ pub struct PinOptions {
     pub replication_min: i32,
     /// 0: cluster default.
     pub replication_max: i32,
+    /// An upload fails unless boards on so many machines have it.
+    pub min_boards: u16,
     /// Bytes.
     pub shard_size: u64,
     /// Priority hints.
@@ -63,6 +65,7 @@ impl PinOptions {
             replication_min,
             replication_max,
             shard_size,
+            min_boards: 0,
             user_allocations: Vec::new(),
             expire_at: (!expire_at.is_zero()).then_some(expire_at),
             metadata,
@@ -83,6 +86,7 @@ impl PinOptions {
             origins,
             replication_min: _,
             replication_max: _,
+            min_boards: _,
             user_allocations: _,
             pin_update: _,
             keep: _,

@@ -27,6 +27,8 @@ pub enum Concern {
     Failed,
     /// A store is nearly full.
     Full,
+    /// A board keeps finding damaged blocks.
+    Disk,
     /// A certificate ends, or has ended.
     Certificate,
     /// Many logins failed in a row.
@@ -35,10 +37,17 @@ pub enum Concern {
     Expired,
     /// A board cannot deliver its notices.
     Undelivered,
+    /// A board's clock disagrees with the others.
+    Clock,
     /// Too few boards.
     Few,
+    /// Copies of the same content on one machine.
+    Colocated,
     /// Boards of different versions.
     Versions,
+    /// One that a later release has added.
+    #[serde(other)]
+    Other,
 }
 
 /// Something that a person should do, and how.
@@ -81,7 +90,24 @@ impl Overview {
 impl Cluster {
     /// See the module.
     pub async fn overview(&self) -> Result<Overview> {
-        Ok(Overview::of(self.consensus_health(), self.content_health().await?))
+        let (content, wrong_clocks) = futures::future::join(self.content_health(), self.wrong_clocks()).await;
+        let mut overview = Overview::of(self.consensus_health(), content?);
+        for (peer, its, others) in wrong_clocks {
+            let Some(board) = overview.boards.iter().find(|board| board.peer == peer) else { continue };
+            let what = format!(
+                "the clock of {} says {} UTC, the other boards' {}: run `timedatectl set-ntp true` on it",
+                board.label(),
+                its.plain(),
+                others.plain()
+            );
+            overview.attention.push(Attention {
+                concern: Concern::Clock,
+                peer,
+                what,
+                command: own("doctor"),
+            });
+        }
+        Ok(overview)
     }
 }
 
@@ -131,13 +157,23 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
             format!("{called} is silent: check its power and network; if it is gone for good, remove it");
         add(Concern::Silent, &silent.peer, what, &format!("peers rm {named}"));
     }
-    for (concern, group, what) in [
-        (Concern::Lost, &content.lost, "no reachable copy: start the boards that had it, or add it again"),
-        (Concern::Short, &content.short, "too few copies: there may not be enough space, or too few boards"),
+    for (concern, group, what, command) in [
+        (
+            Concern::Lost,
+            &content.lost,
+            "no reachable copy: start the boards that had it, or add it again",
+            "ls --lost",
+        ),
+        (
+            Concern::Short,
+            &content.short,
+            "too few copies: a board is off or full, or its copy is damaged",
+            "ls --at-risk",
+        ),
     ] {
         if group.count > 0 {
             let what = format!("{} with {what}", things(group.count));
-            add(concern, "", what, &format!("status {}", group.example));
+            add(concern, "", what, command);
         }
     }
     let failed = &content.failed;
@@ -149,10 +185,21 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
         );
         add(Concern::Failed, "", what, &format!("status {}", failed.group.example));
     }
+    for board in content.scrubs.iter().filter(|board| board.status.failing) {
+        let what = format!(
+            "{} keeps finding damaged blocks, {} so far: replace its card or disk",
+            board.peername, board.status.damaged
+        );
+        add(Concern::Disk, &board.peer, what, "doctor");
+    }
     let is_full = |store: &&super::StoreOf| store.limit > 0 && store.used >= store.limit / 100 * FULL;
     for store in content.stores.iter().filter(is_full) {
         let what =
-            format!("the store of {} is nearly full: add another board, or remove something", store.peername);
+            format!(
+            "the store of {} is nearly full: give it a larger disk, remove files and empty Removed, or keep large \
+             folders on fewer boards than there are and rebalance",
+            store.peername
+        );
         add(Concern::Full, &store.peer, what, "ls");
     }
     if content.squeezed {
@@ -196,6 +243,13 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
             add(Concern::Few, "", what.into(), "invite --witness");
         }
         _ => {}
+    }
+    if content.colocated.count > 0 {
+        let what = format!(
+            "{} with several copies on one machine, which can fail as a whole: add a board on another machine",
+            things(content.colocated.count)
+        );
+        add(Concern::Colocated, "", what, "invite");
     }
     let versions = health.members.iter().map(|member| member.version.as_str());
     let versions: BTreeSet<&str> = versions.filter(|version| !version.is_empty()).collect();

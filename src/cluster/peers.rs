@@ -139,6 +139,7 @@ impl Cluster {
             failed_logins: self.failed_logins(&m.peer_id),
             undelivered: self.undelivered(&m.peer_id),
             drained: self.is_drained(&m.peer_id),
+            verifying: self.verifying(&m.peer_id),
             peer: m.peer_id.to_string(),
             role: role_name(&m).into(),
             votes: m.role == Role::Voter,

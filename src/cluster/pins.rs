@@ -6,8 +6,9 @@ use crate::allocator::{self, Candidate, Request, Weighed};
 use crate::clock::Timestamp;
 use crate::cluster::{Keep, PinOptions};
 use crate::error::{Error, Kind, Result};
-use crate::input::content::{self, ContentPath};
-use crate::state::{Command, Outcome, Pin, PinChange, PinMode, PinType, Pins};
+use crate::input::content;
+use crate::state::tree::Viewer;
+use crate::state::{Command, Outcome, Pin, PinChange, PinMode, PinType, Pins, Share, Shares};
 use crate::tracker::Tracker;
 use cid::Cid;
 use futures::stream::BoxStream;
@@ -26,7 +27,18 @@ impl Cluster {
         self.pins().get(cid)
     }
 
-    /// Pins; answers when committed. The pin as stored, but with the full-precision timestamp. Of a pin that exists
+    /// What a plain pin of a CID starts from: the one that exists, or else the record without what would outlast other claims.
+    pub(super) fn find_plain(&self, cid: &Cid) -> Result<Option<Pin>> {
+        let Some(mut pin) = self.find(cid)? else { return Ok(None) };
+        let own = Shares::of(&self.tree(), &pin)?.pin;
+        own.unwrap_or(Share { copies: pin.factors(), public: None }).describe(&mut pin);
+        if own.is_none() {
+            pin.expire_at = Timestamp::ZERO;
+        }
+        Ok(Some(pin))
+    }
+
+    /// Makes or changes the plain pin; answers when committed. The pin as stored, but with the full-precision timestamp. Of a pin that exists
     /// stays what `options.keep` says.
     ///
     /// # Errors
@@ -62,7 +74,7 @@ impl Cluster {
     }
 
     /// A new pin that takes everything from `source` but name and expiry.
-    async fn updated(&self, cid: Cid, source: Cid, options: &PinOptions) -> Result<Pin> {
+    pub(super) async fn updated(&self, cid: Cid, source: Cid, options: &PinOptions) -> Result<Pin> {
         let from = self.find(&source)?.ok_or_else(|| Error::not_found(NOT_PINNED))?;
         if from.kind != PinType::Data {
             return Err(Error::invalid(format!("cannot update from {source}: it is not an ordinary pin")));
@@ -109,6 +121,13 @@ impl Cluster {
         };
         self.until_settled(pin.replication_min).await;
         pin.allocations = self.allocate(&pin, &current, preferred)?;
+        // The answer names these, so they are the ones to stay when the leader drops the others.
+        let has_surplus = |old: &Pin| {
+            old.is_everywhere() || old.allocations.iter().any(|peer| !pin.allocations.contains(peer))
+        };
+        if existing.is_some_and(has_surplus) {
+            self.prefer_holders(&pin.cid, &pin.allocations).await;
+        }
         Ok(pin)
     }
 
@@ -151,7 +170,7 @@ impl Cluster {
         allocator::allocate(&Request { min, max, current, preferred, candidates: &candidates })
     }
 
-    /// The members that may get a pin: alive, not drained, no witnesses, their content at hand, with every metric.
+    /// The members that may get a pin: alive, neither drained nor full, no witnesses, their content at hand, with every metric.
     pub(super) fn candidates(&self) -> Vec<Candidate> {
         let readings = &self.inner.readings;
         let (monitor, now) = (readings.lock(), readings.now_ms());
@@ -161,6 +180,7 @@ impl Cluster {
             .filter(|peer| monitor.reading(crate::monitor::PING, peer, now).is_some())
             .filter(|peer| monitor.reading(crate::monitor::DRAINED, peer, now).is_none())
             .filter(|peer| monitor.reading(crate::monitor::CONTENT_AWAY, peer, now).is_none())
+            .filter(|peer| !monitor.is_full(peer))
             .filter_map(|peer| {
                 let metrics = names
                     .iter()
@@ -173,26 +193,23 @@ impl Cluster {
                         })
                     })
                     .collect::<Option<Vec<_>>>()?;
-                Some(Candidate { peer, metrics })
+                Some(Candidate { peer, machine: monitor.machine(&peer), metrics })
             })
             .collect()
     }
 
     /// Commits a pin and answers it as stored, with the precise time.
     pub(super) async fn commit(&self, pin: Pin) -> Result<Pin> {
-        self.inner.consensus.propose(Command::Pin(PinChange::Put(Box::new(pin.clone())))).await?;
+        let change = if self.has_claims() {
+            PinChange::Claim(vec![pin.clone()])
+        } else {
+            PinChange::Put(Box::new(pin.clone()))
+        };
+        self.inner.consensus.propose(Command::Pin(change)).await?;
         Ok(pin)
     }
 
-    /// Resolves `/ipfs/…`, `/ipns/…`, `/ipld/…`, then pins.
-    pub async fn pin_path(&self, path: ContentPath, mut options: PinOptions) -> Result<Pin> {
-        self.check_writable()?;
-        // What a name stands for changes with time; a pin is of what it stands for now.
-        let cid = Box::pin(self.resolve_for_pin(path.as_pinned(), &mut options)).await?;
-        self.pin(cid, options).await
-    }
-
-    /// Unpins; the pin as it was.
+    /// Ends the plain pin and the requests; the record as it was.
     ///
     /// # Errors
     /// NotFound `pin is not part of the pinset`; no majority.
@@ -254,7 +271,7 @@ impl Cluster {
         while let Some(pin) = futures::StreamExt::next(&mut pins).await {
             let pin = pin?;
             older.extend(Older::of(&pin));
-            if pin.expire_at.is_zero() {
+            if pin.expire_at.is_zero() || pin.only_requested {
                 continue;
             }
             if pin.expire_at <= now {
@@ -271,7 +288,8 @@ impl Cluster {
             }
             next = Some(next.map_or(pin.expire_at, |next: Timestamp| next.min(pin.expire_at)));
         }
-        let next = self.thin_out(now, older).await?.into_iter().chain(next).min();
+        let files = self.files(Viewer::Board).expire_added(now).await?;
+        let next = self.thin_out(now, older).await?.into_iter().chain(next).chain(files).min();
         *self.inner.next_expiry.lock() = Some((status.applied, next));
         Ok(())
     }

@@ -12,19 +12,27 @@
 //!  drain (drain.rs) ─────────┤          settle: drop holders   ─┴─> PinChange::Move, ≤ 1,000 a time
 //!  vacate (jobs.rs) ─────────┘          report ──> whoever waits for a peer to be empty
 //!  rebalance (rebalance.rs) ──> its own moves, of pins that the passes leave alone meanwhile
+//!  removal (removal.rs) ──> vacate, then the rest (handover.rs); runs on the peer that was asked
+//!  whatever drops a copy ──> guard.rs ──> verifier.rs, on each holder that stays
 //! ```
 //!
-//! A pass runs when something has changed (a peer is gone, back, leaving, no member any more), while copies are on
-//! their way, and now and then while something is amiss; with everybody there it does not run at all. Memory
+//! A pass runs when something has changed (a peer is gone, back, leaving, full, no member any more; a pin has too many
+//! or too few holders), while copies are on their way or being verified, and now and then while something is amiss; with everybody there it does not run at all. Memory
 //! is one page of pins. It must never: propose a move that changes nothing, move a pin that is everywhere, take away
 //! the last holder, or decide by a wall clock.
 
 mod away;
 mod drain;
+mod guard;
+mod handover;
 mod jobs;
+mod lost;
 mod pass;
+mod preference;
 mod rebalance;
+pub(super) mod removal;
 mod unreplaced;
+mod verifier;
 
 pub(super) use away::tell as tell_away;
 pub use jobs::{MoveProgress, PeerShare};
@@ -32,16 +40,20 @@ pub(super) use unreplaced::tell as tell_unreplaced;
 
 use super::rpc::Calls;
 use super::Cluster;
+use crate::allocator::guard::Evidence;
 use crate::allocator::repin::HolderState;
+use crate::allocator::verification::Verifications;
 use crate::allocator::Candidate;
 use crate::monitor::liveness::{Liveness, Presence};
 use crate::monitor::{DRAINED, PING};
-use crate::runtime::{Bell, Timer};
+use crate::runtime::{self, Bell, Timer};
+use crate::state::Event;
+use async_channel::Receiver;
 use cid::Cid;
 use libp2p::PeerId;
 use parking_lot::Mutex;
 pub(super) use pass::Walk;
-use pass::{Passes, Report};
+use pass::{MovablePin, Passes, Report};
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -54,6 +66,10 @@ const LONGEST_TICK: Duration = Duration::from_secs(1);
 const SHORTEST_TICK: Duration = Duration::from_millis(50);
 /// A leader that has not looked for this long (or a ping's interval, if that is longer) was not watching.
 const STALL: Duration = Duration::from_secs(3);
+/// A peer with less free space than this cannot be expected to store the next block.
+const NO_ROOM: u64 = 1 << 20;
+/// The leader looks at changed pins at most this often, so that a busy writer does not wake it for each.
+const BATCH_CHANGES: Duration = Duration::from_millis(20);
 
 /// How long a peer that is no member any more keeps its copies. A re-flashed card comes back under its old identity and
 /// a new Raft id: the old one is removed and the new one added right after, and between the two nobody must take
@@ -93,6 +109,14 @@ pub(super) struct Shared {
     watchers: Mutex<Vec<async_channel::Sender<()>>>,
     /// A pass is wanted although nothing that is looked at has changed.
     wake: Bell,
+    /// A pin has got too many or too few holders since the last pass began.
+    miscounted: AtomicBool,
+    miscounted_news: Bell,
+    /// Those of the passes.
+    verifications: Mutex<Verifications>,
+    preferences: preference::Preferences,
+    verifier: verifier::Verifier,
+    removals: removal::Removals,
     view: Mutex<Option<View>>,
     gone: Mutex<Gone>,
     /// Whether this peer is drained, and where that is remembered.
@@ -112,6 +136,12 @@ impl Shared {
             moved: Mutex::default(),
             watchers: Mutex::default(),
             wake: Bell::default(),
+            miscounted: AtomicBool::new(false),
+            miscounted_news: Bell::default(),
+            verifications: guard::verifications(),
+            preferences: preference::Preferences::default(),
+            verifier: verifier::Verifier::default(),
+            removals: removal::Removals::new(drained_file.with_file_name("removals.json")),
             view: Mutex::default(),
             gone: Mutex::default(),
             drained: AtomicBool::new(drained_file.exists()),
@@ -133,6 +163,34 @@ impl Shared {
         receiver
     }
 
+    /// Takes note of a change of the state.
+    fn observe(&self, event: &Event) {
+        let mut verifications = self.verifications.lock();
+        let is_miscounted = match event {
+            Event::Pinned(pin) | Event::Moved(pin) => match MovablePin::counted(pin) {
+                Some(pin) => {
+                    verifications.observe(&pin.cid, &pin.subject());
+                    pin.subject().is_miscounted()
+                }
+                None => {
+                    verifications.close(&pin.cid);
+                    false
+                }
+            },
+            Event::Replaced => {
+                verifications.clear();
+                true
+            }
+            _ => {
+                event.pin().into_iter().for_each(|pin| verifications.close(&pin.cid));
+                false
+            }
+        };
+        if is_miscounted && !self.miscounted.swap(true, Ordering::SeqCst) {
+            self.miscounted_news.ring();
+        }
+    }
+
     fn publish(&self, report: Report) {
         *self.report.lock() = report;
         self.watchers.lock().clear();
@@ -148,6 +206,8 @@ struct View {
     /// Whether the dead are replaced.
     repin: bool,
     candidates: Vec<Candidate>,
+    /// The live peers that have [`NO_ROOM`].
+    full: Vec<PeerId>,
 }
 
 impl View {
@@ -155,10 +215,18 @@ impl View {
         self.standing.get(peer).copied().unwrap_or(self.stranger)
     }
 
+    /// What a holder is for one pin, given what is known of its copy.
+    fn of_copy(&self, peer: &PeerId, copy: Evidence) -> HolderState {
+        self.of(peer).for_copy(self.full.contains(peer), copy)
+    }
+
+    fn leaving(&self) -> Vec<PeerId> {
+        self.standing.keys().filter(|peer| self.of(peer) == HolderState::Leaving).copied().collect()
+    }
+
     /// Whose copies have to move, and who is a member: a pass is due when this changes.
     fn troubles(&self) -> Vec<(PeerId, Option<HolderState>)> {
-        let calm = |s: &HolderState| matches!(s, HolderState::Live | HolderState::Silent);
-        self.standing.iter().map(|(p, s)| (*p, (!calm(s)).then_some(*s))).collect()
+        self.standing.iter().map(|(p, s)| (*p, (!s.is_staying()).then_some(*s))).collect()
     }
 
     fn is_troubled(&self) -> bool {
@@ -171,11 +239,25 @@ pub(super) fn answers(calls: &Calls<'_>) {
     jobs::answers(calls);
     drain::answers(calls);
     pass::answers(calls);
+    preference::answers(calls);
     rebalance::answers(calls);
+    verifier::answers(calls);
 }
 
-/// Watches and moves, while this peer leads.
+async fn observe(cluster: Cluster, events: Receiver<Event>) {
+    while let Ok(first) = events.recv().await {
+        let waiting = std::iter::from_fn(|| events.try_recv().ok()).take(events.len());
+        std::iter::once(first).chain(waiting).for_each(|event| cluster.inner.repin.observe(&event));
+        runtime::sleep(BATCH_CHANGES).await;
+    }
+}
+
+/// Verifies copies and runs removals; watches and moves, while this peer leads.
 pub(super) async fn lead(cluster: Cluster) {
+    let _verifiers: Vec<_> =
+        (0..verifier::WORKERS).map(|_| runtime::spawn(verifier::work(cluster.clone()))).collect();
+    removal::resume(&cluster).await;
+    let mut observer = None;
     let settings = &cluster.inner.settings;
     let tick = (settings.ping_interval / 4).clamp(SHORTEST_TICK, LONGEST_TICK);
     let stall = STALL.max(settings.ping_interval);
@@ -190,7 +272,10 @@ pub(super) async fn lead(cluster: Cluster) {
             },
             async {
                 // A resting peer wakes for a heartbeat within a second, so this needs no wake-up of its own.
-                Timer::between(tick - tick / 10, LONGEST_TICK + LONGEST_TICK / 10).await;
+                let ticked = async {
+                    Timer::between(tick - tick / 10, LONGEST_TICK + LONGEST_TICK / 10).await;
+                };
+                smol::future::or(ticked, shared.miscounted_news.wait()).await;
                 false
             },
         )
@@ -198,23 +283,31 @@ pub(super) async fn lead(cluster: Cluster) {
         shared.gone.lock().note(cluster.member_ids().into_iter(), Instant::now());
         if !cluster.leads() {
             liveness.rest();
+            if observer.take().is_some() {
+                shared.verifications.lock().clear();
+            }
             if passes.forget() {
                 *shared.view.lock() = None;
                 shared.publish(Report::default());
             }
             continue;
         }
+        observer
+            .get_or_insert_with(|| runtime::spawn(observe(cluster.clone(), cluster.consensus().events())));
         let anew = liveness.look(cluster.inner.readings.now_ms());
         let view = cluster.view(&liveness);
         *shared.view.lock() = Some(view.clone());
-        if !passes.is_due(&view, anew || asked, settings.state_sync_interval) {
+        shared.verifications.lock().observe_leaving(view.leaving());
+        let is_miscounted = shared.miscounted.load(Ordering::SeqCst) && passes.has_rested();
+        if !passes.is_due(&view, anew || asked || is_miscounted, settings.state_sync_interval) {
             continue;
         }
         if let Err(why) = cluster.can_reallocate() {
             passes.wait_for_upgrade(&view, &why);
             continue;
         }
-        cluster.pass(&mut passes, &mut liveness, &view).await;
+        shared.miscounted.store(false, Ordering::SeqCst);
+        Box::pin(cluster.pass(&mut passes, &mut liveness, &view)).await;
     }
 }
 
@@ -225,13 +318,22 @@ impl Cluster {
         status.leader == Some(status.raft_id)
     }
 
+    /// Who is there, by what this peer has heard since it started; it need not lead.
+    fn local_view(&self) -> View {
+        let settings = &self.inner.settings;
+        let mut liveness = Liveness::new(settings.ping_interval * 2, settings.repin_grace, Duration::MAX);
+        liveness.look(0);
+        liveness.look(self.inner.readings.now_ms());
+        self.view(&liveness)
+    }
+
     fn view(&self, liveness: &Liveness) -> View {
         let settings = &self.inner.settings;
         let vacating: Vec<PeerId> = self.inner.repin.vacating.lock().keys().copied().collect();
         let readings = &self.inner.readings;
         let now = readings.now_ms();
-        let host = self.inner.rpc.host();
         let mut standing = BTreeMap::new();
+        let mut full = Vec::new();
         {
             let monitor = readings.lock();
             // A witness is none here: what is allocated to it (by an older wish) is to be somewhere else.
@@ -245,15 +347,16 @@ impl Cluster {
                     (Presence::Live, Some(without)) => without,
                     (presence, _) => presence,
                 };
-                let wanted_empty = vacating.contains(&peer);
+                if presence == Presence::Live && monitor.free_space(&peer).is_some_and(|free| free < NO_ROOM)
+                {
+                    full.push(peer);
+                }
                 let drained = monitor.reading(DRAINED, &peer, now).is_some();
                 let is = match presence {
-                    Presence::Live if wanted_empty || drained => HolderState::Leaving,
-                    // Too busy to ping, perhaps, but there: it keeps its copies until others have them.
-                    _ if wanted_empty && host.is_connected(&peer) => HolderState::Leaving,
+                    // Even if it seems dead: it may come back, and its copy may be the only one.
+                    _ if vacating.contains(&peer) => HolderState::Leaving,
+                    Presence::Live if drained => HolderState::Leaving,
                     Presence::Live => HolderState::Live,
-                    // Nothing can be had from it: its copies are made anew elsewhere, from the others.
-                    Presence::Silent | Presence::Gone if wanted_empty => HolderState::Expelled,
                     Presence::Silent => HolderState::Silent,
                     Presence::Gone => HolderState::Gone,
                 };
@@ -273,7 +376,7 @@ impl Cluster {
         let candidates = self.candidates().into_iter().filter(live).collect();
         let repin = settings.repin;
         let stranger = if repin { HolderState::Expelled } else { HolderState::Gone };
-        View { standing: Arc::new(standing), stranger, repin, candidates }
+        View { standing: Arc::new(standing), stranger, repin, candidates, full }
     }
 }
 

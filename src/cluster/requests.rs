@@ -14,7 +14,7 @@ impl Cluster {
     ///
     /// # Errors
     /// As [`Cluster::pin`]; NotFound when `instead_of` has ended.
-    pub async fn request(
+    pub(super) async fn request(
         &self,
         cid: Cid,
         options: &PinOptions,
@@ -23,10 +23,8 @@ impl Cluster {
         self.check_writable()?;
         let mut pin = self.described(cid, options)?;
         match self.find(&cid)? {
-            Some(old) => {
-                (pin.replication_min, pin.replication_max) = (old.replication_min, old.replication_max);
-                pin.allocations = old.allocations;
-            }
+            // It has holders, and the leader adds more if the request needs them.
+            Some(old) => pin.allocations = old.allocations,
             None => pin = self.placed(pin, None, &[]).await?,
         }
         let request = PinRequest {
@@ -37,11 +35,6 @@ impl Cluster {
             replaced: Timestamp::ZERO,
         };
         pin.requests = vec![request.clone()];
-        // A file is not a request that could end.
-        let is_file = |old: &RequestId| {
-            old.id == 0 && self.find(&old.cid).is_ok_and(|pin| pin.is_some_and(|pin| pin.is_only_filed()))
-        };
-        let instead_of = instead_of.filter(|old| !is_file(old));
         let change = RequestChange::Add { pin: Box::new(pin.clone()), instead_of };
         self.inner.consensus.propose(Command::Request(change)).await?;
         // Nobody need have it any more: whoever ended it in this moment was faster.

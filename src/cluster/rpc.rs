@@ -3,8 +3,8 @@
 //! Only joining and founding are open to whoever got through the secret; everything else is for members.
 
 use super::{
-    add, amend, clocks, content_key, files, holding, joining, peers, public, repin, repos, status, telling,
-    vault, whereabouts, witness, Cluster,
+    add, amend, at_risk, clocks, content_key, files, holding, joining, peers, public, repin, repos, scrub,
+    status, telling, vault, whereabouts, witness, Cluster,
 };
 use crate::error::{Error, Result};
 use crate::net::rpc::Answers;
@@ -25,6 +25,7 @@ pub(super) fn answer(cluster: &Cluster) {
     for answers in [
         add::answers,
         amend::answers,
+        at_risk::answers,
         clocks::answers,
         content_key::answers,
         files::answers,
@@ -34,6 +35,7 @@ pub(super) fn answer(cluster: &Cluster) {
         public::answers,
         repin::answers,
         repos::answers,
+        scrub::answers,
         status::answers,
         telling::answers,
         vault::answers,

@@ -50,7 +50,7 @@ impl Stand {
             _ if copies.pinning > 0 => RequestStatus::Pinning,
             _ if copies.queued > 0 => RequestStatus::Queued,
             _ if copies.failed > 0 => RequestStatus::Failed,
-            Verdict::Short => RequestStatus::Pinned,
+            Verdict::Short | Verdict::Copying => RequestStatus::Pinned,
             Verdict::Awaited | Verdict::Lost => RequestStatus::Failed,
         };
         let number = |count: usize| u16::try_from(count).unwrap_or(u16::MAX);

@@ -223,7 +223,7 @@ impl Cluster {
             until.is_some_and(|until| now - until < SETTLE.as_millis() as u64)
         };
         let names = &self.inner.settings.allocate_by;
-        self.holder_ids().iter().filter(|peer| host.answers(peer)).any(|peer| {
+        self.holder_ids().iter().filter(|peer| host.answers(peer) && !monitor.is_full(peer)).any(|peer| {
             monitor.reading(PING, peer, now).is_none() || names.iter().any(|name| late(name, peer))
         })
     }

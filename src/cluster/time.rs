@@ -5,6 +5,7 @@
 //! wrong clock decides nothing alone. Of an even number the earlier of the two in the middle counts: a pin that
 //! stays too long is a smaller harm than one that goes too soon.
 
+use super::clocks::ClockOf;
 use super::Cluster;
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
@@ -20,12 +21,31 @@ fn median(mut clocks: Vec<i64>) -> i64 {
 }
 
 impl Cluster {
+    /// How many seconds the clocks of this peer and of those that have answered are ahead of ours, and their median.
+    fn offsets(&self, clocks: Vec<ClockOf>) -> (Vec<(String, i64)>, i64) {
+        let others = clocks.into_iter().filter_map(|clock| Some((clock.peer, clock.ahead_ms? / 1_000)));
+        let offsets: Vec<(String, i64)> = others.chain([(self.inner.me.to_string(), 0)]).collect();
+        let agreed = median(offsets.iter().map(|(_, offset)| *offset).collect());
+        (offsets, agreed)
+    }
+
     /// The time as the members have it. Those out of reach do not count.
     pub(super) async fn time(&self) -> Timestamp {
-        let ahead = self.clocks().await.into_iter().filter_map(|clock| clock.ahead_ms);
-        let offsets = ahead.map(|ms| ms / 1_000).chain([0]).collect();
+        let (_, agreed) = self.offsets(self.clocks().await);
         let now = Timestamp::now();
-        Timestamp { secs: now.secs.saturating_add(median(offsets)), ..now }
+        Timestamp { secs: now.secs.saturating_add(agreed), ..now }
+    }
+
+    /// The members in reach whose clocks are off: each one's peer id, and its time and that of the others.
+    pub(super) async fn wrong_clocks(&self) -> Vec<(String, Timestamp, Timestamp)> {
+        let consensus = &self.inner.consensus;
+        let reachable = consensus.members().into_iter().filter(|member| consensus.answers(member));
+        let (offsets, agreed) = self.offsets(self.clocks_of(reachable.collect()).await);
+        let now = Timestamp::now().secs;
+        let at = |offset: i64| Timestamp::from_secs(now.saturating_add(offset));
+        let wrong =
+            offsets.into_iter().filter(|(_, offset)| offset.abs_diff(agreed) > TOLERANCE.unsigned_abs());
+        wrong.map(|(peer, offset)| (peer, at(offset), at(agreed))).collect()
     }
 
     /// Refuses an expiry that is set by a wrong clock.

@@ -95,11 +95,16 @@ impl Cluster {
 
     /// Commits a command that has the fingerprint of a new secret.
     pub(super) async fn commit_secret(&self, secret: String, command: Command) -> Result<()> {
+        self.commit_secrets(vec![secret], command).await
+    }
+
+    /// The same for several secrets.
+    pub(super) async fn commit_secrets(&self, secrets: Vec<String>, command: Command) -> Result<()> {
         self.consensus().majority().await?;
         self.consensus().check_version(command.needs())?;
-        let new = fingerprint(&secret);
-        self.inner.proposed.lock().push(new);
-        self.accounts().vault.insert(secret);
+        let new: Vec<Fingerprint> = secrets.iter().map(|secret| fingerprint(secret)).collect();
+        self.inner.proposed.lock().extend(&new);
+        secrets.into_iter().for_each(|secret| self.accounts().vault.insert(secret));
         let saved = self.save_vault().await;
         let done = match &saved {
             Ok(()) => self.commit_and_spread(command).await,
@@ -108,7 +113,7 @@ impl Cluster {
         let may_still_commit =
             saved.is_ok() && done.as_ref().is_err_and(|error| !error.kind().is_deterministic());
         if !may_still_commit {
-            self.inner.proposed.lock().retain(|secret| *secret != new);
+            self.inner.proposed.lock().retain(|secret| !new.contains(secret));
         }
         done
     }

@@ -82,7 +82,7 @@ impl Cluster {
         }
     }
 
-    async fn all_of(&self, name: &str) -> Result<Vec<(Cid, PinRequest)>> {
+    pub(super) async fn all_of(&self, name: &str) -> Result<Vec<(Cid, PinRequest)>> {
         let wanted = name.to_owned();
         let mut pages = self.pages_of_pins(PAGE, move |pins| {
             let of = |pin: &Pin| requests(pin, &wanted).into_iter().map(|known| (pin.cid, known)).collect();

@@ -621,7 +621,7 @@ section! {
     TagsInformer {
         /// How long a value is valid; it is sent twice as often.
         metric_ttl: Duration = secs(30);
-        /// Tags of this peer: copies are spread over peers with different values.
+        /// Tags of this peer: copies are spread over peers with different values. Peers with the same `machine` count as one machine.
         tags: BTreeMap<String, String> = [("group".to_owned(), "default".to_owned())].into();
     }
 }

@@ -214,7 +214,7 @@ fn a_lone_peer_is_ready_without_waiting_for_a_tick() {
 fn until(what: &str, done: impl Fn() -> bool) {
     let deadline = Instant::now() + LIMIT;
     while !done() {
-        assert!(Instant::now() < deadline, "in time: {what}");
+        crate::assert_in_time!(Instant::now() < deadline, "in time: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -485,7 +485,7 @@ mod tests {
                 assert_eq!(next().await.unwrap(), None, "the stream has ended");
                 let deadline = Instant::now() + LIMIT;
                 while ours.is_connected(&to.peer_id) {
-                    assert!(Instant::now() < deadline, "the connection closes");
+                    crate::assert_in_time!(Instant::now() < deadline, "the connection closes");
                     runtime::sleep(Duration::from_millis(10)).await;
                 }
             }
@@ -518,7 +518,7 @@ mod tests {
             let voters = |p: &Peer| p.consensus.members().iter().filter(|m| m.role == Role::Voter).count();
             let deadline = Instant::now() + LIMIT;
             while voters(&second) < 3 {
-                assert!(Instant::now() < deadline, "all become voters");
+                crate::assert_in_time!(Instant::now() < deadline, "all become voters");
                 runtime::sleep(Duration::from_millis(10)).await;
             }
             // The first, by whom all came, dies; the others know each other from the replicated membership.

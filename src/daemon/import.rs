@@ -11,8 +11,8 @@ use crate::config::{Config, Env, Folder, Identity};
 use crate::consensus::{bootstrap, Start};
 use crate::error::{Context, Error, Result};
 use crate::net::split_p2p;
-use crate::state::tree::{transfer::Restore, Tree, TreeChange};
-use crate::state::{seed, transfer, Applied, Command, Machine, Pin, Pins};
+use crate::state::tree::{transfer::Restore, Note, Op, Tree, TreeChange};
+use crate::state::{seed, transfer, Applied, Command, Machine, Pin, PinRequest, Pins};
 use crate::store::{self, rotate, LogBatch, LogStore, StateStore};
 use libp2p::PeerId;
 use raft::eraftpb::HardState;
@@ -90,7 +90,11 @@ pub fn state_import(
     let mut pins = transfer::import(input, options);
     // The tree comes first in an export, but needs the pins.
     pins.tree = Some(tempfile::spooled_tempfile_in(IN_MEMORY, folder.path()));
-    let founded = found_with(&fresh, &identity, &config.cluster.peername, pins.by_ref());
+    let mut has_versions = false;
+    let noted = pins.by_ref().inspect(|pin| {
+        has_versions |= pin.as_ref().is_ok_and(|pin| pin.requests.iter().any(PinRequest::is_replaced));
+    });
+    let founded = found_with(&fresh, &identity, &config.cluster.peername, noted);
     let (tree, report) = (pins.tree.take(), pins.into_report());
     let good = report.fault_count == 0 || overrides.skip_bad;
     let done = founded.and_then(|pins| {
@@ -101,7 +105,7 @@ pub fn state_import(
             judge_expiries(&fresh, &report.leaks, judge)?;
         }
         if let Some(records) = tree.filter(|_| good) {
-            restore_tree(&fresh, records)?;
+            restore_tree(&fresh, records, has_versions)?;
         }
         Ok((good, pins))
     });
@@ -148,9 +152,11 @@ fn judge_expiries(data: &Path, leaks: &transfer::Leaks, judge: &mut Judge<'_>) -
     seed(&*state, for_good, &members, &conf_state, machine.cluster_version(), at).map(drop)
 }
 
-/// Builds the file tree from its records, and lets the log begin after that.
-fn restore_tree(data: &Path, mut records: tempfile::SpooledTempFile) -> Result<()> {
-    if records.stream_position().context(SPOOLING)? == 0 {
+/// Builds the file tree from its records, and lets the log begin after that. A list without a tree in which names have versions
+/// is from 0.7, and the peer converts its named pins once it runs.
+fn restore_tree(data: &Path, mut records: tempfile::SpooledTempFile, has_versions: bool) -> Result<()> {
+    let has_tree = records.stream_position().context(SPOOLING)? > 0;
+    if !has_tree && !has_versions {
         return Ok(());
     }
     records.rewind().context(SPOOLING)?;
@@ -167,7 +173,9 @@ fn restore_tree(data: &Path, mut records: tempfile::SpooledTempFile) -> Result<(
     for record in serde_json::Deserializer::from_reader(BufReader::new(records)).into_iter() {
         restore.take(record.map_err(std::io::Error::from).context(SPOOLING)?)?.map(&mut apply).transpose()?;
     }
-    begin_after(&mut log, apply(restore.rest())?)
+    let mut rest = restore.rest();
+    rest.extend((!has_tree).then_some(Op::Note { note: Note::Upgrade, from: None, to: Some(Vec::new()) }));
+    begin_after(&mut log, apply(rest)?)
 }
 
 fn begin_after(log: &mut store::LmdbLog, at: Applied) -> Result<()> {

@@ -202,7 +202,7 @@ mod tests {
         fn in_all(&self, meals: u64, why: &str) {
             let deadline = Instant::now() + Duration::from_secs(30);
             while self.meals() < meals {
-                assert!(Instant::now() < deadline, "{why}: {} meals", self.meals());
+                crate::assert_in_time!(Instant::now() < deadline, "{why}: {} meals", self.meals());
                 std::thread::sleep(INTERVAL);
             }
         }

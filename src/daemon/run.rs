@@ -492,6 +492,7 @@ impl Peer {
             }
             self.tracker.stop().await;
             self.cluster.stop().await;
+            self.cluster.save_scrub().await;
             self.consensus.stop().await;
             self.ipfs.close().await;
             self.host.close().await;

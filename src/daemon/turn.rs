@@ -124,6 +124,7 @@ mod tests {
             failed_logins: None,
             public: None,
             drained: false,
+            verifying: None,
         };
         ConsensusHealth {
             cluster_id: String::new(),

@@ -3,7 +3,7 @@
 use super::Finding;
 use crate::advice::command;
 use crate::api::own::OwnApi;
-use crate::cluster::{ContentHealth, Group, StoreOf};
+use crate::cluster::{BoardScrub, ContentHealth, Group, StoreOf};
 use crate::config::{Config, Folder, IpfsSection, Network};
 use crate::types::ConnectGraph;
 use std::time::Duration;
@@ -27,10 +27,11 @@ pub(super) fn look(folder: &Folder, config: &Config, findings: &mut Vec<Finding>
     let at = at.trim_end();
     let private = matches!(&config.ipfs, IpfsSection::Embedded(node) if node.network == Network::Private);
     findings.extend(pins(&health, at, config.cluster.disable_repinning, private));
-    if [&health.lost, &health.awaited, &health.short].iter().any(|group| group.count > 0) {
+    if [&health.lost, &health.awaited, &health.short, &health.copying].iter().any(|group| group.count > 0) {
         let graph = api.get("/health/graph").ok().and_then(|graph| serde_json::from_value(graph).ok());
         findings.extend(graph.as_ref().and_then(apart));
     }
+    findings.extend(health.scrubs.iter().filter_map(|board| disk(board, at)));
     findings.extend(health.stores.iter().filter_map(|store| room(store, at, &config.ipfs)));
 }
 
@@ -79,7 +80,7 @@ fn pins(health: &ContentHealth, at: &str, disable_repinning: bool, private: bool
             "content",
             said(&health.lost, "is on no reachable board", "are on no reachable board"),
             format!(
-                "start the board that has it, or add the same files again{others}    (all of them: {at} status --filter error)"
+                "start the board that has it, or add the same files again{others}{kubo}    (the files: {at} ls --lost)"
             ),
         ));
     }
@@ -99,9 +100,7 @@ fn pins(health: &ContentHealth, at: &str, disable_repinning: bool, private: bool
                 "start the boards that are off, or let others make copies: run {at} config set cluster.disable_repinning=false on every board, and restart them"
             ),
             false => format!(
-                "start the boards that are off, or add one; retry failed pins with: {at} recover    (see {at} status \
-                 {})",
-                health.short.example
+                "start the boards that are off, or add one; retry failed pins with: {at} recover    (the files: {at} ls --at-risk)"
             ),
         };
         findings.push(Finding::warn(
@@ -110,11 +109,33 @@ fn pins(health: &ContentHealth, at: &str, disable_repinning: bool, private: bool
             fix,
         ));
     }
+    if health.copying.count > 0 {
+        findings.push(Finding::ok("content", said(&health.copying, "is being copied", "are being copied")));
+    }
     if findings.is_empty() {
         let looked = if health.complete { "all" } else { "as far as time allowed," };
         findings.push(Finding::ok("content", format!("{looked} {} pins have their copies", health.pins)));
     }
     findings
+}
+
+/// A disk that keeps damaging blocks, or has blocks that are not repaired yet.
+fn disk(board: &BoardScrub, at: &str) -> Option<Finding> {
+    let BoardScrub { peername, status, .. } = board;
+    if status.failing {
+        return Some(Finding::fail(
+            "content",
+            format!("{peername} keeps finding damaged blocks, {} so far", status.damaged),
+            format!("replace its card or disk: add a board with a new one ({at} invite), then run {at} peers rm for this one"),
+        ));
+    }
+    (status.unrepaired > 0).then(|| {
+        Finding::warn(
+            "content",
+            format!("{peername} has damaged blocks that it could not fetch again yet: {}", status.unrepaired),
+            format!("start the boards that are off, or add the same files again    (the files: {at} ls --lost --at-risk)"),
+        )
+    })
 }
 
 /// A store that is full, or soon will be.
@@ -129,7 +150,11 @@ fn room(store: &StoreOf, at: &str, ipfs: &IpfsSection) -> Option<Finding> {
     };
     let mb = |bytes: u64| format!("{:.1} MB", bytes as f64 / 1e6);
     let (used, limit) = (mb(store.used), mb(store.limit));
-    let fix = format!("remove pins with {at} pin rm, then run {at} ipfs gc; or raise {key} on that board");
+    let fix = format!(
+        "remove files ({at} rm PATH), then run {at} removed --empty and {at} ipfs gc; or keep large folders on fewer \
+         boards than there are ({at} copies FOLDER N, then {at} rebalance); or give that board a larger disk, or raise \
+         {key} there"
+    );
     Some(if left < (store.limit / FULL_PART).max(FULL) {
         Finding::fail("content", format!("the store of {} is full: {used} of {limit}", store.peername), fix)
     } else {

@@ -107,7 +107,7 @@ mod tests {
         let until = |done: &dyn Fn() -> bool| {
             let deadline = Instant::now() + Duration::from_secs(20);
             while !done() {
-                assert!(Instant::now() < deadline, "{:?} {:?}", text(&path), text(&moved));
+                crate::assert_in_time!(Instant::now() < deadline, "{:?} {:?}", text(&path), text(&moved));
                 std::thread::sleep(Duration::from_millis(5));
             }
         };

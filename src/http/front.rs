@@ -9,7 +9,7 @@ use super::cors::Cors;
 use super::entrance::{Entrance, Who};
 use super::query::{decode, Query};
 use super::routes::{Known, On, Route, Routes};
-use super::{empty, full, is_https, Body, Remote, Request, Response};
+use super::{empty, full, is_https, prefix, Body, Remote, Request, Response};
 use crate::config::RestApiConfig;
 use crate::error::{Context as _, Error, Result};
 use crate::input::value::duration;
@@ -50,6 +50,11 @@ impl Call {
 
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers.get(name).and_then(|value| std::str::from_utf8(value.as_bytes()).ok()).map(str::trim)
+    }
+
+    /// What a reverse proxy puts before our paths.
+    pub fn prefix(&self) -> Result<&str> {
+        prefix::of(&self.headers)
     }
 
     /// A word of the path, which its route says to be there.
@@ -256,7 +261,7 @@ fn without_slash(request: &Request) -> Option<Response> {
         return None;
     }
     // One slash in front, or the target would be another host.
-    let mut target = format!("/{}", trimmed.trim_start_matches('/'));
+    let mut target = format!("{}/{}", prefix::of(request.headers()).ok()?, trimmed.trim_start_matches('/'));
     if let Some(query) = request.uri().query() {
         target.push('?');
         target.push_str(query);

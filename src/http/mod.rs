@@ -12,6 +12,7 @@
 //! | `auth`, `browsers`, `cors` | who may ask, under which names, and from which web pages |
 //! | `local_user` | whether a program that connects runs as our own user |
 //! | `routes`, `front`, `query` | APIs whose routes are a table |
+//! | `prefix` | the path that a reverse proxy puts before ours |
 //! | `stream` | JSON, line by line |
 //! | `endpoint` | the client's side: connecting to such a server |
 //!
@@ -30,6 +31,7 @@ mod listen;
 mod local_user;
 pub mod long;
 mod message;
+pub mod prefix;
 pub mod query;
 pub mod routes;
 pub mod server;

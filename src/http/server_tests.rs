@@ -140,7 +140,7 @@ fn get(path: &str) -> String {
 fn wait_for(what: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(20);
     while !condition() {
-        assert!(Instant::now() < deadline, "never: {what}");
+        crate::assert_in_time!(Instant::now() < deadline, "never: {what}");
         std::thread::sleep(Duration::from_millis(5));
     }
 }
@@ -273,7 +273,8 @@ fn slow_heads_and_idle_connections_are_closed() {
         std::thread::sleep(short / 10);
         stream.write_all(b"G").is_ok()
     });
-    assert!(dripped.count() < 100 && began.elapsed() < short * 20);
+    assert!(dripped.count() < 100);
+    crate::assert_in_time!(began.elapsed() < short * 20);
 }
 
 #[test]
@@ -466,7 +467,7 @@ fn closing_lets_requests_finish_and_then_cuts() {
     wait_for("it is busy", || toy.seen.lock().len() == 1);
     let began = Instant::now();
     block_on(server.close(Duration::from_millis(200)));
-    assert!(began.elapsed() < Duration::from_secs(10));
+    crate::assert_in_time!(began.elapsed() < Duration::from_secs(10));
     assert_eq!(until_closed(&mut busy), "");
 }
 

@@ -6,6 +6,7 @@
 //! checked here. No call waits for ever: pinning is bounded by time *without progress*.
 
 pub mod car;
+mod damage;
 pub mod embedded;
 pub mod ipld;
 pub mod kubo;
@@ -15,6 +16,7 @@ pub mod removable;
 pub(crate) mod scripted;
 pub mod unixfs;
 
+pub use damage::{Damage, DamageSender};
 pub use embedded::Lease;
 
 use crate::error::Result;
@@ -187,6 +189,18 @@ pub trait Ipfs: Send + Sync + 'static {
     async fn pin_if_here(&self, _cid: &Cid, _mode: PinMode) -> Result<bool> {
         Ok(false)
     }
+    /// Reads and hashes every block of this node's own copy now, fetching nothing; whether it is whole. Damage to a pinned
+    /// copy is reported ([`Ipfs::report_damage_to`]). It takes as long as reading the copy; dropping the future cancels it.
+    ///
+    /// Kubo's blocks are read through its API and may come from the page cache. A lower cluster, and a daemon that serves
+    /// no blocks, are only asked whether they have the pin.
+    async fn verify(&self, cid: &Cid, mode: PinMode) -> Result<bool>;
+    /// As [`Ipfs::pin`], but does not trust an existing pin: fetches the blocks that it lacks.
+    async fn repair(&self, request: PinTask, progress: Progress) -> Result<()> {
+        self.pin(request, progress).await
+    }
+    /// From now on damage is reported to `listener`.
+    fn report_damage_to(&self, _listener: DamageSender) {}
     /// Unpins either mode; unpinning what is not pinned succeeds.
     async fn unpin(&self, cid: &Cid) -> Result<()>;
     /// How this CID is pinned now.

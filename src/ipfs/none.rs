@@ -36,6 +36,10 @@ impl Ipfs for NoNode {
         refuse()
     }
 
+    async fn verify(&self, _: &Cid, _: PinMode) -> Result<bool> {
+        refuse()
+    }
+
     async fn unpin(&self, _: &Cid) -> Result<()> {
         refuse()
     }

@@ -26,6 +26,8 @@ const LOOK: Duration = Duration::from_millis(2);
 pub(crate) struct Script {
     pub(crate) pins: HashMap<Cid, PinMode>,
     pub(crate) blocks: HashMap<Cid, Bytes>,
+    /// Pins that fail their verification until they are repaired.
+    pub(crate) damaged: HashSet<Cid>,
     /// Pinning one of these fails.
     pub(crate) failing: HashSet<Cid>,
     /// Pinning one of these waits until it is no longer here.
@@ -109,6 +111,18 @@ impl Ipfs for Scripted {
             return Err(Error::ipfs(format!("nobody has {}", request.cid)));
         }
         script.pins.insert(request.cid, request.mode);
+        Ok(())
+    }
+
+    async fn verify(&self, cid: &Cid, _mode: PinMode) -> Result<bool> {
+        let script = self.up()?;
+        Ok(script.pins.contains_key(cid) && !script.damaged.contains(cid))
+    }
+
+    async fn repair(&self, request: PinTask, progress: Progress) -> Result<()> {
+        let cid = request.cid;
+        self.pin(request, progress).await?;
+        self.script().damaged.remove(&cid);
         Ok(())
     }
 

@@ -9,6 +9,7 @@ use crate::clock::Timestamp;
 use crate::types::{Alert, FailedLogins, Metric};
 use libp2p::PeerId;
 use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
@@ -24,6 +25,8 @@ pub const MAX_VALUE: usize = 8 << 10;
 pub const MAX_TTL: Duration = Duration::from_secs(24 * 3600);
 /// Metric that says that a peer is alive.
 pub const PING: &str = "ping";
+/// Metric of the bytes that a peer can still store.
+pub const FREE_SPACE: &str = "freespace";
 /// Metric of a peer that is drained: it takes no new pins. It goes with the ping, and no alert is raised for it.
 pub const DRAINED: &str = "drained";
 /// Metric of a peer whose content cannot be had: since how many milliseconds. It goes with the ping as well.
@@ -86,6 +89,23 @@ pub struct Ping {
     /// The highest cluster version that it speaks (see `crate::state::version`); 0 when it does not tell.
     #[serde(default)]
     pub speaks: u16,
+    /// Equal for peers on one machine; absent before 0.12.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub machine: String,
+    /// How many copies it is verifying so that others can be dropped; absent for none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verifying: Option<u64>,
+}
+
+/// A number for the machine with this name.
+pub fn machine_id(name: &[u8]) -> u64 {
+    Sha256::digest(name).iter().take(8).fold(0, |id, byte| id << 8 | u64::from(*byte))
+}
+
+/// The machine that a ping names.
+fn machine_in(ping: &str) -> Option<u64> {
+    let ping: Ping = serde_json::from_str(ping).ok()?;
+    u64::from_str_radix(&ping.machine, 16).ok()
 }
 
 #[derive(Clone, Debug)]
@@ -94,6 +114,8 @@ struct Stored {
     received: Timestamp,
     expires_ms: u64,
     alerted: bool,
+    /// Of a ping, parsed once because every allocation asks for it.
+    machine: Option<u64>,
 }
 
 /// The last readings of everybody, and the alerts.
@@ -123,7 +145,8 @@ impl Monitor {
             // A copy that was sent before the last renewal, with the life that was left then, may arrive after it.
             let promised = self.readings.get(&key).map_or(0, |last| last.expires_ms);
             let expires_ms = promised.max(now_ms + reading.ttl_ms.min(MAX_TTL.as_millis() as u64));
-            let stored = Stored { reading, received: wall, expires_ms, alerted: false };
+            let machine = if reading.name == PING { machine_in(&reading.value) } else { None };
+            let stored = Stored { reading, received: wall, expires_ms, alerted: false, machine };
             self.readings.insert(key, stored);
         }
     }
@@ -161,6 +184,22 @@ impl Monitor {
     pub fn last_ping(&self, peer: &PeerId) -> Option<Ping> {
         let stored = self.readings.get(&(PING.to_string(), *peer))?;
         serde_json::from_str(&stored.reading.value).ok()
+    }
+
+    /// The machine that a peer last reported; one of its own if it reported none.
+    pub fn machine(&self, peer: &PeerId) -> u64 {
+        let reported = self.readings.get(&(PING.to_string(), *peer)).and_then(|ping| ping.machine);
+        reported.unwrap_or_else(|| machine_id(&peer.to_bytes()))
+    }
+
+    /// The free space that a peer last reported, in bytes. A full peer reports 0 once and then nothing, so the reading
+    /// counts even after it has expired.
+    pub fn free_space(&self, peer: &PeerId) -> Option<u64> {
+        self.readings.get(&(FREE_SPACE.to_string(), *peer))?.reading.value.parse().ok()
+    }
+
+    pub fn is_full(&self, peer: &PeerId) -> bool {
+        self.free_space(peer) == Some(0)
     }
 
     /// Valid metrics of these peers as JSON shapes, sorted by peer.

@@ -92,11 +92,17 @@ fn is_told(concern: Concern) -> bool {
         | Concern::Short
         | Concern::Failed
         | Concern::Full
+        | Concern::Disk
         | Concern::Certificate
         | Concern::Logins
         | Concern::Expired => true,
         // Whoever could hear of alerts that do not arrive does hear.
-        Concern::Undelivered | Concern::Few | Concern::Versions => false,
+        Concern::Undelivered
+        | Concern::Clock
+        | Concern::Few
+        | Concern::Colocated
+        | Concern::Versions
+        | Concern::Other => false,
     }
 }
 
@@ -148,9 +154,17 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
         Concern::Failed => "everything that no board could fetch has arrived or was removed".to_owned(),
         // A board that is off does not say so.
         Concern::Certificate if now.boards.iter().any(|b| b.peer == peer && !b.connected) => return None,
+        Concern::Disk if !now.content.scrubs.iter().any(|scrub| scrub.peer == peer) => return None,
+        Concern::Disk => format!("{board} no longer finds damaged blocks"),
         Concern::Certificate => format!("the certificate of {board} was renewed"),
         Concern::Logins => format!("the failed logins at {board} have stopped"),
-        Concern::Expired | Concern::Undelivered | Concern::Few | Concern::Versions => return None,
+        Concern::Expired
+        | Concern::Undelivered
+        | Concern::Clock
+        | Concern::Few
+        | Concern::Colocated
+        | Concern::Versions
+        | Concern::Other => return None,
     };
     Some(Notice::new(concern, State::Over, board, what, own("overview")))
 }

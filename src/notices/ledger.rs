@@ -47,7 +47,8 @@ impl Change {
 
 pub(super) fn parts(name: &str) -> Option<(Concern, &str)> {
     let (concern, peer) = name.split_once(':')?;
-    Some((serde_json::from_value(concern.into()).ok()?, peer))
+    let concern = serde_json::from_value(concern.into()).ok()?;
+    (concern != Concern::Other).then_some((concern, peer))
 }
 
 /// The file: what was told, and when that was written by the wall clock.

@@ -120,6 +120,11 @@ impl Record {
     }
 }
 
+/// The sequence number of a record, whether or not it has expired.
+pub fn sequence(name: &PeerId, bytes: &[u8]) -> Result<u64> {
+    Ok(Record::verify(name, bytes, Timestamp::ZERO)?.sequence)
+}
+
 /// A signed value as protobuf has it.
 fn plain(value: &Value) -> Option<proto::Value<'_>> {
     match value {

@@ -5,9 +5,9 @@ use super::World;
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::input::content::ContentPath;
-use crate::net::strangers::Finding;
+use crate::net::strangers::{Finding, Query};
 use crate::runtime;
-use futures::StreamExt as _;
+use futures::stream::{self, StreamExt as _};
 use libp2p::PeerId;
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
@@ -17,8 +17,13 @@ use std::time::{Duration, Instant};
 const MAX_CACHED: usize = 256;
 const MAX_TTL: Duration = Duration::from_secs(3_600);
 const LOOKUP: Duration = Duration::from_secs(30);
-/// After the first valid record, how long to wait for a newer one.
+/// How long slow routers get once the DHT has finished and there is a valid record.
 const SECOND_OPINION: Duration = Duration::from_secs(2);
+/// How long the DHT gets after the first valid record, when a cached answer would have done too. Otherwise it gets all of
+/// [`LOOKUP`].
+const DHT_IN_A_HURRY: Duration = Duration::from_secs(5);
+/// Records from the DHT that are enough, as in Kubo.
+const DHT_QUORUM: usize = 16;
 
 /// What a name points to: content, or another name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -86,7 +91,7 @@ impl World {
             other => other.map(|(pointer, _)| pointer.record),
         };
         let pointer = match ipns::parse(name) {
-            Some(key) => self.newest_record(&key, known).await?,
+            Some(key) => self.newest_record(&key, known, fresh).await?,
             None => self.dnslink(name).await?,
         };
         self.names.put(name, pointer.clone());
@@ -104,8 +109,9 @@ impl World {
         Ok(Pointer { value: value.ok_or_else(missing)?, ttl, record: Vec::new() })
     }
 
-    /// The record that is already known takes part, so that nobody can turn a name back by replaying an older one.
-    async fn newest_record(&self, name: &PeerId, known: Option<Vec<u8>>) -> Result<Pointer> {
+    /// The record that is already known takes part, so that nobody can turn a name back by replaying an older one. Routers
+    /// answer first but from their caches, so the lookup waits for the DHT.
+    async fn newest_record(&self, name: &PeerId, known: Option<Vec<u8>>, fresh: bool) -> Result<Pointer> {
         let verify =
             |bytes: Vec<u8>| Record::verify(name, &bytes, Timestamp::now()).map(|record| (record, bytes));
         let mut best = known.and_then(|bytes| verify(bytes).ok());
@@ -113,17 +119,31 @@ impl World {
             "could not resolve name {}: no record was found; is it still being published?",
             ipns::text(name)
         ));
-        let (mut answers, mut until) = (self.records(name), Instant::now() + LOOKUP);
+        // `None` marks the end of the DHT's answers.
+        let dht =
+            self.ask_dht(Query::Get(ipns::key(name))).take(DHT_QUORUM).map(Some).chain(stream::iter([None]));
+        let mut answers = stream::select(self.records_at_routers(name).map(Some), dht);
+        let mut until = Instant::now() + LOOKUP;
+        let mut patience = if fresh { LOOKUP } else { DHT_IN_A_HURRY };
+        let mut has_record = false;
         loop {
             let next = runtime::timeout(until.saturating_duration_since(Instant::now()), "", async {
                 Ok(answers.next().await)
             });
-            let Ok(Some(Finding::Value(bytes))) = next.await else { break };
-            match verify(bytes) {
-                Ok(found) => {
-                    (best, until) = (best.max(Some(found)), until.min(Instant::now() + SECOND_OPINION))
-                }
-                Err(error) => failure = error,
+            let Ok(Some(answer)) = next.await else { break };
+            match answer {
+                Some(Finding::Value(bytes)) => match verify(bytes) {
+                    Ok(found) => {
+                        best = best.max(Some(found));
+                        has_record = true;
+                    }
+                    Err(error) => failure = error,
+                },
+                Some(_) => {}
+                None => patience = SECOND_OPINION,
+            }
+            if has_record {
+                until = until.min(Instant::now() + patience);
             }
         }
         Pointer::of(name, best.ok_or(failure)?.1)

@@ -26,11 +26,13 @@ impl World {
         })
     }
 
-    pub(super) fn records(&self, name: &PeerId) -> BoxStream<'_, Finding> {
+    pub(super) fn records_at_routers(&self, name: &PeerId) -> BoxStream<'_, Finding> {
         let path = format!("ipns/{}", ipns::text(name));
-        self.route(Query::Get(ipns::key(name)), &path, ipns::MEDIA, None, |answer| {
-            vec![Finding::Value(answer)]
-        })
+        self.ask_routers(&path, ipns::MEDIA, None, |answer| vec![Finding::Value(answer)])
+    }
+
+    pub(super) fn ask_dht(&self, query: Query) -> BoxStream<'_, Finding> {
+        stream::once(self.host.query(query)).flatten().boxed()
     }
 
     pub(super) fn store(&self, name: &PeerId, record: Vec<u8>) -> BoxStream<'_, Finding> {
@@ -48,13 +50,23 @@ impl World {
         body: Option<Vec<u8>>,
         read: Reader,
     ) -> BoxStream<'_, Finding> {
+        stream::select(self.ask_routers(path, media, body, read), self.ask_dht(query)).boxed()
+    }
+
+    fn ask_routers(
+        &self,
+        path: &str,
+        media: &'static str,
+        body: Option<Vec<u8>>,
+        read: Reader,
+    ) -> BoxStream<'_, Finding> {
         let routers = self.settings.routers.iter().map(|router| {
             let (path, body) = (format!("/routing/v1/{path}"), body.clone());
             let asked =
                 async move { logged(self.web.ask(router, &path, media, body, MAX_ANSWER).await).map(read) };
             stream::once(asked).flat_map(|found| stream::iter(found.unwrap_or_default())).boxed()
         });
-        stream::select_all(routers.chain([stream::once(self.host.query(query)).flatten().boxed()])).boxed()
+        stream::select_all(routers).boxed()
     }
 }
 

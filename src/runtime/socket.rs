@@ -219,7 +219,7 @@ mod tests {
         let mut to = Socket::new(to).unwrap();
         let deadline = Instant::now() + LIMIT;
         while !to.ways.reading.0.lock().closed {
-            assert!(Instant::now() < deadline, "the end is reported");
+            crate::assert_in_time!(Instant::now() < deadline, "the end is reported");
             std::thread::yield_now();
         }
         assert_eq!(block_on(to.peek()).unwrap(), Some(b'l'));

@@ -16,6 +16,8 @@
 //! shares no code with the state machine. Golden scripts drive a [`Sim`] by hand (`tests/suite/library/consensus_scripts.rs`);
 //! `tests/sim.rs` runs seeds on all cores.
 //!
+//! [`content`] simulates what lies above the log: copies, damage, and the commands that give copies up.
+//!
 //! It must never use a clock, a thread, a socket or a source of randomness of its own, nor let the order of a hash
 //! table decide anything.
 
@@ -24,6 +26,7 @@ pub mod chaos;
 mod check;
 mod client;
 mod cluster;
+pub mod content;
 mod disk;
 mod files;
 pub mod founding;

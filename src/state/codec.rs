@@ -38,6 +38,8 @@ pub(super) const FORMAT_6: u8 = 6;
 pub(super) const FORMAT_7: u8 = 7;
 /// What is public, and the keys of names.
 pub(super) const FORMAT_8: u8 = 8;
+/// Format of what came with cluster version 10.
+pub(super) const FORMAT_9: u8 = 9;
 
 /// Longest CID in bytes; a CIDv1 of a 64-byte hash has 68. It is a key of the store.
 pub const MAX_CID: usize = 128;
@@ -266,11 +268,6 @@ impl Pin {
             return record::encode(FORMAT, &PinV1::of(self));
         }
         record::encode(FORMAT_5, &PinV5::of(self))
-    }
-
-    /// Whether this record of a pin has requests.
-    pub(super) fn is_requested(record: &[u8]) -> bool {
-        record.first() == Some(&FORMAT_5)
     }
 
     /// The pin of a record.

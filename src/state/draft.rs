@@ -96,6 +96,14 @@ impl Draft {
         Ok(())
     }
 
+    /// Writes a row of [`Table::Meta`] if that changes it.
+    pub(super) fn replace(&mut self, key: Vec<u8>, value: Option<Vec<u8>>) -> Result<()> {
+        if self.get(Table::Meta, &key)? == value {
+            return Ok(());
+        }
+        self.put(Table::Meta, key, value)
+    }
+
     pub(super) fn put_pin(&mut self, pin: &Pin) -> Result<()> {
         self.put(Table::Pins, cid::key(&pin.cid), Some(pin.encode()))
     }

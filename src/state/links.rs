@@ -1,5 +1,7 @@
 //! Links to give away: whoever has one sees what it shows, until a date, and nothing else.
 //!
+//! This list serves clusters before version 10. From then on a link is an entry of the tree, and the leader empties the list.
+//!
 //! A link is no secret: its key is made of the cluster's secret and its id ([`ShareLink::key`]), so that every member knows it and
 //! nobody else can make one. All of them end when the secret is changed.
 
@@ -45,6 +47,22 @@ impl ShareLink {
     #[must_use]
     pub fn key(id: u64, secret: &Key) -> Key {
         signed(secret, &[b"pinfold: a link\0", &id.to_be_bytes()[..]].concat())
+    }
+
+    pub fn check(&self) -> Result<()> {
+        check_cid(&self.cid)?;
+        for (what, text) in [("the path", &self.path), ("the name", &self.name)] {
+            if text.len() > MAX_TEXT {
+                let size = text.len();
+                return Err(Error::invalid(format!(
+                    "{what} of a link has {size} bytes, but the limit is {MAX_TEXT}"
+                )));
+            }
+        }
+        if self.id == 0 || self.until <= self.made {
+            return Err(Error::invalid("a link needs an id, and must end after it starts"));
+        }
+        Ok(())
     }
 }
 
@@ -163,20 +181,10 @@ impl Family for LinkChange {
     }
 
     fn check(&self) -> Result<()> {
-        let LinkChange::Give(link) = self else { return Ok(()) };
-        check_cid(&link.cid)?;
-        for (what, text) in [("the path", &link.path), ("the name", &link.name)] {
-            if text.len() > MAX_TEXT {
-                let size = text.len();
-                return Err(Error::invalid(format!(
-                    "{what} of a link has {size} bytes, but the limit is {MAX_TEXT}"
-                )));
-            }
+        match self {
+            LinkChange::Give(link) => link.check(),
+            LinkChange::TakeBack(_) => Ok(()),
         }
-        if link.id == 0 || link.until <= link.made {
-            return Err(Error::invalid("a link needs an id, and must end after it starts"));
-        }
-        Ok(())
     }
 
     fn needs(&self) -> u16 {

@@ -9,6 +9,7 @@
 //! It must never: read a clock, look at local configuration, depend on iteration order of a hash map,
 //! or let an error that another peer might not meet become a command's result.
 
+mod claims;
 pub mod codec;
 pub mod digest;
 mod draft;
@@ -34,6 +35,7 @@ mod types;
 pub mod version;
 
 pub use crate::store::{Applied, RaftId};
+pub use claims::{mark_in, Share, Shares};
 pub use family::{Command, Meaning, Models};
 pub use links::{links, LinkChange, ShareLink, MAX_LINKS};
 #[cfg(test)]

@@ -4,10 +4,12 @@
 //! before it are requests in their own pins: what ends those, exports or restores them need not know of names. A name
 //! without a row is one that nobody has replaced yet.
 
+use super::claims::{Claims, Share};
 use super::codec::{to_cid, FORMAT};
 use super::draft::{Draft, Failure, Step};
 use super::pin::Pin;
 use super::requests::{add, end, PinRequest, RequestId, MAX_REQUEST_METADATA};
+use super::tree::Lookup as _;
 use super::types::Event;
 use crate::clock::Timestamp;
 use crate::error::{Error, Kind, Result};
@@ -116,6 +118,14 @@ fn set_aside(draft: &mut Draft, old: &RequestId, by: &PinRequest, adopted: u64) 
         known.filter(|known| !known.is_replaced()).ok_or_else(gone)?.replaced = by.created;
     }
     pin.check().map_err(Failure::Answer)?;
+    if draft.has_claims()? {
+        let mut claims = Claims::load(draft, &old.cid)?.ok_or_else(gone)?;
+        if let Some(plain) = claims.shares.pin.take_if(|_| old.id == 0) {
+            claims.shares.requests = Some(Share::joined(claims.shares.requests, plain));
+        }
+        claims.record = pin;
+        return claims.store(draft);
+    }
     draft.put_pin(&pin)?;
     Ok(Event::Moved(Arc::new(pin)))
 }

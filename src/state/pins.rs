@@ -1,6 +1,7 @@
 //! Changes of the pins: put, moved, removed.
 
-use super::codec::{check_cid, from_seconds, to_cid, to_seconds, PinV1, FORMAT, FORMAT_2};
+use super::claims::{self, Claims};
+use super::codec::{check_cid, from_seconds, to_cid, to_seconds, PinV1, FORMAT, FORMAT_2, FORMAT_9};
 use super::draft::{Draft, Failure, Step};
 use super::family::{self, Encoded, Family, Form};
 use super::moves::{check_mentions, Move, MovesV2};
@@ -23,13 +24,17 @@ pub enum PinChange {
     Put(Box<Pin>),
     /// Put many pins in one entry (bulk import); at most [`Command::MAX_BATCH`].
     PutMany(Vec<Pin>),
-    /// Remove this pin; `NotFound` ("pin is not part of the pinset") when absent.
+    /// Remove this pin and its requests; `NotFound` ("pin is not part of the pinset") when absent. Before
+    /// [`version::CLAIMS`] it deletes the files that it keeps.
     Remove(Cid),
     /// Remove this pin only if it still has exactly this expiry (proposed by the leader).
     Expire(Cid, Timestamp),
     /// Move pins to other holders, each only if its allocations are still what the move says; at most
     /// [`Command::MAX_BATCH`]. Proposed by the leader. From [`version::REALLOCATE`] on.
     Move(Vec<Move>),
+    /// Make these the plain pins of their CIDs; at most [`Command::MAX_BATCH`]. Their holders join those that a CID has. It takes
+    /// the place of `Put` and `PutMany` from [`version::CLAIMS`] on.
+    Claim(Vec<Pin>),
 }
 
 const PUT: Form = (FORMAT, 0);
@@ -37,11 +42,12 @@ const REMOVE: Form = (FORMAT, 1);
 const EXPIRE: Form = (FORMAT, 2);
 const PUT_MANY: Form = (FORMAT, 4);
 const MOVE: Form = (FORMAT_2, 2);
+const CLAIM: Form = (FORMAT_9, 0);
 
 impl Family for PinChange {
     type Model = ();
 
-    const FORMAT: u8 = FORMAT_2;
+    const FORMAT: u8 = FORMAT_9;
 
     fn encode(&self) -> Vec<u8> {
         match self {
@@ -49,6 +55,7 @@ impl Family for PinChange {
             PinChange::PutMany(pins) => {
                 family::encode(PUT_MANY, &pins.iter().map(PinV1::of).collect::<Vec<_>>())
             }
+            PinChange::Claim(pins) => family::encode(CLAIM, &pins.iter().map(PinV1::of).collect::<Vec<_>>()),
             PinChange::Remove(cid) => family::encode(REMOVE, &Blob::from(cid.to_bytes())),
             PinChange::Expire(cid, at) => {
                 family::encode(EXPIRE, &(Blob::from(cid.to_bytes()), to_seconds(*at)))
@@ -58,12 +65,12 @@ impl Family for PinChange {
     }
 
     fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>> {
+        let pins =
+            || encoded.fields::<Vec<PinV1<'_>>>()?.into_iter().map(PinV1::into_pin).collect::<Result<_>>();
         Ok(Some(match encoded.form {
             PUT => PinChange::Put(Box::new(encoded.fields::<PinV1<'_>>()?.into_pin()?)),
-            PUT_MANY => {
-                let pins: Vec<PinV1<'_>> = encoded.fields()?;
-                PinChange::PutMany(pins.into_iter().map(PinV1::into_pin).collect::<Result<_>>()?)
-            }
+            PUT_MANY => PinChange::PutMany(pins()?),
+            CLAIM => PinChange::Claim(pins()?),
             REMOVE => PinChange::Remove(to_cid("the cid of an unpin", &encoded.fields::<Blob<'_>>()?.0)?),
             EXPIRE => {
                 let (cid, at): (Blob<'_>, _) = encoded.fields()?;
@@ -84,7 +91,7 @@ impl Family for PinChange {
         };
         match self {
             PinChange::Put(pin) => pin.check(),
-            PinChange::PutMany(pins) => {
+            PinChange::PutMany(pins) | PinChange::Claim(pins) => {
                 batch("pins", pins.len())?;
                 pins.iter().try_for_each(Pin::check)
             }
@@ -100,19 +107,20 @@ impl Family for PinChange {
     fn needs(&self) -> u16 {
         match self {
             PinChange::Move(_) => version::REALLOCATE,
+            PinChange::Claim(_) => version::CLAIMS,
             _ => version::FIRST,
         }
     }
 
     fn takes_room(&self) -> bool {
-        matches!(self, PinChange::Put(_) | PinChange::PutMany(_))
+        matches!(self, PinChange::Put(_) | PinChange::PutMany(_) | PinChange::Claim(_))
     }
 
     fn is_never_refused(&self) -> bool {
         let recursive = |pin: &Pin| pin.mode == PinMode::Recursive;
         match self {
             PinChange::Put(pin) => recursive(pin),
-            PinChange::PutMany(pins) => pins.iter().all(recursive),
+            PinChange::PutMany(pins) | PinChange::Claim(pins) => pins.iter().all(recursive),
             PinChange::Expire(..) | PinChange::Move(_) => true,
             PinChange::Remove(_) => false,
         }
@@ -120,44 +128,52 @@ impl Family for PinChange {
 
     fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
         match self {
-            PinChange::Put(pin) => put(draft, *pin)
+            PinChange::Put(pin) => put(draft, *pin, false)
                 .map(|pin| (Outcome::Pin(Box::new(pin.clone())), vec![Event::Pinned(Arc::new(pin))])),
-            PinChange::PutMany(pins) => put_many(draft, pins),
+            PinChange::PutMany(pins) => put_many(draft, pins, false),
+            PinChange::Claim(pins) => put_many(draft, pins, true),
             PinChange::Remove(cid) => remove(draft, &cid, None),
             PinChange::Expire(cid, expiry) => remove(draft, &cid, Some(expiry.trunc())),
             PinChange::Move(moves) => move_all(draft, moves),
         }
     }
+
+    fn is_one_of_many(key: &[u8]) -> bool {
+        key.starts_with(claims::PREFIX)
+    }
 }
 
-/// Puts one pin and gives it back as stored. Who had asked for it still does.
-fn put(draft: &mut Draft, pin: Pin) -> Step<Pin> {
+/// Puts one pin and gives it back as stored. Who had asked for it still does. Unless it is a `claim`, a pin that
+/// nothing else needs is replaced with its holders.
+fn put(draft: &mut Draft, pin: Pin, claim: bool) -> Step<Pin> {
     let mut pin = Pin { requests: Vec::new(), only_requested: false, ..pin.as_stored() };
     pin.check().map_err(Failure::Answer)?;
-    let requested = |record: &Vec<u8>| Pin::is_requested(record);
-    if let Some(old) = draft.get(Table::Pins, &cid::key(&pin.cid))?.filter(requested) {
-        pin.requests = Pin::decode(&old)?.requests;
-    }
-    if pin.mode == PinMode::Direct {
-        let old = draft.pin(&pin.cid)?;
-        if old.is_some_and(|old| old.mode == PinMode::Recursive) {
+    if let Some(mut claims) = Claims::load(draft, &pin.cid)? {
+        if pin.mode == PinMode::Direct && claims.record.mode == PinMode::Recursive {
             return Err(Failure::Answer(Error::conflict(
                 "cannot repin a CID which is already pinned in recursive mode (new pin is pinned as direct). Unpin it first.",
             )));
         }
+        let is_shared = claims.shares.files.is_some() || claims.shares.requests.is_some();
+        if claim || is_shared && draft.has_claims()? {
+            claims.pin(pin);
+            return claims.keep(draft);
+        }
+        pin.requests = claims.record.requests;
     }
     draft.put_pin(&pin)?;
     Ok(pin)
 }
 
 /// Puts many pins, all or none; the error names the pin that was refused.
-fn put_many(draft: &mut Draft, pins: Vec<Pin>) -> Step<(Outcome, Vec<Event>)> {
+fn put_many(draft: &mut Draft, pins: Vec<Pin>, claim: bool) -> Step<(Outcome, Vec<Event>)> {
+    let is_list = pins.len() > 1 || !claim;
     let mut events = Vec::with_capacity(pins.len());
     for pin in pins {
         let cid = pin.cid;
-        let pin = put(draft, pin).map_err(|failure| match failure {
-            Failure::Answer(error) => Failure::Answer(error.context(format!("pin {cid}"))),
-            peer => peer,
+        let pin = put(draft, pin, claim).map_err(|failure| match failure {
+            Failure::Answer(error) if is_list => Failure::Answer(error.context(format!("pin {cid}"))),
+            other => other,
         })?;
         events.push(Event::Pinned(Arc::new(pin)));
     }
@@ -195,6 +211,9 @@ fn remove(draft: &mut Draft, cid: &Cid, expiry: Option<Timestamp>) -> Step<(Outc
     let Some(old) = old else {
         return Err(Failure::Answer(Error::not_found("pin is not part of the pinset")));
     };
+    if draft.has_claims()? {
+        return end_claims(draft, old, expiry.is_some());
+    }
     if expiry.is_some() && (!old.requests.is_empty() || draft.needs(cid)?) {
         let event = requests::leave(draft, Pin { only_requested: true, ..old })?;
         return Ok((Outcome::Done, vec![event]));
@@ -207,4 +226,29 @@ fn remove(draft: &mut Draft, cid: &Cid, expiry: Option<Timestamp>) -> Step<(Outc
     let mut events = vec![if expiry.is_some() { Event::Expired(old) } else { Event::Unpinned(old) }];
     events.extend(tree::erase(draft, cid)?);
     Ok((outcome, events))
+}
+
+/// Ends the plain pin and, unless it has expired, the requests. Files stay.
+fn end_claims(draft: &mut Draft, old: Pin, has_expired: bool) -> Step<(Outcome, Vec<Event>)> {
+    if has_expired && old.only_requested {
+        return Ok((Outcome::Done, Vec::new()));
+    }
+    if old.is_only_filed() {
+        return Err(Failure::Answer(Error::not_found("pin is not part of the pinset")));
+    }
+    let mut claims = Claims::of(draft, old.clone())?;
+    claims.unpin();
+    if !has_expired {
+        for request in &old.requests {
+            names::ended(draft, &old, request)?;
+            claims.end_request(request);
+        }
+    }
+    let event = match claims.store(draft)? {
+        Event::Unpinned(_) if has_expired => Event::Expired(Arc::new(old.clone())),
+        Event::Unpinned(_) => Event::Unpinned(Arc::new(old.clone())),
+        kept if has_expired => return Ok((Outcome::Done, vec![kept])),
+        kept => kept,
+    };
+    Ok((Outcome::Pin(Box::new(old)), vec![event]))
 }

@@ -1,10 +1,15 @@
 //! What the cluster has declared public, and the names that it publishes.
 //!
-//! A pin's mark is in its metadata, so it travels with exports and through every API. The rest is one row. It has no secrets:
-//! the keys of names are in the vault, like passwords.
+//! A pin's mark is in its metadata, so it travels with exports and through every API. The rest is one row, and one for [`Followed`].
+//! They have no secrets: the keys of names are in the vault, like passwords.
 //!
 //! These types are their own encoding: a new field means a new format, and new variants go to the end.
 
+mod followed;
+
+pub use followed::Followed;
+
+use super::claims::{mark_in, Claims};
 use super::codec::{check_cid, FORMAT_8};
 use super::draft::{Draft, Failure, Step};
 use super::family::{self, Encoded, Family, Form};
@@ -58,19 +63,36 @@ pub struct Published {
 /// From [`version::PUBLIC`] on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PublicChange {
-    Everything { on: bool, unless_decided: bool },
+    Everything {
+        on: bool,
+        unless_decided: bool,
+    },
     MarkEntry(Id, bool),
     MarkPin(StoredCid, bool),
-    AddKey { name: String, id: String, secret: Fingerprint },
-    RenameKey { from: String, to: String, replace: bool },
+    AddKey {
+        name: String,
+        id: String,
+        secret: Fingerprint,
+    },
+    RenameKey {
+        from: String,
+        to: String,
+        replace: bool,
+    },
     RemoveKey(String),
     Publish(String, Published),
+    /// A record of a followed name was seen. From [`version::CLAIMS`] on.
+    Seen {
+        name: String,
+        sequence: u64,
+        reset: bool,
+    },
 }
 
 impl Pin {
     /// `None` if nobody has said whether it is public.
     pub fn mark(&self) -> Option<bool> {
-        self.metadata.get(PUBLIC_KEY).map(|word| word == "true")
+        mark_in(&self.metadata)
     }
 }
 
@@ -126,7 +148,7 @@ impl Publicity {
             }
             PublicChange::MarkEntry(id, true) => _ = self.entries.insert(id),
             PublicChange::MarkEntry(id, false) => _ = self.entries.remove(&id),
-            PublicChange::MarkPin(..) => {}
+            PublicChange::MarkPin(..) | PublicChange::Seen { .. } => {}
             PublicChange::AddKey { name, id, secret } => {
                 self.add(name, NameKey { id, secret, published: None })?
             }
@@ -156,6 +178,10 @@ fn mark_pin(draft: &mut Draft, cid: &cid::Cid, on: bool) -> Step<Event> {
     let missing = || {
         Failure::Answer(Error::not_found(format!("{cid} is not pinned: name a pin, or a file by its path")))
     };
+    if draft.has_claims()? {
+        let claims = Claims::load(draft, cid)?.ok_or_else(missing)?;
+        return Ok(Event::Pinned(Arc::new(claims.mark(draft, on)?)));
+    }
     let mut pin = draft.pin(cid)?.ok_or_else(missing)?;
     pin.metadata.insert(PUBLIC_KEY.to_owned(), on.to_string());
     // A request's metadata becomes the pin's when the others end.
@@ -195,13 +221,16 @@ impl Family for PublicChange {
             PublicChange::AddKey { name: a, id: b, .. } | PublicChange::RenameKey { from: a, to: b, .. } => {
                 name(a).and(name(b))
             }
-            PublicChange::RemoveKey(key) => name(key),
+            PublicChange::RemoveKey(key) | PublicChange::Seen { name: key, .. } => name(key),
             PublicChange::Publish(key, new) => name(key).and(fits("a published path", &new.value, MAX_VALUE)),
         }
     }
 
     fn needs(&self) -> u16 {
-        version::PUBLIC
+        match self {
+            PublicChange::Seen { .. } => version::CLAIMS,
+            _ => version::PUBLIC,
+        }
     }
 
     fn takes_room(&self) -> bool {
@@ -211,6 +240,10 @@ impl Family for PublicChange {
     fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
         if let PublicChange::MarkPin(cid, on) = self {
             return Ok((Outcome::Done, vec![mark_pin(draft, &cid.0, on)?, Event::TrustChanged]));
+        }
+        if let PublicChange::Seen { name, sequence, reset } = self {
+            followed::note(draft, name, sequence, reset)?;
+            return Ok((Outcome::Done, Vec::new()));
         }
         let mut row = Publicity::decode(draft.get(Table::Meta, ROW)?)?;
         for id in std::mem::take(&mut row.entries) {

@@ -9,6 +9,7 @@
 //! A request also holds each version of a name ([`RequestChange::Replace`]): the one in force, and those before it until
 //! somebody ends them.
 
+use super::claims::{Claims, Share};
 use super::codec::{check_cid, to_cid, PinV1, FORMAT_5};
 use super::draft::{Draft, Failure, Step};
 use super::family::{self, Encoded, Family, Form};
@@ -339,6 +340,10 @@ impl Family for RequestChange {
 
 pub(super) fn add(draft: &mut Draft, new: Pin) -> Step<Event> {
     let new = new.as_stored();
+    let share = Share { copies: new.factors(), public: None };
+    let holders = new.allocations.clone();
+    let claims = Claims::load(draft, &new.cid)?;
+    let has_claims = draft.has_claims()?;
     let pin = match draft.pin(&new.cid)? {
         None => Pin { only_requested: true, ..new },
         Some(mut pin) => {
@@ -357,6 +362,12 @@ pub(super) fn add(draft: &mut Draft, new: Pin) -> Step<Event> {
         }
     };
     pin.check().map_err(Failure::Answer)?;
+    if let Some(mut claims) = claims.filter(|_| has_claims) {
+        claims.record = pin;
+        claims.shares.requests = Some(Share::joined(claims.shares.requests, share));
+        claims.add_holders(&holders);
+        return Ok(Event::Pinned(Arc::new(claims.keep(draft)?)));
+    }
     draft.put_pin(&pin)?;
     Ok(Event::Pinned(Arc::new(pin)))
 }
@@ -364,20 +375,24 @@ pub(super) fn add(draft: &mut Draft, new: Pin) -> Step<Event> {
 /// Ends a request, and the pin with the last of them.
 pub(super) fn end(draft: &mut Draft, which: &RequestId) -> Step<Event> {
     let unknown = || Failure::Answer(Error::not_found(format!("no such request: {which}")));
-    let mut pin = draft.pin(&which.cid)?.ok_or_else(unknown)?;
+    let mut claims = Claims::load(draft, &which.cid)?.ok_or_else(unknown)?;
     match which.id {
-        0 if pin.only_requested => return Err(unknown()),
-        0 => pin.only_requested = true,
+        0 if claims.record.only_requested => return Err(unknown()),
+        0 => claims.unpin(),
         id => {
-            let at = pin.requests.iter().position(|known| known.id == id).ok_or_else(unknown)?;
-            let ended = pin.requests.remove(at);
-            names::ended(draft, &pin, &ended)?;
+            let ended =
+                claims.record.requests.iter().find(|known| known.id == id).cloned().ok_or_else(unknown)?;
+            names::ended(draft, &claims.record, &ended)?;
+            claims.end_request(&ended);
         }
     }
-    leave(draft, pin)
+    if draft.has_claims()? {
+        return claims.store(draft);
+    }
+    leave(draft, Pin { only_requested: claims.shares.pin.is_none(), ..claims.record })
 }
 
-/// Keeps a pin for those who still want it, or removes it when nobody does.
+/// Before [`version::CLAIMS`]: keeps a pin for those who still want it, or removes it when nobody does.
 pub(super) fn leave(draft: &mut Draft, mut pin: Pin) -> Step<Event> {
     if pin.only_requested {
         // What the others called it, and how long they wanted it, ends with them.

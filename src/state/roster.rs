@@ -5,11 +5,13 @@
 //!
 //! The structs here are their own encoding, field by field: a new field means a new format.
 
+pub mod addresses;
+
 use super::codec::FORMAT_6;
 use super::draft::{Draft, Failure, Step};
 use super::family::{self, Encoded, Family, Form};
 use super::types::{Event, Outcome};
-use super::version;
+use super::{version, MAX_LINKS};
 use crate::error::{Error, Kind, Result};
 use crate::store::{record, StateStore, Table};
 use serde::{Deserialize, Serialize};
@@ -110,6 +112,10 @@ pub enum RosterChange {
         secret: Fingerprint,
         replace: bool,
     },
+    /// Adds the accounts of a backup. Users and tokens that exist stay; the authority is replaced. From [`version::CLAIMS`] on.
+    Merge(Box<Roster>),
+    /// Replaces the [masks](addresses) of restored links. From [`version::CLAIMS`] on.
+    SetLinkMasks(addresses::Masks),
 }
 
 impl Roster {
@@ -174,8 +180,33 @@ impl Roster {
             RosterChange::SetAuthority { secret, replace } => {
                 self.authority = self.authority.filter(|_| !replace).or(Some(secret));
             }
+            RosterChange::Merge(saved) => self.merge(*saved)?,
+            RosterChange::SetLinkMasks(_) => {}
         }
         self.tokens.retain(|_, token| token.has_its_user(&self.users));
+        Ok(())
+    }
+
+    fn merge(&mut self, mut saved: Roster) -> Result<()> {
+        for (key, user) in saved.users {
+            if self.users.contains_key(&key) {
+                continue;
+            }
+            add("user", &mut self.users, key.clone(), user)?;
+            // Sessions that had ended must not come back with the password that signed them.
+            self.sign_outs.extend(saved.sign_outs.remove_entry(&key));
+        }
+        for (key, mut token) in saved.tokens {
+            if let Some((owner, generation)) = &mut token.user {
+                let Some(user) = self.users.get(owner) else { continue };
+                *generation = user.generation;
+                token.read_only |= user.read_only;
+            }
+            if !self.tokens.contains_key(&key) {
+                add("token", &mut self.tokens, key, token)?;
+            }
+        }
+        self.authority = saved.authority.or(self.authority);
         Ok(())
     }
 
@@ -247,7 +278,22 @@ impl Family for RosterChange {
             | RosterChange::RemoveToken { key }
             | RosterChange::SignOut { key, .. }
             | RosterChange::SignOutEverywhere { key } => vec![key],
-            RosterChange::TokenUsed { .. } | RosterChange::SetAuthority { .. } => Vec::new(),
+            RosterChange::Merge(saved)
+                if saved.sign_outs.values().any(|ended| ended.sessions.len() > MAX_ENDED) =>
+            {
+                return Err(Error::invalid(format!("a user can have at most {MAX_ENDED} ended sessions")));
+            }
+            RosterChange::Merge(saved) => {
+                let users = saved.users.iter().flat_map(|(key, user)| [key, &user.name]);
+                users.chain(saved.tokens.iter().flat_map(|(key, token)| [key, &token.name])).collect()
+            }
+            // Links to pins and links to files are counted separately.
+            RosterChange::SetLinkMasks(masks) if masks.len() > 2 * MAX_LINKS => {
+                return Err(Error::invalid("there are too many links: revoke some, then restore again"));
+            }
+            RosterChange::TokenUsed { .. }
+            | RosterChange::SetAuthority { .. }
+            | RosterChange::SetLinkMasks(_) => Vec::new(),
         };
         match names.iter().all(|name| (1..=MAX_NAME).contains(&name.len())) {
             true => Ok(()),
@@ -258,14 +304,21 @@ impl Family for RosterChange {
     }
 
     fn needs(&self) -> u16 {
-        version::USERS
+        match self {
+            RosterChange::Merge(_) | RosterChange::SetLinkMasks(_) => version::CLAIMS,
+            _ => version::USERS,
+        }
     }
 
     fn takes_room(&self) -> bool {
-        matches!(self, RosterChange::AddUser { .. } | RosterChange::AddToken { .. })
+        matches!(self, RosterChange::AddUser { .. } | RosterChange::AddToken { .. } | RosterChange::Merge(_))
     }
 
     fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
+        if let RosterChange::SetLinkMasks(masks) = &self {
+            addresses::set(draft, masks)?;
+            return Ok((Outcome::Done, Vec::new()));
+        }
         let mut roster = Roster::decode(draft.get(Table::Meta, ROSTER_KEY)?.as_deref())?;
         roster.change(self).map_err(Failure::Answer)?;
         draft.put(Table::Meta, ROSTER_KEY.to_vec(), Some(record::encode(FORMAT_6, &roster)))?;

@@ -321,7 +321,7 @@ fn a_witness_has_a_record_of_its_own_and_everybody_else_keeps_the_old_ones() {
         }
     }
     // What a release without witnesses is given it must refuse as newer, never misread.
-    let newer = [vec![9], witness.encode()[1..].to_vec()].concat();
+    let newer = [vec![99], witness.encode()[1..].to_vec()].concat();
     assert_eq!(Member::decode(&newer).unwrap_err().kind(), Kind::Version);
     assert_eq!(Command::decode(&newer).unwrap_err().kind(), Kind::Version);
 }
@@ -412,7 +412,7 @@ fn no_bytes_make_the_decoders_panic() {
 #[test]
 fn a_newer_command_stops_the_peer_and_a_broken_one_does_not() {
     let mut bytes = Command::Pin(PinChange::Remove(cid("a"))).encode();
-    bytes[0] = 9;
+    bytes[0] = 10;
     let error = Command::decode(&bytes).expect_err("newer");
     assert_eq!(error.kind(), Kind::Version);
     assert!(!error.kind().is_deterministic());

@@ -24,7 +24,7 @@ use crate::store::{record, Table};
 /// What every pinfold speaks, and what a cluster speaks whose state does not say otherwise.
 pub const FIRST: u16 = 1;
 /// The highest version that this program speaks.
-pub const SPOKEN: u16 = 9;
+pub const SPOKEN: u16 = 10;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -46,10 +46,12 @@ pub const USERS: u16 = 7;
 pub const FILES: u16 = 8;
 /// From this version on content can be marked public, and the cluster has keys for names.
 pub const PUBLIC: u16 = 9;
+/// From this version on pins and files are separate claims on content.
+pub const CLAIMS: u16 = 10;
 
 /// Which releases speak which version: from this release (major, minor) on, until the next line. A release that
 /// is not out yet is above the last line and counts as that: it speaks whatever we do.
-const RELEASES: [((u64, u64), u16); 9] = [
+const RELEASES: [((u64, u64), u16); 10] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -58,7 +60,8 @@ const RELEASES: [((u64, u64), u16); 9] = [
     ((0, 7), REQUESTS),
     ((0, 8), USERS),
     ((0, 9), FILES),
-    ((0, 10), SPOKEN),
+    ((0, 10), PUBLIC),
+    ((0, 12), CLAIMS),
 ];
 
 /// What a release speaks at least, by its version (`0.2.1`, `0.3.0-rc1`): all that a joining peer tells of itself.
@@ -186,8 +189,10 @@ mod tests {
             ("0.8.0", 7),
             ("0.9.0", 8),
             ("0.10.0", 9),
-            ("0.99.0+git", 9),
-            ("7.0.0", 9),
+            ("0.11.1", 9),
+            ("0.12.0", 10),
+            ("0.99.0+git", 10),
+            ("7.0.0", 10),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),
@@ -201,7 +206,8 @@ mod tests {
         assert_eq!(first_release(WITNESS), "0.3.0 or newer");
         assert_eq!(first_release(TRUST), "0.5.0 or newer");
         assert_eq!(first_release(OWN_KEYS), "0.6.0 or newer");
-        assert_eq!(first_release(SPOKEN), "0.10.0 or newer");
+        assert_eq!(first_release(PUBLIC), "0.10.0 or newer");
+        assert_eq!(first_release(CLAIMS), "0.12.0 or newer");
         assert_eq!(["", "0.10.3", "0.11.0", "1.0.0"].map(rests), [false, false, true, true]);
         assert_eq!(first_release(SPOKEN + 1), "a newer one");
     }

@@ -298,6 +298,11 @@ impl SnapshotSource for Source {
         self.applied
     }
 
+    fn rows_from(&self, table: Table, start: &[u8], limit: usize) -> Result<Vec<(Vec<u8>, Vec<u8>)>> {
+        let rows = self.rows.iter().filter(|(of, key, _)| *of == table && key.as_slice() >= start);
+        Ok(rows.take(limit).map(|(_, key, value)| (key.clone(), value.clone())).collect())
+    }
+
     fn next(&mut self, max_bytes: usize) -> Result<Vec<(Table, Vec<u8>, Vec<u8>)>> {
         let mut rows = Vec::new();
         let mut bytes = 0;

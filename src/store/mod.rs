@@ -10,6 +10,7 @@
 
 mod crc;
 mod files;
+pub mod frozen;
 pub mod lmdb;
 pub mod memory;
 mod overlay;
@@ -116,6 +117,8 @@ pub trait SnapshotSource: Send {
     fn applied(&self) -> Applied;
     /// The next rows, at most about `max_bytes`; empty at the end.
     fn next(&mut self, max_bytes: usize) -> Result<Vec<(Table, Vec<u8>, Vec<u8>)>>;
+    /// At most `limit` rows of one table, from the key `start` on. Not to be mixed with [`SnapshotSource::next`].
+    fn rows_from(&self, table: Table, start: &[u8], limit: usize) -> Result<Vec<(Vec<u8>, Vec<u8>)>>;
 }
 
 pub trait SnapshotSink: Send {

@@ -8,6 +8,7 @@ use super::Status;
 use crate::clock::Timestamp;
 use crate::error::{Kind, Result};
 use crate::ipfs::IpfsPin;
+use crate::planted::{self, Bug};
 use crate::state::{Pin, PinMode, PinType};
 use crate::store::record;
 use libp2p::PeerId;
@@ -27,6 +28,10 @@ pub enum Achieved {
     UnpinFailed,
     /// IPFS was found without it.
     Missing,
+    /// IPFS has the pin, but a block of it is damaged or missing.
+    Damaged,
+    /// IPFS is about to be asked for it, or was, with an unknown outcome.
+    Intended,
 }
 
 /// What this peer last achieved for a CID; kept in [`crate::store::Table::Local`].
@@ -64,12 +69,20 @@ impl Record {
         matches!(self.achieved, Achieved::Recursive | Achieved::Direct)
     }
 
+    pub fn is_damaged(&self) -> bool {
+        self.achieved == Achieved::Damaged
+    }
+
     /// Whether IPFS, having the CID pinned like this, holds at least what the record says.
     pub fn agrees(&self, state: IpfsPin) -> bool {
         match self.achieved {
             Achieved::Recursive => state == IpfsPin::Recursive,
             Achieved::Direct => state != IpfsPin::Unpinned,
-            Achieved::PinFailed | Achieved::UnpinFailed | Achieved::Missing => true,
+            Achieved::PinFailed
+            | Achieved::UnpinFailed
+            | Achieved::Missing
+            | Achieved::Damaged
+            | Achieved::Intended => true,
         }
     }
 
@@ -108,6 +121,7 @@ pub fn decide(pin: Option<&Pin>, me: &PeerId, record: Option<&Record>) -> Action
         {
             Action::Nothing
         }
+        (true, Some(r)) if r.is_damaged() && planted::is(Bug::DamageNotRepaired) => Action::Nothing,
         (true, _) => Action::Pin,
         // What we never achieved is not ours to remove: pins made in IPFS by hand are left alone.
         (false, Some(_)) => Action::Unpin,
@@ -119,6 +133,7 @@ pub fn decide(pin: Option<&Pin>, me: &PeerId, record: Option<&Record>) -> Action
 /// than a direct pin is left as it is, for somebody else may want it; what we pinned recursively ourselves is not.
 pub fn covers(state: IpfsPin, mode: PinMode, record: Option<&Record>) -> bool {
     match (mode, state) {
+        _ if record.is_some_and(Record::is_damaged) => false,
         (PinMode::Recursive, IpfsPin::Recursive) | (PinMode::Direct, IpfsPin::Direct) => true,
         (PinMode::Direct, IpfsPin::Recursive) => record.is_none_or(|r| r.achieved != Achieved::Recursive),
         (_, IpfsPin::Unpinned) | (PinMode::Recursive, IpfsPin::Direct) => false,
@@ -179,8 +194,8 @@ pub fn settled_status(pin: Option<&Pin>, me: &PeerId, record: Option<&Record>) -
         },
         (Some(_), None) => Status::PinQueued,
         (Some(_), Some(r)) => match r.achieved {
-            Achieved::PinFailed => Status::PinError,
-            Achieved::UnpinFailed => Status::PinQueued,
+            Achieved::PinFailed | Achieved::Damaged => Status::PinError,
+            Achieved::UnpinFailed | Achieved::Intended => Status::PinQueued,
             Achieved::Missing => Status::UnexpectedlyUnpinned,
             Achieved::Recursive | Achieved::Direct if decide(pin, me, record) == Action::Nothing => {
                 Status::Pinned

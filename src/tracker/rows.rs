@@ -168,6 +168,13 @@ impl Row {
     }
 }
 
+fn error_of(record: &Record) -> String {
+    if record.is_damaged() {
+        return format!("a block of this copy is damaged or missing: {}", record.error);
+    }
+    record.error.clone()
+}
+
 /// The status of one CID here.
 pub(super) fn row(
     key: Vec<u8>,
@@ -181,6 +188,8 @@ pub(super) fn row(
         // As IPFS had it when it was last asked; the record of an unpin stays until that is certain.
         Some(Pending { op: Op::Unpin, settling: true, .. }) => plan::settled_status(pin, me, None),
         Some(Pending { settling: true, .. }) => settled,
+        // A repair must not look like a new pin that is on its way.
+        Some(Pending { op: Op::Pin, .. }) if record.is_some_and(Record::is_damaged) => settled,
         Some(Pending { op: Op::Pin, running: true, .. }) => Status::Pinning,
         Some(Pending { op: Op::Pin, .. }) => Status::PinQueued,
         Some(Pending { op: Op::Unpin, running: true, .. }) => Status::Unpinning,
@@ -198,12 +207,10 @@ pub(super) fn row(
         key,
         status,
         at,
-        error: record.filter(|_| status.is_error()).map(|r| r.error.clone()).unwrap_or_else(
-            || match status {
-                Status::UnexpectedlyUnpinned => "the item should be pinned but it is not".into(),
-                _ => String::new(),
-            },
-        ),
+        error: record.filter(|_| status.is_error()).map(error_of).unwrap_or_else(|| match status {
+            Status::UnexpectedlyUnpinned => "the item should be pinned but it is not".into(),
+            _ => String::new(),
+        }),
         attempts: pending.map(|p| p.attempt).or(record.map(|r| r.attempts)).unwrap_or(0),
         priority: pending.is_some_and(|p| p.priority),
     }

@@ -10,6 +10,8 @@
 //! thread changes per row cost more than the row. Scans go through the blocking pool. Local records alone do not
 //! move Raft's applied mark, so nobody else would flush them: a task here does, a moment after the last change.
 
+use super::damage::{self, Untallied};
+use super::intents::Intents;
 use super::keeper;
 use super::plan::{self, Achieved, Action, Correction, Record};
 use super::presence::{Presence, Silence};
@@ -20,6 +22,7 @@ use super::scan::{self, Scan, Spot};
 use crate::clock::Timestamp;
 use crate::config::{ClusterConfig, PinTrackerSection};
 use crate::error::{Error, Kind, Result};
+use crate::ipfs::embedded::Pace;
 use crate::ipfs::{Away, Ipfs, IpfsPin, PinTask};
 use crate::meter;
 use crate::runtime::{self, Bell};
@@ -75,7 +78,7 @@ pub(super) struct Inner {
     pub(super) queue: Arc<Mutex<Queue>>,
     pub(super) presence: Arc<Presence>,
     /// Running jobs with their tickets.
-    running: Mutex<HashMap<Key, (u64, smol::Task<()>)>>,
+    pub(super) running: Mutex<HashMap<Key, (u64, smol::Task<()>)>>,
     tasks: Mutex<Vec<smol::Task<()>>>,
     wake: async_channel::Sender<()>,
     /// Full while records wait to be made durable.
@@ -90,6 +93,9 @@ pub(super) struct Inner {
     pinned_news: Bell,
     /// Rings when a pin was refused for want of room.
     no_room: Bell,
+    pub(super) intents: Intents,
+    pub(super) untallied: Untallied,
+    pub(super) verifications: Arc<smol::lock::Semaphore>,
     /// Where scans go on.
     pub(super) spot: Mutex<Spot>,
     /// Held while IPFS lists its pins.
@@ -116,7 +122,8 @@ impl Tracker {
         let keep = runtime::spawn(keeper::keep(inner.clone()));
         let sync = runtime::spawn(keeper::sync_state(inner.clone()));
         let flush = runtime::spawn(flush_lazily(inner.store.clone(), changed));
-        inner.tasks.lock().extend([follow, dispatch, keep, sync, flush]);
+        let listen = runtime::spawn(damage::listen(inner.clone()));
+        inner.tasks.lock().extend([follow, dispatch, keep, sync, flush, listen]);
         tracker
     }
 
@@ -164,6 +171,9 @@ impl Tracker {
             pinned: std::sync::atomic::AtomicU64::new(0),
             pinned_news: Bell::default(),
             no_room: Bell::default(),
+            intents: Intents::default(),
+            untallied: Untallied::default(),
+            verifications: Arc::new(smol::lock::Semaphore::new(damage::VERIFICATIONS)),
             spot: Mutex::default(),
             listing: smol::lock::Mutex::new(()),
             #[cfg(test)]
@@ -223,19 +233,24 @@ impl Tracker {
         RowReader::new(inner.me, store, queue, filter, inner.ipfs.clone(), inner.presence.clone())
     }
 
-    /// Tries one CID again now, if the state wants something that is not so; its status after that.
+    /// Verifies the copy of one CID and tries it again now, if the state wants something that is not so; its status after that.
     pub async fn recover(&self, cid: &Cid) -> Result<Row> {
         // Asking for the status compares with IPFS.
         self.status(cid).await?;
+        self.verify_briefly(*cid).await;
         let key = cid.to_bytes();
         self.inner.requeue(&key, Scan::Everything)?;
         self.inner.wake();
         self.inner.row_of(key).map(|(row, _)| row)
     }
 
-    /// Compares everything with IPFS and tries again whatever is not as it should be. Hands each re-queued
-    /// row to `found`, waiting for whoever reads them; goes on without when nobody does.
+    /// Compares everything with IPFS, looks for pins of the embedded node that lack a block, and tries again whatever is
+    /// not as it should be. Hands each re-queued row to `found`, waiting for whoever reads them; goes on without when
+    /// nobody does.
     pub async fn recover_all(&self, found: async_channel::Sender<Row>) -> Result<()> {
+        if let Some(node) = self.inner.ipfs.embedded() {
+            node.find_incomplete(Pace::Full).await?;
+        }
         scan::repair(&self.inner, Some(&found)).await
     }
 
@@ -322,7 +337,7 @@ impl Inner {
         let _ = self.wake.try_send(());
     }
 
-    fn record(&self, key: &[u8]) -> Result<Option<Record>> {
+    pub(super) fn record(&self, key: &[u8]) -> Result<Option<Record>> {
         self.store.get(Table::Local, key)?.map(|v| Record::decode(key, &v)).transpose()
     }
 
@@ -330,7 +345,7 @@ impl Inner {
         self.store.get(Table::Pins, key)?.map(|v| Pin::decode(&v)).transpose()
     }
 
-    fn put_record(&self, key: &[u8], record: Option<&Record>) -> Result<()> {
+    pub(super) fn put_record(&self, key: &[u8], record: Option<&Record>) -> Result<()> {
         let writes = vec![(Table::Local, key.to_vec(), record.map(|record| record.encode(key)))];
         self.store.write(WriteBatch::new(writes, None))?;
         let _ = self.dirty.try_send(());
@@ -339,8 +354,9 @@ impl Inner {
 
     /// The row of a CID, and whether IPFS should hold it and nothing is under way.
     pub(super) fn row_of(&self, key: Key) -> Result<(Row, bool)> {
-        let (pin, record) = (self.pin(&key)?, self.record(&key)?);
+        // In this order: a job writes its record before it leaves the queue, so it shows in one of the two.
         let pending = self.queue.lock().get(&key).copied();
+        let (pin, record) = (self.pin(&key)?, self.record(&key)?);
         let held = pending.is_none() && record.as_ref().is_some_and(Record::is_held);
         let row = row(key, pin.as_ref(), &self.me, record.as_ref(), pending.as_ref());
         let row = row.while_away(self.ipfs.away().as_ref());
@@ -424,7 +440,11 @@ impl Inner {
             Action::Unpin => (Op::Unpin, Achieved::UnpinFailed),
         };
         // What is missing was found so by a comparison: it is repaired by the next one, or with what failed.
-        let settled = |r: Record| r.achieved == failed || op == Op::Pin && r.achieved == Achieved::Missing;
+        let settled = |r: Record| match r.achieved {
+            Achieved::Missing => op == Op::Pin,
+            Achieved::Damaged => op == Op::Pin && r.attempts > 0,
+            achieved => achieved == failed,
+        };
         if scan == Scan::Unsettled && record.is_some_and(settled) {
             return Ok(None);
         }
@@ -484,6 +504,7 @@ impl Inner {
 
     /// A CID is no longer ours: unpin it, if we ever pinned it or were about to.
     fn leave(&self, key: &[u8]) -> Result<()> {
+        self.withdraw_intent(key)?;
         let running = self.queue.lock().get(key).is_some_and(|p| p.running && p.op == Op::Pin);
         // In this order: a job writes its record before it leaves the queue, so it shows in one of the two.
         let record = self.record(key)?;
@@ -675,9 +696,13 @@ fn forget_task(inner: &Inner, job: &Job) {
 async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<Done> {
     let pin = inner.pin(&job.key)?.filter(|pin| plan::is_here(pin, &inner.me));
     let Some(pin) = pin else { return Ok(Done::Obsolete) };
+    // With the embedded node this would add a flush to every upload.
+    if inner.ipfs.embedded().is_none() {
+        inner.record_intent(&job.key).await?;
+    }
+    let record = inner.record(&job.key)?;
     if pin.mode == PinMode::Direct {
         // Who pinned more than that by hand keeps it.
-        let record = inner.record(&job.key)?;
         let state = runtime::timeout(SYNC_IPFS, "IPFS", inner.ipfs.pin_state(&pin.cid)).await?;
         if plan::covers(state, pin.mode, record.as_ref()) {
             return Ok(Done::Pinned(pin.mode));
@@ -698,7 +723,12 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<Done> {
             }
         }
     };
-    let work = async { Some(inner.ipfs.pin(request, Arc::new(progress)).await) };
+    let work = if record.is_some_and(|record| record.is_damaged()) {
+        inner.ipfs.repair(request, Arc::new(progress))
+    } else {
+        inner.ipfs.pin(request, Arc::new(progress))
+    };
+    let work = async { Some(work.await) };
     let watched = smol::future::or(work, async {
         yield_to_others(inner, job, &moved).await;
         None
@@ -822,7 +852,9 @@ impl Inner {
 
 /// Writes the record of a job that ended, unless a newer operation replaced it meanwhile.
 fn conclude(inner: &Inner, job: &Job, result: Result<Done>) -> Result<()> {
-    if !inner.queue.lock().is_current(job) {
+    // Held until the record is written: a report of damage must not be overwritten by the job that it replaces.
+    let mut queue = inner.queue.lock();
+    if !queue.is_current(job) {
         return Ok(());
     }
     let failed = result.is_err();
@@ -838,9 +870,16 @@ fn conclude(inner: &Inner, job: &Job, result: Result<Done>) -> Result<()> {
         }
         // The record is still needed: the event that follows unpins by it.
         Ok(Done::Obsolete) => Ok(()),
-        Ok(Done::Unpinned) => return inner.settle(job),
+        Ok(Done::Unpinned) => {
+            drop(queue);
+            return inner.settle(job);
+        }
         Err(error) => {
-            let achieved = if job.op == Op::Pin { Achieved::PinFailed } else { Achieved::UnpinFailed };
+            let achieved = match (job.op, inner.record(&job.key)) {
+                (Op::Unpin, _) => Achieved::UnpinFailed,
+                (Op::Pin, Ok(Some(record))) if record.is_damaged() => Achieved::Damaged,
+                (Op::Pin, _) => Achieved::PinFailed,
+            };
             if error.kind() == Kind::Full {
                 inner.no_room.ring();
             }
@@ -852,7 +891,6 @@ fn conclude(inner: &Inner, job: &Job, result: Result<Done>) -> Result<()> {
     // Whether or not the disk took the record, the worker must be free again; what could not be written down counts
     // as not done.
     let now = inner.now();
-    let mut queue = inner.queue.lock();
     if !failed && written.is_ok() {
         queue.settle(job, now);
     } else if queue.finish(job) {

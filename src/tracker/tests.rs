@@ -115,7 +115,7 @@ impl Bench {
     fn wait(&self, what: &str, condition: impl Fn() -> bool) {
         let deadline = Instant::now() + PATIENCE;
         while !condition() {
-            assert!(Instant::now() < deadline, "{what}: not within {PATIENCE:?}");
+            crate::assert_in_time!(Instant::now() < deadline, "{what}: not within {PATIENCE:?}");
             std::thread::sleep(Duration::from_millis(2));
         }
     }
@@ -422,7 +422,7 @@ fn a_disk_that_refuses_the_record_costs_no_worker() {
     bench.ipfs.script().hanging.clear();
     bench.wait("the end of the job", || bench.ipfs.script().pins.contains_key(&cid(1)));
     bench.wait("the worker", || bench.tracker.inner.queue.lock().is_empty());
-    assert_eq!(bench.record(1), None);
+    assert_eq!(bench.record(1).map(|record| record.achieved), Some(Achieved::Intended));
     bench.store.set_failing(false);
     bench.skip(RETRY_FIRST_MS);
     bench.wait_status(1, Status::Pinned);
@@ -548,7 +548,7 @@ fn pins_that_nobody_has_do_not_delay_the_others() {
     }
     let began = Instant::now();
     bench.wait("all that somebody has", || bench.ipfs.script().pins.len() == 340);
-    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+    crate::assert_in_time!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
 }
 
 #[test]
@@ -598,4 +598,24 @@ fn a_retry_stays_planned_when_a_scan_finds_no_room_for_it() {
     assert_eq!(queue.offer(other, Op::Pin, false, 1, 0), Offer::Queued);
     assert_eq!(queue.offer(failed.clone(), Op::Pin, false, 2, 0), Offer::Full);
     assert_eq!(queue.due(at), Some(failed));
+}
+
+#[test]
+fn a_damaged_copy_counts_again_only_after_its_repair() {
+    let mut bench = Bench::new(config());
+    bench.pin(1, PinMode::Recursive);
+    bench.wait_status(1, Status::Pinned);
+    bench.ipfs.script().damaged.insert(cid(1));
+    bench.ipfs.script().failing.insert(cid(1));
+    block_on(bench.tracker.verify(&cid(1))).expect("verified");
+    bench.wait("a failed repair", || bench.record(1).is_some_and(|record| record.attempts > 0));
+    bench.restart();
+    // The node still has the pin, which must not pass for a repair.
+    let row = block_on(bench.tracker.sync(&cid(1))).expect("compared");
+    assert!(row.status == Status::PinError && row.error.contains("damaged"), "{row:?}");
+    bench.ipfs.script().failing.clear();
+    bench.wait("the repair", || {
+        block_on(bench.tracker.recover(&cid(1))).is_ok_and(|row| row.status == Status::Pinned)
+    });
+    assert!(bench.ipfs.script().damaged.is_empty());
 }

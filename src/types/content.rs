@@ -22,6 +22,28 @@ pub struct AddedOutput {
     /// Where a root went in the file tree. ipfs-cluster has no such field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub path: Option<String>,
+    /// On the line of a root. ipfs-cluster has no such field.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shortfall: Option<Shortfall>,
+}
+
+/// Fewer boards could take an upload than are to keep it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shortfall {
+    pub boards: usize,
+    pub wanted: usize,
+}
+
+impl Shortfall {
+    /// The HTTP header that reports it.
+    pub const HEADER: &str = "x-pinfold-copies";
+}
+
+impl std::fmt::Display for Shortfall {
+    /// As the header has it.
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}/{}", self.boards, self.wanted)
+    }
 }
 
 fn is_zero(n: &u64) -> bool {

@@ -58,6 +58,9 @@ pub struct FileStat {
     pub path: String,
     /// Its own number or the inherited one; -1 is one on every board.
     pub copies: i32,
+    /// How many boards an upload to it waits for, if that is set on it or above it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub min: Option<u16>,
     /// Whether the folder's permissions let the caller change it.
     pub writable: bool,
     /// Whether it is marked public, or in a folder that is.
@@ -77,6 +80,24 @@ pub struct RemovedFile {
     pub until: Timestamp,
     /// Whether something else took its name.
     pub replaced: bool,
+    /// Whether it was unpinned, and so can be restored only until garbage is collected.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub unpinned: bool,
+}
+
+/// What an unpin has ended of a CID that files have too: the field `unpinned` of its answer.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Unpinned {
+    /// Whether a plain pin ended.
+    pub pin: bool,
+    /// How many requests of the pinning service ended.
+    pub requests: usize,
+    /// The paths of added entries, whose content the next garbage collection frees.
+    pub files: Vec<String>,
+    /// The paths of entries that are in Removed with their content.
+    pub removed: Vec<String>,
+    /// Whether the CID is still on the pin list for the sake of files.
+    pub still_kept: bool,
 }
 
 /// `GET /removed`

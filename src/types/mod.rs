@@ -14,8 +14,8 @@ mod public;
 mod status;
 
 pub use accounts::{Certificates, FailedLogins, OpenDoor, TokenInfo, UserInfo};
-pub use content::{AddedOutput, GcKey, GlobalRepoGc, RepoGc};
-pub use files::{Access, FileInfo, FileStat, RemovedFile, RemovedPage, Rewound, Right};
+pub use content::{AddedOutput, GcKey, GlobalRepoGc, RepoGc, Shortfall};
+pub use files::{Access, FileInfo, FileStat, RemovedFile, RemovedPage, Rewound, Right, Unpinned};
 pub use names::{ContentVersion, Link, Meant, Named, NamedPage};
 pub use peer::{
     Alert, Bandwidth, ConnectGraph, ConsensusHealth, Id, Invitation, InvitedPeer, IpfsIdJson, MemberHealth,

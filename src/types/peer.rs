@@ -141,6 +141,9 @@ pub struct MemberHealth {
     /// Whether it is drained: it takes no new pins but those that are kept on every peer.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub drained: bool,
+    /// How many copies it is verifying so that others can be dropped; absent for none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub verifying: Option<u64>,
 }
 
 impl MemberHealth {

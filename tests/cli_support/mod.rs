@@ -62,7 +62,7 @@ pub fn finish(mut child: Child) -> Ran {
         }
         if started.elapsed() > LIMIT {
             child.kill().expect("kill");
-            panic!("the command did not end within {LIMIT:?}");
+            crate::support::deadline::missed(format!("the command did not end within {LIMIT:?}"));
         }
         std::thread::sleep(Duration::from_millis(5));
     };

@@ -15,9 +15,11 @@ mod commands {
     mod config_set;
     mod doctor;
     mod guides;
+    mod json_forms;
     mod manual;
     mod notices;
     mod plain_words;
+    mod transcript;
     mod troubleshooting;
 }
 
@@ -64,16 +66,20 @@ mod faults {
     mod nemesis;
     mod resting;
     mod rolling_restart;
+    mod scrub;
     mod state_check;
 }
 
 mod files {
+    mod claims;
     mod commands;
+    mod downloads;
     mod drive;
     mod keeping;
     mod mfs;
     mod page;
     mod private;
+    mod reverse_proxy;
     mod upgrade;
 }
 
@@ -81,6 +87,7 @@ mod library {
     mod allocator_scripts;
     mod consensus_scripts;
     mod consensus_settings;
+    mod content_sim;
     mod ipfs;
     mod net;
     mod repin_scripts;
@@ -94,6 +101,7 @@ mod members {
     mod belonging;
     mod cluster;
     mod founding;
+    mod guard;
     mod hard_days;
     mod membership;
     mod own_cluster;
@@ -103,6 +111,7 @@ mod members {
 }
 
 mod pins {
+    mod acknowledgements;
     mod backup;
     mod bulk_import;
     mod events;
@@ -111,6 +120,7 @@ mod pins {
     mod names;
     mod pin_life;
     mod restore;
+    mod restore_accounts;
     mod resumed_uploads;
     mod three_states;
     mod uploads;
@@ -126,10 +136,12 @@ mod public {
 }
 
 mod machine {
+    mod gate;
     mod lifecycle;
     mod pages;
     mod rolling_upgrade;
     mod service;
     mod systemd;
     mod upgrade;
+    mod upgrade_with_files;
 }

@@ -1,12 +1,14 @@
-//! The wall clock of a peer, set by the test. Monotonic time is left alone.
+//! The clocks of a peer: the test sets the date, and can let time pass at once.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicI64, Ordering};
 
 /// A clock that the test sets: a library that is loaded before libc, made by the C compiler that building needs
-/// anyway. The offset lies in a file that both map.
+/// anyway. The offsets lie in a file that both map.
 pub struct Clock {
     library: PathBuf,
     offset: PathBuf,
+    passed: AtomicI64,
 }
 
 const CLOCK: &str = r#"
@@ -18,16 +20,17 @@ const CLOCK: &str = r#"
 #include <sys/time.h>
 #include <time.h>
 #include <unistd.h>
-static volatile long *offset;
+static volatile long long *offset;
 __attribute__((constructor)) static void start(void) {
     const char *path = getenv("PINFOLD_TEST_CLOCK");
     int fd = path ? open(path, O_RDONLY | O_CLOEXEC) : -1;
-    void *at = fd < 0 ? MAP_FAILED : mmap(0, sizeof(long), PROT_READ, MAP_SHARED, fd, 0);
+    void *at = fd < 0 ? MAP_FAILED : mmap(0, 2 * sizeof(long long), PROT_READ, MAP_SHARED, fd, 0);
     if (at != MAP_FAILED) offset = at;
 }
 int clock_gettime(clockid_t clock, struct timespec *now) {
     int result = syscall(SYS_clock_gettime, clock, now);
-    if (result == 0 && clock == CLOCK_REALTIME && offset) now->tv_sec += *offset;
+    if (result == 0 && clock == CLOCK_REALTIME && offset) now->tv_sec += offset[0] + offset[1];
+    if (result == 0 && clock == CLOCK_MONOTONIC && offset) now->tv_sec += offset[1];
     return result;
 }
 time_t time(time_t *out) {
@@ -56,16 +59,27 @@ impl Clock {
             super::skip("there is no C compiler `cc` that makes shared libraries");
             return None;
         }
-        let clock = Clock { library, offset: at.join("offset") };
+        let clock = Clock { library, offset: at.join("offset"), passed: AtomicI64::new(0) };
         clock.set(0);
+        clock.pass(0);
         Some(clock)
     }
 
-    /// Seconds to add to the real time. Written in place: the process has the file mapped.
+    /// Seconds by which the date is wrong. Monotonic time is left alone.
     pub fn set(&self, seconds: i64) {
+        self.write(0, seconds);
+    }
+
+    /// Moves the date and monotonic time forward.
+    pub fn pass(&self, seconds: i64) {
+        self.write(8, self.passed.fetch_add(seconds, Ordering::Relaxed) + seconds);
+    }
+
+    /// In place, because the process has the file mapped.
+    fn write(&self, at: u64, seconds: i64) {
         use std::os::unix::fs::FileExt;
         let file = std::fs::File::options().create(true).truncate(false).write(true).open(&self.offset);
-        file.expect("offset").write_all_at(&seconds.to_ne_bytes(), 0).expect("offset");
+        file.expect("offset").write_all_at(&seconds.to_ne_bytes(), at).expect("offset");
     }
 
     /// Makes a command live by this clock.

@@ -2,7 +2,7 @@
 
 use super::executable::executable;
 pub use super::ports::free_port;
-use super::wait_for;
+use super::{crash, deadline, wait_for};
 use serde_json::Value;
 use std::fs::File;
 use std::net::SocketAddr;
@@ -154,6 +154,8 @@ impl Peer {
     }
 
     fn spawn_by(&mut self, mut command: Command, args: &[&str]) {
+        // The log of the previous process is about to be overwritten.
+        crash::check(self.path(), None, &self.log());
         let log = File::create(self.log_path()).expect("log file");
         command.args(["-c", self.path()]).args(args).stdin(Stdio::null());
         command.stdout(log.try_clone().expect("log")).stderr(log);
@@ -191,10 +193,11 @@ impl Peer {
 
     /// kill -9.
     pub fn kill(&mut self) {
-        if let Some(mut child) = self.child.take() {
-            child.kill().expect("killed");
-            child.wait().expect("reaped");
-        }
+        let Some(mut child) = self.child.take() else { return };
+        let ended = child.try_wait().expect("child");
+        child.kill().expect("killed");
+        child.wait().expect("reaped");
+        crash::check(self.path(), ended, &self.log());
     }
 
     /// SIGTERM; how it ended and how long that took.
@@ -206,11 +209,14 @@ impl Peer {
     /// Waits until the process ends by itself.
     pub fn wait_end(&mut self) -> (ExitStatus, Duration) {
         let started = Instant::now();
-        let mut child = self.child.take().expect("running");
+        let child = self.child.as_mut().expect("running");
         let status = wait_for("the end of the process", PATIENCE, || {
             child.try_wait().expect("child").ok_or_else(|| "still running".to_string())
         });
-        (status, started.elapsed())
+        let took = started.elapsed();
+        self.child = None;
+        crash::check(self.path(), Some(status), &self.log());
+        (status, took)
     }
 
     /// Base URL of its REST API.
@@ -282,9 +288,12 @@ impl Peer {
             "POST" => agent.post(&url).send_empty(),
             other => panic!("no method {other}"),
         };
-        let mut answer = answer.map_err(|e| e.to_string())?;
-        let body =
-            answer.body_mut().with_config().limit(1 << 30).read_to_string().map_err(|e| e.to_string())?;
+        let explain = |error| match error {
+            ureq::Error::Timeout(_) => deadline::message(format!("{method} {path}: {error}")),
+            _ => error.to_string(),
+        };
+        let mut answer = answer.map_err(explain)?;
+        let body = answer.body_mut().with_config().limit(1 << 30).read_to_string().map_err(explain)?;
         Ok((answer.status().as_u16(), body))
     }
 
@@ -306,7 +315,9 @@ impl Peer {
     pub fn ctl(&self, args: &[&str]) -> Output {
         let mut command = under_test(&self.program);
         command.args(["-c", self.path()]).args(args).stdin(Stdio::null());
-        command.output().expect("the executable starts")
+        let output = command.output().expect("the executable starts");
+        crash::check(&args.join(" "), Some(output.status), &String::from_utf8_lossy(&output.stderr));
+        output
     }
 
     /// The pin list of this peer: CIDs, sorted.

@@ -1,7 +1,7 @@
 //! A small HTTP client for tests: one request per connection, everything that came back, trailers too.
 
 use serde_json::Value;
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::time::Duration;
 
@@ -70,7 +70,13 @@ pub fn send_over(
     request.extend_from_slice(body.unwrap_or_default());
     stream.write_all(&request).map_err(|e| format!("cannot send: {e}"))?;
     let mut raw = Vec::new();
-    stream.read_to_end(&mut raw).map_err(|e| format!("{method} {path}: no whole answer: {e}"))?;
+    stream.read_to_end(&mut raw).map_err(|error| {
+        let what = format!("{method} {path}: no whole answer: {error}");
+        match error.kind() {
+            ErrorKind::WouldBlock | ErrorKind::TimedOut => super::deadline::message(what),
+            _ => what,
+        }
+    })?;
     parse(&raw, method == "HEAD")
         .ok_or_else(|| format!("{method} {path}: not HTTP: {:?}", String::from_utf8_lossy(&raw)))
 }

@@ -7,6 +7,8 @@ pub mod browser;
 pub mod certificates;
 pub mod clock;
 pub mod cluster;
+pub mod crash;
+pub mod deadline;
 pub mod dice;
 pub mod disk;
 pub mod executable;
@@ -38,13 +40,16 @@ use std::time::{Duration, Instant};
 const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
 
-/// Waits until `condition` gives something, at most `limit`; panics with `what` and the last word otherwise.
+/// Waits until `condition` gives something, at most `limit`; otherwise the test has missed a deadline.
+#[track_caller]
 pub fn wait_for<T>(what: &str, limit: Duration, mut condition: impl FnMut() -> Result<T, String>) -> T {
     let began = Instant::now();
     loop {
         match condition() {
             Ok(value) => return value,
-            Err(last) if began.elapsed() >= limit => panic!("{what}: not within {limit:?}; last: {last}"),
+            Err(last) if began.elapsed() >= limit => {
+                deadline::missed(format!("{what}: not within {limit:?}; last: {last}"))
+            }
             // Many conditions start a process, and long waits would take the cores from what they wait for.
             Err(_) => std::thread::sleep((began.elapsed() / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)),
         }
@@ -107,13 +112,12 @@ pub fn copy_tree(from: &Path, to: &Path) {
     }
 }
 
-/// The executable of an older release, if `tests/old_build.sh` has built it. No mark of a skipped test: a shallow clone has
-/// no older build to make.
+/// The executable of an older release, if `tests/old_build.sh` has built it; otherwise the test is skipped.
 pub fn older_build(release: &str) -> Option<PathBuf> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/old").join(release).join("pinfold");
     if path.is_file() {
         return Some(path);
     }
-    eprintln!("note: there is no older build at {} (see tests/old_build.sh)", path.display());
+    skip(&format!("release {release} is not built: run tests/old_build.sh"));
     None
 }

@@ -1,7 +1,7 @@
 //! PUT, MKCOL, DELETE, COPY and MOVE.
 
 use super::conditions::Reach;
-use super::{path_of, refuse, response, Answer, DavCall, Refusal};
+use super::{refuse, response, Answer, DavCall, Refusal};
 use crate::api::serving::entries::tag;
 use crate::cluster::files::{LockRequest, Locks, Placed, Taken};
 use crate::error::{Error, Kind, Result};
@@ -9,6 +9,7 @@ use crate::http::{Body, Response};
 use crate::input::path::TreePath;
 use crate::ipfs::unixfs::{Attributes, ImportWish};
 use crate::state::tree::{Folder, Setting};
+use crate::types::Shortfall;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use hyper::StatusCode;
@@ -46,9 +47,14 @@ impl DavCall {
     fn placed(&self, placed: &Placed) -> Response {
         let status = if placed.existed { StatusCode::NO_CONTENT } else { StatusCode::CREATED };
         let time = if self.given_time().is_empty() { "" } else { "accepted" };
+        let copies = placed.shortfall.map(|shortfall| shortfall.to_string()).unwrap_or_default();
         response(
             status,
-            &[("etag", &tag(&placed.entry).unwrap_or_default()), ("x-oc-mtime", time)],
+            &[
+                ("etag", &tag(&placed.entry).unwrap_or_default()),
+                ("x-oc-mtime", time),
+                (Shortfall::HEADER, &copies),
+            ],
             String::new(),
         )
     }
@@ -104,7 +110,7 @@ impl DavCall {
 
     pub(super) async fn transfer(self, moves: bool) -> Answer {
         let from = self.files.get(&self.path)?;
-        let to: TreePath = path_of(
+        let to: TreePath = self.path_of(
             self.call
                 .header("destination")
                 .ok_or_else(|| Error::invalid("the Destination header is missing"))?,

@@ -1,6 +1,6 @@
 //! What a write has to pass: `If-Match`, `If-None-Match`, WebDAV's `If`, and other clients' locks.
 
-use super::{path_of, refuse, Answer, DavCall};
+use super::{refuse, Answer, DavCall};
 use crate::api::serving::conditions::judge;
 use crate::api::serving::entries::tag;
 use crate::cluster::files::{Lock, LockRequest, Locks};
@@ -121,7 +121,9 @@ impl DavCall {
     }
 
     fn holds(&self, list: &List<'_>, locks: &Locks, writes: &[(&TreePath, Reach)]) -> bool {
-        let Ok(path) = list.url.map_or_else(|| Ok(self.path.clone()), path_of) else { return false };
+        let Ok(path) = list.url.map_or_else(|| Ok(self.path.clone()), |url| self.path_of(url)) else {
+            return false;
+        };
         // Clients also send the tokens of a destination or a folder without saying whose they are.
         let applies = |lock: &Lock| {
             covers(lock, &path)

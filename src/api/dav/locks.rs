@@ -2,7 +2,7 @@
 
 use super::changes::unplaced;
 use super::conditions::{covers, locked, Reach};
-use super::{refuse, response, xml, Answer, DavCall, PREFIX};
+use super::{refuse, response, xml, Answer, DavCall};
 use crate::cluster::files::{Lock, LockRequest, Locks, Taken};
 use crate::error::Kind;
 use crate::input::path::TreePath;
@@ -19,11 +19,11 @@ const MAX_OWNER: usize = 1 << 10;
 pub(super) const SUPPORTED: &str = "<D:lockentry><D:lockscope><D:exclusive/></D:lockscope><D:locktype><D:write/></D:locktype>\
     </D:lockentry><D:lockentry><D:lockscope><D:shared/></D:lockscope><D:locktype><D:write/></D:locktype></D:lockentry>";
 
-pub(super) fn active(lock: &Lock) -> String {
+pub(super) fn active(root: &str, lock: &Lock) -> String {
     format!(
         "<D:activelock><D:locktype><D:write/></D:locktype><D:lockscope><D:{}/></D:lockscope><D:depth>{}</D:depth>{}\
          <D:timeout>Second-{}</D:timeout><D:locktoken><D:href>{}</D:href></D:locktoken>\
-         <D:lockroot><D:href>{PREFIX}{}</D:href></D:lockroot></D:activelock>",
+         <D:lockroot><D:href>{root}{}</D:href></D:lockroot></D:activelock>",
         if lock.shared { "shared" } else { "exclusive" },
         if lock.deep { "infinity" } else { "0" },
         lock.owner,
@@ -73,8 +73,11 @@ impl DavCall {
         {
             return locked();
         }
-        let mut response =
-            xml::document(status, "prop", &format!("<D:lockdiscovery>{}</D:lockdiscovery>", active(&lock)));
+        let mut response = xml::document(
+            status,
+            "prop",
+            &format!("<D:lockdiscovery>{}</D:lockdiscovery>", active(&self.root, &lock)),
+        );
         if let (Some(_), Ok(token)) = (body, HeaderValue::try_from(format!("<{}>", lock.token))) {
             response.headers_mut().insert("lock-token", token);
         }

@@ -30,7 +30,7 @@ use hyper::header::{HeaderName, HeaderValue};
 use hyper::StatusCode;
 use std::sync::Arc;
 
-const PREFIX: &str = "/dav";
+const DRIVE: &str = "/dav";
 const METHODS: &str = "OPTIONS, GET, HEAD, PUT, DELETE, MKCOL, COPY, MOVE, PROPFIND, PROPPATCH, LOCK, UNLOCK";
 const TEXT: &str = "text/plain; charset=utf-8";
 
@@ -38,6 +38,8 @@ struct DavCall {
     files: Files,
     call: Call,
     path: TreePath,
+    /// The drive's path as the client sees it, which behind a proxy has a prefix.
+    root: String,
 }
 
 /// Why a request fails: clients act on the status, people read the sentence.
@@ -80,7 +82,8 @@ pub(super) async fn answer(
     call: Call,
 ) -> Response {
     let answering = async {
-        let dav = DavCall { files, path: TreePath::of(call.path.iter().skip(1))?, call };
+        let root = format!("{}{DRIVE}", call.prefix()?);
+        let dav = DavCall { files, path: TreePath::of(call.path.iter().skip(1))?, root, call };
         if !["GET", "PROPFIND"].contains(&method) {
             dav.files.prepare().await?;
         }
@@ -135,21 +138,27 @@ impl DavCall {
             Some(_) => refuse(StatusCode::BAD_REQUEST, "the Depth header must be 0, 1 or infinity"),
         }
     }
-}
 
-/// The path that a URL in a header names. Its host is ignored, since a proxy may have changed ours.
-fn path_of(url: &str) -> Answer<TreePath> {
-    let path = match url.split_once("://").filter(|_| !url.starts_with('/')) {
-        Some((_, rest)) => rest.find('/').map_or("", |start| &rest[start..]),
-        None => url,
-    };
-    let Some(inside) = path.strip_prefix(PREFIX).filter(|rest| rest.is_empty() || rest.starts_with('/'))
-    else {
-        return refuse(
-            StatusCode::BAD_GATEWAY,
-            "the destination is not on this drive: its path must start with /dav",
+    /// The path that a URL in a header names. Its host is ignored, since a proxy may have changed ours.
+    fn path_of(&self, url: &str) -> Answer<TreePath> {
+        let path = match url.split_once("://").filter(|_| !url.starts_with('/')) {
+            Some((_, rest)) => rest.find('/').map_or("", |start| &rest[start..]),
+            None => url,
+        };
+        let below =
+            |root: &str| path.strip_prefix(root).filter(|rest| rest.is_empty() || rest.starts_with('/'));
+        // Some proxies take their prefix out of these headers too.
+        let Some(inside) = below(&self.root).or_else(|| below(DRIVE)) else {
+            let why = format!(
+            "the destination is not on this drive: its path must start with {}; a proxy that adds to that path must \
+             send X-Forwarded-Prefix",
+            self.root
         );
-    };
-    let words: Option<Vec<String>> = inside.split('/').map(|word| decode(word, false)).collect();
-    Ok(TreePath::of(words.ok_or_else(|| Error::invalid("the destination is not valid percent-encoding"))?)?)
+            return refuse(StatusCode::BAD_GATEWAY, &why);
+        };
+        let words: Option<Vec<String>> = inside.split('/').map(|word| decode(word, false)).collect();
+        Ok(TreePath::of(
+            words.ok_or_else(|| Error::invalid("the destination is not valid percent-encoding"))?,
+        )?)
+    }
 }

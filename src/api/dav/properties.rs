@@ -1,11 +1,12 @@
 //! PROPFIND and PROPPATCH. A property is known by `{namespace}name`.
 
 use super::conditions::{covers, Reach};
-use super::{locks, xml, Answer, DavCall, PREFIX};
+use super::{locks, xml, Answer, DavCall, DRIVE};
 use crate::api::serving::entries::{http_date, length, tag};
 use crate::api::serving::{media, together};
 use crate::clock::Timestamp;
 use crate::cluster::files::{Lock, LockRequest};
+use crate::http::front::Call;
 use crate::http::{streamed, Response};
 use crate::input::path::{escaped, Name, TreePath};
 use crate::input::raw;
@@ -60,11 +61,16 @@ fn resource(href: &str, groups: &[(StatusCode, String)]) -> String {
 }
 
 /// The answer for `/`, where Explorer starts.
-pub(in crate::api) fn of_server(with_drive: bool) -> Response {
-    let folder =
-        |href| resource(href, &[(StatusCode::OK, "<D:resourcetype><D:collection/></D:resourcetype>".into())]);
-    let drive = if with_drive { folder("/dav/") } else { String::new() };
-    xml::document(StatusCode::MULTI_STATUS, "multistatus", &(folder("/") + &drive))
+pub(in crate::api) fn of_server(call: &Call) -> crate::Result<Response> {
+    let prefix = call.prefix()?;
+    let folder = |path| {
+        resource(
+            &format!("{prefix}{path}/"),
+            &[(StatusCode::OK, "<D:resourcetype><D:collection/></D:resourcetype>".into())],
+        )
+    };
+    let drive = if call.header("depth") == Some("0") { String::new() } else { folder(DRIVE) };
+    Ok(xml::document(StatusCode::MULTI_STATUS, "multistatus", &(folder("") + &drive)))
 }
 
 /// What a PROPFIND asks for, and what is needed to answer it.
@@ -75,6 +81,8 @@ struct Wish {
     only_names: bool,
     is_single: bool,
     locks: Vec<Lock>,
+    /// As in [`DavCall`].
+    root: String,
     /// Bytes that may still be written here.
     room: Option<u64>,
 }
@@ -112,7 +120,7 @@ impl Wish {
                 .locks
                 .iter()
                 .filter(|lock| path().is_some_and(|path| covers(lock, &path)))
-                .map(locks::active)
+                .map(|lock| locks::active(&self.root, lock))
                 .collect(),
             // Finder misreads a shorter number.
             ("quota-used-bytes", Some(_)) => format!("{:014}", entry.size),
@@ -189,8 +197,9 @@ impl DavCall {
             wish.locks = self.files.locks(&self.path, LockRequest::Look).await.unwrap_or_default().held;
         }
         wish.room = self.files.free_space(&found);
+        wish.root = self.root;
         let (path, [start, end]) = (self.path, xml::frame("multistatus"));
-        let href = format!("{PREFIX}{}", path.escaped());
+        let href = format!("{}{}", wish.root, path.escaped());
         let first = wish.describe(&href, &found.node, &|| Some(path.clone()));
         let response = xml::document(StatusCode::MULTI_STATUS, "multistatus", &first);
         if wish.is_single {
@@ -218,7 +227,7 @@ impl DavCall {
             None => StatusCode::FAILED_DEPENDENCY,
         };
         let result = resource(
-            &format!("{PREFIX}{}", self.path.escaped()),
+            &format!("{}{}", self.root, self.path.escaped()),
             &[(status, allowed), (StatusCode::FORBIDDEN, refused)],
         );
         Ok(xml::document(StatusCode::MULTI_STATUS, "multistatus", &result))

@@ -15,6 +15,7 @@ use crate::clock::Timestamp;
 use crate::cluster::{Cluster, Stand};
 use crate::error::{Error, Result};
 use crate::runtime;
+use crate::state::tree::Tree;
 use crate::state::{Pin, PinRequest};
 use cid::Cid;
 use futures::StreamExt;
@@ -46,9 +47,9 @@ pub(super) struct Part {
     pub(super) limit: usize,
 }
 
-pub(super) fn request_of(pin: &Pin, id: u64) -> Option<PinRequest> {
+pub(super) fn request_of(pin: &Pin, id: u64, tree: &Tree) -> Option<PinRequest> {
     match id {
-        0 => (!pin.only_requested || pin.is_only_filed()).then(|| PinRequest::own(pin)),
+        0 => (!pin.only_requested || tree.is_listed_entry(pin) == Ok(true)).then(|| PinRequest::own(pin)),
         id => pin.requests.iter().find(|request| request.id == id).cloned(),
     }
 }
@@ -144,7 +145,8 @@ impl Listing {
         let cid = Cid::try_from(&self.keys[at..at + usize::from(entry.length)])
             .map_err(|e| Error::internal(format!("the listing contains a damaged CID: {e}")))?;
         let Some(pin) = cluster.find(&cid)? else { return Ok(None) };
-        let own = request_of(&pin, 0).filter(|own| own.created.unix_nanos() == entry.created);
+        let own =
+            request_of(&pin, 0, &cluster.tree()).filter(|own| own.created.unix_nanos() == entry.created);
         let asked = || pin.requests.iter().find(|known| known.created.unix_nanos() == entry.created).cloned();
         Ok(own.or_else(asked).map(|request| FoundPin { pin, request, stand: entry.stand }))
     }

@@ -23,7 +23,7 @@ pub(in crate::api) struct Wanted {
     pub(in crate::api) meta: BTreeMap<String, String>,
     pub(in crate::api) standings: Vec<RequestStatus>,
     pub(in crate::api) after: Option<Timestamp>,
-    /// Also lists the pins of the files that this viewer may see.
+    /// Also lists the added entries that this viewer may see.
     pub(in crate::api) files_of: Option<Viewer>,
     /// Whether the top-level files are listed along with it.
     pub(in crate::api) beside_files: bool,
@@ -58,7 +58,8 @@ impl Wanted {
 
     /// When the wanted requests for a pin were made. Older versions of a name are on no list.
     pub(super) fn of(&self, pin: &Pin, tree: &Tree) -> Vec<Timestamp> {
-        let shows = |viewer| pin.is_only_filed() && tree.shows(pin, viewer).unwrap_or(false);
+        let shows =
+            |viewer| tree.is_listed_entry(pin) == Ok(true) && tree.shows(pin, viewer).unwrap_or(false);
         // Pinning a file does not list it a second time.
         let has_twin = || {
             Name::new(&pin.name)

@@ -9,7 +9,7 @@ mod table;
 pub use table::documentation;
 
 use super::Backend;
-use crate::cluster::{Cluster, ContentHealth};
+use crate::cluster::{Cluster, ContentHealth, ScrubStatus};
 use crate::config::{HttpDoor, MetricsSection};
 use crate::error::{Error, Result};
 use crate::http::entrance::{Entrance, Who};
@@ -68,6 +68,8 @@ struct Process {
 struct Slow {
     pin_errors: u64,
     held: u64,
+    /// `None` on a witness.
+    scrub: Option<ScrubStatus>,
     /// Only where this peer leads: it is of the whole cluster.
     content: Option<ContentHealth>,
 }
@@ -186,7 +188,8 @@ impl Slow {
             Ok::<_, Error>((pin_errors, held))
         });
         let (pin_errors, held) = counted.await?;
-        Ok(Slow { pin_errors, held, content })
+        let scrub = if cluster.is_witness() { None } else { Some(cluster.scrub_status_here().await?) };
+        Ok(Slow { pin_errors, held, scrub, content })
     }
 }
 

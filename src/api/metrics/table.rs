@@ -1,6 +1,7 @@
 //! The table of all figures: what is served, and `docs/metrics.md`, are made of it.
 
 use super::Reading;
+use crate::cluster::ScrubStatus;
 use crate::meter::{self, Count, Timing};
 
 /// What Prometheus calls the kinds.
@@ -63,6 +64,10 @@ fn one(yes: bool) -> Option<f64> {
 #[allow(clippy::cast_precision_loss)] // every number of Prometheus is a float
 fn number(value: u64) -> Option<f64> {
     Some(value as f64)
+}
+
+fn scrub(reading: &Reading) -> Option<&ScrubStatus> {
+    reading.slow.as_ref()?.scrub.as_ref()
 }
 
 /// The first ones have the names of ipfs-cluster, and mean the same.
@@ -143,9 +148,39 @@ pub(super) static TABLE: &[Metric] = &[
     gauge("pinfold_pins_awaited", "Pins that no board holds yet. Reported by the leader only.", |r| {
         number(r.slow.as_ref()?.content.as_ref()?.awaited.count)
     }),
-    gauge("pinfold_pins_short", "Pins with fewer copies than requested. Reported by the leader only.", |r| {
-        number(r.slow.as_ref()?.content.as_ref()?.short.count)
+    gauge(
+        "pinfold_pins_short",
+        "Pins with too few copies, not counting those being copied. Reported by the leader only.",
+        |r| number(r.slow.as_ref()?.content.as_ref()?.short.count),
+    ),
+    gauge(
+        "pinfold_pins_copying",
+        "Pins whose missing copies are being made. Reported by the leader only.",
+        |r| number(r.slow.as_ref()?.content.as_ref()?.copying.count),
+    ),
+    gauge(
+        "pinfold_scrub_finished_seconds",
+        "When this board last finished a scrub, in seconds since 1970; 0 if it never has.",
+        |r| number(scrub(r)?.finished.map_or(0, |finished| finished.secs.unsigned_abs())),
+    ),
+    grows(
+        "pinfold_blocks_damaged_total",
+        "Blocks found damaged since this board's store was created.",
+        |r| number(scrub(r)?.damaged),
+    ),
+    grows(
+        "pinfold_blocks_repaired_total",
+        "Damaged or missing blocks that this board has stored again.",
+        |r| number(scrub(r)?.repaired),
+    ),
+    gauge("pinfold_blocks_unrepaired", "Damaged or missing blocks that this board still lacks.", |r| {
+        number(scrub(r)?.unrepaired)
     }),
+    gauge(
+        "pinfold_disk_failing",
+        "1 while this board keeps finding damage: replace its card or disk.",
+        |r| one(scrub(r)?.failing),
+    ),
     gauge("pinfold_store_bytes", "Bytes of content on this board.", |r| number(r.store?.repo_size)),
     gauge("pinfold_store_limit_bytes", "Space that content may use on this board, in bytes.", |r| {
         number(r.store?.storage_max).filter(|limit| *limit > 0.0)

@@ -2,6 +2,7 @@
 
 import { ask, at, bytes, make, moment, reasonOf, renewLines } from "./common.js";
 import { agreed, choice, command, menu, sentence, showForm } from "./controls.js";
+import { scrubLine, showFilesAtRisk } from "./damage.js";
 import { named, plain } from "./names.js";
 
 /** What is done to boards just now, by their peer ids: `{ text, moved, total, failed }`. */
@@ -31,16 +32,18 @@ export async function showOverview() {
   renewLines(at("attention").querySelector("ul"), attention, ({ concern, peer }) => `${concern} ${peer}`, (one) =>
     make("li", {}, named(one.what), " ", make("code", {}, named(one.command))));
   showBoards();
+  showFilesAtRisk(last.content);
   return last;
 }
 
 /** One sentence on how safe everything is; a link to the boards if there is something to do. */
 function showSafety({ boards, content, attention }) {
   const up = `${boards.filter((board) => board.connected).length} of ${boards.length} boards up`;
-  const needsHelp = attention.some(({ concern }) => concern !== "few");
+  const needsHelp = attention.some(({ concern }) => concern !== "few" && concern !== "colocated");
   const isAlone = boards.filter((board) => board.role !== "witness").length === 1;
-  const state = needsHelp ? "Something needs attention" : content.awaited.count ? "Copies are being made"
-    : isAlone ? "No second copy yet" : content.complete ? "All copies in place" : "No copies found missing";
+  const state = needsHelp ? "Something needs attention" : content.awaited.count + content.copying.count ? "Copies are being made"
+    : isAlone ? "No second copy yet" : content.colocated.count ? "Some copies share a machine"
+    : content.complete ? "All copies in place" : "No copies found missing";
   const textContent = `${state}: ${up}`;
   if (at("summary").textContent !== textContent) at("summary").replaceChildren(needsHelp || isAlone ? make("a", { href: "#/boards", textContent }) : textContent);
 }
@@ -54,6 +57,7 @@ function showBoards() {
     leads: board.peer === leader,
     isOwn: board.peer === own,
     store: content.stores.find((one) => one.peer === board.peer),
+    scrub: content.scrubs.find((one) => one.peer === board.peer),
     job: jobs.get(board.peer),
   }));
   renewLines(at("boards"), known, (board) => board.peer, row);
@@ -75,6 +79,7 @@ function row(board) {
     make("span", { className: board.connected ? "quiet" : "state", textContent: [state, ...more, board.version].filter(Boolean).join(", ") }),
     room,
     Object.assign(menu(`What to do with ${plain(label(board))}`, () => choices(board)), { className: "menu changes" }));
+  if (board.scrub) line.append(scrubLine(board.scrub));
   if (board.public && board.connected) {
     line.append(make("div", { className: "job" }, sentence(`Public (${board.public.scope} content): ${board.public.reach}.`, "quiet")));
   }

@@ -46,6 +46,7 @@ pub fn part(name: &str) -> Result<Response> {
                 "browse.js" => include_str!("browse.js"),
                 "common.js" => include_str!("common.js"),
                 "controls.js" => include_str!("controls.js"),
+                "damage.js" => include_str!("damage.js"),
                 "files.js" => include_str!("files.js"),
                 "guest.js" => include_str!("guest.js"),
                 "invitations.js" => include_str!("invitations.js"),

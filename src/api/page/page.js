@@ -2,6 +2,7 @@
 
 import { at } from "./common.js";
 import { showOverview } from "./boards.js";
+import { prepareScrub } from "./damage.js";
 import { prepareFiles, showFiles } from "./files.js";
 import { prepareInviting, showInvitations } from "./invitations.js";
 import { showLinks } from "./links.js";
@@ -52,6 +53,7 @@ prepareRemoved();
 preparePins();
 prepareViewer();
 prepareInviting();
+prepareScrub(showOverview);
 for (const input of [at("files"), at("folder")]) {
   input.addEventListener("change", () => {
     upload(chosen([...input.files]), here().path);

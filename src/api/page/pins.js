@@ -87,7 +87,7 @@ function row(item) {
 }
 
 async function removeItem(item, line, name) {
-  if (!await agreed(["Unpin ", named(name), "?"], "Unpin", "This does not go through Removed. Files with exactly the same content are deleted with it.")) return;
+  if (!await agreed(["Unpin ", named(name), "?"], "Unpin", "Its content goes with the next garbage collection, unless a file has it too.")) return;
   let pin;
   try {
     pin = await ask(`allocations/${item.cid}`);

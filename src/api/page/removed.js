@@ -22,10 +22,10 @@ export async function showRemoved() {
   }
 }
 
-function line({ id, path, kind, size, removed, until, replaced }) {
+function line({ id, path, kind, size, removed, until, replaced, unpinned }) {
   const restore = () => attempt(async () => toast(`${(await ask(`removed/${id}`, "POST")).path} is back.`));
   const forget = async () => { if (await agreed(["Delete ", named(path), " for good?"], "Delete", FINAL)) attempt(() => ask(`removed/${id}`, "DELETE")); };
-  const about = `${bytes(size)} · ${replaced ? "replaced" : "removed"} ${moment(removed)} · kept until ${day(until)}`;
+  const about = `${bytes(size)} · ${unpinned ? "unpinned" : replaced ? "replaced" : "removed"} ${moment(removed)} · kept until ${unpinned ? "garbage is collected" : day(until)}`;
   return make("li", { className: "row described" },
     make("span", { className: "name" }, named(kind === "directory" ? `${path}/` : path), make("span", { className: "quiet", textContent: about })),
     button("Restore", restore, { className: "changes", ariaLabel: `Restore ${plain(path)}` }),

@@ -2,7 +2,7 @@
 //! programs ask to keep something.
 //!
 //! Every request has an id of its own, and a pin stays as long as one of them is left (see [`crate::state::RequestChange`]). What
-//! was pinned in another way is listed, too, under its CID as the id, as ipfs-cluster has it.
+//! was pinned or added in another way is listed, too, under its CID as the id, as ipfs-cluster has it. Ordinary files are not.
 //!
 //! | file | what |
 //! |---|---|
@@ -47,13 +47,13 @@ pub(super) static ROUTES: LazyLock<Routes<Pinning>> = LazyLock::new(|| {
         GET "/pins" Reader IpfsCluster Holders "Pin requests, newest first, in pages.",
             |api, call| api.list(&call).await;
         POST "/pins" Owner IpfsCluster Holders "Adds a pin request.",
-            |api, call| api.add(call.body, None).await;
+            |api, call| api.add(call, None).await;
         GET "/pins/ID" Reader IpfsCluster Holders "One pin request.",
             |api, call| api.one(named(call.word(1))?).await;
         POST "/pins/ID" Owner IpfsCluster Holders "Replaces a pin request.",
             |api, call| {
                 let instead_of = named(call.word(1))?;
-                api.add(call.body, Some(instead_of)).await
+                api.add(call, Some(instead_of)).await
             };
         DELETE "/pins/ID" Owner IpfsCluster Holders "Removes a pin request; the pin goes with the last one.",
             |api, call| api.remove(&call).await;
@@ -170,9 +170,9 @@ impl Pinning {
         Ok(response)
     }
 
-    async fn add(&self, body: Body, instead_of: Option<RequestId>) -> Result<Response> {
-        let (cid, options) = Wanted::read(body).await?;
-        let (pin, request) = self.cluster.request(cid, &options, instead_of).await?;
+    async fn add(&self, call: Call, instead_of: Option<RequestId>) -> Result<Response> {
+        let (cid, options) = Wanted::read(call.body).await?;
+        let (pin, request) = self.cluster.files(call.viewer).request(cid, &options, instead_of).await?;
         // Whether it is there already, the client asks by the id.
         front::json(StatusCode::ACCEPTED, &self.shown(&pin, request, RequestStatus::Queued, None))
     }
@@ -181,7 +181,8 @@ impl Pinning {
         let said = self.cluster.status(&which.cid, false).await?;
         // After the question: what the answer is about is the pin as it is now.
         let pin = self.cluster.allocation(&which.cid).await?;
-        let request = request_of(&pin, which.id).ok_or_else(|| Error::not_found("no such request"))?;
+        let request = request_of(&pin, which.id, &self.cluster.tree())
+            .ok_or_else(|| Error::not_found("no such request"))?;
         let standing = self.cluster.stand(&pin, &said).standing;
         front::json(StatusCode::OK, &self.shown(&pin, request, standing, Some(&said)))
     }

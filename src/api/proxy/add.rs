@@ -5,7 +5,7 @@
 
 use super::{Proxy, ProxyCall};
 use crate::api::query::Query;
-use crate::api::rest::add::{add_options, reply, upload};
+use crate::api::rest::add::{add_options, reply, upload, Warning};
 use crate::cluster::{AddOptions, AddPart, Preserve};
 use crate::error::{Error, Result};
 use crate::http::Response;
@@ -90,7 +90,8 @@ impl Proxy {
                 }
             })
             .boxed();
-        let added = self.cluster.add(options, upload).await?;
+        let warning = Warning::default();
+        let added = warning.watch(self.cluster.add(options, upload).await?);
         let lines = added.filter_map(move |line| {
             let shown = match silent {
                 true => line.err().map(Err),
@@ -102,7 +103,7 @@ impl Proxy {
         if response.status() == hyper::StatusCode::NO_CONTENT {
             *response.status_mut() = hyper::StatusCode::OK;
         }
-        Ok(response)
+        Ok(warning.mark(response))
     }
 }
 
@@ -209,6 +210,7 @@ mod tests {
     fn lines_are_kubo_s() {
         let line = |name: &str, cid: Option<&str>, bytes, size| AddedOutput {
             path: None,
+            shortfall: None,
             name: name.into(),
             cid: cid.map(Into::into),
             bytes,

@@ -114,7 +114,7 @@ impl Proxy {
         if !arguments.is_empty() {
             let mut found = Vec::new();
             for text in arguments {
-                found.push(self.one(text, wanted, call.composite, show).await?);
+                found.push(self.one(text, wanted, call, show).await?);
             }
             if streamed {
                 return lines_of(stream::iter(found).map(Ok).boxed()).await;
@@ -129,8 +129,9 @@ impl Proxy {
         let files = self.files(call);
         let pins = pins.filter(move |pin| {
             let named = |pin: &Pin| part.as_ref().is_none_or(|part| pin.name.contains(part));
-            let listed =
-                pin.as_ref().map_or(true, |pin| wanted.matches(pin) && named(pin) && files.shows(pin));
+            let listed = pin.as_ref().map_or(true, |pin| {
+                wanted.matches(pin) && named(pin) && files.is_pinned(pin) && files.shows(pin)
+            });
             std::future::ready(listed)
         });
         match streamed {
@@ -139,25 +140,26 @@ impl Proxy {
         }
     }
 
-    async fn one(&self, text: &str, wanted: Wanted, composite: bool, show: Show) -> Result<Line> {
+    async fn one(&self, text: &str, wanted: Wanted, call: &ProxyCall, show: Show) -> Result<Line> {
+        let files = self.files(call);
         let cid = match text.starts_with('/') {
             true => self.cluster.resolve(&path(text)?).await?,
             false => content::cid(text)?,
         };
         // Its last words are what clients go by.
         let not_pinned = || Error::not_found(format!("Error: path '{text}' is not pinned"));
-        let pin = self.cluster.find(&cid)?;
+        let pin = self.cluster.find(&cid)?.filter(|pin| files.is_pinned(pin));
         if let Some(pin) = pin.as_ref().filter(|pin| wanted.matches(pin)) {
-            if composite && !matches!(self.cluster.holding(&cid).await?, Some((_, Holding::Held))) {
+            if call.composite && !matches!(self.cluster.holding(&cid).await?, Some((_, Holding::Held))) {
                 return Err(not_pinned());
             }
             return Ok(show.line(pin));
         }
         let is_root = pin.is_some_and(|pin| pin.mode == PinMode::Recursive);
-        if composite || is_root || matches!(wanted, Wanted::Only(_)) {
+        if call.composite || is_root || matches!(wanted, Wanted::Only(_)) {
             return Err(not_pinned());
         }
-        let root = self.pinned_through(&cid).await?.ok_or_else(not_pinned)?;
+        let root = self.pinned_through(&cid, files).await?.ok_or_else(not_pinned)?;
         Ok(show.below(&cid, &root))
     }
 

@@ -378,7 +378,7 @@ impl Service for Proxy {
         }
         let (parts, body) = request.into_parts();
         let response = match self.check_private(&parts).await {
-            Ok(()) => self.answer(Request::from_parts(parts, body)).await,
+            Ok(()) => Box::pin(self.answer(Request::from_parts(parts, body))).await,
             Err(error) => words::refuse_with(StatusCode::FORBIDDEN, error.message()),
         };
         Caller::bind(caller, response)

@@ -12,7 +12,7 @@ use crate::error::{Error, Kind, Result};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
 use crate::input::content::ContentPath;
-use crate::state::{Pin, PinMode};
+use crate::state::PinMode;
 use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
@@ -55,6 +55,10 @@ impl Proxy {
         for (path, options) in paths.into_iter().zip(&mut options) {
             cids.push(Box::pin(self.cluster.resolve_for_pin(path, options)).await?);
         }
+        let files = self.files(call);
+        for (cid, options) in cids.iter().zip(&options) {
+            files.check_pinning(*cid, options).await?;
+        }
         if direct {
             self.none_recursive(&cids).await?;
         }
@@ -92,7 +96,7 @@ impl Proxy {
             }
         }
         let files = self.files(call);
-        together(cids.iter().map(|cid| files.unpin(*cid)).collect()).await?;
+        together(cids.iter().map(|cid| files.unpin(*cid, None)).collect()).await?;
         words::answer(&pins(&cids))
     }
 
@@ -110,6 +114,7 @@ impl Proxy {
         let unpin = call.query.flag("unpin", true)?;
         let (from, to) = (self.cluster.resolve(&from).await?, self.cluster.resolve(&to).await?);
         let options = PinOptions { pin_update: Some(from), ..PinOptions::default() };
+        self.files(call).check_pinning(to, &options).await?;
         self.cluster.pin(to, options).await?;
         if call.composite {
             // A cluster above takes the answer for "it is there", as Kubo's is.
@@ -121,7 +126,7 @@ impl Proxy {
             }
         }
         if unpin && from != to {
-            self.files(call).unpin(from).await?;
+            self.files(call).unpin(from, None).await?;
         }
         words::answer(&pins(&[from, to]))
     }
@@ -152,7 +157,7 @@ impl Proxy {
 }
 
 /// Makes changes until one fails.
-async fn together(changes: Vec<impl Future<Output = Result<Pin>>>) -> Result<()> {
+async fn together<T>(changes: Vec<impl Future<Output = Result<T>>>) -> Result<()> {
     stream::iter(changes).buffered(AT_ONCE).try_for_each(|_| std::future::ready(Ok(()))).await
 }
 

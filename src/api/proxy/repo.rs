@@ -61,7 +61,7 @@ impl Proxy {
 
     pub(super) async fn repo_gc(&self, call: &ProxyCall) -> Result<Response> {
         let errors_as_lines = call.query.flag("stream-errors", false)?;
-        let silent = call.query.flag("silent", false)?;
+        let silent = call.query.flag("silent", false)? | !self.files(call).before_collection().await;
         let removed = self.cluster.gc_stream().filter_map(move |key| {
             let line = match key {
                 Ok(_) if silent => None,

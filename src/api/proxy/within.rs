@@ -8,13 +8,14 @@ use super::forward::Forward;
 use super::put::Lines;
 use super::{Origin, Proxy};
 use crate::api::serving::walk::Visited;
+use crate::cluster::files::Files;
 use crate::error::Result;
 use crate::ipfs::unixfs::{links_of, may_link, BlockGetter};
 use crate::runtime;
 use crate::state::{Pin, PinMode};
 use cid::Cid;
 use futures::stream::{self, BoxStream};
-use futures::StreamExt;
+use futures::{StreamExt, TryStreamExt as _};
 use hyper::StatusCode;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,17 +36,23 @@ impl Proxy {
     ///
     /// # Errors
     /// [`crate::Kind::Timeout`] when there is too much to search.
-    pub(super) async fn pinned_through(&self, cid: &Cid) -> Result<Option<Cid>> {
+    pub(super) async fn pinned_through(&self, cid: &Cid, files: Files) -> Result<Option<Cid>> {
         let search = async {
             match &self.origin {
                 Origin::Kubo(kubo, _) => {
                     let root = told_by(kubo, cid).await?;
-                    Ok(root.filter(|root| self.cluster.find(root).is_ok_and(|pin| pin.is_some())))
+                    Ok(root.filter(|root| {
+                        self.cluster.find(root).is_ok_and(|pin| pin.is_some_and(|pin| files.is_pinned(&pin)))
+                    }))
                 }
                 Origin::Embedded(node) => match node.ipfs.embedded() {
                     Some(embedded) => {
                         let (here, anywhere) = (embedded.reader(true), embedded.reader(false));
-                        find(self.cluster.allocations(), here, anywhere, cid).await
+                        let pins = self
+                            .cluster
+                            .allocations()
+                            .try_filter(move |pin| std::future::ready(files.is_pinned(pin)));
+                        find(pins.boxed(), here, anywhere, cid).await
                     }
                     None => Ok(None),
                 },

@@ -14,11 +14,13 @@ use crate::http::Response;
 use crate::ipfs::unixfs::hash::function;
 use crate::ipfs::unixfs::{Chunker, ImportWish, Layout};
 use crate::state::PinMode;
+use crate::types::{AddedOutput, Shortfall};
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue, CACHE_CONTROL, CONNECTION, CONTENT_TYPE};
 use serde::Serialize;
+use std::sync::{Arc, OnceLock};
 
 /// Bytes of a block that becomes a part of its CID, where a client does not say how many.
 const INLINE: usize = 32;
@@ -29,9 +31,33 @@ impl Rest {
     pub(super) async fn add(&self, call: RestCall) -> Result<Response> {
         let mut options = add_options(&call.query)?;
         let streamed = call.query.flag("stream-channels", true)?;
+        options.is_added = true;
         self.direct_upload(&call, &mut options).await?;
         let upload = upload(&call.headers, call.body)?;
-        reply(self.cluster.add(options, upload).await?, streamed).await
+        let warning = Warning::default();
+        let added = warning.watch(self.cluster.add(options, upload).await?);
+        Ok(warning.mark(reply(added, streamed).await?))
+    }
+}
+
+/// Reports a shortfall in a header, unless the answer has begun before that is known.
+#[derive(Default)]
+pub(in crate::api) struct Warning(Arc<OnceLock<Shortfall>>);
+
+impl Warning {
+    pub(in crate::api) fn watch(
+        &self,
+        added: BoxStream<'static, Result<AddedOutput>>,
+    ) -> BoxStream<'static, Result<AddedOutput>> {
+        let seen = self.0.clone();
+        added.inspect_ok(move |line| _ = line.shortfall.map(|shortfall| seen.set(shortfall))).boxed()
+    }
+
+    pub(in crate::api) fn mark(self, mut response: Response) -> Response {
+        if let Some(Ok(value)) = self.0.get().map(|shortfall| HeaderValue::try_from(shortfall.to_string())) {
+            response.headers_mut().insert(Shortfall::HEADER, value);
+        }
+        response
     }
 }
 
@@ -123,6 +149,8 @@ pub(crate) fn add_options(query: &Query) -> Result<AddOptions> {
         no_pin,
         replace,
         into: None,
+        uploader: None,
+        is_added: false,
         only_hash: false,
     })
 }

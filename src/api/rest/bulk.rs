@@ -55,12 +55,16 @@ impl Rest {
             }
             body = stream::iter([Ok(Bytes::from(whole))]).boxed();
         }
-        let entries = Box::pin(entries(body, kind.starts_with(FORM)));
+        // Scripts pipe lists into `pinfold pin import`, which sends `keep`, and those may well be empty.
+        let may_be_empty = call.query.flag("keep", false)?;
+        let entries = Box::pin(entries(body, kind.starts_with(FORM), may_be_empty));
         match dry_run {
-            true => ndjson(self.cluster.preview(entries, options).await?, OnSuccess::EmptyTrailer)
-                .await
-                .map(as_json),
-            false => answer(&self.cluster.import(entries, options).await?),
+            true => {
+                ndjson(self.cluster.preview(call.viewer, entries, options).await?, OnSuccess::EmptyTrailer)
+                    .await
+                    .map(as_json)
+            }
+            false => answer(&self.cluster.import(call.viewer, entries, options).await?),
         }
     }
 }
@@ -75,12 +79,13 @@ fn is_request(body: &[u8], authorized: bool) -> bool {
         && (authorized || fields.contains_key("meta"))
 }
 
-/// What a list names; an error at the end if that is nothing.
+/// What a list names; an error at the end if that is nothing, unless it `may_be_empty`.
 fn entries(
     body: impl Stream<Item = Result<Bytes>> + Unpin + Send,
     form: bool,
+    may_be_empty: bool,
 ) -> impl Stream<Item = Result<Entry>> + Send {
-    let reading = Reading { body, list: List::default(), form, is_empty: true, done: false };
+    let reading = Reading { body, list: List::default(), form, is_empty: !may_be_empty, done: false };
     stream::unfold(reading, |mut reading| async move { Some((reading.next().await?, reading)) })
 }
 
@@ -146,7 +151,7 @@ mod tests {
             "!" => Err(Error::invalid("cut off")),
             p => Ok(Bytes::from_static(p.as_bytes())),
         });
-        let entries: Vec<_> = crate::runtime::block_on(entries(stream::iter(pieces), false).collect());
+        let entries: Vec<_> = crate::runtime::block_on(entries(stream::iter(pieces), false, false).collect());
         let words = entries.into_iter().map(|entry| match entry {
             Ok(Entry::Bad { line, why, .. }) => format!("{line}? {why}"),
             Ok(entry) => entry.line().to_string(),

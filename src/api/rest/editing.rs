@@ -29,6 +29,8 @@ struct Patch {
     #[serde(deserialize_with = "given")]
     copies: Option<Option<i32>>,
     #[serde(deserialize_with = "given")]
+    min: Option<Option<u16>>,
+    #[serde(deserialize_with = "given")]
     quota: Option<Option<u64>>,
     #[serde(deserialize_with = "given")]
     access: Option<Option<Access>>,
@@ -76,7 +78,7 @@ impl Rest {
     }
 
     pub(super) async fn change_file(&self, mut call: RestCall) -> Result<Response> {
-        let Patch { public, copies, quota, access } =
+        let Patch { public, copies, min, quota, access } =
             form(&mut call, r#"{"copies":2,"quota":1000000,"access":{"users":{"ann":"read"}}}"#).await?;
         if quota.is_some() || access.is_some() {
             let allowed = self
@@ -91,7 +93,8 @@ impl Rest {
             })?;
         }
         let copies = copies.map(|count| Setting::Copies(count.map(|count| Factors(count, count))));
-        let settings = [copies, quota.map(Setting::Quota), access.map(Setting::Access)];
+        let settings =
+            [copies, min.map(Setting::MinBoards), quota.map(Setting::Quota), access.map(Setting::Access)];
         let (files, path) = (self.editing(&call).await?, call.tree_path()?);
         if let Some(public) = public {
             files.mark(&files.get(&path)?, public).await?;
@@ -104,7 +107,8 @@ impl Rest {
     pub(super) async fn remove_file(&self, call: &RestCall) -> Result<Response> {
         let files = self.editing(call).await?;
         let trail = files.get(&call.tree_path()?)?;
-        let id = files.remove(&trail).await?.then(|| format!("{:016x}", trail.node.id));
+        files.trash(&trail).await?;
+        let id = format!("{:016x}", trail.node.id);
         answer(&serde_json::json!({ "id": id, "cid": trail.node.cid().map(|cid| cid.to_string()) }))
     }
 
@@ -117,9 +121,10 @@ impl Rest {
     }
 
     /// Decides where an upload goes. `into=FOLDER` demands the tree. `tree=true` and `replace=NAME` use it where they can, and
-    /// otherwise make a named pin.
+    /// otherwise make a named pin: for a name that no file can have, and for `tree=true` also one in a folder that is missing.
     pub(super) async fn direct_upload(&self, call: &RestCall, options: &mut AddOptions) -> Result<()> {
         let (into, merge) = (call.query.get("into"), switch(call, "merge")?);
+        options.uploader = Some(call.viewer.clone());
         let is_demanded = into.is_some() || merge;
         let is_fit = !options.archive && !options.no_pin && options.pin.expire_at.is_none();
         if is_demanded && !is_fit {
@@ -142,12 +147,19 @@ impl Rest {
             };
         let is_named = !names.is_empty();
         path.0.extend(names);
-        let current = files.find(&path)?.map(|trail| trail.node.seen());
+        let whole = path.clone();
+        let mut current = files.find(&whole)?.map(|trail| trail.node.seen());
         let own = path.0.pop_if(|_| is_named);
+        let takes_name = options.replace.is_some() && current.is_none();
         if is_demanded {
             files.make_folders(&path, FolderForm::default()).await?;
+        } else if let Some(own) = own.as_ref().filter(|_| takes_name && self.cluster.has_claims()) {
+            files.make_folders(&path, FolderForm::default()).await?;
+            files.target_in(&path, Taken::Refuse)?;
+            Box::pin(files.convert_name(name, &files.get(&path)?, own)).await?;
+            current = files.find(&whole)?.map(|trail| trail.node.seen());
         } else if !files.find(&path)?.is_some_and(|folder| folder.node.is_folder())
-            || options.replace.is_some() && current.is_none() && self.cluster.holder_of(name).await?.is_some()
+            || takes_name && self.cluster.holder_of(name).await?.is_some()
         {
             return Ok(());
         }

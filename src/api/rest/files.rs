@@ -54,6 +54,7 @@ pub(super) fn stat(files: &Files, trail: &Trail) -> Result<FileStat> {
         info,
         path: trail.path(),
         copies: files.copies(trail).0,
+        min: trail.min_boards(),
         public: files.is_marked(trail)?,
         writable: files.may_write(trail)?,
     })

@@ -7,6 +7,8 @@
 //! anything that is [`Cluster`]'s to decide.
 
 pub(crate) mod add;
+mod at_risk;
+mod backup;
 mod bulk;
 mod content;
 mod editing;
@@ -36,7 +38,7 @@ pub(super) use uploads::Uploads;
 
 use super::listing::Listings;
 use super::Doors;
-use crate::cluster::{Cluster, Overview};
+use crate::cluster::{Cluster, Concern, Overview};
 use crate::error::{Error, Result};
 use crate::http::access::AccessFile;
 use crate::http::front::{self, Call as RestCall, Front, Routed, JSON};
@@ -46,7 +48,7 @@ use crate::input::value::boolean;
 use crate::runtime;
 use crate::types::ErrorBody;
 use async_trait::async_trait;
-use hyper::header::{HeaderName, HeaderValue, CONTENT_TYPE};
+use hyper::header::{HeaderMap, HeaderName, HeaderValue, CONTENT_TYPE, USER_AGENT};
 use hyper::StatusCode;
 use serde::{de::DeserializeOwned, Serialize};
 use std::sync::{Arc, Weak};
@@ -91,7 +93,13 @@ impl Rest {
 
     async fn overview(&self, call: &RestCall) -> Result<Response> {
         let read_only = self.front.entrance().is_read_only(call.caller.as_deref());
-        answer(&Overview { read_only, ..self.cluster.overview().await? })
+        let mut overview = self.cluster.overview().await?;
+        // Command lines before 0.12 refuse an answer with a concern that they do not know.
+        if client_release(&call.headers).is_some_and(|release| release < (0, 12)) {
+            let is_new = |concern| matches!(concern, Concern::Disk | Concern::Clock | Concern::Colocated);
+            overview.attention.retain(|item| !is_new(item.concern));
+        }
+        answer(&Overview { read_only, ..overview })
     }
 
     /// That it is alive, and who it is: a client may want to know before it sends a password.
@@ -191,4 +199,10 @@ fn no_content() -> Response {
 fn as_json(mut response: Response) -> Response {
     response.headers_mut().insert(CONTENT_TYPE, JSON);
     response
+}
+
+/// The major and minor version of the pinfold command that has sent a request.
+fn client_release(headers: &HeaderMap) -> Option<(u64, u64)> {
+    let mut numbers = headers.get(USER_AGENT)?.to_str().ok()?.strip_prefix("pinfold/")?.split('.');
+    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
 }

@@ -56,11 +56,11 @@ fn fit(word: &str, name: &str, cid: &str) -> Option<Fit> {
 }
 
 /// What a pin may be meant by, best first.
-fn meanings(word: &str, pin: &Pin) -> Option<(Fit, Meant)> {
+fn meanings(word: &str, pin: &Pin, is_named: bool) -> Option<(Fit, Meant)> {
     let cid = pin.cid.to_string();
     // A pin that only the tree needs goes by its CID alone.
     let unnamed = String::new();
-    let own = match pin.only_requested {
+    let own = match pin.only_requested && !is_named {
         true => pin.requests.is_empty().then_some((&unnamed, pin.timestamp)),
         false => Some((&pin.name, pin.timestamp)),
     };
@@ -75,12 +75,15 @@ impl Rest {
     pub(super) async fn meant(&self, call: &RestCall) -> Result<Response> {
         let word = call.path.get(1..).unwrap_or_default().join("/");
         let (looked, files) = (word.clone(), self.files(call));
+        let mut meant = Vec::from_iter(self.meant_file(call).await?);
+        let is_free = meant.is_empty();
         let mut pages = self.cluster.pages_of_pins(PAGE, move |pins| {
+            // A name that no entry has falls back to the added entry with this pin name.
+            let is_named = |pin: &Pin| is_free && pin.name == looked && files.is_listed_entry(pin);
             pins.iter()
-                .filter_map(|pin| meanings(&looked, pin).filter(|_| files.shows(pin)))
+                .filter_map(|pin| meanings(&looked, pin, is_named(pin)).filter(|_| files.shows(pin)))
                 .collect::<Vec<_>>()
         });
-        let mut meant = Vec::from_iter(self.meant_file(call).await?);
         let mut best = if meant.is_empty() { Fit::Beginning } else { Fit::Whole };
         while let Some(page) = pages.next().await.transpose()? {
             for (fit, one) in page {

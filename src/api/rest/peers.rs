@@ -2,9 +2,11 @@
 
 use super::{answer, as_json, no_content, switch, Rest, RestCall};
 use crate::api::query::parse_peer_id;
+use crate::cluster::MoveProgress;
 use crate::error::{Error, Result};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
+use futures::stream::{self, StreamExt as _};
 use serde::Deserialize;
 
 /// Largest body of `POST /peers`, bytes; a peer id is about 60.
@@ -31,10 +33,20 @@ impl Rest {
 
     pub(super) async fn peer_remove(&self, peer: &str, call: &RestCall) -> Result<Response> {
         let peer = parse_peer_id(peer).map_err(|e| e.context("error decoding Peer ID"))?;
-        match switch(call, "stolen")? {
-            true => self.cluster.peer_stolen(peer).await?,
-            false => self.cluster.peer_remove(peer).await?,
+        let is_stolen = switch(call, "stolen")?;
+        let shows_progress = switch(call, "progress")?;
+        let progress = if is_stolen {
+            self.cluster.peer_stolen(peer).await?;
+            let message = self.cluster.lost_with(peer, &call.viewer).await;
+            stream::iter([Ok(MoveProgress { done: true, message, ..MoveProgress::default() })]).boxed()
+        } else if shows_progress {
+            self.cluster.peer_removal(peer, call.viewer.clone())
+        } else {
+            return self.cluster.peer_remove(peer).await.map(|()| no_content());
+        };
+        if !shows_progress {
+            return Ok(no_content());
         }
-        Ok(no_content())
+        ndjson(progress, OnSuccess::EmptyTrailer).await.map(as_json)
     }
 }

@@ -12,7 +12,7 @@ use crate::input::raw;
 use crate::runtime;
 use crate::state::{Pin, PinType};
 use crate::tracker::StatusFilter;
-use crate::types::{GlobalPinInfo, PinJson, Status, PIN_TYPES};
+use crate::types::{GlobalPinInfo, PinJson, Status, Unpinned, PIN_TYPES};
 use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
@@ -26,23 +26,44 @@ impl Rest {
     pub(super) async fn pin(&self, cid: &str, call: &RestCall) -> Result<Response> {
         let cid = decode_cid(cid)?;
         let options = call.query.pin_options()?;
-        let pin = self.cluster.pin(cid, options.clone()).await?;
+        let pin = self.files(call).pin(cid, options.clone()).await?;
         answer(&posted(&pin, &options, call))
     }
 
     pub(super) async fn pin_path(&self, call: &RestCall) -> Result<Response> {
         let path = ipfs_path(call)?;
         let options = call.query.pin_options()?;
-        let pin = self.cluster.pin_path(path, options.clone()).await?;
+        let pin = self.files(call).pin_path(path, options.clone()).await?;
         answer(&posted(&pin, &options, call))
     }
 
     pub(super) async fn unpin(&self, call: &RestCall) -> Result<Response> {
-        answer(&self.files(call).unpin(decode_cid(call.word(1))?).await?.to_json())
+        self.unpin_cid(decode_cid(call.word(1))?, call).await
     }
 
     pub(super) async fn unpin_path(&self, call: &RestCall) -> Result<Response> {
-        answer(&self.files(call).unpin(self.cluster.resolve(&ipfs_path(call)?).await?).await?.to_json())
+        self.unpin_cid(self.cluster.resolve(&ipfs_path(call)?).await?, call).await
+    }
+
+    async fn unpin_cid(&self, cid: Cid, call: &RestCall) -> Result<Response> {
+        #[derive(serde::Serialize)]
+        struct Answer {
+            #[serde(flatten)]
+            pin: PinJson,
+            #[serde(skip_serializing_if = "Option::is_none")]
+            unpinned: Option<Unpinned>,
+        }
+        let (pin, unpinned) = self.files(call).unpin(cid, call.query.get("entry")).await?;
+        answer(&Answer { pin: pin.to_json(), unpinned })
+    }
+
+    pub(super) async fn collect_garbage(&self, call: &RestCall) -> Result<Response> {
+        let shows_cids = self.files(call).before_collection().await;
+        let mut collected = self.cluster.gc(call.query.local()).await;
+        for peer in collected.peer_map.values_mut() {
+            peer.keys.retain(|key| shows_cids || key.key.is_none());
+        }
+        answer(&collected)
     }
 
     pub(super) async fn allocation(&self, cid: &str) -> Result<Response> {
@@ -62,8 +83,8 @@ impl Rest {
         let files = self.files(call);
         let pages = self.cluster.pages_of_pins(PINS_TOGETHER, move |page| {
             let (mut lines, mut holders) = (Vec::new(), Holders::default());
-            let mut wanted = page.iter().filter(|pin| wanted.matches(pin.kind) && files.shows(pin));
-            wanted.try_for_each(|pin| append_pin(&mut lines, pin, &mut holders))?;
+            let mut wanted = page.into_iter().filter(|pin| wanted.matches(pin.kind) && files.shows(pin));
+            wanted.try_for_each(|pin| append_pin(&mut lines, &files.with_version(pin)?, &mut holders))?;
             Ok(lines)
         });
         let pages = pages.map(|page| page?).filter(|page| {

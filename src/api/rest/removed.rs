@@ -1,16 +1,18 @@
 //! Ways back: Removed, rewinding a folder, and the tree of a backup.
 
 use super::content::kind_name;
-use super::{answer, no_content, Rest, RestCall};
+use super::{answer, no_content, switch, Rest, RestCall};
 use crate::api::serving::entries::kind;
 use crate::clock::Timestamp;
 use crate::error::{Context as _, Error, Result};
-use crate::http::Response;
+use crate::http::{Body, Response};
 use crate::input::login::fold;
 use crate::input::pins::{Entry, List};
-use crate::state::tree::transfer::records_in;
+use crate::state::tree::transfer::{records_in, Record};
+use crate::state::{transfer, Pin};
 use crate::types::{RemovedFile, RemovedPage};
-use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use bytes::Bytes;
+use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
 use std::collections::VecDeque;
 
 /// Results of a listing by default, and at most.
@@ -32,7 +34,9 @@ impl Rest {
             if !fold(&origin.path).contains(&search) {
                 continue;
             }
-            (page.count, page.size) = (page.count + 1, page.size.saturating_add(node.size));
+            let unpinned = node.terms.claim.is_unpinned();
+            page.count += 1;
+            page.size = page.size.saturating_add(if unpinned { 0 } else { node.size });
             newest.push_front(RemovedFile {
                 id: format!("{:016x}", node.id),
                 kind: kind_name(kind(&node)).into(),
@@ -40,6 +44,7 @@ impl Rest {
                 removed: Timestamp::from_unix_nanos(origin.at),
                 until: files.kept_until(&origin),
                 replaced: origin.replaced,
+                unpinned,
                 path: origin.path,
             });
             newest.truncate(limit);
@@ -65,22 +70,45 @@ impl Rest {
     pub(super) async fn import_tree(&self, call: RestCall) -> Result<Response> {
         let files = self.editing(&call).await?;
         files.check_unrestricted().await?;
-        let mut list = List::default();
-        let pieces = call.body.map_ok(Some).chain(stream::iter([Ok(None)]));
-        let records = pieces.map(move |piece| {
-            match piece? {
-                Some(piece) => list.push(piece)?,
-                None => list.end()?,
-            }
-            let mut records = Vec::new();
-            while let Some(entry) = list.next_entry() {
-                if let Entry::Object { bytes, .. } = entry {
-                    records.extend(records_in(&bytes)?.into_iter().map(Ok));
-                }
-            }
-            Ok::<_, Error>(stream::iter(records))
+        if switch(&call, "convert")? {
+            let has_only_versions = switch(&call, "versions")?;
+            let pins = objects(call.body).try_filter_map(|object| async move {
+                transfer::read_object(None, &object)?.map(|json| Pin::from_json(&json)).transpose()
+            });
+            let restored = if has_only_versions {
+                files.convert_versions(pins.boxed()).await?
+            } else {
+                files.convert_list(pins.boxed()).await?
+            };
+            return answer(&serde_json::json!({ "restored": restored, "skipped": 0 }));
+        }
+        let unmarks = switch(&call, "unmark")?;
+        let records = objects(call.body).map(move |object| {
+            let mut records = records_in(&object?)?;
+            records.iter_mut().filter(|_| unmarks).for_each(Record::unmark);
+            Ok::<_, Error>(stream::iter(records).map(Ok))
         });
         let (restored, skipped) = files.import(records.try_flatten().boxed()).await?;
         answer(&serde_json::json!({ "restored": restored, "skipped": skipped }))
     }
+}
+
+/// The JSON objects of a list of pins.
+fn objects(body: Body) -> impl Stream<Item = Result<Bytes>> {
+    let mut list = List::default();
+    let pieces = body.map_ok(Some).chain(stream::iter([Ok(None)]));
+    let objects = pieces.map(move |piece| {
+        match piece? {
+            Some(piece) => list.push(piece)?,
+            None => list.end()?,
+        }
+        let mut objects = Vec::new();
+        while let Some(entry) = list.next_entry() {
+            if let Entry::Object { bytes, .. } = entry {
+                objects.push(Ok(bytes));
+            }
+        }
+        Ok::<_, Error>(stream::iter(objects))
+    });
+    objects.try_flatten()
 }

@@ -21,12 +21,16 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, _| api.peers().await;
         POST "/peers" Owner IpfsCluster Holders "Adds the peer whose `peer_id` is in the body.",
             |api, call| api.peer_add(call).await;
-        DELETE "/peers/ID" Owner IpfsCluster Holders "Removes a member; `stolen=true` keeps it out for good.",
+        DELETE "/peers/ID" Owner IpfsCluster Holders "Removes a member; `stolen=true` keeps it out for good; `progress=true` reports progress and what is lost.",
             |api, call| api.peer_remove(call.word(1), &call).await;
         POST "/peers/ID/drain" Owner Pinfold Holders "Moves a member's copies to the others; `undo=true` stops that.",
             |api, call| api.drain(call.word(1), &call).await;
         POST "/rebalance" Owner Pinfold Holders "Moves copies to members that hold few; `dry-run=true` only lists them.",
             |api, call| api.rebalance(&call).await;
+        GET "/scrub" Reader Pinfold Holders "When each member last verified its blocks, and what it repaired.",
+            |api, _| answer(&api.cluster.scrubs().await);
+        POST "/scrub" Owner Pinfold Holders "Has every member verify all its blocks now.",
+            |api, _| answer(&api.cluster.start_scrub().await);
         GET "/invitations" Owner Pinfold Holders "Invitations, and who joined with them.",
             |api, _| answer(&api.cluster.invitations()?);
         POST "/invitations" Owner Pinfold Holders "Invites boards: `boards`, `for`, `witness`; `token=true` returns the token as well.",
@@ -87,7 +91,7 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.status(call.word(1), &call).await;
         POST "/pins/CID" Owner IpfsCluster Holders "Pins a CID.",
             |api, call| api.pin(call.word(1), &call).await;
-        DELETE "/pins/CID" Owner IpfsCluster Holders "Unpins a CID.",
+        DELETE "/pins/CID" Owner IpfsCluster Holders "Unpins a CID: its requests, and its plain pin or else its added entries; `entry=PATH` names one.",
             |api, call| api.unpin(&call).await;
 
         GET "/names" Reader Pinfold Holders "Top-level files and pins by name, newest first: `search`, `limit`, `before`; `pins=true` for pins alone.",
@@ -104,7 +108,7 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.read_file(&call).await;
         POST "/files/PATH/.." Owner Pinfold Holders "Creates a folder (`parents`), or with JSON `move` or `copy` puts that path here; `taken` is `refuse`, `keep` or `replace`.",
             |api, call| api.create_file(call).await;
-        PATCH "/files/../" Owner Pinfold Holders "Sets `copies`, `public`, `quota` or `access`; JSON. The last two are only for admins.",
+        PATCH "/files/../" Owner Pinfold Holders "Sets `copies`, `min`, `public`, `quota` or `access`; JSON. The last two are only for admins.",
             |api, call| api.change_file(call).await;
         DELETE "/files/PATH/.." Owner Pinfold Holders "Moves a file or folder to Removed.",
             |api, call| api.remove_file(&call).await;
@@ -120,8 +124,18 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.forget_removed(&call).await;
         POST "/rewind/../" Owner Pinfold Holders "Takes a folder back to the time `to`.",
             |api, call| api.rewind(&call).await;
-        POST "/tree" Owner Pinfold Holders "Adds the files and folders of an export whose pins exist.",
+        POST "/tree" Owner Pinfold Holders "Adds the files and folders of an export whose pins exist; `unmark=true` drops their public marks; `convert=true` makes files of the named pins in a list without a tree, or with `versions=true` of those that have older versions.",
             |api, call| api.import_tree(call).await;
+        GET "/backup" Reader Pinfold Holders "A snapshot for `pinfold backup`: a line that describes it, the pin list, and entries that the list has no place for.",
+            |api, call| api.backup(&call, false).await;
+        GET "/backup/secrets" Socket Pinfold Holders "The same with users, tokens, keys and the addresses of links.",
+            |api, call| api.backup(&call, true).await;
+        POST "/restore/pins" Owner Pinfold Holders "For `pinfold restore`: pins with their CAR archives, as a multipart form.",
+            |api, call| api.restore_pins(call).await;
+        POST "/restore/links" Socket Pinfold Holders "For `pinfold restore`: the entries of share links to files.",
+            |api, call| api.restore_linked(call).await;
+        POST "/restore/accounts" Socket Pinfold Holders "For `pinfold restore`: names the accounts, keys, links and public marks that the cluster lacks; `apply=true` adds them.",
+            |api, call| api.restore_accounts(call).await;
         GET "/dav/../" Reader Pinfold Holders "WebDAV: reads a file.",
             |api, call| api.drive("GET", call).await;
         PROPFIND "/dav/../" Reader Pinfold Holders "WebDAV: lists a folder, or properties.",
@@ -147,13 +161,13 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         OPTIONS "/" Anyone Pinfold Holders "The same, for Windows Explorer.",
             |_, _| Ok(dav::options());
         PROPFIND "/" Reader Pinfold Holders "Leads Windows Explorer to `/dav`.",
-            |_, call| Ok(dav::of_server(call.header("depth") != Some("0")));
+            |_, call| dav::of_server(&call);
         GET "/ipfs/CID/.." Reader Pinfold Holders "Content: a file, a folder listing, or an archive.",
             |api, call| api.content(&call).await;
         GET "/ipns/NAME/.." Reader Pinfold Holders "The same for an IPNS or DNSLink name.",
             |api, call| api.content(&call).await;
         POST "/ipfs/gc" Owner IpfsCluster Holders "Runs garbage collection on the IPFS nodes.",
-            |api, call| answer(&api.cluster.gc(call.query.local()).await);
+            |api, call| api.collect_garbage(&call).await;
 
         GET "/public" Reader Pinfold AllPeers "What this board shares on the public network, and whether it is reachable.",
             |api, _| answer(&api.cluster.public_status());
@@ -191,6 +205,8 @@ pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, _| answer(&api.cluster.clocks().await);
         GET "/health/content" Reader Pinfold AllPeers "Whether every pin has enough copies.",
             |api, _| answer(&api.cluster.content_health().await?);
+        GET "/health/files/../" Reader Pinfold Holders "Files with no copy (`lost=true`) or too few (`at-risk=true`), one per line: `limit`.",
+            |api, call| api.files_at_risk(&call).await;
         GET "/health/consensus" Reader Pinfold AllPeers "The leader, the voters and the position in the log.",
             |api, _| answer(&api.cluster.consensus_health());
         POST "/token" Reader IpfsCluster AllPeers "Issues a token for the user; `expire-in` limits its life.",

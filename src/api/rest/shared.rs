@@ -68,7 +68,8 @@ impl Rest {
         if inside.iter().any(|name| ["", ".", ".."].contains(&name.as_str()) || name.contains(['/', '\0'])) {
             return Err(over());
         }
-        let (files, address) = (self.cluster.files(Viewer::Other), format!("/shared/{word}"));
+        let files = self.cluster.files(Viewer::Other);
+        let prefix = call.prefix()?;
         if let Some(top) = files.linked(id)? {
             let title = raw::shown(&top.node.name);
             let node = self.cluster.tree().descend(top, &TreePath::of(inside)?)?.ok_or_else(over)?.node;
@@ -78,7 +79,7 @@ impl Rest {
             let inside: Vec<BString> = inside.iter().map(|name| raw::bytes(name)).collect();
             let entries =
                 shown(&files, &node, None).map(|found| found.map(|(name, node)| listed(&name, &node)));
-            return Ok(folder(&address, &title, &inside, entries.boxed()));
+            return Ok(folder(prefix, word, &title, &inside, entries.boxed()));
         }
         let link = self.cluster.linked(id)?.ok_or_else(over)?;
         let mut path = ContentPath::from(link.cid);
@@ -95,7 +96,7 @@ impl Rest {
         let (entry, entries) = unixfs::ls(blocks.clone(), cid).await?;
         let is_folder = entry.kind == NodeKind::Directory;
         if is_folder && call.query.get("format") != Some("tar") {
-            return Ok(folder(&address, &title, &inside, blocks.begin(entries).await?));
+            return Ok(folder(prefix, word, &title, &inside, blocks.begin(entries).await?));
         }
         if call.query.get("format") == Some("preview") {
             return preview::send(blocks, cid).await;
@@ -109,12 +110,13 @@ impl Rest {
 
 /// The page of a folder, sent as it is read: the way to it from what the link shows, and its entries.
 fn folder(
-    link: &str,
+    prefix: &str,
+    word: &str,
     title: &str,
     inside: &[BString],
     entries: BoxStream<'static, Result<DirEntry>>,
 ) -> Response {
-    let (mut here, mut name, mut way) = (link.to_owned(), title.to_owned(), String::new());
+    let (mut here, mut name, mut way) = (format!("{prefix}/shared/{word}"), title.to_owned(), String::new());
     for next in inside {
         way.push_str(&format!("<a href=\"{here}\">{}</a> / ", escape(&name)));
         here.push_str(&format!("/{}", percent::encode(next)));
@@ -126,7 +128,7 @@ fn folder(
         escape(&name)
     );
     let rows = entries.map(move |entry| entry.map(|entry| row(&here, &entry)));
-    let tail = format!("</ul></main><script src=\"/guest.js\" type=\"module\"></script>{END}");
+    let tail = format!("</ul></main><script src=\"{prefix}/guest.js\" type=\"module\"></script>{END}");
     let page = together(stream::iter([Ok::<_, Error>(head)]).chain(rows).chain(stream::iter([Ok(tail)])));
     let mut response = Response::new(streamed(page, None));
     response.headers_mut().insert(CONTENT_TYPE, HTML);

@@ -110,10 +110,8 @@ impl Rest {
         } else {
             let path = ContentPath::parse(needed(call, "path")?);
             let path = path.map_err(|odd| Error::invalid(format!("error parsing path: {odd}")))?;
-            if let Some(cid) = path.root_cid() {
-                self.files(call).check_pin(cid).await?;
-            }
-            self.cluster.give_link(&path, call.query.get("name").unwrap_or_default().to_owned(), life).await?
+            let name = call.query.get("name").unwrap_or_default().to_owned();
+            self.files(call).share_pinned(&path, name, life).await?
         };
         answer(&self.with_urls(vec![link])?.first())
     }

@@ -100,7 +100,7 @@ mod tests {
             let cid = cid_of(1, RAW, b"x");
             let started = Instant::now();
             assert_eq!(blocks.get(&cid).await.expect_err("too late").kind(), Kind::Timeout);
-            assert!(started.elapsed() < UNDER_WAY);
+            crate::assert_in_time!(started.elapsed() < UNDER_WAY);
             let sent = blocks.begin(stream::iter([Ok(1), Ok(2)]).boxed()).await.expect("a piece");
             assert_eq!(sent.map(|piece| piece.expect("a piece")).collect::<Vec<_>>().await, [1, 2]);
             assert_eq!(&blocks.get(&cid).await.expect("in time")[..], b"x");

@@ -24,7 +24,7 @@ pub(in crate::api) fn kind(entry: &Entry) -> NodeKind {
     match entry.body {
         Body::Folder(_) => NodeKind::Directory,
         Body::Symlink(_) => NodeKind::Symlink,
-        Body::File | Body::Pointer(_) => NodeKind::File,
+        Body::File | Body::Pointer(_) | Body::Pinned { .. } => NodeKind::File,
     }
 }
 

@@ -328,7 +328,7 @@ fn refused(method: &Method, url: &str) -> String {
 }
 
 /// A query string, built pair by pair.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub struct Query(String);
 
 impl Query {

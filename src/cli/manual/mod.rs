@@ -142,6 +142,7 @@ fn entries(face: Face) -> Vec<Entry> {
         let mut flags: Vec<Shown> = own.iter().filter(|f| !f.hidden).map(|flag| shown(flag, &[])).collect();
         flags.extend(
             table::globals(face, command.side)
+                .filter(|global| !(command.is_text_only && global.is("enc")))
                 .filter(|global| !own.iter().any(|f| f.long == global.long))
                 .map(|global| shown(global, own)),
         );

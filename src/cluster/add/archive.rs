@@ -1,6 +1,6 @@
 //! `add` of a CAR archive: its blocks as they are, then its roots as pins.
 
-use super::{AddPart, Committing, Import, PartKind};
+use super::{AddPart, Import, PartKind};
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::ipfs::unixfs::hash::inline_content;
@@ -74,8 +74,7 @@ impl Import {
         if !self.options.no_pin && !self.options.only_hash {
             outline.complete(&self.cluster).await?;
         }
-        let spread = std::mem::replace(&mut self.spread, self.cluster.spread(&[]));
-        let committing = Committing { cluster: self.cluster.clone(), kept: spread.finish().await? };
+        let committing = self.stored().await?;
         for (cid, size) in roots.into_iter().zip(sizes) {
             let root = Imported { cid, dag_size: size, file_size: size };
             if !self.options.no_pin {

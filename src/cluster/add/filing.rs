@@ -1,14 +1,14 @@
 //! An upload that goes into the file tree: entries are noted as its files and folders are finished.
 
 use super::AddOptions;
-use crate::cluster::files::{entry_of, new_id, Files, Outline, Room, Target};
+use crate::cluster::files::{entry_of, new_id, unmarked, Files, Outline, Room, Target};
 use crate::cluster::{Cluster, PinOptions};
 use crate::error::Result;
 use crate::input::raw;
 use crate::ipfs::unixfs::{Attributes, Imported};
 use crate::state::public::PublicChange;
-use crate::state::tree::{Body, Id, Lookup as _, Op, StoredCid};
-use crate::state::Pin;
+use crate::state::tree::{Added, Body, Claim, Id, Lookup as _, Op, StoredCid};
+use crate::state::{mark_in, Pin};
 use bstr::{BStr, BString, ByteSlice as _};
 use std::collections::{HashMap, VecDeque};
 
@@ -18,6 +18,7 @@ pub(super) struct Filing {
     pub(super) room: Room,
     /// Whether the client gave a number of copies, which the entry then keeps.
     has_copies: bool,
+    is_added: bool,
     /// Ids and attributes of the folders, by their paths in the upload.
     folders: HashMap<BString, (Id, Attributes)>,
     /// By the name of their root.
@@ -37,9 +38,11 @@ impl Filing {
             (pin.replication_min, pin.replication_max) =
                 (inherited.replication_min, inherited.replication_max);
         }
+        pin.min_boards = inherited.min_boards;
         let room = files.room(&target)?;
         let (folders, growing, finished) = Default::default();
-        Ok(Some(Box::new(Filing { files, target, room, has_copies, folders, growing, finished })))
+        let is_added = options.is_added && cluster.has_claims();
+        Ok(Some(Box::new(Filing { files, target, room, has_copies, is_added, folders, growing, finished })))
     }
 
     /// The id and attributes of a folder. Those above it get theirs first.
@@ -96,23 +99,18 @@ impl Filing {
                 self.target.name.as_ref().map_or(&outline.top.name, |name| &name.text)
             },
         )?;
-        // What the client says about a pin also applies to one that exists, and what it leaves open stays.
+        let cid = pin.cid;
         let mut ops = Vec::new();
-        if let Some(old) = cluster.find(&pin.cid)?.filter(|old| self.files.shows(old)) {
-            let (tree, key) = (cluster.tree(), self.target.name.as_ref().map_or(&[][..], |name| &name.key));
-            let is_known = !old.is_only_filed()
-                || tree.child(self.target.folder, key)?.is_some_and(|there| there.cid() == Some(pin.cid));
-            let keeps_copies = is_known && options.keep.replication_min && old.factors() != pin.factors();
-            if is_named
-                || self.has_copies
-                || keeps_copies
-                || !options.metadata.is_empty()
-                || !old.expire_at.is_zero()
-            {
-                ops.extend(old.only_requested.then_some(Op::TakeOver(StoredCid(pin.cid), 0)));
-                ops.push(Op::Review);
-                pin = Box::pin(cluster.pin_uploaded(pin, options.keep)).await?;
-            }
+        if self.is_added {
+            let copies = outline.top.copies.take();
+            // A pin's number never lowers that of its folder, but the one who adds a file may.
+            let above = self.files.copies_at(&self.target)?;
+            outline.top.copies = copies.filter(|own| above.is_some_and(|above| own.highest(above) != *own));
+            outline.top.terms.claim = Claim::Added(Box::new(Added { copies, ..Added::of(&pin) }));
+            outline.is_named = is_named;
+            pin = unmarked(pin);
+        } else if !cluster.has_claims() {
+            (pin, ops) = self.amend_record(cluster, pin, options, is_named).await?;
         }
         ops.extend(self.files.keeping(&pin)?);
         // The pin's mark covers only this version of a folder.
@@ -121,6 +119,44 @@ impl Filing {
         if let Some(folder) = folder {
             cluster.change_publicity(PublicChange::MarkEntry(folder, true)).await?;
         }
+        if placed.entry.terms.claim.added().is_some() {
+            cluster.lift_expiry(cid).await?;
+        }
+        // Where it has become an ordinary file, there is no added entry to carry the mark.
+        let mark =
+            mark_in(&options.metadata).filter(|_| self.is_added && placed.entry.own_pin() == Some(cid));
+        if let Some(mark) =
+            mark.filter(|_| cluster.find(&cid).is_ok_and(|pin| pin.is_some_and(|pin| pin.mark().is_none())))
+        {
+            cluster.change_publicity(PublicChange::MarkPin(StoredCid(cid), mark)).await?;
+        }
         Ok(placed.path)
+    }
+
+    /// In a cluster without claims, applies what the client says about a pin to one that exists; what it leaves open stays.
+    async fn amend_record(
+        &self,
+        cluster: &Cluster,
+        pin: Pin,
+        options: &PinOptions,
+        is_named: bool,
+    ) -> Result<(Pin, Vec<Op>)> {
+        let Some(old) = cluster.find(&pin.cid)?.filter(|old| self.files.shows(old)) else {
+            return Ok((pin, Vec::new()));
+        };
+        let key = self.target.name.as_ref().map_or(&[][..], |name| &name.key);
+        let is_known = !old.is_only_filed()
+            || cluster
+                .tree()
+                .child(self.target.folder, key)?
+                .is_some_and(|there| there.cid() == Some(pin.cid));
+        let keeps_copies = is_known && options.keep.replication_min && old.factors() != pin.factors();
+        let says_more = is_named || self.has_copies || !options.metadata.is_empty();
+        if !says_more && !keeps_copies && old.expire_at.is_zero() {
+            return Ok((pin, Vec::new()));
+        }
+        let take_over = old.only_requested.then_some(Op::TakeOver(StoredCid(pin.cid), 0));
+        let pin = Box::pin(cluster.pin_uploaded(pin, options.keep)).await?;
+        Ok((pin, take_over.into_iter().chain([Op::Review]).collect()))
     }
 }

@@ -16,12 +16,14 @@
 use super::super::rpc::{self, cid_of, Calls, Next};
 use super::super::{Cluster, Inner, PEER_TIMEOUT};
 use super::blocks::{Batch, Data};
+use super::spread::{Accept, Batches, Stored};
 use super::STORE_TIMEOUT;
 use crate::error::{Error, Kind, Result};
 use crate::ipfs::{Block, Ipfs, Lease};
 use crate::meter;
 use crate::net::rpc::{Call, Freely, Method};
 use crate::runtime::{self, Backoff};
+use crate::types::Shortfall;
 use libp2p::PeerId;
 use serde::{Deserialize, Serialize};
 use smol::lock::RwLockReadGuardArc;
@@ -32,6 +34,8 @@ use std::time::Duration;
 const UPLOAD: Method<Freely, Freely> = Method::of_holders("cluster.upload", PEER_TIMEOUT);
 /// Store these blocks: the call of pinfold 0.4 and older.
 const BLOCKS: Method<Freely, Freely> = Method::of_holders("cluster.blocks", PEER_TIMEOUT);
+/// Is an upload on its way to you?
+const RECEIVING: Method<(), bool> = Method::of_members("cluster.receiving", PEER_TIMEOUT);
 /// How long blocks are kept for an importer of pinfold 0.4 or older, which does not say when it has pinned them.
 const UNTOLD: Duration = Duration::from_secs(600);
 /// Between two attempts to hear from a majority, at first and at most.
@@ -66,11 +70,16 @@ pub(super) enum Kept {
 
 /// An upload whose pins are being committed. Dropped before they all are, nobody may know whether one is.
 pub(in crate::cluster) struct Committing {
-    pub(super) cluster: Cluster,
-    pub(super) kept: Vec<Kept>,
+    cluster: Cluster,
+    kept: Vec<Kept>,
+    pub(in crate::cluster) shortfall: Option<Shortfall>,
 }
 
 impl Committing {
+    pub(super) fn new(cluster: &Cluster, stored: Stored) -> Committing {
+        Committing { cluster: cluster.clone(), kept: stored.kept, shortfall: stored.shortfall }
+    }
+
     /// Everything that was to be pinned is.
     pub(in crate::cluster) fn done(mut self) {
         let applied = self.cluster.inner.state.applied().index;
@@ -147,11 +156,11 @@ fn let_go(cluster: &Cluster, hold: Hold) {
     .detach();
 }
 
-type Batches = async_channel::Receiver<Arc<Vec<Block>>>;
-
 /// Stores an upload's blocks in this peer's own node.
-pub(super) async fn store_here(cluster: Cluster, batches: Batches) -> Result<Kept> {
+pub(super) async fn store_here(cluster: Cluster, batches: Batches, accept: Accept) -> Result<Kept> {
+    let _receiving = cluster.inner.receiving.clone();
     let hold = Hold::begin(&cluster).await?;
+    let _ = accept.try_send(());
     store_all(&*cluster.inner.ipfs, &hold, batches).await?;
     Ok(Kept::Here(Some(hold)))
 }
@@ -164,7 +173,12 @@ pub(super) async fn store_all(ipfs: &dyn Ipfs, hold: &Hold, batches: Batches) ->
 }
 
 /// Has another peer store an upload's blocks.
-pub(super) async fn store_there(cluster: Cluster, peer: PeerId, batches: Batches) -> Result<Kept> {
+pub(super) async fn store_there(
+    cluster: Cluster,
+    peer: PeerId,
+    batches: Batches,
+    accept: Accept,
+) -> Result<Kept> {
     let rpc = &cluster.inner.rpc;
     let mut call = rpc.open(peer, &UPLOAD).await?;
     // The client is heard meanwhile; blocks are sent when it is known in which words.
@@ -176,6 +190,7 @@ pub(super) async fn store_there(cluster: Cluster, peer: PeerId, batches: Batches
     if older {
         call = rpc.open(peer, &BLOCKS).await?;
     }
+    let _ = accept.try_send(());
     call.set_idle(STORE_TIMEOUT);
     loop {
         // The client may take its time between two blocks: the holder must not take us for dead.
@@ -247,10 +262,21 @@ impl Drop for Receiving<'_> {
 
 pub(in crate::cluster) fn answers(calls: &Calls<'_>) {
     calls.freely(&UPLOAD, |cluster, call| Box::pin(serve(cluster, call)));
+    calls.one(&RECEIVING, |cluster, _, ()| {
+        Box::pin(async { Ok(Arc::strong_count(&cluster.inner.receiving) > 1) })
+    });
     calls.freely(&BLOCKS, |cluster, call| Box::pin(serve_older(cluster, call)));
 }
 
+impl Cluster {
+    /// Whether an upload is on its way to a board, or may be. Peers before 0.12 cannot tell, and count as idle.
+    pub(in crate::cluster) async fn is_receiving(&self, board: PeerId) -> bool {
+        self.inner.rpc.ask(board, &RECEIVING, &()).await.unwrap_or_else(|error| error.kind() != Kind::Version)
+    }
+}
+
 async fn serve(cluster: &Cluster, call: &mut Call) -> Result<()> {
+    let _receiving = cluster.inner.receiving.clone();
     let mut receiving = Receiving { cluster, hold: Some(Hold::begin(cluster).await?) };
     call.send(&()).await?;
     call.flush().await?;

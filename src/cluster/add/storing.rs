@@ -19,12 +19,17 @@ pub(in crate::cluster) struct Storing {
 impl Storing {
     pub(in crate::cluster) async fn begin(cluster: &Cluster, options: PinOptions) -> Result<Storing> {
         let (holders, allocations) = cluster.holders(&options, false).await?;
-        Ok(Storing {
-            cluster: cluster.clone(),
-            options: Box::new(options),
-            allocations,
-            spread: Box::new(cluster.spread(&holders)),
-        })
+        let spread = Box::new(cluster.spread(&holders, &allocations, cluster.needs(&options))?);
+        Ok(Storing { cluster: cluster.clone(), options: Box::new(options), allocations, spread })
+    }
+
+    /// For blocks that belong with those of a pin: they go to its holders, and to nobody else.
+    pub(in crate::cluster) fn beside(cluster: &Cluster, pin: &Pin) -> Result<Storing> {
+        let mut holders = cluster.alive();
+        holders.retain(|peer| pin.is_allocated_to(peer));
+        let options = Box::new(PinOptions::of(pin.clone()));
+        let spread = Box::new(cluster.spread(&holders, &[], cluster.needs(&options))?);
+        Ok(Storing { cluster: cluster.clone(), options, allocations: pin.allocations.clone(), spread })
     }
 
     pub(in crate::cluster) fn sink(&mut self) -> &mut dyn BlockSink {
@@ -33,8 +38,9 @@ impl Storing {
 
     /// Waits until the blocks are durable; the pin for them, and what keeps them until it is committed.
     pub(in crate::cluster) async fn finish(self, root: Cid) -> Result<(Pin, Committing)> {
-        let kept = self.spread.finish().await?;
-        let pin = Pin { allocations: self.allocations, ..self.cluster.described(root, &self.options)? };
-        Ok((pin, Committing { cluster: self.cluster, kept }))
+        let stored = Box::pin(self.spread.finish()).await?;
+        let mut pin = Pin { allocations: self.allocations, ..self.cluster.described(root, &self.options)? };
+        stored.correct(&mut pin.allocations);
+        Ok((pin, Committing::new(&self.cluster, stored)))
     }
 }

@@ -1,11 +1,14 @@
 //! Spreading blocks over holders that are slow, full or gone, and the folders of an upload.
 
-use super::holder::{store_all, Hold};
+use super::holder::{store_all, Hold, Kept};
+use super::spread::{BATCHES_AHEAD, BATCH_BYTES};
 use super::*;
 use crate::error::Kind;
 use crate::ipfs::scripted::Scripted;
-use crate::ipfs::unixfs::hash;
+use crate::ipfs::unixfs::{hash, BlockSink as _};
+use crate::ipfs::Block;
 use crate::runtime::block_on;
+use std::sync::Arc;
 
 fn block(n: u32, size: usize) -> Block {
     let mut data = vec![0; size];
@@ -14,32 +17,47 @@ fn block(n: u32, size: usize) -> Block {
 }
 
 fn spread(holders: Vec<Holder>) -> Spread {
-    Spread { holders, batch: Vec::new(), bytes: 0, last: [None, None], first_failure: None, discard: false }
+    Spread::new(Needs { wanted: holders.len(), ..Needs::default() }, holders, Vec::new())
+}
+
+/// A board on a machine of its own.
+fn board() -> Board {
+    Board { peer: PeerId::random(), machine: crate::random::id().expect("an id") }
+}
+
+fn stores_on(board: Board, node: &Scripted) -> Holder {
+    let (node, turn) = (node.clone(), Arc::new(smol::lock::RwLock::new(())));
+    let hold = Hold::Turn(turn.try_read_arc().expect("nobody collects"));
+    Holder::start(board, |incoming, accept| async move {
+        let _ = accept.try_send(());
+        store_all(&node, &hold, incoming).await?;
+        Ok(Kept::Here(Some(hold)))
+    })
 }
 
 fn stores(node: &Scripted) -> Holder {
-    let (batches, incoming) = async_channel::bounded(BATCHES_AHEAD);
-    let (node, turn) = (node.clone(), Arc::new(smol::lock::RwLock::new(())));
-    let hold = Hold::Turn(turn.try_read_arc().expect("nobody collects"));
-    let task = runtime::spawn(async move {
-        store_all(&node, &hold, incoming).await?;
-        Ok(Kept::Here(Some(hold)))
-    });
-    Holder { batches, task, peer: PeerId::random() }
+    stores_on(board(), node)
 }
 
 /// A holder that fails after some batches; with `None`, only when everything was sent.
 fn fails(after: Option<usize>) -> Holder {
-    let (batches, incoming) = async_channel::bounded(BATCHES_AHEAD);
-    let task = runtime::spawn(async move {
+    Holder::start(board(), |incoming, accept| async move {
+        let _ = accept.try_send(());
         for _ in 0..after.unwrap_or(usize::MAX) {
             if incoming.recv().await.is_err() {
                 break;
             }
         }
         Err(Error::unavailable("the holder is gone"))
-    });
-    Holder { batches, task, peer: PeerId::random() }
+    })
+}
+
+/// A holder that never stores anything, whether or not it accepts the upload.
+fn hangs(board: Board, accepts: bool) -> Holder {
+    Holder::start(board, |_incoming, accept| async move {
+        let _open = (_incoming, accepts.then(|| accept.try_send(())));
+        std::future::pending().await
+    })
 }
 
 async fn put(spread: &mut Spread, blocks: u32) -> Result<()> {
@@ -50,10 +68,11 @@ async fn put(spread: &mut Spread, blocks: u32) -> Result<()> {
 }
 
 #[test]
-fn every_holder_gets_every_block() {
+fn every_holder_gets_every_block_of_what_is_not_pinned() {
     let nodes = [Scripted::default(), Scripted::default(), Scripted::default()];
     block_on(async {
-        let mut spread = spread(nodes.iter().map(stores).collect());
+        let needs = Needs { wanted: 3, min: 0, all: true };
+        let mut spread = Spread::new(needs, nodes.iter().map(stores).collect(), Vec::new());
         put(&mut spread, 21).await.expect("put");
         spread.finish().await.expect("finish");
     });
@@ -69,7 +88,8 @@ fn a_holder_that_fails_is_left_behind() {
         block_on(async {
             let mut spread = spread(vec![fails(after), stores(&node)]);
             put(&mut spread, 40).await.expect("put");
-            spread.finish().await.expect("one holder is enough");
+            let stored = spread.finish().await.expect("one holder is enough");
+            assert_eq!(stored.shortfall, Some(Shortfall { boards: 1, wanted: 2 }));
         });
         assert_eq!(node.script().blocks.len(), 40, "{after:?}");
     }
@@ -101,13 +121,11 @@ fn an_add_that_nobody_stored_fails_with_the_reason() {
 }
 
 #[test]
-fn a_slow_holder_holds_the_upload_back() {
-    let (batches, incoming) = async_channel::bounded(BATCHES_AHEAD);
-    let task = runtime::spawn(async { Ok(Kept::Here(None)) });
-    let slow = Holder { batches, task, peer: PeerId::random() };
-    let node = Scripted::default();
-    block_on(async {
-        let mut spread = spread(vec![slow, stores(&node)]);
+fn a_slow_holder_holds_the_upload_back_if_it_is_the_second_machine() {
+    let (node, home) = (Scripted::default(), board());
+    for twins in [0, 1] {
+        let twins = (0..twins).map(|_| stores_on(Board { peer: PeerId::random(), ..home }, &node));
+        let mut spread = spread(twins.chain([hangs(board(), true), stores_on(home, &node)]).collect());
         let mut sent = 0;
         let stuck = runtime::timeout(Duration::from_millis(300), "the slow holder", async {
             for n in 0..1_000 {
@@ -116,26 +134,73 @@ fn a_slow_holder_holds_the_upload_back() {
             }
             Ok(())
         });
-        assert_eq!(stuck.await.expect_err("it must wait").kind(), Kind::Timeout);
+        assert_eq!(block_on(stuck).expect_err("it must wait").kind(), Kind::Timeout);
         assert!((sent as usize) < 4 * (BATCHES_AHEAD + 2), "{sent} blocks were taken in");
+    }
+}
+
+#[test]
+fn a_third_holder_is_not_waited_for_and_is_no_shortfall() {
+    for blocks in [1, 40] {
+        let nodes = [Scripted::default(), Scripted::default()];
+        let stored = block_on(runtime::timeout(STORE_TIMEOUT / 2, "the upload", async {
+            let mut spread = spread(nodes.iter().map(stores).chain([hangs(board(), true)]).collect());
+            put(&mut spread, blocks).await?;
+            spread.finish().await
+        }));
+        assert_eq!(stored.expect("two boards have it").shortfall, None);
+        nodes.iter().for_each(|node| assert_eq!(node.script().blocks.len(), blocks as usize));
+    }
+}
+
+#[test]
+fn a_holder_that_does_not_answer_is_replaced() {
+    let (nodes, [first, silent, spare]) =
+        ([Scripted::default(), Scripted::default()], [board(), board(), board()]);
+    let second = nodes[1].clone();
+    let stored = block_on(async {
+        let holders = vec![stores_on(first, &nodes[0]), hangs(silent, false)];
+        let spares: Vec<Spare> = vec![Box::new(move || stores_on(spare, &second))];
+        let mut spread = Spread::new(Needs { wanted: 2, ..Needs::default() }, holders, spares);
+        put(&mut spread, 5).await.expect("put");
+        spread.finish().await.expect("finish")
     });
-    drop(incoming);
+    let mut allocations = vec![first.peer, silent.peer];
+    stored.correct(&mut allocations);
+    assert_eq!((allocations, stored.shortfall), (vec![first.peer, spare.peer], None));
+    assert_eq!(nodes[1].script().blocks.len(), 5);
+}
+
+#[test]
+fn a_minimum_is_met_or_the_upload_fails() {
+    let node = Scripted::default();
+    let upload = |holders| {
+        block_on(async {
+            let mut spread = Spread::new(Needs { wanted: 3, min: 3, all: false }, holders, Vec::new());
+            put(&mut spread, 1).await?;
+            spread.finish().await.map(|stored| stored.kept.len())
+        })
+    };
+    assert_eq!(upload(vec![stores(&node), stores(&node), stores(&node)]), Ok(3));
+    assert_eq!(upload(vec![stores(&node), stores(&node), fails(None)]).expect_err("two").kind(), Kind::Full);
 }
 
 #[test]
 fn a_run_of_equal_blocks_is_sent_once() {
-    let (batches, incoming) = async_channel::bounded(BATCHES_AHEAD);
-    let task = runtime::spawn(async { Ok(Kept::Here(None)) });
-    let holder = Holder { batches, task, peer: PeerId::random() };
+    let (count, counted) = async_channel::bounded(1);
+    let holder = Holder::start(board(), |incoming, accept| async move {
+        let _ = accept.try_send(());
+        let _ = count.try_send(incoming.recv().await.map(|batch| batch.len()));
+        Ok(Kept::Here(None))
+    });
     block_on(async {
         let mut spread = spread(vec![holder]);
         for n in [7, 7, 7, 8, 7, 8, 9, 7] {
             spread.put(block(n, 100)).await.expect("put");
         }
         spread.finish().await.expect("finish");
-        let sent = incoming.recv().await.expect("a batch");
-        assert_eq!(sent.len(), 4, "7, 8, 9, and 7 again");
     });
+    assert_eq!(counted.try_recv(), Ok(Ok(4)), "7, 8, 9, and 7 again");
 }
 
 #[test]

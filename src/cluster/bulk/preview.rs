@@ -1,9 +1,10 @@
 //! What an import would do, without doing it: every pin as it would be, then what would come of the list.
 
-use super::{Batches, Imported};
+use super::{Batches, Imported, Importer};
 use crate::cluster::{Cluster, PinOptions};
 use crate::error::{Error, Result};
 use crate::input::pins::Entry;
+use crate::state::tree::Viewer;
 use crate::types::PinJson;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
@@ -24,6 +25,7 @@ impl Cluster {
     /// The same as [`Cluster::import`], but nothing is committed.
     pub async fn preview<S>(
         &self,
+        viewer: Viewer,
         lines: S,
         options: PinOptions,
     ) -> Result<BoxStream<'static, Result<Planned>>>
@@ -32,21 +34,23 @@ impl Cluster {
     {
         self.check_list_options(&options)?;
         self.catch_up().await?;
-        let (cluster, options) = (self.clone(), Arc::new(options));
+        let cluster = self.clone();
+        let importer = Arc::new(Importer { files: self.files(viewer), options });
         let begin = Some((Batches::of(lines), Imported::default()));
         let planned = stream::try_unfold(begin, move |state| {
-            let (cluster, options) = (cluster.clone(), options.clone());
+            let (cluster, importer) = (cluster.clone(), importer.clone());
             async move {
                 let Some((mut batches, mut sum)) = state else { return Ok(None) };
                 let Some(batch) = batches.next().await? else {
                     return Ok(Some((vec![Planned::Sum(sum)], None)));
                 };
                 let batch = Arc::new(cluster.looked_up(batch).await);
-                let mut checked = cluster.check_lines(batch, options).await?;
+                let mut checked = cluster.check_lines(batch, importer).await?;
                 let mut pins = checked.ready;
                 pins.extend(checked.asks.into_iter().map(|asks| asks.ready));
                 pins.sort_by_key(|ready| ready.line);
                 pins.iter().for_each(|ready| checked.told.count(ready));
+                checked.told.changed += checked.repins.len() as u64;
                 sum.add(checked.told);
                 let pins = pins.iter().map(|ready| Planned::Pin(Box::new(ready.pin.to_json())));
                 Ok::<_, Error>(Some((pins.collect(), Some((batches, sum)))))

@@ -2,14 +2,12 @@
 
 use super::place::Arrival;
 use super::{now, Files, Taken, Target};
-use crate::error::{Error, Kind, Result};
+use crate::error::{Error, Result};
 use crate::input::login::fold;
 use crate::input::path::Name;
 use crate::runtime;
-use crate::state::tree::{
-    Body, Entry, Folder, Id, Lookup as _, Op, StoredCid, Trail, Viewer, DISCARDED, REMOVED, ROOT,
-};
-use crate::state::{Command, Pin, RequestId};
+use crate::state::tree::{Body, Entry, Folder, Id, Lookup as _, Trail, Viewer, REMOVED, ROOT};
+use crate::state::Pin;
 use crate::types::Access;
 use cid::Cid;
 use futures::TryStreamExt as _;
@@ -43,7 +41,7 @@ impl Files {
                         Body::Folder(Folder { access, ..Folder::default() }),
                         now(),
                     );
-                    Arrival { entry: Box::new(entry), is_new: true, is_upload: false }
+                    Arrival::created(entry)
                 }
             };
             let name = Name::new(&user.name).or_else(|_| Name::new("private"))?;
@@ -143,58 +141,32 @@ impl Files {
         }
         let words =
             text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| word.len() >= SHORTEST_CID);
-        for cid in words.filter_map(|word| word.parse::<Cid>().ok()) {
-            // Both versions of a CID lead to the same blocks.
-            let forms = Cid::new_v0(*cid.hash()).into_iter().chain([Cid::new_v1(cid.codec(), *cid.hash())]);
-            let pins: Vec<Pin> =
-                forms.filter_map(|cid| self.cluster.find(&cid).transpose()).collect::<Result<_>>()?;
-            if !pins.is_empty() && !pins.iter().any(|pin| self.shows(pin)) {
-                return Err(Error::forbidden(format!(
-                    "{cid} belongs to a private folder: ask its owner for a link"
-                )));
-            }
-        }
-        Ok(())
+        words.filter_map(|word| word.parse::<Cid>().ok()).try_for_each(|cid| self.check_cid(&cid))
     }
 
-    /// Refuses if a pin keeps a file that the viewer may not change.
-    pub async fn check_pin(&self, cid: Cid) -> Result<()> {
+    /// Refuses the CID of something that the viewer may not see.
+    pub fn check_cid(&self, cid: &Cid) -> Result<()> {
         if self.viewer == Viewer::Board {
             return Ok(());
         }
-        self.cluster.consensus().majority().await?;
-        let files = self.clone();
-        let is_foreign = move || {
-            files.tree.any_user(&cid, |trail| Ok(trail.area() != DISCARDED && !files.may_write(&trail)?))
-        };
-        match runtime::unblock(is_foreign).await? {
-            true => Err(Error::forbidden(format!(
-                "{cid} is in a folder that you may not change: use the path of your own file"
-            ))),
-            false => Ok(()),
+        let pins: Vec<Pin> =
+            forms_of(cid).filter_map(|cid| self.cluster.find(&cid).transpose()).collect::<Result<_>>()?;
+        if pins.is_empty() || pins.iter().any(|pin| self.shows(pin)) {
+            return Ok(());
         }
+        Err(Error::forbidden(format!("{cid} belongs to a private folder: ask its owner for a link")))
     }
 
-    /// Ends a request of the pinning service, which lists the pin of a file like any other.
-    pub async fn end_request(&self, which: RequestId) -> Result<()> {
-        match self.cluster.end_request(which).await {
-            Err(error) if error.kind() == Kind::NotFound && which.id == 0 => {
-                self.cluster.catch_up().await?;
-                self.cluster.find(&which.cid)?.filter(Pin::is_only_filed).ok_or(error)?;
-                self.unpin(which.cid).await.map(drop)
-            }
-            ended => ended,
+    /// Prepares a garbage collection. Returns whether the viewer may see the CIDs that it removes: nothing records whose they were.
+    pub async fn before_collection(&self) -> bool {
+        if let Err(error) = self.cluster.files(Viewer::Board).forget_unpinned().await {
+            log::debug!(target: "cluster", "unpinned files stay listed in Removed: {error}");
         }
+        self.check_unrestricted().await.is_ok()
     }
+}
 
-    /// Removes a pin for good, and the files that it keeps with it; the pin as it was.
-    pub async fn unpin(&self, cid: Cid) -> Result<Pin> {
-        self.cluster.check_writable()?;
-        self.check_pin(cid).await?;
-        // The unpin deletes all that is left in one log entry.
-        while self.tree.users(&cid, None, Command::MAX_BATCH + 1)?.len() > Command::MAX_BATCH {
-            self.commit(vec![Op::Erase(StoredCid(cid))]).await?;
-        }
-        self.cluster.unpin(cid).await
-    }
+/// Both versions of a CID, which lead to the same blocks.
+pub(super) fn forms_of(cid: &Cid) -> impl Iterator<Item = Cid> {
+    Cid::new_v0(*cid.hash()).into_iter().chain([Cid::new_v1(cid.codec(), *cid.hash())])
 }

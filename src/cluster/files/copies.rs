@@ -1,33 +1,19 @@
-//! How many copies files have, and the leader's review, which makes pins match what their entries need.
+//! How many copies files have.
 
 use super::Files;
 use crate::allocator::repin::Held;
 use crate::cluster::copies::{Copies, Said};
 use crate::cluster::{PinOptions, RequestStatus, Stand};
 use crate::error::{Error, Result};
-use crate::runtime;
-use crate::state::tree::{
-    Batch, Factors, Lookup as _, Node, Note, Op, StoredCid, Trail, DISCARDED, ROOT, STAGED,
-};
-use crate::state::{links, Command, Pin, Pins, ShareLink};
+use crate::state::tree::{Entry, Factors, Lookup as _, Node, Trail};
+use crate::state::Pin;
 use crate::types::Status;
 use cid::Cid;
-use futures::TryStreamExt as _;
 use libp2p::PeerId;
-use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Entries by which the copies of a folder that has changed are judged.
 const SAMPLE: usize = 200;
-
-/// What the entries of a pin need.
-struct Finding {
-    pin: Box<Pin>,
-    factors: Factors,
-    /// It is a folder's pin, and keeps files that want different numbers of copies.
-    is_mixed: bool,
-    /// It is the pin of a folder that has changed, and may keep files that are gone.
-    is_outdated: bool,
-}
 
 impl Files {
     pub(super) fn default_copies(&self) -> Factors {
@@ -62,8 +48,20 @@ impl Files {
         }
     }
 
-    pub(super) fn keeper_of(&self, node: &Node) -> Result<Option<Pin>> {
-        node.keeper.map_or(Ok(None), |keeper| self.cluster.find(&keeper.0))
+    pub(super) fn check_min_boards(&self, what: &Trail, min: Option<u16>, copies: Factors) -> Result<()> {
+        let Some(min) = min.map(i32::from) else { return Ok(()) };
+        if min == 0 || (0..min).contains(&copies.1) {
+            return Err(Error::invalid(format!(
+                "an upload to {:?} cannot wait for {min} boards: choose a number between 1 and its number of copies",
+                what.path()
+            )));
+        }
+        self.check_copies(Some(Factors(min, min)))
+    }
+
+    /// The pin that keeps an entry.
+    pub(super) fn keeper_of(&self, entry: &Entry) -> Result<Option<Pin>> {
+        entry.keeper.map_or(Ok(None), |keeper| self.cluster.find(&self.tree.bundle(&keeper.0)?.pin.0))
     }
 
     /// The pins behind a node; for a large folder that has changed, some of them.
@@ -72,7 +70,8 @@ impl Files {
         for found in self.tree.walk(node.id).take(if node.content.is_some() { 0 } else { SAMPLE }) {
             cids.extend(found?.1.keeper.map(|keeper| keeper.0));
         }
-        cids.iter().filter_map(|cid| self.cluster.find(cid).transpose()).collect()
+        let pin = |keeper: &Cid| self.cluster.find(&self.tree.bundle(keeper)?.pin.0);
+        cids.iter().filter_map(|keeper| pin(keeper).transpose()).collect()
     }
 
     /// The copies of a node; of a folder, those of what has fewest.
@@ -84,7 +83,7 @@ impl Files {
         Ok(worst.unwrap_or(Stand { standing: RequestStatus::Pinned, copies: boards, wanted: boards }))
     }
 
-    /// The copies of up to [`Command::MAX_BATCH`] pins, with one call to each board.
+    /// The copies of up to [`MAX_BATCH`](crate::state::Command::MAX_BATCH) pins, with one call to each board.
     pub(super) async fn stands(&self, pins: &[Pin]) -> Vec<Stand> {
         let (consensus, mut asked) = (self.cluster.consensus(), BTreeMap::<PeerId, Vec<Cid>>::new());
         let members = consensus.members();
@@ -106,97 +105,5 @@ impl Files {
             Stand::of(Copies::of(pin.replication_min, said.map(|status| Said { status, attempts: 0 })))
         };
         pins.iter().map(stand).collect()
-    }
-
-    /// Goes through all pins, if a change has asked for that.
-    pub(super) async fn review(&self) -> Result<()> {
-        let Some(asked) = self.tree.note(Note::Review)? else { return Ok(()) };
-        let files = self.clone();
-        let judge = move |pin: Result<Pin>| pin.and_then(|pin| files.judge(pin)).transpose();
-        let mut findings = runtime::unblocked(Pins::new(self.tree.0.clone()).iter().filter_map(judge));
-        let mut batch = Batch::default();
-        while let Some(Finding { pin, factors, is_mixed, is_outdated }) = findings.try_next().await? {
-            if is_mixed || is_outdated && self.keeps_deleted_files(pin.cid).await? {
-                self.split(&pin.cid).await?;
-            } else if factors != pin.factors() {
-                self.push(&mut batch, vec![self.recount(&pin, factors)]).await?;
-            }
-        }
-        batch.push([Op::Note { note: Note::Review, from: Some(asked), to: None }]);
-        self.commit(batch.take()).await?;
-        self.cluster.inner.repin.wake();
-        Ok(())
-    }
-
-    /// A folder's CID may have been published, so its pin stays while files are only added or moved, or while it cannot be read.
-    async fn keeps_deleted_files(&self, cid: Cid) -> Result<bool> {
-        let tree = self.tree.clone();
-        let needed = runtime::unblock(move || {
-            let mut needed = HashSet::new();
-            let note = |trail: Trail| {
-                needed.extend(trail.node.cid().map(|cid| cid.to_bytes()));
-                Ok(false)
-            };
-            tree.any_user(&cid, note).map(|_| needed)
-        });
-        Ok(self.has_other_file(cid, needed.await?).await.unwrap_or(false))
-    }
-
-    async fn split(&self, cid: &Cid) -> Result<()> {
-        let mut last = Vec::new();
-        loop {
-            let next = self.tree.users(cid, None, Command::MAX_BATCH)?;
-            if next.is_empty() || next == last {
-                return Ok(());
-            }
-            self.commit(vec![Op::Split(StoredCid(*cid))]).await?;
-            last = next;
-        }
-    }
-
-    fn judge(&self, pin: Pin) -> Result<Option<Finding>> {
-        let (mut is_whole, mut has_parts, mut is_explicit) = (false, false, false);
-        let mut wishes = Vec::new();
-        self.tree.any_user(&pin.cid, |trail| {
-            let is_part = trail.node.is_bundled() && trail.node.keeper == Some(StoredCid(pin.cid));
-            has_parts |= is_part;
-            is_whole |= !is_part && trail.area() != DISCARDED || trail.area() == STAGED;
-            if trail.area() == ROOT {
-                is_explicit |= trail.copies().is_some();
-                wishes.extend(Some(self.copies(&trail)).filter(|wish| !wishes.contains(wish)));
-            }
-            Ok(false)
-        })?;
-        let is_own = pin.is_only_filed();
-        let is_open = |link: &ShareLink| link.cid == pin.cid && link.until.unix_nanos() > super::now();
-        let may_split = has_parts && is_own && !links(&*self.tree.0)?.iter().any(is_open);
-        let (is_mixed, is_outdated) = (may_split && wishes.len() > 1, may_split && !is_whole);
-        let wish = wishes.into_iter().reduce(Factors::highest).unwrap_or(pin.factors());
-        // The default is a setting of whichever board leads, so it never lowers a number, nor overrules `pin add`.
-        let factors = match (is_own, is_explicit) {
-            (true, true) => wish,
-            (false, false) => pin.factors(),
-            _ => wish.highest(pin.factors()),
-        };
-        Ok((is_mixed || is_outdated || factors != pin.factors()).then(|| Finding {
-            pin: Box::new(pin),
-            factors,
-            is_mixed,
-            is_outdated,
-        }))
-    }
-
-    /// Everyone who holds it stays for now; failover drops a copy only when enough others exist.
-    fn recount(&self, pin: &Pin, factors: Factors) -> Op {
-        let wanted = Pin { replication_min: factors.0, replication_max: factors.1, ..pin.clone() };
-        let holders = match pin.is_everywhere() {
-            true => self.cluster.holder_ids(),
-            false => self.cluster.allocate(&wanted, &pin.allocations, &[]).unwrap_or_default(),
-        };
-        Op::Copies {
-            cid: StoredCid(pin.cid),
-            factors,
-            holders: holders.iter().map(|holder| holder.to_bytes()).collect(),
-        }
     }
 }

@@ -16,7 +16,6 @@ use bytes::Bytes;
 use cid::{Cid, Version};
 use futures::future::BoxFuture;
 use futures::TryStreamExt as _;
-use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -98,26 +97,6 @@ impl Files {
         let pin = self.cluster.described(cid, &self.pin_options(target)?)?;
         let pin = self.cluster.placed(pin, self.cluster.find(&cid)?.as_ref(), &[self.cluster.me()]).await?;
         Box::pin(self.graft(self.keeping(&pin)?, outline, target, false)).await
-    }
-
-    /// Whether a folder contains a file that is not among these CIDs.
-    pub(super) async fn has_other_file(&self, folder: Cid, mut known: HashSet<Vec<u8>>) -> Result<bool> {
-        let (blocks, mut open) = (self.blocks()?, vec![folder]);
-        while let Some(cid) = open.pop() {
-            if cid.codec() != DAG_PB {
-                return Ok(true);
-            }
-            let mut links = match unixfs::Node::load(&*blocks, &cid).await? {
-                node @ (unixfs::Node::Directory(_) | unixfs::Node::Shard(..)) => {
-                    unixfs::links(blocks.clone(), node)
-                }
-                _ => return Ok(true),
-            };
-            while let Some(link) = links.try_next().await? {
-                open.extend(known.insert(link.cid.to_bytes()).then_some(link.cid));
-            }
-        }
-        Ok(false)
     }
 
     /// Entries for everything in a DAG, all kept by the pin of its root.

@@ -5,13 +5,15 @@ use super::{new_entry, new_id, Files, Placed, Taken, Target};
 use crate::error::{Error, Kind, Result};
 use crate::input::path::TreePath;
 use crate::state::tree::transfer::{Record, Restore};
-use crate::state::tree::{Body, Folder, FolderForm, Op, Setting, Trail, Viewer};
+use crate::state::tree::{Body, Folder, FolderForm, Lookup as _, Op, Setting, Trail, Viewer, ROOT};
 use futures::{Stream, TryStreamExt as _};
+
+/// How often a copy starts over because a pin of its source has gone.
+const COPY_ATTEMPTS: usize = 3;
 
 impl Files {
     pub async fn make_folder(&self, target: &Target, folder: Folder) -> Result<Placed> {
-        let entry = Box::new(new_entry("", Body::Folder(folder))?);
-        self.place(&[], &Arrival { entry, is_new: true, is_upload: false }, target).await
+        self.place(&[], &Arrival::created(new_entry("", Body::Folder(folder))?), target).await
     }
 
     /// Creates whichever folders of a path are missing.
@@ -48,6 +50,21 @@ impl Files {
 
     /// Copies records; the content is shared. Unless `deep`, a folder's copy is empty.
     pub async fn copy(&self, from: &Trail, to: &Target, deep: bool) -> Result<Placed> {
+        let mut from = from.clone();
+        let mut attempts = 1;
+        loop {
+            let error = match Box::pin(self.copy_once(&from, to, deep)).await {
+                Err(error) if error.kind() == Kind::NotFound && attempts < COPY_ATTEMPTS => error,
+                done => return done,
+            };
+            // The leader may have given the files other pins meanwhile.
+            attempts += 1;
+            self.cluster.catch_up().await?;
+            from = self.tree.trail(from.node.id)?.filter(|from| from.area() == ROOT).ok_or(error)?;
+        }
+    }
+
+    async fn copy_once(&self, from: &Trail, to: &Target, deep: bool) -> Result<Placed> {
         let first = self.check_way(from, to)?;
         let mut outline = self.outline_of(&from.node, new_id()?, deep).await?;
         // The copy of a restricted folder is as restricted, and belongs to whoever made it.
@@ -73,23 +90,30 @@ impl Files {
         Ok(Vec::from_iter((self.copies_at(to)? != from.copies()).then_some(Op::Review)))
     }
 
-    /// Removes something; whether it can be restored.
-    pub async fn remove(&self, what: &Trail) -> Result<bool> {
+    /// Moves something to Removed.
+    pub async fn trash(&self, what: &Trail) -> Result<()> {
         self.check_removable(what)?;
-        let op = removal(&what.node, false);
-        let is_kept = matches!(op, Op::Remove { .. });
-        self.commit(vec![op]).await.map(|()| is_kept)
+        self.commit(vec![Op::Remove { what: what.node.seen(), replaced: false }]).await
+    }
+
+    /// The same for a network drive, where a Mac deletes the files that it wrote for its own use: those go for good.
+    pub async fn remove(&self, what: &Trail) -> Result<()> {
+        self.check_removable(what)?;
+        self.commit(vec![removal(&what.node, false)]).await
     }
 
     pub async fn set(&self, what: &Trail, settings: Vec<Setting>) -> Result<()> {
         self.check_write(what)?;
         let mut ops = Vec::new();
+        let mut copies = self.copies(what);
         for mut setting in settings {
             match &mut setting {
-                Setting::Copies(copies) => {
-                    self.check_copies(*copies)?;
+                Setting::Copies(wanted) => {
+                    self.check_copies(*wanted)?;
+                    copies = wanted.unwrap_or(copies);
                     ops.push(Op::Review);
                 }
+                Setting::MinBoards(count) => self.check_min_boards(what, *count, copies)?,
                 Setting::Quota(_) => self.check_owner(what)?,
                 Setting::Access(access) => *access = self.checked_access(what, access.take())?,
                 _ => {}
@@ -108,7 +132,8 @@ impl Files {
         while let Some(record) = records.try_next().await? {
             self.commit(restore.take(record)?.unwrap_or_default()).await?;
         }
-        self.commit(restore.rest()).await?;
+        // Pins that the cluster had already may have fewer copies than the entries need.
+        self.commit([restore.rest(), vec![Op::Review]].concat()).await?;
         Ok((restore.restored, restore.skipped))
     }
 }

@@ -1,9 +1,9 @@
 //! Share links to files and folders. Each is an entry in [`LINKED`] with the link's id: a pointer to a name, or a copy, which
 //! keeps its content until the link ends.
 
-use super::{new_id, now, Files, Outline};
+use super::{link_to_pin, new_id, now, Files, Outline};
 use crate::clock::Timestamp;
-use crate::cluster::links::{address, check_life};
+use crate::cluster::links::check_life;
 use crate::error::{Error, Result};
 use crate::input::path::Name;
 use crate::random;
@@ -26,9 +26,7 @@ impl Files {
         if what.above.is_empty() {
             return Err(Error::invalid("the top folder cannot be shared: choose something in it"));
         }
-        if self.tree.children(LINKED, b"", MAX_LINKS)?.len() == MAX_LINKS {
-            return Err(Error::conflict("there are too many links: revoke some before creating another"));
-        }
+        self.check_room_for_link()?;
         // Random, because logs tell links apart by their first characters, and lower than the ids of its contents.
         let (id, mut outline) =
             (FIRST_ID + random::id()? % new_id()?.saturating_sub(FIRST_ID).max(1), Outline::default());
@@ -45,13 +43,23 @@ impl Files {
         self.shown(&link)
     }
 
+    pub(super) fn check_room_for_link(&self) -> Result<()> {
+        if self.tree.children(LINKED, b"", MAX_LINKS)?.len() == MAX_LINKS {
+            return Err(Error::conflict("there are too many links: revoke some before creating another"));
+        }
+        Ok(())
+    }
+
     fn shown(&self, link: &Entry) -> Result<Link> {
+        if let Some(link) = link_to_pin(link) {
+            return self.cluster.shown_link(&link);
+        }
         let target = self.linked(link.id)?;
         let follows = matches!(link.body, Body::Pointer(_));
         let path = target.as_ref().filter(|_| follows).map(Trail::path);
         Ok(Link {
             id: format!("{:016x}", link.id),
-            path: address(link.id, &self.cluster.secret()?),
+            path: self.cluster.link_address(link.id)?,
             url: None,
             cid: target.and_then(|target| target.node.cid()).map(|cid| cid.to_string()).unwrap_or_default(),
             inside: String::new(),
@@ -86,9 +94,10 @@ impl Files {
         }
     }
 
-    /// What an open link shows.
+    /// What an open link to a file or folder shows.
     pub fn linked(&self, id: Id) -> Result<Option<Trail>> {
         let link = self.tree.trail(id)?.filter(|link| link.node.folder == LINKED && is_open(&link.node));
+        let link = link.filter(|link| !matches!(link.node.body, Body::Pinned { .. }));
         let Some(Entry { body: Body::Pointer(creator), origin: Some(origin), name, .. }) =
             link.as_ref().map(|link| &*link.node.entry)
         else {

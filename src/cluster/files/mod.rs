@@ -8,25 +8,38 @@
 //! | `outline` | a folder that is built aside and then appears at once |
 //! | `dag` | from UnixFS folders to entries, and back |
 //! | `removed` | restoring, versions, rewinding |
-//! | `links`, `locks` | share links; WebDAV locks |
+//! | `pinning`, `unpinning` | what pins, unpins and expiries do to added entries |
+//! | `links`, `pin_links` | share links to files, and to CIDs |
+//! | `locks` | WebDAV locks |
 //! | `access` | private folders, and what their permissions mean for pins |
 //! | `public` | marks for the public network |
-//! | `copies` | how many copies files have, and should have |
-//! | `upkeep`, `upgrade` | the leader's tasks |
+//! | `copies` | how many copies files have |
+//! | `upgrade` | named pins become entries |
+//! | `upkeep` | the leader's tasks |
+//! | `review` | the leader makes pins match what their entries need |
+//! | `split` | replacing the pin of an added folder by a smaller one, or by one for each file |
+//! | `retention`, `ages` | what ends a stay in Removed, and how it is timed |
 //!
 //! Reads are local. A write first catches up with a majority, then proposes operations that name the versions it saw. It must
 //! never: return a [`Trail`] that its viewer may not see, or replace something without being asked to.
 
 mod access;
+mod ages;
 mod copies;
 mod dag;
 mod edit;
 mod links;
 mod locks;
 mod outline;
+mod pin_links;
+mod pinning;
 mod place;
 mod public;
 mod removed;
+mod retention;
+mod review;
+mod split;
+mod unpinning;
 mod upgrade;
 mod upkeep;
 mod write;
@@ -35,6 +48,8 @@ pub(super) use dag::{entry_of, folder_body};
 pub(super) use locks::{answers, LockTable};
 pub use locks::{Lock, LockRequest, Locks};
 pub(super) use outline::Outline;
+pub(super) use pin_links::link_to_pin;
+pub(super) use pinning::unmarked;
 pub use place::{Placed, Taken, Target};
 pub(super) use upkeep::tasks;
 pub(super) use write::Room;
@@ -72,6 +87,11 @@ impl Cluster {
     /// Whether every member knows the file tree.
     pub fn has_tree(&self) -> bool {
         self.cluster_version() >= version::FILES
+    }
+
+    /// Whether every member keeps pins and files as separate claims.
+    pub fn has_claims(&self) -> bool {
+        self.cluster_version() >= version::CLAIMS
     }
 }
 

@@ -7,7 +7,7 @@ use super::{new_id, now, Files, Placed, Target};
 use crate::cluster::MAX_ENTRIES;
 use crate::error::{Error, Result};
 use crate::input::path::Name;
-use crate::state::tree::{Batch, Entry, Id, Lookup as _, Node, Op, StoredCid, STAGED};
+use crate::state::tree::{Batch, Entry, Factors, Id, Lookup as _, Node, Op, StoredCid, Terms, STAGED};
 use futures::TryStreamExt as _;
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -17,6 +17,8 @@ pub(in crate::cluster) struct Outline {
     pub(in crate::cluster) top: Box<Entry>,
     /// The pin for all entries that do not name one.
     pub(in crate::cluster) keeper: Option<StoredCid>,
+    /// Whether the client has named the pin of an added entry.
+    pub(in crate::cluster) is_named: bool,
     /// What is below the top: id, folder and record. A folder's id is lower than those of its contents.
     below: Vec<(Id, Id, Box<[u8]>)>,
     names: HashSet<u64>,
@@ -51,7 +53,19 @@ impl Files {
     pub(super) async fn outline_of(&self, node: &Node, top: Id, deep: bool) -> Result<Outline> {
         let copy = |entry: &Entry| {
             let id = new_id()?;
-            Ok::<_, Error>(Entry { id, line: id, version: 0, created: now(), origin: None, ..entry.clone() })
+            let pinned = entry.terms.claim.added().and_then(|added| added.copies);
+            let copies = entry.copies.into_iter().chain(pinned).reduce(Factors::highest);
+            let terms = Terms::default();
+            Ok::<_, Error>(Entry {
+                id,
+                line: id,
+                version: 0,
+                created: now(),
+                origin: None,
+                copies,
+                terms,
+                ..entry.clone()
+            })
         };
         let mut outline = Outline { top: Box::new(Entry { id: top, ..copy(node)? }), ..Outline::default() };
         if node.is_folder() && !deep {
@@ -90,7 +104,12 @@ impl Files {
     ) -> Result<Placed> {
         let name = target.name.clone().map_or_else(|| Name::new(&outline.top.name), Ok)?;
         outline.top.name.clone_from(&name.text);
-        let arrival = Arrival { entry: outline.kept_top(), is_new: outline.below.is_empty(), is_upload };
+        let arrival = Arrival {
+            entry: outline.kept_top(),
+            is_new: outline.below.is_empty(),
+            is_upload,
+            is_named: outline.is_named,
+        };
         let merged = self.tree.child(target.folder, &name.key)?;
         let merged = merged.filter(|there| target.merge && there.is_folder() && outline.top.is_folder());
         // Planning first refuses early, and finds a folder that is there already.
@@ -109,7 +128,7 @@ impl Files {
             let there = self.folder_of(target)?.down(there);
             self.check_write(&there)?;
             self.merge(arrival.entry.id, there.node.id, target.taken).await?;
-            Ok(Placed { path: there.path(), entry: there.node.entry, existed: true })
+            Ok(Placed { path: there.path(), entry: there.node.entry, existed: true, shortfall: None })
         };
         let placed = Box::pin(placing).await;
         if let Some(rest) = self.tree.node(arrival.entry.id)?.filter(|node| node.folder == STAGED) {

@@ -3,8 +3,13 @@
 use super::Files;
 use crate::error::{Error, Kind, Result};
 use crate::input::path::{is_clutter, Name, TreePath};
-use crate::state::tree::{Batch, Entry, Id, Lookup, Node, Op, Seen, Setting, Trail, ROOT};
+use crate::state::tree::{
+    Added, Batch, Claim, Entry, Factors, Id, Lookup, Node, Op, Seen, Setting, Trail, ROOT,
+};
+use crate::types::Shortfall;
+use cid::Cid;
 use futures::TryStreamExt as _;
+use std::collections::HashMap;
 
 /// How often a write starts over because another one took its name first. Each round has a winner.
 const ATTEMPTS: usize = 100;
@@ -36,6 +41,8 @@ pub struct Placed {
     pub entry: Box<Entry>,
     /// Whether something had the name before.
     pub existed: bool,
+    /// Set if fewer boards could take its content than are to keep it.
+    pub shortfall: Option<Shortfall>,
 }
 
 pub(super) struct Arrival {
@@ -44,11 +51,22 @@ pub(super) struct Arrival {
     pub(super) is_new: bool,
     /// Uploading what is already there adds nothing.
     pub(super) is_upload: bool,
+    /// Whether the client has named the pin of an added entry.
+    pub(super) is_named: bool,
 }
 
 impl Arrival {
     pub(super) fn moved(node: Node) -> Arrival {
-        Arrival { entry: node.entry, is_new: false, is_upload: false }
+        Arrival { entry: node.entry, is_new: false, is_upload: false, is_named: false }
+    }
+
+    pub(super) fn created(entry: Entry) -> Arrival {
+        Arrival { entry: Box::new(entry), is_new: true, is_upload: false, is_named: false }
+    }
+
+    /// What an upload is to have as an added entry.
+    fn added(&self) -> Option<&Added> {
+        self.entry.terms.claim.added().filter(|_| self.is_upload)
     }
 
     fn repeats(&self, there: &Node) -> bool {
@@ -56,13 +74,12 @@ impl Arrival {
     }
 }
 
-/// Removes a node, for good if there is nothing worth restoring.
+/// Removes a node, for good if a Mac wrote it for its own use.
 pub(super) fn removal(node: &Node, replaced: bool) -> Op {
-    // Explorer and Finder create an empty file before they send its content.
-    match !node.is_folder() && (is_clutter(&node.name) || replaced && node.size == 0) {
-        true => Op::Discard(node.seen()),
-        false => Op::Remove { what: node.seen(), replaced },
+    if !node.is_folder() && is_clutter(&node.name) {
+        return Op::Discard(node.seen());
     }
+    Op::Remove { what: node.seen(), replaced }
 }
 
 impl Files {
@@ -92,10 +109,18 @@ impl Files {
     pub(super) async fn place(&self, first: &[Op], arrival: &Arrival, target: &Target) -> Result<Placed> {
         let mut attempts = 0;
         loop {
-            let (ops, placed) = self.plan(arrival, target, None)?;
+            let (mut ops, placed) = self.plan(arrival, target, None)?;
+            let heals = self.heals(arrival, &placed, &mut HashMap::new()).await?;
+            ops.extend(heals.then_some(Op::Rekeep(placed.entry.id, arrival.entry.keeper)));
             let error = match self.commit([first, &ops].concat()).await {
                 Err(error) if error.kind() == Kind::Conflict => error,
-                done => return done.map(|()| placed),
+                Err(error) => return Err(error),
+                Ok(()) => {
+                    if let Some(healed) = self.tree.node(placed.entry.id)?.filter(|_| heals) {
+                        self.rekeep_below(&healed, arrival.entry.keeper).await?;
+                    }
+                    return Ok(placed);
+                }
             };
             self.cluster.catch_up().await?;
             attempts += 1;
@@ -104,6 +129,40 @@ impl Files {
                 return Err(error);
             }
         }
+    }
+
+    /// Whether an upload repeats an entry whose own pin has no copy left. `lost` remembers that for each pin.
+    async fn heals(&self, arrival: &Arrival, placed: &Placed, lost: &mut HashMap<Cid, bool>) -> Result<bool> {
+        let is_other = placed.entry.id != arrival.entry.id && placed.entry.keeper != arrival.entry.keeper;
+        let old = self.keeper_of(&placed.entry)?.filter(|_| is_other && self.cluster.has_claims());
+        let Some(old) = old else { return Ok(false) };
+        if let Some(is_lost) = lost.get(&old.cid) {
+            return Ok(*is_lost);
+        }
+        let cid = old.cid;
+        let is_lost = self.stands(&[old]).await.iter().any(|stand| stand.copies == 0);
+        lost.insert(cid, is_lost);
+        Ok(is_lost)
+    }
+
+    /// What uploading the same content again changes about the claim of an entry.
+    fn renewal(&self, old: &Trail, arrival: &Arrival) -> Result<Option<Op>> {
+        let id = old.node.id;
+        let known = self.tree.claim_of(old)?.filter(|_| self.cluster.has_claims());
+        let (from, new) = match (known, arrival.added()) {
+            (Some(known), Some(new)) => (known, new),
+            (Some(_), None) => return Ok(Some(Op::Claim(id, Claim::Ordinary))),
+            (None, new) => {
+                return Ok(new.and_then(|new| new.copies).map(|own| Op::Set(id, Setting::Copies(Some(own)))))
+            }
+        };
+        let before = self.as_pin(old, &from)?;
+        let mut to = Added { expires: None, copies: new.copies.or(before.copies), ..before.clone() };
+        to.metadata.extend(new.metadata.clone());
+        if arrival.is_named {
+            to.name.clone_from(&new.name);
+        }
+        Ok((to != before).then(|| Op::Repin { id, from: Box::new(from), to: Box::new(to) }))
     }
 
     /// The operations that place an arrival now. It gets no number that a name in the folder `beside` has.
@@ -132,6 +191,7 @@ impl Files {
             }
             _ => {}
         }
+        let mut is_private = folder.access().is_some();
         let (mut ops, mut settings, existed) = (Vec::new(), Vec::new(), old.is_some());
         if let Some(old) = old {
             let old = folder.down(old);
@@ -142,11 +202,13 @@ impl Files {
                     entry.mode.map(Setting::Mode),
                     entry.copies.map(|own| Setting::Copies(Some(own))),
                 ];
-                let ops = given.into_iter().flatten().map(|setting| Op::Set(old.node.id, setting)).collect();
-                return Ok((ops, Placed { path, entry: old.node.entry, existed }));
+                let settings = given.into_iter().flatten().map(|setting| Op::Set(old.node.id, setting));
+                let ops = self.renewal(&old, arrival)?.into_iter().chain(settings).collect();
+                return Ok((ops, Placed { path, entry: old.node.entry, existed, shortfall: None }));
             }
             self.check_removable(&old)?;
             ops.push(removal(&old.node, true));
+            is_private |= old.access().is_some() && entry.is_folder();
             settings = inherit(&mut entry, &old.node, arrival);
         }
         entry.name.clone_from(&name.text);
@@ -155,13 +217,25 @@ impl Files {
             false => Op::moving(&entry, target.folder, name),
         });
         ops.extend(settings.into_iter().map(|setting| Op::Set(entry.id, setting)));
-        Ok((ops, Placed { path, entry, existed }))
+        if let Some(added) = entry.terms.claim.added().filter(|_| arrival.is_upload) {
+            ops.push(Op::Claim(entry.id, entry.terms.claim.clone()));
+            // What the client says of a pin shows in its record, also where the CID is pinned already.
+            if !is_private && (arrival.is_named || !added.metadata.is_empty()) {
+                ops.push(Op::Repin {
+                    id: entry.id,
+                    from: Box::new(added.clone()),
+                    to: Box::new(added.clone()),
+                });
+            }
+        }
+        Ok((ops, Placed { path, entry, existed, shortfall: None }))
     }
 
     /// Moves the contents of a staged folder into an existing one.
     pub(super) async fn merge(&self, staged: Id, into: Id, taken: Taken) -> Result<()> {
         let taken = if matches!(taken, Taken::Expect(_)) { Taken::Replace } else { taken };
         let (mut pairs, mut batch) = (vec![(staged, into)], Batch::default());
+        let mut lost = HashMap::new();
         while let Some((from, folder)) = pairs.pop() {
             let mut nodes = self.visible(self.tree.list(from));
             while let Some((_, node)) = nodes.try_next().await? {
@@ -169,11 +243,14 @@ impl Files {
                     Some(there) if there.is_folder() && node.is_folder() => pairs.push((node.id, there.id)),
                     _ => {
                         let arrival = Arrival { is_upload: true, ..Arrival::moved(node) };
-                        let (ops, _) = self.plan(
+                        let (mut ops, placed) = self.plan(
                             &arrival,
                             &Target { folder, name: None, taken, merge: false },
                             Some(from),
                         )?;
+                        if self.heals(&arrival, &placed, &mut lost).await? {
+                            ops.push(Op::Rekeep(placed.entry.id, arrival.entry.keeper));
+                        }
                         self.push(&mut batch, ops).await?;
                     }
                 }
@@ -216,8 +293,15 @@ fn inherit(entry: &mut Entry, old: &Node, arrival: &Arrival) -> Vec<Setting> {
         entry.mode = entry.mode.or(old.mode);
         entry.properties.clone_from(&old.properties);
     }
+    let mut copies = old.copies;
+    let pinned = old.terms.claim.added().and_then(|added| added.copies);
+    match &mut entry.terms.claim {
+        Claim::Added(added) if arrival.is_upload => added.copies = added.copies.or(pinned),
+        _ => copies = copies.into_iter().chain(pinned).reduce(Factors::highest),
+    }
     let mut settings =
-        Vec::from_iter(old.copies.filter(|_| entry.copies.is_none()).map(|own| Setting::Copies(Some(own))));
+        Vec::from_iter(copies.filter(|_| entry.copies.is_none()).map(|own| Setting::Copies(Some(own))));
+    settings.extend(old.terms.min_boards.map(|count| Setting::MinBoards(Some(count))));
     if let Some(folder) = old.as_folder().filter(|_| entry.is_folder()) {
         settings.extend(folder.access.clone().map(|access| Setting::Access(Some(access))));
         settings.extend(folder.quota.map(|quota| Setting::Quota(Some(quota))));

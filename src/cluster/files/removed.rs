@@ -1,17 +1,29 @@
 //! What was removed or replaced: listing it, bringing it back, and deleting it for good.
 
-use super::place::{removal, Arrival};
+use super::place::Arrival;
 use super::{Files, Placed, Taken, Target};
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::input::path::{Name, TreePath};
 use crate::runtime;
 use crate::state::tree::{
-    Batch, Folder, FolderForm, Id, Lookup as _, Node, Op, Origin, Trail, DISCARDED, REMOVED, ROOT,
+    Batch, Claim, Folder, FolderForm, Id, Lookup as _, Node, Op, Origin, Trail, DISCARDED, REMOVED, ROOT,
 };
+use crate::state::{Pin, PinRequest};
 use crate::types::{Rewound, Right};
 use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
 use std::collections::{BTreeMap, HashMap};
+
+/// An empty file that is replaced within this time only held the place for its content; nanoseconds.
+const PLACEHOLDER: i64 = 60 * 1_000_000_000;
+
+/// Explorer and Finder create an empty file before they send its content. Only a rewind has a use for it.
+pub(super) fn is_placeholder(origin: &Origin, node: &Node) -> bool {
+    origin.replaced
+        && !node.is_folder()
+        && node.size == 0
+        && origin.at.saturating_sub(node.created) < PLACEHOLDER
+}
 
 impl Files {
     /// What is directly in [`REMOVED`] or `LINKED`, as far as the viewer has this right where it came from.
@@ -30,7 +42,8 @@ impl Files {
 
     /// Everything that can be restored, oldest first.
     pub fn removed(&self) -> BoxStream<'static, Result<(Origin, Node)>> {
-        self.set_aside(REMOVED, Right::Read)
+        let all = self.set_aside(REMOVED, Right::Read);
+        all.try_filter(|(origin, node)| std::future::ready(!is_placeholder(origin, node))).boxed()
     }
 
     pub fn kept_until(&self, origin: &Origin) -> Timestamp {
@@ -54,7 +67,13 @@ impl Files {
             _ => self.recreate(&origin).await?,
         };
         let target = Target { folder, name: None, taken: Taken::KeepBoth, merge: false };
-        self.place(&[Op::Review], &Arrival::moved(node), &target).await
+        let mut first = vec![Op::Review];
+        if let Claim::Unpinned(added) = &node.terms.claim {
+            let copies = added.copies.or(node.copies).or(self.copies_at(&target)?);
+            first
+                .push(Box::pin(self.pin_again(&node, added, copies.unwrap_or(self.default_copies()))).await?);
+        }
+        self.place(&first, &Arrival::moved(node), &target).await
     }
 
     /// Creates the folder that something came from, never with other permissions than it had.
@@ -112,10 +131,36 @@ impl Files {
             }
         }
         let mut all = Vec::from_iter(current);
+        let is_version = |(origin, node): &(Origin, Node)| {
+            !is_placeholder(origin, node) && !node.terms.claim.is_unpinned()
+        };
         for node in line.map(|line| self.tree.versions(line)).transpose()?.unwrap_or_default() {
-            all.extend(self.allowed(node, Right::Read)?.map(|(_, node)| node));
+            all.extend(self.allowed(node, Right::Read)?.filter(is_version).map(|(_, node)| node));
         }
         Ok(all)
+    }
+
+    /// A pin as lists show it. One that keeps only an earlier version of a file says so by a replaced request, which tells it
+    /// from the present version wherever the list is imported.
+    pub fn with_version(&self, mut pin: Pin) -> Result<Pin> {
+        if !pin.is_only_filed() || pin.name.is_empty() {
+            return Ok(pin);
+        }
+        let mut version = None;
+        let is_in_use = self.tree.any_user(&pin.cid, |trail| {
+            let top = trail.top().filter(|top| trail.area() == REMOVED && top.cid() == Some(pin.cid));
+            let replaced = top.and_then(|top| top.origin.as_ref()).filter(|origin| origin.replaced);
+            version = version.take().or(top.zip(replaced).map(|(top, origin)| PinRequest {
+                id: top.id,
+                name: pin.name.clone(),
+                metadata: BTreeMap::new(),
+                created: Timestamp::from_unix_nanos(top.created),
+                replaced: Timestamp::from_unix_nanos(origin.at),
+            }));
+            Ok(trail.area() == ROOT)
+        })?;
+        pin.requests.extend(version.filter(|_| !is_in_use));
+        Ok(pin)
     }
 
     /// Gives a path back to one of its [versions](Files::versions).
@@ -136,6 +181,7 @@ impl Files {
         }
         let to = to.unix_nanos();
         let mut then = self.removed_since(to).await?;
+        let mut newer_folders = self.newer_folders_with(&then, to).await?;
         let (mut done, mut batch) = (Rewound::default(), Batch::default());
         let (mut open, mut newer) = (vec![folder.node.id], Vec::new());
         while let Some(folder) = open.pop() {
@@ -158,13 +204,18 @@ impl Files {
             if has_returns {
                 self.commit(batch.take()).await?;
             }
+            for node in newer_folders.remove(&folder).unwrap_or_default() {
+                let target = Target { folder, name: None, taken: Taken::KeepBoth, merge: false };
+                self.place(&[], &Arrival::moved(node), &target).await?;
+                done.restored += 1;
+            }
             let mut nodes = self.visible(self.tree.list(folder));
             while let Some((_, node)) = nodes.try_next().await? {
                 if node.is_folder() && self.viewer.right(node.access()) == Right::Write {
                     open.push(node.id);
                     newer.extend((node.created > to && node.access().is_none()).then(|| node.seen()));
                 } else if !node.is_folder() && node.created > to {
-                    self.push(&mut batch, vec![removal(&node, false)]).await?;
+                    self.push(&mut batch, vec![Op::Remove { what: node.seen(), replaced: false }]).await?;
                     done.removed += 1;
                 }
             }
@@ -180,12 +231,36 @@ impl Files {
         Ok(done)
     }
 
+    /// The removed folders that are newer than a time, but that older files were moved into; by the folder that they were in.
+    async fn newer_folders_with(
+        &self,
+        returning: &HashMap<Id, BTreeMap<Vec<u8>, Node>>,
+        time: i64,
+    ) -> Result<HashMap<Id, Vec<Node>>> {
+        let mut found: HashMap<Id, Vec<Node>> = HashMap::new();
+        let mut removed = self.set_aside(REMOVED, Right::Write);
+        while let Some((origin, top)) = removed.try_next().await? {
+            if !top.is_folder() || top.created <= time || top.terms.claim.is_unpinned() {
+                continue;
+            }
+            let has_older = |node: &Node| {
+                node.created <= time || returning.contains_key(&node.id) || found.contains_key(&node.id)
+            };
+            if has_older(&top)
+                || self.walk(&top).try_any(|(_, node)| std::future::ready(has_older(&node))).await?
+            {
+                found.entry(origin.folder).or_default().push(top);
+            }
+        }
+        Ok(found)
+    }
+
     /// What existed at a time and is removed now, by folder and key.
     async fn removed_since(&self, time: i64) -> Result<HashMap<Id, BTreeMap<Vec<u8>, Node>>> {
         let mut found: HashMap<Id, BTreeMap<Vec<u8>, Node>> = HashMap::new();
         let mut removed = self.set_aside(REMOVED, Right::Write);
         while let Some((origin, node)) = removed.try_next().await? {
-            if (node.created..origin.at).contains(&time) {
+            if (node.created..origin.at).contains(&time) && !node.terms.claim.is_unpinned() {
                 let (folder, key) = (found.entry(origin.folder).or_default(), Name::new(&node.name)?.key);
                 if folder.get(&key).is_none_or(|other| other.created < node.created) {
                     folder.insert(key, node);

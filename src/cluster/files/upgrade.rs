@@ -1,34 +1,113 @@
-//! When a cluster gets its tree, the named pins become its first entries, and their older versions go to Removed.
+//! Named pins become added entries, and their older versions go to Removed: when a cluster gets its tree, when a backup without
+//! a tree is restored or a list with versions is imported, and when a name that a pin still has is replaced.
 //!
 //! A pin stays only a pin if it expires, is direct, is not UnixFS, is a huge folder, has no copy, or has a name that no file can
-//! have. Requests of the pinning service stay requests. Each entry takes over its pin in the same commit, so none is made twice.
+//! have. Requests of the pinning service stay requests. Each entry takes over its pin in the same commit, which is refused if
+//! the pin has changed since, so none is made twice or from an outdated version.
 
 use super::access::derived_id;
 use super::{Files, Outline};
 use crate::error::{Kind, Result};
 use crate::input::path::Name;
-use crate::state::tree::{Batch, Lookup as _, Note, Op, Origin, StoredCid, REMOVED, ROOT};
+use crate::runtime;
+use crate::state::tree::{
+    Added, Batch, Claim, Id, Lookup as _, Node, Note, Op, Origin, StoredCid, Trail, REMOVED,
+};
 use crate::state::{holder, Command, Pin, PinMode, PinRequest, PinType, Pins, RequestId};
 use cid::Cid;
-use std::collections::HashSet;
+use futures::{stream, Stream, StreamExt as _, TryStreamExt as _};
+use std::collections::{HashMap, HashSet};
+use std::hash::{BuildHasher as _, RandomState};
 
 /// How often a page of pins starts over because content cannot be read: boards that were just restarted need a moment.
 const ATTEMPTS: u32 = 3;
 /// Nobody asked for this conversion, so it must fit into the memory of a small board.
 const MOST_ENTRIES: usize = 100_000;
 
+/// A name under which a pin becomes an entry.
+struct Label {
+    cid: Cid,
+    request: PinRequest,
+    /// What hands the pin over to the entry.
+    handover: Op,
+}
+
+impl Label {
+    fn of(cid: Cid, request: PinRequest) -> Label {
+        let handover =
+            Op::Adopt { cid: StoredCid(cid), request: request.id, is_replaced: request.is_replaced() };
+        Label { cid, request, handover }
+    }
+
+    /// Of several with one name, the highest gets it: the present version of the name, or else the newest pin.
+    fn rank(&self) -> (bool, i64) {
+        (self.request.id != 0, self.request.created.unix_nanos())
+    }
+}
+
+/// Who gets which name in one conversion, by hashes of the names.
+#[derive(Default)]
+struct Names {
+    hasher: RandomState,
+    best: HashMap<u64, (bool, i64)>,
+    /// Names that have older versions.
+    versioned: HashSet<u64>,
+    /// Names that the batch uses, which the tree does not show yet.
+    taken: HashSet<u64>,
+}
+
+impl Names {
+    fn hash(&self, name: &Name) -> u64 {
+        self.hasher.hash_one(&name.key)
+    }
+
+    fn note(&mut self, label: &Label) {
+        let Ok(hash) = Name::new(&label.request.name).map(|name| self.hash(&name)) else { return };
+        if label.request.is_replaced() {
+            self.versioned.insert(hash);
+            return;
+        }
+        let best = self.best.entry(hash).or_insert(label.rank());
+        *best = label.rank().max(*best);
+    }
+
+    fn has_versions(&self, name: &str) -> bool {
+        Name::new(name).is_ok_and(|name| self.versioned.contains(&self.hash(&name)))
+    }
+}
+
+fn is_convertible(pin: &Pin) -> bool {
+    pin.mode == PinMode::Recursive && pin.kind == PinType::Data
+}
+
+/// Whether trying again would not make content readable as files.
+fn is_final(kind: Kind) -> bool {
+    kind.is_deterministic() || kind == Kind::Corrupt
+}
+
 impl Files {
+    /// Converts all pins, if the cluster has only just got its tree.
     pub(super) async fn upgrade(&self, failures: &mut u32) -> Result<()> {
-        while let Some(cursor) = self.tree.note(Note::Upgrade)? {
+        let mut known = None;
+        while let Some(cursor) = self.tree.note(Note::Upgrade)?.filter(|_| self.cluster.has_claims()) {
             // A board that is away may have the only copy.
             let consensus = self.cluster.consensus();
             if !consensus.members().iter().all(|member| member.witness || consensus.answers(member)) {
                 return Ok(());
             }
+            let names = match &mut known {
+                Some(names) => names,
+                None => known.insert(self.all_names().await?),
+            };
             let after = Cid::try_from(cursor.as_slice()).ok();
             let pins = Pins::new(self.tree.0.clone()).page(after.as_ref(), Command::MAX_BATCH)?;
             *failures += 1;
-            let mut batch = self.convert(&pins, *failures > ATTEMPTS).await?;
+            let mut batch = Batch::default();
+            for (pin, stand) in pins.iter().zip(self.stands(&pins).await) {
+                for label in self.labels(pin, names)?.into_iter().filter(|_| stand.copies > 0) {
+                    self.convert_at_top(&mut batch, names, label, *failures > ATTEMPTS).await?;
+                }
+            }
             let to = pins.get(Command::MAX_BATCH - 1).map(|last| last.cid.to_bytes());
             let is_done = to.is_none();
             batch.push([Op::Note { note: Note::Upgrade, from: Some(cursor), to }]);
@@ -41,82 +120,204 @@ impl Files {
         Ok(())
     }
 
-    async fn convert(&self, pins: &[Pin], is_last_attempt: bool) -> Result<Batch> {
-        let (mut batch, mut taken) = (Batch::default(), HashSet::new());
-        for (pin, stand) in pins.iter().zip(self.stands(pins).await) {
-            for request in self.labels(pin)?.into_iter().filter(|_| stand.copies > 0) {
-                let Ok(name) = Name::new(&request.name) else { continue };
-                match Box::pin(self.outline_of_dag(pin.cid, request.created.unix_nanos(), MOST_ENTRIES)).await
-                {
-                    Ok(outline) => self.enter(&mut batch, &mut taken, outline, (pin, &request, name)).await?,
-                    Err(error)
-                        if is_last_attempt
-                            || error.kind().is_deterministic()
-                            || error.kind() == Kind::Corrupt =>
-                    {
-                        log::info!(target: "cluster", "{:?} stays a pin: {error}", request.name);
-                    }
-                    Err(error) => return self.commit(batch.take()).await.and(Err(error)),
+    async fn all_names(&self) -> Result<Names> {
+        let files = self.clone();
+        runtime::unblock(move || {
+            let mut names = Names::default();
+            // The first pass finds the names with older versions, by which the second knows their present ones.
+            for _ in 0..2 {
+                for pin in &Pins::new(files.tree.0.clone()) {
+                    files.labels(&pin?, &names)?.iter().for_each(|label| names.note(label));
                 }
             }
-        }
-        Ok(batch)
+            Ok(names)
+        })
+        .await
     }
 
-    /// The names under which a pin becomes an entry.
-    fn labels(&self, pin: &Pin) -> Result<Vec<PinRequest>> {
-        if pin.mode == PinMode::Direct || pin.kind != PinType::Data {
+    fn labels(&self, pin: &Pin, names: &Names) -> Result<Vec<Label>> {
+        if !is_convertible(pin) {
             return Ok(Vec::new());
         }
         let is_open = !pin.only_requested && pin.expire_at.is_zero();
         let mut labels = Vec::from_iter(is_open.then(|| PinRequest::own(pin)));
         for request in &pin.requests {
-            if request.is_replaced()
-                || holder(&*self.tree.0, &request.name)? == Some(RequestId { cid: pin.cid, id: request.id })
-            {
+            // An imported state does not record which request has a name.
+            let has_name = match holder(&*self.tree.0, &request.name)? {
+                Some(holder) => holder == RequestId { cid: pin.cid, id: request.id },
+                None => names.has_versions(&request.name),
+            };
+            if request.is_replaced() || has_name {
                 labels.push(request.clone());
             }
         }
-        Ok(labels)
+        Ok(labels.into_iter().map(|request| Label::of(pin.cid, request)).collect())
+    }
+
+    /// Converts the pins of a list from a release without a tree, which have just been restored; how many entries it made.
+    pub async fn convert_list(&self, mut pins: impl Stream<Item = Result<Pin>> + Unpin) -> Result<u64> {
+        self.cluster.consensus().check_version(crate::state::version::CLAIMS)?;
+        let mut names = Names::default();
+        let mut labels = Vec::new();
+        while let Some(pin) = pins.try_next().await? {
+            if !is_convertible(&pin) || !pin.expire_at.is_zero() {
+                continue;
+            }
+            let own = (!pin.only_requested).then(|| PinRequest::own(&pin));
+            for request in own.into_iter().chain(pin.requests).filter(|request| !request.name.is_empty()) {
+                // Importing has made one plain pin of all its requests.
+                let label = Label { cid: pin.cid, request, handover: Op::TakeOver(StoredCid(pin.cid), 0) };
+                names.note(&label);
+                labels.push(label);
+            }
+        }
+        let mut batch = Batch::default();
+        let mut made = 0;
+        for label in labels {
+            made += u64::from(self.convert_at_top(&mut batch, &mut names, label, true).await?);
+        }
+        self.commit(batch.take()).await.map(|()| made)
+    }
+
+    /// Converts only those names of such a list that have older versions, and whose content the boards have.
+    pub async fn convert_versions(&self, pins: impl Stream<Item = Result<Pin>> + Unpin) -> Result<u64> {
+        let mut pins: Vec<Pin> =
+            pins.try_filter(|pin| std::future::ready(!pin.requests.is_empty())).try_collect().await?;
+        let names_of = |is_replaced: bool| -> HashSet<String> {
+            let requests = pins.iter().flat_map(|pin| &pin.requests);
+            requests.filter(|one| one.is_replaced() == is_replaced).map(|one| one.name.clone()).collect()
+        };
+        // In the list of a cluster with a tree, only the older versions have requests.
+        let mut names = &names_of(true) & &names_of(false);
+        for page in pins.chunks(Command::MAX_BATCH) {
+            let absent = self.cluster.on_no_board(page.iter().map(|pin| pin.cid).collect()).await;
+            for request in page.iter().filter(|pin| absent.contains(&pin.cid)).flat_map(|pin| &pin.requests) {
+                names.remove(&request.name);
+            }
+        }
+        for pin in &mut pins {
+            pin.only_requested = true;
+            pin.requests.retain(|request| names.contains(&request.name));
+        }
+        self.convert_list(stream::iter(pins).map(Ok)).await
+    }
+
+    /// Converts the pin that has a name, and its older versions, into the entry `name` of a folder.
+    pub async fn convert_name(&self, pin_name: &str, folder: &Trail, name: &Name) -> Result<()> {
+        if self.cluster.holder_of(pin_name).await?.is_none() {
+            return Ok(());
+        }
+        let mut names = Names::default();
+        for (cid, request) in self.cluster.all_of(pin_name).await? {
+            let mut batch = Batch::default();
+            self.convert(&mut batch, &mut names, Label::of(cid, request), (folder, name.clone()), true)
+                .await?;
+            match self.commit(batch.take()).await {
+                // The leader was faster.
+                Err(error) if error.kind() == Kind::Conflict => self.cluster.catch_up().await?,
+                done => done?,
+            }
+        }
+        Ok(())
+    }
+
+    async fn convert_at_top(
+        &self,
+        batch: &mut Batch,
+        names: &mut Names,
+        label: Label,
+        gives_up: bool,
+    ) -> Result<bool> {
+        let Ok(name) = Name::new(&label.request.name) else { return Ok(false) };
+        self.convert(batch, names, label, (&self.tree.root()?, name), gives_up).await
+    }
+
+    /// Whether it made an entry. With `gives_up`, a pin whose content cannot be read now stays a pin.
+    async fn convert(
+        &self,
+        batch: &mut Batch,
+        names: &mut Names,
+        label: Label,
+        place: (&Trail, Name),
+        gives_up: bool,
+    ) -> Result<bool> {
+        let Some(pin) = self.cluster.find_plain(&label.cid)?.filter(is_convertible) else { return Ok(false) };
+        match Box::pin(self.outline_of_dag(pin.cid, label.request.created.unix_nanos(), MOST_ENTRIES)).await {
+            Ok(mut outline) => {
+                let PinRequest { name, metadata, .. } = label.request.clone();
+                let copies =
+                    Some(pin.factors()).filter(|own| *own != self.default_copies() && own.check().is_ok());
+                outline.top.terms.claim =
+                    Claim::Added(Box::new(Added { name, metadata, copies, ..Added::default() }));
+                Box::pin(self.enter(batch, names, outline, label, place)).await
+            }
+            Err(error) if gives_up || is_final(error.kind()) => {
+                log::info!(target: "cluster", "{:?} stays a pin: {error}", label.request.name);
+                Ok(false)
+            }
+            Err(error) => self.commit(batch.take()).await.and(Err(error)),
+        }
     }
 
     async fn enter(
         &self,
         batch: &mut Batch,
-        taken: &mut HashSet<Vec<u8>>,
+        names: &mut Names,
         mut outline: Outline,
-        (pin, request, name): (&Pin, &PinRequest, Name),
-    ) -> Result<()> {
+        label: Label,
+        (folder, wanted): (&Trail, Name),
+    ) -> Result<bool> {
         let top = &mut outline.top;
-        top.name.clone_from(&name.text);
-        top.copies = Some(pin.factors()).filter(|own| *own != self.default_copies() && own.check().is_ok());
-        if request.id != 0 {
-            top.line = derived_id("line", &name.text);
-        }
-        let (folder, name) = if request.is_replaced() {
-            let at = request.replaced.unix_nanos();
-            top.origin = Some(Box::new(Origin {
-                folder: ROOT,
-                path: name.text.clone(),
-                access: None,
-                at,
-                replaced: true,
-            }));
-            (REMOVED, name)
+        top.name.clone_from(&wanted.text);
+        let line = derived_id("line", &label.request.name);
+        let is_same = |node: &Node| node.cid() == Some(label.cid) && !node.terms.claim.is_unpinned();
+        let (into, name, exists) = if label.request.is_replaced() {
+            let path = [folder.path(), wanted.text.clone()].join("/").trim_start_matches('/').to_owned();
+            let at = label.request.replaced.unix_nanos();
+            let access = folder.access().cloned();
+            top.origin = Some(Box::new(Origin { folder: folder.node.id, path, access, at, replaced: true }));
+            (REMOVED, wanted.clone(), self.tree.versions(line)?.iter().any(is_same))
         } else {
-            let is_free = |name: &Name| {
-                Ok(self.tree.child(ROOT, &name.key)?.is_none() && taken.insert(name.key.clone()))
-            };
-            (ROOT, name.or_numbered(top.is_folder(), is_free)?)
+            let name = self.free_name(names, &label, (folder.node.id, &wanted), top.is_folder(), is_same)?;
+            let exists = self.tree.child(folder.node.id, &name.key)?.is_some();
+            (folder.node.id, name, exists)
         };
+        if exists {
+            return self.push(batch, vec![label.handover]).await.map(|()| false);
+        }
+        if name == wanted {
+            top.line = line;
+        } else {
+            log::warn!(target: "cluster", "several pins are called {:?}, so {} is now {:?}", wanted.text, label.cid, name.text);
+        }
         let mut entry = outline.kept_top();
+        let claim = Op::Claim(entry.id, entry.terms.claim.clone());
         let placed = if entry.is_folder() {
             self.stage(batch, outline).await?;
-            Op::moving(&entry, folder, name)
+            Op::moving(&entry, into, name)
         } else {
             entry.name = name.text;
-            Op::Put { folder, key: name.key, entry, rebuilds: false }
+            Op::Put { folder: into, key: name.key, entry, rebuilds: false }
         };
-        self.push(batch, vec![placed, Op::TakeOver(StoredCid(pin.cid), request.id)]).await
+        self.push(batch, vec![placed, claim, label.handover]).await.map(|()| true)
+    }
+
+    /// The name itself for the pin that is to get it, and otherwise one with a number that no other pin has as its name.
+    fn free_name(
+        &self,
+        names: &mut Names,
+        label: &Label,
+        (folder, wanted): (Id, &Name),
+        is_folder: bool,
+        is_same: impl Fn(&Node) -> bool,
+    ) -> Result<Name> {
+        wanted.or_numbered(is_folder, |name| {
+            if let Some(there) = self.tree.child(folder, &name.key)? {
+                return Ok(is_same(&there));
+            }
+            let hash = names.hash(name);
+            let is_ours = names.best.get(&hash).is_none_or(|best| name == wanted && *best <= label.rank());
+            Ok(is_ours && names.taken.insert(hash))
+        })
     }
 }

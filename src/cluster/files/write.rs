@@ -44,8 +44,9 @@ impl Files {
         let mut outline = Outline::default();
         (*outline.top, outline.keeper) = (entry_of("", Body::File, done, about)?, Some(StoredCid(done.cid)));
         let placed = Box::pin(self.graft(self.keeping(&pin)?, outline, target, true)).await?;
+        let shortfall = stored.shortfall;
         stored.done();
-        Ok(placed)
+        Ok(Placed { shortfall, ..placed })
     }
 
     /// Attaches a small picture to a file.
@@ -93,7 +94,8 @@ impl Files {
     /// What a pin for this place looks like.
     pub(in crate::cluster) fn pin_options(&self, target: &Target) -> Result<PinOptions> {
         let name = self.pin_name(target, target.name.as_ref().map_or("", |name| &name.text))?;
-        Ok(PinOptions { name, ..copies_options(self.copies_at(target)?) })
+        let place = self.reached(target)?;
+        Ok(PinOptions { name, min_boards: place.min_boards().unwrap_or(0), ..copies_options(place.copies()) })
     }
 
     /// Anyone may see a pin's name in alerts and events, so it is empty for a restricted folder.
@@ -102,7 +104,7 @@ impl Files {
     }
 
     /// The copies that something gets at this place.
-    pub(super) fn copies_at(&self, target: &Target) -> Result<Option<Factors>> {
+    pub(in crate::cluster) fn copies_at(&self, target: &Target) -> Result<Option<Factors>> {
         Ok(self.reached(target)?.copies())
     }
 
@@ -126,7 +128,9 @@ impl Files {
     pub(in crate::cluster) fn keeping(&self, pin: &Pin) -> Result<Vec<Op>> {
         pin.check()?;
         let mut ops = vec![Op::Keep(pin.encode())];
-        let Some(old) = self.cluster.find(&pin.cid)? else { return Ok(ops) };
+        let old = if self.cluster.has_claims() { None } else { self.cluster.find(&pin.cid)? };
+        // With claims, the state adds the holders and the copies by itself.
+        let Some(old) = old else { return Ok(ops) };
         let factors = pin.factors().highest(old.factors());
         // The earlier holders may be gone, so the new ones keep it until failover has compared.
         if factors != old.factors() || !pin.allocations.iter().all(|holder| old.is_allocated_to(holder)) {

@@ -1,11 +1,14 @@
 //! Pins that follow a name. One public board pins each new version like the previous one, and releases the older ones only once
-//! the new one is held. The pins are the only state, so any board can continue at any point.
+//! the new one is held. The pins and the highest sequence number of each name are replicated, so any board can continue at any
+//! point.
 
+use super::names::Target;
 use crate::cluster::{Cluster, Holding, PinOptions};
 use crate::error::{Error, Result};
 use crate::input::content::ContentPath;
 use crate::runtime;
-use crate::state::{Pin, RequestId};
+use crate::state::public::{Followed, PublicChange};
+use crate::state::{version, Pin, Pins, RequestId};
 use crate::types::FOLLOW_KEY;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -39,11 +42,64 @@ fn followed(pin: &Pin) -> Option<&str> {
 }
 
 impl Cluster {
+    /// For a new pin that follows `name`. If no pin follows it yet, earlier records are forgotten: its publisher may have
+    /// started counting again.
+    pub(super) async fn begin_following(&self, name: &str, target: &Target) -> Result<()> {
+        self.catch_up().await?;
+        let reset = self.refuse_stale(target).is_err() && !self.has_follower(name).await?;
+        self.note_sequences(target, reset).await
+    }
+
+    async fn has_follower(&self, name: &str) -> Result<bool> {
+        let pins = Pins::new(self.inner.state.clone());
+        let name = name.to_owned();
+        runtime::unblock(move || {
+            for pin in &pins {
+                if followed(&pin?) == Some(name.as_str()) {
+                    return Ok(true);
+                }
+            }
+            Ok(false)
+        })
+        .await
+    }
+
+    fn refuse_stale(&self, target: &Target) -> Result<()> {
+        let known = Followed::read(&*self.inner.state)?;
+        match target.sequences.iter().find(|(name, sequence)| *sequence < known.highest(name)) {
+            None => Ok(()),
+            Some((name, sequence)) => Err(Error::unavailable(format!(
+                "the newest record found for /ipns/{name} is number {sequence}, but the cluster has seen number {}: try \
+                 again later, or unpin it and follow it again if its publisher has started over",
+                known.highest(name)
+            ))),
+        }
+    }
+
+    /// Commits the sequence numbers of the records that led to `target`. Lower ones are refused, unless they `reset`.
+    async fn note_sequences(&self, target: &Target, reset: bool) -> Result<()> {
+        if self.cluster_version() < version::CLAIMS {
+            return Ok(());
+        }
+        if !reset {
+            self.refuse_stale(target)?;
+        }
+        let known = Followed::read(&*self.inner.state)?;
+        for (name, sequence) in target.sequences.iter().cloned() {
+            if sequence != known.highest(&name) {
+                self.change_publicity(PublicChange::Seen { name, sequence, reset }).await?;
+            }
+        }
+        Ok(())
+    }
+
     async fn follow_name(&self, name: &str, versions: &[cid::Cid]) -> Result<()> {
         let path = ContentPath::parse(name).map_err(|why| Error::invalid(why.to_string()))?;
-        let latest = self.descend(&self.target(path, true).await?).await?;
+        let target = self.target(path, true).await?;
+        let latest = self.descend(&target).await?;
         // Someone may have stopped following during the lookup.
         self.catch_up().await?;
+        self.note_sequences(&target, false).await?;
         let older = versions.iter().filter_map(|cid| self.find(cid).ok()?);
         let older: Vec<Pin> = older.filter(|pin| pin.cid != latest && followed(pin) == Some(name)).collect();
         let Some(previous) = older.iter().max_by_key(|pin| pin.timestamp) else { return Ok(()) };

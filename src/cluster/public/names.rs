@@ -52,6 +52,8 @@ pub struct Target {
     pub ttl: Duration,
     /// Whether the CID came from outside, and so is no secret.
     is_foreign: bool,
+    /// The IPNS names on the way, each with the sequence number of its record.
+    pub(super) sequences: Vec<(String, u64)>,
 }
 
 /// Kubo's variable for fixed names: `example.org:/ipfs/CID,…`.
@@ -120,6 +122,7 @@ impl Cluster {
     pub fn target(&self, mut path: ContentPath, fresh: bool) -> BoxFuture<'_, Result<Target>> {
         Box::pin(async move {
             let (mut ttl, mut is_foreign) = (Duration::MAX, false);
+            let mut sequences = Vec::new();
             for _ in 0..MAX_DEPTH {
                 let name = match &path.root {
                     Root::Ipns(name) => name.clone(),
@@ -127,7 +130,7 @@ impl Cluster {
                         if is_foreign {
                             self.world().iter().for_each(|world| world.reveal(&root));
                         }
-                        return Ok(Target { root, path, ttl, is_foreign });
+                        return Ok(Target { root, path, ttl, is_foreign, sequences });
                     }
                 };
                 if self.inner.settings.public.is_none() {
@@ -137,6 +140,9 @@ impl Cluster {
                     continue;
                 }
                 let (pointer, came_from_outside) = self.look_up(&name, fresh).await?;
+                if let Some(key) = ipns::parse(&name).filter(|_| !pointer.record.is_empty()) {
+                    sequences.push((ipns::text(&key), ipns::sequence(&key, &pointer.record)?));
+                }
                 let next = ContentPath::parse(&pointer.value).map_err(|why| {
                     Error::corrupt(format!("/ipns/{name} points to an invalid path: {why}"))
                 })?;
@@ -167,10 +173,14 @@ impl Cluster {
 
     /// The same for a new pin. What a foreign name points to is marked public, or it could not be fetched.
     pub async fn resolve_for_pin(&self, path: ContentPath, options: &mut PinOptions) -> Result<Cid> {
-        if options.metadata.get(FOLLOW_KEY).is_some_and(|name| !name.is_empty()) {
+        let follows = options.metadata.get(FOLLOW_KEY).filter(|name| !name.is_empty());
+        if follows.is_some() {
             self.envoy().context("cannot follow a name")?;
         }
         let mut target = self.target(path, true).await?;
+        if let Some(name) = follows {
+            Box::pin(self.begin_following(name, &target)).await?;
+        }
         if options.is_public()
             && !target.is_foreign
             && self.envoy().is_ok()

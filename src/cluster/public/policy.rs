@@ -5,7 +5,7 @@ use crate::error::Result;
 use crate::ipfs::PinTask;
 use crate::public::Offer;
 use crate::state::tree::{Lookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT};
-use crate::state::{Pin, PinType};
+use crate::state::{mark_in, Pin, PinType, Share, Shares};
 use crate::types::Scope;
 use cid::Cid;
 use libp2p::PeerId;
@@ -37,12 +37,7 @@ impl Cluster {
 }
 
 fn is_public(pin: &Pin, scope: Scope, tree: &Tree) -> bool {
-    // The mark of a file ends with its removal, and that of an added folder when it changes.
-    let is_in_use = || {
-        !pin.is_only_filed()
-            || tree.any_user(&pin.cid, |trail| Ok(trail.area() == ROOT && trail.node.cid() == Some(pin.cid)))
-                == Ok(true)
-    };
+    let is_in_use = || has_public_claim(pin, tree) == Ok(true);
     match (scope, pin.mark()) {
         (Scope::Off, _) | (_, Some(false)) => false,
         (_, Some(true)) if is_in_use() => true,
@@ -52,6 +47,25 @@ fn is_public(pin: &Pin, scope: Scope, tree: &Tree) -> bool {
                 == Ok(false)
         }
     }
+}
+
+/// The mark of a file ends with its removal, and that of an added entry also when it becomes an ordinary file.
+fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
+    let shares = Shares::of(tree, pin)?;
+    let is_marked = |share: Option<Share>| share.is_some_and(|share| share.public == Some(true));
+    let is_requested = pin.requests.iter().any(|request| mark_in(&request.metadata) == Some(true));
+    if is_marked(shares.pin) || is_marked(shares.requests) || is_requested {
+        return Ok(true);
+    }
+    if is_marked(shares.files)
+        && tree.any_user(&pin.cid, |trail| Ok(trail.area() == ROOT && trail.node.cid() == Some(pin.cid)))?
+    {
+        return Ok(true);
+    }
+    tree.any_added(
+        &pin.cid,
+        |trail, added| Ok(trail.area() == ROOT && mark_in(&added.metadata) == Some(true)),
+    )
 }
 
 /// Whether any file is in a restricted folder, or came from one.

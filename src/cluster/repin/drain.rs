@@ -7,6 +7,7 @@
 
 use super::{called, MoveProgress, CALL};
 use crate::advice::here;
+use crate::clock::Timestamp;
 use crate::cluster::rpc::Calls;
 use crate::cluster::Cluster;
 use crate::error::{Context, Error, Kind, Result};
@@ -21,6 +22,7 @@ use libp2p::PeerId;
 use std::io::Write;
 use std::path::Path;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 /// Pins that are read in one go.
 const PAGE: usize = 5_000;
@@ -48,7 +50,7 @@ impl Cluster {
     }
 
     async fn drain_one(&self, peer: PeerId, undo: bool, tell: &Sender<MoveProgress>) -> Result<MoveProgress> {
-        let told = self.inner.rpc.ask(peer, &DRAIN, &!undo).await;
+        let told = self.set_drained(peer, !undo).await;
         match told {
             Ok(()) if undo => {
                 let message = format!("{} accepts pins again", called(self, &peer));
@@ -70,6 +72,17 @@ impl Cluster {
         }
         let last = self.vacate(peer, Some(tell.clone())).await?;
         self.with_those_everywhere(last).await
+    }
+
+    /// Tells a peer to be drained, or no longer.
+    pub(in crate::cluster) async fn set_drained(&self, peer: PeerId, yes: bool) -> Result<()> {
+        self.inner.rpc.ask(peer, &DRAIN, &yes).await?;
+        // What the peer has told everyone may not have reached us yet.
+        let readings = &self.inner.readings;
+        let ttl = if yes { self.inner.settings.ping_interval * 2 } else { Duration::ZERO };
+        let reading = drained_reading(ttl.as_millis() as u64);
+        readings.lock().take(peer, vec![reading], readings.now_ms(), Timestamp::now());
+        Ok(())
     }
 
     /// The last word, with the pins that are kept on every board: they stay, and whoever wants the board empty has to hear
@@ -114,8 +127,21 @@ impl Cluster {
     /// Remembers it, then tells it.
     async fn be_drained(&self, yes: bool) -> Result<()> {
         let file = self.inner.repin.drained_file.clone();
-        runtime::unblock(move || remember(&file, yes)).await?;
-        if self.inner.repin.drained.swap(yes, Ordering::SeqCst) != yes {
+        match runtime::unblock(move || remember(&file, yes)).await {
+            // A full or failing disk is a good reason to empty a board.
+            Err(error) if yes => {
+                log::warn!(target: "cluster", "this peer stays drained only until it restarts: {error}")
+            }
+            remembered => remembered?,
+        }
+        self.announce_drained(yes).await;
+        Ok(())
+    }
+
+    /// Is drained, or not, until the next start; whether it was before.
+    pub(in crate::cluster) async fn announce_drained(&self, yes: bool) -> bool {
+        let was = self.inner.repin.drained.swap(yes, Ordering::SeqCst);
+        if was != yes {
             log::info!(
                 target: "cluster",
                 "{}",
@@ -126,7 +152,7 @@ impl Cluster {
         let reading = vec![self.drained().unwrap_or_else(|| drained_reading(0))];
         self.keep(reading.clone());
         self.tell_all(&reading).await;
-        Ok(())
+        was
     }
 }
 

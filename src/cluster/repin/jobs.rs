@@ -39,7 +39,7 @@ pub struct MoveProgress {
     /// Pins that have (or had) to move.
     pub total: u64,
     pub moved: u64,
-    /// Of these, that their new holders are fetching.
+    /// Of these, that their new holders are fetching or verifying.
     pub coming: u64,
     /// Of these, that their new holders failed to fetch so far.
     pub failed: u64,
@@ -105,8 +105,8 @@ impl Drop for Vacating<'_> {
 }
 
 impl Cluster {
-    /// Moves every pin off a peer, running or dead: while it runs, its copies are dropped only when others have the
-    /// content; of a dead one the others get copies from whoever else has them. Returns when nothing is left that can
+    /// Moves every pin off a peer, running or dead: its copies are dropped only when the guard agrees. The new
+    /// holders of a dead one's pins get them from whoever else has them. Returns when nothing is left that can
     /// be moved, with what is left in the last word ([`MoveProgress::left`]: no other peer can hold these, or
     /// their new holders could not get the content for a minute without any progress). New pins may
     /// come to the peer as long as it is a member and not [drained](Cluster::drain). Says how it goes to `tell`; ends
@@ -169,7 +169,7 @@ impl Cluster {
     }
 
     /// What `run` tells, and its last word, as a stream. It is given up when the stream is dropped.
-    pub(super) fn as_stream<F>(
+    pub(in crate::cluster) fn as_stream<F>(
         &self,
         run: impl FnOnce(Cluster, Sender<MoveProgress>) -> F,
     ) -> BoxStream<'static, Result<MoveProgress>>
@@ -202,8 +202,10 @@ impl Cluster {
             if let Some(left) = left {
                 progress.moved = left.moved.saturating_sub(before);
                 progress.total = progress.moved + left.pins;
-                (progress.coming, progress.failed, progress.short) = (left.coming, left.failed, left.short);
-                if left.pins < fewest || left.coming > 0 {
+                progress.coming = left.coming + left.verifying;
+                progress.failed = left.failed;
+                progress.short = left.short;
+                if left.pins < fewest || progress.coming > 0 {
                     (fewest, moving) = (left.pins.min(fewest), Instant::now());
                 }
                 if left.pins == 0 || left.pins == left.short || moving.elapsed() >= PATIENCE {
@@ -214,7 +216,7 @@ impl Cluster {
             } else if moving.elapsed() >= LEADERLESS {
                 return Err(Error::timeout("checking the pins took too long, see the leader's log"));
             }
-            progress.message = so_far(&progress);
+            progress.message = so_far(&progress, left.map_or(0, |left| left.verifying));
             tell.send(progress.clone()).await.map_err(|_| Error::cancelled("the caller is gone"))?;
             let changed = async {
                 let _ = watch.recv().await;
@@ -224,14 +226,16 @@ impl Cluster {
     }
 }
 
-pub(super) fn so_far(progress: &MoveProgress) -> String {
+/// `verifying`: how many of the coming pins are being verified.
+pub(super) fn so_far(progress: &MoveProgress, verifying: u64) -> String {
     let MoveProgress { total, moved, coming, failed, short, .. } = progress;
     if *total == 0 {
         return "checking the pins".into();
     }
     let mut words = format!("{moved} of {total} pins moved");
     for (count, what) in [
-        (coming, "being copied"),
+        (&coming.saturating_sub(verifying), "being copied"),
+        (&verifying, "being verified"),
         (failed, "could not be copied yet"),
         (short, "that no other peer can hold"),
     ] {
@@ -250,7 +254,7 @@ fn last_word(progress: &MoveProgress) -> String {
             progress.moved
         ),
         left => format!(
-            "{} pins moved; {left} stay for now, because their new holders cannot get the content (see `status --filter error`)",
+            "{} pins moved; {left} stay for now, because their new holders have no intact copy yet (see `status --filter error`)",
             progress.moved
         ),
     }

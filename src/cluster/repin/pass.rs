@@ -1,11 +1,13 @@
 //! One pass of the leader over all pins: add the holders that are missing, drop those that are too many.
 //!
 //! Pins are read by pages on the blocking pool, and only those that concern somebody who is not simply there come
-//! back from it. Whoever is too many on a page is settled at once: the holders are asked what they have (from their
-//! records, not from IPFS), one call per holder and page. What was decided for a page is committed before the next
+//! back from it. For whoever is too many on a page, the guard is consulted at once, with one or two calls per
+//! holder and page; a pin whose verification takes longer is left to a later pass. What was decided for a page is committed before the next
 //! one is read.
 
+use super::guard::Decision;
 use super::{called, View};
+use crate::allocator::guard::Evidence;
 use crate::allocator::repin::{grow, settle, Held, HolderState, Pool, Subject};
 use crate::cluster::rpc::Calls;
 use crate::cluster::Cluster;
@@ -13,7 +15,7 @@ use crate::error::{Context, Error, Result};
 use crate::monitor::liveness::Liveness;
 use crate::net::rpc::Method;
 use crate::runtime::{self, Backoff};
-use crate::state::{Command, Move, Outcome, Pin, PinChange, PinType, MAX_MENTIONS};
+use crate::state::{Command, Move, Outcome, Pin, PinChange, PinMode, PinType, MAX_MENTIONS};
 use crate::store::Table;
 use crate::tracker::TableReader;
 use cid::Cid;
@@ -34,10 +36,12 @@ const LATE: Duration = Duration::from_secs(15);
 const REST_BUSY: u32 = 4;
 /// The same after a pass that found nothing to do.
 const REST: u32 = 20;
+/// The longest rest while copies are being verified: the holders drop work that nobody asks about.
+const REST_VERIFYING: Duration = Duration::from_secs(60);
 /// The watch over who lives goes on at least this often while a page is being handled.
 const WATCH: Duration = Duration::from_millis(500);
 /// How long a holder may take to say what it has of a page; then nobody knows, until the next pass.
-const ANSWER: Duration = Duration::from_secs(5);
+pub(super) const ANSWER: Duration = Duration::from_secs(5);
 /// How long the size of a pin, as estimated, is good.
 const ESTIMATE: Duration = Duration::from_secs(600);
 /// The size of a pin when the IPFS node does not say how much it holds.
@@ -55,6 +59,8 @@ pub(super) struct Report {
     pub settled: u64,
     /// Pins whose copies are on their way.
     pub unsettled: u64,
+    /// Of these, whose remaining copies are being verified.
+    pub verifying: u64,
     /// Pins that have fewer copies than they should, with nobody to hold more.
     pub short: u64,
     /// One of them.
@@ -70,6 +76,8 @@ pub(super) struct Left {
     pub moved: u64,
     /// Of these, whose new holders work on them.
     pub coming: u64,
+    /// Of these, whose remaining copies are being verified.
+    pub verifying: u64,
     /// Of these, whose new holders have failed so far.
     pub failed: u64,
     /// Of these, that nobody else can hold.
@@ -93,14 +101,18 @@ pub(super) struct Passes {
     pause: Pauses,
     said_short: Option<(u64, Vec<(PeerId, Option<HolderState>)>)>,
     said_old: bool,
+    said_verifying: Option<Instant>,
     estimate: Option<(Instant, i64)>,
 }
 
 struct Last {
     troubles: Vec<(PeerId, Option<HolderState>)>,
     candidates: Vec<PeerId>,
+    full: Vec<PeerId>,
     short: bool,
     at: Instant,
+    /// Before this, pins that have changed are no reason for a pass.
+    rested: Instant,
     /// When it is worth looking again at what is on its way.
     again: Option<Instant>,
 }
@@ -112,13 +124,19 @@ impl Passes {
         self.last.take().is_some()
     }
 
+    pub(super) fn has_rested(&self) -> bool {
+        self.last.as_ref().is_none_or(|last| last.rested <= Instant::now())
+    }
+
     pub(super) fn is_due(&self, view: &View, asked: bool, now_and_then: Duration) -> bool {
         let Some(last) = &self.last else { return true };
         asked
             || last.troubles != view.troubles()
+            || view.full.iter().any(|peer| !last.full.contains(peer))
             || last.short && last.candidates != names(view)
             || last.again.is_some_and(|at| at <= Instant::now())
-            || (last.short || view.is_troubled()) && last.at.elapsed() >= now_and_then
+            || (last.short || view.is_troubled() || !view.full.is_empty())
+                && last.at.elapsed() >= now_and_then
     }
 
     /// Moves have to wait; it is said once.
@@ -130,14 +148,21 @@ impl Passes {
 
     fn ended(&mut self, view: &View, report: &Report, began: Instant) {
         let moved = report.grown + report.settled > 0;
-        self.pause.0.note(moved);
+        // A new reason to wait begins with short pauses, whatever came before it.
+        let was_calm = self.last.as_ref().is_none_or(|last| last.again.is_none());
+        self.pause.0.note(moved || was_calm);
         let times = if moved { REST_BUSY } else { REST };
-        let rest = self.pause.0.pause().max(began.elapsed() * times);
+        let mut rest = self.pause.0.pause().max(began.elapsed() * times);
+        if report.verifying > 0 {
+            rest = rest.min(REST_VERIFYING);
+        }
         self.last = Some(Last {
             troubles: view.troubles(),
             candidates: names(view),
+            full: view.full.clone(),
             short: report.short > 0,
             at: Instant::now(),
+            rested: Instant::now() + began.elapsed() * REST_BUSY,
             again: (report.unsettled > 0).then(|| Instant::now() + rest),
         });
     }
@@ -149,8 +174,10 @@ impl Passes {
         self.last = Some(Last {
             troubles: view.troubles(),
             candidates: names(view),
+            full: view.full.clone(),
             short,
             at: now,
+            rested: now + self.pause.0.pause(),
             again: Some(now + self.pause.0.pause()),
         });
     }
@@ -163,12 +190,33 @@ fn names(view: &View) -> Vec<PeerId> {
 /// A pin that may have to move.
 pub(in crate::cluster) struct MovablePin {
     pub cid: Cid,
+    pub mode: PinMode,
     pub min: usize,
     pub max: usize,
     pub holders: Vec<PeerId>,
 }
 
 impl MovablePin {
+    /// A pin with a number of copies; not one that is everywhere, nor one that no peer ever fetches.
+    pub(super) fn counted(pin: &Pin) -> Option<MovablePin> {
+        if pin.is_everywhere() || pin.kind == PinType::Meta {
+            return None;
+        }
+        let count = |n: i32| usize::try_from(n).unwrap_or(1).max(1);
+        let min = count(pin.replication_min);
+        let max = count(pin.replication_max).max(min);
+        Some(MovablePin { cid: pin.cid, mode: pin.mode, min, max, holders: pin.allocations.clone() })
+    }
+
+    /// The same, where a pin that is everywhere counts as held by these members, with a minimum of one.
+    pub(super) fn on(pin: Pin, members: &[PeerId]) -> Option<MovablePin> {
+        if !pin.is_everywhere() {
+            return MovablePin::counted(&pin);
+        }
+        let allocations = members.to_vec();
+        MovablePin::counted(&Pin { replication_min: 1, replication_max: i32::MAX, allocations, ..pin })
+    }
+
     pub(super) fn subject(&self) -> Subject<'_> {
         Subject { min: self.min, max: self.max, holders: &self.holders }
     }
@@ -176,17 +224,6 @@ impl MovablePin {
     pub(super) fn to(&self, to: Vec<PeerId>) -> Move {
         Move { cid: self.cid, from: self.holders.clone(), to }
     }
-}
-
-/// A pin with a number of copies; not one that is everywhere, nor one that no peer ever fetches.
-pub(super) fn countable(value: &[u8]) -> Result<Option<MovablePin>> {
-    let pin = Pin::decode(value)?;
-    if pin.is_everywhere() || pin.kind == PinType::Meta {
-        return Ok(None);
-    }
-    let count = |n: i32| usize::try_from(n).unwrap_or(1).max(1);
-    let (min, max) = (count(pin.replication_min), count(pin.replication_max));
-    Ok(Some(MovablePin { cid: pin.cid, min, max: max.max(min), holders: pin.allocations }))
 }
 
 /// Walks over the pins, one page at a time.
@@ -210,8 +247,8 @@ impl Walk {
             let mut page = Vec::new();
             for _ in 0..rows {
                 match reader.next_row() {
-                    Ok(Some((_, value))) => match countable(&value) {
-                        Ok(found) => page.extend(found.filter(&passes)),
+                    Ok(Some((_, value))) => match Pin::decode(&value) {
+                        Ok(pin) => page.extend(MovablePin::counted(&pin).filter(&passes)),
                         Err(error) => return (None, Err(error)),
                     },
                     Ok(None) => return (None, Ok(page)),
@@ -228,15 +265,8 @@ impl Walk {
 
 /// Whether a pass has anything to say about a pin.
 fn concerns(view: &View, pin: &MovablePin) -> bool {
-    let mut staying = 0;
-    for holder in &pin.holders {
-        match view.of(holder) {
-            HolderState::Live | HolderState::Silent => staying += 1,
-            HolderState::Gone => {}
-            HolderState::Leaving | HolderState::Expelled => return true,
-        }
-    }
-    pin.holders.len() > pin.max || view.repin && staying < pin.min
+    pin.subject().needs_attention(&|peer| view.of(peer), view.repin)
+        || view.repin && pin.holders.iter().any(|holder| view.full.contains(holder))
 }
 
 impl Cluster {
@@ -269,11 +299,19 @@ impl Cluster {
         if report.grown > 0 {
             let trouble = view.troubles().into_iter().filter(|(_, standing)| standing.is_some());
             let names: Vec<String> = trouble.map(|(peer, _)| called(self, &peer)).collect();
-            let whose = if names.is_empty() { "peers that are no members".into() } else { names.join(", ") };
-            log::info!(target: "cluster", "{} pins get new holders to replace the copies of {whose}", report.grown);
+            if names.is_empty() {
+                log::info!(target: "cluster", "{} pins get new holders", report.grown);
+            } else {
+                let whose = names.join(", ");
+                log::info!(target: "cluster", "{} pins get new holders to replace the copies of {whose}", report.grown);
+            }
         }
         if report.settled > 0 {
             log::info!(target: "cluster", "{} pins are now held by their new holders", report.settled);
+        }
+        if report.verifying > 0 && passes.said_verifying.is_none_or(|at| at.elapsed() >= REST_VERIFYING) {
+            passes.said_verifying = Some(Instant::now());
+            log::info!(target: "cluster", "{} pins keep their surplus copies until the others are verified", report.verifying);
         }
         let news = (report.short, view.troubles());
         match report.example {
@@ -353,9 +391,16 @@ impl Cluster {
         pool: &mut Pool,
         report: &mut Report,
     ) -> Result<()> {
-        let standing = |p: &PeerId| view.of(p);
-        let (mut moves, mut asked) = (Vec::new(), Vec::new());
+        let on_full = self.ask_held(&page.iter().collect::<Vec<_>>(), |peer| view.full.contains(peer)).await;
+        let mut moves = Vec::new();
+        let mut asked = Vec::new();
         for pin in page {
+            let copy = |peer: &PeerId| {
+                on_full.get(&(*peer, pin.cid)).map_or(Evidence::Unknown, |held| (*held).into())
+            };
+            // It is about to fail, and is replaced then.
+            report.unsettled += u64::from(pin.holders.iter().any(|peer| copy(peer) == Evidence::Coming));
+            let standing = |peer: &PeerId| view.of_copy(peer, copy(peer));
             let growth = grow(&pin.subject(), &standing, pool, view.repin);
             if growth.short > 0 {
                 report.short += 1;
@@ -381,30 +426,33 @@ impl Cluster {
         if asked.is_empty() {
             return Ok(());
         }
-        let held = self.ask_held(&asked, view).await;
+        let verifications = &self.inner.repin.verifications;
+        let preferences = &self.inner.repin.preferences;
+        let decisions = self.consult(verifications, &asked, view, |pin, known| {
+            let preferred = [&preferences.of(&pin.cid), known.keeping].concat();
+            let release = settle(&pin.subject(), known.standing, pool, known.evidence, &preferred)?;
+            pool.release(&release.giving_up);
+            Some(release)
+        });
+        let decisions = decisions.await;
         let mut moves = Vec::new();
-        for pin in asked {
-            let says = |p: &PeerId| held.get(&(*p, pin.cid)).copied().unwrap_or(Held::Unknown);
-            match settle(&pin.subject(), &standing, pool, &says) {
-                Some(to) => {
-                    report.unnote(&pin.holders, &to);
-                    if to.len() > pin.max || to.iter().any(|p| view.of(p) == HolderState::Leaving) {
-                        report.unsettled += 1;
-                    }
-                    moves.push(pin.to(to));
-                }
-                None => {
-                    report.unsettled += 1;
-                    let coming = pin.holders.iter().any(|p| says(p) == Held::Coming);
-                    for holder in &pin.holders {
-                        if let Some(left) = report.left.get_mut(holder) {
-                            *if coming { &mut left.coming } else { &mut left.failed } += 1;
-                        }
-                    }
-                }
+        for (pin, decision) in asked.into_iter().zip(decisions) {
+            let Decision::Agreed(release) = decision else {
+                report.note_waiting(&pin.holders, &decision);
+                continue;
+            };
+            preferences.forget(&pin.cid);
+            let to = release.remaining(&pin.holders);
+            report.unnote(&pin.holders, &to);
+            if to.len() > pin.max || to.iter().any(|p| view.of(p) == HolderState::Leaving) {
+                report.unsettled += 1;
             }
+            moves.push(pin.to(to));
         }
-        report.settled += self.propose_moves(moves).await?;
+        let proposed = moves.len() as u64;
+        let settled = self.propose_moves(moves).await?;
+        report.settled += settled;
+        report.unsettled += proposed - settled;
         Ok(())
     }
 
@@ -442,12 +490,16 @@ impl Cluster {
         self.inner.settings.allocate_by.iter().map(cost).collect()
     }
 
-    /// What the holders of these pins have of them. Who does not answer is not in it.
-    pub(super) async fn ask_held(&self, pins: &[&MovablePin], view: &View) -> HashMap<(PeerId, Cid), Held> {
+    /// What those holders of these pins that are `asked` have of them. Who does not answer is not in it.
+    pub(super) async fn ask_held(
+        &self,
+        pins: &[&MovablePin],
+        asked: impl Fn(&PeerId) -> bool,
+    ) -> HashMap<(PeerId, Cid), Held> {
         let mut by_peer: BTreeMap<PeerId, Vec<Cid>> = BTreeMap::new();
         for pin in pins {
             for holder in &pin.holders {
-                if matches!(view.of(holder), HolderState::Live | HolderState::Leaving) {
+                if asked(holder) {
                     by_peer.entry(*holder).or_default().push(pin.cid);
                 }
             }
@@ -483,6 +535,21 @@ impl Report {
             if let Some(left) = self.left.get_mut(holder) {
                 left.pins += 1;
                 how(left);
+            }
+        }
+    }
+
+    /// Counts a pin for which the guard has not agreed yet.
+    fn note_waiting(&mut self, holders: &[PeerId], decision: &Decision) {
+        self.unsettled += 1;
+        self.verifying += u64::from(*decision == Decision::Verifying);
+        for holder in holders {
+            let Some(left) = self.left.get_mut(holder) else { continue };
+            match decision {
+                Decision::Verifying => left.verifying += 1,
+                Decision::Copying => left.coming += 1,
+                Decision::Stuck => left.failed += 1,
+                Decision::Agreed(_) => {}
             }
         }
     }

@@ -1,26 +1,29 @@
 //! Rebalancing, the leader's side: executes what [`Planner`] says, a bounded number of pins at a time.
 //!
-//! Each copy moves in two steps, like everything here: the taker is added, and the giver dropped when the taker says
-//! that it has the content; so there are never fewer copies than before. While it runs, the passes leave the pins
+//! Each copy moves in two steps, like everything here: the taker is added, and the giver dropped when the guard
+//! agrees; so there are never fewer copies than before. While it runs, the passes leave the pins
 //! that are on their way alone. When it is given up, those stay with one holder more; what that puts above their
 //! maximum the next pass trims, preferring those that have the content. A run that is repeated goes on where that one
 //! stopped, because it goes by how the copies lie and by nothing else.
 
+use super::guard::{self, Decision, Known};
 use super::jobs::{self, Job};
 use super::pass::{MovablePin, Walk, PAGE};
 use super::{called, MoveProgress, PeerShare, Shared, View, CALL};
+use crate::allocator::guard::Release;
 use crate::allocator::rebalance::{Planner, Slot, Swap};
-use crate::allocator::repin::{Held, HolderState};
+use crate::allocator::repin::{exchange, HolderState};
+use crate::allocator::verification::Verifications;
 use crate::cluster::rpc::Calls;
 use crate::cluster::Cluster;
 use crate::error::{Error, Result};
 use crate::net::rpc::Method;
 use crate::runtime::{self, Backoff};
-use crate::state::{Move, Pins};
 use async_channel::Sender;
 use cid::Cid;
 use futures::stream::BoxStream;
 use libp2p::PeerId;
+use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -41,11 +44,19 @@ const ASK_IPFS: Duration = Duration::from_secs(5);
 /// One pin on its way.
 struct Flight {
     swap: Swap,
-    before: Vec<PeerId>,
-    /// With the taker.
+    /// The holders with the taker.
     with: Vec<PeerId>,
-    /// Since when its taker does not work on it.
+    /// Since when nothing has advanced.
     idle: Option<Instant>,
+    /// The taker has failed, and is the one to give up its copy.
+    is_returning: bool,
+}
+
+impl Flight {
+    fn release(&self, known: &Known<'_>) -> Release {
+        let giver = if self.is_returning { self.swap.to } else { self.swap.from };
+        exchange(giver, &self.with, known.standing)
+    }
 }
 
 /// The one rebalance of this leader; leaves nothing behind when it is dropped.
@@ -183,6 +194,7 @@ impl Cluster {
         tell: &Sender<MoveProgress>,
     ) -> Result<()> {
         let mut flights: BTreeMap<Cid, Flight> = BTreeMap::new();
+        let verifications = guard::verifications();
         let (mut walk, mut walking) = (Walk::new(self), true);
         let (mut backoff, mut told) = (Backoff::new(LOOK, LOOK_LATE), None::<Instant>);
         loop {
@@ -201,14 +213,16 @@ impl Cluster {
                 };
                 self.take_off(page, planner, &mut flights).await?;
             }
-            let landed = self.land(&mut flights, progress).await?;
+            let flying = flights.len();
+            let verifying = self.land(&mut flights, &verifications, progress).await?;
+            let landed = flights.len() < flying;
             progress.coming = flights.len() as u64;
             if flights.is_empty() && !walking {
                 return Ok(());
             }
             if landed || told.is_none_or(|at| at.elapsed() >= jobs::TELL) {
                 told = Some(Instant::now());
-                progress.message = jobs::so_far(progress);
+                progress.message = jobs::so_far(progress, verifying);
                 tell.send(progress.clone()).await.map_err(|_| Error::cancelled("the caller is gone"))?;
             }
             backoff.note(landed);
@@ -229,57 +243,66 @@ impl Cluster {
             let mut with = pin.holders.clone();
             with.push(swap.to);
             moves.push(pin.to(with.clone()));
-            flights.insert(pin.cid, Flight { swap, before: pin.holders, with, idle: None });
+            flights.insert(pin.cid, Flight { swap, with, idle: None, is_returning: false });
         }
         // Before they are committed: a pass must not see one of them without knowing whose it is.
         self.inner.repin.busy.lock().extend(moves.iter().map(|m| m.cid));
         self.propose_moves(moves).await.map(|_| ())
     }
 
-    /// Ends what can be ended; whether anything was.
-    async fn land(&self, flights: &mut BTreeMap<Cid, Flight>, progress: &mut MoveProgress) -> Result<bool> {
-        let mut asked: BTreeMap<PeerId, Vec<Cid>> = BTreeMap::new();
+    /// Ends what can be ended; how many pins are being verified.
+    async fn land(
+        &self,
+        flights: &mut BTreeMap<Cid, Flight>,
+        verifications: &Mutex<Verifications>,
+        progress: &mut MoveProgress,
+    ) -> Result<u64> {
+        let mut pins = Vec::with_capacity(flights.len());
+        let mut over = Vec::new();
         for (cid, flight) in flights.iter() {
-            asked.entry(flight.swap.to).or_default().push(*cid);
-        }
-        let held = self.held_by(asked).await;
-        let pins = Pins::new(self.inner.state.clone());
-        let (mut moves, mut over) = (Vec::new(), Vec::new());
-        let mut arrived = 0;
-        for (cid, flight) in flights.iter_mut() {
-            let now = pins.get(cid)?;
-            if now.is_none_or(|pin| pin.allocations != flight.with) {
+            match self.find(cid)?.as_ref().and_then(MovablePin::counted) {
+                Some(pin) if pin.holders == flight.with => pins.push(pin),
                 // A user was faster, or a holder has died: the pin has another fate now.
-                progress.failed += 1;
-                over.push(*cid);
-                continue;
+                _ => over.push(*cid),
             }
-            let says = held.get(&(flight.swap.to, *cid)).copied().unwrap_or(Held::Unknown);
-            match says {
-                Held::Pinned => {
-                    let to = flight.with.iter().filter(|p| **p != flight.swap.from).copied().collect();
-                    moves.push(Move { cid: *cid, from: flight.with.clone(), to });
-                    arrived += 1;
-                    over.push(*cid);
+        }
+        let pins: Vec<&MovablePin> = pins.iter().collect();
+        let choose = |pin: &MovablePin, known: &Known<'_>| Some(flights.get(&pin.cid)?.release(known));
+        let decisions = self.consult(verifications, &pins, &self.local_view(), choose).await;
+        let mut moves = Vec::new();
+        let mut arrived = 0;
+        let mut verifying = 0;
+        for (pin, decision) in pins.into_iter().zip(decisions) {
+            let Some(flight) = flights.get_mut(&pin.cid) else { continue };
+            match decision {
+                Decision::Agreed(release) => {
+                    moves.push(pin.to(release.remaining(&pin.holders)));
+                    arrived += u64::from(!flight.is_returning);
+                    over.push(pin.cid);
                 }
-                Held::Coming => flight.idle = None,
-                Held::Failed | Held::Unknown => {
-                    if flight.idle.get_or_insert_with(Instant::now).elapsed() >= GIVE_UP {
-                        moves.push(Move { cid: *cid, from: flight.with.clone(), to: flight.before.clone() });
-                        progress.failed += 1;
-                        over.push(*cid);
-                    }
+                Decision::Verifying => {
+                    verifying += 1;
+                    flight.idle = None;
+                }
+                Decision::Copying => flight.idle = None,
+                Decision::Stuck if flight.idle.get_or_insert_with(Instant::now).elapsed() < GIVE_UP => {}
+                Decision::Stuck if flight.is_returning => over.push(pin.cid),
+                Decision::Stuck => {
+                    flight.is_returning = true;
+                    flight.idle = None;
                 }
             }
         }
         self.propose_moves(moves).await?;
         progress.moved += arrived;
+        progress.failed += over.len() as u64 - arrived;
         let mut busy = self.inner.repin.busy.lock();
         for cid in &over {
             flights.remove(cid);
             busy.remove(cid);
+            verifications.lock().close(cid);
         }
-        Ok(!over.is_empty())
+        Ok(verifying)
     }
 
     /// Members that take no part, for a person.

@@ -1,8 +1,8 @@
 //! Garbage collection: mark what pins reach, forget the rest, give the space back.
 //!
 //! Writers go on all the while. What is in use is protected by the store itself ([`super::blocks`]); the removal of each
-//! small batch is one step of the store's writer. When a pinned DAG turns out to be incomplete, nothing is collected:
-//! below a missing block nobody knows what is alive.
+//! small batch is one step of the store's writer. A pinned block that turns out to be missing is recorded as lost. If it
+//! may have links, the collection waits a moment for it, and without it collects nothing: nobody knows what is alive below.
 //!
 //! The peer may be told to hold content that the node has no pin of yet: the log says so, the tracker is on its way, or
 //! the power went in between. What of that is here whole stays ([`Wanted`]): these may be the only copies. What is here
@@ -17,16 +17,21 @@ use crate::ipfs::unixfs::hash::{inline_content, RAW};
 use crate::ipfs::{IpfsPin, Wanted};
 use crate::runtime;
 use crate::types::PinMode;
+use bytes::Bytes;
 use cid::Cid;
 use futures::StreamExt;
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Blocks looked at in one step of the sweep.
 const SWEEP: usize = 1_000;
 /// Pins read at once.
 const PIN_PAGE: usize = 1_000;
+/// How long a collection waits for a lost block whose links it needs.
+const REPAIR_PATIENCE: Duration = Duration::from_secs(5);
+/// Between two checks whether that block is back.
+const REPAIR_POLL: Duration = Duration::from_millis(50);
 
 /// Ends the collection's protection however the collection ends.
 struct Collecting(BlockStore);
@@ -40,17 +45,17 @@ impl Drop for Collecting {
 /// Collects; every removed block is sent to `removed` (as Kubo does: the codec is not known any more, so as raw). Returns
 /// how many bytes of removed blocks still take room on the disk.
 pub(super) async fn collect(
-    store: BlockStore,
-    pins: Pins,
+    node: &Node,
     wanted: Option<Arc<dyn Wanted>>,
     removed: async_channel::Sender<Result<Cid>>,
 ) -> Result<u64> {
+    let Node { store, pins, .. } = node;
     store.begin_collection()?;
     let _collecting = Collecting(store.clone());
     store.commit().await?;
-    let mut live = mark(&store, &pins).await?;
+    let mut live = mark(store, pins).await?;
     if let Some(wanted) = wanted {
-        live = mark_wanted(&store, &pins, &*wanted, live).await?;
+        live = mark_wanted(store, pins, &*wanted, live).await?;
     }
     let mut after: Option<Vec<u8>> = None;
     loop {
@@ -75,6 +80,8 @@ pub(super) async fn collect(
             None => break,
         }
     }
+    // The pins that needed a lost block may be gone by now.
+    store.losses().suspect.ring();
     store.compact().await
 }
 
@@ -120,13 +127,14 @@ pub enum PinnedBy {
 }
 
 /// Removes single blocks by the rules of a collection: never one that a pin reaches or somebody is at work with.
-pub(super) async fn remove(store: BlockStore, pins: Pins, cids: Vec<Cid>) -> Result<Vec<(Cid, Fate)>> {
+pub(super) async fn remove(node: &Node, cids: Vec<Cid>) -> Result<Vec<(Cid, Fate)>> {
+    let Node { store, pins, .. } = node;
     store.begin_collection()?;
     let _collecting = Collecting(store.clone());
     store.commit().await?;
     let wanted: Vec<Hash> =
         cids.iter().filter(|cid| inline_content(cid).is_none()).map(|cid| *cid.hash()).collect();
-    let held = holders(&store, &pins, &wanted).await?;
+    let held = holders(store, pins, &wanted).await?;
     let (reader, asked) = (store.clone(), cids.clone());
     let present = runtime::unblock(move || {
         asked.iter().map(|cid| Ok(reader.size(cid)?.is_some())).collect::<Result<Vec<bool>>>()
@@ -177,20 +185,42 @@ async fn holders(store: &BlockStore, pins: &Pins, wanted: &[Hash]) -> Result<Has
     }
 }
 
-/// Goes on with a walk below one more root; `what` was not done when a block is missing.
-async fn reach(store: &BlockStore, live: Walk, root: Cid, what: &str) -> Result<Walk> {
-    let (live, missing) = follow(store, live, root).await;
-    if let Some(cid) = missing? {
-        return Err(Error::corrupt(format!(
-            "nothing was {what}: block {cid} of the pinned {root} is missing; recover that pin first"
-        )));
+/// Goes on with a walk below one more pinned root; `what` was not done when a block with unknown links is lost.
+async fn reach(store: &BlockStore, mut live: Walk, root: Cid, what: &str) -> Result<Walk> {
+    live.begin(root);
+    loop {
+        let (walk, missing) = follow(store, live).await;
+        live = walk;
+        let Some(cid) = missing? else { return Ok(live) };
+        store.record_missing(&[cid]).await?;
+        let reader = store.clone();
+        if !runtime::unblock(move || reader.may_hide_blocks(&cid)).await? {
+            continue;
+        }
+        let Some(block) = wait_for_repair(store, cid).await? else {
+            return Err(Error::corrupt(format!(
+                "nothing was {what}: block {cid} of the pinned {root} is lost, so the blocks below it cannot be told \
+                 from garbage; start a board that has it, add the content again, or remove it for good"
+            )));
+        };
+        live.arrived(&cid, &block)?;
     }
-    Ok(live)
 }
 
-/// Goes on with a walk below one more root, until a block is missing.
-async fn follow(store: &BlockStore, mut live: Walk, root: Cid) -> (Walk, Result<Option<Cid>>) {
-    live.begin(root);
+async fn wait_for_repair(store: &BlockStore, cid: Cid) -> Result<Option<Bytes>> {
+    let deadline = Instant::now() + REPAIR_PATIENCE;
+    loop {
+        let reader = store.clone();
+        let block = runtime::unblock(move || reader.get(&cid)).await?;
+        if block.is_some() || Instant::now() >= deadline {
+            return Ok(block);
+        }
+        runtime::sleep(REPAIR_POLL).await;
+    }
+}
+
+/// Goes on with a walk until a block is missing.
+async fn follow(store: &BlockStore, mut live: Walk) -> (Walk, Result<Option<Cid>>) {
     while live.waits() {
         let reader = store.clone();
         let (walk, missing) = runtime::unblock(move || {
@@ -229,7 +259,8 @@ async fn mark_wanted(store: &BlockStore, pins: &Pins, wanted: &dyn Wanted, mut l
                 continue;
             }
             live.attempt();
-            let (walk, missing) = follow(store, live, root).await;
+            live.begin(root);
+            let (walk, missing) = follow(store, live).await;
             live = walk;
             match missing {
                 Ok(missing) => live.decide(missing.is_none()),

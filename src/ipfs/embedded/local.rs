@@ -6,7 +6,7 @@
 
 use super::gc;
 use super::node::{Getter, Node};
-use super::Embedded;
+use super::{Embedded, Pace};
 use crate::error::{Error, Result};
 use crate::ipfs::unixfs::hash::RAW;
 use crate::ipfs::unixfs::BlockGetter;
@@ -23,6 +23,9 @@ pub use super::gc::{Fate, PinnedBy};
 
 /// Blocks of one page of a listing.
 const PAGE: usize = 1_000;
+/// One step of a scrub ends after this many blocks or bytes, which a card reads in about a tenth of a second.
+const SCRUB_BLOCKS: u64 = 64;
+const SCRUB_BYTES: usize = 2 << 20;
 /// Rates are measured over at least this long; asked more often, the last ones are told again.
 const RATE_WINDOW: Duration = Duration::from_millis(500);
 
@@ -118,13 +121,56 @@ impl Embedded {
         Ok(pages.try_flatten().boxed())
     }
 
-    /// Reads every block on this disk; yields each with what is wrong with it. What is damaged is forgotten by that, so
-    /// that it can be fetched again.
-    pub async fn verify(&self) -> Result<BoxStream<'static, Result<(Cid, Option<Error>)>>> {
+    /// Whether every block of a DAG is here, as far as is known without reading its data.
+    pub async fn is_complete(&self, cid: &Cid) -> Result<bool> {
+        self.node.is_complete(*cid).await
+    }
+
+    /// Walks all pins and reports those that lack a block. Returns how many do.
+    pub async fn find_incomplete(&self, pace: Pace) -> Result<u64> {
+        self.node.find_incomplete(pace).await
+    }
+
+    /// Blocks that are known to be damaged or missing.
+    pub fn lost_blocks(&self) -> u64 {
+        self.node.store.losses().count()
+    }
+
+    /// Verifies the next few blocks in the order of their hashes, at most `limit`. Returns the last hash and how many
+    /// there were; `None` at the end.
+    pub async fn scrub_blocks(&self, after: Option<Vec<u8>>, limit: u64) -> Result<Option<(Vec<u8>, u64)>> {
+        if after.is_none() {
+            // What was put lately is not in the index yet.
+            self.node.store.commit().await?;
+        }
+        let store = self.node.store.clone();
+        runtime::unblock(move || {
+            let mut step = None;
+            let mut bytes = 0;
+            for (count, hash) in (1..).zip(store.hashes(after.as_deref(), limit.min(SCRUB_BLOCKS) as usize)?)
+            {
+                match store.verify(&Cid::new_v1(RAW, hash)) {
+                    Ok(block) => bytes += block.map_or(0, |block| block.len()),
+                    // The store has listed it as lost.
+                    Err(error) if error.kind() == crate::Kind::Corrupt => {}
+                    Err(error) => return Err(error),
+                }
+                step = Some((hash.to_bytes(), count));
+                if bytes >= SCRUB_BYTES {
+                    break;
+                }
+            }
+            Ok(step)
+        })
+        .await
+    }
+
+    /// Reads every block on this disk; yields each with what is wrong with it. What is damaged is fetched again.
+    pub async fn verify_blocks(&self) -> Result<BoxStream<'static, Result<(Cid, Option<Error>)>>> {
         let store = self.node.store.clone();
         let checked = self.blocks_here().await?.and_then(move |cid| {
             let store = store.clone();
-            runtime::unblock(move || Ok((cid, store.get(&cid).err())))
+            runtime::unblock(move || Ok((cid, store.verify(&cid).err())))
         });
         Ok(checked.boxed())
     }
@@ -136,7 +182,7 @@ impl Embedded {
     /// the disk fails. Nothing was removed then.
     pub async fn remove_blocks(&self, cids: Vec<Cid>) -> Result<Vec<(Cid, Fate)>> {
         let _held = self.node.hold_collections()?;
-        gc::remove(self.node.store.clone(), self.node.pins.clone(), cids).await
+        gc::remove(&self.node, cids).await
     }
 
     /// No collection takes what is put without a lease of its own until this is dropped: for whoever will pin what

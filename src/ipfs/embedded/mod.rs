@@ -1,8 +1,8 @@
 //! The IPFS node inside this process: blocks and pins on this board's disk, Bitswap with its neighbours.
 //!
 //! ```text
-//!  Ipfs trait ── Embedded ── node ── pins, walk, gc ── blocks (segments + LMDB index)
-//!                   └── net::Host ── bitswap ──────────────┘
+//!  Ipfs trait ── Embedded ── node ── pins, walk, gc, repair ── blocks (segments + LMDB index)
+//!                   └── net::Host ── bitswap ──────────────────────┘
 //! ```
 //!
 //! What only this node can be asked, beyond the trait, is in [`local`]: the RPC that looks like Kubo's stands on it.
@@ -21,12 +21,13 @@ pub mod local;
 mod node;
 mod outside;
 mod pins;
+mod repair;
 #[cfg(test)]
 mod tests;
 mod walk;
 
 use super::unixfs::{self, BlockGetter};
-use super::{Block, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoStat, Wanted};
+use super::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoStat, Wanted};
 use crate::config::EmbeddedSection;
 use crate::error::Result;
 use crate::input::content::ContentPath;
@@ -38,6 +39,8 @@ use bitswap::Bitswap;
 pub use blocks::{survey, Lease};
 pub use node::Fetch;
 pub use outside::{Outside, Purpose};
+pub use repair::Pace;
+pub(super) use walk::Walk;
 
 use blocks::{BlockStore, StoreConfig};
 use bytes::Bytes;
@@ -46,6 +49,7 @@ use futures::stream::BoxStream;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use node::{Getter, Node};
+use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -115,6 +119,8 @@ pub struct Embedded {
     agent: String,
     /// The periodic collection; it ends with the last clone.
     _collecting: Option<Arc<smol::Task<()>>>,
+    /// Fetches lost blocks again, until the node is closed.
+    repairing: Arc<Mutex<Option<smol::Task<()>>>>,
     public_key: libp2p::identity::PublicKey,
     meter: Arc<local::Meter>,
     import: Arc<unixfs::ImportWish>,
@@ -168,12 +174,15 @@ impl Embedded {
             let node = node.clone();
             Arc::new(runtime::spawn(async move { gc::collect_every(&node, interval).await }))
         });
+        let repairer = node.clone();
+        let repairing = runtime::spawn(async move { repairer.repair_lost().await });
         Ok(Embedded {
             node,
             host,
             bitswap,
             agent,
             _collecting: collecting,
+            repairing: Arc::new(Mutex::new(Some(repairing))),
             public_key,
             meter: Arc::default(),
             import: Arc::new(config.import),
@@ -207,6 +216,20 @@ impl Embedded {
         self.node.bring(task, Arc::new(|_| ())).await.map(drop)
     }
 
+    /// Connects to likely holders for as long as the tasks live. Best effort, beside the walk: a holder that cannot be
+    /// reached must not delay what others have.
+    fn dial(&self, providers: &[Multiaddr]) -> Vec<smol::Task<()>> {
+        let dial = |address: Multiaddr| {
+            let host = self.host.clone();
+            runtime::spawn(async move {
+                if let Err(error) = host.connect_addr(address).await {
+                    log::debug!("dialling a provider: {error}");
+                }
+            })
+        };
+        providers.iter().take(MAX_PROVIDERS).cloned().map(dial).collect()
+    }
+
     /// Whether a pin of the node covers this one. Blocks.
     pub fn holds(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
         Ok(matches!(
@@ -229,20 +252,23 @@ impl Ipfs for Embedded {
     }
 
     async fn pin(&self, request: PinTask, progress: Progress) -> Result<()> {
-        // Best effort, beside the walk: a holder who cannot be reached must not delay what others have.
-        let dials: Vec<_> = request.providers.iter().take(MAX_PROVIDERS).cloned().collect();
-        let _dials: Vec<_> = dials
-            .into_iter()
-            .map(|address| {
-                let host = self.host.clone();
-                runtime::spawn(async move {
-                    if let Err(error) = host.connect_addr(address).await {
-                        log::debug!("dialling a provider: {error}");
-                    }
-                })
-            })
-            .collect();
+        let _dials = self.dial(&request.providers);
         self.node.pin(request, progress).await
+    }
+
+    async fn verify(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
+        self.node.verify(*cid, mode).await
+    }
+
+    async fn repair(&self, request: PinTask, progress: Progress) -> Result<()> {
+        let _dials = self.dial(&request.providers);
+        self.node.repair(request, progress).await
+    }
+
+    fn report_damage_to(&self, listener: DamageSender) {
+        self.node.reporter.connect(listener);
+        // The new listener has not heard of the blocks that were lost before.
+        self.node.store.losses().suspect.ring();
     }
 
     async fn unpin(&self, cid: &Cid) -> Result<()> {
@@ -308,6 +334,10 @@ impl Ipfs for Embedded {
     }
 
     async fn close(&self) {
+        let repairing = self.repairing.lock().take();
+        if let Some(repairing) = repairing {
+            repairing.cancel().await;
+        }
         self.bitswap.close();
         self.host.close().await;
         self.node.store.close().await;

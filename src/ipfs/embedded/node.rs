@@ -5,14 +5,15 @@
 use super::blocks::{BlockStore, Durability, Lease, LeaseId};
 use super::outside::{Purpose, Session, Slot};
 use super::pins::Pins;
-use super::walk::Walk;
+use super::walk::{Reading, Walk};
 use super::{bitswap, gc};
 use crate::clock::format_duration;
 use crate::error::{Error, Kind, Result};
+use crate::ipfs::damage::Reporter;
 use crate::ipfs::unixfs::BlockGetter;
 use crate::ipfs::PinTask;
 use crate::ipfs::{Block, IpfsPin, Progress, Wanted};
-use crate::runtime;
+use crate::runtime::{self, Bell};
 use crate::types::PinMode;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -83,8 +84,11 @@ impl Fetch for bitswap::Session {
 pub(super) struct Node {
     pub(super) store: BlockStore,
     pub(super) pins: Pins,
-    exchange: Arc<dyn Exchange>,
+    pub(super) exchange: Arc<dyn Exchange>,
     pub(super) outside: Slot,
+    pub(super) reporter: Reporter,
+    /// Rings when no block is lost any more.
+    pub(super) all_back: Arc<Bell>,
     /// No progress for this long is the end of a pin or a read.
     timeout: Duration,
     /// What the peer is to hold, once it can tell.
@@ -104,6 +108,8 @@ impl Node {
             exchange,
             timeout,
             outside: Slot::default(),
+            reporter: Reporter::default(),
+            all_back: Arc::default(),
             wanted: Arc::default(),
             collecting: Arc::default(),
             tidied: Arc::default(),
@@ -116,7 +122,10 @@ impl Node {
     }
 
     /// Runs a short blocking call on the store.
-    async fn blocking<T: Send + 'static>(&self, work: impl FnOnce(&Node) -> T + Send + 'static) -> T {
+    pub(super) async fn blocking<T: Send + 'static>(
+        &self,
+        work: impl FnOnce(&Node) -> T + Send + 'static,
+    ) -> T {
         let node = self.clone();
         runtime::unblock(move || work(&node)).await
     }
@@ -136,17 +145,35 @@ impl Node {
 
     /// Pins; see [`crate::ipfs::Ipfs::pin`].
     pub(super) async fn pin(&self, task: PinTask, progress: Progress) -> Result<()> {
-        let (cid, mode) = (task.cid, task.mode);
-        let wanted = match mode {
+        let wanted = match task.mode {
             PinMode::Recursive => IpfsPin::Recursive,
             PinMode::Direct => IpfsPin::Direct,
         };
-        if self.pin_state(cid).await? == wanted {
+        if self.pin_state(task.cid).await? == wanted {
             return Ok(());
         }
+        self.fetch_and_pin(task, progress, Reading::Linkable).await
+    }
+
+    /// See [`crate::ipfs::Ipfs::repair`].
+    pub(super) async fn repair(&self, task: PinTask, progress: Progress) -> Result<()> {
+        // Damaged blocks that a reader has just noticed leave the index first.
+        self.store.commit().await?;
+        self.fetch_and_pin(task, progress, Reading::Branches).await?;
+        self.store.commit().await
+    }
+
+    async fn fetch_and_pin(&self, task: PinTask, progress: Progress, reading: Reading) -> Result<()> {
+        let (cid, mode) = (task.cid, task.mode);
+        let losses = self.store.losses();
+        let generation = losses.generation();
         // Until the pin is durable, or given up.
-        let _lease = self.bring(task, progress).await?;
+        let _lease = self.fetch_dag(task, progress, reading).await?;
         self.blocking(move |node| node.pins.set(&cid, mode)).await?;
+        if losses.generation() != generation {
+            // A block may have been lost behind the walk, while there was no pin to miss it.
+            self.report_if_incomplete(cid, mode).await?;
+        }
         if let Some(outside) = &*self.outside.read() {
             outside.was_pinned();
         }
@@ -155,10 +182,14 @@ impl Node {
 
     /// Stores all blocks of a pin durably; they stay at least as long as the lease.
     pub(super) async fn bring(&self, task: PinTask, progress: Progress) -> Result<Lease> {
+        self.fetch_dag(task, progress, Reading::Linkable).await
+    }
+
+    async fn fetch_dag(&self, task: PinTask, progress: Progress, reading: Reading) -> Result<Lease> {
         let (cid, mode, lease) = (task.cid, task.mode, self.lease().await);
         let session = self.session(Purpose::Pin(Arc::new(task)));
         match mode {
-            PinMode::Recursive => self.fetch_all(&session, cid, lease.id(), &progress).await?,
+            PinMode::Recursive => self.fetch_all(&session, cid, reading, lease.id(), &progress).await?,
             PinMode::Direct => self.fetch_one(&session, cid, lease.id(), &progress).await?,
         }
         self.store.sync().await.map(|()| lease)
@@ -199,10 +230,11 @@ impl Node {
         &self,
         session: &Session,
         root: Cid,
+        reading: Reading,
         lease: LeaseId,
         progress: &Progress,
     ) -> Result<()> {
-        let mut walk = Walk::new();
+        let mut walk = Walk::reading(reading);
         walk.begin(root);
         let mut fetching = FuturesUnordered::new();
         let mut wanted = HashSet::new();
@@ -288,7 +320,12 @@ impl Node {
     }
 
     /// Stores blocks. Where there is no room for them, garbage makes some.
-    async fn store(&self, lease: LeaseId, blocks: Vec<(Cid, Bytes)>, durability: Durability) -> Result<()> {
+    pub(super) async fn store(
+        &self,
+        lease: LeaseId,
+        blocks: Vec<(Cid, Bytes)>,
+        durability: Durability,
+    ) -> Result<()> {
         match self.store.put_under(lease, blocks.clone(), durability).await {
             Err(error) if error.kind() == Kind::Full && self.make_room().await => {
                 self.store.put_under(lease, blocks, durability).await
@@ -322,7 +359,7 @@ impl Node {
             let (_held, began) = (held, Instant::now());
             // Nobody wants to hear what was removed.
             let (removed, _) = async_channel::bounded(1);
-            let result = gc::collect(node.store.clone(), node.pins.clone(), wanted, removed).await;
+            let result = gc::collect(&node, wanted, removed).await;
             *node.tidied.lock() = Some((Instant::now(), began.elapsed()));
             match &result {
                 Ok(_) => log::info!("the IPFS store was full: garbage was collected"),
@@ -344,9 +381,13 @@ impl Node {
         let checks: Vec<_> = (0..blocks.len().div_ceil(share))
             .map(|n| {
                 let blocks = blocks.clone();
+                let store = self.store.clone();
                 let check = move || {
                     let part = &blocks[n * share..((n + 1) * share).min(blocks.len())];
-                    part.iter().try_for_each(Block::verify)
+                    part.iter().try_for_each(|block| {
+                        block.verify()?;
+                        store.discard_if_damaged(&block.cid)
+                    })
                 };
                 runtime::spawn(runtime::unblock(check))
             })
@@ -405,10 +446,11 @@ impl Node {
     pub(super) async fn gc(&self) -> Result<BoxStream<'static, Result<Cid>>> {
         let held = self.hold_collections()?;
         let (sender, receiver) = async_channel::bounded(REMOVED_QUEUE);
-        let (store, pins, wanted) = (self.store.clone(), self.pins.clone(), self.wanted.read().clone());
+        let node = self.clone();
+        let wanted = self.wanted.read().clone();
         let task = runtime::spawn(async move {
             let _held = held;
-            let failed = match gc::collect(store, pins, wanted, sender.clone()).await {
+            let failed = match gc::collect(&node, wanted, sender.clone()).await {
                 Ok(left) if left < LEFT_WORTH_TELLING => return,
                 Ok(left) => Error::full(format!(
                     "{} MiB of what was removed still take up space: what is kept lies between it, and there is no room to \

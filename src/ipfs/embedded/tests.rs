@@ -174,8 +174,7 @@ fn single_blocks_are_removed_unless_a_pin_holds_them() {
     let below = blocks.iter().map(|(cid, _)| *cid).find(|cid| *cid != root).unwrap();
     // By another version of its CID it is the same block.
     let other = Cid::new_v1(RAW, *below.hash());
-    let remove =
-        |cids: Vec<Cid>| block_on(gc::remove(bench.node.store.clone(), bench.node.pins.clone(), cids));
+    let remove = |cids: Vec<Cid>| block_on(gc::remove(&bench.node, cids));
     let fates = remove(vec![root, below, other, direct, free, absent, inline]).unwrap();
     let want = [
         Fate::Pinned(PinnedBy::Recursive),
@@ -407,7 +406,7 @@ fn one_collection_at_a_time() {
     block_on(first.collect::<Vec<_>>());
     let deadline = std::time::Instant::now() + Duration::from_secs(5);
     while block_on(bench.node.gc()).is_err() {
-        assert!(std::time::Instant::now() < deadline, "the collection never ends");
+        crate::assert_in_time!(std::time::Instant::now() < deadline, "the collection never ends");
         std::thread::yield_now();
     }
 }
@@ -515,6 +514,35 @@ fn a_damaged_block_of_a_pin_is_fetched_again() {
 }
 
 #[test]
+fn a_block_that_left_no_record_is_missed_by_every_pin_that_needs_it() {
+    let bench = Bench::new();
+    let (whole, _) = bench.tree(2, 3);
+    // The larger folder begins with the files of the smaller one.
+    let (small, blocks) = bench.tree(1, 2);
+    let (large, _) = bench.tree(1, 4);
+    [whole, small, large].into_iter().for_each(|root| bench.pin(root).unwrap());
+    let (shared, _) = blocks.iter().find(|(cid, _)| *cid != small).unwrap();
+    block_on(bench.node.store.commit()).unwrap();
+    block_on(bench.node.store.remove(vec![*shared.hash()])).unwrap();
+
+    let (listener, reports) = async_channel::unbounded();
+    bench.node.reporter.connect(listener);
+    assert_eq!(block_on(bench.node.find_incomplete(Pace::Full)).unwrap(), 2);
+    let reports: Vec<_> = std::iter::from_fn(|| reports.try_recv().ok()).collect();
+    assert!(
+        [small, large].iter().all(|root| reports.contains(&crate::ipfs::Damage::Pin(*root))),
+        "{reports:?}"
+    );
+
+    let bench = bench.restart();
+    assert_eq!(bench.node.store.lost(10).unwrap(), [*shared.hash()]);
+    assert!(!block_on(bench.node.verify(large, PinMode::Recursive)).unwrap());
+    block_on(bench.node.repair(PinTask::new(small, PinMode::Recursive), quiet())).unwrap();
+    assert!(block_on(bench.node.verify(large, PinMode::Recursive)).unwrap());
+    assert_eq!(bench.node.store.losses().count(), 0);
+}
+
+#[test]
 fn two_nodes_exchange_a_folder_over_their_own_swarm() {
     let folders = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
     let open = |n: usize| {
@@ -591,7 +619,7 @@ fn a_collection_comes_by_itself_when_an_interval_says_so() {
     let (_folder, by_itself, pinned) = open(Some(Duration::from_millis(50)));
     let deadline = std::time::Instant::now() + Duration::from_secs(30);
     while count(&by_itself) > pinned {
-        assert!(std::time::Instant::now() < deadline, "{} blocks", count(&by_itself));
+        crate::assert_in_time!(std::time::Instant::now() < deadline, "{} blocks", count(&by_itself));
         std::thread::sleep(Duration::from_millis(10));
     }
     assert_eq!(count(&by_itself), pinned, "what a pin reaches stays");

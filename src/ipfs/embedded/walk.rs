@@ -15,10 +15,24 @@ use std::hash::{BuildHasher, RandomState};
 
 /// Blocks visited in one step on a blocking thread, before progress is told and cancellation noticed.
 const STEP: usize = 2_000;
+/// The same when every block is hashed.
+const HASHING_STEP: usize = 32;
 /// Most links that may wait: several of the widest nodes that fit into a block, one below the other.
 const MAX_WAITING: usize = 500_000;
 
-pub(super) struct Walk {
+/// Which blocks a walk reads. Of the others it only asks whether they are in the index.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Reading {
+    /// Those that have links. A dag-pb leaf is recognised by its first bytes.
+    Branches,
+    /// Those whose codec allows links.
+    Linkable,
+    /// All of them, from the disk and checked against their hashes.
+    Everything,
+}
+
+pub(in crate::ipfs) struct Walk {
+    reading: Reading,
     keys: RandomState,
     visited: HashSet<u64>,
     waiting: Vec<Cid>,
@@ -28,8 +42,13 @@ pub(super) struct Walk {
 }
 
 impl Walk {
-    pub(super) fn new() -> Self {
+    pub(in crate::ipfs) fn new() -> Self {
+        Walk::reading(Reading::Linkable)
+    }
+
+    pub(super) fn reading(reading: Reading) -> Self {
         Walk {
+            reading,
             keys: RandomState::new(),
             visited: HashSet::new(),
             waiting: Vec::new(),
@@ -38,18 +57,28 @@ impl Walk {
         }
     }
 
-    pub(super) fn begin(&mut self, root: Cid) {
+    pub(in crate::ipfs) fn begin(&mut self, root: Cid) {
         self.waiting.push(root);
     }
 
     /// Blocks that are here, so far.
-    pub(super) fn reached(&self) -> u64 {
+    pub(in crate::ipfs) fn reached(&self) -> u64 {
         self.reached
     }
 
     /// Whether something known is still to be visited.
     pub(super) fn waits(&self) -> bool {
         !self.waiting.is_empty()
+    }
+
+    /// The next block, for a caller that reads blocks itself and passes them to [`Walk::arrived`].
+    pub(in crate::ipfs) fn next_unvisited(&mut self) -> Option<Cid> {
+        loop {
+            let cid = self.waiting.pop()?;
+            if self.mark(&cid) {
+                return Some(cid);
+            }
+        }
     }
 
     /// What a block is remembered by. Codecs without links are one: their bytes are never read.
@@ -101,7 +130,8 @@ impl Walk {
         want: usize,
     ) -> Result<Vec<Cid>> {
         let mut missing = Vec::new();
-        for _ in 0..STEP {
+        let hashes = self.reading == Reading::Everything;
+        for _ in 0..if hashes { HASHING_STEP } else { STEP } {
             if missing.len() >= want {
                 break;
             }
@@ -116,14 +146,19 @@ impl Walk {
             if let Some(lease) = lease {
                 store.touch(lease, cid.hash());
             }
-            if !may_link(&cid) {
+            if self.reading == Reading::Branches && store.is_dag_pb_leaf(&cid) {
+                self.reached += 1;
+                continue;
+            }
+            if !hashes && !may_link(&cid) {
                 match store.size(&cid)? {
                     Some(_) => self.reached += 1,
                     None => missing.push(cid),
                 }
                 continue;
             }
-            match store.get_as_written(&cid) {
+            let block = if hashes { store.verify(&cid) } else { store.get_as_written(&cid) };
+            match block {
                 Ok(Some(block)) => {
                     self.reached += 1;
                     self.follow(&cid, &block)?;
@@ -138,7 +173,7 @@ impl Walk {
     }
 
     /// A missing block has come (and is stored).
-    pub(super) fn arrived(&mut self, cid: &Cid, block: &Bytes) -> Result<()> {
+    pub(in crate::ipfs) fn arrived(&mut self, cid: &Cid, block: &Bytes) -> Result<()> {
         self.reached += 1;
         self.follow(cid, block)
     }

@@ -306,6 +306,12 @@ pub(super) struct Reply {
 }
 
 impl Reply {
+    /// Whether the IPFS proxy of a cluster answers, pinfold's or ipfs-cluster's.
+    pub(super) fn is_from_cluster(&self) -> bool {
+        let mut servers = self.response.headers().get_all(header::SERVER).iter();
+        servers.any(|server| server.as_bytes().starts_with(b"ipfs-cluster/"))
+    }
+
     async fn checked(self, limit: Duration) -> Result<Reply> {
         let status = self.response.status();
         if status == StatusCode::OK {

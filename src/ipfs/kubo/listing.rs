@@ -143,7 +143,7 @@ mod tests {
         let deadline = Instant::now() + Duration::from_secs(60);
         for n in (1..).take_while(|_| !done()) {
             assert!(!block_on(kubo.has_pin(&cid(n), PinMode::Recursive)).unwrap());
-            assert!(Instant::now() < deadline, "no listing after {n} pins");
+            crate::assert_in_time!(Instant::now() < deadline, "no listing after {n} pins");
         }
     }
 

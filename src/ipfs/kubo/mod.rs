@@ -20,6 +20,7 @@
 //! | `stall` | connections that the daemon does not fetch through |
 //! | `answers` | the shapes of Kubo's answers |
 //! | `upload` | blocks as multipart bodies |
+//! | `verify` | verifying and repairing a copy |
 
 mod answers;
 pub(crate) mod dial;
@@ -29,6 +30,7 @@ pub(crate) mod pool;
 mod room;
 mod stall;
 mod upload;
+mod verify;
 mod watch;
 mod words;
 
@@ -42,8 +44,9 @@ use crate::config::IpfsHttpConfig;
 use crate::error::{Context as _, Error, Kind, Result};
 use crate::input::authorization::authorization;
 use crate::input::content::ContentPath;
+use crate::ipfs::damage::Reporter;
 use crate::ipfs::unixfs::{self, hash, BlockGetter};
-use crate::ipfs::{Block, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoFacts, RepoStat, Run};
+use crate::ipfs::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoFacts, RepoStat, Run};
 use crate::runtime;
 use crate::types::PinMode;
 use answers::{
@@ -88,6 +91,8 @@ pub struct Kubo {
     room: Arc<room::Room>,
     listing: Arc<listing::Listing>,
     stall: Arc<stall::Stall>,
+    repairs: Arc<verify::Repairs>,
+    reporter: Reporter,
     /// See [`PROVIDERS_AT_ONCE`].
     dials: Arc<Semaphore>,
 }
@@ -108,6 +113,8 @@ impl Kubo {
             room: Arc::default(),
             listing: Arc::default(),
             stall: Arc::default(),
+            repairs: Arc::default(),
+            reporter: Reporter::default(),
             dials: Arc::new(Semaphore::new(PROVIDERS_AT_ONCE)),
         })
     }
@@ -369,6 +376,22 @@ impl Ipfs for Kubo {
             Err(error) if error.kind() == Kind::Unavailable => Err(error),
             Err(_) => Ok(false),
         }
+    }
+
+    async fn verify(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
+        self.verify_copy(cid, mode).await
+    }
+
+    async fn repair(&self, request: PinTask, progress: Progress) -> Result<()> {
+        if self.pin_state(&request.cid).await? != IpfsPin::Unpinned {
+            let _approaching = self.approach(&request.providers);
+            self.replace_bad_blocks(&request.cid, request.mode, &progress).await?;
+        }
+        self.pin(request, progress).await
+    }
+
+    fn report_damage_to(&self, listener: DamageSender) {
+        self.reporter.connect(listener);
     }
 
     async fn unpin(&self, cid: &Cid) -> Result<()> {

@@ -87,7 +87,7 @@ fn a_daemon_that_stays_down_is_asked_once_a_second_and_at_once_again_when_it_is_
         let start = Instant::now();
         let refused = futures::future::select_all(calls.into_iter().map(Box::pin)).await.0;
         assert!(refused.expect_err("down").kind() == Kind::Unavailable);
-        assert!(start.elapsed() < Duration::from_secs(2));
+        crate::assert_in_time!(start.elapsed() < Duration::from_secs(2));
     });
 }
 
@@ -224,7 +224,7 @@ fn progress_keeps_a_pin_alive_and_its_heartbeat_does_not() {
         let error = block_on(kubo(&fake).pin(request(PinMode::Recursive), quiet())).expect_err("stuck");
         assert_eq!(error.kind(), Kind::Timeout, "{error}");
         assert!(error.message().contains("no progress for 400ms"), "{error}");
-        assert!(start.elapsed() < Duration::from_millis(1500), "{:?}", start.elapsed());
+        crate::assert_in_time!(start.elapsed() < Duration::from_millis(1500), "{:?}", start.elapsed());
     }
 }
 
@@ -258,12 +258,12 @@ fn dropping_a_pin_hangs_up() {
     let task = runtime::spawn(async move { kubo.pin(request(PinMode::Recursive), quiet()).await });
     let deadline = Instant::now() + Duration::from_secs(5);
     while fake.count("pin/add") == 0 {
-        assert!(Instant::now() < deadline, "never asked");
+        crate::assert_in_time!(Instant::now() < deadline, "never asked");
         std::thread::sleep(Duration::from_millis(5));
     }
     drop(task);
     while fake.abandoned.load(Ordering::SeqCst) == 0 {
-        assert!(Instant::now() < deadline, "the daemon still works for nobody");
+        crate::assert_in_time!(Instant::now() < deadline, "the daemon still works for nobody");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -43,6 +43,8 @@ const DAMAGED: [&str; 6] = [
     "cbor: ",
     "invalid wireType",
 ];
+/// What Kubo says of a stored block that it cannot return.
+const UNREADABLE: [&str; 2] = ["different hash than requested", "input/output error"];
 
 /// The error for the words of a daemon that understood the call.
 pub(super) fn refusal(shown: &str, path: &str, status: u16, words: &str) -> Error {
@@ -54,6 +56,8 @@ pub(super) fn refusal(shown: &str, path: &str, status: u16, words: &str) -> Erro
         let fix =
             "the CID is wrong or uses another codec, or the daemon's repository is damaged (ipfs repo verify)";
         (Kind::Corrupt, format!("; the content does not match its CID: {fix}"))
+    } else if name_of(path) == "block/get" && says(&UNREADABLE) {
+        (Kind::Corrupt, String::new())
     } else if words.contains("deadline exceeded") {
         (Kind::Timeout, String::new())
     } else if says(&["no link named", "not found locally"]) {

@@ -28,7 +28,9 @@ pub use mark::Place;
 
 use super::embedded::{Embedded, EmbeddedConfig};
 use super::unixfs::BlockGetter;
-use super::{Away, Block, Ipfs, IpfsId, IpfsPin, Lease, PinTask, Progress, RepoStat, Run, Wanted};
+use super::{
+    Away, Block, DamageSender, Ipfs, IpfsId, IpfsPin, Lease, PinTask, Progress, RepoStat, Run, Wanted,
+};
 use crate::error::{Error, Kind, Result};
 use crate::input::content::ContentPath;
 use crate::runtime;
@@ -69,6 +71,8 @@ struct Inner {
     changes: Mutex<Vec<async_channel::Sender<()>>>,
     /// What each node is told to heed.
     wanted: Mutex<Option<Arc<dyn Wanted>>>,
+    /// Where each node reports damage.
+    listener: Mutex<Option<DamageSender>>,
     watch: Mutex<Option<smol::Task<()>>>,
 }
 
@@ -110,6 +114,7 @@ impl Removable {
             state: Mutex::new(state),
             changes: Mutex::default(),
             wanted: Mutex::default(),
+            listener: Mutex::default(),
             watch: Mutex::default(),
         });
         match inner.open().await {
@@ -248,6 +253,9 @@ impl Inner {
         }
         if let Some(wanted) = self.wanted.lock().clone() {
             node.heed(wanted);
+        }
+        if let Some(listener) = self.listener.lock().clone() {
+            node.report_damage_to(listener);
         }
         state.node = Some(node);
         state.opened += 1;
@@ -423,6 +431,23 @@ impl Ipfs for Removable {
 
     async fn pin(&self, request: PinTask, progress: Progress) -> Result<()> {
         self.writable()?.pin(request, progress).await
+    }
+
+    async fn verify(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
+        self.node()?.verify(cid, mode).await
+    }
+
+    async fn repair(&self, request: PinTask, progress: Progress) -> Result<()> {
+        self.writable()?.repair(request, progress).await
+    }
+
+    fn report_damage_to(&self, listener: DamageSender) {
+        // Under the state's lock, as in `heed`.
+        let state = self.0.state.lock();
+        *self.0.listener.lock() = Some(listener.clone());
+        if let Some(node) = &state.node {
+            node.report_damage_to(listener);
+        }
     }
 
     async fn unpin(&self, cid: &Cid) -> Result<()> {

@@ -44,6 +44,13 @@ pub fn may_link(cid: &Cid) -> bool {
     cid.codec() != RAW && !LINKLESS.contains(&cid.codec())
 }
 
+/// Whether a dag-pb block of `len` bytes that begins with `head` is one data field, and so has no links.
+pub fn is_bare_data(head: &[u8], len: usize) -> bool {
+    const DATA_TAG: u8 = 0x0a;
+    let field = head.strip_prefix(&[DATA_TAG]).and_then(super::proto::read_varint);
+    field.is_some_and(|(size, rest)| size.checked_add((head.len() - rest.len()) as u64) == Some(len as u64))
+}
+
 /// A signature links to what it signs: its payload is a CID.
 fn jose(block: &Bytes) -> Result<Vec<Cid>> {
     let value = ipld::decode(DAG_CBOR, block)?;

@@ -13,6 +13,7 @@
 //! | `chunk`, `import`, `layout` | where content is cut; bytes to leaves; leaves to a tree |
 //! | `entries`, `directory`, `hamt` | what lies in a folder; entries to a folder; big folders to shards |
 //! | `cat`, `read` | a tree to bytes in order; paths, listings |
+//! | `prune` | a folder without some of its files |
 //! | `stamp` | another mode or time for an existing file |
 //! | `links`, `git` | what a block of any known codec links to: what a pin must hold |
 //!
@@ -32,6 +33,7 @@ mod links;
 pub mod node;
 mod options;
 pub(crate) mod proto;
+mod prune;
 mod read;
 mod stamp;
 #[cfg(test)]
@@ -48,9 +50,10 @@ pub use chunk::Chunker;
 pub use directory::build_directory;
 pub use entries::Entries;
 pub use import::{build_symlink, FileImporter};
-pub use links::{links_of, may_link, LINKING};
+pub use links::{is_bare_data, links_of, may_link, LINKING};
 pub use node::{size, Attributes};
 pub use options::{ImportOptions, ImportWish, Layout, Sharding};
+pub use prune::{prune, Needed, Pruned};
 pub use read::{child, describe, links, ls, resolve, Node};
 pub use stamp::restamp;
 

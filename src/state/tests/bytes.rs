@@ -101,6 +101,24 @@ fn every_row() -> Vec<(Table, Vec<u8>, Vec<u8>)> {
     all
 }
 
+/// Some commands, and the rows that they leave.
+fn lines_of(commands: [Command; 3]) -> Vec<String> {
+    let store = Arc::new(MemoryState::new());
+    let mut machine = Machine::open(store.clone()).expect("open");
+    let mut lines = Vec::new();
+    for (index, command) in (1..).zip(commands) {
+        let bytes = command.encode();
+        machine.apply_entry(Applied { index, term: 1 }, &bytes).expect("the disk works").0.expect("applied");
+        lines.push(format!("command {}", HEXLOWER.encode(&bytes)));
+    }
+    for table in Table::REPLICATED {
+        for (key, value) in store.scan(table, None, 100).expect("memory") {
+            lines.push(format!("{table:?} {} {}", HEXLOWER.encode(&key), HEXLOWER.encode(&value)));
+        }
+    }
+    lines
+}
+
 #[test]
 fn what_was_written_once_is_written_so_for_ever() {
     let mut lines = Vec::new();
@@ -116,6 +134,8 @@ fn what_was_written_once_is_written_so_for_ever() {
     for (table, key, value) in every_row() {
         lines.push(format!("{table:?} {} {}", HEXLOWER.encode(&key), HEXLOWER.encode(&value)));
     }
+    lines.extend(lines_of(crate::state::tree::tests::claims::every_kind()));
+    lines.extend(lines_of(crate::state::tree::tests::claims::link_and_split()));
     let written: String = lines.iter().map(|line| format!("{line}\n")).collect();
     for (number, (line, known)) in lines.iter().zip(KNOWN.lines()).enumerate() {
         assert_eq!(line, known, "line {}", number + 1);

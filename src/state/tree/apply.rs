@@ -1,25 +1,34 @@
 //! What operations do to entries. Everything goes through `attach` and `detach`, which keep the indexes and the totals of the
 //! folders above in step.
 
-use super::{is_area, rows, Body, FileEvent, Id, Lookup, Node, Note, Op, Seen, Setting, Trail};
+use super::{is_area, rows, Body, Claim, FileEvent, Id, Lookup, Node, Note, Op, Seen, Setting, Terms, Trail};
 use super::{DISCARDED, REMOVED, ROOT};
 use crate::error::{Error, Result};
 use crate::input::path::{too_deep, MAX_DEPTH};
 use crate::planted::{self, Bug};
 use crate::state::draft::{Draft, Failure, Step};
-use crate::state::Event;
+use crate::state::family::Family as _;
+use crate::state::{Event, LinkChange};
 use crate::store::Table;
 use cid::Cid;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 pub(super) struct Editor<'d> {
     pub(super) draft: &'d mut Draft,
     /// `None` where the command has no time.
-    at: Option<i64>,
+    pub(super) at: Option<i64>,
+    /// Whether the cluster version has claims.
+    pub(super) has_claims: bool,
     pub(super) events: Vec<Event>,
-    /// Pins that may have lost their last entry, and whether what they lost was only a part of their content.
+    /// Keepers whose entries have changed, and whether they have lost a part of their content.
     pub(super) loosened: BTreeMap<Cid, bool>,
+    /// Of these, the ones that were pinned again.
+    pub(super) announced: BTreeSet<Cid>,
+    /// The ones whose added entry was unpinned.
+    pub(super) relabelled: BTreeSet<Cid>,
+    /// The ones whose added entry has expired.
+    pub(super) expired: BTreeSet<Cid>,
     /// The sizes that folders with a quota had before this command.
     sizes: BTreeMap<Id, u64>,
 }
@@ -28,13 +37,23 @@ pub(super) fn refuse<T>(error: Error) -> Step<T> {
     Err(Failure::Answer(error))
 }
 
-fn changed() -> Error {
+pub(super) fn changed() -> Error {
     Error::conflict("someone else has just replaced, moved or removed it: look again, and repeat the change")
 }
 
 impl<'d> Editor<'d> {
-    pub(super) fn new(draft: &'d mut Draft, at: Option<i64>) -> Self {
-        Editor { draft, at, events: Vec::new(), loosened: BTreeMap::new(), sizes: BTreeMap::new() }
+    pub(super) fn new(draft: &'d mut Draft, at: Option<i64>) -> Result<Self> {
+        Ok(Editor {
+            has_claims: draft.has_claims()?,
+            draft,
+            at,
+            events: Vec::new(),
+            loosened: BTreeMap::new(),
+            announced: BTreeSet::new(),
+            relabelled: BTreeSet::new(),
+            expired: BTreeSet::new(),
+            sizes: BTreeMap::new(),
+        })
     }
 
     pub(super) fn apply(&mut self, op: Op) -> Step<()> {
@@ -47,39 +66,71 @@ impl<'d> Editor<'d> {
                         "a folder cannot be moved into itself: choose another one",
                     ));
                 }
+                if trail.node.terms.claim.is_unpinned() {
+                    return refuse(Error::not_found(format!(
+                        "{:?} was unpinned: restore it from Removed, or add it again",
+                        trail.node.name
+                    )));
+                }
                 let mut entry = self.detach(trail)?.entry;
                 (entry.name, entry.line) = (name, line);
                 self.attach(Node { folder, key, entry }, false)
             }
-            Op::Remove { what, replaced } => {
-                let (trail, at) = (self.seen(what)?, self.at.unwrap_or_default());
-                let mut origin = match &trail.node.origin {
-                    _ if trail.area() == ROOT => trail.origin(at, replaced),
-                    Some(origin) if trail.node.folder == REMOVED => origin.clone(),
-                    _ => return refuse(changed()),
-                };
-                origin.at = at;
-                let mut node = self.detach(trail)?;
-                node.entry.origin = Some(origin);
-                self.attach(Node { folder: REMOVED, ..node }, false)
-            }
+            Op::Remove { what, replaced } => self.remove(self.seen(what)?, replaced),
             Op::Discard(what) => {
-                let node = self.seen(what).and_then(|trail| Ok(self.detach(trail)?))?;
+                let node = self.seen(what).and_then(|trail| self.detach(trail))?;
                 self.attach(Node { folder: DISCARDED, ..node }, false)
             }
             Op::Set(id, setting) => self.set(id, setting),
             Op::Purge => self.purge(),
             Op::Keep(record) => self.keep(crate::state::Pin::decode(&record)?),
+            // Proposed just before the cluster got claims.
+            Op::Erase(_) if self.has_claims => refuse(changed()),
             Op::Erase(cid) => self.erase(&cid.0),
             Op::Split(cid) => self.split(&cid.0),
+            Op::Copies { cid, factors, holders } if self.has_claims => {
+                self.recount(&cid.0, factors, &holders, false)
+            }
             Op::Copies { cid, factors, holders } => self.copies(&cid.0, factors, &holders),
-            Op::TakeOver(cid, request) => self.take_over(&cid.0, request),
+            Op::TakeOver(cid, request) => self.take_over(&cid.0, request).map(drop),
             Op::Review => Ok(self.ask_for_review()?),
             Op::Note { note, from, to } if self.draft.note(note)? == from => {
                 Ok(self.draft.put(Table::Meta, rows::note(note), to)?)
             }
             Op::Note { .. } => Ok(()),
+            Op::Claim(id, claim) => self.claim(id, claim),
+            Op::Repin { id, from, to } => self.repin(id, &from, *to),
+            Op::End(id, ending) => self.end_claim(id, ending),
+            Op::Rekeep(id, keeper) => self.rekeep(id, keeper),
+            Op::Rebundle { keeper, from, to, review } => self.rebundle(&keeper.0, &from, &to, review),
+            Op::Recount { cid, factors, holders, review } => {
+                let may_lower = self.draft.note(Note::Review)? == review;
+                self.recount(&cid.0, factors, &holders, may_lower)
+            }
+            Op::Adopt { cid, request, is_replaced } => {
+                let requests = self.draft.pin(&cid.0)?.map(|pin| pin.requests).unwrap_or_default();
+                let has_changed =
+                    requests.iter().any(|known| known.id == request && known.is_replaced() != is_replaced);
+                if has_changed || !self.take_over(&cid.0, request)? {
+                    return refuse(changed());
+                }
+                Ok(())
+            }
+            Op::AdoptLink(id) => LinkChange::TakeBack(id).apply(self.draft).map(drop),
         }
+    }
+
+    pub(super) fn remove(&mut self, trail: Trail, replaced: bool) -> Step<()> {
+        let at = self.at.unwrap_or_default();
+        let mut origin = match &trail.node.origin {
+            _ if trail.area() == ROOT => trail.origin(at, replaced),
+            Some(origin) if trail.node.folder == REMOVED => origin.clone(),
+            _ => return refuse(changed()),
+        };
+        origin.at = at;
+        let mut node = self.detach(trail)?;
+        node.entry.origin = Some(origin);
+        self.attach(Node { folder: REMOVED, ..node }, false)
     }
 
     /// Checks quotas and releases content. Both go by the end result, so a file can be replaced in a full folder.
@@ -101,8 +152,7 @@ impl<'d> Editor<'d> {
     }
 
     pub(super) fn ask_for_review(&mut self) -> Result<()> {
-        let index = self.draft.batch.applied.unwrap_or_default().index;
-        self.draft.put(Table::Meta, rows::note(Note::Review), Some(index.to_be_bytes().to_vec()))
+        rows::ask_for_review(self.draft)
     }
 
     fn seen(&self, what: Seen) -> Step<Trail> {
@@ -119,6 +169,12 @@ impl<'d> Editor<'d> {
             return refuse(changed());
         }
         self.check_pins(&node)?;
+        if let Some(keeper) = node.keeper.filter(|keeper| !self.announced.contains(&keeper.0)) {
+            self.keep_bundle(&keeper.0)?;
+            self.disturb_review()?;
+        }
+        let claim = if self.has_claims { Claim::Ordinary } else { Claim::Unrecorded };
+        node.entry.terms = Terms { claim, ..Terms::default() };
         if let Body::Folder(folder) = &mut node.entry.body {
             (folder.files, folder.height, node.entry.size) = (0, 0, 0);
         }
@@ -126,15 +182,27 @@ impl<'d> Editor<'d> {
     }
 
     fn set(&mut self, id: Id, setting: Setting) -> Step<()> {
-        let Some(mut trail) = self.draft.trail(id)?.filter(|trail| trail.area() == ROOT) else {
+        // A restore brings this setting back to what is in Removed too.
+        let is_open = |trail: &Trail| trail.area() == ROOT || matches!(setting, Setting::MinBoards(_));
+        let Some(mut trail) = self.draft.trail(id)?.filter(is_open) else {
             return refuse(changed());
         };
+        if matches!(setting, Setting::Form(_) | Setting::Access(Some(_))) {
+            self.demote(&mut trail)?;
+            self.demote_above(&mut trail)?;
+        }
         let old = trail.node.clone();
         let entry = &mut *trail.node.entry;
         match (setting, &mut entry.body) {
             (Setting::Modified(at), _) => entry.modified = at,
             (Setting::Mode(mode), _) => entry.mode = Some(mode),
-            (Setting::Copies(copies), _) => entry.copies = copies,
+            (Setting::Copies(copies), _) => {
+                entry.copies = copies;
+                if let Claim::Added(added) = &mut entry.terms.claim {
+                    added.copies = None;
+                }
+            }
+            (Setting::MinBoards(count), _) => entry.terms.min_boards = count,
             (Setting::Property(name, Some(xml)), _) => drop(entry.properties.insert(name, xml)),
             (Setting::Property(name, None), _) => drop(entry.properties.remove(&name)),
             (Setting::Preview(cid), Body::File) => entry.preview = Some(cid),
@@ -163,7 +231,7 @@ impl<'d> Editor<'d> {
         Ok(self.rewrite(&old, &trail.node)?)
     }
 
-    fn attach(&mut self, mut node: Node, rebuilds: bool) -> Step<()> {
+    pub(super) fn attach(&mut self, mut node: Node, rebuilds: bool) -> Step<()> {
         let is_open = |to: &Trail| {
             let is_in_use = to.area() == ROOT || planted::is(Bug::PutIntoRemovedFolder);
             to.node.is_folder() && (is_in_use || to.above.is_empty() || rebuilds && to.area() != DISCARDED)
@@ -182,6 +250,8 @@ impl<'d> Editor<'d> {
         } else {
             node.entry.origin = None;
         }
+        let is_dated = self.has_claims && node.folder == REMOVED;
+        node.entry.terms.removed_in = self.draft.batch.applied.filter(|_| is_dated).unwrap_or_default().index;
         if let (Body::Folder(folder), false) = (&mut node.entry.body, is_area(node.folder)) {
             (folder.access, folder.quota) = (None, None);
         }
@@ -197,11 +267,17 @@ impl<'d> Editor<'d> {
         self.index(&trail.node, true)?;
         self.write(&trail.node)?;
         self.tell("put", &trail);
-        Ok(self.count(&mut trail, true, rebuilds)?)
+        if self.has_claims && trail.area() == ROOT {
+            if trail.access().is_some() {
+                self.demote(&mut trail)?;
+            }
+            self.check_copies(&trail)?;
+        }
+        self.count(&mut trail, true, rebuilds)
     }
 
     /// Takes a node out of its folder. Its contents stay under its id.
-    pub(super) fn detach(&mut self, mut trail: Trail) -> Result<Node> {
+    pub(super) fn detach(&mut self, mut trail: Trail) -> Step<Node> {
         self.index(&trail.node, false)?;
         self.draft.put(Table::Meta, rows::entry(trail.node.folder, &trail.node.key), None)?;
         self.tell("removed", &trail);
@@ -211,7 +287,10 @@ impl<'d> Editor<'d> {
     }
 
     /// Updates the folders above a node that has come or gone.
-    fn count(&mut self, trail: &mut Trail, has_come: bool, rebuilds: bool) -> Result<()> {
+    fn count(&mut self, trail: &mut Trail, has_come: bool, rebuilds: bool) -> Step<()> {
+        if !rebuilds {
+            self.demote_above(trail)?;
+        }
         let Trail { above, node } = trail;
         let apply = if has_come { u64::wrapping_add } else { u64::wrapping_sub };
         let mut height = node.as_folder().map_or(0, |folder| folder.height);
@@ -236,7 +315,7 @@ impl<'d> Editor<'d> {
 
     /// Changes a node in place.
     pub(super) fn rewrite(&mut self, old: &Node, new: &Node) -> Result<()> {
-        if !old.pins().eq(new.pins()) {
+        if !old.pins().eq(new.pins()) || old.terms.claim != new.terms.claim {
             self.index(old, false)?;
             self.index(new, true)?;
         }

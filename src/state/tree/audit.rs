@@ -1,27 +1,40 @@
-//! Whether the tree's rows agree with each other, in one pass and in constant memory: what the entries imply is added to a
+//! Whether the tree's rows agree with each other, in one pass and without holding the entries: what the entries imply is added to a
 //! sum of hashes, and what indexes and folders state is subtracted.
 
-use super::{rows, Entry, Node};
+use super::{rows, Bundle, Entry, Node};
 use crate::error::{Error, Result};
 use crate::state::digest;
 use crate::store::Table;
+use cid::Cid;
+use std::collections::HashMap;
 
 #[derive(Default)]
 pub struct Audit {
     indexes: u128,
     totals: u128,
+    /// The pins that have taken over from those of added folders. Their rows come before the entries.
+    successors: HashMap<Cid, Cid>,
 }
 
 impl Audit {
-    /// Takes any row of [`Table::Meta`], and returns the node if it is one.
+    /// Takes any row of [`Table::Meta`], and returns the node if it is one, naming the pin that keeps it now.
     pub fn take(&mut self, key: &[u8], value: &[u8]) -> Result<Option<Node>> {
         let hash = |key: &[u8], value: &[u8]| digest::row(Table::Meta, key, value);
-        if [rows::PLACE, rows::USER, rows::VERSION].iter().any(|index| key.starts_with(index)) {
+        let indexes = [rows::PLACE, rows::USER, rows::VERSION, rows::ADDED, rows::KEEPER];
+        if indexes.iter().any(|index| key.starts_with(index)) {
             self.indexes = self.indexes.wrapping_sub(hash(key, value));
+        }
+        if let Some(keeper) = key.strip_prefix(rows::BUNDLE) {
+            let keeper = rows::split_cid(keeper)?;
+            let bundle = Bundle::decode(value)?;
+            for pin in bundle.pins().filter(|pin| *pin != keeper) {
+                self.indexes = self.indexes.wrapping_add(hash(&rows::keeper(&pin, &keeper), b""));
+            }
+            self.successors.insert(keeper, bundle.pin.0);
         }
         let Some(place) = key.strip_prefix(rows::ENTRY) else { return Ok(None) };
         let (folder, key) = rows::split_id(place)?;
-        let node = Node { folder, key: key.to_vec(), entry: Box::new(Entry::decode(value)?) };
+        let mut node = Node { folder, key: key.to_vec(), entry: Box::new(Entry::decode(value)?) };
         for (key, value) in rows::indexes(&node) {
             self.indexes = self.indexes.wrapping_add(hash(&key, &value));
         }
@@ -32,6 +45,9 @@ impl Audit {
         }
         if node.is_folder() {
             self.totals = self.totals.wrapping_sub(share(node.id));
+        }
+        if let Some(keeper) = &mut node.entry.keeper {
+            keeper.0 = self.successors.get(&keeper.0).copied().unwrap_or(keeper.0);
         }
         Ok(Some(node))
     }

@@ -4,7 +4,7 @@
 
 use super::apply::Editor;
 use super::model::Model;
-use super::{rows, Entry, Factors, FolderForm, Id, Note, StoredCid};
+use super::{rows, Added, Body, Bundle, Claim, Ending, Entry, Factors, FolderForm, Id, Note, StoredCid};
 use crate::error::{Error, Result};
 use crate::input::path::{Name, MAX_KEY};
 use crate::state::codec::{check_cid, to_peer, FORMAT_7};
@@ -17,6 +17,8 @@ use serde::{Deserialize, Serialize};
 
 /// Most operations in one command: a few for each item of a [`Batch`].
 const MAX_OPS: usize = 4 * Command::MAX_BATCH;
+/// Most operations in one item of a [`Batch`].
+const MAX_ITEM: usize = 16;
 /// Longest name in bytes: 255 that are not text take four each.
 const MAX_TEXT: usize = 1_020;
 const CHANGE: Form = (FORMAT_7, 0);
@@ -65,11 +67,11 @@ pub enum Op {
     Purge,
     /// Creates the pin of this record for the entries that follow, unless it exists.
     Keep(Vec<u8>),
-    /// Deletes a batch of the entries that need this pin, which is about to be removed.
+    /// Before [`version::CLAIMS`]: deletes a batch of the entries that need this pin, which is about to be removed.
     Erase(StoredCid),
     /// Gives a batch of the files that a folder's pin keeps pins of their own.
     Split(StoredCid),
-    /// Changes the number of copies of a pin, and adds holders. Failover drops those that are too many.
+    /// Before [`version::CLAIMS`]: changes the number of copies of a pin, and adds holders.
     Copies {
         cid: StoredCid,
         factors: Factors,
@@ -85,6 +87,41 @@ pub enum Op {
         from: Option<Vec<u8>>,
         to: Option<Vec<u8>>,
     },
+    /// Sets what an entry is. This and the following need [`version::CLAIMS`], from which on a `Put` makes an ordinary file.
+    Claim(Id, Claim),
+    /// Changes what an added entry has as a pin, if that is still `from`, and shows it in the pin's record.
+    Repin {
+        id: Id,
+        from: Box<Added>,
+        to: Box<Added>,
+    },
+    /// Ends the claim of an added entry.
+    End(Id, Ending),
+    /// Gives an entry another pin, or none.
+    Rekeep(Id, Option<StoredCid>),
+    /// Changes the pins behind a keeper, if they are still `from`, and if [`Note::Review`] is still `review` where that is given.
+    Rebundle {
+        keeper: StoredCid,
+        from: Box<Bundle>,
+        to: Box<Bundle>,
+        review: Option<Vec<u8>>,
+    },
+    /// Sets the number of copies that the entries of a pin need, and adds holders. It lowers the number only if
+    /// [`Note::Review`] is still `review`.
+    Recount {
+        cid: StoredCid,
+        factors: Factors,
+        holders: Vec<Vec<u8>>,
+        review: Option<Vec<u8>>,
+    },
+    /// As `TakeOver`, but refused if the request has ended, or has lost its name since the proposer saw it.
+    Adopt {
+        cid: StoredCid,
+        request: u64,
+        is_replaced: bool,
+    },
+    /// Takes a link off the list of [`links`](crate::state::links()) for the entry that replaces it. Refused if it was revoked.
+    AdoptLink(Id),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -97,6 +134,8 @@ pub enum Setting {
     Form(FolderForm),
     Preview(StoredCid),
     Property(String, Option<String>),
+    /// From [`version::CLAIMS`] on.
+    MinBoards(Option<u16>),
 }
 
 /// A change that people can see.
@@ -131,14 +170,42 @@ impl Op {
             Op::Keep(record) => {
                 Pin::decode(record).map(drop).map_err(|error| Error::invalid(error.message()))
             }
-            Op::Erase(cid) | Op::Split(cid) | Op::TakeOver(cid, _) => check_cid(&cid.0),
-            Op::Copies { cid, factors, holders } => {
+            Op::Erase(cid) | Op::Split(cid) | Op::TakeOver(cid, _) | Op::Adopt { cid, .. } => {
+                check_cid(&cid.0)
+            }
+            Op::Claim(_, claim) => claim.check(),
+            Op::Repin { to, .. } => to.check(),
+            Op::Rekeep(_, keeper) => keeper.map_or(Ok(()), |cid| check_cid(&cid.0)),
+            Op::Rebundle { keeper, to, .. } => check_cid(&keeper.0).and_then(|()| to.check()),
+            Op::Copies { cid, factors, holders } | Op::Recount { cid, factors, holders, .. } => {
                 holders.iter().try_for_each(|holder| to_peer(holder).map(drop))?;
                 check_cid(&cid.0).and_then(|()| factors.check())
             }
-            Op::Remove { .. } | Op::Discard(_) | Op::Set(..) | Op::Purge | Op::Review | Op::Note { .. } => {
-                Ok(())
-            }
+            Op::Remove { .. }
+            | Op::Discard(_)
+            | Op::Set(..)
+            | Op::Purge
+            | Op::Review
+            | Op::Note { .. }
+            | Op::End(..)
+            | Op::AdoptLink(_) => Ok(()),
+        }
+    }
+
+    fn needs(&self) -> u16 {
+        match self {
+            Op::Claim(..)
+            | Op::Repin { .. }
+            | Op::End(..)
+            | Op::Rekeep(..)
+            | Op::Rebundle { .. }
+            | Op::Recount { .. }
+            | Op::Adopt { .. }
+            | Op::AdoptLink(_)
+            | Op::Set(_, Setting::MinBoards(_))
+            | Op::Note { note: Note::Ages, .. } => version::CLAIMS,
+            Op::Put { entry, .. } if matches!(entry.body, Body::Pinned { .. }) => version::CLAIMS,
+            _ => version::FILES,
         }
     }
 }
@@ -152,7 +219,7 @@ pub struct Batch {
 }
 
 impl Batch {
-    /// Adds up to four operations that belong together.
+    /// Adds a few operations that belong together.
     pub fn push(&mut self, item: impl IntoIterator<Item = Op>) {
         for op in item {
             self.bytes += record::encode(FORMAT_7, &op).len();
@@ -162,7 +229,9 @@ impl Batch {
     }
 
     pub fn is_full(&self) -> bool {
-        self.items >= Command::MAX_BATCH || self.bytes >= Command::MAX_BYTES / 2
+        self.items >= Command::MAX_BATCH
+            || self.ops.len() + MAX_ITEM > MAX_OPS
+            || self.bytes >= Command::MAX_BYTES / 2
     }
 
     pub fn take(&mut self) -> Vec<Op> {
@@ -193,7 +262,7 @@ impl Family for TreeChange {
     }
 
     fn needs(&self) -> u16 {
-        version::FILES
+        self.ops.iter().map(Op::needs).max().unwrap_or(version::FILES)
     }
 
     fn takes_room(&self) -> bool {
@@ -203,7 +272,7 @@ impl Family for TreeChange {
     }
 
     fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
-        let mut editor = Editor::new(draft, Some(self.at));
+        let mut editor = Editor::new(draft, Some(self.at))?;
         self.ops.into_iter().try_for_each(|op| editor.apply(op))?;
         Ok((Outcome::Done, editor.finish()?))
     }

@@ -1,23 +1,24 @@
 //! The tree as a reason to keep a pin.
 //!
 //! A pin that only the tree needs is an ordinary record with `only_requested` set and no requests, so allocation, failover and
-//! status treat it like any other.
+//! status treat it like any other. From cluster version 10 on, the entries of a pin are one of its [claims](crate::state::Shares).
 
 use super::apply::{refuse, Editor};
-use super::{Factors, Lookup, Node, StoredCid, Trail, DISCARDED};
+use super::{rows, Bundle, Claim, Factors, Lookup, Node, Note, StoredCid, Trail, DISCARDED};
 use crate::clock::Timestamp;
 use crate::error::Error;
 use crate::input::raw;
+use crate::state::claims::{mark_in, Claims, Share};
 use crate::state::codec::{check_cid, to_peer};
 use crate::state::draft::{Draft, Failure, Step};
-use crate::state::{requests, Command, Event, Pin, PinMode, RequestId};
+use crate::state::{names, requests, Command, Event, Pin, PinMode, RequestId};
 use crate::store::Table;
 use cid::Cid;
 use std::sync::Arc;
 
-/// Deletes the entries of a pin that is being removed.
+/// Before cluster version 10: deletes the entries of a pin that is being removed.
 pub(in crate::state) fn erase(draft: &mut Draft, cid: &Cid) -> Step<Vec<Event>> {
-    let mut editor = Editor::new(draft, None);
+    let mut editor = Editor::new(draft, None)?;
     while editor.draft.needs(cid)? {
         editor.erase(cid)?;
     }
@@ -27,7 +28,8 @@ pub(in crate::state) fn erase(draft: &mut Draft, cid: &Cid) -> Step<Vec<Event>> 
 impl Editor<'_> {
     pub(super) fn check_pins(&mut self, node: &Node) -> Step<()> {
         for cid in node.pins() {
-            if self.draft.get(Table::Pins, &cid.to_bytes())?.is_none() {
+            let pin = self.draft.bundle(&cid)?.pin.0;
+            if self.draft.get(Table::Pins, &pin.to_bytes())?.is_none() {
                 return refuse(Error::not_found(format!(
                     "the content of {:?} was unpinned: add it again",
                     node.name
@@ -37,8 +39,30 @@ impl Editor<'_> {
         Ok(())
     }
 
+    /// A review that is under way has not seen this command, so it must not lower or release anything.
+    pub(super) fn disturb_review(&mut self) -> Step<()> {
+        if self.has_claims && self.draft.note(Note::Review)?.is_some() {
+            self.ask_for_review()?;
+        }
+        Ok(())
+    }
+
+    /// Asks for a review if an entry has arrived where another number of copies is set than its pin has for files.
+    pub(super) fn check_copies(&mut self, trail: &Trail) -> Step<()> {
+        let (Some(wanted), Some(keeper)) = (trail.copies(), trail.node.keeper) else { return Ok(()) };
+        let pin = self.draft.bundle(&keeper.0)?.pin.0;
+        let files = Claims::load(self.draft, &pin)?.and_then(|claims| claims.shares.files);
+        if files.is_none_or(|files| files.copies != wanted) {
+            self.ask_for_review()?;
+        }
+        Ok(())
+    }
+
     pub(super) fn keep(&mut self, new: Pin) -> Step<()> {
         self.loosened.entry(new.cid).or_default();
+        if self.has_claims {
+            return self.claim_for_files(new);
+        }
         let pin = match self.draft.pin(&new.cid)? {
             None => Pin { requests: Vec::new(), only_requested: true, expire_at: Timestamp::ZERO, ..new },
             Some(old) => old,
@@ -48,6 +72,27 @@ impl Editor<'_> {
         // For an existing pin too: holders that had lost the content try again.
         self.events.push(Event::Pinned(Arc::new(pin)));
         Ok(())
+    }
+
+    /// The holders of `new` have the content, so they join the earlier ones, which may be gone.
+    fn claim_for_files(&mut self, new: Pin) -> Step<()> {
+        self.announced.insert(new.cid);
+        self.unbundle(&new.cid)?;
+        let Some(mut claims) = Claims::load(self.draft, &new.cid)? else {
+            let pin = Pin { requests: Vec::new(), only_requested: true, expire_at: Timestamp::ZERO, ..new };
+            return Ok(self.draft.put_pin(&Pin { mode: PinMode::Recursive, ..pin })?);
+        };
+        if claims.shares.files.is_some_and(|files| files.copies != new.factors()) {
+            self.ask_for_review()?;
+        }
+        self.disturb_review()?;
+        claims.shares.files = Some(Share::joined(claims.shares.files, Share::of(&new)));
+        claims.add_holders(&new.allocations);
+        claims.record.mode = PinMode::Recursive;
+        if !new.origins.is_empty() {
+            claims.record.origins = new.origins;
+        }
+        claims.store(self.draft).map(drop)
     }
 
     pub(super) fn purge(&mut self) -> Step<()> {
@@ -93,11 +138,24 @@ impl Editor<'_> {
     pub(super) fn split(&mut self, cid: &Cid) -> Step<()> {
         let Some(whole) = self.draft.pin(cid)? else { return Ok(()) };
         for id in self.draft.users(cid, None, Command::MAX_BATCH)? {
-            let old = self.indexed(id)?.node;
-            if old.keeper != Some(StoredCid(*cid)) {
+            let mut trail = self.indexed(id)?;
+            if trail.node.is_folder() {
+                self.demote(&mut trail)?;
+            }
+            let old = trail.node;
+            let Some(keeper) = old.keeper else { continue };
+            if self.draft.bundle(&keeper.0)?.pin.0 != *cid {
                 continue;
             }
+            self.loosened.entry(keeper.0).or_default();
+            let is_top = trail.above.last().is_none_or(|folder| folder.keeper != old.keeper);
+            if self.has_claims && is_top && old.is_folder() {
+                self.draft.put(Table::Meta, rows::split_folder(old.id), Some(keeper.0.to_bytes()))?;
+            }
             let mut new = old.clone();
+            if self.has_claims && old.is_bundled() {
+                new.entry.terms.claim = Claim::Ordinary;
+            }
             new.entry.content = old.content.filter(|_| !old.is_folder());
             // A CID too long to be pinned contains its content.
             new.entry.keeper = new.cid().filter(|own| check_cid(own).is_ok()).map(StoredCid);
@@ -141,17 +199,88 @@ impl Editor<'_> {
         Ok(())
     }
 
-    pub(super) fn take_over(&mut self, cid: &Cid, id: u64) -> Step<()> {
-        let has_it =
-            |pin: Pin| id == 0 && !pin.only_requested || pin.requests.iter().any(|known| known.id == id);
-        if self.draft.pin(cid)?.is_some_and(has_it) && self.draft.needs(cid)? {
-            self.events.push(requests::end(self.draft, &RequestId { cid: *cid, id })?);
+    pub(super) fn recount(
+        &mut self,
+        cid: &Cid,
+        copies: Factors,
+        holders: &[Vec<u8>],
+        may_lower: bool,
+    ) -> Step<()> {
+        let Some(mut claims) = Claims::load(self.draft, cid)? else { return Ok(()) };
+        let Some(files) = &mut claims.shares.files else { return Ok(()) };
+        files.copies = if may_lower { copies } else { copies.highest(files.copies) };
+        claims.add_holders(&holders.iter().map(|holder| to_peer(holder)).collect::<Result<Vec<_>, _>>()?);
+        self.events.push(claims.store(self.draft)?);
+        Ok(())
+    }
+
+    /// Hands a request, with its number of copies and its mark, to the entries; whether there was one.
+    pub(super) fn take_over(&mut self, cid: &Cid, id: u64) -> Step<bool> {
+        let Some(mut claims) = Claims::load(self.draft, cid)? else { return Ok(false) };
+        let request = claims.record.requests.iter().find(|known| known.id == id).cloned();
+        let share = match &request {
+            Some(request) => {
+                claims.shares.requests.map(|all| Share { public: mark_in(&request.metadata), ..all })
+            }
+            None => claims.shares.pin.take_if(|_| id == 0),
+        };
+        let Some(mut share) = share else { return Ok(false) };
+        if !self.draft.needs(cid)? {
+            return Ok(false);
         }
+        if !self.has_claims {
+            self.events.push(requests::end(self.draft, &RequestId { cid: *cid, id })?);
+            return Ok(true);
+        }
+        if let Some(request) = request {
+            names::ended(self.draft, &claims.record, &request)?;
+            claims.end_request(&request);
+        }
+        let added = self.draft.added_index(cid)?;
+        share.public.take_if(|mark| added.iter().any(|(_, row)| row.public == Some(*mark)));
+        claims.shares.files = Some(Share::joined(claims.shares.files, share));
+        self.events.push(claims.store(self.draft)?);
+        Ok(true)
+    }
+
+    /// Derives the records of the pins whose entries have changed, and removes those without a claim.
+    fn settle(&mut self) -> Step<()> {
+        let mut has_lost_parts = false;
+        for (keeper, was_part) in self.loosened.clone() {
+            let is_named = !self.draft.naming(&keeper, None, 1)?.is_empty();
+            has_lost_parts |= is_named && was_part;
+            if !is_named {
+                self.set_bundle(&keeper, &Bundle::only(keeper))?;
+            }
+        }
+        if has_lost_parts {
+            self.ask_for_review()?;
+        }
+        let mut announcements = Vec::new();
+        for cid in std::mem::take(&mut self.loosened).into_keys() {
+            let Some(mut claims) = Claims::load(self.draft, &cid)? else { continue };
+            if !self.draft.needs(&cid)? {
+                claims.shares.files = None;
+            }
+            claims.needs_label = self.relabelled.contains(&cid);
+            let before = claims.record.clone();
+            match claims.store(self.draft)? {
+                // For an existing pin too: holders that had lost the content try again.
+                Event::Moved(pin) if self.announced.contains(&cid) => announcements.push(Event::Pinned(pin)),
+                Event::Moved(pin) if *pin == before => {}
+                Event::Unpinned(pin) if self.expired.contains(&cid) => self.events.push(Event::Expired(pin)),
+                event => self.events.push(event),
+            }
+        }
+        self.events.splice(..0, announcements);
         Ok(())
     }
 
     /// Removes the pins whose last reason has gone.
     pub(super) fn release(&mut self) -> Step<()> {
+        if self.has_claims {
+            return self.settle();
+        }
         for (cid, was_part) in std::mem::take(&mut self.loosened) {
             if self.draft.needs(&cid)? {
                 if was_part {
@@ -166,7 +295,7 @@ impl Editor<'_> {
         Ok(())
     }
 
-    fn indexed(&self, id: super::Id) -> Step<Trail> {
+    pub(super) fn indexed(&self, id: super::Id) -> Step<Trail> {
         Ok(self
             .draft
             .trail(id)?
@@ -175,9 +304,17 @@ impl Editor<'_> {
 
     fn delete(&mut self, trail: Trail) -> Step<()> {
         let node = self.detach(trail)?;
-        for cid in node.pins() {
-            *self.loosened.entry(cid).or_default() |= node.is_bundled() && !node.is_folder();
+        self.loosen(&node, true);
+        if node.is_folder() {
+            self.draft.replace(rows::split_folder(node.id), None)?;
         }
         Ok(())
+    }
+
+    /// Notes that the pins of an entry need another look; `is_gone` if it no longer needs them.
+    pub(super) fn loosen(&mut self, node: &Node, is_gone: bool) {
+        for cid in node.pins() {
+            *self.loosened.entry(cid).or_default() |= is_gone && node.is_bundled() && !node.is_folder();
+        }
     }
 }

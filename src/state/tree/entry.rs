@@ -3,9 +3,9 @@
 //! These types are their own encoding, in rows, in the log and in exports: a new field means a new format, and new variants go
 //! to the end. Times are nanoseconds since 1970, by the proposer's clock.
 
-use super::{Id, FIRST_ID};
+use super::{Claim, Id, FIRST_ID};
 use crate::error::{Error, Kind, Result};
-use crate::state::codec::{check_cid, FORMAT_7};
+use crate::state::codec::{check_cid, FORMAT_7, FORMAT_9};
 use crate::store::record::{self, Blob};
 use crate::types::{Access, Right};
 use cid::Cid;
@@ -53,7 +53,8 @@ pub struct Entry {
     pub body: Body,
     /// A folder has it only while it is exactly as it was added.
     pub content: Option<Content>,
-    /// The pin that keeps the content: its own, or that of the folder it was added with.
+    /// The pin that keeps the content: its own, or that of the folder it was added with. [`Lookup::bundle`](super::Lookup::bundle)
+    /// tells whether another pin has taken over.
     pub keeper: Option<StoredCid>,
     /// A small picture of it, with a pin of its own. It is not stored here, because witnesses have these records.
     pub preview: Option<StoredCid>,
@@ -70,6 +71,19 @@ pub struct Entry {
     pub properties: BTreeMap<String, String>,
     /// Set on what is directly in [`REMOVED`](super::REMOVED) or [`LINKED`](super::LINKED).
     pub origin: Option<Box<Origin>>,
+    /// Only rows have them beside the rest. In the log they are operations of their own.
+    #[serde(skip)]
+    pub terms: Terms,
+}
+
+/// What an entry has from cluster version 10 on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Terms {
+    pub claim: Claim,
+    /// How many boards an upload waits for; `None` inherits the folder's.
+    pub min_boards: Option<u16>,
+    /// The index of the log entry that moved it to [`REMOVED`](super::REMOVED), or 0.
+    pub removed_in: u64,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -81,6 +95,11 @@ pub enum Body {
     Folder(Folder),
     /// A share link to whatever has this name in the folder of its origin, as far as its creator may see that.
     Pointer(Viewer),
+    /// A share link to a path in the content of a pin, which need not have arrived or be files. From cluster version 10 on.
+    Pinned {
+        path: String,
+        name: String,
+    },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -216,6 +235,11 @@ impl Entry {
         self.keeper.is_some_and(|keeper| Some(keeper.0) != self.cid())
     }
 
+    /// Its CID, if that is also its pin.
+    pub fn own_pin(&self) -> Option<Cid> {
+        self.cid().filter(|cid| self.keeper == Some(StoredCid(*cid)))
+    }
+
     pub fn check(&self) -> Result<()> {
         self.pins().try_for_each(|cid| check_cid(&cid))?;
         self.copies.map_or(Ok(()), Factors::check)?;
@@ -243,10 +267,17 @@ impl Entry {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        record::encode(FORMAT_7, self)
+        if self.terms == Terms::default() {
+            return record::encode(FORMAT_7, self);
+        }
+        record::encode(FORMAT_9, &(self, &self.terms))
     }
 
     pub fn decode(row: &[u8]) -> Result<Entry> {
-        record::decode(FORMAT_7, row).map_err(|fault| fault.into_error("a file's record", Kind::Corrupt))
+        let entry = match row.first() {
+            Some(&FORMAT_7) => record::decode(FORMAT_7, row),
+            _ => record::decode(FORMAT_9, row).map(|(entry, terms)| Entry { terms, ..entry }),
+        };
+        entry.map_err(|fault| fault.into_error("a file's record", Kind::Corrupt))
     }
 }

@@ -8,6 +8,8 @@
 //! | `change` | the command |
 //! | `apply` | what the command does to entries |
 //! | `content` | what it does to the pins that keep their content |
+//! | `claim` | added entries and ordinary files |
+//! | `bundle` | the pin that takes over from that of an added folder |
 //! | `transfer` | the tree in an export, and back |
 //! | `audit` | whether the rows agree with each other |
 //! | `model` | the same rules over plain maps, for the simulator |
@@ -15,11 +17,13 @@
 //! Every entry is below one of five fixed folders, the *areas*. Removing, restoring and deleting are moves between them, and so
 //! cost the same for a file as for a folder of any size.
 //!
-//! It must never: normalise a name while applying, or leave an entry whose content has no pin.
+//! It must never: normalise a name while applying, or leave an entry without a pin for its content, unless it was unpinned.
 
 mod apply;
 mod audit;
+mod bundle;
 mod change;
+mod claim;
 mod content;
 mod entry;
 mod model;
@@ -30,12 +34,15 @@ pub(super) mod tests;
 pub mod transfer;
 
 pub use audit::Audit;
+pub use bundle::{split_folders, unsettled, Bundle};
 pub use change::{Batch, FileEvent, Op, Seen, Setting, TreeChange};
+pub(super) use claim::mark_added;
+pub use claim::{expiries, Added, AddedRow, Claim, Ending};
 pub(super) use content::erase;
-pub use entry::{Body, Content, Entry, Factors, Folder, FolderForm, Origin, StoredCid, Viewer};
+pub use entry::{Body, Content, Entry, Factors, Folder, FolderForm, Origin, StoredCid, Terms, Viewer};
 pub use read::{Lookup, Node, Trail, Tree, Walk};
-pub(super) use rows::begin_upgrade;
 pub use rows::Note;
+pub(super) use rows::{ask_for_review, begin_upgrade};
 
 /// Identifies an entry wherever it is moved. The proposer chooses it.
 pub type Id = u64;

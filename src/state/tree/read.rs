@@ -1,10 +1,13 @@
 //! Reading the tree, from the store or from a log entry's draft. Every call blocks briefly, and none holds a transaction.
 
 use super::rows::{self, Row};
-use super::{is_area, Body, Entry, Factors, Folder, Id, Note, Origin, Seen, ROOT};
+use super::{is_area, Added, AddedRow, Body, Bundle, Claim, Entry, Factors, Folder, Id, Note, Origin, Seen};
+use super::{REMOVED, ROOT};
 use crate::error::{Error, Result};
 use crate::input::path::{TreePath, MAX_DEPTH};
+use crate::input::raw;
 use crate::state::draft::Draft;
+use crate::state::{version, Command, Pin};
 use crate::store::{StateStore, Table};
 use crate::types::Access;
 use cid::Cid;
@@ -68,8 +71,16 @@ impl Trail {
         self.top()?.entry.access()
     }
 
+    /// The innermost number that is set, or more if an added entry on the way asks for more as a pin.
     pub fn copies(&self) -> Option<Factors> {
-        self.nodes().rev().find_map(|node| node.copies)
+        self.nodes().fold(None, |above, node| {
+            let pinned = node.terms.claim.added().and_then(|added| added.copies);
+            node.copies.or(above).into_iter().chain(pinned).reduce(Factors::highest)
+        })
+    }
+
+    pub fn min_boards(&self) -> Option<u16> {
+        self.nodes().rev().find_map(|node| node.terms.min_boards)
     }
 
     /// The bytes that the quotas on it and above it still allow.
@@ -196,8 +207,32 @@ pub trait Lookup {
         })
     }
 
+    /// The pins behind the CID that entries name as their keeper.
+    fn bundle(&self, keeper: &Cid) -> Result<Bundle> {
+        self.row(&rows::bundle(keeper))?.map_or(Ok(Bundle::only(*keeper)), |row| Bundle::decode(&row))
+    }
+
+    /// The keepers whose bundle has a pin.
+    fn keepers(&self, pin: &Cid) -> Result<Vec<Cid>> {
+        let others = self.rows(&rows::keepers(pin), b"", usize::MAX)?;
+        let own = self.bundle(pin)?.pins().find(|known| known == pin);
+        own.map(Ok).into_iter().chain(others.iter().map(|(key, _)| rows::split_cid(key))).collect()
+    }
+
     /// The entries that need a pin, in descending order.
     fn users(&self, cid: &Cid, after: Option<Id>, limit: usize) -> Result<Vec<Id>> {
+        let mut ids = Vec::new();
+        for keeper in self.keepers(cid)? {
+            ids.extend(self.naming(&keeper, after, limit)?);
+        }
+        ids.sort_unstable_by(|a, b| b.cmp(a));
+        ids.dedup();
+        ids.truncate(limit);
+        Ok(ids)
+    }
+
+    /// The entries that name a CID as their keeper or preview, in descending order.
+    fn naming(&self, cid: &Cid, after: Option<Id>, limit: usize) -> Result<Vec<Id>> {
         let after = after.map(|id| (!id).to_be_bytes().to_vec()).unwrap_or_default();
         self.rows(&rows::users(cid), &after, limit)?
             .iter()
@@ -209,6 +244,31 @@ pub trait Lookup {
         Ok(!self.users(cid, None, 1)?.is_empty())
     }
 
+    /// What an entry has as a pin; `None` for an ordinary file.
+    fn claim_of(&self, trail: &Trail) -> Result<Option<Added>> {
+        let node = &trail.node;
+        let added = match &node.terms.claim {
+            _ if node.own_pin().is_none() || ![ROOT, REMOVED].contains(&trail.area()) => return Ok(None),
+            Claim::Ordinary | Claim::Unpinned(_) => return Ok(None),
+            Claim::Added(added) => (**added).clone(),
+            Claim::Unrecorded => {
+                Added { name: raw::shown(&node.name), is_presumed: true, ..Added::default() }
+            }
+        };
+        Ok(self.access(trail)?.is_none().then_some(added))
+    }
+
+    /// The entries of a CID that are recorded as added, newest first.
+    fn added_rows(&self, cid: &Cid, limit: usize) -> Result<Vec<(Id, AddedRow)>> {
+        let rows = self.rows(&rows::added(cid), b"", limit)?;
+        rows.iter().map(|(key, row)| Ok((!rows::split_id(key)?.0, AddedRow::decode(row)?))).collect()
+    }
+
+    /// As many of those as count for the pin's record.
+    fn added_index(&self, cid: &Cid) -> Result<Vec<(Id, AddedRow)>> {
+        self.added_rows(cid, Command::MAX_BATCH)
+    }
+
     /// The removed versions of a file, newest first.
     fn versions(&self, line: Id) -> Result<Vec<Node>> {
         let mut all = Vec::new();
@@ -217,6 +277,11 @@ pub trait Lookup {
         }
         all.sort_by(|a, b| b.key.cmp(&a.key));
         Ok(all)
+    }
+
+    /// Whether the cluster version has claims.
+    fn has_claims(&self) -> Result<bool> {
+        Ok(version::version_of(self.row(version::VERSION_KEY)?)? >= version::CLAIMS)
     }
 
     fn note(&self, note: Note) -> Result<Option<Vec<u8>>> {
@@ -259,13 +324,44 @@ impl Tree {
         Walk { is_deep: true, ..self.list(folder) }
     }
 
+    /// Whether a pin is there only for files, and one of them is an added entry that has not been removed.
+    pub fn is_listed_entry(&self, pin: &Pin) -> Result<bool> {
+        Ok(pin.is_only_filed() && self.any_added(&pin.cid, |trail, _| Ok(trail.area() == ROOT))?)
+    }
+
+    /// Calls `visit` with the added entries of a CID until it returns true; whether it did.
+    pub fn any_added(&self, cid: &Cid, mut visit: impl FnMut(Trail, Added) -> Result<bool>) -> Result<bool> {
+        let mut visit = |id: Id| {
+            let Some(trail) = self.trail(id)? else { return Ok(false) };
+            self.claim_of(&trail)?.map_or(Ok(false), |added| visit(trail, added))
+        };
+        for (id, _) in self.added_rows(cid, usize::MAX)? {
+            if visit(id)? {
+                return Ok(true);
+            }
+        }
+        // Entries of unknown origin are in no index of their own.
+        let is_unrecorded =
+            |node: Node| node.terms.claim == Claim::Unrecorded && node.own_pin() == Some(*cid);
+        self.any_id(cid, |id| Ok(self.node(id)?.is_some_and(is_unrecorded) && visit(id)?))
+    }
+
     /// Calls `visit` with the entries that need a pin until it returns true; whether it did.
     pub fn any_user(&self, cid: &Cid, mut visit: impl FnMut(Trail) -> Result<bool>) -> Result<bool> {
+        self.any_id(cid, |id| self.trail(id)?.map_or(Ok(false), &mut visit))
+    }
+
+    /// Whether a pin keeps files or folders, and not just links to it.
+    pub fn has_files(&self, cid: &Cid) -> Result<bool> {
+        self.any_user(cid, |trail| Ok(!matches!(trail.node.body, Body::Pinned { .. })))
+    }
+
+    fn any_id(&self, cid: &Cid, mut visit: impl FnMut(Id) -> Result<bool>) -> Result<bool> {
         let mut after = None;
         loop {
             let ids = self.users(cid, after, PAGE)?;
             for id in &ids {
-                if self.trail(*id)?.map_or(Ok(false), &mut visit)? {
+                if visit(*id)? {
                     return Ok(true);
                 }
             }

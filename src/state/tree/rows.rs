@@ -6,6 +6,10 @@
 //! | `t/i`, id | folder and name key of that entry |
 //! | `t/c`, CID, inverted id | nothing: this entry needs this pin |
 //! | `t/v`, line, id | nothing: this removed entry is a version of that file |
+//! | `t/a`, CID, inverted id | the [`AddedRow`](super::AddedRow) of an added entry |
+//! | `t/b`, CID | the [`Bundle`](super::Bundle) of pins that keep the entries which name this CID |
+//! | `t/k`, CID, CID | nothing: the first is in the bundle of the second |
+//! | `t/s`, id | the CID that this folder was added with, once its pin has been split |
 //! | `t/n`, number | a [`Note`] |
 
 use super::{Id, Node, REMOVED};
@@ -20,6 +24,10 @@ pub(super) const ENTRY: &[u8] = b"t/e";
 pub(super) const PLACE: &[u8] = b"t/i";
 pub(super) const USER: &[u8] = b"t/c";
 pub(super) const VERSION: &[u8] = b"t/v";
+pub(super) const ADDED: &[u8] = b"t/a";
+pub(super) const BUNDLE: &[u8] = b"t/b";
+pub(super) const KEEPER: &[u8] = b"t/k";
+pub(super) const SPLIT: &[u8] = b"t/s";
 
 pub(super) type Row = (Vec<u8>, Vec<u8>);
 
@@ -32,6 +40,8 @@ pub enum Note {
     Review,
     /// Removed files were deleted early for lack of space, at this Unix time.
     Squeezed,
+    /// How long the cluster has run since things were removed.
+    Ages,
 }
 
 pub(super) fn note(note: Note) -> Vec<u8> {
@@ -40,6 +50,35 @@ pub(super) fn note(note: Note) -> Vec<u8> {
 
 pub(in crate::state) fn begin_upgrade(draft: &mut Draft) -> Result<()> {
     draft.put(Table::Meta, note(Note::Upgrade), Some(Vec::new()))
+}
+
+pub(in crate::state) fn ask_for_review(draft: &mut Draft) -> Result<()> {
+    let index = draft.batch.applied.unwrap_or_default().index;
+    draft.put(Table::Meta, note(Note::Review), Some(index.to_be_bytes().to_vec()))
+}
+
+pub(super) fn added(cid: &Cid) -> Vec<u8> {
+    [ADDED, &cid.to_bytes()].concat()
+}
+
+pub(super) fn bundle(keeper: &Cid) -> Vec<u8> {
+    [BUNDLE, &keeper.to_bytes()].concat()
+}
+
+pub(super) fn keepers(pin: &Cid) -> Vec<u8> {
+    [KEEPER, &pin.to_bytes()].concat()
+}
+
+pub(super) fn keeper(pin: &Cid, keeper: &Cid) -> Vec<u8> {
+    [keepers(pin), keeper.to_bytes()].concat()
+}
+
+pub(super) fn split_folder(id: Id) -> Vec<u8> {
+    [SPLIT, &id.to_be_bytes()].concat()
+}
+
+pub(super) fn split_cid(bytes: &[u8]) -> Result<Cid> {
+    Cid::try_from(bytes).map_err(|_| Error::corrupt("an index of the file tree is damaged"))
 }
 
 pub(super) fn entry(folder: Id, key: &[u8]) -> Vec<u8> {
@@ -72,6 +111,9 @@ pub(super) fn indexes(node: &Node) -> Vec<Row> {
     let mut rows = vec![(place(node.id), [&node.folder.to_be_bytes(), &node.key[..]].concat())];
     // Inverted, so that what is in a folder comes before the folder.
     rows.extend(node.pins().map(|cid| ([&users(&cid)[..], &(!node.id).to_be_bytes()].concat(), Vec::new())));
+    if let (Some(claim), Some(cid)) = (node.terms.claim.added(), node.keeper) {
+        rows.push(([&added(&cid.0)[..], &(!node.id).to_be_bytes()].concat(), claim.row()));
+    }
     if node.folder == REMOVED {
         rows.push(([&versions(node.line)[..], &node.id.to_be_bytes()].concat(), Vec::new()));
     }

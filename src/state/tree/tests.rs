@@ -1,3 +1,5 @@
+pub(in crate::state) mod claims;
+
 use super::transfer::{records_in, Restore};
 use super::*;
 use crate::clock::Timestamp;

@@ -3,11 +3,14 @@
 //! ipfs-cluster and older releases read exports too, and refuse any line that is not a pin. So the tree's records travel in an
 //! extra field, `tree`, of the first lines, folders before their contents. If the pins run out first, the last one is repeated.
 
-use super::{is_area, Batch, Entry, Id, Lookup, Op, StoredCid, Tree, Viewer, REMOVED, ROOT};
+use super::{
+    is_area, Batch, Claim, Entry, Id, Lookup, Op, Setting, StoredCid, Terms, Tree, Viewer, REMOVED, ROOT,
+};
+use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use crate::input::path::Name;
 use crate::state::{Pin, Pins};
-use crate::types::json;
+use crate::types::{json, PinJson};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet};
 use std::io::{self, BufRead, Read as _};
@@ -22,8 +25,30 @@ const MAX_LINE: u64 = 4 << 20;
 pub struct Record {
     folder: Id,
     entry: Entry,
-    /// Its pins for which the tree is the only reason.
+    /// Its pins that have no plain pin.
     owns: Vec<StoredCid>,
+    /// When those were made, in seconds. A plain pin of another time is not the one that importing the list has made.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pinned: Vec<i64>,
+    #[serde(default)]
+    claim: Claim,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    min_boards: Option<u16>,
+}
+
+impl Record {
+    /// Removes the public mark that an added entry has as a pin.
+    pub fn unmark(&mut self) {
+        if let Claim::Added(added) = &mut self.claim {
+            added.metadata.remove(crate::types::PUBLIC_KEY);
+        }
+    }
+}
+
+/// A pin as a line of an export. An added entry brings its own expiry.
+fn exported(pin: &Pin) -> PinJson {
+    let expire_at = if pin.only_requested { Timestamp::ZERO } else { pin.expire_at };
+    PinJson { expire_at, only_requested: pin.only_requested, ..pin.to_json() }
 }
 
 impl Tree {
@@ -35,36 +60,62 @@ impl Tree {
         self.any_user(&pin.cid, |trail| Ok(viewer.sees(self.access(&trail)?.as_ref())))
     }
 
-    fn records(&self, viewer: Viewer) -> impl Iterator<Item = Result<Record>> {
+    pub fn records(&self, viewer: Viewer) -> impl Iterator<Item = Result<Record>> {
         let (tree, pins) = (self.clone(), Pins::new(self.0.clone()));
         let is_seen = move |node: &super::Node| match &node.origin {
+            _ if node.terms.claim.is_unpinned() => false,
             Some(origin) => tree.access_at(origin).is_ok_and(|access| viewer.sees(access.as_ref())),
             None => viewer.sees(node.access()),
         };
         let below = self.walk(ROOT).only(is_seen.clone()).chain(self.walk(REMOVED).only(is_seen));
-        let top = Some(self.area(ROOT)).filter(|top| !top.as_ref().is_ok_and(|top| top.copies.is_none()));
+        let top = Some(self.area(ROOT)).filter(|top| {
+            !top.as_ref().is_ok_and(|top| top.copies.is_none() && top.terms.min_boards.is_none())
+        });
+        let tree = self.clone();
         top.into_iter().chain(below.map(|found| Ok(found?.1))).map(move |node| {
-            let (node, mut owns) = (node?, Vec::new());
-            for cid in node.pins() {
-                if pins.get(&cid)?.is_some_and(|pin| pin.is_only_filed()) {
+            let node = node?;
+            let entry = tree.with_present_keeper(*node.entry)?;
+            let mut owns = Vec::new();
+            let mut pinned = Vec::new();
+            for cid in entry.pins() {
+                if let Some(pin) = pins.get(&cid)?.filter(|pin| pin.only_requested) {
                     owns.push(StoredCid(cid));
+                    pinned.push(pin.timestamp.secs);
                 }
             }
-            Ok(Record { folder: node.folder, entry: *node.entry, owns })
+            let Terms { claim, min_boards, .. } = entry.terms.clone();
+            Ok(Record { folder: node.folder, entry, owns, pinned, claim, min_boards })
         })
+    }
+
+    /// An entry that names the pin which keeps it now, as it must where its bundle is not known.
+    pub fn with_present_keeper(&self, entry: Entry) -> Result<Entry> {
+        let keeper = entry.keeper.map(|keeper| self.bundle(&keeper.0)).transpose()?.map(|bundle| bundle.pin);
+        Ok(Entry { keeper, ..entry })
+    }
+
+    /// Whether a pin only waits beside the one that keeps its entries.
+    fn is_spare(&self, pin: &Pin) -> Result<bool> {
+        for keeper in self.keepers(&pin.cid)? {
+            if self.bundle(&keeper)?.pin.0 == pin.cid && !self.naming(&keeper, None, 1)?.is_empty() {
+                return Ok(false);
+            }
+        }
+        Ok(pin.is_only_filed())
     }
 
     /// The lines of an export with what `viewer` may see, each with its newline. Blocks.
     pub fn export(&self, viewer: Viewer) -> impl Iterator<Item = Result<Vec<u8>>> + Send {
         let (tree, mut records) = (self.clone(), self.records(viewer.clone()).peekable());
         let shown = move |pin: Result<Pin>| {
-            pin.and_then(|pin| Ok(tree.shows(&pin, &viewer)?.then_some(pin))).transpose()
+            pin.and_then(|pin| Ok((tree.shows(&pin, &viewer)? && !tree.is_spare(&pin)?).then_some(pin)))
+                .transpose()
         };
         let (mut pins, mut last) = (Pins::new(self.0.clone()).iter().filter_map(shown), None);
         let mut next = move || {
             last = pins.next().transpose()?.or(last.take().filter(|_| records.peek().is_some()));
             let Some(pin) = &last else { return Ok(None) };
-            let mut line = json::to_vec(&pin.to_json())?;
+            let mut line = json::to_vec(&exported(pin))?;
             if records.peek().is_some() {
                 line.truncate(line.len() - "}\n".len());
                 let (start, mut gap) = (line.len(), FIELD);
@@ -136,10 +187,29 @@ impl Restore {
 
     /// Plans one record. What is returned must be applied before the next.
     pub fn take(&mut self, record: Record) -> Result<Option<Vec<Op>>> {
-        let Record { folder, entry, owns } = record;
-        let placed = self.place(folder, entry)?;
-        self.restored += u64::from(placed.is_some());
-        self.batch.push(placed.into_iter().chain(owns.into_iter().take(2).map(|cid| Op::TakeOver(cid, 0))));
+        let Record { folder, entry, owns, pinned, claim, min_boards } = record;
+        let id = entry.id;
+        let mut ops = Vec::from_iter(self.place(folder, entry)?);
+        self.restored += ops.len() as u64;
+        if let Some(placed) = ops.first().filter(|_| self.tree.has_claims() == Ok(true)) {
+            let claim = match (placed, claim) {
+                (Op::Put { entry, .. }, claim @ Claim::Added(_)) if entry.own_pin().is_some() => Some(claim),
+                (Op::Put { entry, .. }, Claim::Unrecorded) if entry.own_pin().is_some() => {
+                    Some(Claim::Unrecorded)
+                }
+                _ => None,
+            };
+            ops.extend(min_boards.map(|count| Op::Set(id, Setting::MinBoards(Some(count)))));
+            ops.extend(claim.map(|claim| Op::Claim(id, claim)));
+        }
+        let pins = Pins::new(self.tree.0.clone());
+        for (at, cid) in owns.into_iter().take(2).enumerate() {
+            let made = pins.get(&cid.0)?.map(|pin| pin.timestamp.secs);
+            if pinned.get(at).is_none_or(|then| Some(*then) == made) {
+                ops.push(Op::TakeOver(cid, 0));
+            }
+        }
+        self.batch.push(ops);
         Ok(self.batch.is_full().then(|| self.rest()))
     }
 
@@ -152,7 +222,7 @@ impl Restore {
     fn place(&mut self, folder: Id, mut entry: Entry) -> Result<Option<Op>> {
         if is_area(entry.id) {
             let is_unset = self.tree.area(ROOT)?.copies.is_none();
-            return Ok(is_unset.then_some(Op::Set(ROOT, super::Setting::Copies(entry.copies))));
+            return Ok(is_unset.then_some(Op::Set(ROOT, Setting::Copies(entry.copies))));
         }
         let pins = Pins::new(self.tree.0.clone());
         for cid in [&mut entry.preview, &mut entry.keeper] {

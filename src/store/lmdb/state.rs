@@ -375,6 +375,13 @@ impl SnapshotSource for Source {
         self.applied
     }
 
+    fn rows_from(&self, table: Table, start: &[u8], limit: usize) -> Result<Vec<Row>> {
+        self.held.read(|tables, txn| {
+            let rows = tables[slot(table)].range(txn, &(Bound::Included(start), Bound::Unbounded))?;
+            rows.take(limit).map(|row| row.map(|(key, value)| (key.to_vec(), value.to_vec()))).collect()
+        })
+    }
+
     fn next(&mut self, max_bytes: usize) -> Result<Vec<(Table, Vec<u8>, Vec<u8>)>> {
         let mut rows: Vec<(Table, Vec<u8>, Vec<u8>)> = Vec::new();
         let mut bytes = 0;

@@ -15,6 +15,7 @@ use crate::state::{Command, Pin, PinChange};
 use crate::store::Table;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::OnceLock;
 use std::time::Duration;
 
@@ -94,17 +95,25 @@ fn target(text: &[u8]) -> String {
 
 /// A request of the input: method, target, headers, body; or raw bytes. What is refused has changed nothing.
 fn request(to: SocketAddr, paths: &[&str], data: &[u8]) {
+    /// Whether a request ran out of time, so that its change may still be committed during a later one.
+    static ABANDONED: AtomicBool = AtomicBool::new(false);
     let mut input = Input(data);
     let whole = whole();
     let before = whole.pins();
     let raw = input.below(16) == 0;
     let bytes = if raw { input.rest().to_vec() } else { compose(&mut input, paths) };
     let answer = exchange(to, &bytes, raw, PATIENCE);
+    ABANDONED.fetch_or(answer.is_none(), Ordering::Relaxed);
     if let Some(answer) = answer.filter(|answer| !answer.is_empty() && !raw) {
         let line = answer.get(..12).map(String::from_utf8_lossy).unwrap_or_default();
         let status: Option<u16> = line.strip_prefix("HTTP/1.1 ").and_then(|status| status.parse().ok());
         let status = status.unwrap_or_else(|| panic!("this is no HTTP: {line:?}"));
         if status >= 400 {
+            // The change may be the abandoned request's. If it is this one's, it happens again.
+            if whole.pins() != before && ABANDONED.swap(false, Ordering::Relaxed) {
+                whole.clean();
+                return request(to, paths, data);
+            }
             assert_eq!(whole.pins(), before, "refused with {status}, and done all the same");
         }
     }

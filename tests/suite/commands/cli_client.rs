@@ -124,7 +124,7 @@ fn silence_ends_at_the_timeout_with_its_own_exit_code() {
         let ran = ctl(&server, folder.path(), line);
         assert_eq!(ran.code, 62, "{line}: {ran:?}");
         assert!(ran.out.contains("deadline exceeded"), "{}", ran.out);
-        assert!(started.elapsed() < Duration::from_secs(10));
+        crate::assert_in_time!(started.elapsed() < Duration::from_secs(10));
     }
 }
 
@@ -921,7 +921,7 @@ fn a_board_that_is_off_is_no_error_of_a_pin() {
             "b": on("barn", if done { "pinned" } else { "pinning" }, "")}}))
     });
     let folder = dir();
-    for flags in ["--wait", "--wait --wait-limit 1", "--wait --wait-timeout 30s"] {
+    for flags in ["--wait", "--wait-limit 1", "--wait-timeout 30s"] {
         let before = asked.load(Ordering::SeqCst);
         let ran = pinfold(&server, folder.path(), &format!("pin add {flags} {CID}"));
         assert_eq!(ran.code, 0, "{flags}: {ran:?}");
@@ -930,11 +930,9 @@ fn a_board_that_is_off_is_no_error_of_a_pin() {
     }
     let ran = ctl(&server, folder.path(), &format!("pin add --wait {CID}"));
     assert_eq!(ran.code, 1, "as ipfs-cluster-ctl has it: {ran:?}");
-    // Alone they never waited in ipfs-cluster, nor did they in the first releases.
     let before = asked.load(Ordering::SeqCst);
-    let ran = pinfold(&server, folder.path(), &format!("pin add --no-status --wait-timeout 1ns {CID}"));
-    assert_eq!((ran.code, asked.load(Ordering::SeqCst)), (0, before), "{ran:?}");
-    assert!(ran.err.contains("no effect without --wait"), "{ran:?}");
+    let ran = ctl(&server, folder.path(), &format!("pin add --no-status --wait-timeout 1ns {CID}"));
+    assert_eq!((ran.code, asked.load(Ordering::SeqCst)), (0, before), "as ipfs-cluster-ctl has it: {ran:?}");
 }
 
 #[test]

@@ -389,7 +389,7 @@ fn a_full_store_and_content_that_nobody_has_are_found_with_what_helps() {
     ok(restored.ctl(&["state", "import", "-f", list]));
     restored.start(&["daemon"]);
     let findings = examine(&restored);
-    let fix = found(&findings, "content", "WARN", &format!("{} pins are not on any board yet", pins.len()));
+    let fix = found(&findings, "content", "FAIL", &format!("{} pins are on no reachable board", pins.len()));
     assert!(
         fix.contains("add the same files again")
             && fix.contains("ipfs dag export")

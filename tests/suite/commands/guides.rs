@@ -250,6 +250,7 @@ guides! {
     gateway: "gateway.md" on 1;
     pinning_service: "pinning-service.md" on 1;
     monitoring: "monitoring.md" on 1;
+    scrub: "scrub.md" on 1;
     container: "container.md" on 1;
     private_network: "private-network.md" on 4;
     public_network: "public-network.md" on 1;

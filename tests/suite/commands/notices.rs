@@ -209,6 +209,7 @@ fn a_peer_that_may_start_no_program_hands_its_alerts_over() {
         command.env("PINFOLD_NOTIFIER", &socket);
     });
     peer.wait_ready();
+    assert!(ok(peer.ctl(&["--enc", "json", "notify"])).contains("\"sent\": true"));
     assert_eq!(ok(peer.ctl(&["notify", "dinner"])), "sent\n");
     assert!(std::fs::read_to_string(&told).expect("it was run").contains("dinner"));
     // What it says of a program that is gone comes from there, too.

@@ -303,7 +303,7 @@ fn strangers_pages_and_names_do_no_harm() {
         let started = Instant::now();
         let nobody = ask(door, "GET", &format!("/ipfs/{}", cid_of(7)), &[]);
         assert_eq!(nobody.status, 504, "{}", nobody.text());
-        assert!(started.elapsed() < Duration::from_secs(25), "{:?}", started.elapsed());
+        crate::assert_in_time!(started.elapsed() < Duration::from_secs(25), "{:?}", started.elapsed());
     }
 }
 
@@ -342,7 +342,7 @@ fn a_part_of_a_file_needs_no_other_part() {
     };
     let (last, time) = get(&[("Range", "bytes=1048000-1048575")]);
     assert_eq!((last.status, last.body), (206, vec![4; 576]));
-    assert!(time < Duration::from_secs(4), "{time:?}");
+    crate::assert_in_time!(time < Duration::from_secs(4), "{time:?}");
     // Nobody has all of it: that is an error, and not a film that breaks off.
     assert_eq!(get(&[]).0.status, 504);
 }

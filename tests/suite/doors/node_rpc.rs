@@ -342,7 +342,11 @@ fn the_client_s_limit_and_wish_are_honoured() {
             assert_eq!(answer.status, 500, "{call}: {}", answer.text());
             assert!(answer.text().contains("context deadline exceeded"), "{call}: {}", answer.text());
         }
-        assert!(started.elapsed() < Duration::from_secs(10), "{call} took {:?}", started.elapsed());
+        crate::assert_in_time!(
+            started.elapsed() < Duration::from_secs(10),
+            "{call} took {:?}",
+            started.elapsed()
+        );
         let answer = post(to, &format!("{call}?arg={nobody}/x&offline=true"));
         assert_eq!(answer.status, 500, "{call}: {}", answer.text());
     }
@@ -596,7 +600,7 @@ fn no_noise_is_left_without_an_answer() {
         let started = Instant::now();
         let answer = send(to, method, &path, &headers, body.as_deref());
         let answer = answer.unwrap_or_else(|e| panic!("seed {seed}, round {round}: {method} {path}: {e}"));
-        assert!(
+        crate::assert_in_time!(
             started.elapsed() < Duration::from_secs(30),
             "seed {seed}, round {round}: {method} {path} took {:?}",
             started.elapsed()

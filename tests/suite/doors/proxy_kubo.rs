@@ -432,7 +432,8 @@ fn its_limits_are_those_of_the_config() {
         (begun.elapsed(), String::from_utf8_lossy(&answer).into_owned())
     };
     let about = |what: &str, took: Duration| {
-        assert!(took > Duration::from_millis(700) && took < Duration::from_secs(20), "{what}: {took:?}");
+        assert!(took > Duration::from_millis(700), "{what}: {took:?}");
+        crate::assert_in_time!(took < Duration::from_secs(20), "{what}: {took:?}");
     };
     about("half a head", lives("POST /api/v0/pin/ls HTT").0);
     let (took, answer) = lives("POST /api/v0/version HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n");

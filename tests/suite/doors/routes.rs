@@ -213,6 +213,11 @@ fn no_door_without_a_password_goes_by_the_name_of_a_web_page() {
         assert_eq!(asked(door, path, "localhost"), 200, "{path}");
     }
     assert_eq!(asked(peer.proxy(), "/api/v0/version", "evil.example"), 403);
+    let mut stream = std::net::TcpStream::connect(peer.figures()).expect("a connection");
+    let refusal = support::http::send_over(&mut stream, "board.example", "GET", "/metrics", &[], None)
+        .expect("an answer")
+        .text();
+    assert!(refusal.contains("add the name to observations.metrics.allowed_hosts"), "{refusal}");
     peer.stop();
     peer.edit(|config| config["observations"]["metrics"]["allowed_hosts"] = json!(["board.example"]));
     peer.start(&["daemon"]);

@@ -4,6 +4,7 @@ use crate::support;
 
 use serde_json::{json, Value};
 use support::cluster::{ok, Cluster, Peer, PATIENCE};
+use support::files::becomes;
 use support::http::{send, Answer};
 use support::wait_for;
 
@@ -113,10 +114,65 @@ fn a_link_shows_one_thing_until_it_ends() {
         status => Err(format!("{status}")),
     });
 
-    // What is no longer kept is no longer shown.
-    let (gone, _) = share(peer, &["holiday"]);
-    assert_eq!(get(peer, &gone).status, 200);
+    // A link is a claim of its own, which an unpin does not end.
+    let (kept, id) = share(peer, &["holiday/diary.txt"]);
     ok(peer.ctl(&["pin", "rm", "holiday"]));
-    assert_eq!(get(peer, &gone).status, 404);
+    ok(peer.ctl(&["ipfs", "gc"]));
+    assert_eq!(get(peer, &kept).text(), "private\n");
     assert!(!peer.ctl(&["share", "holiday"]).status.success());
+    ok(peer.ctl(&["share", "rm", &id]));
+    assert_eq!(get(peer, &kept).status, 404);
+}
+
+#[test]
+fn a_link_to_a_pin_keeps_its_content_until_it_ends() {
+    let mut cluster = Cluster::of(1);
+    let local = cluster.local("site", &[("sub/page", "page"), ("other", "other")]);
+    let peer = &cluster.peers[0];
+    let cid = peer.does(&["add", "-Q", "--expire-in", "24h", "--metadata", "pinfold.public=false", &local]);
+    let (path, id) = share(peer, &["site/sub"]);
+    let listed = &peer.json("GET", "/links")[0];
+    assert_eq!([&listed["cid"], &listed["inside"], &listed["name"]], [&cid, "sub", "site"]);
+    assert!(peer.does(&["ls", "--pins"]).contains("site"), "it is still a pin");
+
+    peer.does(&["pin", "rm", "--wait", &cid]);
+    peer.does(&["ipfs", "gc"]);
+    assert_eq!(get(peer, &format!("{path}/page")).text(), "page");
+    assert_eq!(get(peer, &format!("{path}/other")).status, 404);
+    let record = peer.json("GET", &format!("/allocations/{cid}"));
+    assert_eq!(
+        record["metadata"]["pinfold.public"], "false",
+        "a board that shares everything would publish it"
+    );
+    peer.refuses(&["pin", "rm", &cid], "share link");
+
+    let backup = cluster.path("backup");
+    let backup = backup.to_str().expect("UTF-8");
+    peer.does(&["backup", "--content", backup]);
+    let restored = Cluster::of(1);
+    restored.peers[0].does(&["restore", backup]);
+    assert_eq!(get(&restored.peers[0], &format!("{path}/page")).text(), "page");
+
+    for peer in [peer, &restored.peers[0]] {
+        peer.does(&["share", "rm", &id]);
+        assert_eq!(get(peer, &format!("{path}/page")).status, 404);
+        becomes(0, || peer.pinned_cids().len());
+    }
+    cluster.peers[0].stop();
+    cluster.peers[0].does(&["state", "check"]);
+}
+
+#[test]
+fn a_link_to_a_private_cid_does_not_show_it_to_other_users() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    let [_, bob] = ["ann", "bob"].map(|name| peer.add_user(name, &[]));
+    becomes(true, || peer.names("").contains(&"ann".to_owned()));
+    let cid = peer.put("ann/diary", "dear diary");
+    let (path, _) = share(peer, &[&cid]);
+    assert_eq!(get(peer, &path).text(), "dear diary");
+    for route in ["/allocations", "/links"] {
+        let answer = send(peer.rest(), "GET", route, &bob.0, None).expect("an answer");
+        assert!(answer.status < 300 && !answer.text().contains(&cid), "{route}: {answer:?}");
+    }
 }

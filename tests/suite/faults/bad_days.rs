@@ -34,7 +34,7 @@ fn assert_fails(peer: &mut Peer, args: &[&str], words: &[&str]) -> String {
     let said = peer.log();
     assert!(!status.success(), "{args:?} ended well:\n{said}");
     assert!(status.code().is_some_and(|c| c != 101), "{status}:\n{said}");
-    assert!(took < SECONDS, "{args:?} took {took:?}:\n{said}");
+    crate::assert_in_time!(took < SECONDS, "{args:?} took {took:?}:\n{said}");
     assert!(!said.contains("panic"), "{said}");
     for word in words {
         assert!(said.contains(word), "\"{word}\" is missing:\n{said}");

@@ -47,7 +47,10 @@ fn pin_until_refused(peer: &Peer, first: u64) -> (Vec<String>, String) {
             Ok((status, body)) => return (acknowledged, format!("{status} {body}")),
             Err(error) => return (acknowledged, error),
         }
-        assert!(Instant::now() < deadline, "pins were taken for {PATIENCE:?} with a full disk");
+        crate::assert_in_time!(
+            Instant::now() < deadline,
+            "pins were taken for {PATIENCE:?} with a full disk"
+        );
     }
     unreachable!("numbers do not end")
 }
@@ -167,7 +170,7 @@ fn a_disk_that_fills_up_under_writes_loses_no_acknowledged_pin() {
             assert_eq!(missing, 0, "{missing} of {} acknowledged pins are missing", acknowledged.len());
             // The state cannot be committed nor the export be written: the stop says so, and ends all the same.
             let (_, took) = on.peer.stop();
-            assert!(took < SECONDS, "{took:?}");
+            crate::assert_in_time!(took < SECONDS, "{took:?}");
         }
         _ => drop(on.peer.wait_end()),
     }
@@ -298,11 +301,12 @@ fn a_disk_filled_by_root_is_emptied_by(user: u32) {
     std::fs::set_permissions(tmp.path(), std::fs::Permissions::from_mode(0o755)).expect("open to all");
     let folder = tmp.path().join("p");
     let Some(disk) = LoopDisk::with_reserve(&tmp.path().join("image"), &folder, 400, 5) else { return };
-    let mut peer = Peer::init(folder.clone(), "p", SECRET);
+    let program = support::executable::copy_into(tmp.path());
+    let mut peer = Peer::init_by(&program, folder.clone(), "p", SECRET);
     give(user, &folder);
     let start = |peer: &mut Peer| {
         peer.spawn_with(&["daemon"], |command| {
-            command.uid(user).gid(user);
+            command.uid(user).gid(user).current_dir(tmp.path());
         });
         peer.wait_ready();
     };

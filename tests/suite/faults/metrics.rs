@@ -400,5 +400,5 @@ fn who_could_not_take_a_round_is_told_again_before_the_next() {
             _ => Err(format!("{said:?}")),
         }
     });
-    assert!(again < ROUND / 2, "{again:?}");
+    crate::assert_in_time!(again < ROUND / 2, "{again:?}");
 }

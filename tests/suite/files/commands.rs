@@ -25,7 +25,9 @@ fn identical_bytes_under_two_names_are_two_files() {
     assert_eq!(peer.does(&["ls"]).lines().count(), 1);
     peer.does(&["cp", "second.txt", "third.txt"]);
     peer.does(&["pin", "rm", "second.txt"]);
-    assert!(peer.names("").is_empty() && peer.json("GET", "/removed")["count"] == 0, "pin rm is final");
+    peer.does(&["ipfs", "gc"]);
+    assert!(peer.names("") == ["third.txt"] && peer.json("GET", "/removed")["count"] == 0);
+    assert_eq!(peer.read("third.txt"), "same");
 }
 
 #[test]
@@ -141,6 +143,23 @@ fn a_folder_goes_back_in_time_and_forward_again() {
     assert_eq!(peer.does(&["cat", "a/sub/x", "a/y", "outside"]), "old xold yo");
     peer.does(&["rewind", "a", &after]);
     assert_eq!(peer.does(&["cat", "a/y", "a/new/z"]), "new yz");
+}
+
+#[test]
+fn a_rewind_finds_empty_files_and_files_in_newer_folders() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    peer.does(&["mkdir", "a"]);
+    for (path, content) in [("a/empty", ""), ("a/moved", "m"), ("a/._mac", "x")] {
+        peer.put(path, content);
+    }
+    let before = Timestamp::now().to_string();
+    peer.put("a/empty", "filled");
+    peer.does(&["mkdir", "a/new"]);
+    peer.does(&["mv", "a/moved", "a/new"]);
+    peer.does(&["rm", "a/new", "a/._mac"]);
+    peer.does(&["rewind", "a", &before]);
+    assert_eq!(["a/empty", "a/new/moved", "a/._mac"].map(|path| peer.read(path)), ["", "m", "x"]);
 }
 
 #[test]

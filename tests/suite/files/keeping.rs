@@ -2,7 +2,7 @@
 
 use crate::support;
 
-use serde_json::json;
+use serde_json::{json, Value};
 use support::clock::Clock;
 use support::cluster::{Cluster, Peer};
 use support::files::becomes;
@@ -35,47 +35,157 @@ fn copies_are_inherited_and_identical_bytes_get_the_highest() {
     cluster.peers.iter().for_each(|peer| assert_eq!(peer.read("one/deep/later"), "later"));
 }
 
+fn is_among(freed: &str, cid: &str) -> bool {
+    let hash = *cid.parse::<cid::Cid>().expect("a CID").hash();
+    freed.split_whitespace().any(|word| word.parse::<cid::Cid>().is_ok_and(|cid| *cid.hash() == hash))
+}
+
 #[test]
 fn a_file_that_is_deleted_from_an_added_folder_frees_its_space() {
-    let cluster = Cluster::of(2);
+    let mut cluster = Cluster::of(2);
+    let local = cluster
+        .local("a", &[("large", "large"), ("sub/small", "small"), ("sub/third", "third"), ("last", "last")]);
     let peer = &cluster.peers[0];
-    let whole = peer.does(&["add", "-Q", &cluster.local("a", &[("large", "large"), ("sub/small", "small")])]);
-    let [large, small] = ["a/large", "a/sub/small"].map(|path| peer.does(&["ls", "--cid", path]));
-    peer.does(&["rm", "a/large"]);
-    // Until then it keeps its pin, even when the leader goes through all of them.
-    peer.does(&["copies", "a", "2"]);
-    becomes(2, || peer.json("GET", &format!("/allocations/{whole}"))["replication_factor_min"].take());
+    let mut pin = peer.does(&["add", "-Q", &local]);
+    let whole = pin.clone();
+    for path in ["a/large", "a/sub/third"] {
+        let cid = peer.does(&["ls", "--cid", path]);
+        peer.does(&["rm", path]);
+        // Until then it keeps its pin, even when the leader goes through all of them.
+        peer.does(&["copies", "a", "2"]);
+        becomes(2, || peer.json("GET", &format!("/allocations/{pin}"))["replication_factor_min"].take());
+        peer.does(&["removed", "--empty"]);
+        becomes(false, || peer.pinned_cids().contains(&pin));
+        [pin] = peer.pinned_cids().try_into().expect("one pin for all that is left");
+        assert!(is_among(&peer.does(&["ipfs", "gc"]), &cid), "{path}");
+        assert_eq!(cluster.peers[1].does(&["cat", "a/sub/small", "a/last"]), "smalllast");
+    }
+    // Unpinning the CID that it was added with succeeds, and changes nothing.
+    peer.does(&["pin", "rm", &whole]);
+    assert_eq!(peer.pinned_cids(), [pin]);
+    // The first CID keeps all of its files again, and the rest when they go.
+    assert_eq!(peer.does(&["add", "-Q", "--name", "again", &local]), whole);
+    becomes([whole.clone()], || peer.pinned_cids());
+    // "again" wants more copies than "a", which is no reason to split their pin.
+    peer.does(&["copies", "a", "1"]);
+    // The leader has gone through all pins when this one has changed.
+    let other = peer.put("other", "other");
+    peer.does(&["copies", "other", "1"]);
+    becomes(1, || peer.json("GET", &format!("/allocations/{other}"))["replication_factor_min"].take());
+    peer.does(&["pin", "rm", "again"]);
+    peer.does(&["ipfs", "gc"]);
+    becomes(false, || peer.pinned_cids().contains(&whole));
+    peer.does(&["ipfs", "gc"]);
+    assert_eq!(peer.does(&["cat", "a/sub/small", "a/last"]), "smalllast");
+    cluster.peers[0].stop();
+    cluster.peers[0].does(&["state", "check"]);
+}
+
+#[test]
+fn splitting_the_pin_of_a_folder_takes_no_copy_from_a_board() {
+    let cluster = Cluster::of(3);
+    let peer = &cluster.peers[0];
+    peer.does(&["mkdir", "one"]);
+    peer.does(&["copies", "one", "1"]);
+    let twin = peer.put("one/twin", "twin");
+    let whole =
+        peer.does(&["add", "-Q", "--wait", &cluster.local("a", &[("twin", "twin"), ("sub/other", "other")])]);
+    peer.does(&["copies", "a/sub", "2"]);
+    let mut copies = 0;
+    becomes(false, || {
+        copies += 1;
+        peer.does(&["cp", "a", &format!("copy {copies}")]);
+        peer.pinned_cids().contains(&whole)
+    });
+    assert_eq!(peer.json("GET", &format!("/allocations/{twin}"))["replication_factor_min"], -1);
+    assert_eq!(peer.does(&["cat", &format!("copy {copies}/twin"), "a/sub/other"]), "twinother");
+    // Unpinning the CID that it was added with succeeds and changes nothing, for as long as the folder exists.
+    peer.does(&["pin", "rm", &whole]);
+    assert_eq!(peer.does(&["cat", "a/twin", "a/sub/other"]), "twinother");
+    peer.names("").iter().for_each(|name| drop(peer.does(&["rm", name])));
     peer.does(&["removed", "--empty"]);
-    becomes([small], || peer.pinned_cids());
-    let hash = *large.parse::<cid::Cid>().expect("a CID").hash();
-    let freed = peer.does(&["ipfs", "gc"]);
-    assert!(
-        freed.split_whitespace().any(|word| word.parse::<cid::Cid>().is_ok_and(|cid| *cid.hash() == hash)),
-        "{freed}"
-    );
-    assert_eq!(cluster.peers[1].read("a/sub/small"), "small");
+    becomes(false, || peer.ctl(&["pin", "rm", &whole]).status.success());
+}
+
+const DAY: i64 = 24 * 3_600;
+
+fn removed(peer: &Peer) -> Vec<String> {
+    let page = peer.json("GET", "/removed");
+    page["results"]
+        .as_array()
+        .expect("a list")
+        .iter()
+        .map(|one| one["path"].as_str().expect("a path").to_owned())
+        .collect()
+}
+
+/// Waits until the leader has gone through Removed from start to end, which a surplus version shows.
+fn until_looked_at(peer: &Peer) {
+    for _ in 0..2 {
+        let surplus = peer.put("version", "surplus");
+        peer.put("version", "present");
+        becomes(false, || peer.pinned_cids().contains(&surplus));
+    }
+}
+
+/// Peers that look at Removed often, and keep no versions.
+fn watchful(count: usize, storage: impl Fn(usize) -> &'static str) -> Option<(Cluster, Clock)> {
+    let mut cluster = Cluster::with(count, |n, config| {
+        config["cluster"]["state_sync_interval"] = json!("200ms");
+        config["cluster"]["versions_kept"] = json!(0);
+        config["ipfs_connector"]["embedded"]["storage_max"] = json!(storage(n));
+    });
+    let clock = Clock::new(&cluster.path(""))?;
+    for peer in &mut cluster.peers {
+        peer.stop();
+        clock.start(peer);
+    }
+    Some((cluster, clock))
 }
 
 #[test]
 fn removed_files_stay_for_thirty_days_whatever_the_clock_said() {
-    let mut cluster = Cluster::with(1, |_, config| config["cluster"]["state_sync_interval"] = json!("200ms"));
-    let Some(clock) = Clock::new(&cluster.path("")) else { return };
+    let Some((mut cluster, clock)) = watchful(1, |_| "1GB") else { return };
     let peer = &mut cluster.peers[0];
-    peer.stop();
-    clock.start(peer);
-    let removed = || peer.json("GET", "/removed")["results"].as_array().expect("a list").clone();
-    let remove = |day: i64, name: &str| {
-        clock.set(day * 24 * 3_600);
+    let remove = |peer: &Peer, day: i64, name: &str| {
+        clock.set(day * DAY);
         peer.put(name, name);
         peer.does(&["rm", name]);
+        until_looked_at(peer);
     };
-    remove(0, "old");
-    remove(-5_000, "unset");
-    remove(2, "new");
-    becomes("old", || removed().last().map(|oldest| oldest["path"].clone()).unwrap_or_default());
-    clock.set(31 * 24 * 3_600);
-    becomes(2, || peer.pinned_cids().len());
-    assert!(removed().iter().all(|one| one["path"] != "old"));
+    remove(peer, 0, "old");
+    clock.pass(2 * DAY);
+    remove(peer, -5_000, "unset");
+    remove(peer, -40, "behind");
+    remove(peer, 0, "new");
+    peer.kill();
+    clock.set(365 * DAY);
+    clock.start(peer);
+    until_looked_at(peer);
+    assert_eq!(removed(peer).len(), 4, "neither a year ahead nor 40 days behind ends anything");
+
+    clock.set(0);
+    clock.pass(29 * DAY);
+    becomes(false, || removed(peer).contains(&"old".to_owned()));
+    until_looked_at(peer);
+    assert_eq!(removed(peer).len(), 3, "the two days before the restart count");
+}
+
+#[test]
+fn the_overview_names_a_wrong_clock() {
+    let mut cluster = Cluster::of(3);
+    let Some(clock) = Clock::new(&cluster.path("")) else { return };
+    let wrong = |peer: &Peer| -> Vec<Value> {
+        let attention = peer.json("GET", "/overview")["attention"].as_array().cloned().expect("a list");
+        attention.iter().filter(|item| item["concern"] == "clock").map(|item| item["peer"].clone()).collect()
+    };
+    assert!(wrong(&cluster.peers[0]).is_empty());
+    cluster.peers[2].stop();
+    clock.set(-40 * DAY);
+    clock.start(&mut cluster.peers[2]);
+    for peer in &cluster.peers {
+        becomes([json!(cluster.peers[2].id())], || wrong(peer));
+    }
 }
 
 #[test]
@@ -91,25 +201,50 @@ fn without_versions_a_removed_file_still_stays() {
     becomes([last], || peer.pinned_cids());
 }
 
+/// 3.2 MB.
+fn content(seed: u32) -> Vec<u8> {
+    (0..800_000_u32).flat_map(|n| (n + (seed << 24)).to_le_bytes()).collect()
+}
+
 #[test]
-fn the_oldest_removed_file_makes_room_with_an_alert() {
-    let cluster = Cluster::with(1, |_, config| {
-        config["cluster"]["state_sync_interval"] = json!("200ms");
-        config["ipfs_connector"]["embedded"]["storage_max"] = json!("10MB");
-    });
+fn the_oldest_removed_file_makes_room_after_two_days_with_an_alert() {
+    let Some((cluster, clock)) = watchful(1, |_| "10MB") else { return };
     let peer = &cluster.peers[0];
-    let content =
-        |seed: u32| (0..800_000_u32).flat_map(|n| (n + (seed << 24)).to_le_bytes()).collect::<Vec<u8>>();
-    for (seed, name) in [(1, "oldest"), (2, "newer")] {
-        peer.put(name, content(seed));
-        peer.does(&["rm", name]);
-    }
+    peer.does(&["mkdir", "photos"]);
+    peer.put("photos/a", content(1));
+    peer.put("photos/b", content(2));
+    peer.does(&["rm", "photos"]);
     peer.put("kept", content(3));
+    let size = || peer.json("GET", "/removed")["size"].as_u64();
+    // Longer than a board has to be full before anything is done about it.
+    for _ in 0..8 {
+        until_looked_at(peer);
+    }
+    assert_eq!(size(), Some(6_400_000), "it was removed in the last 48 hours");
+    assert_eq!(peer.dav("PUT kept", &[], content(4)).status, 507);
+
+    clock.pass(2 * DAY + 60);
     becomes(true, || peer.does(&["overview"]).contains("deleted early"));
-    let removed = peer.does(&["removed"]);
-    assert!(removed.contains("newer") && !removed.contains("oldest"), "{removed}");
+    peer.does(&["removed", "--restore", "photos"]);
+    assert_eq!(peer.names("photos"), ["b"], "one file frees enough");
     assert_eq!(peer.dav("PUT kept", &[], [4, 5, 6, 7].map(content).concat()).status, 507);
     assert!(peer.dav("GET kept", &[], "").body == content(3), "a full store leaves the old version");
+}
+
+#[test]
+fn a_full_board_drops_its_own_copy_of_a_removed_file() {
+    let Some((cluster, clock)) = watchful(2, |n| ["1GB", "10MB"][n]) else { return };
+    let peer = &cluster.peers[0];
+    let cid = peer.put("old", content(1));
+    peer.does(&["rm", "old"]);
+    let kept = peer.put("kept", [2, 3].map(content).concat());
+    peer.wait_status(&kept, "pinned", 2);
+    until_looked_at(peer);
+    clock.pass(2 * DAY + 60);
+    becomes(json!([peer.id()]), || peer.json("GET", &format!("/allocations/{cid}"))["allocations"].take());
+    assert!(!peer.does(&["overview"]).contains("deleted early"));
+    peer.does(&["removed", "--restore", "old"]);
+    assert!(peer.dav("GET old", &[], "").body == content(1));
 }
 
 #[test]

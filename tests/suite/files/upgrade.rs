@@ -21,13 +21,20 @@ fn named_pins_become_files_once_the_last_board_is_upgraded() {
     };
     let album = add("photo", &["-w", "--name", "album"]);
     add("1", &["--name", "twin.txt"]);
+    // Pins have their times in whole seconds.
+    let second = pinfold::clock::Timestamp::now().secs;
+    becomes(true, || pinfold::clock::Timestamp::now().secs > second);
     add("2", &["--name", "twin.txt"]);
+    add("unique", &["--name", "twin (2).txt"]);
     let draft = add("draft", &["--name", "plan"]);
     add("final", &["--replace", "plan"]);
     add("brief", &["--name", "brief", "--expire-in", "24h"]);
     add("slash", &["--name", "a/b"]);
     new.json("POST", &format!("/pins/{}?name=absent", cid_of(1)));
     let link = new.does(&["share", "album/f"]).replace(&new.url(), "");
+    let unpinned = add("unpinned", &["--name", "unpinned"]);
+    new.does(&["share", "unpinned"]);
+    new.does(&["pin", "rm", &unpinned]);
     becomes(true, || {
         String::from_utf8_lossy(&new.ctl(&["mkdir", "x"]).stdout).contains("(waiting for attic)")
     });
@@ -36,9 +43,11 @@ fn named_pins_become_files_once_the_last_board_is_upgraded() {
     elder.stop();
     elder.start_as(&support::executable::executable(), &["daemon"]);
     becomes(true, || (new.log() + &elder.log()).contains("named pins are now in the file tree"));
-    assert_eq!(new.names(""), ["album", "plan", "twin (2).txt", "twin.txt"]);
+    assert_eq!(new.names(""), ["album", "plan", "twin (2).txt", "twin (3).txt", "twin.txt"]);
+    assert_eq!(new.does(&["cat", "twin.txt", "twin (2).txt", "twin (3).txt"]), "2unique1");
+    assert!((new.log() + &elder.log()).contains("is now \"twin (3).txt\""));
     assert_eq!(new.pinned_cids(), pins);
-    assert_eq!([&["ls"][..], &["ls", "--pins"]].map(|command| new.does(command).lines().count()), [7, 3]);
+    assert_eq!([&["ls"][..], &["ls", "--pins"]].map(|command| new.does(command).lines().count()), [8, 3]);
     assert_eq!(new.does(&["cat", "album/f", "plan", "brief", "a/b"]), "photofinalbriefslash");
     assert_eq!(new.request("GET", &link), Ok((200, "photo".into())));
     new.does(&["versions", "plan", "--back-to", &draft]);
@@ -48,6 +57,75 @@ fn named_pins_become_files_once_the_last_board_is_upgraded() {
     assert_eq!(older_command.expect("it starts").stdout, b"draftanother");
     new.does(&["rm", "album"]);
     new.refuses(&["cat", "album/f"], "no content has this name");
+    // The link has become a claim, and the one to what was unpinned has ended.
+    becomes(1, || new.json("GET", "/links").as_array().expect("links").len());
     new.does(&["removed", "--empty"]);
-    assert!(!new.pinned_cids().contains(&album));
+    new.does(&["ipfs", "gc"]);
+    assert_eq!(new.request("GET", &link), Ok((200, "photo".into())));
+    new.does(&["share", "rm", new.json("GET", "/links")[0]["id"].as_str().expect("an id")]);
+    becomes(false, || new.pinned_cids().contains(&album));
+}
+
+#[test]
+fn an_unpin_moves_an_entry_of_the_last_release_to_removed() {
+    let Some(old) = older_build("0.11.1") else { return };
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut elder = Peer::init_by(&old, folder.path().join("old"), "attic", SECRET);
+    let mut new = Peer::init(folder.path().join("new"), "new", SECRET);
+    elder.start(&["daemon"]);
+    new.start(&["daemon", "--bootstrap", &elder.address()]);
+    let [mixed, later] = ["mixed", "later"].map(|name| elder.put(name, name));
+    let unpin = |cid: &str, name: &str| {
+        let said = String::from_utf8_lossy(&new.ctl(&["pin", "rm", "--wait", cid]).stderr).into_owned();
+        assert!(said.contains("removed --forget") && !new.names("").contains(&name.to_owned()), "{said}");
+        new.does(&["ipfs", "gc"]);
+        new.does(&["removed", "--restore", name]);
+        assert_eq!(new.read(name), name);
+    };
+    unpin(&mixed, "mixed");
+
+    elder.stop();
+    elder.start_as(&support::executable::executable(), &["daemon"]);
+    becomes(pinfold::state::version::SPOKEN, || new.consensus()["cluster_version"].take());
+    new.does(&["pin", "add", "--name", "label", &later]);
+    unpin(&later, "later");
+}
+
+#[test]
+fn versions_in_a_list_of_a_release_without_a_tree_become_a_file_once_their_content_is_there() {
+    let Some(program) = older_build("0.7.0") else { return };
+    let cluster = support::cluster::Cluster::of(1);
+    let new = &cluster.peers[0];
+    let mut old = Peer::init_by(&program, cluster.path("old"), "old", &"ab".repeat(32));
+    old.start(&["daemon"]);
+    let local = cluster.local("local", &[("draft", "draft"), ("final", "final"), ("single", "single")]);
+    let file = |name: &str| format!("{local}/{name}");
+    let draft = old.does(&["add", "-Q", "--replace", "plan", &file("draft")]);
+    old.does(&["add", "--replace", "plan", &file("final")]);
+    old.does(&["add", &file("single")]);
+    let list = cluster.path("list");
+    std::fs::write(&list, old.request("GET", "/allocations").expect("a list").1).expect("written");
+    let import = || new.does(&["pin", "import", list.to_str().expect("UTF-8")]);
+
+    import();
+    assert!(new.names("").is_empty());
+    for name in ["draft", "final", "single"] {
+        new.does(&["add", "--wait", "--expire-in", "24h", &file(name)]);
+    }
+    import();
+    assert_eq!(new.names(""), ["plan"]);
+    assert_eq!(new.read("plan"), "final");
+    new.does(&["versions", "plan", "--back-to", &draft]);
+    assert_eq!(new.read("plan"), "draft");
+}
+
+#[test]
+fn the_command_line_of_the_last_release_reads_the_overview() {
+    let Some(old) = older_build("0.11.1") else { return };
+    let cluster = support::cluster::Cluster::of(2);
+    let peer = &cluster.peers[0];
+    peer.put("f", "on one machine twice");
+    becomes(true, || peer.does(&["overview"]).contains("on one machine"));
+    let shown = std::process::Command::new(&old).args(["--host", &peer.url(), "overview"]).output();
+    assert!(support::cluster::ok(shown.expect("it starts")).contains("with two boards"));
 }

@@ -4,6 +4,7 @@
 use goldenscript::{Command, Runner};
 use libp2p::PeerId;
 use pinfold::allocator::{allocate, Candidate, Request, Weighed};
+use pinfold::monitor::machine_id;
 use std::collections::BTreeMap;
 use std::error::Error;
 
@@ -53,7 +54,15 @@ impl Runner for Script {
                         Weighed { weight: weight.parse()?, value: weight.into(), partitionable: false };
                     let group = group.map(|g| Weighed { weight: 0, value: g.into(), partitionable: true });
                     let metrics = group.into_iter().chain([free]).collect();
-                    self.candidates.insert(name, Candidate { peer, metrics });
+                    let machine = machine_id(name.as_bytes());
+                    self.candidates.insert(name, Candidate { peer, machine, metrics });
+                }
+            }
+            "machine" => {
+                let names: Vec<_> = args.rest_pos().iter().map(|arg| arg.value.clone()).collect();
+                for name in &names {
+                    self.candidates.get_mut(name).ok_or("no such peer")?.machine =
+                        machine_id(names[0].as_bytes());
                 }
             }
             "gone" => {

@@ -60,7 +60,7 @@ fn port_of(address: &Multiaddr) -> u16 {
 async fn until(what: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !condition() {
-        assert!(Instant::now() < deadline, "waited in vain until {what}");
+        crate::assert_in_time!(Instant::now() < deadline, "waited in vain until {what}");
         sleep(Duration::from_millis(5)).await;
     }
 }
@@ -210,7 +210,11 @@ fn another_secret_is_told_at_once_from_both_sides_and_to_strangers_without_one()
             let started = Instant::now();
             let error = ours.connect_addr(at(&other)).await.expect_err("another secret");
             assert_says(&error, Kind::Conflict, &["cluster secret", "differs", "/ip4/127.0.0.1/tcp/"]);
-            assert!(started.elapsed() < Duration::from_secs(2), "took {:?}", started.elapsed());
+            crate::assert_in_time!(
+                started.elapsed() < Duration::from_secs(2),
+                "took {:?}",
+                started.elapsed()
+            );
         }
         let error = none.connect_addr(at(&other)).await.expect_err("no secret here");
         assert_says(&error, Kind::Conflict, &["has a cluster.secret and we have none"]);
@@ -285,8 +289,10 @@ fn a_listen_address_that_is_taken_says_so() {
         let mut both = config("/ip4/127.0.0.1/tcp/0");
         both.listen.push("/ip4/127.0.0.1/udp/0/quic-v1".parse().expect("address"));
         Host::start(both).await.expect("TCP is enough");
-        // The port is free again as soon as the host is closed.
+        // Closing frees the port. A process that another test is starting holds a copy of the socket until its exec.
         a.close().await;
+        let port: u16 = address.split('/').nth(4).and_then(|port| port.parse().ok()).expect("a port");
+        until("the port to be closed", || TcpStream::connect(("127.0.0.1", port)).is_err()).await;
         Host::start(config(&address)).await.expect("free again");
     });
 }
@@ -363,7 +369,7 @@ fn dialling_each_other_at_the_same_moment_ends_in_one_peer() {
             // The protocol was registered after the connection was up; identify tells of it.
             let deadline = Instant::now() + PATIENCE;
             while let Err(error) = rpc_a.ask(b.peer_id(), &PUBLIC, &()).await {
-                assert!(Instant::now() < deadline, "{error}");
+                crate::assert_in_time!(Instant::now() < deadline, "{error}");
                 sleep(Duration::from_millis(5)).await;
             }
             a.close().await;
@@ -412,7 +418,7 @@ fn survivors_find_each_other_by_the_addresses_they_were_told() {
         a.set_addresses(b.peer_id(), b.addresses());
         let told = Instant::now();
         until("the survivors are connected", || a.is_connected(&b.peer_id())).await;
-        assert!(told.elapsed() < Duration::from_secs(2), "new addresses are dialled at once");
+        crate::assert_in_time!(told.elapsed() < Duration::from_secs(2), "new addresses are dialled at once");
     });
 }
 
@@ -705,7 +711,7 @@ fn neighbours_of_the_same_network_are_discovered() {
                 assert!(!addresses.is_empty());
                 break;
             }
-            assert!(Instant::now() < deadline, "nobody was discovered");
+            crate::assert_in_time!(Instant::now() < deadline, "nobody was discovered");
             sleep(Duration::from_millis(20)).await;
         }
         a.connect(b.peer_id(), Vec::new()).await.expect("discovery told where b is");

@@ -3,11 +3,14 @@
 //!
 //! ```text
 //! peers a=100 b="50@attic"            candidates by weight, and tag; told again, the weight is the new one
+//! machine a b                         these share a machine
 //! costs 10                            by how much a copy lowers the weight (default 0)
 //! live|silent|leaving|gone|expelled PEER…
 //! blind PEER…                         lives, but has no metrics: may hold, may not get
 //! grow on="a,b" min=1 max=2 [repin=false]
-//! settle on="a,b,c" min=1 max=2 [pinned="a,b"] [coming=c] [failed=c]
+//! settle on="a,b,c" min=1 max=2 [pinned="a,b"] [unread=a] [coming=c] [failed=c] [empty=c] [prefer=a]
+//!                                     `pinned` have verified their copies, `unread` only have them on record
+//! trim 10 on="a,b,c" max=2            settle so many verified pins; who keeps how many
 //! run on="a,b" min=1 max=2 [pinned="a,b"]    grow and settle until nothing moves; whoever gets a copy has it at once
 //! many 10 on=a min=1 max=1             grow for so many pins, one after the other; who got how many
 //! slots a=100 b="100@attic"           peers by capacity, and tag, for rebalance
@@ -17,9 +20,11 @@
 
 use goldenscript::{ArgumentConsumer, Command, Runner};
 use libp2p::PeerId;
+use pinfold::allocator::guard::{judge, Evidence, Verdict};
 use pinfold::allocator::rebalance::{Planner, Slot};
-use pinfold::allocator::repin::{grow, settle, Growth, Held, HolderState, Pool, Subject};
+use pinfold::allocator::repin::{grow, settle, Growth, HolderState, Pool, Subject};
 use pinfold::allocator::{Candidate, Weighed};
+use pinfold::monitor::machine_id;
 use std::collections::BTreeMap;
 use std::error::Error;
 
@@ -64,7 +69,11 @@ impl Script {
         let free = Weighed { weight: weight.parse()?, value: weight.into(), partitionable: false };
         let tags = group.into_iter().flat_map(|g| g.split('/'));
         let tags = tags.map(|g| Weighed { weight: 0, value: g.into(), partitionable: true });
-        Ok(Candidate { peer: self.id(name), metrics: tags.chain([free]).collect() })
+        Ok(Candidate {
+            peer: self.id(name),
+            machine: machine_id(name.as_bytes()),
+            metrics: tags.chain([free]).collect(),
+        })
     }
 
     fn pool(&self) -> Pool {
@@ -107,6 +116,14 @@ impl Runner for Script {
                 }
                 Ok(String::new())
             }
+            "machine" => {
+                let names: Vec<_> = args.rest_pos().iter().map(|arg| arg.value.clone()).collect();
+                for name in &names {
+                    self.candidates.get_mut(name).ok_or("no such peer")?.machine =
+                        machine_id(names[0].as_bytes());
+                }
+                Ok(String::new())
+            }
             "costs" => {
                 self.cost = args.next_pos().ok_or("COST")?.parse()?;
                 Ok(String::new())
@@ -133,7 +150,7 @@ impl Runner for Script {
                 }
                 Ok(String::new())
             }
-            verb @ ("grow" | "settle" | "run" | "many") => {
+            verb @ ("grow" | "settle" | "run" | "many" | "trim") => {
                 let times = args.next_pos().map_or(Ok(1), goldenscript::Argument::parse::<usize>)?;
                 let mut holders = self.list(&mut args, "on");
                 let min = args.lookup_parse("min")?.unwrap_or(1);
@@ -141,14 +158,19 @@ impl Runner for Script {
                 let repin = args.lookup_parse("repin")?.unwrap_or(true);
                 let mut pinned = self.list(&mut args, "pinned");
                 let (coming, failed) = (self.list(&mut args, "coming"), self.list(&mut args, "failed"));
+                let unread = self.list(&mut args, "unread");
+                let empty = self.list(&mut args, "empty");
+                let preferred = self.list(&mut args, "prefer");
                 args.reject_rest()?;
                 let map = self.standing.clone();
                 let standing = move |p: &PeerId| map.get(p).copied().unwrap_or(HolderState::Expelled);
                 let held = |pinned: &[PeerId], p: &PeerId| match () {
-                    () if pinned.contains(p) => Held::Pinned,
-                    () if coming.contains(p) => Held::Coming,
-                    () if failed.contains(p) => Held::Failed,
-                    () => Held::Unknown,
+                    () if pinned.contains(p) => Evidence::Verified,
+                    () if unread.contains(p) => Evidence::Unverified,
+                    () if empty.contains(p) => Evidence::Empty,
+                    () if coming.contains(p) => Evidence::Coming,
+                    () if failed.contains(p) => Evidence::Failed,
+                    () => Evidence::Unknown,
                 };
                 let mut pool = self.pool();
                 match verb {
@@ -159,8 +181,26 @@ impl Runner for Script {
                     }
                     "settle" => {
                         let pin = Subject { min, max, holders: &holders };
-                        let to = settle(&pin, &standing, &pool, &|p| held(&pinned, p));
-                        return Ok(to.map_or("too early, or nothing to do".into(), |to| self.names(&to)));
+                        let evidence = |p: &PeerId| held(&pinned, p);
+                        return Ok(match settle(&pin, &standing, &pool, &evidence, &preferred) {
+                            None => "too early, or nothing to do".into(),
+                            Some(release) if judge(&release, &evidence) == Verdict::Agreed => {
+                                self.names(&release.remaining(&holders))
+                            }
+                            Some(release) => format!("verify {}", self.names(&release.keeping)),
+                        });
+                    }
+                    "trim" => {
+                        let mut kept: BTreeMap<PeerId, usize> = BTreeMap::new();
+                        for _ in 0..times {
+                            let pin = Subject { min, max, holders: &holders };
+                            let release = settle(&pin, &standing, &pool, &|_| Evidence::Verified, &preferred);
+                            let release = release.ok_or("nothing to trim")?;
+                            pool.release(&release.giving_up);
+                            release.keeping.iter().for_each(|peer| *kept.entry(*peer).or_default() += 1);
+                        }
+                        let rows = kept.iter().map(|(p, n)| format!("{} {n}", self.names(&[*p])));
+                        return Ok(rows.collect::<Vec<_>>().join(", "));
                     }
                     "many" => {
                         let mut got: BTreeMap<PeerId, usize> = BTreeMap::new();
@@ -185,7 +225,8 @@ impl Runner for Script {
                             pinned.extend(to.iter().filter(|p| !holders.contains(p)));
                             Some(to.clone())
                         }
-                        (None, true) => settle(&pin, &standing, &pool, &|p| held(&pinned, p)),
+                        (None, true) => settle(&pin, &standing, &pool, &|p| held(&pinned, p), &preferred)
+                            .map(|release| release.remaining(&holders)),
                         (None, false) => None,
                     };
                     let Some(next) = next else { break };

@@ -29,7 +29,12 @@ impl Systemd {
     fn until(&self, line: &str) -> Vec<String> {
         let (mut messages, mut buffer) = (Vec::new(), [0; 4096]);
         loop {
-            let n = self.0.recv(&mut buffer).unwrap_or_else(|e| panic!("no {line} after {messages:?}: {e}"));
+            let n = match self.0.recv(&mut buffer) {
+                Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
+                    support::deadline::missed(format!("no {line} after {messages:?}"))
+                }
+                received => received.expect("a message"),
+            };
             let message = String::from_utf8_lossy(&buffer[..n]).into_owned();
             let found = message.lines().any(|l| l == line);
             messages.push(message);

@@ -1,8 +1,7 @@
 //! Three peers of an older release, upgraded one after the other while somebody writes: from the first release, from the
 //! last one without users and files, and from the one before this.
 //!
-//! `tests/old_build.sh` builds them from this repository's history. Where they are not there (a shallow clone), the tests
-//! say so and are no failure: the fixture in `tests/data/format1` is always there, and `tests/suite/machine/upgrade.rs` with it.
+//! `tests/old_build.sh` builds them from this repository's history. Without them the tests are skipped.
 
 use crate::support;
 
@@ -43,7 +42,7 @@ impl Old {
     }
 
     fn last() -> Option<Old> {
-        Old::find("0.11.0", false)
+        Old::find("0.11.1", false)
     }
 
     /// Three peers that this release has initialised, and that start as this build.
@@ -278,7 +277,6 @@ fn upgrade_one_by_one(old: &Old) {
     assert!(now.len() == 1 && now[0] != holder.as_str(), "{pin}");
     peers[1].wait_status(&single, "pinned", 1);
     let (mut acknowledged, longest) = writer.end();
-    assert!(longest < ELECTION, "nobody could write for {longest:?}");
     eprintln!("{} pins acknowledged, longest pause {longest:?}", acknowledged.len());
     acknowledged.extend([known, single]);
     for peer in &peers {
@@ -301,6 +299,8 @@ fn upgrade_one_by_one(old: &Old) {
             assert!(at != other_at || digest == other, "{digests:?}");
         }
     }
+    // Last, so that a retry cannot hide a lost write.
+    crate::assert_in_time!(longest < ELECTION, "nobody could write for {longest:?}");
 }
 
 /// Brings the data of a stopped peer to this build's format. `next`, which runs, has to wait meanwhile.

@@ -52,7 +52,7 @@ impl Systemd {
                 return messages;
             }
         }
-        panic!("no {what} after {messages:?}");
+        support::deadline::missed(format!("no {what} after {messages:?}"))
     }
 
     fn until_line(&self, line: &str) -> Vec<String> {

@@ -247,7 +247,7 @@ fn a_dead_token_is_refused_without_waiting_for_boards_that_do_not_answer() {
     cluster.peers[1].signal("STOP");
     let began = std::time::Instant::now();
     refused(&join(&late, &token, &[]), "does not accept this invitation");
-    assert!(began.elapsed() < Duration::from_secs(25), "{:?}", began.elapsed());
+    crate::assert_in_time!(began.elapsed() < Duration::from_secs(25), "{:?}", began.elapsed());
 }
 
 #[test]

@@ -3,9 +3,11 @@
 
 use crate::support;
 
+use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
 use support::cluster::{cid_of, ok, Peer, SECRET};
 use support::disk::SmallDisk;
+use support::logins::Login;
 
 fn running(at: PathBuf) -> Peer {
     let mut peer = Peer::init(at, "p", SECRET);
@@ -16,6 +18,20 @@ fn running(at: PathBuf) -> Peer {
 fn files(folder: &Path) -> Vec<String> {
     let entries = std::fs::read_dir(folder).into_iter().flatten().flatten();
     let mut names: Vec<String> = entries.map(|e| e.file_name().to_string_lossy().into_owned()).collect();
+    names.sort();
+    names
+}
+
+/// What a folder has with these backups.
+fn numbered<const N: usize>(numbers: [u32; N]) -> Vec<String> {
+    let files_of = |n| {
+        [
+            format!("manifest-{n:06}.json"),
+            format!("manifest-{n:06}.secrets.json"),
+            format!("pinset-{n:06}.ndjson"),
+        ]
+    };
+    let mut names: Vec<String> = numbers.into_iter().flat_map(files_of).collect();
     names.sort();
     names
 }
@@ -80,7 +96,6 @@ fn old_backups_go_and_good_ones_are_not_pushed_out() {
         peer.json("POST", &format!("/pins/{}", cid_of(n)));
         backup("3");
     }
-    let numbered = |numbers: [u32; 3]| numbers.map(|n| format!("pinset-{n:06}.ndjson")).to_vec();
     assert_eq!(files(&shelf), numbered([3, 4, 5]));
     // Nothing new: no new file, however often the timer asks.
     for _ in 0..4 {
@@ -107,7 +122,7 @@ fn a_peer_that_does_not_answer_costs_no_backup() {
     peer.stop();
     let refused = peer.ctl(&["backup", "--keep", "1"]);
     assert_eq!(refused.status.code(), Some(1), "{refused:?}");
-    assert_eq!(files(&daily), ["pinset-000001.ndjson"]);
+    assert_eq!(files(&daily), numbered([1]));
 }
 
 #[test]
@@ -125,5 +140,43 @@ fn the_room_that_the_peer_needs_is_left_to_it() {
     assert_eq!(refused.status.code(), Some(9), "{refused:?}");
     assert!(String::from_utf8_lossy(&refused.stderr).contains("free some space"), "{refused:?}");
     // Whole files only.
-    assert_eq!(files(&at), ["pinset-000001.ndjson"]);
+    assert_eq!(files(&at), numbered([1]));
+}
+
+#[test]
+fn a_backup_has_nothing_that_changed_while_it_was_read() {
+    let tmp = tempfile::tempdir().expect("folder");
+    let peer = running(tmp.path().join("p"));
+    // More than the connection and the peer's buffers hold, so that the end is read after the change.
+    let line =
+        |n| format!("{{\"cid\":\"{}\",\"metadata\":{{\"m\":\"{}\"}}}}\n", cid_of(n), "x".repeat(8_000));
+    let list = tmp.path().join("list");
+    std::fs::write(&list, (0..2_500).map(line).collect::<String>()).expect("a list");
+    peer.does(&["pin", "import", list.to_str().expect("UTF-8")]);
+    let last =
+        peer.pinned_cids().into_iter().max_by_key(|cid| cid.parse::<cid::Cid>().expect("a CID").to_bytes());
+    let last = last.expect("a pin");
+
+    let mut answer =
+        BufReader::new(Login::default().begin(peer.rest(), "GET /backup", 0)).lines().map(Result::unwrap);
+    assert!(answer.any(|line| line.contains("\"snapshot\"")));
+    peer.json("DELETE", &format!("/pins/{last}"));
+    assert!(answer.any(|line| line.contains(&last)));
+}
+
+#[test]
+fn a_board_of_an_earlier_release_is_backed_up() {
+    let Some(old) = support::older_build("0.11.1") else { return };
+    let tmp = tempfile::tempdir().expect("folder");
+    let mut peer = Peer::init_by(&old, tmp.path().join("p"), "p", SECRET);
+    peer.start(&["daemon"]);
+    peer.put("note", "milk");
+    let backup = tmp.path().join("backup");
+    let backup = backup.to_str().expect("UTF-8");
+    let saved = support::cluster::run(["-c", peer.path(), "backup", "--content", backup]);
+    assert!(String::from_utf8_lossy(&saved.stderr).contains("because the board runs 0.11.1"), "{saved:?}");
+    ok(saved);
+    let other = running(tmp.path().join("other"));
+    other.does(&["restore", backup]);
+    assert_eq!(other.read("note"), "milk");
 }

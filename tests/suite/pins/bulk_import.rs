@@ -116,9 +116,6 @@ fn pins_stay_as_they_are_when_a_list_of_them_comes_again() {
         peer.json("POST", &format!("/pins/{ends}?name=two&replication=1&expire-in=10h"));
         let before = (pin(&kept), pin(&ends));
         std::fs::write(&file, &form).expect("a file");
-        let said = ok(peer.ctl(&["pin", "import", "--name", "new", "-r", "2", "--expire-in", "1h", path]));
-        assert_eq!(said, "0 added, 0 changed, 2 already there, 0 rejected\n", "{form}");
-        assert_eq!((pin(&kept), pin(&ends)), before, "{form}");
         // Nobody gives an expiry: the list is to be kept.
         let said = ok(peer.ctl(&["pin", "import", path]));
         assert_eq!(said, "0 added, 1 changed, 1 already there, 0 rejected\n", "{form}");
@@ -129,6 +126,20 @@ fn pins_stay_as_they_are_when_a_list_of_them_comes_again() {
             assert_eq!(after[field], before.1[field], "{form}");
         }
     }
+    // Flags that are given apply, and the rest stays.
+    std::fs::write(&file, &kept).expect("a file");
+    ok(peer.ctl(&["pin", "import", "--expire-in", "1h", "--metadata", "a=b", path]));
+    let after = pin(&kept);
+    assert_ne!(after["expire_at"], "0001-01-01T00:00:00Z");
+    assert_eq!((&after["name"], &after["metadata"]), (&json!("one"), &json!({"a": "b", "k": "v"})));
+    assert_eq!(after["replication_factor_max"], 1);
+    let more = ["pin", "import", "--rmin", "2", "--rmax", "2", "--name", "renamed", path];
+    assert_eq!(ok(peer.ctl(&more)), "0 added, 1 changed, 0 already there, 0 rejected\n");
+    assert_eq!(ok(peer.ctl(&more)), "0 added, 0 changed, 1 already there, 0 rejected\n");
+    let after = pin(&kept);
+    assert_eq!((&after["name"], after["allocations"].as_array().map(Vec::len)), (&json!("renamed"), Some(2)));
+    std::fs::write(&file, "").expect("a file");
+    assert_eq!(ok(peer.ctl(&["pin", "import", path])), "0 added, 0 changed, 0 already there, 0 rejected\n");
     // New ones get from the flags what the list leaves open, also a list in JSON.
     let new = format!("{{\"cid\":\"{}\",\"name\":\"own\"}}\n{{\"cid\":\"{}\"}}\n", cid_of(3), cid_of(4));
     std::fs::write(&file, new).expect("a file");
@@ -210,12 +221,13 @@ fn a_dry_run_shows_the_pins_and_makes_none() {
         "line 1: \"Ferien 2025\" is taken for a title\n",
         "line 3: the column \"Datum\" is not used\n",
         "there is no CID in its column 2\n",
-        "1 added, 0 changed, 1 already there, 1 rejected\n",
+        "1 added, 1 changed, 0 already there, 1 rejected\n",
         "nothing was pinned\n",
     ] {
         assert!(said.contains(line), "\"{line}\" is missing:\n{said}");
     }
     assert_eq!(peer.pinned_cids(), [cid_of(1)]);
+    assert_eq!(peer.json("GET", &format!("/allocations/{}", cid_of(1)))["metadata"]["k"], Value::Null);
 }
 
 #[test]
@@ -408,7 +420,7 @@ fn without_a_majority_in_the_middle_it_says_how_far_it_came_and_can_be_repeated(
     let _ = stream.write_all(&second);
     let (started, mut answer) = (Instant::now(), String::new());
     stream.read_to_string(&mut answer).expect("an answer");
-    assert!(started.elapsed() < LIMIT);
+    crate::assert_in_time!(started.elapsed() < LIMIT);
     assert!(answer.starts_with("HTTP/1.1 5"), "{answer}");
     assert!(answer.contains("everything up to line 5000 is done (5000 added,"), "{answer}");
 

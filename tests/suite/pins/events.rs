@@ -116,7 +116,8 @@ fn who_missed_more_than_is_known_is_told_so_and_nonsense_is_refused() {
     reader.expect("put");
     // It ends with the peer, and does not hold it up.
     let (status, took) = peer.stop();
-    assert!(status.success() && took < Duration::from_secs(8), "{status} after {took:?}");
+    assert!(status.success(), "{status}");
+    crate::assert_in_time!(took < Duration::from_secs(8), "{took:?}");
     assert_eq!(reader.next(), None);
     peer.start(&["daemon"]);
 
@@ -188,10 +189,22 @@ fn who_takes_nothing_holds_nobody_up_and_the_seats_are_counted() {
     let mut reader = wait_for("a free seat", PATIENCE, || Reader::try_open(peer, "", None));
     reader.expect("ready");
     pin(peer, PINS, "");
-    assert_eq!(reader.expect("put").data["cid"], cid_of(PINS));
-    // It wakes up, and learns that it has missed something, and then what is new.
-    let mut lines = BufReader::new(stuck).lines().map(|line| line.expect("a line"));
-    assert!(lines.any(|line| line == "event: missed"), "it can hardly have taken all of it");
+    let newest = reader.expect("put");
+    assert_eq!(newest.data["cid"], cid_of(PINS));
+    // It wakes up, and learns that it has missed something, perhaps more than once, and then what is new.
+    let woke = Instant::now();
+    // Heartbeats end every read, so only a deadline for all lines can end the wait.
+    let mut lines = BufReader::new(stuck).lines().map(|line| {
+        crate::assert_in_time!(woke.elapsed() < PATIENCE, "the reader to catch up");
+        line.expect("a line")
+    });
+    let entry = |id: &str| id.split('.').next().and_then(|index| index.parse::<u64>().ok());
+    let newest = newest.id.as_deref().and_then(entry).expect("an id");
+    let is_newest = |line: &String| line.strip_prefix("id: ").and_then(entry).is_some_and(|at| at >= newest);
+    let mut backlog: Vec<String> = lines.by_ref().take_while(|line| !is_newest(line)).collect();
+    // The name of an event follows its id.
+    backlog.extend(lines.next());
+    assert!(backlog.iter().any(|line| line == "event: missed"), "it can hardly have taken all of it");
     pin(peer, PINS + 1, "");
     assert!(lines.any(|line| line.contains(&cid_of(PINS + 1))));
     reader.expect("put");

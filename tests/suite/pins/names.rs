@@ -58,6 +58,8 @@ fn content_goes_by_the_name_of_its_file() {
     assert!(refused(&peer.ctl(&["status", "Malta"])).contains(&format!("`pinfold -c {} ls`", peer.path())));
     ok(peer.ctl(&["pin", "rm", &cid_of(1)]));
     ok(peer.ctl(&["pin", "rm", "Crete"]));
+    assert_eq!(ok(peer.ctl(&["cat", "holiday/2024/beach.jpg"])), "sand\n", "its other name stays");
+    ok(peer.ctl(&["pin", "rm", "holiday"]));
     assert_eq!(peer.pinned_cids(), [film]);
 }
 
@@ -96,7 +98,7 @@ fn a_list_does_not_wait_for_content_that_nobody_has() {
     }
     let began = Instant::now();
     let list = ok(peer.ctl(&["ls", "--limit", "0"]));
-    assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+    crate::assert_in_time!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
     let line = |word: &str| list.lines().filter(|line| line.contains(word)).count();
     assert_eq!((line(" ? "), line("12 B")), (60, 1), "{list}");
 }

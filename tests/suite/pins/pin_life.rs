@@ -7,6 +7,7 @@ use serde_json::{json, Value};
 use std::time::{Duration, Instant};
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE};
 use support::fake_kubo::{free_port, FakeKubo, Mood, STEPS};
+use support::files::becomes;
 use support::fold::{error_of, listed, status_of, Fold, Node, NEVER};
 use support::wait_for;
 
@@ -75,7 +76,8 @@ fn a_timeout_counts_from_the_last_progress_and_the_error_says_what_was_waited_fo
     let began = Instant::now();
     peer.json("POST", &format!("/pins/{}", cid_of(2)));
     peer.wait_status(&cid_of(2), "pin_error", 1);
-    assert!(began.elapsed() >= limit && began.elapsed() < limit + Duration::from_secs(10));
+    assert!(began.elapsed() >= limit);
+    crate::assert_in_time!(began.elapsed() < limit + Duration::from_secs(10));
     let item = peer.json("GET", &format!("/pins/{}", cid_of(2)));
     let error = error_of(&item, peer);
     assert!(
@@ -115,7 +117,7 @@ fn stuck_pins_block_nobody(node: Node) {
     peer.json("POST", &format!("/pins/{cid}"));
     peer.wait_status(&cid, "pinned", 2);
     let took = began.elapsed();
-    assert!(took < Duration::from_secs(45), "{took:?} behind {stuck} pins that nobody has");
+    crate::assert_in_time!(took < Duration::from_secs(45), "{took:?} behind {stuck} pins that nobody has");
     println!("{node:?}: {took:?}");
     // What will be retried soon says so and is tried again.
     let in_error = peer.lines("/pins?local=true&filter=pin_error");
@@ -127,7 +129,7 @@ fn stuck_pins_block_nobody(node: Node) {
     let began = Instant::now();
     peer.json("POST", &format!("/pins/{cid}"));
     peer.wait_status(&cid, "pinned", 2);
-    assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
+    crate::assert_in_time!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
 }
 
 #[test]
@@ -215,11 +217,11 @@ fn factors_move_as_little_as_possible(node: Node) {
     let cid = fold.put(0, b"copied here and there");
     let set = |factors: &str| {
         let answer = fold.peer(1).json("POST", &format!("/pins/{cid}?{factors}"));
-        let held = allocated(&fold, &cid);
-        assert!(
-            answer["allocations"].as_array().is_some_and(|a| a.len() == held.len() || a.is_empty()),
-            "{answer}"
-        );
+        let named = answer["allocations"].as_array().expect("a list");
+        let is_named = |n: &usize| named.is_empty() || named.contains(&json!(fold.peer(*n).id()));
+        let held: Vec<usize> = (0..3).filter(is_named).collect();
+        // Surplus copies go once those that stay are verified.
+        becomes(held.clone(), || allocated(&fold, &cid));
         fold.wait_held(&cid, &held);
         let rest = 3 - held.len();
         fold.peer(2).wait_status(&cid, "pinned", held.len());

@@ -3,12 +3,15 @@
 
 use crate::support;
 
+use serde_json::Value;
 use std::fs;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
-use support::cluster::{cid_of, ok, pinfold, Peer, SECRET};
+use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, SECRET};
 use support::disk::SmallDisk;
+use support::files::becomes;
+use support::kubo::KuboDaemon;
 
 /// More than one piece of a stream.
 const LARGE: usize = 20 << 20;
@@ -128,8 +131,16 @@ fn restored(peer: &Peer, stream: &[u8]) -> Output {
     child.wait_with_output().expect("its end")
 }
 
+/// Where the last file of a tar archive begins: cut off there, it looks complete.
+fn last_member(stream: &[u8]) -> usize {
+    let mut archive = tar::Archive::new(stream);
+    let starts =
+        archive.entries().expect("a tar archive").map(|entry| entry.expect("a file").raw_header_position());
+    starts.max().expect("a file") as usize
+}
+
 #[test]
-fn a_stream_is_taken_whole_or_pins_nothing() {
+fn a_stream_that_was_cut_off_fails_and_pins_only_what_is_whole() {
     let tmp = tempfile::tempdir().expect("folder");
     let peer = with_content(tmp.path());
     let told = peer.ctl(&["backup", "--content", "-"]);
@@ -137,10 +148,13 @@ fn a_stream_is_taken_whole_or_pins_nothing() {
     let stream = told.stdout;
 
     let other = running(tmp.path().join("other"));
-    for cut in [0, 700, stream.len() / 2, stream.len() - 4_096] {
+    for cut in [0, 700, stream.len() / 2, stream.len() - 4_096, last_member(&stream)] {
         let refused = restored(&other, &stream[..cut]);
         assert!(!refused.status.success(), "{cut} of {} bytes", stream.len());
-        assert!(other.pinned_cids().is_empty(), "{cut} of {} bytes", stream.len());
+        assert!(other.names("").is_empty(), "{cut} of {} bytes", stream.len());
+        for cid in other.pinned_cids() {
+            other.wait_status(&cid, "pinned", 1);
+        }
     }
     let done = restored(&other, &stream);
     assert!(done.status.success(), "{done:?}");
@@ -170,6 +184,7 @@ fn what_is_damaged_is_named_and_the_rest_comes_back() {
     bytes[middle] ^= 1;
     fs::write(&path, bytes).expect("written");
 
+    peer.refuses(&["backup", "--verify", text(&backup)], "1 of 2 pins lack content");
     let other = running(tmp.path().join("other"));
     let done = other.ctl(&["restore", text(&backup)]);
     assert_eq!(done.status.code(), Some(1), "{done:?}");
@@ -225,4 +240,209 @@ fn a_full_disk_ends_the_backup_with_what_is_whole() {
     disk.make_room();
     ok(keep());
     assert_eq!(archives(&backup).len(), 2);
+}
+
+/// Text that differs in every block.
+fn distinct(seed: usize, bytes: usize) -> String {
+    (0..bytes / 16).map(|line| format!("{seed:03} {line:011}\n")).collect()
+}
+
+fn with_room(boards: usize, room: &str) -> Cluster {
+    Cluster::with(boards, |_, config| config["ipfs_connector"]["embedded"]["storage_max"] = room.into())
+}
+
+#[test]
+fn content_that_fits_only_on_all_boards_together_comes_back_with_its_copies() {
+    let source = Cluster::of(1);
+    let peer = &source.peers[0];
+    peer.does(&["mkdir", "films"]);
+    peer.does(&["copies", "films", "1"]);
+    let film = |n| distinct(n, 2_000_000);
+    for n in 0..9 {
+        peer.put(&format!("films/{n}"), film(n));
+    }
+    let everywhere = peer.does(&[
+        "add",
+        "-Q",
+        "-r",
+        "--replication-min=-1",
+        "--replication-max=-1",
+        &source.local("all", &[("a", "a")]),
+    ]);
+    let backup = source.local("backup", &[]);
+    peer.does(&["backup", "--content", &backup]);
+
+    let target = with_room(3, "10MB");
+    target.peers[0].does(&["restore", &backup]);
+    for pin in target.peers[0].lines("/pins") {
+        let holders =
+            pin["peer_map"].as_object().expect("boards").values().filter(|board| board["status"] == "pinned");
+        assert_eq!(holders.count(), if pin["cid"] == *everywhere { 3 } else { 1 }, "{pin}");
+    }
+    target.peers[0].does(&["ipfs", "gc"]);
+    for n in 0..9 {
+        assert!(target.peers[1].read(&format!("films/{n}")) == film(n), "film {n}");
+    }
+
+    // One board is too small. What it lists it has, and the rest is named.
+    let small = with_room(1, "10MB");
+    let done = small.peers[0].ctl(&["--enc", "json", "restore", &backup]);
+    assert_eq!(done.status.code(), Some(1), "{done:?}");
+    let report: Value = serde_json::from_slice(&done.stdout).expect("JSON");
+    let back = small.peers[0].names("films");
+    assert!((1..9).contains(&back.len()), "{report}");
+    assert_eq!(report["errors"].as_array().expect("errors").len(), 9 - back.len(), "{report}");
+    let again = small.peers[0].ctl(&["--enc", "json", "restore", &backup]);
+    let again: Value = serde_json::from_slice(&again.stdout).expect("JSON");
+    assert!(again["content"].as_u64() >= report["content"].as_u64(), "what is back stays back: {again}");
+    for name in back {
+        assert!(small.peers[0].read(&format!("films/{name}")) == film(name.parse().expect("a number")));
+    }
+}
+
+#[test]
+fn a_restore_gives_content_to_pins_that_were_waiting_for_it() {
+    let (source, target) = (Cluster::of(1), Cluster::of(1));
+    let (peer, other) = (&source.peers[0], &target.peers[0]);
+    let cid = peer.put("note", "milk");
+    let (lists, backup) = (source.local("lists", &[]), source.local("backup", &[]));
+    peer.does(&["backup", &lists]);
+    peer.does(&["backup", "--content", &backup]);
+    let told = other.ctl(&["restore", &lists]);
+    assert!(String::from_utf8_lossy(&told.stderr).contains("left out: the content"), "{told:?}");
+    ok(told);
+    other.wait_status(&cid, "pinning", 1);
+    other.does(&["restore", &backup]);
+    other.wait_status(&cid, "pinned", 1);
+}
+
+#[test]
+fn small_pins_share_an_archive_that_kubo_reads() {
+    let source = Cluster::of(1);
+    let peer = &source.peers[0];
+    let content = |n| format!("content of file {n}.");
+    let cids: Vec<String> = (0..20).map(|n| peer.put(&format!("f{n}"), content(n))).collect();
+    let backup = source.path("backup");
+    let keep = || peer.does(&["backup", "--keep", "1", "--content", text(&backup)]);
+    let pack = || match &archives(&backup)[..] {
+        [name] => backup.join("content").join(name),
+        names => panic!("{names:?}"),
+    };
+    assert!(keep().contains("20 pins (20 new"));
+    assert!(keep().contains("20 pins (0 new"));
+    assert!(peer.does(&["backup", "--verify", text(&backup)]).contains("is whole: 20 pins"));
+    if let Some(kubo) = KuboDaemon::start(None) {
+        kubo.ok(&["dag", "import", text(&pack())]);
+        assert!(cids.iter().all(|cid| kubo.has_pinned(cid, "recursive")));
+    }
+
+    // What no list names leaves the pack.
+    peer.does(&["rm", "f0"]);
+    peer.does(&["removed", "--empty"]);
+    assert!(keep().contains("19 pins (0 new"));
+    let mut bytes = fs::read(pack()).expect("the pack");
+    let find =
+        |bytes: &[u8], n| bytes.windows(content(n).len()).position(|window| window == content(n).as_bytes());
+    assert_eq!(find(&bytes, 0), None);
+
+    // Damage costs one pin.
+    let at = find(&bytes, 7).expect("a file");
+    bytes[at] ^= 1;
+    fs::write(pack(), bytes).expect("written");
+    let damaged = format!("damaged: {}", cids[7]);
+    peer.refuses(&["backup", "--verify", text(&backup)], &damaged);
+    let target = Cluster::of(1);
+    target.peers[0].refuses(&["restore", text(&backup)], &damaged);
+    for n in (1..20).filter(|n| *n != 7) {
+        assert_eq!(target.peers[0].read(&format!("f{n}")), content(n));
+    }
+}
+
+#[test]
+fn a_direct_pin_that_becomes_recursive_is_saved_again() {
+    let (source, target) = (Cluster::of(1), Cluster::of(1));
+    let peer = &source.peers[0];
+    let cid = peer.does(&["add", "-Q", "--no-pin", &source.local("folder", &[("a", "inside")])]);
+    let backup = source.local("backup", &[]);
+    for mode in ["direct", "recursive"] {
+        peer.does(&["pin", "add", "--wait", "--mode", mode, &cid]);
+        assert!(peer.does(&["backup", "--content", &backup]).contains("(1 new"), "{mode}");
+        peer.does(&["backup", "--verify", &backup]);
+        target.peers[0].does(&["restore", &backup]);
+        assert_eq!(target.peers[0].json("GET", &format!("/allocations/{cid}"))["mode"], mode);
+    }
+    assert_eq!(target.peers[0].does(&["cat", &format!("{cid}/a")]), "inside");
+}
+
+#[test]
+fn an_archive_that_ends_early_and_a_list_that_was_changed_are_found() {
+    let (source, target) = (Cluster::of(1), Cluster::of(1));
+    let peer = &source.peers[0];
+    let cid = peer.put("note", distinct(1, 600_000));
+    let backup = source.local("backup", &[]);
+    peer.does(&["backup", "--content", &backup]);
+    // Nothing but the first block, with the end of a section at the end of the file.
+    let first = support::http::send(
+        peer.rest(),
+        "GET",
+        &format!("/ipfs/{cid}?format=car&dag-scope=block"),
+        &[],
+        None,
+    );
+    fs::write(format!("{backup}/content/{cid}.car"), first.expect("an answer").body).expect("written");
+    let refused = |words: &str| {
+        peer.refuses(&["backup", "--verify", &backup], words);
+        target.peers[0].refuses(&["restore", &backup], words);
+    };
+    refused(&format!("damaged: {cid}"));
+    let list = format!("{backup}/pinset-000001.ndjson");
+    fs::write(&list, fs::read_to_string(&list).expect("the list").replace("note", "nute")).expect("written");
+    refused("pinset-000001.ndjson is damaged");
+}
+
+#[test]
+fn backups_of_earlier_releases_come_back() {
+    for release in ["0.7.0", "0.11.1"] {
+        let Some(program) = support::older_build(release) else { return };
+        let tmp = tempfile::tempdir().expect("folder");
+        let mut old = Peer::init_by(&program, tmp.path().join("old"), "old", SECRET);
+        old.start(&["daemon"]);
+        let film = distinct(1, 9 << 20);
+        for (name, content) in [("film", &*film), ("note", "milk")] {
+            fs::write(tmp.path().join(name), content).expect("a file");
+            old.does(&[
+                "add",
+                "--wait",
+                "--replication-min=1",
+                "--replication-max=2",
+                text(&tmp.path().join(name)),
+            ]);
+        }
+        let backup = tmp.path().join("backup");
+        old.does(&["backup", "--content", text(&backup)]);
+        let stream = old.ctl(&["backup", "--content", "-"]).stdout;
+        let options = |peer: &Peer| -> Vec<String> {
+            let of = |pin: &Value| {
+                format!(
+                    "{} {} {} {}",
+                    pin["cid"], pin["replication_factor_max"], pin["expire_at"], pin["metadata"]
+                )
+            };
+            peer.lines("/allocations").iter().map(of).collect()
+        };
+
+        let (from_folder, from_stream) = (Cluster::of(1), Cluster::of(1));
+        from_folder.peers[0].does(&["backup", "--verify", text(&backup)]);
+        assert!(!restored(&from_stream.peers[0], &stream[..last_member(&stream)]).status.success());
+        let results =
+            [from_folder.peers[0].ctl(&["restore", text(&backup)]), restored(&from_stream.peers[0], &stream)];
+        for (peer, result) in [&from_folder.peers[0], &from_stream.peers[0]].into_iter().zip(results) {
+            assert_eq!(ok(result), "2 added, 0 changed, 0 already there, 0 rejected\n", "{release}");
+            assert!(ok(peer.ctl(&["cat", "film"])) == film, "{release}");
+            assert_eq!(peer.does(&["cat", "note"]), "milk");
+            becomes(options(&old), || options(peer));
+            peer.does(&["mv", "note", "list"]);
+            assert_eq!(peer.does(&["cat", "list"]), "milk", "{release}");
+        }
+    }
 }

@@ -199,7 +199,7 @@ fn whoever_comes_back_need_not_wait_for_the_end_of_a_dead_connection() {
     let reached = wait_for("what was sent", PATIENCE, || {
         let asked = Instant::now();
         let reached = offset(&ask(peer, "HEAD", &place, &[], None));
-        assert!(asked.elapsed() < Duration::from_secs(20), "it waits for the other one");
+        crate::assert_in_time!(asked.elapsed() < Duration::from_secs(20), "it waits for the other one");
         if reached > 0 {
             return Ok(reached);
         }
@@ -255,7 +255,8 @@ fn what_nobody_goes_on_with_is_garbage() {
     // One that is open holds up no stop.
     begin(peer, "", &kind, body.len());
     let (status, took) = cluster.peers[0].stop();
-    assert!(status.success() && took < Duration::from_secs(20), "{status} after {took:?}");
+    assert!(status.success(), "{status}");
+    crate::assert_in_time!(took < Duration::from_secs(20), "{took:?}");
 }
 
 #[test]

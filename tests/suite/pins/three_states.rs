@@ -135,9 +135,12 @@ fn a_block_of_a_pinned_folder_is_not_taken_for_a_pin_of_its_own() {
         fold.wait_held(&child, &[0]);
         kubo.ok(&["pin", "rm", &child]);
         let items = posted(peer, "/pins/sync");
-        Some(items).filter(|items| !items.is_empty()).ok_or_else(|| "it found nothing".to_owned())
+        // Only while it has no pin of its own does Kubo list the child as kept by the folder.
+        let is_indirect = !kubo.ok(&["pin", "ls", "--type=indirect"]).is_empty();
+        Some(items)
+            .filter(|items| is_indirect && !items.is_empty())
+            .ok_or_else(|| "it found nothing, or it is repaired already".to_owned())
     });
-    assert!(!kubo.ok(&["pin", "ls", "--type=indirect"]).is_empty(), "the child is still there by the folder");
     assert_eq!(items.len(), 1, "{items:?}");
     assert_eq!(
         (items[0]["cid"].as_str(), status_of(&items[0], peer)),

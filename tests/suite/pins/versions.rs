@@ -62,9 +62,9 @@ fn a_name_goes_from_version_to_version_and_back() {
     let why = String::from_utf8_lossy(&refused.stdout).into_owned();
     assert!(!refused.status.success() && why.contains("2 pins are called \"list\""), "{why}");
 
-    // A name that is a pin's has its versions in pins. A list brings them to another cluster, where it means one thing too.
+    // A list brings the versions to another cluster, where it means one thing too.
     for content in ["six", "seven"] {
-        replace(peer, folder.path(), "label/notes.txt", content);
+        replace(peer, folder.path(), "last.txt", content);
     }
     let elsewhere = Cluster::of(1);
     let list = folder.path().join("pins.json");
@@ -73,7 +73,7 @@ fn a_name_goes_from_version_to_version_and_back() {
     ok(elsewhere.peers[0].ctl(&["pin", "import", list.to_str().expect("UTF-8")]));
     let names = ok(elsewhere.peers[0].ctl(&["--enc", "json", "ls"]));
     let called = |name: &str| names.matches(&format!("\"name\": \"{name}")).count();
-    assert_eq!((called("label/notes.txt\""), called("label/notes.txt (until 2")), (1, 1), "{names}");
+    assert_eq!((called("last.txt\""), called("last.txt (until 2")), (1, 1), "{names}");
 }
 
 #[test]

@@ -2,7 +2,13 @@
 
 use crate::support;
 
+use libp2p::identity::Keypair;
+use parking_lot::Mutex;
+use pinfold::clock::Timestamp;
+use pinfold::public::ipns::{self, Record};
 use serde_json::{json, Value};
+use std::sync::Arc;
+use std::time::Duration;
 use support::cluster::Peer;
 use support::files::becomes;
 use support::http::{multipart, send, Answer};
@@ -50,6 +56,96 @@ fn a_name_survives_its_board_and_a_pin_follows_it() {
         [follower.does(&["cat", &format!("/ipns/{name}")]), follower.does(&["cat", "blog"])],
         ["second"; 2]
     );
+}
+
+/// Content that is in its own CID.
+fn inline(text: &str) -> String {
+    let hash = multihash::Multihash::wrap(0x00, text.as_bytes()).expect("a short text");
+    cid::Cid::new_v1(0x55, hash).to_string()
+}
+
+#[test]
+fn an_old_record_does_not_turn_a_followed_pin_back_after_a_restart() {
+    let key = Keypair::generate_ed25519();
+    let name = format!("/ipns/{}", ipns::text(&key.public().to_peer_id()));
+    let served = Arc::new(Mutex::new(Vec::new()));
+    let record = served.clone();
+    let router = WebServer::new(move |_| Some(record.lock().clone()));
+    let serve = |sequence: u64| {
+        let cid = inline(&format!("version {sequence}"));
+        let hour = Duration::from_secs(3_600);
+        let record = Record {
+            sequence,
+            expires: Timestamp::now().plus(hour),
+            value: format!("/ipfs/{cid}"),
+            ttl: hour,
+        };
+        *served.lock() = record.sign(&key).expect("signed");
+        cid
+    };
+    let mut home = boards(1, &json!({ "public": "marked", "routers": [router.url] }));
+    let board = &mut home.peers[0];
+    let follow = ["pin", "add", "--follow", "--no-status", &name];
+    let replay = |board: &mut Peer, sequence| {
+        board.stop();
+        let cid = serve(sequence);
+        board.start(&["daemon"]);
+        becomes(true, || board.log().contains(&format!("is number {sequence}, but the cluster has seen")));
+        cid
+    };
+    let second = serve(2);
+    becomes(true, || board.ctl(&follow).status.success());
+    replay(board, 1);
+    board.refuses(&follow, "has seen number 2");
+    assert_eq!(board.pinned_cids(), [second]);
+
+    let fourth = serve(4);
+    becomes([fourth.as_str()], || board.pinned_cids());
+    let third = replay(board, 3);
+    assert_eq!(board.pinned_cids(), [fourth.as_str()]);
+
+    // The way out when a publisher has started over.
+    board.does(&["pin", "rm", "--no-status", &fourth]);
+    board.does(&follow);
+    assert_eq!(board.pinned_cids(), [third]);
+}
+
+#[test]
+fn a_lookup_waits_for_the_dht_although_a_router_has_answered() {
+    let served = Arc::new(Mutex::new(Vec::new()));
+    let record = served.clone();
+    let router = WebServer::new(move |_| Some(record.lock().clone()));
+    let home = boards(1, &json!({ "routers": [router.url] }));
+    let author = &home.peers[0];
+    let entry = author.go_public("--marked");
+    let publish = |content: &str| {
+        let cid = author.add_bytes(content, content, &["--public"]);
+        becomes(json!(format!("/ipfs/{cid}")), || {
+            ipfs(author, &format!("name/publish?arg={cid}"))["Value"].clone()
+        });
+        cid
+    };
+    publish("first");
+    let name = text(&ipfs(author, "key/list")["Keys"][0], "Id");
+    *served.lock() = get(author, "127.0.0.1", &format!("/ipns/{name}?format=ipns-record")).body;
+    let second = publish("second");
+
+    let away = boards(1, &json!({ "bootstrap": [entry], "routers": [router.url] }));
+    let reader = &away.peers[0];
+    reader.go_public("--marked");
+    // Only the DHT has this name.
+    let probe = text(&ipfs(author, "key/gen?arg=probe"), "Id");
+    text(&ipfs(author, &format!("name/publish?arg={second}&key=probe")), "Value");
+    becomes(true, || ipfs(reader, &format!("name/resolve?arg={probe}"))["Path"].is_string());
+    author.signal("STOP");
+    let resolved = std::thread::scope(|scope| {
+        let lookup = scope.spawn(|| ipfs(reader, &format!("name/resolve?arg={name}&nocache=true")));
+        // The DHT is this much slower than the router.
+        std::thread::sleep(Duration::from_secs(3));
+        author.signal("CONT");
+        lookup.join().expect("an answer")
+    });
+    assert_eq!(resolved["Path"], format!("/ipfs/{second}"), "{resolved}");
 }
 
 #[test]

@@ -311,7 +311,7 @@ struct Verified {
 
 /// `repo/verify`: reads every block.
 pub(super) async fn repo_verify(node: &Node) -> Result<Reply> {
-    let blocks = node.embedded()?.verify().await?;
+    let blocks = node.embedded()?.verify_blocks().await?;
     let lines = stream::try_unfold(Some((blocks, 0_u64, 0_u64)), |state| async move {
         let Some((mut blocks, mut seen, mut bad)) = state else { return Ok(None) };
         match blocks.next().await.transpose()? {

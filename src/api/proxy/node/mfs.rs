@@ -248,7 +248,7 @@ impl Mfs<'_> {
                 Some(found) if found.node.is_folder() && !force && !self.call.flag("recursive", false) => {
                     Err(Error::invalid("path is a directory, use -r to remove directories"))
                 }
-                Some(found) => self.files.remove(&found).await.map(drop),
+                Some(found) => self.files.trash(&found).await,
             };
             failures.extend(removed.err().map(|error| format!("{text}: {error}")));
         }

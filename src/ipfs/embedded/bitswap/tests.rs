@@ -78,7 +78,7 @@ async fn join(a: &Host, b: &Host) {
 async fn until(what: &str, mut done: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !done() {
-        assert!(Instant::now() < deadline, "waited in vain until {what}");
+        crate::assert_in_time!(Instant::now() < deadline, "waited in vain until {what}");
         runtime::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -11,6 +11,7 @@
 //!   index's mark, each record is checked by its hash, and a torn end is cut off.
 //! * One thread writes. Whoever waits while it flushes is served by the next flush together.
 //! * Removing is forgetting in the index; space comes back when a segment with little left alive is copied and deleted.
+//! * A block that cannot be read back is removed from the index and listed as [`lost`] until it is stored again.
 //! * What is on disk never exceeds `storage_max`, and the file system keeps its reserve ([`room`]).
 //!
 //! The store must never: acknowledge a durable put before the flush; serve bytes that do not have their hash; remove
@@ -21,6 +22,7 @@ mod compact;
 mod env;
 mod held;
 mod leases;
+mod lost;
 mod recover;
 mod room;
 mod segment;
@@ -35,14 +37,16 @@ pub(crate) use leases::LeaseId;
 use crate::durable::Locked;
 use crate::error::{Context, Error, Result};
 use crate::ipfs::embedded::bitswap::BlockSource;
-use crate::ipfs::unixfs::hash;
 use crate::ipfs::unixfs::node::MAX_BLOCK;
+use crate::ipfs::unixfs::{hash, is_bare_data};
 use bytes::Bytes;
 use cid::Cid;
 use held::Held;
 use leases::Leases;
+use lost::{Loss, Losses};
 use parking_lot::{Mutex, RwLock};
 use rustix::fs::OFlags;
+use rustix::io::Errno;
 use segment::{Location, Segment};
 use std::collections::HashMap;
 use std::ops::Bound;
@@ -59,6 +63,8 @@ const QUEUE: usize = 256;
 const OPEN_SEGMENTS: usize = 64;
 /// How often a read looks again when the block moved to another segment meanwhile.
 const MOVES: usize = 4;
+/// Bytes that hold the tag and the length of a dag-pb node's data field.
+const LEAF_HEAD: usize = 8;
 
 #[derive(Clone, Debug)]
 pub struct StoreConfig {
@@ -165,6 +171,7 @@ struct Shared {
     overlay: RwLock<HashMap<Hash, Location>>,
     open: Mutex<OpenSegments>,
     leases: Mutex<Leases>,
+    losses: Losses,
     /// Bytes of all segment files.
     bytes: AtomicU64,
     /// Blocks in index and overlay.
@@ -195,6 +202,7 @@ impl BlockStore {
             return Err(Error::unavailable(format!("{} was just unmounted", folder.display())));
         }
         let shared = Arc::new(Shared {
+            losses: Losses::load(&tables)?,
             tables,
             folder: held,
             trouble: Mutex::default(),
@@ -265,28 +273,34 @@ impl BlockStore {
     /// One block, its hash checked.
     ///
     /// # Errors
-    /// [`crate::Kind::Corrupt`] when the disk gave back other bytes; the block is then forgotten, so that it can be put
-    /// or fetched again.
+    /// [`crate::Kind::Corrupt`] when the disk gave back other bytes or none; the block is then listed as lost, so that it
+    /// can be put or fetched again.
     pub fn get(&self, cid: &Cid) -> Result<Option<Bytes>> {
         if let Some(content) = hash::inline_content(cid) {
             return Ok(Some(Bytes::copy_from_slice(content)));
         }
         let Some((at, data)) = self.shared.read(cid.hash())? else { return Ok(None) };
-        if hash::matches(cid.hash(), &data).map_err(|e| e.context(cid))? {
-            return Ok(Some(data));
-        }
+        let loss = match data {
+            Some(data) if hash::matches(cid.hash(), &data).map_err(|e| e.context(cid))? => {
+                return Ok(Some(data))
+            }
+            Some(data) => Loss::damaged(&data),
+            None => Loss::unreadable(at),
+        };
         if self.shared.find(cid.hash())? != Some(at) {
             // Collected or moved while it was read.
             return self.get(cid);
         }
         log::error!(
-            "block {cid} is damaged on disk (segment {}, offset {}): removed from the index",
+            "block {cid} is damaged on disk (segment {}, offset {}): fetching it again",
             at.segment,
             at.offset
         );
-        // Best effort: when the queue is full the next reader does it.
-        let _ = self.writer.ops.try_send(Op::Forget { hash: *cid.hash(), at });
-        Err(Error::corrupt(format!("block {cid} is damaged on disk: pin it again to fetch a new copy")))
+        // Whatever the caller asks of the writer next finds the block gone. A closed store leaves it to the next reader.
+        let _ = self.writer.ops.send_blocking(Op::Forget { hash: *cid.hash(), at, loss });
+        Err(Error::corrupt(format!(
+            "block {cid} is damaged on disk: it is being fetched again from another board, so try again in a moment"
+        )))
     }
 
     /// One block, as it was written: by its checksum, which costs a tenth of its hash. For who checks the hash himself, and
@@ -301,6 +315,37 @@ impl BlockStore {
             }
         }
         self.get(cid)
+    }
+
+    /// As [`BlockStore::get`], but from the disk itself, and without leaving the block in the page cache.
+    pub fn verify(&self, cid: &Cid) -> Result<Option<Bytes>> {
+        let at = self.shared.find(cid.hash())?;
+        let place = at.and_then(|at| Some((self.shared.segment(at.segment).ok()?, at)));
+        let evict = || place.iter().for_each(|(segment, at)| segment.evict(cid.hash(), *at));
+        evict();
+        let block = self.get(cid);
+        evict();
+        block
+    }
+
+    /// Makes way for a new copy of a block, if the stored one is damaged: a put skips what is in the index.
+    pub(crate) fn discard_if_damaged(&self, cid: &Cid) -> Result<()> {
+        match self.get_as_written(cid) {
+            Err(error) if error.kind() != crate::Kind::Corrupt => Err(error),
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a block is here and its first bytes show a dag-pb node without links.
+    pub(crate) fn is_dag_pb_leaf(&self, cid: &Cid) -> bool {
+        let look = || {
+            let at = self.shared.find(cid.hash()).ok()??;
+            let mut head = [0; LEAF_HEAD];
+            let head = &mut head[..LEAF_HEAD.min(at.len as usize)];
+            self.shared.segment(at.segment).ok()?.read_head(cid.hash(), at, head).ok()?;
+            Some(is_bare_data(head, at.len as usize))
+        };
+        cid.codec() == hash::DAG_PB && look() == Some(true)
     }
 
     /// Length of a block without reading it.
@@ -441,6 +486,12 @@ impl BlockSource for BlockStore {
     }
 }
 
+/// Whether a read failed because of what is on the disk: a bad sector, a file system's checksum, a file cut short.
+fn is_bad_medium(error: &std::io::Error) -> bool {
+    error.kind() == std::io::ErrorKind::UnexpectedEof
+        || matches!(Errno::from_io_error(error), Some(Errno::IO | Errno::BADMSG | Errno::UCLEAN))
+}
+
 /// Takes the folder for this process.
 fn lock_folder(folder: &Held) -> Result<Locked> {
     let doing = format!("opening {}", folder.shown("lock").display());
@@ -477,23 +528,23 @@ impl Shared {
         row.map(Location::from_bytes).transpose()
     }
 
-    fn read(&self, hash: &Hash) -> Result<Option<(Location, Bytes)>> {
-        let mut last = None;
+    /// Where a block lies, and its unchecked bytes; no bytes when the disk keeps failing to return them.
+    fn read(&self, hash: &Hash) -> Result<Option<(Location, Option<Bytes>)>> {
+        let mut last = Err(Error::io("a block moves about"));
         for _ in 0..MOVES {
             let Some(at) = self.find(hash)? else { return Ok(None) };
             if at.len as usize > MAX_BLOCK {
                 return Err(Error::corrupt("a damaged record in the block index"));
             }
-            match self.segment(at.segment).and_then(|s| {
-                let data = s.read(hash, at);
-                data.context(format!("reading block file {}", at.segment))
-            }) {
-                Ok(data) => return Ok(Some((at, data))),
+            last = match self.segment(at.segment).map(|segment| segment.read(hash, at)) {
+                Ok(Ok(data)) => return Ok(Some((at, Some(data)))),
+                Ok(Err(error)) if is_bad_medium(&error) => Ok(Some((at, None))),
+                Ok(Err(error)) => Err(Error::from_io(format!("reading block file {}", at.segment), &error)),
                 // Compaction may just have moved the block and deleted the file.
-                Err(error) => last = Some(error),
-            }
+                Err(error) => Err(error),
+            };
         }
-        Err(last.unwrap_or_else(|| Error::io("a block moves about")))
+        last
     }
 
     /// A segment, opened if need be.

@@ -232,7 +232,20 @@ impl Segment {
         Ok(data.into())
     }
 
-    /// The same, if it is this block's record and what was written, by its sum; `None` also when it has none. The index,
+    /// Fills `head` with the first bytes of the data at a location.
+    pub(super) fn read_head(&self, hash: &Hash, at: Location, head: &mut [u8]) -> std::io::Result<()> {
+        self.file.read_exact_at(head, u64::from(at.offset) + (RECORD_HEADER + hash_len(hash)) as u64)
+    }
+
+    /// Drops a record from the page cache, so that the next read of it comes from the disk.
+    pub(super) fn evict(&self, hash: &Hash, at: Location) {
+        // Linux keeps the pages that the range covers only in part.
+        let from = u64::from(at.offset) / PAGE * PAGE;
+        let to = (u64::from(at.offset) + record_len(hash, at.len as usize)).next_multiple_of(PAGE);
+        let _ = fadvise(&self.file, from, NonZeroU64::new(to - from), Advice::DontNeed);
+    }
+
+    /// As [`Segment::read`], if it is this block's record and what was written, by its sum; `None` also when it has none. The index,
     /// which says where it lies, may be damaged, too.
     pub(super) fn read_summed(&self, hash: &Hash, at: Location) -> std::io::Result<Option<Bytes>> {
         let head = RECORD_HEADER + hash_len(hash);

@@ -6,6 +6,7 @@
 
 use super::compact::is_worth;
 use super::env::lmdb;
+use super::lost::{self, Loss};
 use super::room::Writing;
 use super::segment::{name_of, record_len, Location, Segment, FILE_HEADER};
 use super::{Durability, Hash, LeaseId, Shared};
@@ -44,8 +45,12 @@ pub(super) enum Op {
     Commit { reply: Reply<()> },
     /// Forget what nothing protects.
     Remove { hashes: Vec<Hash>, reply: Reply<Vec<Hash>> },
-    /// Forget a damaged block.
-    Forget { hash: Hash, at: Location },
+    /// Move a damaged block from the index to the list of lost ones.
+    Forget { hash: Hash, at: Location, loss: Loss },
+    /// List blocks as lost, unless they are stored.
+    Missing { hashes: Vec<Hash>, reply: Reply<()> },
+    /// Empty that list, unless it has grown since.
+    Dismiss { generation: u64, reply: Reply<()> },
     /// Begin a new segment, so that the present one can be compacted; sooner when room is `tight`. Answers which one is
     /// written to then.
     Roll { tight: bool, reply: Reply<u32> },
@@ -94,6 +99,17 @@ pub(super) fn segment_of(key: &[u8]) -> Result<u32> {
 
 /// Name of the mark in the table of small records: segment (u32) and offset (u64), both little-endian.
 pub(super) const MARK: &[u8] = b"mark";
+
+/// What one transaction changes in the index, besides the accounts and the mark.
+#[derive(Clone, Copy, Default)]
+struct IndexChange<'a> {
+    put: &'a [(Hash, Location)],
+    remove: &'a [Hash],
+    /// Blocks that are not on the list of lost ones yet.
+    lost: &'a [(Hash, Loss)],
+    /// A segment that is deleted.
+    dropped: Option<u32>,
+}
 
 pub(super) struct Writer {
     shared: Arc<Shared>,
@@ -188,8 +204,10 @@ impl Writer {
             Op::Put { reply, .. } => drop(reply.send(Err(Error::internal("a put outside of its group")))),
             Op::Commit { reply } => drop(reply.send(self.commit())),
             Op::Remove { hashes, reply } => drop(reply.send(self.remove(hashes))),
-            Op::Forget { hash, at } => {
-                if let Err(error) = self.forget(&hash, at) {
+            Op::Missing { hashes, reply } => drop(reply.send(self.record_missing(hashes))),
+            Op::Dismiss { generation, reply } => drop(reply.send(self.dismiss(generation))),
+            Op::Forget { hash, at, loss } => {
+                if let Err(error) = self.forget(&hash, at, loss) {
                     log::error!("removing a damaged block from the index: {error}");
                 }
             }
@@ -427,7 +445,7 @@ impl Writer {
         if overlay.is_empty() && self.accounts.is_empty() {
             return Ok(());
         }
-        self.write_index(&overlay, &[], None)?;
+        self.write_index(&IndexChange { put: &overlay, ..IndexChange::default() })?;
         let mut live = self.shared.overlay.write();
         live.clear();
         live.shrink_to(INDEX_BLOCKS);
@@ -435,16 +453,26 @@ impl Writer {
     }
 
     /// One durable transaction of the index.
-    fn write_index(&mut self, put: &[(Hash, Location)], remove: &[Hash], dropped: Option<u32>) -> Result<()> {
+    fn write_index(&mut self, change: &IndexChange<'_>) -> Result<()> {
+        let IndexChange { put, remove, lost, dropped } = *change;
         let mut rows: Vec<(Vec<u8>, Location)> =
             put.iter().map(|(hash, at)| (hash.to_bytes(), *at)).collect();
         // In key order LMDB touches each page once.
         rows.sort_unstable_by(|a, b| a.0.cmp(&b.0));
         let mut mark = self.segment.number.to_le_bytes().to_vec();
         mark.extend_from_slice(&self.end.to_le_bytes());
+        let any_lost = self.shared.losses.count() > 0;
+        let mut repaired = 0;
         self.shared.tables.change("writing the block index", |tables, txn| {
+            repaired = 0;
             for (key, at) in &rows {
                 tables.blocks.put(txn, key, &at.to_bytes())?;
+                if any_lost && tables.meta.delete(txn, &lost::key_of(key))? {
+                    repaired += 1;
+                }
+            }
+            for (hash, loss) in lost {
+                tables.meta.put(txn, &lost::key_of(&hash.to_bytes()), &loss.encode())?;
             }
             for hash in remove {
                 tables.blocks.delete(txn, &hash.to_bytes())?;
@@ -457,6 +485,7 @@ impl Writer {
             }
             tables.meta.put(txn, MARK, &mark)
         })?;
+        self.shared.losses.note(lost.len() as u64, repaired);
         self.accounts.clear();
         self.unindexed = 0;
         Ok(())
@@ -479,7 +508,7 @@ impl Writer {
                 gone.push(hash);
             }
         }
-        if let Err(error) = self.write_index(&[], &gone, None) {
+        if let Err(error) = self.write_index(&IndexChange { remove: &gone, ..IndexChange::default() }) {
             self.accounts.clear();
             return Err(error);
         }
@@ -487,15 +516,45 @@ impl Writer {
         Ok(gone)
     }
 
-    fn forget(&mut self, hash: &Hash, at: Location) -> Result<()> {
+    fn forget(&mut self, hash: &Hash, at: Location, loss: Loss) -> Result<()> {
         self.usable()?;
         self.commit()?;
         if self.shared.find(hash)? != Some(at) {
             return Ok(());
         }
         self.debit(hash, at)?;
-        self.write_index(&[], &[*hash], None)?;
+        let change = IndexChange { remove: &[*hash], lost: &[(*hash, loss)], ..IndexChange::default() };
+        self.write_index(&change).inspect_err(|_| self.accounts.clear())?;
         self.shared.blocks.fetch_sub(1, Ordering::Relaxed);
+        self.shared.losses.note_damage();
+        Ok(())
+    }
+
+    fn record_missing(&mut self, hashes: Vec<Hash>) -> Result<()> {
+        self.usable()?;
+        self.commit()?;
+        let mut lost = Vec::new();
+        for hash in hashes.into_iter().collect::<HashSet<_>>() {
+            if self.shared.find(&hash)?.is_none() && self.shared.loss_of(&hash)?.is_none() {
+                lost.push((hash, Loss::default()));
+            }
+        }
+        if lost.is_empty() {
+            return Ok(());
+        }
+        self.write_index(&IndexChange { lost: &lost, ..IndexChange::default() })
+    }
+
+    fn dismiss(&mut self, generation: u64) -> Result<()> {
+        self.usable()?;
+        // Blocks that have come back count as repaired.
+        self.commit()?;
+        if self.shared.losses.generation() == generation && self.shared.losses.count() > 0 {
+            self.shared.tables.change("writing the block index", |tables, txn| {
+                tables.meta.delete_range(txn, &lost::KEYS).map(drop)
+            })?;
+            self.shared.losses.note_cleared();
+        }
         Ok(())
     }
 
@@ -553,7 +612,7 @@ impl Writer {
         if number == self.segment.number || account.blocks > 0 {
             return Ok(());
         }
-        self.write_index(&[], &[], Some(number))?;
+        self.write_index(&IndexChange { dropped: Some(number), ..IndexChange::default() })?;
         self.shared.open.lock().remove(number);
         let (folder, name) = (&self.shared.folder, name_of(number));
         let size = folder.size_of(&name).unwrap_or(0).saturating_sub(account.hollow);

@@ -252,7 +252,8 @@ async fn nobody_has_it(ipfs: &dyn Ipfs) {
         assert_eq!(error.kind(), Kind::Timeout, "{error}");
         assert!(error.message().contains(&cid.to_string()), "{error}");
         let took = start.elapsed();
-        assert!(took >= PIN_TIMEOUT && took < PIN_TIMEOUT * 3, "{took:?}");
+        assert!(took >= PIN_TIMEOUT, "{took:?}");
+        crate::assert_in_time!(took < PIN_TIMEOUT * 3, "{took:?}");
         assert_eq!(ipfs.pin_state(&cid).await.expect("state"), IpfsPin::Unpinned);
     }
 }
@@ -263,7 +264,7 @@ async fn connect(ipfs: &dyn Ipfs, address: &Multiaddr, other: &dyn Ipfs) {
     assert!(ipfs.swarm_peers().await.expect("peers").contains(&them));
     let deadline = Instant::now() + Duration::from_secs(10);
     while !other.swarm_peers().await.expect("peers").contains(&me) {
-        assert!(Instant::now() < deadline, "the other side does not know");
+        crate::assert_in_time!(Instant::now() < deadline, "the other side does not know");
         pinfold::runtime::sleep(Duration::from_millis(20)).await;
     }
     let stranger = libp2p::PeerId::random();

@@ -1,0 +1,96 @@
+//! The guard: whether copies of a pin may be given up. Pure.
+//!
+//! Whatever wants to drop a copy (removal, drain, rebalance, failover, fewer copies, the split of a folder's pin)
+//! describes that as a [`Release`] and asks [`judge`]. What counts as verified since the action was asked for is tracked
+//! in [`super::verification`].
+
+use super::repin::Held;
+use crate::planted::{self, Bug};
+use libp2p::PeerId;
+
+/// What is known about one holder's copy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Evidence {
+    /// Read and hashed since the action was asked for.
+    Verified,
+    /// Complete according to the holder's records.
+    Unverified,
+    /// Being fetched or repaired.
+    Coming,
+    /// Damaged or incomplete, and not being worked on right now.
+    Failed,
+    /// Incomplete, and without even the root block.
+    Empty,
+    /// The holder did not answer.
+    Unknown,
+}
+
+impl Evidence {
+    /// Whether the copy is complete as far as anyone knows.
+    pub fn is_complete(self) -> bool {
+        matches!(self, Evidence::Verified | Evidence::Unverified)
+    }
+}
+
+impl From<Held> for Evidence {
+    fn from(held: Held) -> Self {
+        match held {
+            Held::Pinned => Evidence::Unverified,
+            Held::Coming => Evidence::Coming,
+            Held::Failed => Evidence::Failed,
+            Held::Unknown => Evidence::Unknown,
+        }
+    }
+}
+
+/// Copies that are to be given up, and those that are relied on instead.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Release {
+    /// Empty where a pin takes over content from another pin.
+    pub giving_up: Vec<PeerId>,
+    /// Every one of these must verify its copy.
+    pub keeping: Vec<PeerId>,
+    /// How many verified copies must remain; never taken as less than one.
+    pub fewest: usize,
+}
+
+impl Release {
+    /// These holders without those that give up their copy.
+    pub fn remaining(&self, holders: &[PeerId]) -> Vec<PeerId> {
+        holders.iter().filter(|holder| !self.giving_up.contains(holder)).copied().collect()
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    Agreed,
+    /// The remaining copies are complete by their records, and have to be read.
+    Verify,
+    /// A remaining copy is missing, damaged or out of reach.
+    Wait,
+}
+
+/// Whether a release may go ahead.
+pub fn judge(release: &Release, evidence: &dyn Fn(&PeerId) -> Evidence) -> Verdict {
+    let Release { giving_up, keeping, fewest } = release;
+    if giving_up.is_empty() && planted::is(Bug::SplitWithoutCopies) {
+        return Verdict::Agreed;
+    }
+    // Content that nobody ever fetched must not block a board for good. A damaged copy is different: it may be nearly
+    // all that is left.
+    let is_empty = |peer: &PeerId| match evidence(peer) {
+        Evidence::Failed | Evidence::Coming => planted::is(Bug::DamagedCountsAsEmpty),
+        other => other == Evidence::Empty,
+    };
+    if !giving_up.is_empty() && giving_up.iter().chain(keeping).all(is_empty) {
+        return Verdict::Agreed;
+    }
+    if keeping.len() < (*fewest).max(1) || !keeping.iter().all(|peer| evidence(peer).is_complete()) {
+        return Verdict::Wait;
+    }
+    if keeping.iter().all(|peer| evidence(peer) == Evidence::Verified) || planted::is(Bug::RecordsAsProof) {
+        Verdict::Agreed
+    } else {
+        Verdict::Verify
+    }
+}

@@ -1,0 +1,69 @@
+//! `/backup` and `/restore`, which `pinfold backup` and `pinfold restore` use.
+
+use super::add::upload;
+use super::{answer, as_json, switch, Rest, RestCall};
+use crate::cluster::backup::{Extra, PinRules, SavedAccounts};
+use crate::error::{Error, Result};
+use crate::http::stream::{written, OnSuccess};
+use crate::http::Response;
+use crate::input::pins::{Entry, List};
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+
+/// Largest body with accounts. A cluster at all its limits has a few megabytes of them.
+const MAX_ACCOUNTS: usize = 16 << 20;
+
+impl Rest {
+    pub(super) async fn backup(&self, call: &RestCall, with_secrets: bool) -> Result<Response> {
+        let lines = self.cluster.backup(call.viewer.clone(), with_secrets).await?;
+        let append = |buffer: &mut Vec<u8>, mut line: Vec<u8>| {
+            buffer.append(&mut line);
+            Ok(())
+        };
+        written(lines, append, OnSuccess::EmptyTrailer).await.map(as_json)
+    }
+
+    pub(super) async fn restore_pins(&self, call: RestCall) -> Result<Response> {
+        let rules = PinRules {
+            options: call.query.pin_options()?,
+            provisional: switch(&call, "provisional")?,
+            public: switch(&call, "marks")?,
+            requests: switch(&call, "requests")?,
+        };
+        let parts = upload(&call.headers, call.body)?;
+        answer(&self.cluster.restore_pins(call.viewer, parts, rules).await?)
+    }
+
+    pub(super) async fn restore_linked(&self, call: RestCall) -> Result<Response> {
+        self.editing(&call).await?;
+        let mut list = List::default();
+        let pieces = call.body.map_ok(Some).chain(stream::iter([Ok(None)]));
+        let extras = pieces.map(move |piece| {
+            match piece? {
+                Some(piece) => list.push(piece)?,
+                None => list.end()?,
+            }
+            let extras: Vec<Result<Extra>> = std::iter::from_fn(|| list.next_entry()).map(extra).collect();
+            Ok::<_, Error>(stream::iter(extras))
+        });
+        let skipped = self.cluster.restore_linked(extras.try_flatten().boxed()).await?;
+        answer(&serde_json::json!({ "skipped": skipped }))
+    }
+
+    pub(super) async fn restore_accounts(&self, call: RestCall) -> Result<Response> {
+        let apply = switch(&call, "apply")?;
+        let body = call.body.collect(MAX_ACCOUNTS).await?;
+        // The parser's own message might quote a secret.
+        let saved: SavedAccounts = serde_json::from_slice(&body).map_err(|_| {
+            Error::invalid("the request body must be JSON with the `sharing` and `secrets` of a backup")
+        })?;
+        answer(&self.cluster.restore_accounts(&saved, apply).await?)
+    }
+}
+
+fn extra(entry: Entry) -> Result<Extra> {
+    let parsed = match &entry {
+        Entry::Object { bytes, .. } => serde_json::from_slice(bytes).ok(),
+        _ => None,
+    };
+    parsed.ok_or_else(|| Error::invalid(format!("line {} is not an entry of a backup", entry.line())))
+}

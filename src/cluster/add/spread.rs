@@ -1,0 +1,356 @@
+//! Sends the blocks of an upload to its holders, and decides when enough of them have it.
+//!
+//! An upload waits for two boards, on two machines if its holders are on more than one, or for as many as its folder demands.
+//! The other holders are left behind once they would slow it down, and fetch the content afterwards. A holder that refuses the
+//! upload, or does not answer in time, is replaced if the upload needs it; where nobody can replace it, fewer are enough. Memory
+//! is bounded by [`BATCH_BYTES`] × [`BATCHES_AHEAD`] per holder.
+
+use super::holder::Kept;
+use super::STORE_TIMEOUT;
+use crate::error::{Error, Result};
+use crate::ipfs::unixfs::BlockSink;
+use crate::ipfs::Block;
+use crate::runtime;
+use crate::types::Shortfall;
+use async_trait::async_trait;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use libp2p::PeerId;
+use std::collections::BTreeSet;
+use std::future::Future;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// A batch of blocks is sent when it holds this many bytes …
+pub(super) const BATCH_BYTES: usize = 2 << 20;
+/// … or this many blocks.
+const BATCH_BLOCKS: usize = 512;
+/// Batches waiting per holder.
+pub(super) const BATCHES_AHEAD: usize = 3;
+/// Boards that have an upload before it is acknowledged, unless fewer copies are wanted.
+const BOARDS: usize = 2;
+/// How long a board may take to accept an upload that another one has accepted.
+const ANSWER: Duration = Duration::from_secs(2);
+/// Holders that are not needed may delay an upload by this much, and by one part in [`SLACK_SHARE`] of its time.
+const SLACK: Duration = Duration::from_millis(25);
+const SLACK_SHARE: u32 = 10;
+
+pub(super) type Batches = async_channel::Receiver<Arc<Vec<Block>>>;
+/// Tells that a holder has accepted an upload.
+pub(super) type Accept = async_channel::Sender<()>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Board {
+    pub(super) peer: PeerId,
+    pub(super) machine: u64,
+}
+
+/// One holder: batches go in; what keeps them until they are pinned comes out.
+pub(super) struct Holder {
+    board: Board,
+    batches: async_channel::Sender<Arc<Vec<Block>>>,
+    accepted: async_channel::Receiver<()>,
+    task: smol::Task<Result<Kept>>,
+}
+
+/// Starts a holder that takes the place of another one.
+pub(super) type Spare = Box<dyn FnOnce() -> Holder + Send + Sync>;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Needs {
+    /// How many copies the content is to have.
+    pub(super) wanted: usize,
+    /// With fewer machines the upload fails.
+    pub(super) min: usize,
+    /// Nobody fetches what is not pinned, so every holder is waited for.
+    pub(super) all: bool,
+}
+
+/// An upload that is durable on enough holders.
+#[derive(Default)]
+pub(super) struct Stored {
+    /// They keep it while these live.
+    pub(super) kept: Vec<Kept>,
+    lost: Vec<PeerId>,
+    spares: Vec<PeerId>,
+    pub(super) shortfall: Option<Shortfall>,
+}
+
+pub(super) struct Spread {
+    /// `None` if blocks go nowhere.
+    needs: Option<Needs>,
+    holders: Vec<Holder>,
+    spares: Vec<Spare>,
+    batch: Vec<Block>,
+    bytes: usize,
+    last: [Option<cid::Cid>; 2],
+    /// When the first batch was sent.
+    began: Option<Instant>,
+    /// For how long holders that are not needed have delayed the upload.
+    delay: Duration,
+    /// How many were left behind, and will fetch the content.
+    behind: usize,
+    first_failure: Option<Error>,
+    stored: Stored,
+}
+
+fn machines(boards: &[Board]) -> usize {
+    boards.iter().map(|board| board.machine).collect::<BTreeSet<_>>().len()
+}
+
+impl Needs {
+    fn boards(self) -> usize {
+        self.wanted.clamp(1, BOARDS).max(self.min)
+    }
+
+    /// Whether the boards that are done are all that an upload needs of those that it has.
+    fn is_met(self, done: &[Board], all: &[Board]) -> bool {
+        let needed = if self.all { all.len() } else { self.boards() };
+        done.len() >= needed.min(all.len()) && machines(done) >= needed.min(machines(all))
+    }
+
+    /// Refuses an upload that these boards are too few for.
+    pub(super) fn check(self, boards: &[Board]) -> Result<()> {
+        let able = machines(boards);
+        if able >= self.min {
+            return Ok(());
+        }
+        Err(Error::full(format!(
+            "uploads to this folder wait for {} boards on different machines, but only {able} can take this one: bring the others \
+             back or make room on them, or lower the number with `copies --min`",
+            self.min
+        )))
+    }
+}
+
+impl Holder {
+    pub(super) fn start<F>(board: Board, store: impl FnOnce(Batches, Accept) -> F) -> Holder
+    where
+        F: Future<Output = Result<Kept>> + Send + 'static,
+    {
+        let (batches, incoming) = async_channel::bounded(BATCHES_AHEAD);
+        let (accept, accepted) = async_channel::bounded(1);
+        Holder { board, batches, accepted, task: runtime::spawn(store(incoming, accept)) }
+    }
+}
+
+impl Stored {
+    /// Puts the boards that stood in for others among the holders of a pin.
+    pub(super) fn correct(&self, allocations: &mut Vec<PeerId>) {
+        for lost in self.lost.iter().take(self.spares.len()) {
+            allocations.retain(|peer| peer != lost);
+        }
+        allocations.extend(&self.spares);
+    }
+}
+
+#[async_trait]
+impl BlockSink for Spread {
+    async fn put(&mut self, block: Block) -> Result<()> {
+        // Runs of equal blocks (a file of zeros) are sent once.
+        if self.needs.is_none() || self.last.contains(&Some(block.cid)) {
+            return Ok(());
+        }
+        self.last = [self.last[1], Some(block.cid)];
+        self.bytes += block.data.len();
+        self.batch.push(block);
+        if self.bytes >= BATCH_BYTES || self.batch.len() >= BATCH_BLOCKS {
+            self.send().await?;
+        }
+        Ok(())
+    }
+}
+
+impl Spread {
+    /// `spares` are the best first.
+    pub(super) fn new(needs: Needs, holders: Vec<Holder>, spares: Vec<Spare>) -> Spread {
+        Spread { needs: Some(needs), holders, spares, ..Spread::nowhere() }
+    }
+
+    pub(super) fn nowhere() -> Spread {
+        Spread {
+            needs: None,
+            holders: Vec::new(),
+            spares: Vec::new(),
+            batch: Vec::new(),
+            bytes: 0,
+            last: [None, None],
+            began: None,
+            delay: Duration::ZERO,
+            behind: 0,
+            first_failure: None,
+            stored: Stored::default(),
+        }
+    }
+
+    fn boards(&self) -> Vec<Board> {
+        self.holders.iter().map(|holder| holder.board).collect()
+    }
+
+    /// Waits until enough holders have accepted the upload, and replaces those that do not.
+    async fn gather(&mut self, needs: Needs) -> Result<()> {
+        let mut spares = std::mem::take(&mut self.spares).into_iter();
+        let mut ready = Vec::new();
+        loop {
+            let mut all = self.boards();
+            let waiting = self.holders.iter().filter(|holder| !ready.contains(&holder.board));
+            let mut answers: FuturesUnordered<_> = waiting
+                .map(|holder| async { (holder.board, holder.accepted.recv().await.is_ok()) })
+                .collect();
+            let mut refused = Vec::new();
+            let until = Instant::now() + ANSWER;
+            while !needs.is_met(&ready, &all) {
+                // An upload that cannot do without a holder waits for as long as that takes.
+                let is_optional = !ready.is_empty() && !needs.all;
+                let limit =
+                    if is_optional { until.saturating_duration_since(Instant::now()) } else { STORE_TIMEOUT };
+                match runtime::timeout(limit, "a holder", async { Ok(answers.next().await) }).await {
+                    Ok(Some((board, true))) => ready.push(board),
+                    Ok(Some((board, false))) => {
+                        all.retain(|known| *known != board);
+                        refused.push(board);
+                    }
+                    Ok(None) | Err(_) => break,
+                }
+            }
+            drop(answers);
+            let is_met = needs.is_met(&ready, &all);
+            for holder in std::mem::take(&mut self.holders) {
+                if refused.contains(&holder.board) {
+                    self.fail(holder, Error::unavailable("it refused the upload")).await;
+                } else if is_met || ready.contains(&holder.board) {
+                    self.holders.push(holder);
+                } else {
+                    self.lose(holder.board, Error::timeout("it did not answer in time"));
+                }
+            }
+            let is_enough = ready.len() >= needs.boards() && machines(&ready) >= needs.min;
+            let Some(spare) = spares.next().filter(|_| !is_enough) else { return self.check(needs) };
+            let holder = spare();
+            self.stored.spares.push(holder.board.peer);
+            self.holders.push(holder);
+        }
+    }
+
+    /// Waits for the steps of the holders that are needed, and for the others within the slack. Returns those that have ended.
+    async fn enough<T>(
+        needs: Needs,
+        mut all: Vec<Board>,
+        mut steps: FuturesUnordered<impl Future<Output = (Board, Result<T>)>>,
+        (began, delay): (Instant, &mut Duration),
+    ) -> Vec<(Board, Result<T>)> {
+        let mut ended = Vec::new();
+        let mut done = Vec::new();
+        while !needs.is_met(&done, &all) {
+            let Some((board, result)) = steps.next().await else { break };
+            match result {
+                Ok(_) => done.push(board),
+                Err(_) => all.retain(|known| *known != board),
+            }
+            ended.push((board, result));
+        }
+        let waiting = Instant::now();
+        let slack = (SLACK + began.elapsed() / SLACK_SHARE).saturating_sub(*delay);
+        let rest = async {
+            while let Some(step) = steps.next().await {
+                ended.push(step);
+            }
+        };
+        smol::future::or(rest, runtime::sleep(slack)).await;
+        *delay += waiting.elapsed();
+        ended
+    }
+
+    async fn begin(&mut self, needs: Needs) -> Result<Instant> {
+        if self.began.is_none() {
+            self.gather(needs).await?;
+        }
+        Ok(*self.began.get_or_insert_with(Instant::now))
+    }
+
+    async fn send(&mut self) -> Result<()> {
+        let Some(needs) = self.needs.filter(|_| !self.batch.is_empty()) else { return Ok(()) };
+        let began = self.begin(needs).await?;
+        let batch = Arc::new(std::mem::take(&mut self.batch));
+        self.bytes = 0;
+        let steps = self.holders.iter().map(|holder| {
+            let sent = async {
+                holder.batches.send(batch.clone()).await.map_err(|_| Error::unavailable("the stream ended"))
+            };
+            async { (holder.board, runtime::timeout(STORE_TIMEOUT, "a holder", sent).await) }
+        });
+        let mut ended = Spread::enough(needs, self.boards(), steps.collect(), (began, &mut self.delay)).await;
+        for holder in std::mem::take(&mut self.holders) {
+            match ended.iter().position(|(board, _)| *board == holder.board).map(|at| ended.swap_remove(at).1)
+            {
+                Some(Ok(())) => self.holders.push(holder),
+                Some(Err(error)) => self.fail(holder, error).await,
+                None => {
+                    log::debug!(target: "adder", "{} is slower than the others, and will fetch the rest", holder.board.peer);
+                    self.behind += 1;
+                }
+            }
+        }
+        self.check(needs)
+    }
+
+    /// Gives up a holder, with its own reason if it has one.
+    async fn fail(&mut self, holder: Holder, error: Error) {
+        let has_ended = holder.batches.is_closed() || holder.accepted.is_closed() && self.began.is_none();
+        let own = if has_ended { holder.task.await.err() } else { None };
+        self.lose(holder.board, own.unwrap_or(error));
+    }
+
+    fn lose(&mut self, board: Board, error: Error) {
+        log::warn!(target: "adder", "no longer sending blocks to {}: {error}", board.peer);
+        self.first_failure.get_or_insert(error);
+        match self.stored.spares.iter().position(|spare| *spare == board.peer) {
+            Some(at) => drop(self.stored.spares.remove(at)),
+            None => self.stored.lost.push(board.peer),
+        }
+    }
+
+    fn check(&self, needs: Needs) -> Result<()> {
+        self.check_boards(needs, &self.boards())
+    }
+
+    fn check_boards(&self, needs: Needs, boards: &[Board]) -> Result<()> {
+        needs.check(boards)?;
+        if !boards.is_empty() {
+            return Ok(());
+        }
+        Err(match &self.first_failure {
+            Some(e) => Error::new(e.kind(), format!("failed to put block on all destinations: {e}")),
+            None => Error::unavailable("failed to put block on all destinations"),
+        })
+    }
+
+    /// Waits until enough holders have everything durably.
+    pub(super) async fn finish(mut self) -> Result<Stored> {
+        let Some(needs) = self.needs else { return Ok(self.stored) };
+        self.send().await?;
+        let began = self.begin(needs).await?;
+        let all = self.boards();
+        let mut tasks: Vec<_> =
+            std::mem::take(&mut self.holders).into_iter().map(|holder| (holder.board, holder.task)).collect();
+        let steps = tasks.iter_mut().map(|(board, task)| async { (*board, task.await) });
+        let mut done = Vec::new();
+        for (board, result) in Spread::enough(needs, all, steps.collect(), (began, &mut self.delay)).await {
+            tasks.retain(|(known, _)| *known != board);
+            match result {
+                Ok(kept) => {
+                    self.stored.kept.push(kept);
+                    done.push(board);
+                }
+                Err(error) => self.lose(board, error),
+            }
+        }
+        self.check_boards(needs, &done)?;
+        let boards = done.len() + tasks.len() + self.behind;
+        for (_, task) in tasks {
+            // It has been sent everything, so it need not fetch that again if it is done soon.
+            runtime::spawn(runtime::timeout(ANSWER, "a holder", task)).detach();
+        }
+        self.stored.shortfall = (boards < needs.wanted).then_some(Shortfall { boards, wanted: needs.wanted });
+        Ok(self.stored)
+    }
+}

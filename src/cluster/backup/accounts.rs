@@ -1,0 +1,198 @@
+//! Restores what decides who gets at the content: users, tokens, the authority, IPNS keys, links and public marks.
+
+use super::format::{PublicEntry, Secrets, Sharing};
+use crate::accounts::fingerprint;
+use crate::cluster::Cluster;
+use crate::error::{Error, Result};
+use crate::input::path::TreePath;
+use crate::state::public::{Followed, NameKey, PublicChange};
+use crate::state::roster::{Fingerprint, Roster, RosterChange};
+use crate::state::tree::{Id, Lookup as _, StoredCid};
+use crate::state::Command;
+use serde::{Deserialize, Serialize};
+
+/// The body of `POST /restore/accounts`.
+#[derive(Default, Serialize, Deserialize)]
+pub struct SavedAccounts {
+    pub sharing: Sharing,
+    pub secrets: Secrets,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct AccountsReport {
+    /// Whether what the cluster lacked was restored, or only looked for.
+    pub applied: bool,
+    /// What the backup has and the cluster still lacks.
+    pub missing: Vec<String>,
+    /// What is there, but not as it is in the backup.
+    pub notes: Vec<String>,
+}
+
+impl AccountsReport {
+    /// Takes something that the cluster lacks; whether it is to be restored.
+    pub(super) fn lacks(&mut self, what: &str) -> bool {
+        if !self.applied {
+            self.missing.push(what.to_owned());
+        }
+        self.applied
+    }
+
+    /// Whether a change went through. One that the state refuses does not stop the others.
+    pub(super) fn check(&mut self, what: &str, done: Result<()>) -> Result<bool> {
+        match done {
+            Ok(()) => Ok(true),
+            Err(error) if error.kind().is_deterministic() => {
+                self.missing.push(format!("{what}: {error}"));
+                Ok(false)
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
+
+impl Cluster {
+    /// Adds what the cluster lacks; without `apply`, only names it.
+    pub async fn restore_accounts(&self, saved: &SavedAccounts, apply: bool) -> Result<AccountsReport> {
+        self.check_writable()?;
+        self.catch_up().await?;
+        let SavedAccounts { sharing, secrets } = saved;
+        let mut report = AccountsReport { applied: apply, ..AccountsReport::default() };
+        self.restore_links(&sharing.links, &secrets.addresses, &mut report).await?;
+        self.restore_marks(sharing, &mut report).await?;
+        self.restore_followed(&sharing.followed, &mut report).await?;
+        for (name, key) in &secrets.keys {
+            self.restore_key(name, key, secrets, &mut report).await?;
+        }
+        // Last, because a restore that is repeated needs --accounts once there are users.
+        self.restore_roster(secrets, &mut report).await?;
+        Ok(report)
+    }
+
+    async fn restore_marks(&self, sharing: &Sharing, report: &mut AccountsReport) -> Result<()> {
+        let publicity = self.publicity()?;
+        for entry in &sharing.public {
+            let what = format!("the public mark of {:?}", entry.path);
+            match self.restored_entry(entry)? {
+                None => report.missing.push(format!("{what}: that is missing, or has other content here")),
+                Some(id) if publicity.entries.contains(&id) || !report.lacks(&what) => {}
+                Some(id) => {
+                    _ = report.check(&what, self.change_publicity(PublicChange::MarkEntry(id, true)).await)?
+                }
+            }
+        }
+        let Some(on) = sharing.everything.filter(|on| publicity.everything != Some(*on)) else {
+            return Ok(());
+        };
+        if publicity.everything.is_some() {
+            report.notes.push("whether all content is public stays as this cluster has decided".to_owned());
+        } else if report.lacks("the decision whether all content is public") {
+            self.change_publicity(PublicChange::Everything { on, unless_decided: true }).await?;
+        }
+        Ok(())
+    }
+
+    /// The entry itself, or one of its name and content. Anything else of that name must not become public.
+    fn restored_entry(&self, entry: &PublicEntry) -> Result<Option<Id>> {
+        let tree = self.tree();
+        if tree.node(entry.id)?.is_some() {
+            return Ok(Some(entry.id));
+        }
+        let found = tree.descend(tree.root()?, &TreePath::parse(&entry.path)?)?.map(|trail| trail.node);
+        Ok(found
+            .filter(|node| entry.cid.is_some() && node.cid().map(StoredCid) == entry.cid)
+            .map(|node| node.id))
+    }
+
+    async fn restore_followed(&self, saved: &[(String, u64)], report: &mut AccountsReport) -> Result<()> {
+        let known = Followed::read(&*self.inner.state)?;
+        for (name, sequence) in saved.iter().cloned() {
+            if known.highest(&name) < sequence
+                && report.lacks(&format!("the sequence number of /ipns/{name}"))
+            {
+                self.change_publicity(PublicChange::Seen { name, sequence, reset: false }).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn restore_key(
+        &self,
+        name: &str,
+        key: &NameKey,
+        secrets: &Secrets,
+        report: &mut AccountsReport,
+    ) -> Result<()> {
+        let what = format!("the IPNS key {name:?}");
+        let keys = self.publicity()?.keys;
+        let known = keys.iter().find(|(_, known)| known.id == key.id);
+        let published =
+            key.published.clone().filter(|_| known.is_none_or(|(_, known)| known.published.is_none()));
+        if known.is_some() && published.is_none() || !report.lacks(&what) {
+            return Ok(());
+        }
+        let name = match known {
+            Some((name, _)) => name.clone(),
+            None if keys.contains_key(name) => {
+                report
+                    .notes
+                    .push(format!("{what} is now \"{name}-restored\", because the cluster has another one"));
+                format!("{name}-restored")
+            }
+            None => name.to_owned(),
+        };
+        if known.is_none() {
+            let add = PublicChange::AddKey { name: name.clone(), id: key.id.clone(), secret: key.secret };
+            let added = self.commit_secret(secret(secrets, &key.secret)?, Command::Public(add)).await;
+            if !report.check(&what, added)? {
+                return Ok(());
+            }
+        }
+        match published {
+            Some(published) => self.change_publicity(PublicChange::Publish(name, published)).await,
+            None => Ok(()),
+        }
+    }
+
+    async fn restore_roster(&self, secrets: &Secrets, report: &mut AccountsReport) -> Result<()> {
+        let here = self.accounts().roster()?;
+        let mut new = Roster { sign_outs: secrets.roster.sign_outs.clone(), ..Roster::default() };
+        for (key, user) in &secrets.roster.users {
+            let what = format!("the user {:?}", user.name);
+            match here.users.get(key) {
+                None if report.lacks(&what) => _ = new.users.insert(key.clone(), user.clone()),
+                Some(known) if (known.password, known.read_only) != (user.password, user.read_only) => {
+                    report.notes.push(format!("{what} keeps the password and role of this cluster"));
+                }
+                _ => {}
+            }
+        }
+        for (key, token) in &secrets.roster.tokens {
+            let what = format!("the token {:?}", token.name);
+            match here.tokens.get(key) {
+                None if report.lacks(&what) => _ = new.tokens.insert(key.clone(), token.clone()),
+                Some(known) if known.secret != token.secret => {
+                    report.notes.push(format!("{what} stays the one that this cluster has under that name"));
+                }
+                _ => {}
+            }
+        }
+        let authority = secrets.roster.authority.filter(|old| here.authority != Some(*old));
+        new.authority = authority.filter(|_| report.lacks("the certificate authority"));
+        let needed = new.secrets().map(|wanted| secret(secrets, &wanted)).collect::<Result<Vec<_>>>()?;
+        if needed.is_empty() {
+            return Ok(());
+        }
+        let merged = self.commit_secrets(needed, Command::Roster(RosterChange::Merge(Box::new(new)))).await;
+        if report.check("users, tokens and the certificate authority", merged)? {
+            log::info!(target: "accounts", "accounts were restored from a backup");
+        }
+        Ok(())
+    }
+}
+
+fn secret(secrets: &Secrets, wanted: &Fingerprint) -> Result<String> {
+    let found = secrets.vault.iter().find(|secret| fingerprint(secret) == *wanted);
+    found
+        .cloned()
+        .ok_or_else(|| Error::invalid("the secrets of the backup are incomplete: restore another one"))
+}

@@ -1,0 +1,135 @@
+//! What a backup holds besides the pin list. These types are stored as JSON: a change that an older release would misread
+//! needs a new [`FORMAT`].
+
+use crate::clock::Timestamp;
+use crate::error::{Error, Result};
+use crate::state::public::NameKey;
+use crate::state::roster::addresses::Proof;
+use crate::state::roster::Roster;
+use crate::state::tree::transfer::Record;
+use crate::state::tree::{Entry, Id, StoredCid};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+pub const FORMAT: u32 = 1;
+
+/// Refuses what a newer release wrote.
+pub fn check_format(format: u32) -> Result<()> {
+    if format <= FORMAT {
+        return Ok(());
+    }
+    Err(Error::version(format!(
+        "the backup has format {format}, but pinfold {} reads only up to {FORMAT}: upgrade pinfold",
+        crate::VERSION
+    )))
+}
+
+/// The first line of the answer to `GET /backup`. The pin list follows, then the [`Extra`]s.
+#[derive(Serialize, Deserialize)]
+pub struct Head {
+    pub snapshot: Snapshot,
+    pub secrets: Option<Secrets>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Snapshot {
+    pub format: u32,
+    /// Of the board that took it.
+    pub release: String,
+    pub cluster: String,
+    /// The position in the log that everything in the backup is from.
+    pub applied: u64,
+    pub taken: Timestamp,
+    pub left_out: Vec<LeftOut>,
+    pub sharing: Sharing,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct LeftOut {
+    /// One word, for programs.
+    pub what: String,
+    pub text: String,
+}
+
+impl LeftOut {
+    pub fn new(what: &str, text: impl Into<String>) -> LeftOut {
+        LeftOut { what: what.to_owned(), text: text.into() }
+    }
+}
+
+/// What is shown to strangers, or taken from them. Marks on pins are in the pin list.
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Sharing {
+    pub links: Vec<SavedLink>,
+    pub public: Vec<PublicEntry>,
+    /// Whether boards may share all content.
+    pub everything: Option<bool>,
+    /// The highest sequence number seen for each followed IPNS name.
+    pub followed: Vec<(String, u64)>,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct SavedLink {
+    pub id: u64,
+    pub name: String,
+    pub made: Timestamp,
+    pub until: Timestamp,
+    /// The pin that it shows, and the path in it. A link to a file has [`Extra::Linked`] entries instead.
+    pub pin: Option<(StoredCid, String)>,
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+pub struct PublicEntry {
+    pub id: Id,
+    pub path: String,
+    pub cid: Option<StoredCid>,
+}
+
+#[derive(Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Secrets {
+    pub roster: Roster,
+    /// Of IPNS names.
+    pub keys: BTreeMap<String, NameKey>,
+    /// What the fingerprints in both refer to.
+    pub vault: Vec<String>,
+    /// By the id of the link. The cluster's own secret is never in a backup.
+    pub addresses: BTreeMap<u64, Proof>,
+}
+
+impl Secrets {
+    /// Whether they differ in nothing but when tokens were last used.
+    pub fn is_like(&self, other: &Secrets) -> bool {
+        let unused = |secrets: &Secrets| {
+            let mut secrets = secrets.clone();
+            secrets.roster.tokens.values_mut().for_each(|token| token.last_used = None);
+            secrets
+        };
+        unused(self) == unused(other)
+    }
+}
+
+/// A line with a part of the file tree for which the pin list has no place.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Extra {
+    /// Records of a tree without any pin, as `POST /tree` takes them.
+    Tree(Vec<Record>),
+    /// An entry of a share link, after that of its folder.
+    Linked {
+        folder: Id,
+        entry: Box<Entry>,
+        /// Its pins for which the tree is the only reason.
+        owns: Vec<StoredCid>,
+    },
+    /// A pin that nothing but share links keeps.
+    OnlyLinked(StoredCid),
+}
+
+impl Extra {
+    /// Tells such a line from one of the pin list.
+    pub fn is_line(line: &[u8]) -> bool {
+        [&b"{\"tree\":"[..], b"{\"linked\":", b"{\"only_linked\":"]
+            .iter()
+            .any(|start| line.starts_with(start))
+    }
+}

@@ -1,0 +1,190 @@
+//! Share links in a backup, and back under the same addresses.
+
+use super::accounts::AccountsReport;
+use super::format::{Extra, SavedLink};
+use crate::clock::Timestamp;
+use crate::cluster::Cluster;
+use crate::error::Result;
+use crate::input::path::TreePath;
+use crate::net::Key;
+use crate::state::roster::addresses::{masks, xor, Proof};
+use crate::state::roster::RosterChange;
+use crate::state::tree::{
+    Batch, Entry, Id, Lookup as _, Node, Op, StoredCid, Trail, Tree, TreeChange, LINKED, REMOVED, ROOT,
+};
+use crate::state::{links, Command, LinkChange, Pins, ShareLink};
+use crate::store::StateStore;
+use futures::{Stream, TryStreamExt as _};
+use std::collections::{BTreeMap, HashSet};
+
+pub(super) fn is_in_export(trail: &Trail) -> bool {
+    [ROOT, REMOVED].contains(&trail.area())
+}
+
+/// The links of both kinds.
+pub(super) fn saved(tree: &Tree) -> Result<Vec<SavedLink>> {
+    let mut all = Vec::new();
+    for ShareLink { id, cid, path, name, made, until } in links(&*tree.0)? {
+        all.push(SavedLink { id, name, made, until, pin: Some((StoredCid(cid), path)) });
+    }
+    for found in tree.list(LINKED) {
+        let (name, link) = found?;
+        all.push(SavedLink {
+            id: link.id,
+            name: link.origin.as_ref().map_or(name, |origin| origin.path.clone()),
+            made: Timestamp::from_unix_nanos(link.created),
+            until: Timestamp::from_unix_nanos(link.expires.unwrap_or_default()),
+            pin: None,
+        });
+    }
+    Ok(all)
+}
+
+/// The entries of links to files.
+pub(super) fn entries(tree: &Tree) -> impl Iterator<Item = Result<Extra>> + Send {
+    let (walk, tree) = (tree.walk(LINKED), tree.clone());
+    // The files of a folder share its pin, which is judged once for all of them.
+    let mut judged = None;
+    walk.flat_map(move |found| match found.and_then(|(_, node)| extras(&tree, node, &mut judged)) {
+        Ok(extras) => extras.into_iter().map(Ok).collect(),
+        Err(error) => vec![Err(error)],
+    })
+}
+
+fn extras(tree: &Tree, mut node: Node, judged: &mut Option<StoredCid>) -> Result<Vec<Extra>> {
+    *node.entry = tree.with_present_keeper(*node.entry)?;
+    let pins = Pins::new(tree.0.clone());
+    let mut extras = Vec::new();
+    let mut owns = Vec::new();
+    for cid in node.pins().map(StoredCid) {
+        if node.keeper == Some(cid) && judged.replace(cid) == Some(cid) {
+            continue;
+        }
+        if pins.get(&cid.0)?.is_some_and(|pin| pin.is_only_filed()) {
+            owns.push(cid);
+            if !tree.any_user(&cid.0, |user| Ok(is_in_export(&user)))? {
+                extras.push(Extra::OnlyLinked(cid));
+            }
+        }
+    }
+    extras.push(Extra::Linked { folder: node.folder, entry: node.entry, owns });
+    Ok(extras)
+}
+
+fn derived_proof(id: u64, secret: &Key) -> Proof {
+    let key = ShareLink::key(id, secret);
+    std::array::from_fn(|at| key[at])
+}
+
+impl Cluster {
+    /// The secret part of a link's address.
+    pub(in crate::cluster) fn link_proof(&self, id: u64) -> Result<Proof> {
+        let mask = masks(&*self.inner.state)?.remove(&id).unwrap_or_default();
+        Ok(xor(&derived_proof(id, &self.secret()?), &mask))
+    }
+
+    /// The same for many links. A cluster without a secret has none.
+    pub(super) fn link_proofs(
+        &self,
+        state: &dyn StateStore,
+        ids: impl Iterator<Item = u64>,
+    ) -> Result<BTreeMap<u64, Proof>> {
+        let Ok(secret) = self.secret() else { return Ok(BTreeMap::new()) };
+        let masks = masks(state)?;
+        let proof = |id| xor(&derived_proof(id, &secret), &masks.get(&id).copied().unwrap_or_default());
+        Ok(ids.map(|id| (id, proof(id))).collect())
+    }
+
+    /// Adds the entries of links to files that the tree lacks. Returns how many were skipped for lack of their pin.
+    pub async fn restore_linked(&self, mut extras: impl Stream<Item = Result<Extra>> + Unpin) -> Result<u64> {
+        let tree = self.tree();
+        let mut batch = Batch::default();
+        let mut folders = HashSet::from([LINKED]);
+        let mut skipped = 0;
+        while let Some(extra) = extras.try_next().await? {
+            let Extra::Linked { folder, mut entry, owns } = extra else { continue };
+            let mut has_pins = true;
+            for cid in entry.pins() {
+                has_pins &= self.find(&cid)?.is_some();
+            }
+            if !has_pins || !folders.contains(&folder) {
+                skipped += 1;
+                continue;
+            }
+            folders.extend(entry.is_folder().then_some(entry.id));
+            let mut ops = Vec::new();
+            if tree.node(entry.id)?.is_none() {
+                find_origin(&tree, &mut entry)?;
+                ops.push(Op::put(folder, *entry, true)?);
+            }
+            batch.push(ops.into_iter().chain(owns.into_iter().take(2).map(|cid| Op::TakeOver(cid, 0))));
+            if batch.is_full() {
+                self.commit_linked(batch.take()).await?;
+            }
+        }
+        self.commit_linked(batch.take()).await?;
+        Ok(skipped)
+    }
+
+    async fn commit_linked(&self, ops: Vec<Op>) -> Result<()> {
+        if ops.is_empty() {
+            return Ok(());
+        }
+        let change = TreeChange { at: Timestamp::now().unix_nanos(), ops };
+        self.consensus().propose(Command::Tree(change)).await.map(drop)
+    }
+
+    /// Adds the links to pins, and gives links of both kinds the addresses that they had.
+    pub(super) async fn restore_links(
+        &self,
+        wanted: &[SavedLink],
+        addresses: &BTreeMap<u64, Proof>,
+        report: &mut AccountsReport,
+    ) -> Result<()> {
+        let now = Timestamp::now();
+        let mut existing: HashSet<Id> = saved(&self.tree())?.iter().map(|link| link.id).collect();
+        let proofs = self.link_proofs(&*self.inner.state, wanted.iter().map(|link| link.id))?;
+        let before = masks(&*self.inner.state)?;
+        let mut masks = before.clone();
+        for link in wanted.iter().filter(|link| now < link.until) {
+            let what = format!("the link to {:?}", link.name);
+            let address = addresses.get(&link.id).filter(|old| proofs.get(&link.id) != Some(old));
+            if existing.contains(&link.id) && address.is_none() || !report.lacks(&what) {
+                continue;
+            }
+            if !existing.contains(&link.id) {
+                let Some((StoredCid(cid), path)) = link.pin.clone() else {
+                    report.missing.push(format!("{what}: its files are missing"));
+                    continue;
+                };
+                let SavedLink { id, made, until, .. } = *link;
+                let new = ShareLink { id, cid, path, name: link.name.clone(), made, until };
+                let given = self.consensus().propose(Command::Link(LinkChange::Give(new))).await;
+                if !report.check(&what, given.map(drop))? {
+                    continue;
+                }
+                existing.insert(id);
+            }
+            if let Some(address) = address {
+                masks.insert(link.id, xor(address, &derived_proof(link.id, &self.secret()?)));
+            }
+        }
+        if masks != before {
+            masks.retain(|id, _| existing.contains(id));
+            self.change_roster(RosterChange::SetLinkMasks(masks)).await?;
+        }
+        Ok(())
+    }
+}
+
+/// A restored folder that was merged into one of the same name has that one's id.
+fn find_origin(tree: &Tree, link: &mut Entry) -> Result<()> {
+    let Some(origin) = &mut link.origin else { return Ok(()) };
+    if tree.node(origin.folder)?.is_none() {
+        let (folder, _) = TreePath::parse(&origin.path)?.split()?;
+        let found = tree.descend(tree.root()?, &folder)?;
+        let found = found.filter(|found| found.access() == origin.access.as_ref());
+        origin.folder = found.map_or(origin.folder, |found| found.node.id);
+    }
+    Ok(())
+}

@@ -1,0 +1,23 @@
+//! A backup of the replicated state, and its way back. The command line stores it (`cli/backup`). See decision 37.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `format` | what a backup holds besides the pin list |
+//! | `snapshot` | reading all of it at one position of the log |
+//! | `pins` | restoring pins together with their content |
+//! | `placement` | which boards take that content |
+//! | `links` | share links |
+//! | `accounts` | restoring users, tokens, keys and public marks |
+//!
+//! A restore only adds, so it can be repeated. It must never hand out a secret that was not asked for.
+
+mod accounts;
+mod format;
+mod links;
+mod pins;
+mod placement;
+mod snapshot;
+
+pub use accounts::{AccountsReport, SavedAccounts};
+pub use format::{check_format, Extra, Head, LeftOut, Secrets, Sharing, Snapshot, FORMAT};
+pub use pins::{FailedPin, PinRules, PinsReport, CONTENT_PART, MAX_PINS, PIN_PART};

@@ -1,0 +1,455 @@
+//! Restores pins together with their content.
+//!
+//! A request has up to [`MAX_PINS`] lines of a pin list, each followed by its CAR archive if the backup has one. As in an upload,
+//! the blocks go to the pin's own holders, which keep them from garbage collection until the pin is committed. A pin that
+//! fails does not stop the others.
+
+use super::placement::Placement;
+use crate::clock::Timestamp;
+use crate::cluster::add::Storing;
+use crate::cluster::files::Files;
+use crate::cluster::{AddPart, Cluster, PinOptions};
+use crate::error::{Error, Result};
+use crate::input::pins::{Entry, MAX_ENTRY};
+use crate::ipfs::{car, unixfs};
+use crate::state::tree::Viewer;
+use crate::state::{transfer, Command, Pin, PinMode, RequestChange, RequestId};
+use crate::types::{Status, PUBLIC_KEY};
+use bstr::BString;
+use bytes::Bytes;
+use cid::Cid;
+use futures::stream::{self, BoxStream, StreamExt as _};
+use libp2p::PeerId;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The file names of a request's parts.
+pub const PIN_PART: &str = "pin.json";
+pub const CONTENT_PART: &str = "content.car";
+/// Most pins in one request.
+pub const MAX_PINS: usize = Command::MAX_BATCH;
+/// Most bytes of lines that wait for their commit.
+const MAX_WAITING: usize = 1 << 20;
+/// Most sets of holders that blocks are sent to at one time; each buffers some megabytes.
+const MAX_GROUPS: usize = 4;
+/// Pins whose requests and marks are restored at one time.
+const AT_ONCE: usize = 32;
+/// Marks, in its metadata, a pin that keeps content until its line of the list arrives.
+const PROVISIONAL_KEY: &str = "pinfold.restoring";
+/// How long such a pin waits for that.
+const PROVISIONAL_FOR: Duration = Duration::from_secs(7 * 24 * 3_600);
+
+pub struct PinRules {
+    /// As for `POST /pins`.
+    pub options: PinOptions,
+    /// The lines have nothing but a CID: streams written before 0.12 have their list at the end.
+    pub provisional: bool,
+    /// Whether pins get their public marks back.
+    pub public: bool,
+    /// Whether the requests in the lines are those of the pinning service. In 0.7 they were versions of names too.
+    pub requests: bool,
+}
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct PinsReport {
+    pub added: u64,
+    pub changed: u64,
+    pub unchanged: u64,
+    /// Pins that are public in the backup, and were not marked here.
+    pub unmarked: u64,
+    pub failed: Vec<FailedPin>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct FailedPin {
+    /// Its position in the request, from 0.
+    pub index: usize,
+    /// [`crate::Kind::Corrupt`] if its archive is damaged.
+    pub error: Error,
+}
+
+/// A line on its way into the state.
+struct Line {
+    index: usize,
+    json: Value,
+    pin: Pin,
+    is_public: bool,
+    /// What the cluster had of this CID.
+    existing: Option<Pin>,
+    has_content: bool,
+}
+
+impl Line {
+    fn number(&self) -> u64 {
+        self.index as u64 + 1
+    }
+
+    fn is_new(&self) -> bool {
+        self.existing.as_ref().is_none_or(|old| old.metadata.contains_key(PROVISIONAL_KEY))
+    }
+
+    /// Whether the existing pin does not keep this content for good, and must give way.
+    fn replaces(&self) -> bool {
+        let is_too_shallow = |old: &Pin| old.mode == PinMode::Direct && self.pin.mode == PinMode::Recursive;
+        self.existing.as_ref().is_some_and(|old| self.is_new() || is_too_shallow(old))
+    }
+}
+
+/// Pins whose blocks go to the same boards.
+struct Group {
+    storing: Storing,
+    lines: Vec<Line>,
+}
+
+struct Restoring {
+    cluster: Cluster,
+    files: Files,
+    rules: PinRules,
+    placement: Placement,
+    groups: BTreeMap<Vec<PeerId>, Group>,
+    without_content: Vec<Line>,
+    waiting_bytes: usize,
+    report: PinsReport,
+}
+
+impl Cluster {
+    /// Takes the parts of `POST /restore/pins`.
+    pub async fn restore_pins(
+        &self,
+        viewer: Viewer,
+        parts: BoxStream<'static, Result<AddPart>>,
+        rules: PinRules,
+    ) -> Result<PinsReport> {
+        self.check_writable()?;
+        self.catch_up().await?;
+        let mut restoring = Box::new(Restoring {
+            cluster: self.clone(),
+            files: self.files(viewer),
+            rules,
+            placement: Placement::measure(self).await,
+            groups: BTreeMap::new(),
+            without_content: Vec::new(),
+            waiting_bytes: 0,
+            report: PinsReport::default(),
+        });
+        let mut parts = Parts { stream: parts.fuse().boxed(), next: None };
+        let mut index = 0;
+        while let Some(name) = parts.next_part().await? {
+            if name != PIN_PART || index == MAX_PINS {
+                return Err(Error::invalid(format!(
+                    "send at most {MAX_PINS} parts named {PIN_PART}, each followed by at most one {CONTENT_PART}"
+                )));
+            }
+            let line = parts.line().await?;
+            if let Err(error) = Box::pin(restoring.take(index, &line, &mut parts)).await {
+                restoring.report.failed.push(FailedPin { index, error });
+            }
+            restoring.waiting_bytes += line.len();
+            if restoring.groups.len() >= MAX_GROUPS || restoring.waiting_bytes >= MAX_WAITING {
+                Box::pin(restoring.commit()).await?;
+            }
+            index += 1;
+        }
+        Box::pin(restoring.commit()).await?;
+        Ok(restoring.report)
+    }
+}
+
+impl Restoring {
+    async fn take(&mut self, index: usize, text: &Bytes, parts: &mut Parts) -> Result<()> {
+        let has_content = parts.take_if(CONTENT_PART);
+        let mut line = self.read_line(index, text)?;
+        if !has_content || self.is_held_by_full_boards(&line).await? {
+            self.without_content.push(line);
+            return Ok(());
+        }
+        line.has_content = true;
+        let root = line.pin.cid;
+        let mut archive = car::Reader::open(parts.content()).await.map_err(damaged)?;
+        let mut block = archive.next().await.map_err(damaged)?;
+        let size = block.as_ref().and_then(|first| unixfs::size(&first.cid, &first.data).ok());
+        let holders = self.place(&mut line, size.unwrap_or(0)).await?;
+        let mut group = match self.groups.remove(&holders) {
+            Some(group) => group,
+            None => Group { storing: self.begin(&holders).await?, lines: Vec::new() },
+        };
+        let mut dag = car::Completeness::of(&root, line.pin.mode);
+        let read = loop {
+            let Some(next) = block else { break Ok(()) };
+            if let Err(error) = dag.add(&next) {
+                break Err(error);
+            }
+            if let Err(error) = group.storing.sink().put(next).await {
+                self.fail(&group.lines, &error);
+                return Err(error);
+            }
+            block = match archive.next().await {
+                Ok(block) => block,
+                Err(error) => break Err(error),
+            };
+        };
+        let mut whole = read.clone().and_then(|()| dag.check());
+        if self.rules.provisional && read.is_ok() && whole.is_err() && dag.has_only_root() {
+            // That is what the archive of a direct pin looks like.
+            line.pin.mode = PinMode::Direct;
+            line.json["mode"] = "direct".into();
+            whole = Ok(());
+        }
+        group.lines.extend(whole.is_ok().then_some(line));
+        self.groups.insert(holders, group);
+        whole.map_err(damaged)
+    }
+
+    /// Whether a line's content is there already, on boards that would refuse its blocks.
+    async fn is_held_by_full_boards(&self, line: &Line) -> Result<bool> {
+        let is_closed = |existing: &Pin| !self.placement.has_room_for(existing);
+        if line.replaces() || !line.existing.as_ref().is_some_and(is_closed) {
+            return Ok(false);
+        }
+        let status = self.cluster.status(&line.pin.cid, false).await?;
+        Ok(status.peer_map.values().any(|board| board.status == Status::Pinned))
+    }
+
+    fn read_line(&self, index: usize, text: &Bytes) -> Result<Line> {
+        let not_a_pin = || Error::invalid("the line is not a pin");
+        let mut pin = Pin::from_json(&transfer::read_object(None, text)?.ok_or_else(not_a_pin)?)?;
+        let mut json: Value = serde_json::from_slice(text).map_err(|_| not_a_pin())?;
+        self.files.check_named(&pin.cid.to_string())?;
+        let now = Timestamp::now();
+        if self.rules.provisional {
+            pin = Pin { replication_min: 1, replication_max: 1, ..Pin::new(pin.cid, now) };
+            pin.expire_at = now.plus(PROVISIONAL_FOR);
+            pin.metadata.insert(PROVISIONAL_KEY.to_owned(), true.to_string());
+            json = serde_json::to_value(pin.to_json()).map_err(|_| not_a_pin())?;
+        }
+        crate::cluster::pins::check_expiry(&pin)?;
+        let is_public = pin.mark() == Some(true);
+        if !self.rules.public {
+            remove_public_marks(&mut json);
+            for request in &mut pin.requests {
+                request.metadata.remove(PUBLIC_KEY);
+            }
+        }
+        let existing = self.cluster.find(&pin.cid)?.filter(|old| !old.is_over(now));
+        Ok(Line { index, json, pin, is_public, existing, has_content: false })
+    }
+
+    /// Who gets the blocks of a line, which names them from now on. Empty means everybody.
+    async fn place(&mut self, line: &mut Line, size: u64) -> Result<Vec<PeerId>> {
+        let holders = match &line.existing {
+            Some(existing) => self.placement.current(existing)?,
+            None => {
+                let (min, max) = self.cluster.factors(&PinOptions::of(line.pin.clone()))?;
+                self.cluster.until_settled(min).await;
+                self.placement.choose(min, max, size)?
+            }
+        };
+        line.json["allocations"] = holders.iter().map(ToString::to_string).collect();
+        Ok(holders)
+    }
+
+    async fn begin(&self, holders: &[PeerId]) -> Result<Storing> {
+        let (replication_min, replication_max) = match holders.len() {
+            0 => (-1, -1),
+            count => (1, i32::try_from(count).unwrap_or(i32::MAX)),
+        };
+        let user_allocations = holders.to_vec();
+        let options =
+            PinOptions { replication_min, replication_max, user_allocations, ..PinOptions::default() };
+        Storing::begin(&self.cluster, options).await
+    }
+
+    fn fail(&mut self, lines: &[Line], error: &Error) {
+        self.report
+            .failed
+            .extend(lines.iter().map(|line| FailedPin { index: line.index, error: error.clone() }));
+    }
+
+    /// Waits until the blocks are durable, and commits their pins.
+    async fn commit(&mut self) -> Result<()> {
+        self.waiting_bytes = 0;
+        let mut ready = std::mem::take(&mut self.without_content);
+        let mut leases = Vec::new();
+        for Group { storing, lines } in std::mem::take(&mut self.groups).into_values() {
+            let Some(first) = lines.first() else { continue };
+            match storing.finish(first.pin.cid).await {
+                Ok((_, lease)) => {
+                    leases.push(lease);
+                    ready.extend(lines);
+                }
+                Err(error) => self.fail(&lines, &error),
+            }
+        }
+        // Any pin that exists does what a provisional one would.
+        ready.retain(|line| !self.rules.provisional || line.existing.is_none());
+        // Importing would add a plain pin to what only requests keep.
+        let is_requested = |line: &Line| {
+            self.rules.requests && line.pin.only_requested && !line.is_new() && !line.replaces()
+        };
+        let (mut pinned, ready): (Vec<Line>, Vec<Line>) = ready.into_iter().partition(is_requested);
+        self.report.unchanged += pinned.len() as u64;
+        let (replacing, adding): (Vec<Line>, Vec<Line>) = ready.into_iter().partition(Line::replaces);
+        pinned.extend(self.import(adding, self.rules.options.clone()).await?);
+        pinned.extend(self.import(replacing, PinOptions::default()).await?);
+        for lease in leases {
+            lease.done();
+        }
+        let completing: Vec<_> =
+            pinned.iter().map(|line| complete(&self.cluster, &self.files, &self.rules, line)).collect();
+        let completed: Vec<Result<bool>> = stream::iter(completing).buffered(AT_ONCE).collect().await;
+        for (line, done) in pinned.iter().zip(completed) {
+            match done {
+                Ok(is_unmarked) => self.report.unmarked += u64::from(is_unmarked),
+                Err(error) => self.report.failed.push(FailedPin { index: line.index, error }),
+            }
+        }
+        Ok(())
+    }
+
+    /// Commits lines as `POST /pins` does; those that it took.
+    async fn import(&mut self, mut lines: Vec<Line>, options: PinOptions) -> Result<Vec<Line>> {
+        if lines.is_empty() {
+            return Ok(lines);
+        }
+        let mut entries = Vec::with_capacity(lines.len());
+        for line in &mut lines {
+            if line.replaces() {
+                // It stays with the boards that have the content.
+                line.json["allocations"] = Value::Null;
+            }
+            entries.push(Ok(Entry::Object {
+                line: line.number(),
+                key: None,
+                bytes: line.json.to_string().into(),
+            }));
+        }
+        let imported =
+            match self.cluster.import(self.files.viewer().clone(), stream::iter(entries), options).await {
+                Ok(imported) => imported,
+                Err(error) if error.kind().is_deterministic() => {
+                    self.fail(&lines, &error);
+                    return Ok(Vec::new());
+                }
+                Err(error) => return Err(error),
+            };
+        let mut pinned = Vec::with_capacity(lines.len());
+        for line in lines {
+            let refusal = imported.errors.iter().find(|refused| refused.line == line.number());
+            if refusal.is_none() && self.cluster.find(&line.pin.cid)?.is_some() {
+                pinned.push(line);
+                continue;
+            }
+            let why = refusal.map_or("the cluster rejected it", |refused| &refused.error);
+            self.fail(&[line], &Error::invalid(why));
+        }
+        let settled = pinned.iter().filter(|line| line.existing.is_some() && line.is_new()).count() as u64;
+        self.report.added += imported.added + settled;
+        self.report.changed += imported.changed.saturating_sub(settled);
+        self.report.unchanged += imported.unchanged;
+        Ok(pinned)
+    }
+}
+
+/// Does what importing a line leaves undone. Returns whether its public mark was withheld.
+async fn complete(cluster: &Cluster, files: &Files, rules: &PinRules, line: &Line) -> Result<bool> {
+    let cid = line.pin.cid;
+    let Some(stored) = cluster.find(&cid)? else { return Ok(false) };
+    if rules.requests {
+        restore_requests(cluster, line, &stored).await?;
+    }
+    if line.has_content && line.existing.is_some() {
+        // Its holders may have given up on it.
+        cluster.recover(&cid, false).await?;
+    }
+    if !line.is_public || stored.mark().is_some() {
+        return Ok(false);
+    }
+    if rules.public {
+        files.mark_pin(cid, true).await?;
+    }
+    Ok(!rules.public)
+}
+
+/// Gives the clients of the pinning service their requests back, under the same ids.
+async fn restore_requests(cluster: &Cluster, line: &Line, stored: &Pin) -> Result<()> {
+    let mut missing = line.pin.requests.clone();
+    missing.retain(|saved| !saved.is_replaced() && stored.requests.iter().all(|known| known.id != saved.id));
+    // Importing has made a plain pin, which would outlive the requests.
+    let mut instead_of = (line.pin.only_requested && line.is_new()).then(|| plain_pin(stored.cid));
+    for request in missing {
+        let pin = Box::new(Pin { requests: vec![request], ..stored.clone() });
+        let change = RequestChange::Add { pin, instead_of: instead_of.take() };
+        cluster.consensus().propose(Command::Request(change)).await?;
+    }
+    Ok(())
+}
+
+fn plain_pin(cid: Cid) -> RequestId {
+    RequestId { cid, id: 0 }
+}
+
+/// Wherever the line has metadata.
+fn remove_public_marks(json: &mut Value) {
+    match json {
+        Value::Object(fields) => {
+            fields.retain(|key, value| key != PUBLIC_KEY || value != "true");
+            fields.values_mut().for_each(remove_public_marks);
+        }
+        Value::Array(items) => items.iter_mut().for_each(remove_public_marks),
+        _ => {}
+    }
+}
+
+fn damaged(error: Error) -> Error {
+    Error::corrupt(format!("its archive is damaged ({error})"))
+}
+
+/// The parts of a form, one after the other.
+struct Parts {
+    stream: BoxStream<'static, Result<AddPart>>,
+    /// The name of the next part, once the current one has been read to its end.
+    next: Option<BString>,
+}
+
+impl Parts {
+    /// More of the current part.
+    async fn piece(&mut self) -> Result<Option<Bytes>> {
+        if self.next.is_none() {
+            match self.stream.next().await.transpose()? {
+                Some(AddPart::Data(data)) => return Ok(Some(data)),
+                Some(AddPart::Begin { path, .. }) => self.next = Some(path),
+                None => {}
+            }
+        }
+        Ok(None)
+    }
+
+    /// Skips the rest of the current part.
+    async fn next_part(&mut self) -> Result<Option<BString>> {
+        while self.piece().await?.is_some() {}
+        Ok(self.next.take())
+    }
+
+    /// Begins the next part if it has this name.
+    fn take_if(&mut self, name: &str) -> bool {
+        self.next.take_if(|next| *next == name).is_some()
+    }
+
+    async fn line(&mut self) -> Result<Bytes> {
+        let mut line = Vec::new();
+        while let Some(piece) = self.piece().await? {
+            line.extend_from_slice(&piece);
+            if line.len() > MAX_ENTRY {
+                return Err(Error::too_large(format!("a pin has more than {MAX_ENTRY} bytes")));
+            }
+        }
+        Ok(line.into())
+    }
+
+    fn content(&mut self) -> BoxStream<'_, Result<Bytes>> {
+        stream::try_unfold(self, |parts| async move { Ok(parts.piece().await?.map(|piece| (piece, parts))) })
+            .boxed()
+    }
+}

@@ -1,0 +1,93 @@
+//! Which boards take restored content.
+//!
+//! A restore fills boards faster than they report their free space, so the usual allocation would send everything to the one
+//! that was emptiest at the start. This asks for their room first, and counts what it has sent since.
+
+use crate::allocator::{allocate, Candidate, Request};
+use crate::cluster::Cluster;
+use crate::error::{Error, Result};
+use crate::state::Pin;
+use libp2p::PeerId;
+use std::collections::HashMap;
+
+const FREE_SPACE: &str = "freespace";
+/// With less room than this, a board may refuse a batch of blocks.
+const NEARLY_FULL: u64 = 4 << 20;
+
+pub(super) struct Placement {
+    cluster: Cluster,
+    /// Free bytes of the boards that told them.
+    room: HashMap<PeerId, u64>,
+    /// The last choice for each pair of factors. Small pins follow it, so that they share their writes.
+    chosen: HashMap<(i32, i32), Vec<PeerId>>,
+}
+
+impl Placement {
+    pub(super) async fn measure(cluster: &Cluster) -> Placement {
+        let stores = cluster.stores().await.into_iter().filter(|store| store.limit > 0);
+        let room = stores
+            .filter_map(|store| Some((store.peer.parse().ok()?, store.limit.saturating_sub(store.used))));
+        Placement { cluster: cluster.clone(), room: room.collect(), chosen: HashMap::new() }
+    }
+
+    /// Whether any holder of a pin takes blocks.
+    pub(super) fn has_room_for(&self, pin: &Pin) -> bool {
+        let has_room = |peer: &PeerId| self.room.get(peer).is_none_or(|room| *room >= NEARLY_FULL);
+        self.cluster
+            .candidates()
+            .iter()
+            .any(|board| pin.is_allocated_to(&board.peer) && has_room(&board.peer))
+    }
+
+    /// The holders of a pin that exists, as far as they can take blocks now. Empty means everywhere.
+    pub(super) fn current(&self, pin: &Pin) -> Result<Vec<PeerId>> {
+        let candidates = self.cluster.candidates();
+        let mut holders = pin.allocations.clone();
+        holders.retain(|holder| candidates.iter().any(|candidate| candidate.peer == *holder));
+        if holders.is_empty() && !pin.is_everywhere() {
+            return Err(Error::unavailable(
+                "the boards that hold it are off or full: start one or make room, then restore again",
+            ));
+        }
+        Ok(holders)
+    }
+
+    /// The holders for a new pin of about `size` bytes. Empty means everywhere.
+    pub(super) fn choose(&mut self, min: i32, max: i32, size: u64) -> Result<Vec<PeerId>> {
+        let fits = |peer: &PeerId| self.room.get(peer).is_none_or(|room| *room >= size);
+        let holders = match self.chosen.get(&(min, max)).filter(|last| last.iter().all(fits)) {
+            Some(last) => last.clone(),
+            None => {
+                let among = |candidates: &[Candidate]| {
+                    allocate(&Request { min, max, current: &[], preferred: &[], candidates })
+                };
+                let all = self.candidates();
+                let roomy: Vec<Candidate> = all.iter().filter(|board| fits(&board.peer)).cloned().collect();
+                // The size is an estimate, and a board may have most of the blocks already.
+                among(&roomy).or_else(|_| among(&all)).map_err(|_| {
+                    Error::unavailable(format!(
+                        "it needs {min} boards with room, but there are {}: add boards, then restore again",
+                        all.len()
+                    ))
+                })?
+            }
+        };
+        for (_, room) in self.room.iter_mut().filter(|(peer, _)| holders.is_empty() || holders.contains(peer))
+        {
+            *room = room.saturating_sub(size);
+        }
+        self.chosen.insert((min, max), holders.clone());
+        Ok(holders)
+    }
+
+    fn candidates(&self) -> Vec<Candidate> {
+        let mut candidates = self.cluster.candidates();
+        let metric = self.cluster.inner.settings.allocate_by.iter().position(|name| name == FREE_SPACE);
+        for candidate in &mut candidates {
+            if let Some((metric, room)) = metric.zip(self.room.get(&candidate.peer)) {
+                candidate.metrics[metric].weight = i64::try_from(*room).unwrap_or(i64::MAX);
+            }
+        }
+        candidates
+    }
+}

@@ -1,0 +1,124 @@
+//! Everything that a backup holds, read at one position of the log.
+
+use super::format::{Extra, Head, LeftOut, PublicEntry, Secrets, Sharing, Snapshot, FORMAT};
+use super::links;
+use crate::accounts::Vault;
+use crate::clock::Timestamp;
+use crate::cluster::Cluster;
+use crate::error::Result;
+use crate::runtime;
+use crate::state::public::{Followed, Publicity};
+use crate::state::roster::{Fingerprint, Roster};
+use crate::state::tree::{Lookup as _, StoredCid, Tree, Viewer};
+use crate::store::frozen::Frozen;
+use crate::types::json;
+use futures::stream::{BoxStream, StreamExt as _};
+use smol::lock::Semaphore;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Snapshots that are read at one time. Each holds one of the database's few readers.
+static READERS: Semaphore = Semaphore::new(4);
+/// How long a backup waits for one of them.
+const TURN: Duration = Duration::from_secs(60);
+/// How long it waits for a majority. A board without one is backed up all the same.
+const CATCH_UP: Duration = Duration::from_secs(5);
+
+const BOARDS: &str = "the boards themselves: members, invitations, service.json and identity.json";
+const SECRETS: &str = "users, tokens, the certificate authority, IPNS keys and the addresses of share links";
+const PRIVATE: &str =
+    "other users' private folders, share links and the public marks of files: only a backup on a board has everything";
+
+impl Cluster {
+    /// The lines of a backup with what `viewer` may see: a [`Head`], the pin list, and [`Extra`]s.
+    pub async fn backup(
+        &self,
+        viewer: Viewer,
+        with_secrets: bool,
+    ) -> Result<BoxStream<'static, Result<Vec<u8>>>> {
+        let reader = runtime::timeout(TURN, "other backups", async { Ok(READERS.acquire().await) }).await?;
+        let is_current = runtime::timeout(CATCH_UP, "a majority", self.catch_up()).await.is_ok();
+        let cluster = self.clone();
+        let lines = runtime::unblock(move || {
+            let tree = Tree(Arc::new(Frozen::of(&*cluster.inner.state)?));
+            let mut head = cluster.backup_head(&tree, &viewer, with_secrets)?;
+            if !is_current {
+                let text = "any changes that this board has missed: it cannot reach a majority";
+                head.snapshot.left_out.push(LeftOut::new("recent_changes", text));
+            }
+            lines(&head, &tree, viewer)
+        });
+        Ok(runtime::unblocked(lines.await?).inspect(move |_| _ = &reader).boxed())
+    }
+
+    fn backup_head(&self, tree: &Tree, viewer: &Viewer, with_secrets: bool) -> Result<Head> {
+        let mut snapshot = Snapshot {
+            format: FORMAT,
+            release: crate::VERSION.to_owned(),
+            cluster: format!("{:016x}", self.consensus().status().cluster_id),
+            applied: tree.0.applied().index,
+            taken: Timestamp::now().trunc(),
+            left_out: vec![LeftOut::new("boards", BOARDS)],
+            sharing: Sharing::default(),
+        };
+        if *viewer == Viewer::Board {
+            snapshot.sharing = sharing(tree)?;
+        } else {
+            snapshot.left_out.push(LeftOut::new("private", PRIVATE));
+        }
+        if !with_secrets {
+            snapshot.left_out.push(LeftOut::new("secrets", SECRETS));
+            return Ok(Head { snapshot, secrets: None });
+        }
+        let mut secrets = Secrets {
+            roster: Roster::decode(Roster::row(&*tree.0)?.as_deref())?,
+            keys: Publicity::read(&*tree.0)?.keys,
+            vault: Vec::new(),
+            addresses: self.link_proofs(&*tree.0, snapshot.sharing.links.iter().map(|link| link.id))?,
+        };
+        for what in fill_vault(&mut secrets, &self.accounts().vault) {
+            let text = format!("{what}, whose secret has not reached this board: start the other boards");
+            snapshot.left_out.push(LeftOut::new("missing_secret", text));
+        }
+        Ok(Head { snapshot, secrets: Some(secrets) })
+    }
+}
+
+fn lines(head: &Head, tree: &Tree, viewer: Viewer) -> Result<impl Iterator<Item = Result<Vec<u8>>> + Send> {
+    let mut list = tree.export(viewer.clone()).peekable();
+    // The list carries the tree in the lines of its pins.
+    let records = list.peek().is_none().then(|| tree.records(viewer.clone()));
+    let records = records.into_iter().flatten().map(|record| record.map(|record| Extra::Tree(vec![record])));
+    let linked = (viewer == Viewer::Board).then(|| links::entries(tree));
+    let extras = records.chain(linked.into_iter().flatten()).map(|extra| json::to_vec(&extra?));
+    Ok([Ok(json::to_vec(head)?)].into_iter().chain(list).chain(extras))
+}
+
+fn sharing(tree: &Tree) -> Result<Sharing> {
+    let publicity = Publicity::read(&*tree.0)?;
+    let mut public = Vec::new();
+    for id in publicity.entries {
+        let Some(trail) = tree.trail(id)?.filter(links::is_in_export) else { continue };
+        public.push(PublicEntry { id, path: trail.path(), cid: trail.node.cid().map(StoredCid) });
+    }
+    let followed = Followed::read(&*tree.0)?.into_names();
+    Ok(Sharing { links: links::saved(tree)?, public, everything: publicity.everything, followed })
+}
+
+/// Copies the secrets that are referred to, and drops whatever lacks its secret. Returns what was dropped.
+fn fill_vault(secrets: &mut Secrets, vault: &Vault) -> Vec<String> {
+    let mut dropped = Vec::new();
+    let mut copy = |fingerprint: &Fingerprint, what: String| {
+        let secret = vault.get(fingerprint);
+        let is_there = secret.is_some();
+        secrets.vault.extend(secret);
+        dropped.extend((!is_there).then_some(what));
+        is_there
+    };
+    let roster = &mut secrets.roster;
+    roster.users.retain(|_, user| copy(&user.password, format!("the user {:?}", user.name)));
+    roster.tokens.retain(|_, token| copy(&token.secret, format!("the token {:?}", token.name)));
+    roster.authority = roster.authority.filter(|key| copy(key, "the certificate authority".to_owned()));
+    secrets.keys.retain(|name, key| copy(&key.secret, format!("the IPNS key {name:?}")));
+    dropped
+}

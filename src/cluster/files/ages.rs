@@ -1,0 +1,141 @@
+//! How long things have been in Removed, measured without the wall clock, so that no wrong date shortens their stay.
+//!
+//! An entry records the log index of its removal. The leader notes which index it had applied at which moment of its monotonic
+//! clock, and now and then saves these marks for its successors. Time that no leader has measured does not count, so an age is
+//! never too high.
+
+use super::Files;
+use crate::error::{Kind, Result};
+use crate::state::tree::{Lookup as _, Note, Op, REMOVED};
+use crate::store::record;
+use parking_lot::Mutex;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const FORMAT: u8 = 1;
+/// With 30 days in Removed, this makes things stay a few hours longer.
+const MAX_MARKS: usize = 256;
+/// The pause between two saves doubles from the first to the second, so that a board that runs only briefly still makes
+/// progress, and one that runs for long hardly writes.
+const SAVE_EVERY: [Duration; 2] = [Duration::from_secs(300), Duration::from_secs(6 * 3_600)];
+
+/// Log indexes, each with the least time that has passed since it was applied; oldest first.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Marks(Vec<(u64, Duration)>);
+
+impl Marks {
+    /// The least time that has passed since this index was applied.
+    pub(super) fn age(&self, index: u64) -> Duration {
+        self.0
+            .get(self.0.partition_point(|(known, _)| *known < index))
+            .map_or(Duration::ZERO, |(_, age)| *age)
+    }
+
+    fn advance(&mut self, elapsed: Duration) {
+        self.0.iter_mut().for_each(|(_, age)| *age = age.saturating_add(elapsed));
+    }
+
+    /// Adds marks. Ages beyond `longest` need not be told apart.
+    fn add(&mut self, marks: impl IntoIterator<Item = (u64, Duration)>, longest: Duration) {
+        self.0.extend(marks);
+        self.0.sort_unstable_by(|a, b| b.cmp(a));
+        let mut oldest = None;
+        self.0.retain(|(_, age)| {
+            let says_more = oldest.is_none_or(|known| known < longest && *age > known);
+            oldest = oldest.max(Some(*age));
+            says_more
+        });
+        self.0.reverse();
+        while self.0.len() > MAX_MARKS {
+            let gap = |at: &usize| self.0[at - 1].1.saturating_sub(self.0[at + 1].1);
+            let Some(closest) = (1..self.0.len() - 1).min_by_key(gap) else { break };
+            self.0.remove(closest);
+        }
+    }
+}
+
+/// What this peer has measured; clone is cheap.
+#[derive(Clone, Default)]
+pub(super) struct Ages(Arc<Mutex<Measured>>);
+
+#[derive(Default)]
+struct Measured {
+    marks: Marks,
+    /// The moment that the marks are as of.
+    at: Option<Instant>,
+    /// The saved marks that were last read.
+    note: Option<Vec<u8>>,
+    running: Duration,
+    /// How long this peer had been measuring when it last saved.
+    saved_after: Duration,
+}
+
+impl Files {
+    /// The marks as of now. Saves them when that is due.
+    pub(super) async fn ages(&self, ages: &Ages, longest: Duration) -> Result<Marks> {
+        let from = self.tree.note(Note::Ages)?;
+        let applied = self.tree.0.applied().index;
+        let (marks, is_due) = {
+            let mut measured = ages.0.lock();
+            let now = Instant::now();
+            let elapsed = measured.at.replace(now).map_or(Duration::ZERO, |at| now - at);
+            measured.marks.advance(elapsed);
+            measured.running += elapsed;
+            let mut news = vec![(applied, Duration::ZERO)];
+            if let Some(note) = from.as_ref().filter(|_| measured.note != from) {
+                let saved: Vec<(u64, Duration)> = record::decode(FORMAT, note)
+                    .map_err(|fault| fault.into_error("the ages in Removed", Kind::Corrupt))?;
+                news.extend(saved);
+            }
+            measured.note.clone_from(&from);
+            measured.marks.add(news, longest);
+            let pause = measured.saved_after.clamp(SAVE_EVERY[0], SAVE_EVERY[1]);
+            let is_due = measured.running >= measured.saved_after + pause;
+            if is_due {
+                measured.saved_after = measured.running;
+            }
+            (measured.marks.clone(), is_due)
+        };
+        if is_due && self.cluster.has_claims() && !self.tree.is_empty(REMOVED)? {
+            let to = Some(record::encode(FORMAT, &marks.0));
+            self.commit(vec![Op::Note { note: Note::Ages, from, to }]).await?;
+        }
+        Ok(marks)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3_600);
+
+    #[test]
+    fn an_age_is_never_too_high_and_at_most_hours_too_low() {
+        let (step, month) = (HOUR / 2, HOUR * 24 * 30);
+        let mut marks = Marks::default();
+        for index in 1..=3_000 {
+            marks.advance(step);
+            marks.add([(index, Duration::ZERO)], month);
+        }
+        assert!(marks.0.len() <= MAX_MARKS);
+        for index in 1..=3_000_u32 {
+            let (told, real) = (marks.age(index.into()), step * (3_000 - index));
+            assert!(
+                told <= real && (told >= month || real - told <= HOUR * 8),
+                "{index}: {told:?} of {real:?}"
+            );
+        }
+        assert_eq!(marks.age(3_001), Duration::ZERO);
+    }
+
+    #[test]
+    fn the_marks_of_two_leaders_give_the_better_bound() {
+        let mut marks = Marks(vec![(10, HOUR * 2), (30, HOUR)]);
+        marks.add([(20, HOUR * 5), (25, HOUR / 2)], HOUR * 100);
+        assert_eq!(
+            [5, 20, 21, 30, 31].map(|index| marks.age(index)),
+            [5, 5, 1, 1, 0].map(|hours| HOUR * hours)
+        );
+    }
+}

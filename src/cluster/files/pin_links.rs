@@ -1,0 +1,110 @@
+//! Share links to a CID. Each is one entry in [`LINKED`], which claims the content until the link ends and reads none of it.
+
+use super::Files;
+use crate::clock::Timestamp;
+use crate::cluster::links::check_life;
+use crate::error::{Error, Kind, Result};
+use crate::input::content::ContentPath;
+use crate::input::path::Name;
+use crate::input::raw;
+use crate::state::tree::{Body, Content, Entry, Lookup as _, Op, Origin, StoredCid, Viewer, LINKED, ROOT};
+use crate::state::{links, Command, LinkChange, Pin, PinMode, Share, ShareLink};
+use crate::types::{Access, Link};
+use crate::{random, runtime};
+use std::time::Duration;
+
+/// The link that an entry stands for, if it is one to a CID.
+pub(in crate::cluster) fn link_to_pin(entry: &Entry) -> Option<ShareLink> {
+    let Body::Pinned { path, name } = &entry.body else { return None };
+    Some(ShareLink {
+        id: entry.id,
+        cid: entry.cid()?,
+        path: path.clone(),
+        name: name.clone(),
+        made: Timestamp::from_unix_nanos(entry.created),
+        until: Timestamp::from_unix_nanos(entry.expires?),
+    })
+}
+
+fn entry_of(link: &ShareLink, access: Option<Access>) -> Entry {
+    let cid = StoredCid(link.cid);
+    let made = link.made.unix_nanos();
+    let name = Name::new(&link.name).map_or_else(|_| "shared".to_owned(), |name| name.text);
+    let path = if link.name.is_empty() { link.cid.to_string() } else { link.name.clone() };
+    let body = Body::Pinned { path: link.path.clone(), name: link.name.clone() };
+    Entry {
+        content: Some(Content { cid, dag_size: 0 }),
+        keeper: Some(cid),
+        expires: Some(link.until.unix_nanos()),
+        origin: Some(Box::new(Origin { folder: ROOT, path, access, at: made, replaced: false })),
+        ..Entry::new(link.id, &name, body, made)
+    }
+}
+
+impl Files {
+    /// Creates a link to something that is pinned, or to a part of it.
+    pub async fn share_pinned(&self, what: &ContentPath, name: String, life: Duration) -> Result<Link> {
+        self.cluster.secret()?;
+        check_life(life)?;
+        let cid =
+            what.root_cid().ok_or_else(|| Error::invalid(format!("{what} does not start with a CID")))?;
+        self.check_pin(cid).await?;
+        let Some(pin) = self.cluster.find(&cid)? else {
+            return Err(Error::not_found(format!("{cid} is not pinned: pin it before sharing it")));
+        };
+        let names: Vec<String> = what.names.iter().map(|name| raw::text(name)).collect();
+        let made = Timestamp::now().trunc();
+        let link =
+            ShareLink { id: random::id()?, cid, path: names.join("/"), name, made, until: made.plus(life) };
+        if self.cluster.has_claims() {
+            self.check_room_for_link()?;
+            self.commit(self.claiming(&link, pin).await?).await?;
+        } else {
+            self.cluster.consensus().propose(Command::Link(LinkChange::Give(link.clone()))).await?;
+        }
+        self.cluster.shown_link(&link)
+    }
+
+    /// Turns the links of earlier releases into entries with the same addresses. Those whose pin is gone show nothing, and end.
+    pub(super) async fn convert_links(&self) -> Result<()> {
+        if !self.cluster.has_claims() {
+            return Ok(());
+        }
+        for link in links(&*self.tree.0)? {
+            let mut ops = vec![Op::AdoptLink(link.id)];
+            if let Some(pin) = self.cluster.find(&link.cid)? {
+                ops.extend(self.claiming(&link, pin).await?);
+            }
+            match self.commit(ops).await {
+                // It has just been revoked.
+                Err(error) if error.kind() == Kind::NotFound => {}
+                done => done?,
+            }
+        }
+        Ok(())
+    }
+
+    /// The operations that give a link its entry. It makes nothing public, and what is private stays so when its pin ends.
+    async fn claiming(&self, link: &ShareLink, mut pin: Pin) -> Result<Vec<Op>> {
+        link.check()?;
+        let files = self.clone();
+        let record = pin.clone();
+        let access = runtime::unblock(move || files.access_to(&record)).await?;
+        Share { copies: pin.factors(), public: pin.mark().filter(|is_public| !is_public) }.describe(&mut pin);
+        let mut ops = self.keeping(&Pin { mode: PinMode::Recursive, ..pin })?;
+        ops.push(Op::put(LINKED, entry_of(link, access), true)?);
+        Ok(ops)
+    }
+
+    /// The permissions of a pin that only restricted files need. Blocks.
+    fn access_to(&self, pin: &Pin) -> Result<Option<Access>> {
+        let mut access = None;
+        if !self.tree.shows(pin, &Viewer::Other)? {
+            self.tree.any_user(&pin.cid, |trail| {
+                access = self.tree.access(&trail)?;
+                Ok(self.viewer.sees(access.as_ref()))
+            })?;
+        }
+        Ok(access)
+    }
+}

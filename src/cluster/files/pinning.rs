@@ -1,0 +1,218 @@
+//! Pinning a CID that files may have too. Every API pins through here, so that all make the same checks.
+
+use super::Files;
+use crate::cluster::amend::{keep_alive, keep_open};
+use crate::cluster::{Keep, PinOptions};
+use crate::error::{Error, Kind, Result};
+use crate::input::content::ContentPath;
+use crate::runtime;
+use crate::state::tree::{Added, Batch, Claim, Factors, Lookup as _, Op, Trail, Viewer, DISCARDED, ROOT};
+use crate::state::{mark_in, Pin, PinMode, PinRequest, RequestId, Share, Shares};
+use cid::Cid;
+use libp2p::PeerId;
+
+/// How often a change of claims starts over because an entry has changed meanwhile.
+pub(super) const ATTEMPTS: usize = 10;
+
+impl Files {
+    /// Refuses to pin what the viewer may not see, or to give a public mark to what the viewer may not change. Blocks.
+    pub(in crate::cluster) fn check_claim(&self, cid: &Cid, mark: Option<bool>) -> Result<()> {
+        self.check_cid(cid)?;
+        mark.map_or(Ok(()), |_| self.check_entries(cid))
+    }
+
+    /// Refuses if a pin keeps a file that the viewer may not change. Blocks.
+    fn check_entries(&self, cid: &Cid) -> Result<()> {
+        if self.viewer == Viewer::Board {
+            return Ok(());
+        }
+        for cid in super::access::forms_of(cid) {
+            if self.tree.any_user(&cid, |trail| Ok(trail.area() != DISCARDED && !self.may_write(&trail)?))? {
+                return Err(Error::forbidden(format!(
+                    "{cid} is in a folder that you may not change: use the path of your own file"
+                )));
+            }
+        }
+        Ok(())
+    }
+
+    /// The same as of this moment, and off the executor.
+    pub async fn check_pin(&self, cid: Cid) -> Result<()> {
+        if self.viewer == Viewer::Board {
+            return Ok(());
+        }
+        self.cluster.consensus().majority().await?;
+        let files = self.clone();
+        runtime::unblock(move || files.check_entries(&cid)).await
+    }
+
+    /// Refuses options that the viewer may not pin a CID with.
+    pub async fn check_pinning(&self, cid: Cid, options: &PinOptions) -> Result<()> {
+        self.check_cid(&cid)?;
+        let source = options.pin_update.map(|source| self.cluster.find(&source)).transpose()?.flatten();
+        match mark_in(&options.metadata).or(source.and_then(|source| source.mark())) {
+            Some(_) => self.check_pin(cid).await,
+            None => Ok(()),
+        }
+    }
+
+    /// Pins as the REST API does: it changes the plain pin if there is one, or else the added entries of the CID, or else makes
+    /// a plain pin.
+    pub async fn pin(&self, cid: Cid, options: PinOptions) -> Result<Pin> {
+        self.cluster.check_writable()?;
+        if self.cluster.has_claims() && (options.keep != Keep::default() || self.tree.needs(&cid)?) {
+            self.prepare().await?;
+        }
+        self.check_pinning(cid, &options).await?;
+        match self.repin(cid, &options, None).await? {
+            Some(pin) => Ok(pin),
+            None => self.cluster.pin(cid, options).await,
+        }
+    }
+
+    /// Resolves `/ipfs/…`, `/ipns/…` or `/ipld/…`, then pins.
+    pub async fn pin_path(&self, path: ContentPath, mut options: PinOptions) -> Result<Pin> {
+        self.cluster.check_writable()?;
+        // What a name stands for changes with time; a pin is of what it stands for now.
+        let cid = Box::pin(self.cluster.resolve_for_pin(path.as_pinned(), &mut options)).await?;
+        self.pin(cid, options).await
+    }
+
+    /// Changes the added entries of a CID that has no plain pin; `None` if there are none that the viewer may change. After an
+    /// upload, which never shortens an expiry, `uploaded_to` names the boards that have received it.
+    pub(in crate::cluster) async fn repin(
+        &self,
+        cid: Cid,
+        options: &PinOptions,
+        uploaded_to: Option<&[PeerId]>,
+    ) -> Result<Option<Pin>> {
+        let mut attempts = 1;
+        while self.cluster.has_claims() && self.tree.needs(&cid)? {
+            match Box::pin(self.try_repin(cid, options, uploaded_to)).await {
+                Err(error) if error.kind() == Kind::Conflict && attempts < ATTEMPTS => attempts += 1,
+                done => return done,
+            }
+            self.cluster.catch_up().await?;
+        }
+        Ok(None)
+    }
+
+    async fn try_repin(
+        &self,
+        cid: Cid,
+        options: &PinOptions,
+        uploaded_to: Option<&[PeerId]>,
+    ) -> Result<Option<Pin>> {
+        let Some(record) = self.cluster.find(&cid)?.filter(|record| record.only_requested) else {
+            return Ok(None);
+        };
+        let mut entries = self.added(cid).await?;
+        entries.retain(|(trail, _)| trail.area() == ROOT);
+        if entries.is_empty() {
+            return Ok(None);
+        }
+        self.cluster.check_clock(options.expire_at).await?;
+        let asked = match options.pin_update {
+            Some(source) => self.cluster.updated(cid, source, options).await?,
+            None => self.cluster.left_open(cid, options)?,
+        };
+        let files = Shares::of(&self.tree, &record)?.files.map_or(record.factors(), |files| files.copies);
+        let is_given =
+            options.pin_update.is_some() || (options.replication_min, options.replication_max) != (0, 0);
+        let is_kept = options.keep.replication_min && options.keep.replication_max;
+        let mut batch = Batch::default();
+        for (trail, from) in entries {
+            let mut old = record.clone();
+            self.as_pin(&trail, &from)?.describe(&mut old);
+            Factors(old.replication_min, old.replication_max) = trail.copies().unwrap_or(files);
+            let mut new = asked.clone();
+            keep_open(&mut new, &old, options.keep);
+            if uploaded_to.is_some() {
+                keep_alive(&mut new, &old);
+            }
+            crate::allocator::check_factors(new.replication_min, new.replication_max)?;
+            // An entry that was never given a number goes on following its folder.
+            let is_set = is_given || !is_kept && (from.copies.is_some() || new.factors() != old.factors());
+            let to =
+                Added { copies: if is_set { Some(new.factors()) } else { from.copies }, ..Added::of(&new) };
+            let preferred = uploaded_to.unwrap_or(&options.user_allocations);
+            let new = self.cluster.placed(new, Some(&record), preferred).await?;
+            let mut ops = self.keeping(&unmarked(new))?;
+            ops.push(Op::Repin { id: trail.node.id, from: Box::new(from), to: Box::new(to) });
+            self.push(&mut batch, ops).await?;
+        }
+        self.commit(batch.take()).await?;
+        self.review_now(cid).await?;
+        self.cluster.find(&cid)
+    }
+
+    /// The added entries of a CID that the viewer may change, also those in Removed.
+    pub(super) async fn added(&self, cid: Cid) -> Result<Vec<(Trail, Added)>> {
+        let files = self.clone();
+        runtime::unblock(move || {
+            let mut found = Vec::new();
+            files.tree.any_added(&cid, |trail, added| {
+                if files.may_write(&trail)? {
+                    found.push((trail, added));
+                }
+                Ok(false)
+            })?;
+            Ok(found)
+        })
+        .await
+    }
+
+    /// What an added entry has as a pin. One of unknown origin has that in its pin's record.
+    pub(super) fn as_pin(&self, trail: &Trail, added: &Added) -> Result<Added> {
+        let record = self.keeper_of(&trail.node)?.filter(Pin::is_only_filed);
+        Ok(match record.filter(|_| trail.node.terms.claim == Claim::Unrecorded) {
+            Some(record) => Added { is_presumed: true, ..Added::of(&record) },
+            None => added.clone(),
+        })
+    }
+
+    /// Makes a request of the pinning service. What it replaces ends; an added entry goes to Removed.
+    pub async fn request(
+        &self,
+        cid: Cid,
+        options: &PinOptions,
+        instead_of: Option<RequestId>,
+    ) -> Result<(Pin, PinRequest)> {
+        self.check_pinning(cid, options).await?;
+        let mut entry = None;
+        if let Some(old) = instead_of.filter(|old| old.id == 0) {
+            self.cluster.catch_up().await?;
+            entry = self.cluster.find(&old.cid)?.filter(|pin| self.is_listed_entry(pin)).map(|pin| pin.cid);
+        }
+        if let Some(old) = entry {
+            self.check_pin(old).await?;
+        }
+        let made = self.cluster.request(cid, options, instead_of.filter(|_| entry.is_none())).await?;
+        if let Some(old) = entry.filter(|old| *old != cid) {
+            self.remove_added(old).await?;
+        }
+        Ok(made)
+    }
+
+    /// Whether Kubo's API calls a CID pinned. Like Kubo's MFS, ordinary files do not count.
+    pub fn is_pinned(&self, pin: &Pin) -> bool {
+        !pin.is_only_filed() || self.tree.any_added(&pin.cid, |_, _| Ok(true)).unwrap_or(false)
+    }
+
+    /// Whether a pin is there only for files, and one of them is an added entry that does not expire.
+    pub(in crate::cluster) fn keeps_for_good(&self, pin: &Pin) -> bool {
+        let lasts = |trail: Trail, added: Added| Ok(trail.area() == ROOT && added.expires.is_none());
+        pin.is_only_filed() && self.tree.any_added(&pin.cid, lasts).unwrap_or(false)
+    }
+
+    /// Whether the pinning service lists a pin for the sake of an added entry.
+    pub fn is_listed_entry(&self, pin: &Pin) -> bool {
+        self.tree.is_listed_entry(pin).unwrap_or(false)
+    }
+}
+
+/// A pin whose public mark belongs to an added entry, and so not to all files with its content.
+pub(in crate::cluster) fn unmarked(mut pin: Pin) -> Pin {
+    Share { copies: pin.factors(), public: None }.describe(&mut pin);
+    Pin { mode: PinMode::Recursive, ..pin }
+}

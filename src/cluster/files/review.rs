@@ -1,0 +1,160 @@
+//! The leader makes pins match what their entries need: their numbers of copies, and no content that was deleted for good.
+
+use super::Files;
+use crate::error::Result;
+use crate::runtime;
+use crate::state::tree::{
+    Batch, Claim, Factors, Id, Lookup as _, Note, Op, StoredCid, DISCARDED, ROOT, STAGED,
+};
+use crate::state::{links, Pin, Pins, ShareLink, Shares};
+use cid::Cid;
+use futures::TryStreamExt as _;
+use std::collections::HashMap;
+
+/// What the entries of a pin need.
+struct Finding {
+    pin: Box<Pin>,
+    /// Another number of copies than they have.
+    factors: Option<Factors>,
+    /// It is a folder's pin, and keeps files that want different numbers of copies.
+    is_mixed: bool,
+    /// It is the pin of a folder that has changed, and may keep files that are gone.
+    is_outdated: bool,
+}
+
+/// What the entries of a pin are.
+#[derive(Default)]
+struct Users {
+    /// One of them needs all of the pin's content.
+    is_whole: bool,
+    has_parts: bool,
+    /// A number of copies is set for one of them.
+    is_explicit: bool,
+    /// One of them was made as a claim of its own.
+    is_recorded: bool,
+    wishes: Vec<Factors>,
+    /// The folders that have all of the pin's content, each with its number of copies unless that differs within it.
+    whole_folders: HashMap<Id, Option<Factors>>,
+}
+
+impl Files {
+    /// Goes through all pins, if a change has asked for that.
+    pub(super) async fn review(&self) -> Result<()> {
+        let Some(asked) = self.tree.note(Note::Review)? else { return Ok(()) };
+        let files = self.clone();
+        let judge = move |pin: Result<Pin>| pin.and_then(|pin| files.judge(pin)).transpose();
+        let mut findings = runtime::unblocked(Pins::new(self.tree.0.clone()).iter().filter_map(judge));
+        let mut batch = Batch::default();
+        let mut unfit = Vec::new();
+        while let Some(Finding { pin, factors, is_mixed, is_outdated }) = findings.try_next().await? {
+            if let Some(factors) = factors {
+                self.push(&mut batch, vec![self.recount(&pin, factors, Some(asked.clone()))]).await?;
+            }
+            if is_mixed || is_outdated {
+                unfit.push((pin, is_mixed, is_outdated));
+            }
+        }
+        // Replacing a pin can ask for the next review, so it comes last.
+        self.commit(batch.take()).await?;
+        for (pin, is_mixed, is_outdated) in unfit {
+            if self.is_being_replaced(&pin.cid)? || is_outdated && Box::pin(self.prune(&pin, &asked)).await? {
+                continue;
+            }
+            if is_mixed {
+                self.begin_split(&pin.cid).await?;
+            }
+        }
+        self.commit(vec![Op::Note { note: Note::Review, from: Some(asked), to: None }]).await?;
+        self.cluster.inner.repin.wake();
+        Ok(())
+    }
+
+    /// Does for one pin what the review that was just asked for would do to its number of copies.
+    pub(super) async fn review_now(&self, cid: Cid) -> Result<()> {
+        let Some(asked) = self.tree.note(Note::Review)? else { return Ok(()) };
+        let Some(pin) = self.cluster.find(&cid)? else { return Ok(()) };
+        let files = self.clone();
+        match runtime::unblock(move || files.judge(pin)).await? {
+            Some(Finding { pin, factors: Some(factors), .. }) => {
+                self.commit(vec![self.recount(&pin, factors, Some(asked))]).await
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a folder's pin keeps more, or more copies, than its entries need.
+    pub(super) async fn is_unfit(&self, cid: &Cid) -> Result<bool> {
+        let Some(pin) = self.cluster.find(cid)? else { return Ok(false) };
+        let files = self.clone();
+        let finding = runtime::unblock(move || files.judge(pin)).await?;
+        Ok(finding.is_some_and(|finding| finding.is_mixed || finding.is_outdated))
+    }
+
+    fn users_of(&self, cid: Cid) -> Result<Users> {
+        let mut users = Users::default();
+        self.tree.any_user(&cid, |trail| {
+            let is_part = trail.node.cid() != Some(cid) && trail.node.preview != Some(StoredCid(cid));
+            let is_in_flux =
+                trail.area() == STAGED || trail.top().is_some_and(|top| top.terms.claim.is_unpinned());
+            users.has_parts |= is_part;
+            users.is_whole |= !is_part && trail.area() != DISCARDED || is_in_flux;
+            if trail.area() == ROOT {
+                users.is_explicit |= trail.copies().is_some();
+                users.is_recorded |= trail.node.terms.claim != Claim::Unrecorded;
+                let wish = self.copies(&trail);
+                users.wishes.extend((!users.wishes.contains(&wish)).then_some(wish));
+                if let Some(whole) = trail.nodes().find(|node| node.cid() == Some(cid)) {
+                    users.whole_folders.entry(whole.id).or_insert(Some(wish)).take_if(|known| *known != wish);
+                }
+            }
+            Ok(false)
+        })?;
+        Ok(users)
+    }
+
+    fn judge(&self, pin: Pin) -> Result<Option<Finding>> {
+        let Some(files) = Shares::of(&self.tree, &pin)?.files else { return Ok(None) };
+        let users = self.users_of(pin.cid)?;
+        let is_own = pin.is_only_filed();
+        let is_open = |link: &ShareLink| link.cid == pin.cid && link.until.unix_nanos() > super::now();
+        let may_change = users.has_parts && is_own && !links(&*self.tree.0)?.iter().any(is_open);
+        let wish = users.wishes.iter().copied().reduce(Factors::highest).unwrap_or(files.copies);
+        // Splitting frees nothing while one folder needs all of the content with the highest number.
+        let is_all_needed = users.whole_folders.values().any(|own| *own == Some(wish));
+        let is_mixed = may_change && users.wishes.len() > 1 && !is_all_needed;
+        let is_outdated = may_change && !users.is_whole;
+        // The default is a setting of whichever board leads, so it never lowers a number. Nor does it overrule a `pin add` that
+        // an earlier release applied to the file.
+        let factors = if users.is_explicit && (is_own || self.cluster.has_claims()) {
+            wish
+        } else if users.is_explicit || is_own || users.is_recorded {
+            wish.highest(files.copies)
+        } else {
+            files.copies
+        };
+        let factors = (factors != files.copies).then_some(factors);
+        Ok((is_mixed || is_outdated || factors.is_some()).then(|| Finding {
+            pin: Box::new(pin),
+            factors,
+            is_mixed,
+            is_outdated,
+        }))
+    }
+
+    /// Everyone who holds it stays for now; a copy is dropped only when the others are verified. It lowers the number only if the
+    /// note of the review is still `review`.
+    pub(super) fn recount(&self, pin: &Pin, factors: Factors, review: Option<Vec<u8>>) -> Op {
+        let wanted = Pin { replication_min: factors.0, replication_max: factors.1, ..pin.clone() };
+        let holders = if pin.is_everywhere() {
+            self.cluster.holder_ids()
+        } else {
+            self.cluster.allocate(&wanted, &pin.allocations, &[]).unwrap_or_default()
+        };
+        let cid = StoredCid(pin.cid);
+        let holders = holders.iter().map(|holder| holder.to_bytes()).collect();
+        if self.cluster.has_claims() {
+            return Op::Recount { cid, factors, holders, review };
+        }
+        Op::Copies { cid, factors, holders }
+    }
+}

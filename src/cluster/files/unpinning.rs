@@ -1,0 +1,270 @@
+//! Ending claims by their CID, and bringing back an added entry whose claim has ended.
+
+use super::pinning::{unmarked, ATTEMPTS};
+use super::Files;
+use crate::clock::Timestamp;
+use crate::cluster::pins::NOT_PINNED;
+use crate::error::{Error, Kind, Result};
+use crate::input::path::TreePath;
+use crate::runtime;
+use crate::state::tree::{
+    expiries, split_folders, Added, Batch, Claim, Ending, Factors, Id, Lookup as _, Node, Op, StoredCid,
+    Trail, REMOVED, ROOT,
+};
+use crate::state::{Pin, RequestId};
+use crate::types::Unpinned;
+use cid::Cid;
+use futures::TryStreamExt as _;
+
+/// Most paths of each kind that an answer names.
+const MAX_NAMED: usize = 100;
+
+impl Files {
+    /// Ends the requests for a CID, and its plain pin or else its added entries; with `name`, only the entries of that name.
+    /// Returns the pin as it was and, if it has files, what became of them.
+    pub async fn unpin(&self, cid: Cid, name: Option<&str>) -> Result<(Pin, Option<Unpinned>)> {
+        self.cluster.check_writable()?;
+        self.check_cid(&cid)?;
+        let mut attempts = 1;
+        let ended = loop {
+            match self.unpin_claims(cid).await {
+                Err(error) if error.kind() == Kind::NotFound && attempts < ATTEMPTS => attempts += 1,
+                ended => break ended?,
+            }
+        };
+        // The answer may have come from the leader, but this peer has applied the unpin.
+        let Some(record) = self.cluster.find(&cid)?.filter(Pin::is_only_filed) else {
+            return ended.map_or_else(|| self.unpin_replaced(cid), |ended| Ok((ended, None)));
+        };
+        let pin = ended.as_ref().is_some_and(|ended| !ended.only_requested);
+        let mut went = Unpinned {
+            pin,
+            requests: ended.as_ref().map_or(0, |old| old.requests.len()),
+            ..Unpinned::default()
+        };
+        if !pin {
+            let found = self.end_added(cid, name, Ending::Unpin, &mut went).await?;
+            if !found && ended.is_none() {
+                self.check_no_file_has(cid).await?;
+            }
+        }
+        went.still_kept = self.cluster.find(&cid)?.is_some();
+        Ok((ended.unwrap_or(record), Some(went)))
+    }
+
+    /// The answer for a CID without a pin: there is nothing left to end if a folder was added with it, and other pins have taken
+    /// over.
+    fn unpin_replaced(&self, cid: Cid) -> Result<(Pin, Option<Unpinned>)> {
+        let went = Some(Unpinned { still_kept: true, ..Unpinned::default() });
+        let successor = self.tree.bundle(&cid)?.pin.0;
+        if let Some(record) =
+            self.cluster.find(&successor)?.filter(|record| successor != cid && self.shows(record))
+        {
+            return Ok((Pin { cid, ..record }, went));
+        }
+        for folder in split_folders(&self.tree, &cid)? {
+            let Some(folder) = self.tree.trail(folder)? else { continue };
+            if self.viewer.sees(self.tree.access(&folder)?.as_ref()) {
+                let mut pin = Pin::new(cid, Timestamp::from_unix_nanos(folder.node.created).trunc());
+                Factors(pin.replication_min, pin.replication_max) = self.copies(&folder);
+                return Ok((pin, went));
+            }
+        }
+        Err(Error::not_found(NOT_PINNED))
+    }
+
+    /// Ends the plain pin and the requests; the record as it was, or `None` if there were none.
+    async fn unpin_claims(&self, cid: Cid) -> Result<Option<Pin>> {
+        if !self.cluster.has_claims() && self.cluster.has_tree() {
+            self.cluster.catch_up().await?;
+            // Boards of older releases would delete the files with the pin.
+            if let Some(record) = self.cluster.find(&cid)?.filter(|_| self.tree.needs(&cid) != Ok(false)) {
+                let requests = record.requests.iter().map(|request| request.id);
+                for id in requests.chain((!record.only_requested).then_some(0)) {
+                    self.cluster.end_request(RequestId { cid, id }).await?;
+                }
+                return Ok(Some(record).filter(|record| !record.is_only_filed()));
+            }
+        }
+        match self.cluster.unpin(cid).await {
+            Err(error) if error.kind() == Kind::NotFound => self.cluster.catch_up().await.map(|()| None),
+            ended => ended.map(Some),
+        }
+    }
+
+    /// Refuses an unpin that has nothing to end, unless the CID is that of a folder that has changed since it was added.
+    async fn check_no_file_has(&self, cid: Cid) -> Result<()> {
+        self.check_pin(cid).await?;
+        let tree = self.tree.clone();
+        let found = runtime::unblock(move || {
+            let mut found = None;
+            tree.any_user(&cid, |trail| {
+                let is_in_use = trail.area() == ROOT;
+                if trail.node.cid() == Some(cid) || trail.node.preview == Some(StoredCid(cid)) {
+                    found = Some(trail);
+                }
+                Ok(found.is_some() && is_in_use)
+            })
+            .map(|_| found)
+        });
+        let Some(trail) = found.await? else { return Ok(()) };
+        let (what, fix) = match trail.area() {
+            ROOT => (format!("the file {:?}", trail.path()), "remove that with `pinfold rm`"),
+            REMOVED => (
+                format!("the removed file {:?}", trail.node.name),
+                "`pinfold rm` has moved it to Removed, and `pinfold removed --forget` deletes it",
+            ),
+            _ => ("a share link or an upload".to_owned(), "`pinfold share ls` lists the links"),
+        };
+        Err(Error::conflict(format!("{cid} is not pinned, but kept by {what}: {fix}")))
+    }
+
+    /// Ends the claims of added entries; whether there were any.
+    async fn end_added(
+        &self,
+        cid: Cid,
+        name: Option<&str>,
+        ending: Ending,
+        went: &mut Unpinned,
+    ) -> Result<bool> {
+        let mut attempts = 1;
+        loop {
+            let mut entries = self.added(cid).await?;
+            entries.retain(|(trail, _)| ending != Ending::Removal || trail.area() == ROOT);
+            if let Some(name) = name {
+                self.retain_named(&mut entries, name)?;
+            }
+            match self.end_entries(&entries, ending, went).await {
+                Err(error) if error.kind() == Kind::Conflict && attempts < ATTEMPTS => attempts += 1,
+                done => return done.map(|()| !entries.is_empty() || !went.files.is_empty()),
+            }
+            self.cluster.catch_up().await?;
+        }
+    }
+
+    /// Keeps the entry at this path and its earlier versions, or else the entries with this pin name.
+    fn retain_named(&self, entries: &mut Vec<(Trail, Added)>, name: &str) -> Result<()> {
+        match TreePath::parse(name).ok().map(|path| self.find(&path)).transpose()?.flatten() {
+            Some(named) => entries.retain(|(trail, _)| {
+                trail.node.id == named.node.id
+                    || trail.area() == REMOVED && trail.node.line == named.node.line
+            }),
+            None => entries.retain(|(_, added)| added.name == name),
+        }
+        Ok(())
+    }
+
+    async fn end_entries(
+        &self,
+        entries: &[(Trail, Added)],
+        ending: Ending,
+        went: &mut Unpinned,
+    ) -> Result<()> {
+        for (trail, added) in entries {
+            if self.cluster.has_claims() {
+                self.end_entry(trail.node.id, ending).await?;
+            } else if trail.area() == ROOT {
+                self.commit(vec![Op::Remove { what: trail.node.seen(), replaced: false }]).await?;
+            }
+            let list = if added.is_presumed { &mut went.removed } else { &mut went.files };
+            let path = trail.node.origin.as_ref().map_or_else(|| trail.path(), |origin| origin.path.clone());
+            if list.len() < MAX_NAMED && !list.contains(&path) {
+                list.push(path);
+            }
+        }
+        Ok(())
+    }
+
+    async fn end_entry(&self, id: Id, ending: Ending) -> Result<()> {
+        self.commit(vec![Op::End(id, ending)]).await?;
+        match self.tree.node(id)? {
+            Some(node) if node.terms.claim.is_unpinned() => self.rekeep_below(&node, None).await,
+            _ => Ok(()),
+        }
+    }
+
+    /// Gives everything in a folder another pin, or none.
+    pub(super) async fn rekeep_below(&self, folder: &Node, keeper: Option<StoredCid>) -> Result<()> {
+        if !folder.is_folder() {
+            return Ok(());
+        }
+        let mut batch = Batch::default();
+        let mut below = self.walk(folder);
+        while let Some((_, node)) = below.try_next().await? {
+            self.push(&mut batch, vec![Op::Rekeep(node.id, keeper)]).await?;
+        }
+        self.commit(batch.take()).await
+    }
+
+    /// Ends a request of the pinning service, which lists an added entry under its CID.
+    pub async fn end_request(&self, which: RequestId) -> Result<()> {
+        match self.cluster.end_request(which).await {
+            Err(error) if error.kind() == Kind::NotFound && which.id == 0 => {
+                self.cluster.catch_up().await?;
+                self.cluster.find(&which.cid)?.filter(|pin| self.is_listed_entry(pin)).ok_or(error)?;
+                self.remove_added(which.cid).await
+            }
+            ended => ended,
+        }
+    }
+
+    /// Moves the added entries of a CID to Removed.
+    pub(super) async fn remove_added(&self, cid: Cid) -> Result<()> {
+        self.end_added(cid, None, Ending::Removal, &mut Unpinned::default()).await.map(drop)
+    }
+
+    /// Ends the claims of the added entries that have expired; the next expiry.
+    pub(in crate::cluster) async fn expire_added(&self, now: Timestamp) -> Result<Option<Timestamp>> {
+        let mut next = None;
+        let mut after = Some(Vec::new());
+        while let Some(from) = after {
+            let tree = self.tree.clone();
+            let page;
+            (page, after) = runtime::unblock(move || expiries(&tree, &from)).await?;
+            for (id, at) in page {
+                let expiry = Timestamp::from_secs(at);
+                if expiry > now {
+                    next = next.into_iter().chain([expiry]).min();
+                    continue;
+                }
+                self.end_entry(id, Ending::Expiry(at)).await?;
+                log::info!(target: "cluster", "unpinned the file {id:016x}: it expired on {} UTC", expiry.plain());
+            }
+        }
+        Ok(next)
+    }
+
+    /// Pins the content of an unpinned entry again, if it has not been collected. Returns what makes the entry an added one.
+    pub(super) async fn pin_again(&self, node: &Node, added: &Added, copies: Factors) -> Result<Op> {
+        let gone = || {
+            Error::not_found(format!(
+                "{:?} was unpinned, and no board that answers still has its content: add it again",
+                node.name
+            ))
+        };
+        let cid = node.cid().ok_or_else(gone)?;
+        self.blocks()?.get(&cid).await.map_err(|_| gone())?;
+        let mut pin = Pin::new(cid, Timestamp::now());
+        added.describe(&mut pin);
+        Factors(pin.replication_min, pin.replication_max) = copies;
+        let pin = self.cluster.placed(pin, self.cluster.find(&cid)?.as_ref(), &[self.cluster.me()]).await?;
+        let mut ops = self.keeping(&unmarked(pin))?;
+        ops.push(Op::Rekeep(node.id, Some(StoredCid(cid))));
+        self.commit(ops).await?;
+        self.rekeep_below(node, Some(StoredCid(cid))).await?;
+        Ok(Op::Claim(node.id, Claim::Added(Box::new(added.clone()))))
+    }
+
+    /// Takes the unpinned entries off the list of Removed, because their content is about to be collected.
+    pub(in crate::cluster) async fn forget_unpinned(&self) -> Result<()> {
+        let mut batch = Batch::default();
+        let mut removed = self.removed();
+        while let Some((_, node)) = removed.try_next().await? {
+            if node.terms.claim.is_unpinned() {
+                self.push(&mut batch, vec![Op::Discard(node.seen())]).await?;
+            }
+        }
+        self.commit(batch.take()).await?;
+        self.purge().await
+    }
+}

@@ -1,0 +1,142 @@
+//! What a board remembers of its scrubs, and the arithmetic of their pace. No clock is read here.
+
+use crate::clock::Timestamp;
+use crate::durable::write_private;
+use crate::error::{Error, Result};
+use crate::tracker::Tally;
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+use std::time::Duration;
+
+const FORMAT: u32 = 1;
+/// Running time that a pass in the background is spread over. It leaves two days of the month for the last slice.
+const PERIOD: Duration = Duration::from_secs(28 * 24 * 3_600);
+/// Running time between two slices of such a pass.
+const SLICE: Duration = Duration::from_secs(3_600);
+/// A disk is judged by this many passes, including the current one.
+const JUDGED_PASSES: usize = 6;
+/// It is failing if so many of them found damage, …
+const FAILING_PASSES: usize = 3;
+/// … or if they found so many damaged blocks together. One bad erase block of a card takes up to 17 of the usual size.
+const FAILING_BLOCKS: u64 = 20;
+
+/// The pass that is under way. There always is one.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Pass {
+    /// The last key that was verified: a block's hash, or with Kubo a pin's CID.
+    pub(super) after: Option<Vec<u8>>,
+    pub(super) done: u64,
+    /// Seconds of running time since it began.
+    pub(super) seconds: u64,
+    /// Whether somebody asked for it, so that it runs at full speed.
+    pub(super) requested: bool,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Ledger {
+    version: u32,
+    /// The IPFS node that this is about. A new disk has a new one.
+    pub(super) node: String,
+    pub(super) pass: Pass,
+    pub(super) finished: Option<Timestamp>,
+    pub(super) damaged: u64,
+    pub(super) repaired: u64,
+    /// Damaged blocks found during each recent pass, the current one first.
+    recent: Vec<u64>,
+}
+
+impl Ledger {
+    pub(super) fn new(node: String) -> Ledger {
+        Ledger { version: FORMAT, node, ..Ledger::default() }
+    }
+
+    /// An unreadable file only costs the position and the history, so it does not stop the peer.
+    pub(super) fn load(file: &Path) -> Ledger {
+        let Ok(text) = std::fs::read(file) else { return Ledger::new(String::new()) };
+        match serde_json::from_slice::<Ledger>(&text) {
+            Ok(ledger) if ledger.version == FORMAT => ledger,
+            _ => {
+                log::warn!("{} is damaged or from a newer version: the scrub starts over", file.display());
+                Ledger::new(String::new())
+            }
+        }
+    }
+
+    pub(super) fn save(&self, file: &Path) -> Result<()> {
+        let text = serde_json::to_vec(self).map_err(|error| Error::internal(error.to_string()))?;
+        write_private(file, &text)
+    }
+
+    pub(super) fn count(&mut self, tally: Tally) {
+        self.damaged = self.damaged.saturating_add(tally.found);
+        self.repaired = self.repaired.saturating_add(tally.repaired);
+        match self.recent.first_mut() {
+            Some(current) => *current = current.saturating_add(tally.found),
+            None => self.recent.push(tally.found),
+        }
+    }
+
+    pub(super) fn finish(&mut self, now: Timestamp) {
+        self.finished = Some(now);
+        self.pass = Pass::default();
+        self.recent.insert(0, 0);
+        self.recent.truncate(JUDGED_PASSES);
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
+        let bad_passes = self.recent.iter().filter(|found| **found > 0).count();
+        let bad_blocks = self.recent.iter().fold(0, |sum: u64, found| sum.saturating_add(*found));
+        bad_passes >= FAILING_PASSES || bad_blocks >= FAILING_BLOCKS
+    }
+}
+
+impl Pass {
+    /// Running time until the next slice.
+    pub(super) fn until_slice(&self) -> Duration {
+        Duration::from_secs(SLICE.as_secs() - self.seconds % SLICE.as_secs())
+    }
+
+    /// Whether all the rest is due now.
+    pub(super) fn must_end(&self) -> bool {
+        self.requested || self.seconds >= PERIOD.as_secs()
+    }
+
+    /// How many of `total` keys should be verified by now; `None` when the pass has to end.
+    pub(super) fn due(&self, total: u64) -> Option<u64> {
+        (!self.must_end()).then(|| total.saturating_mul(self.seconds) / PERIOD.as_secs())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pass_is_spread_evenly_and_ends_within_thirty_days() {
+        let total = 1_000_000;
+        let mut pass = Pass { seconds: 17, ..Pass::default() };
+        loop {
+            pass.seconds += pass.until_slice().as_secs();
+            let Some(due) = pass.due(total) else { break };
+            assert!((1_400..1_500).contains(&(due - pass.done)), "{pass:?}");
+            pass.done = due;
+        }
+        assert!(pass.seconds < 30 * 24 * 3_600 && total - pass.done < 1_500, "{pass:?}");
+        assert_eq!(Pass { requested: true, ..Pass::default() }.due(total), None);
+    }
+
+    #[test]
+    fn a_disk_is_failing_when_damage_recurs_or_is_widespread() {
+        let after = |passes: &[u64]| {
+            let mut ledger = Ledger::new(String::new());
+            for found in passes {
+                ledger.count(Tally { found: *found, repaired: *found });
+                ledger.finish(Timestamp::ZERO);
+            }
+            ledger.is_failing()
+        };
+        assert!(!after(&[17]) && !after(&[1, 0, 1]));
+        assert!(after(&[20]) && after(&[1, 0, 1, 0, 1]));
+        assert!(!after(&[1, 1, 1, 0, 0, 0]), "old damage is forgotten");
+    }
+}

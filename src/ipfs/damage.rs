@@ -1,0 +1,33 @@
+//! How a node reports damage to its peer, whoever came across it: a read, a collection, a verification or the scrub.
+
+use cid::Cid;
+use parking_lot::RwLock;
+use std::sync::Arc;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Damage {
+    /// The copy of this pin lacks a block, until [`super::Ipfs::repair`] succeeds.
+    Pin(Cid),
+    /// Blocks that were found damaged, and blocks that were stored again, since the last report.
+    Blocks { found: u64, repaired: u64 },
+}
+
+pub type DamageSender = async_channel::Sender<Damage>;
+
+/// Passes reports on once somebody listens. Clones share the listener.
+#[derive(Clone, Default)]
+pub(super) struct Reporter(Arc<RwLock<Option<DamageSender>>>);
+
+impl Reporter {
+    pub(super) fn connect(&self, listener: DamageSender) {
+        *self.0.write() = Some(listener);
+    }
+
+    pub(super) async fn report(&self, damage: Damage) {
+        let listener = self.0.read().clone();
+        if let Some(listener) = listener {
+            // A closed channel means that the peer is stopping.
+            let _ = listener.send(damage).await;
+        }
+    }
+}

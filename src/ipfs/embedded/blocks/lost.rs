@@ -1,0 +1,164 @@
+//! The durable list of blocks that this store should have and does not.
+//!
+//! A block enters the list in the transaction that removes it from the index, or when a walk finds it missing below a
+//! pin. It leaves in the transaction that indexes it again. The rows share the table of small records, where older
+//! releases ignore them.
+
+use super::env::{lmdb, Tables};
+use super::segment::Location;
+use super::writer::Op;
+use super::{BlockStore, Hash, Shared};
+use crate::error::{Error, Kind, Result};
+use crate::ipfs::unixfs::{hash, is_bare_data, may_link};
+use crate::runtime::Bell;
+use crate::store::record;
+use bytes::Bytes;
+use cid::Cid;
+use serde::{Deserialize, Serialize};
+use std::ops::Bound;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+
+/// A key is this prefix and the block's multihash.
+const PREFIX: &[u8] = b"lost/";
+pub(super) const KEYS: (Bound<&[u8]>, Bound<&[u8]>) = (Bound::Included(PREFIX), Bound::Excluded(b"lost0"));
+const FORMAT: u8 = 1;
+
+/// What is still known of a lost block.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Loss {
+    /// What remained of it was a dag-pb node without links.
+    leaf: bool,
+    /// Where it lies, if the disk refused to read it. That may pass, and it may be the only copy.
+    unread: Option<[u8; 12]>,
+}
+
+impl Loss {
+    pub(super) fn damaged(remains: &[u8]) -> Loss {
+        Loss { leaf: is_bare_data(remains, remains.len()), unread: None }
+    }
+
+    pub(super) fn unreadable(at: Location) -> Loss {
+        Loss { leaf: false, unread: Some(at.to_bytes()) }
+    }
+
+    pub(super) fn encode(self) -> Vec<u8> {
+        record::encode(FORMAT, &self)
+    }
+}
+
+pub(super) fn key_of(multihash: &[u8]) -> Vec<u8> {
+    [PREFIX, multihash].concat()
+}
+
+/// The list's counters, and the bells of those who work on it.
+#[derive(Default)]
+pub(crate) struct Losses {
+    listed: AtomicU64,
+    generation: AtomicU64,
+    found: AtomicU64,
+    repaired: AtomicU64,
+    /// Rings whenever the list changes.
+    pub(crate) changed: Bell,
+    /// Rings when the pins have to be searched for missing blocks.
+    pub(crate) suspect: Bell,
+}
+
+impl Losses {
+    pub(super) fn load(tables: &Tables) -> Result<Losses> {
+        let txn = tables.read()?;
+        let listed = tables.meta.range(&txn, &KEYS).map_err(lmdb("reading the lost blocks"))?.count();
+        Ok(Losses { listed: AtomicU64::new(listed as u64), ..Losses::default() })
+    }
+
+    /// Blocks on the list.
+    pub(crate) fn count(&self) -> u64 {
+        self.listed.load(SeqCst)
+    }
+
+    /// Changes whenever a block is lost.
+    pub(crate) fn generation(&self) -> u64 {
+        self.generation.load(SeqCst)
+    }
+
+    /// Blocks found damaged, and blocks stored again, since the last call.
+    pub(crate) fn take_tally(&self) -> (u64, u64) {
+        (self.found.swap(0, SeqCst), self.repaired.swap(0, SeqCst))
+    }
+
+    pub(super) fn note_damage(&self) {
+        self.found.fetch_add(1, SeqCst);
+        self.changed.ring();
+    }
+
+    /// Takes in a committed change of the list.
+    pub(super) fn note(&self, added: u64, repaired: u64) {
+        self.repaired.fetch_add(repaired, SeqCst);
+        self.listed.fetch_add(added, SeqCst);
+        self.listed.fetch_sub(repaired, SeqCst);
+        if added > 0 {
+            self.generation.fetch_add(1, SeqCst);
+            self.suspect.ring();
+        }
+        if added + repaired > 0 {
+            self.changed.ring();
+        }
+    }
+
+    pub(super) fn note_cleared(&self) {
+        self.listed.store(0, SeqCst);
+        self.changed.ring();
+    }
+}
+
+impl Shared {
+    pub(super) fn loss_of(&self, hash: &Hash) -> Result<Option<Loss>> {
+        let txn = self.tables.read()?;
+        let row = self.tables.meta.get(&txn, &key_of(&hash.to_bytes()));
+        let row = row.map_err(lmdb("reading the lost blocks"))?;
+        let loss = row.map(|row| record::decode(FORMAT, row)).transpose();
+        loss.map_err(|fault| fault.into_error("the record of a lost block", Kind::Corrupt))
+    }
+}
+
+impl BlockStore {
+    pub(crate) fn losses(&self) -> &Losses {
+        &self.shared.losses
+    }
+
+    /// The first `limit` lost blocks.
+    pub(crate) fn lost(&self, limit: usize) -> Result<Vec<Hash>> {
+        let error = lmdb("reading the lost blocks");
+        let txn = self.shared.tables.read()?;
+        let rows = self.shared.tables.meta.range(&txn, &KEYS).map_err(&error)?;
+        rows.take(limit)
+            .map(|row| {
+                let (key, _) = row.map_err(&error)?;
+                Hash::from_bytes(&key[PREFIX.len()..])
+                    .map_err(|_| Error::corrupt("a damaged key in the list of lost blocks"))
+            })
+            .collect()
+    }
+
+    /// Whether other blocks may hang below this lost one.
+    pub(crate) fn may_hide_blocks(&self, cid: &Cid) -> Result<bool> {
+        Ok(may_link(cid) && !self.shared.loss_of(cid.hash())?.is_some_and(|loss| loss.leaf))
+    }
+
+    /// A block that the disk refused to read earlier, if it can be read now.
+    pub(crate) fn read_again(&self, hash: &Hash) -> Option<Bytes> {
+        let at = Location::from_bytes(&self.shared.loss_of(hash).ok()??.unread?).ok()?;
+        let data = self.shared.segment(at.segment).ok()?.read(hash, at).ok()?;
+        hash::matches(hash, &data).ok()?.then_some(data)
+    }
+
+    /// Lists those of these blocks that are neither stored nor listed.
+    pub(crate) async fn record_missing(&self, cids: &[Cid]) -> Result<()> {
+        let hashes = cids.iter().map(|cid| *cid.hash()).collect();
+        self.ask(|reply| Op::Missing { hashes, reply }).await
+    }
+
+    /// Empties the list because no pin needs its blocks, unless one was lost since `generation`.
+    pub(crate) async fn dismiss_lost(&self, generation: u64) -> Result<()> {
+        self.ask(|reply| Op::Dismiss { generation, reply }).await
+    }
+}

@@ -1,0 +1,221 @@
+//! Verifying copies, and what follows when the store loses a block.
+//!
+//! Two things happen side by side. The block is requested by its hash, which usually settles the matter within
+//! milliseconds. And the pins are walked to learn which of them lack it, so that the peer stops counting those copies and
+//! has them repaired. Both start from the store's durable list, so a restart forgets nothing.
+
+use super::blocks::{Durability, Hash};
+use super::node::Node;
+use super::walk::{Reading, Walk};
+use crate::error::Result;
+use crate::ipfs::unixfs::hash::RAW;
+use crate::ipfs::{Damage, IpfsPin};
+use crate::runtime;
+use crate::types::PinMode;
+use cid::Cid;
+use futures::stream::{FuturesUnordered, StreamExt};
+use std::time::{Duration, Instant};
+
+/// Lost blocks that are requested, or recorded, at once.
+const BATCH: usize = 64;
+/// Pins read at once.
+const PIN_PAGE: usize = 1_000;
+/// The pause after an attempt that failed, for example on a full disk.
+const RETRY: Duration = Duration::from_secs(30);
+/// At a gentle pace the disk rests this many times as long as it has worked.
+const REST: u32 = 4;
+
+/// How much of the disk's time a long job may take.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Pace {
+    Full,
+    Gentle,
+}
+
+impl Pace {
+    /// Pauses after a step of work that started at `began`.
+    pub async fn rest_after(self, began: Instant) {
+        if self == Pace::Gentle {
+            runtime::sleep(began.elapsed() * REST).await;
+        }
+    }
+}
+
+/// What a walk does at a missing block.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum OnMissing {
+    Stop,
+    Record,
+}
+
+impl Node {
+    /// See [`crate::ipfs::Ipfs::verify`].
+    pub(super) async fn verify(&self, cid: Cid, mode: PinMode) -> Result<bool> {
+        let pinned = matches!(
+            (self.pin_state(cid).await?, mode),
+            (IpfsPin::Recursive, _) | (IpfsPin::Direct, PinMode::Direct)
+        );
+        // Without a pin, a missing block is not damage: it may never have been here.
+        let on_missing = if pinned { OnMissing::Record } else { OnMissing::Stop };
+        let (_, whole) =
+            self.walk_copy(Walk::reading(Reading::Everything), cid, mode, on_missing, Pace::Full).await?;
+        if pinned && !whole {
+            self.reporter.report(Damage::Pin(cid)).await;
+        }
+        Ok(whole)
+    }
+
+    /// Whether every block of a DAG is in the index.
+    pub(super) async fn is_complete(&self, cid: Cid) -> Result<bool> {
+        let walk = Walk::reading(Reading::Branches);
+        Ok(self.walk_copy(walk, cid, PinMode::Recursive, OnMissing::Stop, Pace::Full).await?.1)
+    }
+
+    pub(super) async fn report_if_incomplete(&self, cid: Cid, mode: PinMode) -> Result<()> {
+        let (_, whole) = self
+            .walk_copy(Walk::reading(Reading::Branches), cid, mode, OnMissing::Record, Pace::Full)
+            .await?;
+        if !whole {
+            self.reporter.report(Damage::Pin(cid)).await;
+        }
+        Ok(())
+    }
+
+    /// Continues a walk below one more root. Returns whether nothing is missing there.
+    async fn walk_copy(
+        &self,
+        mut walk: Walk,
+        root: Cid,
+        mode: PinMode,
+        on_missing: OnMissing,
+        pace: Pace,
+    ) -> Result<(Walk, bool)> {
+        // A direct pin keeps one block, whatever it links to.
+        walk.begin(if mode == PinMode::Direct { Cid::new_v1(RAW, *root.hash()) } else { root });
+        let mut whole = true;
+        while walk.waits() {
+            let began = Instant::now();
+            let store = self.store.clone();
+            let (walked, missing) = runtime::unblock(move || {
+                let missing = walk.advance(&store, None, BATCH);
+                (walk, missing)
+            })
+            .await;
+            walk = walked;
+            let missing = missing?;
+            pace.rest_after(began).await;
+            if missing.is_empty() {
+                continue;
+            }
+            whole = false;
+            if on_missing == OnMissing::Stop {
+                break;
+            }
+            if let Err(error) = self.store.record_missing(&missing).await {
+                log::warn!("cannot record the missing blocks of {root}: {error}");
+            }
+        }
+        Ok((walk, whole))
+    }
+
+    /// Walks all pins and reports those that lack a block. Returns how many do.
+    pub(super) async fn find_incomplete(&self, pace: Pace) -> Result<u64> {
+        self.store.commit().await?;
+        let generation = self.store.losses().generation();
+        let mut walk = Walk::reading(Reading::Branches);
+        let mut incomplete = 0;
+        let mut after = None;
+        loop {
+            let page = self.blocking(move |node| node.pins.page(after.as_ref(), PIN_PAGE)).await?;
+            let Some((last, _)) = page.last() else { break };
+            after = Some(*last);
+            for (root, mode) in page {
+                // Only complete DAGs count as visited: every pin that shares a missing block must come across it.
+                walk.attempt();
+                let (walked, whole) = self.walk_copy(walk, root, mode, OnMissing::Record, pace).await?;
+                walk = walked;
+                walk.decide(whole);
+                if !whole {
+                    incomplete += 1;
+                    self.reporter.report(Damage::Pin(root)).await;
+                }
+            }
+        }
+        if incomplete == 0 && self.store.losses().count() > 0 {
+            self.store.dismiss_lost(generation).await?;
+        }
+        Ok(incomplete)
+    }
+
+    /// Works on the list of lost blocks for as long as it is polled. Sleeps while the list is empty.
+    pub(super) async fn repair_lost(&self) {
+        futures::join!(self.keep_fetching(), self.keep_searching());
+    }
+
+    async fn keep_searching(&self) {
+        let losses = self.store.losses();
+        loop {
+            losses.suspect.wait().await;
+            while losses.count() > 0 {
+                let all_back = async {
+                    while losses.count() > 0 {
+                        self.all_back.wait().await;
+                    }
+                    Ok(0)
+                };
+                let Err(error) = smol::future::or(all_back, self.find_incomplete(Pace::Full)).await else {
+                    break;
+                };
+                log::warn!("cannot find out which pins lack a block: {error}");
+                runtime::sleep(RETRY).await;
+            }
+        }
+    }
+
+    async fn keep_fetching(&self) {
+        let losses = self.store.losses();
+        loop {
+            let (found, repaired) = losses.take_tally();
+            if found + repaired > 0 {
+                self.reporter.report(Damage::Blocks { found, repaired }).await;
+            }
+            if losses.count() == 0 {
+                self.all_back.ring();
+                losses.changed.wait().await;
+                continue;
+            }
+            let attempt = async {
+                if let Err(error) = self.fetch_lost().await {
+                    log::warn!("cannot store a lost block again: {error}");
+                }
+                runtime::sleep(RETRY).await;
+            };
+            smol::future::or(losses.changed.wait(), attempt).await;
+        }
+    }
+
+    /// Waits for the first lost blocks, however long it takes: the board that has them may be off.
+    async fn fetch_lost(&self) -> Result<()> {
+        let lost = self.blocking(|node| node.store.lost(BATCH)).await?;
+        let session = self.exchange.session();
+        let fetch = |hash: Hash| {
+            let session = &session;
+            async move {
+                let cid = Cid::new_v1(RAW, hash);
+                match self.blocking(move |node| node.store.read_again(&hash)).await {
+                    Some(block) => Ok((cid, block)),
+                    None => session.fetch(cid).await.map(|block| (cid, block)),
+                }
+            }
+        };
+        let mut arrivals = lost.into_iter().map(fetch).collect::<FuturesUnordered<_>>().ready_chunks(BATCH);
+        while let Some(blocks) = arrivals.next().await {
+            let blocks = blocks.into_iter().collect::<Result<Vec<_>>>()?;
+            let cids: Vec<Cid> = blocks.iter().map(|(cid, _)| *cid).collect();
+            self.store(0, blocks, Durability::Written).await?;
+            self.exchange.notify(&cids);
+            self.store.commit().await?;
+        }
+        Ok(())
+    }
+}

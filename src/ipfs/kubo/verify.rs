@@ -1,0 +1,155 @@
+//! Verifying and repairing a copy through Kubo's API.
+//!
+//! Kubo does not check what it reads, so every block is requested offline and hashed here. Its API has no way to bypass
+//! the page cache, and it reports no damage by itself. Asked for a missing block, Kubo fetches and stores it. A damaged
+//! one has to be dropped first, which only `repo verify --drop` can do to a pinned block.
+
+use super::http::arg;
+use super::Kubo;
+use crate::error::{Error, Kind, Result};
+use crate::ipfs::embedded::Walk;
+use crate::ipfs::{Damage, Ipfs, IpfsPin, Progress};
+use crate::runtime;
+use crate::types::PinMode;
+use bytes::Bytes;
+use cid::Cid;
+use parking_lot::Mutex;
+use std::collections::HashSet;
+
+/// Damaged pins that are remembered, so that each is counted once.
+const MAX_REMEMBERED: usize = 10_000;
+
+#[derive(Default)]
+pub(super) struct Repairs {
+    damaged: Mutex<HashSet<Cid>>,
+    /// Held while the daemon reads its whole repository.
+    dropping: smol::lock::Mutex<()>,
+}
+
+enum Stored {
+    Whole(Bytes),
+    Missing,
+    Damaged,
+}
+
+impl Kubo {
+    /// See [`Ipfs::verify`].
+    pub(super) async fn verify_copy(&self, root: &Cid, mode: PinMode) -> Result<bool> {
+        let state = self.pin_state(root).await?;
+        let pinned = matches!((state, mode), (IpfsPin::Recursive, _) | (IpfsPin::Direct, PinMode::Direct));
+        if !self.serves_its_blocks().await? {
+            return Ok(pinned);
+        }
+        let mut walk = Walk::new();
+        walk.begin(*root);
+        while let Some(cid) = walk.next_unvisited() {
+            let Stored::Whole(block) = self.stored(&cid).await? else {
+                if pinned {
+                    self.report_damaged(root).await;
+                }
+                return Ok(false);
+            };
+            if mode == PinMode::Recursive {
+                walk.arrived(&cid, &block)?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// Has the daemon fetch every block of a DAG that it lacks or has damaged.
+    pub(super) async fn replace_bad_blocks(
+        &self,
+        root: &Cid,
+        mode: PinMode,
+        progress: &Progress,
+    ) -> Result<()> {
+        let mut walk = Walk::new();
+        walk.begin(*root);
+        while let Some(cid) = walk.next_unvisited() {
+            let block = match self.stored(&cid).await? {
+                Stored::Whole(block) => block,
+                Stored::Missing => self.fetch_again(&cid).await?,
+                Stored::Damaged => {
+                    self.drop_damaged(&cid).await?;
+                    self.fetch_again(&cid).await?
+                }
+            };
+            if mode == PinMode::Recursive {
+                walk.arrived(&cid, &block)?;
+            }
+            progress(walk.reached());
+        }
+        self.repairs.damaged.lock().remove(root);
+        Ok(())
+    }
+
+    /// Whether single blocks tell anything. A lower cluster spreads them over its own peers and scrubs them itself, and
+    /// some services implement only the pinning calls. For those, the pin is all the evidence there is.
+    async fn serves_its_blocks(&self) -> Result<bool> {
+        /// The empty block, inlined: every daemon has it.
+        const EMPTY: &str = "bafkqaaa";
+        let limit = self.config.ipfs_request_timeout;
+        match self.client.call(&format!("block/get?{}&offline=true", arg("arg", EMPTY)), limit).await {
+            Ok(reply) => {
+                let is_cluster = reply.is_from_cluster();
+                reply.bytes(super::MAX_BLOCK, limit).await?;
+                Ok(!is_cluster)
+            }
+            Err(error) if error.message().contains("Code: 404") => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn stored(&self, cid: &Cid) -> Result<Stored> {
+        match self.get_block(cid, false).await {
+            Ok(block) => Ok(Stored::Whole(block)),
+            Err(error) if error.kind() == Kind::NotFound => Ok(Stored::Missing),
+            Err(error) if error.kind() == Kind::Corrupt => Ok(Stored::Damaged),
+            Err(error) => Err(error),
+        }
+    }
+
+    async fn report_damaged(&self, root: &Cid) {
+        let is_new = {
+            let mut damaged = self.repairs.damaged.lock();
+            damaged.len() < MAX_REMEMBERED && damaged.insert(*root)
+        };
+        self.reporter.report(Damage::Pin(*root)).await;
+        if is_new {
+            self.reporter.report(Damage::Blocks { found: 1, repaired: 0 }).await;
+        }
+    }
+
+    async fn fetch_again(&self, cid: &Cid) -> Result<Bytes> {
+        let waiting = format!("the search for block {cid}");
+        let block = runtime::timeout(self.config.pin_timeout, &waiting, self.get_block(cid, true)).await?;
+        self.reporter.report(Damage::Blocks { found: 0, repaired: 1 }).await;
+        Ok(block)
+    }
+
+    async fn drop_damaged(&self, cid: &Cid) -> Result<()> {
+        let _turn = self.repairs.dropping.lock().await;
+        // One pass drops every damaged block, so the one before may have done it.
+        if !matches!(self.stored(cid).await?, Stored::Damaged) {
+            return Ok(());
+        }
+        let limit = self.config.repogc_timeout;
+        let pass = async {
+            let mut reply = self.client.call("repo/verify?drop=true", limit).await?;
+            while reply.chunk(limit).await?.is_some() {}
+            Ok::<_, Error>(())
+        };
+        // Kubo ends the pass with an error when it found damage, so the block itself has to tell.
+        if let Err(error) = pass.await {
+            log::debug!(target: "ipfshttp", "repo/verify: {error}");
+        }
+        match self.stored(cid).await? {
+            Stored::Damaged => Err(Error::corrupt(format!(
+                "the IPFS daemon at {} did not drop its damaged block {cid}: upgrade to a Kubo that has `ipfs repo \
+                 verify --drop`, or delete the block's file from its repository",
+                self.client.shown()
+            ))),
+            Stored::Whole(_) | Stored::Missing => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! A folder without some of its files. Only the blocks on the way to those files are written anew.
+
+use super::hamt::{self, ShardForm};
+use super::hash::{cid_of, DAG_PB};
+use super::node::{DataType, PbLink, PbNode, UnixFs};
+use super::BlockGetter;
+use crate::error::{Error, Result};
+use crate::ipfs::Block;
+use cid::Cid;
+use futures::future::BoxFuture;
+use std::collections::HashMap;
+
+/// Deepest nesting of folders and their shards that is followed.
+const MAX_LEVELS: usize = 256;
+
+/// What is left of a folder.
+#[derive(Debug)]
+pub enum Pruned {
+    /// It has no file that is not needed.
+    Whole,
+    Nothing,
+    /// The blocks that its root needs besides those of the folder; the root is the last.
+    Part(Vec<Block>),
+}
+
+/// The files and folders that must stay, by their CIDs as bytes.
+#[derive(Default)]
+pub struct Needed(HashMap<Vec<u8>, bool>);
+
+impl Needed {
+    /// `is_covered` if it is in a folder that must stay as a whole.
+    pub fn add(&mut self, cid: &Cid, is_covered: bool) {
+        *self.0.entry(cid.to_bytes()).or_default() |= is_covered;
+    }
+}
+
+struct Pruning<'a> {
+    blocks: &'a dyn BlockGetter,
+    needed: Needed,
+    /// How many of those are not covered yet by what is kept.
+    uncovered: usize,
+    /// Why the first block that was left out unread could not be read.
+    unread: Option<Error>,
+    written: Vec<Block>,
+    dropped_files: u64,
+}
+
+/// Leaves out the files of a folder that are neither needed nor in a folder that is.
+///
+/// A block that cannot be read may be a lost file, or a folder with needed ones. It is left out only if all that is needed
+/// has been found elsewhere.
+pub async fn prune(blocks: &dyn BlockGetter, root: Cid, needed: Needed) -> Result<Pruned> {
+    let uncovered = needed.0.values().filter(|is_covered| !**is_covered).count();
+    let mut pruning =
+        Pruning { blocks, needed, uncovered, unread: None, written: Vec::new(), dropped_files: 0 };
+    let left = pruning.keep(PbLink { cid: root, name: Default::default(), size: 0 }, 0).await?;
+    if let Some(error) = pruning.unread.filter(|_| pruning.uncovered > 0) {
+        return Err(error);
+    }
+    Ok(match left {
+        _ if pruning.dropped_files == 0 => Pruned::Whole,
+        None => Pruned::Nothing,
+        Some(_) => Pruned::Part(pruning.written),
+    })
+}
+
+impl Pruning<'_> {
+    /// The link to what is left of its target.
+    fn keep(&mut self, link: PbLink, level: usize) -> BoxFuture<'_, Result<Option<PbLink>>> {
+        Box::pin(async move {
+            if level > MAX_LEVELS {
+                return Err(Error::too_large(format!(
+                    "the folder is nested more than {MAX_LEVELS} levels deep"
+                )));
+            }
+            let Some((links, mut unixfs)) = self.readable_folder(&link.cid).await else {
+                self.dropped_files += 1;
+                return Ok(None);
+            };
+            let dropped_before = self.dropped_files;
+            let mut left = Vec::with_capacity(links.len());
+            let needed: Vec<bool> = links.iter().map(|inner| self.cover(&inner.cid)).collect();
+            for (inner, is_needed) in links.into_iter().zip(needed) {
+                if is_needed {
+                    left.push(inner);
+                } else {
+                    left.extend(self.keep(inner, level + 1).await?);
+                }
+            }
+            if self.dropped_files == dropped_before {
+                return Ok(Some(link));
+            }
+            if left.is_empty() {
+                return Ok(None);
+            }
+            if unixfs.kind == DataType::Shard {
+                let form = ShardForm::of(&unixfs)?;
+                let places = left
+                    .iter()
+                    .map(|link| Ok(form.split(link.name.as_ref())?.0))
+                    .collect::<Result<Vec<_>>>()?;
+                unixfs.data = Some(hamt::bit_field(places.into_iter(), form.bits).into());
+            }
+            let node = PbNode { links: left, data: Some(unixfs.encode().into()) };
+            let data = node.encode().into();
+            let size = node.cumulative_size(&data);
+            let cid = cid_of(u8::from(link.cid.version() == cid::Version::V1), DAG_PB, &data);
+            self.written.push(Block::hashed(cid, data));
+            Ok(Some(PbLink { cid, size, ..link }))
+        })
+    }
+
+    /// Whether something is needed. If so, it is kept from now on.
+    fn cover(&mut self, cid: &Cid) -> bool {
+        let Some(is_covered) = self.needed.0.get_mut(&cid.to_bytes()) else { return false };
+        self.uncovered -= usize::from(!std::mem::replace(is_covered, true));
+        true
+    }
+
+    async fn readable_folder(&mut self, cid: &Cid) -> Option<(Vec<PbLink>, UnixFs)> {
+        // Each lost block costs a timeout, and nothing more is to be found.
+        if self.unread.is_some() && self.uncovered == 0 {
+            return None;
+        }
+        self.folder(cid).await.unwrap_or_else(|error| {
+            self.unread.get_or_insert(error);
+            None
+        })
+    }
+
+    /// The links and the message of a folder or a shard; `None` for anything else.
+    async fn folder(&self, cid: &Cid) -> Result<Option<(Vec<PbLink>, UnixFs)>> {
+        if cid.codec() != DAG_PB {
+            return Ok(None);
+        }
+        let PbNode { links, data } = PbNode::decode(&self.blocks.get(cid).await?)?;
+        let unixfs = UnixFs::decode(&data.unwrap_or_default())?;
+        Ok(matches!(unixfs.kind, DataType::Directory | DataType::Shard).then_some((links, unixfs)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use async_trait::async_trait;
+    use bytes::Bytes;
+
+    #[derive(Default)]
+    struct Blocks(HashMap<Cid, Bytes>);
+
+    #[async_trait]
+    impl BlockGetter for Blocks {
+        async fn get(&self, cid: &Cid) -> Result<Bytes> {
+            self.0.get(cid).cloned().ok_or_else(|| Error::not_found("lost"))
+        }
+
+        async fn size(&self, cid: &Cid) -> Result<Option<u64>> {
+            Ok(self.0.get(cid).map(|block| block.len() as u64))
+        }
+    }
+
+    impl Blocks {
+        fn folder(&mut self, entries: &[Cid]) -> Cid {
+            let link = |cid: &Cid| PbLink { cid: *cid, name: cid.to_string().into(), size: 1 };
+            let directory = Bytes::from_static(&[0x08, 0x01]);
+            let data: Bytes =
+                PbNode { links: entries.iter().map(link).collect(), data: Some(directory) }.encode().into();
+            let cid = cid_of(0, DAG_PB, &data);
+            self.0.insert(cid, data);
+            cid
+        }
+    }
+
+    #[test]
+    fn a_lost_block_is_left_out_unless_something_needed_may_be_below_it() {
+        let [lost, kept, inner] = ["lost", "kept", "inner"].map(|name| cid_of(0, DAG_PB, name.as_bytes()));
+        let mut blocks = Blocks::default();
+        let sub = blocks.folder(&[inner]);
+        let root = blocks.folder(&[lost, kept, sub]);
+        let rest = blocks.folder(&[kept, sub]);
+        let pruned = |blocks: &Blocks, cids: &[(Cid, bool)]| {
+            let mut needed = Needed::default();
+            cids.iter().for_each(|(cid, is_covered)| needed.add(cid, *is_covered));
+            match smol::block_on(prune(blocks, root, needed)) {
+                Ok(Pruned::Part(written)) => Ok(written.last().map(|root| root.cid)),
+                other => other.map(|_| None).map_err(|error| error.message().to_owned()),
+            }
+        };
+        let changed_folder = [(kept, false), (inner, false)];
+        assert_eq!(pruned(&blocks, &changed_folder), Ok(Some(rest)));
+        blocks.0.remove(&sub);
+        assert_eq!(pruned(&blocks, &changed_folder), Err("lost".to_owned()));
+        assert_eq!(pruned(&blocks, &[(kept, false), (sub, false), (inner, true)]), Ok(Some(rest)));
+    }
+}

@@ -1,0 +1,134 @@
+//! A board: its blocks, and a tracker that follows the real plan.
+
+use super::{blocks, contents, BlockId, Content, World};
+use crate::allocator::guard::Evidence;
+use crate::allocator::repin::HolderState;
+use crate::allocator::{Candidate, Weighed};
+use crate::clock::Timestamp;
+use crate::state::{Pin, PinMode};
+use crate::tracker::plan::{self, Achieved, Action, Record};
+use crate::tracker::Status;
+use libp2p::PeerId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Seconds for which a dead board is only silent.
+const GRACE: u64 = 3;
+
+pub(super) struct Board {
+    pub peer: PeerId,
+    pub machine: u64,
+    pub is_member: bool,
+    pub died_at: Option<u64>,
+    pub is_drained: bool,
+    pub is_full: bool,
+    /// Whether each stored block is good. Nobody knows until it is read.
+    pub blocks: BTreeMap<BlockId, bool>,
+    pub records: BTreeMap<Content, Record>,
+    /// When each block was last good, on a live member that had to keep it.
+    pub good_at: BTreeMap<BlockId, u64>,
+}
+
+impl Board {
+    pub(super) fn is_live(&self) -> bool {
+        self.is_member && self.died_at.is_none()
+    }
+
+    pub(super) fn takes_copies(&self) -> bool {
+        self.is_live() && !self.is_drained && !self.is_full
+    }
+
+    pub(super) fn standing(&self, now: u64) -> HolderState {
+        match self.died_at {
+            _ if !self.is_member => HolderState::Expelled,
+            Some(at) if now < at + GRACE => HolderState::Silent,
+            Some(_) => HolderState::Gone,
+            None if self.is_drained => HolderState::Leaving,
+            None => HolderState::Live,
+        }
+    }
+
+    pub(super) fn candidate(&self) -> Candidate {
+        let free =
+            Weighed { weight: 100 - self.blocks.len() as i64, value: String::new(), partitionable: false };
+        Candidate { peer: self.peer, machine: self.machine, metrics: vec![free] }
+    }
+
+    pub(super) fn has_good(&self, block: &BlockId) -> bool {
+        self.blocks.get(block) == Some(&true)
+    }
+
+    /// The blocks that it has to keep.
+    pub(super) fn wanted(&self, pins: &BTreeMap<Content, Pin>) -> BTreeSet<BlockId> {
+        let here = pins.iter().filter(|(_, pin)| self.is_member && plan::is_here(pin, &self.peer));
+        here.flat_map(|(content, _)| blocks(*content)).collect()
+    }
+
+    /// What its records say.
+    pub(super) fn report(&self, content: Content, pin: &Pin) -> Evidence {
+        match plan::settled_status(Some(pin), &self.peer, self.records.get(&content)) {
+            _ if !self.is_live() => Evidence::Unknown,
+            Status::Pinned => Evidence::Unverified,
+            Status::PinError | Status::UnexpectedlyUnpinned => Evidence::Failed,
+            _ => Evidence::Coming,
+        }
+    }
+
+    pub(super) fn lacks(&self, content: Content) -> bool {
+        !self.blocks.contains_key(&blocks(content)[0])
+            && !self.records.get(&content).is_some_and(Record::is_damaged)
+    }
+
+    /// Reads a block; whether it is good. A damaged one is dropped, and recorded for the copies that need it.
+    pub(super) fn read(&mut self, block: BlockId) -> bool {
+        if self.has_good(&block) {
+            return true;
+        }
+        self.blocks.remove(&block);
+        for (content, record) in &mut self.records {
+            if record.is_held() && blocks(*content).contains(&block) {
+                *record = Record::failed(Achieved::Damaged, Timestamp::ZERO, 0, "");
+            }
+        }
+        false
+    }
+}
+
+impl World {
+    /// Lets each live board work on some of its pins, and collect its garbage.
+    pub(super) fn track(&mut self) {
+        for at in 0..self.boards.len() {
+            if !self.boards[at].is_live() {
+                continue;
+            }
+            for content in contents() {
+                let board = &mut self.boards[at];
+                match plan::decide(self.records.get(&content), &board.peer, board.records.get(&content)) {
+                    Action::Pin if self.rng.chance(40) => self.fetch(at, content),
+                    Action::Unpin => drop(board.records.remove(&content)),
+                    Action::Pin | Action::Nothing => {}
+                }
+            }
+            let board = &mut self.boards[at];
+            let wanted = board.wanted(&self.records);
+            board.blocks.retain(|block, _| wanted.contains(block));
+        }
+    }
+
+    /// Blocks that are stored already are not read.
+    fn fetch(&mut self, at: usize, content: Content) {
+        let is_complete = blocks(content).into_iter().all(|block| {
+            if self.boards[at].blocks.contains_key(&block) {
+                return true;
+            }
+            let mut sources = self.boards.iter_mut().filter(|board| board.is_live());
+            let is_found = sources.any(|source| source.read(block));
+            is_found && !self.boards[at].is_full && self.boards[at].blocks.insert(block, true).is_none()
+        });
+        let records = &mut self.boards[at].records;
+        if is_complete {
+            records.insert(content, Record::pinned(PinMode::Recursive, Timestamp::ZERO));
+        } else if !records.get(&content).is_some_and(Record::is_damaged) {
+            records.insert(content, Record::failed(Achieved::PinFailed, Timestamp::ZERO, 1, ""));
+        }
+    }
+}

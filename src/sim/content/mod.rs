@@ -1,0 +1,218 @@
+//! The content of a cluster: claims, holders, damaged copies, full disks, and every command that gives up a copy.
+//!
+//! The log is taken as given (the rest of the simulator tests it), so there is one state machine. That, the allocator,
+//! the guard with its verifications and the tracker's plan are the code that ships; `leader` calls them in the order in
+//! which a peer does, and `board` stands in for disks and IPFS.
+//!
+//! What must hold: content that is claimed, and has a good copy on a live board, never ends with none, and returns to its
+//! number of copies. The one exception is a fault that strikes the remaining copies after the action was asked for.
+
+mod board;
+mod check;
+mod claims;
+mod commands;
+mod leader;
+
+use super::Rng;
+use crate::allocator::verification::Verifications;
+use crate::state::tree::Factors;
+use crate::state::{version, Applied, Command, Machine, MemberChange, Pin, Pins, RaiseVersion};
+use crate::store::memory::MemoryState;
+use board::Board;
+use cid::multihash::Multihash;
+use cid::Cid;
+use claims::Claim;
+use leader::{Read, Removal, Split};
+use libp2p::PeerId;
+use raft::eraftpb::ConfState;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// Files of two blocks each, and a folder with the first two of them.
+const FILES: usize = 4;
+const FOLDER: usize = FILES;
+const IN_FOLDER: [usize; 2] = [0, 1];
+/// Seconds with commands and faults, and the most that the cluster may need afterwards.
+const TROUBLE: u64 = 150;
+const CALM: u64 = 120;
+
+/// A file or the folder.
+type Content = usize;
+type BlockId = usize;
+/// A broken promise.
+type Checked<T = ()> = Result<T, String>;
+
+/// What happened in a run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Report {
+    /// Moves that took holders from a pin.
+    pub releases: u64,
+    pub removals: u64,
+    pub refused_removals: u64,
+    pub rebalanced: u64,
+    pub splits: u64,
+    /// Verifications that found damage.
+    pub damage_found: u64,
+}
+
+fn contents() -> impl Iterator<Item = Content> {
+    0..=FOLDER
+}
+
+/// The root comes first.
+fn blocks(content: Content) -> Vec<BlockId> {
+    match content {
+        FOLDER => std::iter::once(2 * FOLDER).chain(IN_FOLDER.into_iter().flat_map(blocks)).collect(),
+        file => vec![2 * file, 2 * file + 1],
+    }
+}
+
+fn hash_of(number: usize) -> Multihash<{ cid::MAX_DIGEST }> {
+    Multihash::wrap(0x12, &[number as u8; 32]).expect("32 bytes fit")
+}
+
+fn raft_id(board: usize) -> u64 {
+    board as u64 + 1
+}
+
+fn cid_of(content: Content) -> Cid {
+    Cid::new_v1(0x70, hash_of(content))
+}
+
+struct World {
+    rng: Rng,
+    /// Seconds.
+    now: u64,
+    machine: Machine,
+    pins: Pins,
+    index: u64,
+    /// The state's pins, read again after each command.
+    records: BTreeMap<Content, Pin>,
+    /// What has been asked for.
+    claims: BTreeMap<(Content, Claim), Factors>,
+    boards: Vec<Board>,
+    /// The leader's, for its passes and its rebalance.
+    verifications: Verifications,
+    /// Pins that a rebalance is moving, and who gives up its copy.
+    flights: BTreeMap<Content, PeerId>,
+    removals: Vec<Removal>,
+    split: Option<Split>,
+    reads: Vec<Read>,
+    /// When each pin was last asked to move or to have fewer copies.
+    asked_at: BTreeMap<Content, u64>,
+    report: Report,
+}
+
+/// Runs one seed.
+///
+/// # Errors
+/// The seed, the time and the promise that was broken.
+pub fn run(seed: u64) -> Result<Report, String> {
+    let mut world = World::new(seed)?;
+    world.run().map_err(|broken| format!("seed {seed}, at {} s: {broken}", world.now))?;
+    Ok(world.report)
+}
+
+impl World {
+    fn new(seed: u64) -> Checked<World> {
+        let mut rng = Rng::new(seed);
+        let store = Arc::new(MemoryState::new());
+        let mut world = World {
+            now: 0,
+            machine: Machine::open(store.clone()).map_err(|error| error.to_string())?,
+            pins: Pins::new(store),
+            index: 0,
+            records: BTreeMap::new(),
+            claims: BTreeMap::new(),
+            boards: Vec::new(),
+            verifications: Verifications::new(rng.draw()),
+            flights: BTreeMap::new(),
+            removals: Vec::new(),
+            split: None,
+            reads: Vec::new(),
+            asked_at: BTreeMap::new(),
+            report: Report::default(),
+            rng,
+        };
+        world.commit(Command::Version(RaiseVersion(version::SPOKEN)))?;
+        for _ in 0..world.rng.between((2, 4)) {
+            world.join()?;
+        }
+        Ok(world)
+    }
+
+    fn run(&mut self) -> Checked {
+        while self.now < TROUBLE {
+            self.now += 1;
+            self.act()?;
+            self.work()?;
+        }
+        let intact = self.end_faults();
+        loop {
+            self.now += 1;
+            self.work()?;
+            match self.check_copies(&intact) {
+                Err(_) if self.now < TROUBLE + CALM => {}
+                outcome => return outcome,
+            }
+        }
+    }
+
+    /// One second of what the peers do by themselves.
+    fn work(&mut self) -> Checked {
+        self.track();
+        self.note_good_blocks();
+        self.read();
+        self.pass()?;
+        self.continue_removals()?;
+        self.continue_split()
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.now * 1_000
+    }
+
+    fn board(&self, peer: &PeerId) -> Option<&Board> {
+        self.boards.iter().find(|board| board.peer == *peer)
+    }
+
+    fn members(&self) -> Vec<PeerId> {
+        self.boards.iter().filter(|board| board.is_member).map(|board| board.peer).collect()
+    }
+
+    fn change_member(&mut self, change: MemberChange) -> Checked {
+        self.index += 1;
+        let at = Applied { index: self.index, term: 1 };
+        self.machine
+            .apply_members(at, &[change], &ConfState::default())
+            .map(drop)
+            .map_err(|error| error.to_string())
+    }
+
+    fn expel(&mut self, at: usize) -> Checked {
+        self.boards[at].is_member = false;
+        self.change_member(MemberChange::Remove(raft_id(at)))
+    }
+
+    /// Applies a command, which must not be refused.
+    fn commit(&mut self, command: Command) -> Checked {
+        self.index += 1;
+        let applied = self.machine.apply(Applied { index: self.index, term: 1 }, Some(command));
+        applied.and_then(|(outcome, _)| outcome).map_err(|error| format!("a command failed: {error}"))?;
+        for content in contents() {
+            let pin = self.pins.get(&cid_of(content)).map_err(|error| error.to_string())?;
+            let shape = |pin: &Pin| (pin.replication_max, pin.allocations.clone());
+            if pin.as_ref().map(shape) == self.records.get(&content).map(shape) {
+                self.records.extend(pin.map(|pin| (content, pin)));
+                continue;
+            }
+            match pin {
+                Some(pin) => self.records.insert(content, pin),
+                None => self.records.remove(&content),
+            };
+            self.asked_at.insert(content, self.now);
+            self.observe(content);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,244 @@
+//! Claims: the reasons to keep a CID, and the pin record that is derived from them. See decision 35.
+//!
+//! There are three kinds: the plain pin, the requests of the pinning service, and entries of the file tree. Each kind has its
+//! own [`Share`]. The record has the highest number of copies, is public if any claim is, and goes with the last claim. Most
+//! CIDs have one kind of claim, so the shares get a row only when the record does not imply them.
+//!
+//! From [`CLAIMS`](super::version::CLAIMS) on. It must never take a peer out of a pin's allocations: the leader does that, once the other
+//! holders have verified their copies.
+
+use super::codec::FORMAT_9;
+use super::draft::{Draft, Failure, Step};
+use super::tree::{self, Factors, Lookup};
+use super::{Event, Member, Pin, PinRequest};
+use crate::clock::Timestamp;
+use crate::error::{Error, Kind, Result};
+use crate::planted::{self, Bug};
+use crate::store::{record, Table};
+use crate::types::PUBLIC_KEY;
+use cid::Cid;
+use libp2p::PeerId;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// What the keys of these rows in [`Table::Meta`] begin with; the CID follows.
+pub(super) const PREFIX: &[u8] = b"claims/";
+
+/// What one kind of claim asks for. This type is its own encoding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Share {
+    pub copies: Factors,
+    /// Requests and added entries can also have a mark in their own metadata.
+    pub public: Option<bool>,
+}
+
+/// This type is its own encoding.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Shares {
+    pub pin: Option<Share>,
+    pub requests: Option<Share>,
+    pub files: Option<Share>,
+}
+
+/// `None` if the metadata does not say whether content is public.
+pub fn mark_in(metadata: &BTreeMap<String, String>) -> Option<bool> {
+    metadata.get(PUBLIC_KEY).map(|word| word == "true")
+}
+
+fn key(cid: &Cid) -> Vec<u8> {
+    [PREFIX, &cid.to_bytes()].concat()
+}
+
+impl Share {
+    pub fn of(pin: &Pin) -> Share {
+        Share { copies: pin.factors(), public: pin.mark() }
+    }
+
+    /// Enough for both; the mark of `newer` wins.
+    pub(super) fn joined(known: Option<Share>, newer: Share) -> Share {
+        known.map_or(newer, |known| Share {
+            copies: known.copies.highest(newer.copies),
+            public: newer.public.or(known.public),
+        })
+    }
+
+    /// Gives a pin this number of copies and this mark.
+    pub fn describe(self, pin: &mut Pin) {
+        Factors(pin.replication_min, pin.replication_max) = self.copies;
+        match self.public {
+            mark if mark == pin.mark() => {}
+            Some(mark) => drop(pin.metadata.insert(PUBLIC_KEY.to_owned(), mark.to_string())),
+            None => drop(pin.metadata.remove(PUBLIC_KEY)),
+        }
+    }
+}
+
+impl Shares {
+    pub fn of(state: &impl Lookup, pin: &Pin) -> Result<Shares> {
+        let Some(row) = state.row(&key(&pin.cid))? else { return Shares::implied(state, pin) };
+        record::decode(FORMAT_9, &row).map_err(|fault| fault.into_error("a pin's claims", Kind::Corrupt))
+    }
+
+    /// Every kind of claim has the record's number of copies, and the first one has its mark.
+    pub(super) fn implied(state: &impl Lookup, pin: &Pin) -> Result<Shares> {
+        let is_requests_own =
+            pin.only_requested && pin.requests.iter().any(|request| mark_in(&request.metadata) == pin.mark());
+        let mut mark = pin.mark().filter(|_| !is_requests_own);
+        let mut share = |exists: bool| exists.then(|| Share { copies: pin.factors(), public: mark.take() });
+        Ok(Shares {
+            pin: share(!pin.only_requested),
+            requests: share(!pin.requests.is_empty()),
+            files: share(pin.is_only_filed() || state.needs(&pin.cid)?),
+        })
+    }
+
+    fn all(&self) -> impl Iterator<Item = Share> {
+        [self.pin, self.requests, self.files].into_iter().flatten()
+    }
+}
+
+/// The claims on one CID while a command changes them.
+pub(super) struct Claims {
+    /// Its name, metadata and expiry are those of the plain pin, or else of one of the other claims.
+    pub(super) record: Pin,
+    pub(super) shares: Shares,
+    /// Whether the claim that gave the record its name has ended.
+    pub(super) needs_label: bool,
+    has_lost_pin: bool,
+}
+
+impl Draft {
+    fn holders(&self) -> Result<Vec<PeerId>> {
+        let mut holders = Vec::new();
+        for (_, row) in self.scan(Table::Members, b"\0", super::codec::MAX_ALLOCATIONS)? {
+            let member = Member::decode(&row)?;
+            holders.extend((!member.witness).then_some(member.peer_id));
+        }
+        Ok(holders)
+    }
+}
+
+impl Claims {
+    pub(super) fn load(draft: &mut Draft, cid: &Cid) -> Result<Option<Claims>> {
+        draft.pin(cid)?.map(|record| Claims::of(draft, record)).transpose()
+    }
+
+    pub(super) fn of(draft: &Draft, record: Pin) -> Result<Claims> {
+        Ok(Claims { shares: Shares::of(draft, &record)?, record, needs_label: false, has_lost_pin: false })
+    }
+
+    /// Puts these peers first among the holders.
+    pub(super) fn add_holders(&mut self, holders: &[PeerId]) {
+        let allocations = &mut self.record.allocations;
+        allocations.retain(|known| !holders.contains(known));
+        allocations.splice(..0, holders.iter().copied());
+    }
+
+    /// Makes `new` the plain pin.
+    pub(super) fn pin(&mut self, mut new: Pin) {
+        self.shares.pin = Some(Share::of(&new));
+        if let Some(files) = self.shares.files.as_mut().filter(|_| planted::is(Bug::PinOverrulesFiles)) {
+            files.copies = new.factors();
+        }
+        self.add_holders(&new.allocations);
+        new.allocations = std::mem::take(&mut self.record.allocations);
+        new.requests = std::mem::take(&mut self.record.requests);
+        // Deriving compares with what the record had.
+        Factors(new.replication_min, new.replication_max) = self.record.factors();
+        self.record = new;
+    }
+
+    pub(super) fn unpin(&mut self) {
+        self.has_lost_pin = self.shares.pin.take().is_some();
+        self.needs_label |= self.has_lost_pin;
+        self.shares.files.take_if(|_| planted::is(Bug::UnpinTakesFiles));
+    }
+
+    pub(super) fn end_request(&mut self, ended: &PinRequest) {
+        self.record.requests.retain(|request| request.id != ended.id);
+        self.needs_label |= self.record.name == ended.name;
+    }
+
+    /// Marks one claim as public, the plain pin if there is one, or all of them as private; the record.
+    pub(super) fn mark(mut self, draft: &mut Draft, on: bool) -> Step<Pin> {
+        let marks_added = !on || self.shares.pin.is_none();
+        let has_added = marks_added && tree::mark_added(draft, &self.record.cid, on)?;
+        let Shares { pin, requests, files } = &mut self.shares;
+        let count = if on { usize::from(!has_added) } else { usize::MAX };
+        for share in [pin, files, requests].into_iter().flatten().take(count) {
+            share.public = Some(on);
+        }
+        for request in self.record.requests.iter_mut().filter(|_| !on) {
+            request.metadata.remove(PUBLIC_KEY);
+        }
+        self.keep(draft)
+    }
+
+    /// As [`Claims::store`], where a claim is certain to be left; the record.
+    pub(super) fn keep(self, draft: &mut Draft) -> Step<Pin> {
+        match self.store(draft)? {
+            Event::Moved(record) => Ok(Arc::unwrap_or_clone(record)),
+            _ => Err(Error::internal("a pin was removed although it has a claim").into()),
+        }
+    }
+
+    /// Derives the record and stores it, or removes it if no claim is left.
+    pub(super) fn store(mut self, draft: &mut Draft) -> Step<Event> {
+        let cid = self.record.cid;
+        self.shares.requests.take_if(|_| self.record.requests.is_empty());
+        self.record.only_requested = self.shares.pin.is_none();
+        let Some(copies) = self.shares.all().map(|share| share.copies).reduce(Factors::highest) else {
+            draft.put(Table::Pins, cid.to_bytes(), None)?;
+            draft.replace(key(&cid), None)?;
+            return Ok(Event::Unpinned(Arc::new(self.record)));
+        };
+        if self.needs_label && self.record.only_requested {
+            self.relabel(draft)?;
+        }
+        // The leader leaves the pin of a folder alone while somebody has pinned it.
+        if self.has_lost_pin && self.shares.files.is_some() {
+            tree::ask_for_review(draft)?;
+        }
+        let added = if self.shares.files.is_some() { draft.added_index(&cid)? } else { Vec::new() };
+        let pin = &mut self.record;
+        if pin.only_requested && !added.iter().any(|(_, row)| row.expires == Some(pin.expire_at.secs)) {
+            pin.expire_at = Timestamp::ZERO;
+        }
+        let requested = pin.requests.iter().map(|request| mark_in(&request.metadata));
+        let marks = self.shares.all().map(|share| share.public).chain(requested);
+        let public = marks.chain(added.iter().map(|(_, row)| row.public)).max().flatten();
+        let was_everywhere = pin.is_everywhere();
+        Share { copies, public }.describe(pin);
+        if pin.is_everywhere() {
+            pin.allocations.clear();
+        } else if was_everywhere {
+            let others = draft.holders()?.into_iter().filter(|peer| !pin.allocations.contains(peer));
+            pin.allocations.extend(others.collect::<Vec<_>>());
+        }
+        pin.check().map_err(Failure::Answer)?;
+        if draft.pin(&cid)?.as_ref() != Some(pin) {
+            draft.put_pin(pin)?;
+        }
+        let is_implied = Shares::implied(draft, pin)? == self.shares;
+        draft.replace(key(&cid), (!is_implied).then(|| record::encode(FORMAT_9, &self.shares)))?;
+        Ok(Event::Moved(Arc::new(self.record)))
+    }
+
+    /// Names the record after a claim that is left.
+    fn relabel(&mut self, draft: &Draft) -> Result<()> {
+        let pin = &mut self.record;
+        if let Some(added) = draft.first_added(&pin.cid)? {
+            added.describe(pin);
+        } else if let Some(request) = pin.requests.first() {
+            pin.name.clone_from(&request.name);
+            pin.metadata.clone_from(&request.metadata);
+        } else {
+            pin.metadata.clear();
+            if let Some(name) = draft.file_name(&pin.cid)? {
+                pin.name = name;
+            }
+        }
+        Ok(())
+    }
+}

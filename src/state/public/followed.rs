@@ -1,0 +1,51 @@
+//! The highest sequence number seen for each followed IPNS name, so that an old record cannot turn a pin back.
+
+use crate::error::{Kind, Result};
+use crate::state::codec::FORMAT_8;
+use crate::state::draft::{Draft, Step};
+use crate::store::{record, StateStore, Table};
+use serde::{Deserialize, Serialize};
+
+const ROW: &[u8] = b"followed";
+/// Beyond this, the name that has not changed for longest is forgotten.
+const MAX_NAMES: usize = 4_096;
+
+/// Names and their sequence numbers, the most recently changed last. This type is its own encoding.
+#[derive(Debug, Default, Serialize, Deserialize)]
+pub struct Followed(Vec<(String, u64)>);
+
+impl Followed {
+    pub fn read(store: &dyn StateStore) -> Result<Followed> {
+        Followed::decode(store.get(Table::Meta, ROW)?)
+    }
+
+    fn decode(row: Option<Vec<u8>>) -> Result<Followed> {
+        let Some(row) = row else { return Ok(Followed::default()) };
+        record::decode(FORMAT_8, &row)
+            .map_err(|fault| fault.into_error("the list of followed names", Kind::Corrupt))
+    }
+
+    pub fn into_names(self) -> Vec<(String, u64)> {
+        self.0
+    }
+
+    /// 0 for a name that is not listed.
+    pub fn highest(&self, name: &str) -> u64 {
+        self.0.iter().find(|(known, _)| known == name).map_or(0, |(_, sequence)| *sequence)
+    }
+}
+
+/// Raises the sequence number of a name; only a `reset` lowers it.
+pub(super) fn note(draft: &mut Draft, name: String, sequence: u64, reset: bool) -> Step<()> {
+    let mut row = Followed::decode(draft.get(Table::Meta, ROW)?)?;
+    if sequence <= row.highest(&name) && !reset {
+        return Ok(());
+    }
+    row.0.retain(|(known, _)| *known != name);
+    if row.0.len() >= MAX_NAMES {
+        row.0.remove(0);
+    }
+    row.0.push((name, sequence));
+    draft.put(Table::Meta, ROW.to_vec(), Some(record::encode(FORMAT_8, &row)))?;
+    Ok(())
+}

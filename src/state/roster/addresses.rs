@@ -1,0 +1,31 @@
+//! The addresses of share links that were restored from a backup.
+//!
+//! A link's address is derived from its id and the cluster's secret, and a restored cluster has another secret. So the state
+//! holds, for each such link, the XOR of its old proof and the one that it would have here. That reveals neither, and
+//! changing the secret still ends every address.
+
+use crate::error::{Kind, Result};
+use crate::state::codec::FORMAT;
+use crate::state::draft::Draft;
+use crate::store::{record, StateStore, Table};
+use std::collections::BTreeMap;
+
+const ROW: &[u8] = b"link_masks";
+
+/// The part of a link's address that only the cluster can derive.
+pub type Proof = [u8; 16];
+/// By the id of the link.
+pub type Masks = BTreeMap<u64, Proof>;
+
+pub fn masks(store: &dyn StateStore) -> Result<Masks> {
+    let Some(row) = store.get(Table::Meta, ROW)? else { return Ok(Masks::new()) };
+    record::decode(FORMAT, &row).map_err(|fault| fault.into_error("the addresses of links", Kind::Corrupt))
+}
+
+pub(super) fn set(draft: &mut Draft, masks: &Masks) -> Result<()> {
+    draft.put(Table::Meta, ROW.to_vec(), (!masks.is_empty()).then(|| record::encode(FORMAT, masks)))
+}
+
+pub fn xor(a: &Proof, b: &Proof) -> Proof {
+    std::array::from_fn(|at| a[at] ^ b[at])
+}

@@ -1,0 +1,123 @@
+//! Replacing the pin of an added folder without touching its entries.
+//!
+//! The entries of an added folder name the CID that it was added with. When some of its files are deleted for good, a pin of
+//! what is left takes over, and one row leads from the old CID to it.
+
+use super::apply::{changed, refuse, Editor};
+use super::{rows, Id, Lookup, Note, StoredCid};
+use crate::error::{Kind, Result};
+use crate::state::codec::{check_cid, FORMAT_9};
+use crate::state::draft::Step;
+use crate::store::record;
+use cid::Cid;
+use serde::{Deserialize, Serialize};
+
+/// The pins behind a keeper. This type is its own encoding.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Bundle {
+    /// The one that keeps the entries.
+    pub pin: StoredCid,
+    /// The one that takes over once its holders have verified it. If that is `pin` itself, the pins of its files take over.
+    pub next: Option<StoredCid>,
+    /// The one that stays until they have verified `pin`.
+    pub previous: Option<StoredCid>,
+}
+
+/// The keepers that have more than one pin.
+pub fn unsettled(state: &impl Lookup) -> Result<Vec<(Cid, Bundle)>> {
+    let mut found = Vec::new();
+    for (key, row) in state.rows(rows::BUNDLE, b"", usize::MAX)? {
+        let bundle = Bundle::decode(&row)?;
+        if !bundle.is_settled() {
+            found.push((rows::split_cid(&key)?, bundle));
+        }
+    }
+    Ok(found)
+}
+
+/// The folders that were added with a CID, and whose files have since got pins of their own.
+pub fn split_folders(state: &impl Lookup, cid: &Cid) -> Result<Vec<Id>> {
+    let rows = state.rows(rows::SPLIT, b"", usize::MAX)?;
+    let wanted = cid.to_bytes();
+    rows.iter().filter(|(_, row)| *row == wanted).map(|(key, _)| Ok(rows::split_id(key)?.0)).collect()
+}
+
+impl Bundle {
+    pub fn only(pin: Cid) -> Bundle {
+        Bundle { pin: StoredCid(pin), next: None, previous: None }
+    }
+
+    pub fn splitting(pin: Cid) -> Bundle {
+        Bundle { next: Some(StoredCid(pin)), ..Bundle::only(pin) }
+    }
+
+    pub fn is_splitting(&self) -> bool {
+        self.next == Some(self.pin)
+    }
+
+    pub fn is_settled(&self) -> bool {
+        self.next.is_none() && self.previous.is_none()
+    }
+
+    pub fn pins(&self) -> impl Iterator<Item = Cid> {
+        let next = self.next.filter(|_| !self.is_splitting());
+        [Some(self.pin), next, self.previous].into_iter().flatten().map(|cid| cid.0)
+    }
+
+    pub(super) fn decode(row: &[u8]) -> Result<Bundle> {
+        record::decode(FORMAT_9, row).map_err(|fault| fault.into_error("a folder's pins", Kind::Corrupt))
+    }
+
+    pub(super) fn check(&self) -> Result<()> {
+        self.pins().try_for_each(|cid| check_cid(&cid))
+    }
+}
+
+impl Editor<'_> {
+    pub(super) fn rebundle(
+        &mut self,
+        keeper: &Cid,
+        from: &Bundle,
+        to: &Bundle,
+        review: Option<Vec<u8>>,
+    ) -> Step<()> {
+        let is_outdated = review.is_some() && self.draft.note(Note::Review)? != review;
+        if is_outdated || self.draft.bundle(keeper)? != *from || self.draft.pin(&to.pin.0)?.is_none() {
+            return refuse(changed());
+        }
+        Ok(self.set_bundle(keeper, to)?)
+    }
+
+    /// Calls off a replacement, because an entry has come that may need more than the next pin has.
+    pub(super) fn keep_bundle(&mut self, keeper: &Cid) -> Result<()> {
+        let old = self.draft.bundle(keeper)?;
+        if old.next.is_none() || old.is_splitting() {
+            return Ok(());
+        }
+        self.set_bundle(keeper, &Bundle { next: None, ..old })?;
+        self.ask_for_review()
+    }
+
+    /// Lets a keeper's own pin keep its entries again, because all of its content has just been stored.
+    pub(super) fn unbundle(&mut self, keeper: &Cid) -> Result<()> {
+        let old = self.draft.bundle(keeper)?;
+        if old.pin.0 == *keeper {
+            return self.keep_bundle(keeper);
+        }
+        self.set_bundle(keeper, &Bundle { previous: Some(old.pin), ..Bundle::only(*keeper) })
+    }
+
+    pub(super) fn set_bundle(&mut self, keeper: &Cid, to: &Bundle) -> Result<()> {
+        let old = self.draft.bundle(keeper)?;
+        for (bundle, value) in [(&old, None), (to, Some(Vec::new()))] {
+            for pin in bundle.pins() {
+                self.loosened.entry(pin).or_default();
+                if pin != *keeper {
+                    self.draft.replace(rows::keeper(&pin, keeper), value.clone())?;
+                }
+            }
+        }
+        let row = (*to != Bundle::only(*keeper)).then(|| record::encode(FORMAT_9, to));
+        self.draft.replace(rows::bundle(keeper), row)
+    }
+}

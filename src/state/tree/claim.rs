@@ -1,0 +1,317 @@
+//! What an entry is as a claim on its content.
+//!
+//! An *added* entry is a pin and a file in one: pinning its CID changes it, and unpinning ends it. Every other entry is an
+//! *ordinary* file, which no pin, unpin or expiry affects. These types are their own encoding: new variants go to the end.
+
+use super::apply::{changed, refuse, Editor};
+use super::{rows, Factors, Id, Lookup, Node, Origin, StoredCid, Trail, REMOVED, ROOT};
+use crate::clock::Timestamp;
+use crate::error::{Error, Kind, Result};
+use crate::input::raw;
+use crate::state::claims::{mark_in, Claims, Share};
+use crate::state::codec::FORMAT_9;
+use crate::state::draft::{Draft, Failure, Step};
+use crate::state::{Command, Pin};
+use crate::store::record;
+use crate::types::PUBLIC_KEY;
+use cid::Cid;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Claim {
+    /// Made before cluster version 10. Outside private folders it is presumed to be added.
+    #[default]
+    Unrecorded,
+    Ordinary,
+    Added(Box<Added>),
+    /// An added entry in Removed that no longer keeps its content.
+    Unpinned(Box<Added>),
+}
+
+/// What an added entry has as a pin.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Added {
+    pub name: String,
+    pub metadata: BTreeMap<String, String>,
+    /// Seconds since 1970.
+    pub expires: Option<i64>,
+    /// Never lowers a number that is set on the entry or above it.
+    pub copies: Option<Factors>,
+    /// It may have been meant as an ordinary file, so its end moves it to Removed with its content.
+    pub is_presumed: bool,
+}
+
+/// The part of [`Added`] that its index row repeats.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AddedRow {
+    pub expires: Option<i64>,
+    pub public: Option<bool>,
+}
+
+/// Why the claim of an added entry ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Ending {
+    Unpin,
+    /// As an unpin, if it still has this expiry.
+    Expiry(i64),
+    /// It goes to Removed with its content.
+    Removal,
+}
+
+impl Claim {
+    pub fn added(&self) -> Option<&Added> {
+        match self {
+            Claim::Added(added) => Some(added),
+            _ => None,
+        }
+    }
+
+    pub fn is_unpinned(&self) -> bool {
+        matches!(self, Claim::Unpinned(_))
+    }
+
+    pub(super) fn check(&self) -> Result<()> {
+        match self {
+            Claim::Added(added) | Claim::Unpinned(added) => added.check(),
+            Claim::Unrecorded | Claim::Ordinary => Ok(()),
+        }
+    }
+}
+
+impl Added {
+    /// The name, metadata and expiry of a pin.
+    pub fn of(pin: &Pin) -> Added {
+        Added {
+            name: pin.name.clone(),
+            metadata: pin.metadata.clone(),
+            expires: (!pin.expire_at.is_zero()).then_some(pin.expire_at.secs),
+            ..Added::default()
+        }
+    }
+
+    /// Gives a pin its name, metadata and expiry.
+    pub fn describe(&self, pin: &mut Pin) {
+        pin.name.clone_from(&self.name);
+        pin.metadata.clone_from(&self.metadata);
+        pin.expire_at = self.expires.map_or(Timestamp::ZERO, Timestamp::from_secs);
+    }
+
+    pub(super) fn check(&self) -> Result<()> {
+        let mut pin = Pin::new(Cid::default(), Timestamp::ZERO);
+        self.describe(&mut pin);
+        pin.check()?;
+        self.copies.map_or(Ok(()), Factors::check)
+    }
+
+    pub(super) fn row(&self) -> Vec<u8> {
+        record::encode(FORMAT_9, &AddedRow { expires: self.expires, public: mark_in(&self.metadata) })
+    }
+}
+
+impl AddedRow {
+    pub(super) fn decode(row: &[u8]) -> Result<AddedRow> {
+        record::decode(FORMAT_9, row).map_err(|fault| fault.into_error("a file's claim", Kind::Corrupt))
+    }
+}
+
+impl Draft {
+    /// The newest added entry of a CID.
+    pub(in crate::state) fn first_added(&self, cid: &Cid) -> Result<Option<Added>> {
+        let Some((id, _)) = self.added_index(cid)?.into_iter().next() else { return Ok(None) };
+        Ok(self.node(id)?.and_then(|node| node.terms.claim.added().cloned()))
+    }
+
+    /// What to call the pin of an ordinary file. Those of private files have no names.
+    pub(in crate::state) fn file_name(&self, cid: &Cid) -> Result<Option<String>> {
+        let Some(id) = self.users(cid, None, 1)?.pop() else { return Ok(None) };
+        let Some(trail) = self.trail(id)? else { return Ok(None) };
+        if self.access(&trail)?.is_some() {
+            return Ok(Some(String::new()));
+        }
+        Ok((!trail.node.is_bundled()).then(|| raw::shown(&trail.node.name)))
+    }
+}
+
+/// Changes the public marks of the added entries of a CID; whether it has any.
+pub(in crate::state) fn mark_added(draft: &mut Draft, cid: &Cid, on: bool) -> Step<bool> {
+    let mut editor = Editor::new(draft, None)?;
+    let mut ids = editor.draft.added_rows(cid, usize::MAX)?;
+    ids.truncate(if on { Command::MAX_BATCH } else { usize::MAX });
+    for (id, _) in &ids {
+        let old = editor.indexed(*id)?.node;
+        let mut new = old.clone();
+        if let Claim::Added(added) = &mut new.entry.terms.claim {
+            added.metadata.insert(PUBLIC_KEY.to_owned(), on.to_string());
+        }
+        editor.rewrite(&old, &new)?;
+    }
+    Ok(!ids.is_empty())
+}
+
+impl Editor<'_> {
+    pub(super) fn claim(&mut self, id: Id, claim: Claim) -> Step<()> {
+        let Some(mut trail) = self.draft.trail(id)? else { return refuse(changed()) };
+        let is_private = trail.area() == ROOT && trail.access().is_some();
+        match claim {
+            Claim::Ordinary if trail.node.terms.claim.added().is_some() => self.keep_mark(&trail.node)?,
+            Claim::Added(_) if trail.node.own_pin().is_none() => return refuse(changed()),
+            Claim::Unpinned(_) => {
+                return refuse(Error::invalid("only an unpin can release a file's content"))
+            }
+            _ => {}
+        }
+        if claim == Claim::Ordinary {
+            self.demote(&mut trail)?;
+        }
+        self.set_claim(&mut trail.node, claim)?;
+        if is_private {
+            self.demote(&mut trail)?;
+        }
+        Ok(())
+    }
+
+    /// Writing the same bytes over a public file does not take it off the network.
+    fn keep_mark(&mut self, node: &Node) -> Step<()> {
+        let public = node.terms.claim.added().and_then(|added| mark_in(&added.metadata));
+        let Some(cid) = node.own_pin().filter(|_| public.is_some()) else { return Ok(()) };
+        let Some(mut claims) = Claims::load(self.draft, &cid)? else { return Ok(()) };
+        claims.shares.files = claims.shares.files.map(|files| Share { public, ..files });
+        claims.store(self.draft).map(drop)
+    }
+
+    pub(super) fn repin(&mut self, id: Id, from: &Added, added: Added) -> Step<()> {
+        let Some((mut trail, old)) =
+            self.added(id)?.filter(|(trail, old)| trail.area() == ROOT && old == from)
+        else {
+            return refuse(changed());
+        };
+        let Some(cid) = trail.node.own_pin() else { return refuse(changed()) };
+        let Some(mut claims) = Claims::load(self.draft, &cid)? else { return refuse(changed()) };
+        if added.copies != old.copies {
+            self.ask_for_review()?;
+        }
+        if claims.shares.pin.is_none() {
+            added.describe(&mut claims.record);
+        }
+        // The mark that an entry of unknown origin had on its pin is now in `added`, or is to end.
+        if trail.node.terms.claim == Claim::Unrecorded {
+            claims.shares.files = claims.shares.files.map(|files| Share { public: None, ..files });
+        }
+        let claim = Claim::Added(Box::new(Added { is_presumed: old.is_presumed, ..added }));
+        self.set_claim(&mut trail.node, claim)?;
+        self.announced.insert(cid);
+        claims.store(self.draft).map(drop)
+    }
+
+    pub(super) fn end_claim(&mut self, id: Id, ending: Ending) -> Step<()> {
+        let found = self.added(id)?;
+        if let Ending::Expiry(at) = ending {
+            if found.as_ref().is_none_or(|(_, added)| added.expires != Some(at)) {
+                // A folder around it may have become private, and so must not look due again.
+                let trail = self.draft.trail(id)?.filter(|_| found.is_none());
+                return trail.map_or(Ok(()), |mut trail| self.demote(&mut trail));
+            }
+            self.expired.extend(found.as_ref().and_then(|(trail, _)| trail.node.own_pin()));
+        }
+        let Some((mut trail, added)) = found else { return refuse(changed()) };
+        let added = Box::new(Added { expires: None, ..added });
+        if added.is_presumed || ending == Ending::Removal {
+            if trail.node.terms.claim != Claim::Unrecorded {
+                self.set_claim(&mut trail.node, Claim::Added(added))?;
+            }
+            return if trail.area() == ROOT { self.remove(trail, false) } else { Ok(()) };
+        }
+        self.relabelled.extend(trail.node.own_pin());
+        self.loosen(&trail.node, false);
+        let origin = self.origin_of(&trail);
+        let mut node = self.detach(trail)?;
+        node.entry.origin = Some(origin);
+        node.entry.terms.claim = Claim::Unpinned(added);
+        node.entry.keeper = None;
+        node.entry.preview = None;
+        self.attach(Node { folder: REMOVED, ..node }, false)
+    }
+
+    /// Where an entry is, or where it was if it is in Removed.
+    fn origin_of(&self, trail: &Trail) -> Box<Origin> {
+        let mut origin = trail.origin(self.at.unwrap_or_default(), false);
+        match trail.top().and_then(|top| top.origin.as_ref()) {
+            Some(earlier) if trail.node.folder == REMOVED => origin = earlier.clone(),
+            Some(earlier) => {
+                let below = trail.nodes().skip(2).map(|node| node.name.as_str());
+                origin.path = [earlier.path.as_str()].into_iter().chain(below).collect::<Vec<_>>().join("/");
+            }
+            None => {}
+        }
+        origin
+    }
+
+    /// Gives an entry another pin. Only what is in an unpinned folder can be left without one.
+    pub(super) fn rekeep(&mut self, id: Id, keeper: Option<StoredCid>) -> Step<()> {
+        let Some(trail) = self.draft.trail(id)? else { return refuse(changed()) };
+        let is_released =
+            trail.top().is_some_and(|top| top.terms.claim.is_unpinned() && top.keeper.is_none());
+        if keeper.is_none() && !is_released {
+            return refuse(changed());
+        }
+        let mut new = trail.node.clone();
+        new.entry.keeper = keeper;
+        new.entry.preview = new.preview.filter(|_| keeper.is_some());
+        if new.terms.claim == Claim::Unrecorded {
+            new.entry.terms.claim = Claim::Ordinary;
+        }
+        self.check_pins(&new)?;
+        self.loosen(&trail.node, true);
+        Ok(self.rewrite(&trail.node, &new)?)
+    }
+
+    /// Makes an added entry an ordinary file with as many copies.
+    pub(super) fn demote(&mut self, trail: &mut Trail) -> Step<()> {
+        let Some(added) = trail.node.terms.claim.added() else { return Ok(()) };
+        let copies = if added.copies.is_some() { trail.copies() } else { trail.node.copies };
+        let old = trail.node.clone();
+        trail.node.entry.copies = copies;
+        trail.node.entry.terms.claim = Claim::Ordinary;
+        self.loosen(&old, false);
+        Ok(self.rewrite(&old, &trail.node)?)
+    }
+
+    /// Makes the added folders above an entry ordinary, because something in them changes.
+    pub(super) fn demote_above(&mut self, trail: &mut Trail) -> Step<()> {
+        for depth in 0..trail.above.len() {
+            if trail.above[depth].terms.claim.added().is_some() {
+                let mut folder =
+                    Trail { above: trail.above[..depth].to_vec(), node: trail.above[depth].clone() };
+                self.demote(&mut folder)?;
+                trail.above[depth] = folder.node;
+            }
+        }
+        Ok(())
+    }
+
+    fn added(&self, id: Id) -> Result<Option<(Trail, Added)>> {
+        let Some(trail) = self.draft.trail(id)? else { return Ok(None) };
+        Ok(self.draft.claim_of(&trail)?.map(|added| (trail, added)))
+    }
+
+    fn set_claim(&mut self, node: &mut Node, claim: Claim) -> Step<()> {
+        let old = node.clone();
+        node.entry.terms.claim = claim;
+        node.check().map_err(Failure::Answer)?;
+        self.loosen(&old, false);
+        Ok(self.rewrite(&old, node)?)
+    }
+}
+
+/// The added entries of all CIDs that have an expiry, in one page of the index; the key to go on after, if there is more.
+pub fn expiries(state: &impl Lookup, after: &[u8]) -> Result<(Vec<(Id, i64)>, Option<Vec<u8>>)> {
+    let page = state.rows(rows::ADDED, after, Command::MAX_BATCH)?;
+    let mut found = Vec::new();
+    for (key, row) in &page {
+        let id = rows::split_id(&key[key.len().saturating_sub(size_of::<Id>())..])?.0;
+        found.extend(AddedRow::decode(row)?.expires.map(|at| (!id, at)));
+    }
+    Ok((found, page.get(Command::MAX_BATCH - 1).map(|(key, _)| key.clone())))
+}

@@ -1,0 +1,219 @@
+//! The rules from cluster version 10 on.
+
+use super::*;
+use crate::sim::Rng;
+use crate::state::public::PublicChange;
+use crate::state::{version, LinkChange, PinRequest, RaiseVersion, RequestChange, RequestId, ShareLink};
+use libp2p::PeerId;
+
+fn world() -> World {
+    let mut world = World::new();
+    world.command(Command::Version(RaiseVersion(version::CLAIMS))).expect("accepted");
+    world
+}
+
+fn peer(n: u64) -> PeerId {
+    PeerId::from_bytes(&[0, 1, n as u8]).expect("an id")
+}
+
+fn held(content: &str, holders: &[u64]) -> Pin {
+    let copies = holders.len() as i32;
+    Pin {
+        replication_min: copies,
+        replication_max: copies,
+        allocations: holders.iter().map(|n| peer(*n)).collect(),
+        ..pin(content)
+    }
+}
+
+fn added(id: Id) -> Op {
+    Op::Claim(id, Claim::Added(Box::default()))
+}
+
+fn record(world: &World, content: &str) -> Option<Pin> {
+    Pins::new(world.tree.0.clone()).get(&cid(content)).expect("readable")
+}
+
+/// Every command and operation that came with claims, in an order in which all are accepted.
+pub(in crate::state) fn every_kind() -> [Command; 3] {
+    let [t, u, v] = ["claimed", "successor", "folder"].map(|content| StoredCid(cid(content)));
+    let metadata = [(crate::types::PUBLIC_KEY.to_owned(), "true".to_owned())].into();
+    let full = Added {
+        name: "n".into(),
+        metadata,
+        expires: Some(9),
+        copies: Some(Factors(1, 2)),
+        is_presumed: false,
+    };
+    let ops = vec![
+        Op::Keep(held("claimed", &[2]).encode()),
+        keep("successor"),
+        keep("folder"),
+        file(120, ROOT, "claimed", "claimed"),
+        file(121, ROOT, "claimed", "claimed"),
+        file(122, ROOT, "part", "claimed"),
+        added(120),
+        added(121),
+        Op::Repin { id: 120, from: Box::default(), to: Box::new(full) },
+        Op::End(120, Ending::Expiry(8)),
+        Op::End(121, Ending::Unpin),
+        Op::Rekeep(122, Some(v)),
+        Op::Set(122, Setting::MinBoards(Some(2))),
+        Op::Rebundle {
+            keeper: v,
+            from: Box::new(Bundle::only(v.0)),
+            to: Box::new(Bundle { next: Some(u), ..Bundle::only(v.0) }),
+            review: None,
+        },
+        Op::Recount {
+            cid: t,
+            factors: Factors(2, 2),
+            holders: vec![peer(3).to_bytes()],
+            review: Some(vec![1]),
+        },
+        Op::Adopt { cid: u, request: 0, is_replaced: false },
+        Op::Note { note: Note::Ages, from: None, to: Some(vec![1]) },
+    ];
+    [
+        Command::Version(RaiseVersion(version::CLAIMS)),
+        Command::Pin(PinChange::Claim(vec![held("claimed", &[1]), pin("successor")])),
+        Command::Tree(TreeChange { at: 7, ops }),
+    ]
+}
+
+/// The same for a link that becomes an entry, and a folder whose pin is split.
+pub(in crate::state) fn link_and_split() -> [Command; 3] {
+    let t = StoredCid(cid("linked"));
+    let link = ShareLink {
+        id: 123,
+        cid: t.0,
+        path: "p".into(),
+        name: "n".into(),
+        made: Timestamp::from_secs(1),
+        until: Timestamp::from_secs(2),
+    };
+    let linked = Entry::new(link.id, "l", Body::Pinned { path: "p".into(), name: "n".into() }, 1);
+    let whole = StoredCid(cid("whole"));
+    let added_folder = Entry::new(124, "whole", Body::Folder(Folder::default()), 1);
+    let ops = vec![
+        Op::AdoptLink(link.id),
+        keep("linked"),
+        Op::put(LINKED, Entry { keeper: Some(t), ..linked }, true).expect("a name"),
+        keep("whole"),
+        Op::put(ROOT, Entry { keeper: Some(whole), ..added_folder }, true).expect("a name"),
+        Op::Split(whole),
+    ];
+    [
+        Command::Version(RaiseVersion(version::CLAIMS)),
+        Command::Link(LinkChange::Give(link)),
+        Command::Tree(TreeChange { at: 8, ops }),
+    ]
+}
+
+#[test]
+fn a_review_that_has_not_seen_a_file_lowers_and_releases_nothing() {
+    let mut world = world();
+    world.apply([Op::Keep(held("a", &[1, 2, 3]).encode()), file(20, ROOT, "part", "a"), Op::Review]);
+    let review = world.tree.note(Note::Review).expect("readable");
+    let a = StoredCid(cid("a"));
+    let recount = |review| Op::Recount { cid: a, factors: Factors(1, 1), holders: Vec::new(), review };
+    let from = Box::new(Bundle::only(a.0));
+    let to = Box::new(Bundle { next: Some(StoredCid(cid("rest"))), ..Bundle::only(a.0) });
+    let prune =
+        |review| [Op::Rebundle { keeper: a, from: from.clone(), to: to.clone(), review }, keep("rest")];
+    let again = |id| [Op::Keep(held("a", &[1, 2, 3]).encode()), file(id, ROOT, "a", "a")];
+
+    world.apply(again(21));
+    world.apply([recount(review.clone())]);
+    assert_eq!(record(&world, "a").map(|pin| pin.factors()), Some(Factors(3, 3)));
+    assert_eq!(world.try_to(prune(review)), Err(Kind::Conflict));
+
+    let review = world.tree.note(Note::Review).expect("readable");
+    world.apply([recount(review.clone())].into_iter().chain(prune(review)));
+    assert_eq!(
+        record(&world, "a").map(|pin| (pin.factors(), pin.allocations.len())),
+        Some((Factors(1, 1), 3))
+    );
+    assert!(world.has("rest"));
+    world.apply(again(22));
+    assert!(!world.has("rest"), "the new file needs all of the content");
+}
+
+#[test]
+fn a_conversion_is_refused_once_its_name_has_been_replaced() {
+    let mut world = world();
+    let replace = |content, id, expected| {
+        let request = PinRequest {
+            id,
+            name: "doc".into(),
+            created: Timestamp::from_secs(id as i64),
+            ..PinRequest::own(&pin(content))
+        };
+        let pin = Box::new(Pin { requests: vec![request], ..pin(content) });
+        Command::Request(RequestChange::Replace { pin, expected, adopted: 99 })
+    };
+    world.command(replace("old", 1, None)).expect("accepted");
+    world.command(replace("new", 2, Some(RequestId { cid: cid("old"), id: 1 }))).expect("accepted");
+    let convert = |is_replaced| {
+        [file(20, ROOT, "old", "old"), Op::Adopt { cid: StoredCid(cid("old")), request: 1, is_replaced }]
+    };
+    assert_eq!(world.try_to(convert(false)), Err(Kind::Conflict));
+    world.apply(convert(true));
+}
+
+#[test]
+fn no_command_about_pins_removes_or_weakens_an_ordinary_file() {
+    for seed in 0..40 {
+        let mut rng = Rng::new(seed);
+        let mut world = world();
+        // The copies that each ordinary file came with.
+        let mut ordinary = Vec::new();
+        for id in 20..80 {
+            let content = ["a", "b"][rng.below(2) as usize];
+            let stored = StoredCid(cid(content));
+            let holders: Vec<u64> = (rng.below(4)..).take(1 + rng.below(3) as usize).collect();
+            let pin = Pin { expire_at: Timestamp::from_secs(9), ..held(content, &holders) };
+            let request = PinRequest { id: 1 + rng.below(2), name: id.to_string(), ..PinRequest::own(&pin) };
+            let any = 20 + rng.below(id - 19);
+            let tree = |ops| Command::Tree(TreeChange { at: 7, ops });
+            let put = vec![Op::Keep(pin.encode()), file(id, ROOT, content, content)];
+            let command = match rng.below(11) {
+                0 => {
+                    ordinary.push((id, content, pin.factors()));
+                    tree(put)
+                }
+                1 => tree([put, vec![added(id)]].concat()),
+                2 => Command::Pin(PinChange::Claim(vec![pin])),
+                3 => Command::Pin(PinChange::Remove(stored.0)),
+                4 => Command::Pin(PinChange::Expire(stored.0, pin.expire_at)),
+                5 => Command::Request(RequestChange::Add {
+                    pin: Box::new(Pin { requests: vec![request], ..pin }),
+                    instead_of: None,
+                }),
+                6 => Command::Request(RequestChange::End(RequestId { cid: stored.0, id: rng.below(3) })),
+                7 => tree(vec![Op::End(
+                    any,
+                    [Ending::Unpin, Ending::Removal, Ending::Expiry(9)][rng.below(3) as usize],
+                )]),
+                8 => tree(vec![Op::Repin { id: any, from: Box::default(), to: Box::new(Added::of(&pin)) }]),
+                9 => tree(vec![Op::Erase(stored)]),
+                _ => Command::Public(PublicChange::MarkPin(stored, rng.chance(50))),
+            };
+            let before = record(&world, content).map(|pin| pin.allocations).unwrap_or_default();
+            let _ = world.command(command.clone());
+            let after = record(&world, content);
+            let context = format!("seed {seed}, {command:?}: {after:?}");
+            if let Some(pin) = &after {
+                assert!(before.iter().all(|holder| pin.allocations.contains(holder)), "{context}");
+                assert!(!pin.is_only_filed() || world.tree.needs(&stored.0) == Ok(true), "{context}");
+            }
+            for (id, _, copies) in ordinary.iter().filter(|(_, of, _)| *of == content) {
+                assert_eq!(world.node(*id).folder, ROOT, "{context}");
+                assert!(
+                    after.as_ref().is_some_and(|pin| pin.factors().highest(*copies) == pin.factors()),
+                    "{context}"
+                );
+            }
+        }
+    }
+}
