@@ -213,6 +213,8 @@ fn a_disk_that_can_only_be_read_is_read() {
     let Some(mut on) = on_disk() else { return };
     let content = "z".repeat(300_000);
     let cid = on.add("file", content.as_bytes());
+    // The upload is acknowledged before the node has recorded its pin, which is a write to this disk.
+    on.peer.wait_status(&cid, "pinned", 1);
     on.disk.turn_read_only();
     wait_for("the log to say so", SECONDS, || match on.peer.log() {
         log if log.contains("can only be read") => Ok(()),
