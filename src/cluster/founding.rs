@@ -35,8 +35,9 @@ const TICK: Duration = Duration::from_millis(100);
 const PROGRESS: Duration = Duration::from_secs(3);
 /// What a founding may go on beyond its limit once enough peers are here: they are about to agree.
 const ALMOST: Duration = Duration::from_secs(20);
-/// How long a peer that could join a cluster waits for the answers of the other listed peers.
-const HEAR_ALL: Duration = Duration::from_secs(1);
+/// How long a peer that could join a cluster waits for the answers of the other listed peers: several probes, because
+/// the first one fails for a peer whose address has yet to be discovered.
+const HEAR_ALL: Duration = Duration::from_millis(5 * founding::PROBE);
 /// Largest record that is read, bytes; one of the longest list has a tenth of it.
 const MAX_FILE: u64 = 1 << 20;
 
@@ -188,7 +189,10 @@ impl Desk {
                 Outcome::Refuse(error) => return Err(error),
                 // Whoever has not answered yet may be of another cluster, and then it is not ours to choose.
                 Outcome::Join(_)
-                    if unheard && joining.get_or_insert_with(Instant::now).elapsed() < HEAR_ALL => {}
+                    if unheard && joining.get_or_insert_with(Instant::now).elapsed() < HEAR_ALL =>
+                {
+                    self.post(mail)
+                }
                 done => return Ok(done),
             }
             let (present, needed, missing) = state;

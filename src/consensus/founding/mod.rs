@@ -247,22 +247,30 @@ impl Founding {
 
     /// Time has passed: what is to be asked now.
     pub fn tick(&mut self, now: u64) -> Mail {
-        let mut mail = Mail::new();
-        if !matches!(self.outcome(now), Outcome::Open) {
-            return mail;
+        let mut mail = match self.outcome(now) {
+            Outcome::Open => self.probe(now),
+            // A peer that has not answered yet may belong to another cluster.
+            Outcome::Join(_) if self.record.chosen.is_none() && self.is_unheard() => return self.probe(now),
+            _ => return Mail::new(),
+        };
+        match &self.phase {
+            Phase::Idle => mail.extend(self.begin(now)),
+            Phase::Prepare { until, .. } if *until <= now => mail.extend(self.decide(now, true)),
+            Phase::Accept { until, .. } if *until <= now => self.give_up(now),
+            _ => {}
         }
+        mail
+    }
+
+    /// Asks the listed peers whose turn it is who they are.
+    fn probe(&mut self, now: u64) -> Mail {
+        let mut mail = Mail::new();
         for peer in &self.record.list {
             let due = self.next_hello.get(peer).is_none_or(|at| *at <= now);
             if *peer != self.us.peer && due {
                 self.next_hello.insert(peer.clone(), now + PROBE);
                 mail.push((peer.clone(), self.ask(AskKind::Hello)));
             }
-        }
-        match &self.phase {
-            Phase::Idle => mail.extend(self.begin(now)),
-            Phase::Prepare { until, .. } if *until <= now => mail.extend(self.decide(now, true)),
-            Phase::Accept { until, .. } if *until <= now => self.give_up(now),
-            _ => {}
         }
         mail
     }

@@ -158,6 +158,24 @@ fn what_exists_is_joined_and_what_does_not_match_is_refused() {
 }
 
 #[test]
+fn a_peer_that_has_not_answered_is_asked_again_although_there_is_a_cluster_to_join() {
+    let list = list_of(3);
+    let mut founding = Founding::new(founder(&list[0], 1), Record::new(1, list.clone()), 7, 1);
+    let member = |members: &[String]| {
+        Ok(Answer::Member(Belonging { cluster_id: 7, members: members.to_vec(), applied: 9 }))
+    };
+    assert_eq!(founding.tick(0).len(), 2);
+    founding.heard(1, &list[1], &AskKind::Hello, Err("no address is known".into()));
+    founding.heard(1, &list[2], &AskKind::Hello, member(&list[1..]));
+    assert!(matches!(founding.outcome(PROBE), Outcome::Join(_)) && founding.is_unheard());
+    let mail = founding.tick(PROBE);
+    assert!(mail.iter().any(|(to, _)| *to == list[1]), "{mail:?}");
+    assert!(mail.iter().all(|(_, ask)| ask.kind == AskKind::Hello), "{mail:?}");
+    founding.heard(PROBE, &list[1], &AskKind::Hello, member(&list[1..]));
+    assert!(founding.tick(2 * PROBE).is_empty(), "everybody has answered");
+}
+
+#[test]
 fn a_plan_from_the_network_is_checked() {
     let list = list_of(3);
     let plan = Plan::new(9, &[], 7);
