@@ -2,7 +2,7 @@
 """Commits, memory and restart of three pinfold peers beside three ipfs-cluster peers, in one run.
 
 usage: benches/cluster.py [--seconds 5] [--pins 100000] [--rounds 3]
-Needs Go for the peers of tests/peers, and `cargo build --release` done.
+Needs Go for the peers of tests/peers, and `cargo build --profile dist` done.
 Both sides run on loopback with the same mock IPFS daemon, one after the other in each round; the median counts.
 """
 import argparse, json, os, re, shutil, signal, statistics, subprocess, sys, tempfile, time, urllib.request
@@ -10,7 +10,7 @@ import argparse, json, os, re, shutil, signal, statistics, subprocess, sys, temp
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(HERE)
 PEERS = os.path.join(ROOT, "tests", "peers")
-PINFOLD = os.environ.get("PINFOLD", os.path.join(ROOT, "target", "release", "pinfold"))
+PINFOLD = os.environ.get("PINFOLD", os.path.join(ROOT, "target", "dist", "pinfold"))
 
 
 def run(*cmd, **kw):

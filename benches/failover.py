@@ -2,7 +2,7 @@
 """Failover and rebalance of many pins: how long, and how much memory while at it.
 
 usage: benches/failover.py [--pins 10000] [--size 1024] [--copies 2] [--interval 1]
-Needs `cargo build --release` (or PINFOLD=<executable>), nothing else. Peers run on loopback with embedded nodes and real content.
+Needs `cargo build --profile dist` (or PINFOLD=<executable>), nothing else. Peers run on loopback with embedded nodes and real content.
 
 Failover: four peers, every pin held by --copies of them including the last one, which is killed (-9). The clock starts
 at its last ping and stops when no pin lists it any more, which the leader does only when the new holders have the content.
@@ -12,7 +12,7 @@ Rebalance: three peers with all pins, a fourth one joins, `pinfold rebalance`.
 import argparse, concurrent.futures, json, os, re, shutil, signal, subprocess, sys, tempfile, threading, time, urllib.request
 
 HERE = os.path.dirname(os.path.abspath(__file__))
-PINFOLD = os.environ.get("PINFOLD", os.path.join(HERE, "..", "target", "release", "pinfold"))
+PINFOLD = os.environ.get("PINFOLD", os.path.join(HERE, "..", "target", "dist", "pinfold"))
 PORT = 19_500
 
 

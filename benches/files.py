@@ -2,7 +2,7 @@
 """The file tree of three pinfold peers beside Kubo's MFS and `rclone serve webdav`, in one run.
 
 usage: benches/files.py [--files 10000] [--mib 1024] [--entries 1000000] [--patience 60]
-Needs curl, rclone and `cargo build --release` done. curl is the client everywhere. Kubo gets slower with every file, so it is
+Needs curl, rclone and `cargo build --profile dist` done. curl is the client everywhere. Kubo gets slower with every file, so it is
 stopped after the tenth of the files in which its patience ends, which flatters it.
 """
 import argparse, contextlib, os, signal, statistics, subprocess, tempfile, time, urllib.request

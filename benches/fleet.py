@@ -8,7 +8,7 @@ import base64, hashlib, http.client, json, os, re, shutil, signal, struct, subpr
 HERE = os.path.dirname(os.path.abspath(__file__))
 ROOT = os.path.dirname(HERE)
 PEERS = os.path.join(ROOT, "tests", "peers")
-PINFOLD = os.environ.get("PINFOLD", os.path.join(ROOT, "target", "release", "pinfold"))
+PINFOLD = os.environ.get("PINFOLD", os.path.join(ROOT, "target", "dist", "pinfold"))
 BASE = int(os.environ.get("PINFOLD_BENCH_PORT", "21000"))
 
 

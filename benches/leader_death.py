@@ -5,7 +5,7 @@ usage: benches/leader_death.py [--runs 20] [--reference 5]
 Three peers on loopback with the settings that `pinfold init` writes. A survivor is asked for a pin from the moment of
 the kill, as a client would: every 5 ms again while it is refused, with a limit of 5 s for each try. The dead peer is
 started again before the next run. --reference N does the same N times with ipfs-cluster 1.1.6 (0: not at all).
-Needs Go for the peers of tests/peers, and `cargo build --release`.
+Needs Go for the peers of tests/peers, and `cargo build --profile dist`.
 """
 import argparse, os, re, signal, statistics, subprocess, sys, tempfile, time
 import fleet

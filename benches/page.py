@@ -2,7 +2,7 @@
 """How soon the page shows a folder of 10,000 files, and one of 300 photos of 5 MB, in Chromium at 1280 by 900 pixels.
 
 usage: benches/page.py
-Needs chromedriver, Pillow and `cargo build --release` done. Times count from the navigation, until every tile on the screen has
+Needs chromedriver, Pillow and `cargo build --profile dist` done. Times count from the navigation, until every tile on the screen has
 its picture.
 """
 import contextlib, io, json, os, struct, subprocess, tempfile, urllib.request

@@ -48,7 +48,7 @@ def status(peers: fleet.Fleet) -> dict:
 
 def report_reads(what: str, peers: fleet.Fleet, mib: int, most: int, goes_on: Callable[[], bool]) -> None:
     connection = peers.connection()
-    millis = []
+    millis: list[float] = []
     while len(millis) < most and goes_on():
         drop_cache(peers)
         start = random.randrange(mib * MIB // RANGE) * RANGE

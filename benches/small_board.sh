@@ -8,7 +8,7 @@
 # at the end, how often the limit was met, and kills for want of memory (which must be none).
 set -eu
 
-binary=target/release/pinfold limit=128 size=1024 pins=20000
+binary=target/dist/pinfold limit=128 size=1024 pins=20000
 while getopts "b:l:s:p:h" option; do
     case $option in
     b) binary=$OPTARG ;; l) limit=$OPTARG ;; s) size=$OPTARG ;; p) pins=$OPTARG ;;

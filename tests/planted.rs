@@ -9,8 +9,8 @@
 #[path = "planted/stores.rs"]
 mod stores;
 
-use pinfold::planted::{with, Bug};
-use pinfold::sim::{self, content, founding, Knobs};
+use pinfold_base::planted::{with, Bug};
+use pinfold_sim::{self as sim, content, founding, Knobs};
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::panic::{catch_unwind, AssertUnwindSafe};

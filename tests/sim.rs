@@ -15,10 +15,10 @@
 //! do what they say: list, and run nothing.
 //!
 //! A run in which too little happened fails, as a run that breaks a promise does. For many seeds, say
-//! `cargo --config profile.dev.package.pinfold.opt-level=2 test …`: it is several times as fast, and keeps the assertions.
+//! `RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/optimise cargo test …`: it is several times as fast, and keeps the assertions.
 //! `PINFOLD_SEEDS=N` is the number for a run without arguments; 0 leaves the simulator out of `cargo test`.
 
-use pinfold::sim::{self, schedule, shrink, Failure, Knobs, Report};
+use pinfold_sim::{self as sim, schedule, shrink, Failure, Knobs, Report};
 use std::collections::BTreeMap;
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -24,8 +24,6 @@ TARGETS = (
     "armv7-unknown-linux-musleabihf",
     "arm-unknown-linux-musleabihf",
 )
-# The package's programs, each with the dependencies that only the other one uses.
-PROGRAMS = {"pinfold": ("rqrr",), "pinfold-card": ()}
 
 
 class Trouble(Exception):
@@ -65,14 +63,13 @@ def cargo(*words):
 
 def version():
     """The version of the release."""
-    return tomllib.loads((ROOT / "Cargo.toml").read_text())["package"]["version"]
+    return tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]["package"]["version"]
 
 
-def _tree(target: str, program: str) -> dict:
+def _tree(target: str) -> dict:
     """Name and version of all that is linked, and for each what it uses itself."""
-    pruned = [f"--prune={crate}" for crate in PROGRAMS[program]]
-    words = "tree --locked --edges normal,no-proc-macro --prefix depth --no-dedupe".split()
-    text = cargo(*words, *pruned, "--target", target, "--format", " {p}")
+    words = "tree --locked --package pinfold --edges normal,no-proc-macro --prefix depth".split()
+    text = cargo(*words, "--target", target, "--format", " {p}")
     uses, path = {}, []
     for line in text.splitlines():
         match = re.match(r"(\d+) (\S+) v(\S+)", line)
@@ -94,9 +91,9 @@ def _licence_files(folder):
     return sorted(found, key=lambda path: path.name)
 
 
-def crates(target: str, program: str) -> tuple:
+def crates(target: str) -> tuple:
     """Every crate in the executable but pinfold itself, sorted, and what pinfold uses directly."""
-    uses = _tree(target, program)
+    uses = _tree(target)
     known = {
         (package["name"], package["version"]): package
         for package in json.loads(cargo(*"metadata --locked --format-version 1 --filter-platform".split(), target))["packages"]
@@ -225,9 +222,9 @@ def libraries(target, parts):
     return found
 
 
-def linked(target: str, program: str = "pinfold") -> tuple:
+def linked(target: str) -> tuple:
     """All parts of the executable for a target: (crates and libraries, what pinfold uses directly)."""
-    parts, own = crates(target, program)
+    parts, own = crates(target)
     return parts + libraries(target, parts), own
 
 

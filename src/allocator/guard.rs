@@ -5,8 +5,8 @@
 //! in [`super::verification`].
 
 use super::repin::Held;
-use crate::planted::{self, Bug};
 use libp2p::PeerId;
+use pinfold_base::planted::{self, Bug};
 
 /// What is known about one holder's copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,8 +13,8 @@
 
 use super::guard::{judge, Evidence, Release, Verdict};
 use super::{rank, Candidate};
-use crate::planted::{self, Bug};
 use libp2p::PeerId;
+use pinfold_base::planted::{self, Bug};
 use std::collections::BTreeMap;
 
 /// What a holder is at the moment.

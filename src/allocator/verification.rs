@@ -7,9 +7,9 @@
 
 use super::guard::{Evidence, Release};
 use super::repin::Subject;
-use crate::planted::{self, Bug};
 use cid::Cid;
 use libp2p::PeerId;
+use pinfold_base::planted::{self, Bug};
 use std::collections::BTreeMap;
 
 /// Most pins under verification at once; the others wait for their turn.

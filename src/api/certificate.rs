@@ -3,19 +3,19 @@
 //! It is checked when a client shakes hands, so it is never outdated for anyone, and an idle board does nothing for it. It is
 //! kept across restarts, because a browser without the authority warns once for each certificate.
 
-use crate::accounts::authority::{is_private, Issued, LOCAL_ZONES};
-use crate::clock::Timestamp;
-use crate::cluster::Cluster;
-use crate::config::Folder;
-use crate::durable::write_private;
-use crate::error::{Error, Result};
 use crate::http::encryption::Issuer;
 use crate::http::tls::serving;
-use crate::net::lan;
-use crate::runtime;
 use async_trait::async_trait;
 use futures_rustls::rustls::pki_types::{pem::PemObject as _, CertificateDer, PrivateKeyDer};
 use futures_rustls::TlsAcceptor;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::durable::write_private;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_cluster::accounts::authority::{is_private, Issued, LOCAL_ZONES};
+use pinfold_cluster::Cluster;
+use pinfold_config::Folder;
+use pinfold_net::lan;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;

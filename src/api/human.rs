@@ -1,7 +1,7 @@
 //! Sizes for people, as Kubo's text answers have them.
 
 /// `10 GB`, `338 kB`, `0 B`: three digits at most, powers of 1000.
-pub(crate) fn bytes(n: u64) -> String {
+pub fn bytes(n: u64) -> String {
     const UNITS: [&str; 7] = ["B", "kB", "MB", "GB", "TB", "PB", "EB"];
     if n < 10 {
         return format!("{n} B");

@@ -2,12 +2,12 @@
 //!
 //! Serde writes a line in a hundred small pieces, and that is most of what a listing of 100,000 pins costs. Nearly all
 //! pins have a name at most; their lines are put together here, byte for byte as serde would. Whatever has more to tell
-//! goes through the shapes of [`crate::types`].
+//! goes through the shapes of [`pinfold_base::types`].
 
-use crate::error::Result;
-use crate::state::{Pin, PinMode};
-use crate::types::{json, type_name, GlobalPinInfo};
 use libp2p::PeerId;
+use pinfold_base::error::Result;
+use pinfold_base::types::{json, type_name, GlobalPinInfo};
+use pinfold_state::{Pin, PinMode};
 use std::fmt::Display;
 use std::io::Write as _;
 
@@ -122,11 +122,11 @@ fn put(out: &mut Vec<u8>, before: &str, value: impl Display) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::Timestamp;
-    use crate::state::PinType;
-    use crate::tracker::Status;
-    use crate::types::PinInfo;
     use cid::Cid;
+    use pinfold_base::clock::Timestamp;
+    use pinfold_base::types::PinInfo;
+    use pinfold_state::PinType;
+    use pinfold_tracker::Status;
 
     fn pin() -> Pin {
         let hash = multihash::Multihash::wrap(0x12, &[7; 32]).expect("a hash");

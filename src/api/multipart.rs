@@ -10,14 +10,14 @@
 //!
 //! It must never: look at a byte of content, trust a length, or keep an upload in memory.
 
-use crate::cluster::{AddPart, PartKind};
-use crate::error::{Error, Result};
-use crate::input::upload::file_name;
-use crate::ipfs::unixfs::Attributes;
 use bstr::{BString, ByteSlice};
 use bytes::{Buf, Bytes, BytesMut};
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::upload::file_name;
+use pinfold_cluster::{AddPart, PartKind};
+use pinfold_ipfs::unixfs::Attributes;
 
 /// Longest boundary that is accepted (RFC 2046 allows 70 characters), bytes.
 const MAX_BOUNDARY: usize = 200;
@@ -424,8 +424,8 @@ impl Needle {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::block_on;
     use futures::stream;
+    use pinfold_base::runtime::block_on;
 
     /// Parts as lines: `path kind`, then the content joined.
     fn play_in(body: &[u8], step: usize) -> Result<Vec<(BString, PartKind, Vec<u8>)>> {
@@ -484,7 +484,7 @@ mod tests {
         for end in 0..closing {
             for step in [1, 7, body.len()] {
                 let error = play_in(&body.as_bytes()[..end], step).expect_err("truncated");
-                assert_eq!(error.kind(), crate::Kind::Invalid, "{end}: {error}");
+                assert_eq!(error.kind(), pinfold_base::Kind::Invalid, "{end}: {error}");
             }
         }
         play_in(&body.as_bytes()[..closing], 5).expect("whole");
@@ -565,7 +565,7 @@ mod tests {
     #[test]
     fn limits_hold() {
         let long = format!("--b\r\nX: {}", "x".repeat(MAX_PART_HEADERS + 1));
-        assert_eq!(play_in(long.as_bytes(), 999).expect_err("headers").kind(), crate::Kind::TooLarge);
+        assert_eq!(play_in(long.as_bytes(), 999).expect_err("headers").kind(), pinfold_base::Kind::TooLarge);
         play_in(&vec![b'x'; MAX_PREAMBLE + 10], 999).expect_err("preamble");
         let target = part("filename=\"l\"", "application/symlink", &"t".repeat(MAX_TARGET + 1)) + "--b--";
         play_in(target.as_bytes(), 999).expect_err("link target");

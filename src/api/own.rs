@@ -5,18 +5,18 @@
 //! address: with the plain password of the file, or with an expiring token that is signed by a hashed one, which cannot be
 //! typed. The certificate is not checked: it is our own file, on our own machine, and may well be what is wrong.
 
-use crate::advice::command;
-use crate::clock::Timestamp;
-use crate::config::{host_port, Config, Folder, RestApiConfig, Secret};
-use crate::error::{Context, Error, Kind, Result};
 use crate::http::auth::token::{self, Claims};
 use crate::http::endpoint::{Address, Endpoint};
-use crate::password::{Password, PREFIX};
-use crate::runtime;
-use crate::types::ErrorBody;
 use bytes::Bytes;
 use hyper::header::AUTHORIZATION;
 use hyper::{Method, Request, StatusCode};
+use pinfold_base::advice::command;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Context, Error, Kind, Result};
+use pinfold_base::password::{Password, PREFIX};
+use pinfold_base::runtime;
+use pinfold_base::types::ErrorBody;
+use pinfold_config::{host_port, Config, Folder, RestApiConfig, Secret};
 use serde_json::Value;
 use std::fmt::Display;
 use std::time::Duration;
@@ -217,8 +217,8 @@ pub fn tell<T: serde::de::DeserializeOwned>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::Credentials;
-    use crate::password::Hashed;
+    use pinfold_base::password::Hashed;
+    use pinfold_config::Credentials;
     use std::collections::BTreeMap;
 
     #[test]

@@ -3,16 +3,16 @@
 //! Messages are ipfs-cluster's where it has one, because scripts match them. One thing is done better: an
 //! invalid option is answered 400 and *nothing is pinned*; ipfs-cluster answers 400 and pins anyway.
 
-use crate::clock::Timestamp;
-use crate::cluster::{Keep, PinOptions};
-use crate::error::{Error, Result};
 pub use crate::http::query::{decode, Query};
-use crate::input::content::{cid, exact_cid, is_key};
-use crate::input::value::duration;
-use crate::state::PinMode;
 use cid::Cid;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content::{cid, exact_cid, is_key};
+use pinfold_base::input::value::duration;
+use pinfold_cluster::{Keep, PinOptions};
+use pinfold_state::PinMode;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -5,22 +5,22 @@
 
 use super::files::{folder_body, Target};
 use super::Cluster;
-use crate::allocator;
-use crate::clock::Timestamp;
-use crate::cluster::PinOptions;
-use crate::error::{Error, Result};
-use crate::input::raw;
-use crate::ipfs::unixfs::{self, Attributes, Entries, FileImporter, ImportOptions, ImportWish, Imported};
-use crate::runtime;
-use crate::state::tree::{Body, Viewer};
-use crate::state::{Pin, PinMode, RequestId};
-use crate::types::{AddedOutput, Shortfall};
+use crate::PinOptions;
 use bstr::{BStr, BString, ByteSlice};
 use bytes::Bytes;
 use filing::Filing;
 use futures::stream::BoxStream;
 use futures::StreamExt;
 use libp2p::PeerId;
+use pinfold_allocator as allocator;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::raw;
+use pinfold_base::runtime;
+use pinfold_base::types::{AddedOutput, Shortfall};
+use pinfold_ipfs::unixfs::{self, Attributes, Entries, FileImporter, ImportOptions, ImportWish, Imported};
+use pinfold_state::tree::{Body, Viewer};
+use pinfold_state::{Pin, PinMode, RequestId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -12,14 +12,14 @@
 
 use super::rpc::Calls;
 use super::Cluster;
-use crate::clock::Timestamp;
-use crate::cluster::{Keep, PinOptions};
-use crate::error::{Error, Kind, Result};
-use crate::net::rpc::Method;
-use crate::runtime;
-use crate::state::{Pin, PinMode};
+use crate::{Keep, PinOptions};
 use cid::Cid;
 use libp2p::PeerId;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime;
+use pinfold_net::rpc::Method;
+use pinfold_state::{Pin, PinMode};
 use serde::{Deserialize, Serialize};
 use smol::lock::Mutex;
 use std::time::Duration;

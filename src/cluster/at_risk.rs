@@ -6,15 +6,15 @@
 use super::copies::{Copies, Verdict};
 use super::rpc::{cid_of, Calls};
 use super::{Cluster, PEER_TIMEOUT};
-use crate::error::{Error, Result};
-use crate::input::path::TreePath;
-use crate::net::rpc::Method;
-use crate::runtime;
-use crate::state::tree::{Id, Lookup as _, Trail, Viewer, REMOVED, ROOT};
-use crate::state::{Pin, PinMode};
 use cid::Cid;
 use futures::future::join_all;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::TreePath;
+use pinfold_base::runtime;
+use pinfold_net::rpc::Method;
+use pinfold_state::tree::{Id, Lookup as _, Trail, Viewer, REMOVED, ROOT};
+use pinfold_state::{Pin, PinMode};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -147,7 +147,7 @@ impl Cluster {
         let mut answers = Vec::new();
         for cid in cids {
             answers.push(match self.inner.ipfs.get_block(&cid, false).await {
-                Err(error) if error.kind() == crate::Kind::NotFound => false,
+                Err(error) if error.kind() == pinfold_base::Kind::NotFound => false,
                 block => block.map(|_| true)?,
             });
         }

@@ -6,11 +6,11 @@
 
 use super::rpc::Calls;
 use super::Cluster;
-use crate::clock::Timestamp;
-use crate::error::Error;
-use crate::net::rpc::Method;
-use crate::state::Member;
 use futures::future::join_all;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Error;
+use pinfold_net::rpc::Method;
+use pinfold_state::Member;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 

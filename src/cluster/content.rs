@@ -1,13 +1,13 @@
 //! Content at this peer: how large it is, and pinning what came here directly.
 
 use super::Cluster;
-use crate::cluster::PinOptions;
-use crate::error::{Error, Result};
-use crate::ipfs::{unixfs, Ipfs};
-use crate::runtime;
-use crate::state::Pin;
+use crate::PinOptions;
 use cid::Cid;
 use futures::stream::{self, StreamExt as _};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_ipfs::{unixfs, Ipfs};
+use pinfold_state::Pin;
 use smol::lock::RwLockReadGuardArc;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -49,7 +49,7 @@ impl Cluster {
     /// there has time to be pinned.
     ///
     /// # Errors
-    /// [`crate::Kind::Unavailable`] while a collection is under way.
+    /// [`pinfold_base::Kind::Unavailable`] while a collection is under way.
     pub fn hold_collections(&self) -> Result<RwLockReadGuardArc<()>> {
         self.inner.uploads.try_read_arc().ok_or_else(|| {
             Error::unavailable(

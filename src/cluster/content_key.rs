@@ -6,17 +6,17 @@
 
 use super::rpc::Calls;
 use super::Cluster;
-use crate::advice::here;
-use crate::config::ContentKeys;
-use crate::error::{Error, Result};
-use crate::net::rpc::{Method, Rpc};
-use crate::net::Key;
-use crate::random;
-use crate::runtime;
-use crate::state::{
+use libp2p::PeerId;
+use pinfold_base::advice::here;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::random;
+use pinfold_base::runtime;
+use pinfold_config::ContentKeys;
+use pinfold_net::rpc::{Method, Rpc};
+use pinfold_net::Key;
+use pinfold_state::{
     came_as_witness, content_key, content_mark, invitations, version, Command, Member, Trust,
 };
-use libp2p::PeerId;
 use std::time::Duration;
 
 /// A member has the key at hand or not.

@@ -8,15 +8,15 @@
 //! over the pins ends after a while, and the answer says so: it is for a person who waits.
 
 use super::{repos, BoardScrub, Cluster};
-use crate::clock::Timestamp;
-use crate::error::Result;
-use crate::runtime;
-use crate::state::{Member, Pin};
-use crate::tracker::Status;
-use crate::types::GlobalPinInfo;
 use cid::Cid;
 use futures::future::join_all;
 use futures::StreamExt;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_base::types::GlobalPinInfo;
+use pinfold_state::{Member, Pin};
+use pinfold_tracker::Status;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::{Duration, Instant};

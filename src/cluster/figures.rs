@@ -1,7 +1,7 @@
 //! Numbers about this peer alone, for whoever watches it.
 
 use super::Cluster;
-use crate::tracker::{RowReader, StatusFilter};
+use pinfold_tracker::{RowReader, StatusFilter};
 
 impl Cluster {
     /// Pins that wait for this peer's IPFS node, and those that it is fetching.

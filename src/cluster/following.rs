@@ -4,13 +4,13 @@
 //! moment ago, so that who comes back after a short break finds them.
 
 use super::Cluster;
-pub use crate::consensus::journal::Place;
-use crate::consensus::journal::{Behind, Expired};
-use crate::error::{Error, Result};
-use crate::runtime;
-use crate::state::Event;
 use event_listener::Event as Bell;
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+pub use pinfold_raft::journal::Place;
+use pinfold_raft::journal::{Behind, Expired};
+use pinfold_state::Event;
 use serde_json::Value;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::{Duration, Instant};
@@ -91,7 +91,7 @@ impl Cluster {
     /// Takes a seat, and begins there.
     ///
     /// # Errors
-    /// [`crate::Kind::Unavailable`] when [`MAX_FOLLOWERS`] do already, or this peer stops.
+    /// [`pinfold_base::Kind::Unavailable`] when [`MAX_FOLLOWERS`] do already, or this peer stops.
     pub async fn follow_events(&self, start: Start) -> Result<Follower> {
         let journal = self.inner.consensus.journal();
         journal.widen();

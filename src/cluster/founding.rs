@@ -8,17 +8,15 @@
 //! The one rule: what a founding wants remembered is on disk before its answer leaves. So the desk holds its lock
 //! across the write, and a disk that refuses ends the founding.
 
-use crate::advice::here;
-use crate::consensus::founding::{
-    self, Answer, Ask, AskKind, Belonging, Founding, Mail, Outcome, Plan, Record,
-};
-use crate::consensus::{Consensus, WeakConsensus};
-use crate::durable::write_private;
-use crate::error::{Context, Error, Kind, Result};
-use crate::net::rpc::{Method, Rpc};
-use crate::runtime::{self, Bell};
-use crate::state::RaftId;
 use libp2p::PeerId;
+use pinfold_base::advice::here;
+use pinfold_base::durable::write_private;
+use pinfold_base::error::{Context, Error, Kind, Result};
+use pinfold_base::runtime::{self, Bell};
+use pinfold_net::rpc::{Method, Rpc};
+use pinfold_raft::founding::{self, Answer, Ask, AskKind, Belonging, Founding, Mail, Outcome, Plan, Record};
+use pinfold_raft::{Consensus, WeakConsensus};
+use pinfold_state::RaftId;
 use smol::lock::Mutex;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;

@@ -5,15 +5,15 @@
 //! or leave to the next time what was unpinned before it was asked for.
 
 use super::{Cluster, Inner};
-use crate::error::{Error, Result};
-use crate::ipfs::Wanted;
-use crate::runtime;
-use crate::state::{PinMode, Pins};
-use crate::tracker::StatusFilter;
 use async_trait::async_trait;
 use cid::Cid;
 use futures::stream::BoxStream;
 use futures::StreamExt;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_ipfs::Wanted;
+use pinfold_state::{PinMode, Pins};
+use pinfold_tracker::StatusFilter;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};

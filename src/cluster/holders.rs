@@ -6,9 +6,9 @@
 
 use super::status::STATUS_ONE;
 use super::Cluster;
-use crate::state::Pin;
-use crate::tracker::{Row, Status};
 use libp2p::PeerId;
+use pinfold_state::Pin;
+use pinfold_tracker::{Row, Status};
 use std::time::Duration;
 
 /// How long a holder may take to say whether it has a pin.
@@ -28,8 +28,9 @@ impl Cluster {
         let ask = STATUS_ONE.within(ASK_HOLDER);
         let asked = named.iter().map(|peer| self.inner.rpc.ask(*peer, &ask, &key));
         let rows = futures::future::join_all(asked).await;
-        let has =
-            |row: &crate::error::Result<Row>| row.as_ref().is_ok_and(|row| row.status == Status::Pinned);
+        let has = |row: &pinfold_base::error::Result<Row>| {
+            row.as_ref().is_ok_and(|row| row.status == Status::Pinned)
+        };
         let (have, have_not): (Vec<_>, Vec<_>) = named.into_iter().zip(&rows).partition(|(_, row)| has(row));
         let peers = |list: Vec<(PeerId, _)>| list.into_iter().map(|(peer, _)| peer);
         match everywhere {

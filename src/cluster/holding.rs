@@ -10,17 +10,17 @@
 
 use super::rpc::{cid_of, Calls};
 use super::Cluster;
-use crate::cluster::PinOptions;
-use crate::error::{Error, Result};
-use crate::net::rpc::Method;
-use crate::runtime;
-use crate::state::Pin;
-use crate::tracker::{Row, Status};
-use crate::types::GlobalPinInfo;
+use crate::PinOptions;
 use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
 use libp2p::PeerId;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::GlobalPinInfo;
+use pinfold_net::rpc::Method;
+use pinfold_state::Pin;
+use pinfold_tracker::{Row, Status};
 use std::time::{Duration, Instant};
 
 /// Between two reports on a pin that is followed, as with Kubo.

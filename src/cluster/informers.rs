@@ -1,15 +1,15 @@
 //! Informers: what this peer measures about itself and tells the others, and the cluster's small periodic tasks.
 
 use super::Cluster;
-use crate::clock::Timestamp;
-use crate::config::DiskMetric;
-use crate::error::{Error, Kind, Result};
 use crate::monitor::{Ping, Reading, PING};
-use crate::net::HostEvent;
-use crate::runtime::{self, Backoff};
-use crate::state::{version, Event};
-use crate::store::Table;
 use libp2p::{Multiaddr, PeerId};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime::{self, Backoff};
+use pinfold_config::DiskMetric;
+use pinfold_net::HostEvent;
+use pinfold_state::store::Table;
+use pinfold_state::{version, Event};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
@@ -264,7 +264,7 @@ impl Cluster {
         let settings = &self.inner.settings;
         let mut ping = Ping {
             peer_name: self.inner.name.clone(),
-            version: crate::VERSION.into(),
+            version: pinfold_base::VERSION.into(),
             speaks: version::SPOKEN,
             machine: self.own_machine(),
             verifying: self.verifying(&self.inner.me),

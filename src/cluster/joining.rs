@@ -2,11 +2,11 @@
 
 use super::rpc::Calls;
 use super::{version, Cluster};
-use crate::error::{Error, Result};
-use crate::net::rpc::{Method, Rpc};
-use crate::state::codec::cut;
-use crate::state::{came_as_witness, invitations, Member, RaftId, Role};
 use libp2p::{Multiaddr, PeerId};
+use pinfold_base::error::{Error, Result};
+use pinfold_net::rpc::{Method, Rpc};
+use pinfold_state::codec::cut;
+use pinfold_state::{came_as_witness, invitations, Member, RaftId, Role};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

@@ -6,13 +6,13 @@
 
 use super::repin::removal::{self, Drained};
 use super::{Cluster, MoveProgress};
-use crate::error::{Error, Kind, Result};
 use crate::monitor::PING;
-use crate::runtime;
-use crate::state::tree::Viewer;
 use async_channel::Sender;
 use futures::stream::BoxStream;
 use libp2p::PeerId;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime;
+use pinfold_state::tree::Viewer;
 use std::time::{Duration, Instant};
 
 /// How long a caller that sees no progress is kept waiting for a removal.

@@ -2,12 +2,12 @@
 
 use super::files::link_to_pin;
 use super::Cluster;
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
-use crate::state::tree::{Lookup as _, LINKED};
-use crate::state::{links, Command, LinkChange, ShareLink};
-use crate::types;
 use data_encoding::BASE32_NOPAD_NOCASE as BASE32;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::types;
+use pinfold_state::tree::{Lookup as _, LINKED};
+use pinfold_state::{links, Command, LinkChange, ShareLink};
 use std::time::Duration;
 
 /// The longest that a link may show something.

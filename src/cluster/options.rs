@@ -1,10 +1,10 @@
 //! What a client wants of a pin.
 
-use crate::clock::Timestamp;
-use crate::state::Pin;
-use crate::types::PinMode;
 use cid::Cid;
 use libp2p::{Multiaddr, PeerId};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::types::PinMode;
+use pinfold_state::Pin;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ pub struct PinOptions {
 
 impl PinOptions {
     pub(super) fn is_public(&self) -> bool {
-        self.metadata.get(crate::types::PUBLIC_KEY).is_some_and(|word| word == "true")
+        self.metadata.get(pinfold_base::types::PUBLIC_KEY).is_some_and(|word| word == "true")
     }
 
     /// Those that a pin has.

@@ -1,10 +1,10 @@
 //! The whole cluster on one screen: boards, content, and what wants attention, each with the command that helps.
 
 use super::{Cluster, ContentHealth};
-use crate::advice::{own, quoted};
-use crate::clock::Timestamp;
-use crate::error::Result;
-use crate::types::{ConsensusHealth, MemberHealth};
+use pinfold_base::advice::{own, quoted};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::types::{ConsensusHealth, MemberHealth};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::path::Path;

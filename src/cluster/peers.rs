@@ -2,16 +2,16 @@
 
 use super::rpc::Calls;
 use super::Cluster;
-use crate::advice::elsewhere;
-use crate::error::{Error, Result};
-use crate::net::rpc::Method;
-use crate::runtime;
-use crate::state::{content_key, Member, Role};
-use crate::types::{ConnectGraph, ConsensusHealth, Id, IpfsIdJson, MemberHealth};
 use futures::stream::BoxStream;
 use futures::StreamExt;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
+use pinfold_base::advice::elsewhere;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::{ConnectGraph, ConsensusHealth, Id, IpfsIdJson, MemberHealth};
+use pinfold_net::rpc::Method;
+use pinfold_state::{content_key, Member, Role};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ impl Cluster {
             addresses: Some(with_p2p(&self.inner.rpc.host().addresses(), &me)),
             cluster_peers: Some(members.iter().map(|m| m.peer_id.to_string()).collect()),
             cluster_peers_addresses: Some(others.flat_map(|m| with_p2p(&m.addresses, &m.peer_id)).collect()),
-            version: crate::VERSION.into(),
+            version: pinfold_base::VERSION.into(),
             commit: String::new(),
             rpc_protocol_version: super::RPC_PROTOCOL.into(),
             error: String::new(),

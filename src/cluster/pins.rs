@@ -2,17 +2,17 @@
 
 use super::versions::Older;
 use super::Cluster;
-use crate::allocator::{self, Candidate, Request, Weighed};
-use crate::clock::Timestamp;
-use crate::cluster::{Keep, PinOptions};
-use crate::error::{Error, Kind, Result};
-use crate::input::content;
-use crate::state::tree::Viewer;
-use crate::state::{Command, Outcome, Pin, PinChange, PinMode, PinType, Pins, Share, Shares};
-use crate::tracker::Tracker;
+use crate::{Keep, PinOptions};
 use cid::Cid;
 use futures::stream::BoxStream;
 use libp2p::PeerId;
+use pinfold_allocator::{self as allocator, Candidate, Request, Weighed};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::content;
+use pinfold_state::tree::Viewer;
+use pinfold_state::{Command, Outcome, Pin, PinChange, PinMode, PinType, Pins, Share, Shares};
+use pinfold_tracker::Tracker;
 
 /// What ipfs-cluster says when a CID is not pinned; clients look for this very text.
 pub(crate) const NOT_PINNED: &str = "pin is not part of the pinset";

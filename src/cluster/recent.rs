@@ -2,8 +2,8 @@
 //! pins.
 
 use super::{Cluster, ContentHealth};
-use crate::error::Result;
 use libp2p::PeerId;
+use pinfold_base::error::Result;
 use std::time::{Duration, Instant};
 
 /// While no pin changes, a look is good for so many times as long as it took, …

@@ -3,7 +3,7 @@
 //! One peer decides: the leader. It alone watches who lives ([`Liveness`], monotonic time), it alone walks over the
 //! pins and proposes moves, so two peers never answer the same death with two different moves, and none is
 //! forgotten because the peer that should have looked after it died too. There is nothing to hand over when another
-//! leads: what has to be done is read off the replicated state again ([`crate::allocator::repin`]), half-done or
+//! leads: what has to be done is read off the replicated state again ([`pinfold_allocator::repin`]), half-done or
 //! not, and every move applies only where the allocations are still what the decision saw.
 //!
 //! ```text
@@ -40,20 +40,20 @@ pub(super) use unreplaced::tell as tell_unreplaced;
 
 use super::rpc::Calls;
 use super::Cluster;
-use crate::allocator::guard::Evidence;
-use crate::allocator::repin::HolderState;
-use crate::allocator::verification::Verifications;
-use crate::allocator::Candidate;
 use crate::monitor::liveness::{Liveness, Presence};
 use crate::monitor::{DRAINED, PING};
-use crate::runtime::{self, Bell, Timer};
-use crate::state::Event;
 use async_channel::Receiver;
 use cid::Cid;
 use libp2p::PeerId;
 use parking_lot::Mutex;
 pub(super) use pass::Walk;
 use pass::{MovablePin, Passes, Report};
+use pinfold_allocator::guard::Evidence;
+use pinfold_allocator::repin::HolderState;
+use pinfold_allocator::verification::Verifications;
+use pinfold_allocator::Candidate;
+use pinfold_base::runtime::{self, Bell, Timer};
+use pinfold_state::Event;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

@@ -2,15 +2,15 @@
 
 use super::rpc::Calls;
 use super::Cluster;
-use crate::error::{Error, Result};
-use crate::ipfs::{RepoFacts, RepoStat};
-use crate::net::rpc::{Each, Method, Out};
-use crate::runtime;
-use crate::state::Member;
-use crate::types::{GcKey, GlobalRepoGc, RepoGc};
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
 use libp2p::PeerId;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::{GcKey, GlobalRepoGc, RepoGc};
+use pinfold_ipfs::{RepoFacts, RepoStat};
+use pinfold_net::rpc::{Each, Method, Out};
+use pinfold_state::Member;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 

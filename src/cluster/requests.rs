@@ -1,12 +1,12 @@
-//! Requests for pins, as the pinning service API makes and ends them: see [`crate::state::RequestChange`].
+//! Requests for pins, as the pinning service API makes and ends them: see [`pinfold_state::RequestChange`].
 
 use super::{Cluster, PinOptions};
-use crate::clock::Timestamp;
-use crate::error::Result;
-use crate::random;
-use crate::state::{Command, Pin, PinRequest, RequestChange, RequestId};
-use crate::types::{PublicBoard, Scope};
 use cid::Cid;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::random;
+use pinfold_base::types::{PublicBoard, Scope};
+use pinfold_state::{Command, Pin, PinRequest, RequestChange, RequestId};
 
 impl Cluster {
     /// Asks for a pin, instead of what `instead_of` asked for, if that is given. The pin as it is then, and the request: the one

@@ -6,10 +6,10 @@ use super::{
     add, amend, at_risk, clocks, content_key, files, holding, joining, peers, public, repin, repos, scrub,
     status, telling, vault, whereabouts, witness, Cluster,
 };
-use crate::error::{Error, Result};
-use crate::net::rpc::Answers;
-use crate::runtime;
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_net::rpc::Answers;
 use std::time::Duration;
 
 /// A peer that works on an answer, or has nothing to send yet, gives a sign of life this often: well

@@ -6,11 +6,11 @@
 use super::copies::{Copies, Verdict};
 use super::status::Rows;
 use super::Cluster;
-use crate::error::Result;
-use crate::state::{Member, Pin};
-use crate::types::GlobalPinInfo;
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
+use pinfold_base::error::Result;
+use pinfold_base::types::GlobalPinInfo;
+use pinfold_state::{Member, Pin};
 use serde::Serialize;
 use std::sync::Arc;
 
@@ -126,7 +126,7 @@ async fn count<T>(page: Vec<Open<T>>, peers: &mut [Rows]) -> Vec<(T, Copies)> {
 mod tests {
     use super::super::copies::Said;
     use super::*;
-    use crate::tracker::Status;
+    use pinfold_tracker::Status;
 
     #[test]
     fn a_pin_stands_as_its_copies_do() {

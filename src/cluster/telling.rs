@@ -7,15 +7,15 @@
 
 use super::rpc::Calls;
 use super::Cluster;
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
 use crate::monitor::{Monitor, Reading, Told, PING};
-use crate::net::rpc::Method;
-use crate::net::HostEvent;
-use crate::runtime::{self, Backoff};
-use crate::state::codec::cut;
-use crate::types::FailedLogins;
 use libp2p::PeerId;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::types::FailedLogins;
+use pinfold_net::rpc::Method;
+use pinfold_net::HostEvent;
+use pinfold_state::codec::cut;
 use std::time::{Duration, Instant};
 
 /// How long one peer may take to receive our metrics.

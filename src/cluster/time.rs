@@ -7,8 +7,8 @@
 
 use super::clocks::ClockOf;
 use super::Cluster;
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
 
 /// A clock that is off by more than this does not set expiries: beyond what drifts between two synchronisations.
 const TOLERANCE: i64 = 600;

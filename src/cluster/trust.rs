@@ -7,18 +7,18 @@
 //! A guest learns the secret, and joins with that like any other board ([`super::joining::join`]).
 
 use super::{version as versions, Cluster, Inner};
-use crate::advice::here;
-use crate::clock::Timestamp;
-use crate::consensus::{Consensus, WeakConsensus};
-use crate::error::{Error, Kind, Result};
-use crate::net::{Key, Keys, Porter};
-use crate::random;
-use crate::state::codec::cut;
-use crate::state::{invitations, membership_key, version, Command, Guest, Invitation, Member, Trust};
-use crate::store::StateStore;
-use crate::types;
 use async_trait::async_trait;
 use libp2p::PeerId;
+use pinfold_base::advice::here;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::random;
+use pinfold_base::types;
+use pinfold_net::{Key, Keys, Porter};
+use pinfold_raft::{Consensus, WeakConsensus};
+use pinfold_state::codec::cut;
+use pinfold_state::store::StateStore;
+use pinfold_state::{invitations, membership_key, version, Command, Guest, Invitation, Member, Trust};
 use serde::{Deserialize, Serialize};
 use std::sync::{Arc, Weak};
 use std::time::Duration;

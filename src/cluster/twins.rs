@@ -6,7 +6,7 @@
 
 use super::Cluster;
 use crate::monitor::PING;
-use crate::runtime;
+use pinfold_base::runtime;
 use std::collections::BTreeSet;
 
 fn sentence(name: &str, peer: &str, ipfs: &str) -> String {

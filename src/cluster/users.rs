@@ -3,16 +3,16 @@
 use super::Cluster;
 use crate::accounts::authority::Authority;
 use crate::accounts::tokens;
-use crate::advice::elsewhere;
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
-use crate::input::login::{self, fold};
-use crate::password::{Hashed, Password};
-use crate::runtime;
-use crate::state::roster::{Roster, RosterChange, Token, User};
-use crate::state::tree::Viewer;
-use crate::state::Command;
-use crate::types::{TokenInfo, UserInfo};
+use pinfold_base::advice::elsewhere;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::login::{self, fold};
+use pinfold_base::password::{Hashed, Password};
+use pinfold_base::runtime;
+use pinfold_base::types::{TokenInfo, UserInfo};
+use pinfold_state::roster::{Roster, RosterChange, Token, User};
+use pinfold_state::tree::Viewer;
+use pinfold_state::Command;
 use std::time::Duration;
 
 /// The longest life of a token that expires.

@@ -7,13 +7,13 @@
 use super::rpc::Calls;
 use super::Cluster;
 use crate::accounts::fingerprint;
-use crate::error::{Error, Result};
-use crate::net::rpc::Method;
-use crate::runtime::{self, Backoff};
-use crate::state::roster::{Fingerprint, RosterChange};
-use crate::state::Command;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use libp2p::PeerId;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::{self, Backoff};
+use pinfold_net::rpc::Method;
+use pinfold_state::roster::{Fingerprint, RosterChange};
+use pinfold_state::Command;
 use std::collections::BTreeSet;
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Agreeing on the cluster version (see [`crate::state::version`]).
+//! Agreeing on the cluster version (see [`pinfold_state::version`]).
 //!
 //! Each peer says in its ping what it speaks. The leader proposes to raise the version when every member of the
 //! cluster, without exception, has been heard of within the life of a ping and speaks more than the cluster does: a
@@ -8,11 +8,11 @@
 //! install: its data is in order, and it goes on from there once that is done.
 
 use super::Cluster;
-use crate::error::{Error, Result};
 use crate::monitor::PING;
-use crate::runtime;
-use crate::state::{version, Command, Member, RaiseVersion};
 use libp2p::PeerId;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_state::{version, Command, Member, RaiseVersion};
 use std::time::Duration;
 
 /// Between two looks at what everybody speaks, at most: an upgrade is finished soon after its last peer.
@@ -39,7 +39,7 @@ pub(super) async fn agree(cluster: Cluster) {
 /// The version that a joining peer's record is to carry, if it may join.
 ///
 /// # Errors
-/// [`crate::Kind::Version`] when the cluster has gone beyond what the peer speaks.
+/// [`pinfold_base::Kind::Version`] when the cluster has gone beyond what the peer speaks.
 pub(super) fn of_joiner(cluster: &Cluster, peer: &PeerId, release: &str) -> Result<String> {
     let ours = cluster.cluster_version();
     may_join(ours, peer, release)?;
@@ -110,7 +110,7 @@ impl Cluster {
         let witness = self.is_witness();
         let known = members.iter().find(|m| m.peer_id == self.inner.me).is_none_or(|m| {
             let told = m.witness == witness || self.cluster_version() < version::WITNESS;
-            m.version == crate::VERSION && told
+            m.version == pinfold_base::VERSION && told
         });
         if known || self.cluster_version() < version::MEMBER_VERSIONS {
             return Ok(());

@@ -6,14 +6,14 @@
 //! has its copies.
 
 use super::{Cluster, RequestStatus};
-use crate::advice::here;
-use crate::clock::Timestamp;
-use crate::error::{Error, Kind, Result};
-use crate::random;
-use crate::state::{holder, version, Command, Pin, PinRequest, RequestChange, RequestId};
-use crate::types::ContentVersion;
 use cid::Cid;
 use futures::StreamExt;
+use pinfold_base::advice::here;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::random;
+use pinfold_base::types::ContentVersion;
+use pinfold_state::{holder, version, Command, Pin, PinRequest, RequestChange, RequestId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

@@ -6,9 +6,9 @@
 
 use super::rpc::Calls;
 use super::Cluster;
-use crate::net::rpc::Method;
-use crate::runtime;
 use libp2p::{Multiaddr, PeerId};
+use pinfold_base::runtime;
+use pinfold_net::rpc::Method;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

@@ -13,11 +13,11 @@
 use super::joining::{self, JoinReply, JoinRequest};
 use super::rpc::Calls;
 use super::{version as versions, Cluster};
-use crate::error::{Error, Kind, Result};
 use crate::monitor::PING;
-use crate::net::rpc::{Method, Rpc};
-use crate::state::{version, Member};
 use libp2p::PeerId;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_net::rpc::{Method, Rpc};
+use pinfold_state::{version, Member};
 use serde::{Deserialize, Serialize};
 
 /// Become a member with these traits. Unknown to releases before 0.3.

@@ -1,9 +1,9 @@
 //! Multiaddresses as host and port. Only plain TCP is understood (`/ip4|ip6|dns|dns4|dns6/…/tcp/<port>`), and everything
 //! else is named in the error.
 
-use crate::error::Error;
 use libp2p::multiaddr::Protocol;
 use libp2p::Multiaddr;
+use pinfold_base::error::Error;
 use std::net::IpAddr;
 
 /// Host and port of a TCP multiaddress.

@@ -5,10 +5,10 @@
 //! is in force is for the cluster to say.
 
 use super::{Folder, SECRET_BYTES};
-use crate::durable::write_private;
-use crate::error::{Context, Error, Result};
 use data_encoding::HEXLOWER;
 use parking_lot::Mutex;
+use pinfold_base::durable::write_private;
+use pinfold_base::error::{Context, Error, Result};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::path::PathBuf;

@@ -7,8 +7,8 @@ use super::keys::{GatewayConfig, IpfsProxyConfig, IpfsSection, MetricsSection, R
 use super::reach::is_local;
 use super::setting::Credentials;
 use super::Config;
-use crate::types::Scope;
 use libp2p::Multiaddr;
+use pinfold_base::types::Scope;
 use std::time::Duration;
 
 /// Who may come in.
@@ -425,8 +425,8 @@ impl Config {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::address::host_port;
-    use crate::config::{keys, EmbeddedSection};
+    use crate::address::host_port;
+    use crate::{keys, EmbeddedSection};
 
     #[test]
     fn a_door_has_its_port_where_nothing_is_said() {

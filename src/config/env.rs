@@ -6,7 +6,7 @@
 //! systemd can hand a secret over as a *credential*, a file in `$CREDENTIALS_DIRECTORY` that only the service can read.
 //! One that has the name of a variable, alone or after `pinfold.`, stands in for that variable where it is not set.
 
-use crate::input::text;
+use pinfold_base::input::text;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::fs::File;

@@ -3,10 +3,10 @@
 //! The folder is 0700 and its files with secrets are 0600, from their first byte on. Whoever works with the folder's data
 //! holds [`FolderLock`]; the kernel gives it back when the process ends, however it ends.
 
-use crate::durable::write_private;
-use crate::durable::Locked;
-use crate::error::{Context, Error, Result};
 use libp2p::Multiaddr;
+use pinfold_base::durable::write_private;
+use pinfold_base::durable::Locked;
+use pinfold_base::error::{Context, Error, Result};
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::{Read, Seek, Write};
@@ -140,7 +140,7 @@ impl Folder {
 
     /// Makes the folder, 0700, with the folders above it, if it is not there.
     pub fn create(&self) -> Result<()> {
-        crate::durable::make_folder(&self.path).map_err(|e| {
+        pinfold_base::durable::make_folder(&self.path).map_err(|e| {
             Error::new(e.kind(), format!("{e} (does the parent folder exist, and is it writable?)"))
         })
     }
@@ -162,7 +162,7 @@ impl Folder {
     /// Takes the folder for this process; `what` is who it is, for the next one who asks: `pinfold up`.
     ///
     /// # Errors
-    /// [`crate::Kind::Conflict`] saying who holds it.
+    /// [`pinfold_base::Kind::Conflict`] saying who holds it.
     pub fn lock(&self, what: &str) -> Result<FolderLock> {
         let path = self.lock_file();
         let doing = "error obtaining execution lock";

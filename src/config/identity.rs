@@ -9,11 +9,11 @@
 use super::env::Env;
 use super::file::read_text;
 use super::folder::Folder;
-use crate::durable::write_new_private;
-use crate::error::{Context, Error, Result};
 use data_encoding::BASE64;
 use libp2p::identity::Keypair;
 use libp2p::PeerId;
+use pinfold_base::durable::write_new_private;
+use pinfold_base::error::{Context, Error, Result};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -22,7 +22,7 @@ const MAX_KEY_TEXT: usize = 16 * 1024;
 
 /// The file's two texts.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Stored {
+pub struct Stored {
     pub(crate) id: String,
     pub(crate) private_key: String,
 }

@@ -7,10 +7,10 @@ use super::{
     ports, Config, CrdtSection, EmbeddedSection, Env, Folder, GatewayConfig, Identity, IpfsSection,
     PortChange, RaftSection, Secret, Storage, SwarmKey, SAME_ORIGIN,
 };
-use crate::durable::write_private;
-use crate::error::{Context, Error, Result};
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
+use pinfold_base::durable::write_private;
+use pinfold_base::error::{Context, Error, Result};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -65,14 +65,14 @@ pub struct InitOptions {
     pub witness: bool,
     /// Listen to this machine only, until somebody opens the peer ([`super::reach`]).
     pub loopback: bool,
-    pub public: Option<crate::types::Scope>,
+    pub public: Option<pinfold_base::types::Scope>,
     /// `cluster.bootstrap`: the peers to join through. In the file from its first moment on, so that a peer that is cut
     /// off while it joins never founds another cluster with the secret of this one.
     pub bootstrap: Vec<Multiaddr>,
 }
 
 /// Where [`InitOptions::swarm_key`] is kept in the folder.
-pub(crate) const SWARM_KEY: &str = "swarm.key";
+pub const SWARM_KEY: &str = "swarm.key";
 
 #[derive(Clone, Debug)]
 pub struct InitReport {

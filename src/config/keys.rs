@@ -14,9 +14,9 @@ use super::setting::{
     ByteSize, Credentials, DiskMetric, Hidden, ImportProfile, Network, Provide, Secret, Storage,
     WebhookFormat,
 };
-use crate::error::Result;
-use crate::types::Scope;
 use libp2p::Multiaddr;
+use pinfold_base::error::Result;
+use pinfold_base::types::Scope;
 use std::collections::BTreeMap;
 use std::time::Duration;
 

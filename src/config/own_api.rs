@@ -7,7 +7,7 @@ use super::keys::RestApiConfig;
 use super::schema::{insert, lookup, KeyAt, Node};
 use super::setting::Secret;
 use super::{old, refuse_source};
-use crate::error::{Error, Result};
+use pinfold_base::error::{Error, Result};
 use serde_json::{Map, Value};
 
 /// What is needed to ask; other keys may say what they want.

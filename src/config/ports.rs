@@ -7,9 +7,9 @@
 
 use super::address::{host_port, with_port, HostPort};
 use super::{Config, DOORS};
-use crate::error::{Error, Result};
 use libp2p::Multiaddr;
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::net::{TcpListener, ToSocketAddrs};
@@ -171,7 +171,7 @@ pub fn random_ports(config: &mut Config) -> Result<Vec<PortChange>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::{EmbeddedSection, IpfsSection};
+    use crate::{EmbeddedSection, IpfsSection};
 
     #[test]
     fn taken_ports_are_replaced_and_free_ones_kept() {

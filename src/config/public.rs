@@ -2,8 +2,8 @@
 
 use super::edit::{self, Assignments, Edit};
 use super::{Config, EmbeddedSection, Env, Folder, IpfsSection};
-use crate::error::{Error, Result};
-use crate::types::Scope;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::types::Scope;
 
 const KEY: &str = "ipfs_connector.embedded.public";
 

@@ -8,9 +8,9 @@
 use super::address::host_port;
 use super::keys::ClusterConfig;
 use super::{Admits, Config, Door, DOORS};
-use crate::error::{Error, Result};
 use libp2p::multiaddr::Protocol;
 use libp2p::Multiaddr;
+use pinfold_base::error::{Error, Result};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ pub(super) fn close(config: &mut Config) {
 /// Lets other machines reach a peer that is closed. What was changed, line by line; nothing when it was open.
 ///
 /// # Errors
-/// [`crate::Kind::Invalid`] when there is no secret that would keep strangers out.
+/// [`pinfold_base::Kind::Invalid`] when there is no secret that would keep strangers out.
 pub fn open(config: &mut Config) -> Result<Vec<String>> {
     if !is_closed(config) {
         return Ok(Vec::new());
@@ -137,8 +137,8 @@ fn moved(address: &Multiaddr, four: Ipv4Addr, six: Ipv6Addr) -> Multiaddr {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::init::{new_config, InitOptions};
-    use crate::config::{IpfsSection, Secret};
+    use crate::init::{new_config, InitOptions};
+    use crate::{IpfsSection, Secret};
 
     fn fresh(loopback: bool) -> Config {
         new_config(&InitOptions { embedded: true, loopback, ..InitOptions::default() }).expect("config")

@@ -8,7 +8,7 @@
 //! The walk order is the order in a freshly written file.
 
 use super::setting::Setting;
-use crate::error::Result;
+use pinfold_base::error::Result;
 use serde_json::Value;
 
 /// What is special about a key.
@@ -112,17 +112,17 @@ macro_rules! section {
             }
         }
 
-        impl $crate::config::schema::Section for $name {}
+        impl $crate::schema::Section for $name {}
 
-        impl $crate::config::schema::Node for $name {
-            fn visit<V: $crate::config::schema::Visitor>(
+        impl $crate::schema::Node for $name {
+            fn visit<V: $crate::schema::Visitor>(
                 &mut self,
-                at: &$crate::config::schema::KeyAt,
+                at: &$crate::schema::KeyAt,
                 default: &Self,
                 visitor: &mut V,
-            ) -> $crate::error::Result<()> {
+            ) -> pinfold_base::error::Result<()> {
                 #[allow(unused_imports)]
-                use $crate::config::schema::Flag::*;
+                use $crate::schema::Flag::*;
                 $(
                     let place = at.field(stringify!($field), concat!($($meaning),+), &[$($flag $(($arg))?),*]);
                     self.$field.visit(&place, &default.$field, visitor)?;

@@ -7,13 +7,13 @@
 //! This module must never print a secret: kinds that hold one set [`Setting::SECRET`], and their `Debug`
 //! shows only that there is something.
 
-use crate::clock;
-use crate::input::value;
-use crate::random;
-use crate::types::Scope;
 use data_encoding::HEXLOWER_PERMISSIVE;
 use libp2p::multiaddr::Protocol;
 use libp2p::Multiaddr;
+use pinfold_base::clock;
+use pinfold_base::input::value;
+use pinfold_base::random;
+use pinfold_base::types::Scope;
 use serde_json::{Number, Value};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -296,8 +296,8 @@ impl Secret {
     /// A fresh random secret.
     ///
     /// # Errors
-    /// [`crate::Kind::Io`] when the system has no randomness to give.
-    pub fn random() -> crate::Result<Self> {
+    /// [`pinfold_base::Kind::Io`] when the system has no randomness to give.
+    pub fn random() -> pinfold_base::Result<Self> {
         let bytes: [u8; SECRET_BYTES] = random::bytes()?;
         Ok(Secret(Some(bytes)))
     }
@@ -305,9 +305,9 @@ impl Secret {
     /// Reads 64 hexadecimal digits (or nothing: no secret).
     ///
     /// # Errors
-    /// [`crate::Kind::Invalid`] with ipfs-cluster's sentence; never with the text itself.
-    pub fn from_hex(text: &str) -> crate::Result<Self> {
-        Self::read_hex(text).map_err(crate::Error::invalid)
+    /// [`pinfold_base::Kind::Invalid`] with ipfs-cluster's sentence; never with the text itself.
+    pub fn from_hex(text: &str) -> pinfold_base::Result<Self> {
+        Self::read_hex(text).map_err(pinfold_base::Error::invalid)
     }
 
     fn read_hex(text: &str) -> Result<Self, String> {

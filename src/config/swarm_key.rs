@@ -6,11 +6,11 @@
 //! ([`ContentKeys`]), or derives one from `cluster.secret`, so that the cluster's own secret is on no other wire. A key appears in no message and no `Debug`.
 
 use super::{Config, ContentKeys, Folder, IpfsSection, Network, SECRET_BYTES};
-use crate::durable::write_new_private;
-use crate::error::{Context, Error, Result};
-use crate::input::text;
-use crate::random;
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
+use pinfold_base::durable::write_new_private;
+use pinfold_base::error::{Context, Error, Result};
+use pinfold_base::input::text;
+use pinfold_base::random;
 use sha2::{Digest, Sha256};
 use std::fmt;
 use std::path::Path;
@@ -182,7 +182,7 @@ mod tests {
         key.write_new(&path).expect("written");
         assert_eq!(path.metadata().expect("there").permissions().mode() & 0o777, 0o600);
         let again = SwarmKey::generate().expect("a key").write_new(&path).expect_err("there already");
-        assert_eq!(again.kind(), crate::Kind::Conflict);
+        assert_eq!(again.kind(), pinfold_base::Kind::Conflict);
         assert_eq!(SwarmKey::read(&path, "key").expect("read"), key);
     }
 }

@@ -5,7 +5,7 @@ mod values;
 
 use super::init::{init, is_fresh, would_overwrite, Consensus, InitOptions, Ports};
 use super::*;
-use crate::Kind;
+use pinfold_base::Kind;
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt;

@@ -12,11 +12,11 @@
 //! of both shows only the cluster's name.
 
 use super::setting::Secret;
-use crate::advice::elsewhere;
-use crate::error::{Error, Result};
 use data_encoding::BASE64URL_NOPAD;
 use libp2p::multiaddr::Protocol;
 use libp2p::Multiaddr;
+use pinfold_base::advice::elsewhere;
+use pinfold_base::error::{Error, Result};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use std::fmt;
@@ -268,7 +268,7 @@ fn not_a_token(text: &str) -> Error {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Kind;
+    use pinfold_base::Kind;
 
     fn invite(peers: usize) -> Invite {
         let peer = "12D3KooWEnbHdSKYsWy2jFd9srbdrcvABEUsL5vRQZk97cjJZdxy";

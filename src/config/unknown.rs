@@ -7,7 +7,7 @@
 use super::env::Env;
 use super::schema::lookup;
 use super::Key;
-use crate::input::nearest;
+use pinfold_base::input::nearest;
 use serde_json::Value;
 
 /// The most warnings about unknown keys; a file that is something else altogether has thousands.

@@ -13,8 +13,8 @@ use super::identity::{Identity, Stored};
 use super::old::Change;
 use super::schema::{insert, lookup, remove};
 use super::{keys, Config, Env, Folder, Raw, Reading};
-use crate::durable::{write_new_private, write_private};
-use crate::error::{Context, Error, Kind, Result};
+use pinfold_base::durable::{write_new_private, write_private};
+use pinfold_base::error::{Context, Error, Kind, Result};
 use serde_json::{Map, Value};
 use std::path::PathBuf;
 

@@ -16,11 +16,11 @@ use super::unixfs::links_of;
 use super::unixfs::node::MAX_BLOCK;
 use super::unixfs::proto::{put_varint, read_varint};
 use super::Block;
-use crate::error::{Error, Result};
-use crate::types::PinMode;
 use bytes::{Buf, Bytes, BytesMut};
 use cid::Cid;
 use futures::{Stream, StreamExt};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::types::PinMode;
 use std::collections::HashSet;
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -141,7 +141,7 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> Reader<S> {
     /// Reads the header.
     ///
     /// # Errors
-    /// [`crate::Kind::Invalid`] when this is no CAR, and whatever the stream says.
+    /// [`pinfold_base::Kind::Invalid`] when this is no CAR, and whatever the stream says.
     pub async fn open(stream: S) -> Result<Self> {
         let mut reader =
             Reader { stream, buffer: BytesMut::new(), ended: false, left: None, roots: Vec::new() };
@@ -167,7 +167,7 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> Reader<S> {
     /// The next block, its hash checked; `None` at the end.
     ///
     /// # Errors
-    /// As [`Reader::open`], and [`crate::Kind::Corrupt`] for bytes that do not have their hash.
+    /// As [`Reader::open`], and [`pinfold_base::Kind::Corrupt`] for bytes that do not have their hash.
     pub async fn next(&mut self) -> Result<Option<Block>> {
         if self.left == Some(0) || !self.fill(1).await? {
             return match self.left {
@@ -271,8 +271,8 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> Reader<S> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::block_on;
     use futures::stream;
+    use pinfold_base::runtime::block_on;
 
     #[test]
     fn a_compressed_archive_is_recognised() {

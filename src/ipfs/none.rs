@@ -6,14 +6,14 @@
 
 use super::unixfs::BlockGetter;
 use super::{Block, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoStat};
-use crate::error::{Error, Result};
-use crate::input::content::ContentPath;
-use crate::types::PinMode;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::BoxStream;
 use libp2p::{Multiaddr, PeerId};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::types::PinMode;
 use std::sync::Arc;
 
 #[derive(Clone, Copy, Debug, Default)]

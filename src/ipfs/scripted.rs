@@ -5,16 +5,16 @@
 
 use super::unixfs::BlockGetter;
 use super::{Away, Block, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoStat};
-use crate::error::{Error, Result};
-use crate::input::content::ContentPath;
-use crate::runtime;
-use crate::types::PinMode;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{BoxStream, StreamExt};
 use libp2p::{Multiaddr, PeerId};
 use parking_lot::{Mutex, MutexGuard};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::runtime;
+use pinfold_base::types::PinMode;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,38 +23,38 @@ use std::time::Duration;
 const LOOK: Duration = Duration::from_millis(2);
 
 #[derive(Default)]
-pub(crate) struct Script {
-    pub(crate) pins: HashMap<Cid, PinMode>,
-    pub(crate) blocks: HashMap<Cid, Bytes>,
+pub struct Script {
+    pub pins: HashMap<Cid, PinMode>,
+    pub blocks: HashMap<Cid, Bytes>,
     /// Pins that fail their verification until they are repaired.
-    pub(crate) damaged: HashSet<Cid>,
+    pub damaged: HashSet<Cid>,
     /// Pinning one of these fails.
-    pub(crate) failing: HashSet<Cid>,
+    pub failing: HashSet<Cid>,
     /// Pinning one of these waits until it is no longer here.
-    pub(crate) hanging: HashSet<Cid>,
+    pub hanging: HashSet<Cid>,
     /// Those that wait have not found their first block.
-    pub(crate) searching: bool,
+    pub searching: bool,
     /// Every call fails, as when the daemon is not there.
-    pub(crate) down: bool,
+    pub down: bool,
     /// What the node says of its disk; the tracker starts no job while that is away.
-    pub(crate) away: Option<Away>,
+    pub away: Option<Away>,
     /// Storing blocks fails.
-    pub(crate) full: bool,
+    pub full: bool,
     /// Pins that ended, well or badly, and unpins: `pin <cid>`, `unpin <cid>`, in order.
-    pub(crate) ended: Vec<String>,
+    pub ended: Vec<String>,
     /// Pins that were dropped half-way.
-    pub(crate) cancelled: Vec<Cid>,
+    pub cancelled: Vec<Cid>,
     /// Pins running now, and the most there have been.
-    pub(crate) running: usize,
-    pub(crate) most_running: usize,
+    pub running: usize,
+    pub most_running: usize,
 }
 
 /// The node; clones are the same.
 #[derive(Clone, Default)]
-pub(crate) struct Scripted(Arc<Mutex<Script>>);
+pub struct Scripted(Arc<Mutex<Script>>);
 
 impl Scripted {
-    pub(crate) fn script(&self) -> MutexGuard<'_, Script> {
+    pub fn script(&self) -> MutexGuard<'_, Script> {
         self.0.lock()
     }
 
@@ -149,7 +149,7 @@ impl Ipfs for Scripted {
     async fn put_blocks(&self, blocks: Vec<Block>) -> Result<()> {
         let mut script = self.up()?;
         if script.full {
-            return Err(Error::new(crate::Kind::Full, "the scripted IPFS node is full"));
+            return Err(Error::new(pinfold_base::Kind::Full, "the scripted IPFS node is full"));
         }
         script.blocks.extend(blocks.into_iter().map(|b| (b.cid, b.data)));
         Ok(())

@@ -10,12 +10,12 @@ use super::keys::{Key, Porter};
 use super::sealed::{self, Credentials, Sealed, Terms};
 use super::transport::{self, Socket};
 use super::{sentences, split_p2p};
-use crate::advice::elsewhere;
-use crate::error::{Error, Result};
-use crate::runtime;
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::identity::Keypair;
 use libp2p::{Multiaddr, PeerId};
+use pinfold_base::advice::elsewhere;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -81,7 +81,7 @@ impl Guest {
 /// Asks a question with an invitation's key, at an address that ends in `/p2p/<peer id>`.
 ///
 /// # Errors
-/// [`crate::Kind::Forbidden`] when the invitation is not known there; otherwise as a dial.
+/// [`pinfold_base::Kind::Forbidden`] when the invitation is not known there; otherwise as a dial.
 pub async fn ask(address: &Multiaddr, identity: &Keypair, key: &Key, question: &[u8]) -> Result<Vec<u8>> {
     let (peer, at) = split_p2p(address)?;
     let unreached = |failure: Failure| sentences::unreached(peer, &at, &failure);

@@ -135,9 +135,9 @@ impl Handshake {
         keypair: &libp2p::identity::Keypair,
         keys: Keys,
         limit: Duration,
-    ) -> crate::Result<Handshake> {
+    ) -> pinfold_base::Result<Handshake> {
         let useless = |error: &dyn fmt::Display| {
-            crate::Error::invalid(format!(
+            pinfold_base::Error::invalid(format!(
                 "the identity's key cannot sign a handshake: {error}; create a new identity"
             ))
         };
@@ -158,7 +158,7 @@ impl Handshake {
         let outcome = {
             let work = self.steps(socket, point, &mut step);
             smol::future::or(async { Some(work.await) }, async {
-                crate::runtime::sleep(limit).await;
+                pinfold_base::runtime::sleep(limit).await;
                 None
             })
             .await
@@ -432,7 +432,7 @@ mod tests {
 
     #[test]
     fn pinfolds_with_a_key_seal_their_connection_and_others_do_as_libp2p() {
-        crate::runtime::block_on(async {
+        pinfold_base::runtime::block_on(async {
             for (key, step) in [(Some([7; 32]), Step::Seal), (None, Step::Yamux)] {
                 let ends = meet([key; 2]).await.expect("they understand each other");
                 assert!(ends.iter().all(|(last, _)| *last == step), "{ends:?}");

@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn loopback_is_there_from_the_beginning_and_then_it_is_quiet() {
-        crate::runtime::block_on(async {
+        pinfold_base::runtime::block_on(async {
             let mut interfaces = Interfaces::new().expect("netlink");
             let mut all = Vec::new();
             futures::future::poll_fn(|cx| {

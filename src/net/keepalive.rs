@@ -4,8 +4,8 @@
 //! jitter, so that peers which lost each other at the same moment do not dial in step for ever. Anything that
 //! makes success likely (new addresses, the connection was up) starts over with the short pause.
 
-use crate::runtime::Backoff;
 use libp2p::PeerId;
+use pinfold_base::runtime::Backoff;
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
 

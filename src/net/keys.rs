@@ -10,11 +10,11 @@
 //! A key appears in no message and no `Debug`.
 
 use super::swarm::Shared;
-use crate::runtime;
 use async_trait::async_trait;
 use event_listener::Event;
 use libp2p::PeerId;
 use parking_lot::RwLock;
+use pinfold_base::runtime;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};

@@ -10,9 +10,9 @@
 
 mod call;
 mod frame;
-#[cfg(any(test, fuzzing))]
+#[cfg(feature = "testing")]
 #[path = "../../tests/fuzz/targets/rpc_frames.rs"]
-pub(crate) mod fuzz;
+pub mod fuzz;
 mod method;
 mod pipe;
 
@@ -20,14 +20,14 @@ pub use call::Call;
 pub use method::{Answers, Each, Freely, Items, Method, Out};
 
 use super::{Host, Stream};
-use crate::error::{Error, Result};
-use crate::runtime;
-use crate::runtime::Timer;
 use async_trait::async_trait;
 use call::End;
 use frame::{Channel, Line};
 use libp2p::PeerId;
 use parking_lot::{Mutex, RwLock};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::runtime::Timer;
 use std::collections::HashMap;
 use std::future::poll_fn;
 use std::sync::Arc;

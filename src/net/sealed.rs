@@ -335,7 +335,7 @@ mod tests {
 
     #[test]
     fn both_ends_know_each_other_and_read_what_was_written() {
-        crate::runtime::block_on(async {
+        pinfold_base::runtime::block_on(async {
             for aes in [false, true] {
                 let (peers, [(listener, mut from), (dialer, mut to)]) =
                     meet([[1; 32]; 2], aes).await.expect("met");
@@ -359,14 +359,14 @@ mod tests {
 
     #[test]
     fn another_key_opens_nothing() {
-        crate::runtime::block_on(async {
+        pinfold_base::runtime::block_on(async {
             meet([[1; 32], [2; 32]], false).await.map(|_| ()).expect_err("they have no key in common");
         });
     }
 
     #[test]
     fn what_was_changed_on_its_way_is_not_read() {
-        crate::runtime::block_on(async {
+        pinfold_base::runtime::block_on(async {
             let (_, [(_, mut from), (_, mut to)]) = meet([[1; 32]; 2], true).await.expect("met");
             put(&mut from.noise, b"ten copies", &mut from.outgoing).expect("sealed");
             from.outgoing[HEAD + 3] ^= 1;

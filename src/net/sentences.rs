@@ -5,12 +5,12 @@
 //! [`Kind::Version`] will not, so a caller may stop trying.
 
 use super::handshake::{Failure, Step};
-use crate::error::{Error, Kind};
 use libp2p::core::transport::TransportError;
 use libp2p::core::upgrade::NegotiationError;
 use libp2p::multiaddr::Multiaddr;
 use libp2p::swarm::{DialError, ListenError};
 use libp2p::PeerId;
+use pinfold_base::error::{Error, Kind};
 use std::io;
 
 /// Addresses of one failed dial that are told one by one; the rest is counted.

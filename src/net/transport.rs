@@ -10,7 +10,6 @@
 
 use super::interfaces::{Change, Interfaces};
 use super::strangers::Gate;
-use crate::runtime::{self, Timer};
 use async_io::Async;
 use futures::future::{self, BoxFuture, Ready};
 use futures::stream::SelectAll;
@@ -18,6 +17,7 @@ use futures::{ready, AsyncRead, AsyncWrite, FutureExt, Stream, StreamExt};
 use libp2p::core::transport::{DialOpts, ListenerId, TransportError, TransportEvent};
 use libp2p::core::Transport;
 use libp2p::multiaddr::{Multiaddr, Protocol};
+use pinfold_base::runtime::{self, Timer};
 use rustix::net::{sockopt, AddressFamily, SocketFlags, SocketType};
 use std::collections::{HashSet, VecDeque};
 use std::future::Future;
@@ -605,7 +605,7 @@ mod tests {
 
     #[test]
     fn a_dial_to_nowhere_ends_within_its_limit() {
-        crate::runtime::block_on(async {
+        pinfold_base::runtime::block_on(async {
             // A listener whose backlog is full swallows further connections in silence.
             let socket =
                 rustix::net::socket_with(AddressFamily::INET, SocketType::STREAM, SocketFlags::CLOEXEC, None)
@@ -631,7 +631,7 @@ mod tests {
 
     #[test]
     fn traffic_is_counted_and_a_closed_listener_says_goodbye() {
-        crate::runtime::block_on(async {
+        pinfold_base::runtime::block_on(async {
             let traffic = Arc::new(Traffic::default());
             let mut transport = Tcp::new(Duration::from_secs(5), traffic.clone());
             let id = ListenerId::next();

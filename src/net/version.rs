@@ -2,14 +2,14 @@
 //!
 //! The name of a protocol ends in its major version (`/pinfold/rpc/1`). Two peers that share a name understand each
 //! other; what is new within a major version is new calls, which an older peer refuses by name, and new commands in the
-//! log, which nobody proposes before all can read them (`crate::state::version`). A peer that announces the
+//! log, which nobody proposes before all can read them (`pinfold_state::version`). A peer that announces the
 //! same protocol under another number cannot be talked to, and whoever runs it should know which of the two to update.
 //!
 //! What a peer says of itself is untrusted: it is cut, and only what can be printed is shown.
 
-use crate::advice::elsewhere;
-use crate::error::Error;
 use libp2p::PeerId;
+use pinfold_base::advice::elsewhere;
+use pinfold_base::error::Error;
 
 /// What the protocols of ipfs-cluster's peers begin with.
 const IPFS_CLUSTER: &str = "/ipfscluster/";
@@ -51,7 +51,7 @@ pub(super) fn mismatch(peer: PeerId, protocol: &str, spoken: &Spoken) -> Option<
         agent if agent.is_empty() => "it does not say what it runs".to_owned(),
         agent => format!("it runs {agent}"),
     };
-    let us = format!("pinfold/{}", crate::VERSION);
+    let us = format!("pinfold/{}", pinfold_base::VERSION);
     let (name, ours) = split(protocol).unwrap_or((protocol, 0));
     let mut others: Vec<u32> = spoken
         .protocols
@@ -106,7 +106,7 @@ pub(super) fn stranger<'a>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::Kind;
+    use pinfold_base::error::Kind;
 
     fn spoken(agent: &str, protocols: &[&str]) -> Spoken {
         Spoken { agent: agent.into(), protocols: protocols.iter().map(ToString::to_string).collect() }

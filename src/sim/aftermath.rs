@@ -9,10 +9,10 @@ use super::check::{broken, Broken};
 use super::client::{Answer, Request, Ticket};
 use super::linear::{self, Act, End, Operation, Verdict};
 use super::network::{Faults, Peer, TICK};
-use crate::error::Kind;
-use crate::state::{RaftId, Role};
-use crate::store::memory::Trouble;
 use libp2p::PeerId;
+use pinfold_base::error::Kind;
+use pinfold_state::store::memory::Trouble;
+use pinfold_state::{RaftId, Role};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Election timeouts in which a repaired cluster must accept a change.

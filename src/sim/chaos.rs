@@ -15,9 +15,9 @@ use super::linear::Operation;
 use super::network::{Faults, Peer, Ways, TICK};
 use super::report::{Failure, Report};
 use super::schedule::{self, Event, What, Whom, EPOCH};
-use crate::clock::Timestamp;
-use crate::state::RaftId;
-use crate::store::memory::Trouble;
+use pinfold_base::clock::Timestamp;
+use pinfold_state::store::memory::Trouble;
+use pinfold_state::RaftId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
 use std::panic::AssertUnwindSafe;
@@ -135,7 +135,8 @@ impl Chaos {
     }
 
     fn form(&mut self) -> Result<(), Broken> {
-        let cannot = |e: crate::Error| broken("forming", format!("the cluster cannot be founded: {e}"));
+        let cannot =
+            |e: pinfold_base::Error| broken("forming", format!("the cluster cannot be founded: {e}"));
         let Knobs { peers, founders, late, version, .. } = self.knobs;
         if founders > 1 {
             let set: Vec<Peer> = (1..=founders).collect();

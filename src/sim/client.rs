@@ -9,13 +9,15 @@
 use super::cluster::{cid_of, peer_id, Sim};
 use super::model::{Op, Value, VERSION_KEY};
 use super::network::{Flight, Peer, TICK};
-use crate::clock::Timestamp;
-use crate::consensus::driver::Input;
-use crate::consensus::proposals::Committed;
-use crate::error::{Error, Kind, Result};
-use crate::state::{Command, Member, Move, Pin, PinChange, PinMode, RaiseVersion, Role, Trust, UpdateMember};
-use crate::store::memory::MemoryState;
-use crate::store::{StateStore, Table};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_raft::driver::Input;
+use pinfold_raft::proposals::Committed;
+use pinfold_state::store::memory::MemoryState;
+use pinfold_state::store::{StateStore, Table};
+use pinfold_state::{
+    Command, Member, Move, Pin, PinChange, PinMode, RaiseVersion, Role, Trust, UpdateMember,
+};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
@@ -51,7 +53,7 @@ pub enum Request {
     Raise(u16),
     /// Agree on what only members know.
     MembershipKey,
-    /// Any other command; what it means, its family says ([`crate::state::Meaning`]).
+    /// Any other command; what it means, its family says ([`pinfold_state::Meaning`]).
     Change(Command),
     Add(Peer),
     Remove(Peer),
@@ -204,7 +206,7 @@ const PAUSE: u64 = 2 * TICK;
 /// How long one attempt may take before it is taken for lost.
 const ATTEMPT: u64 = 60 * TICK;
 /// The version that peers tell of themselves.
-const RELEASE: &str = crate::VERSION;
+const RELEASE: &str = pinfold_base::VERSION;
 
 impl Sim {
     /// Asks at a peer, for at most `limit` ticks.

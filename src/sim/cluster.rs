@@ -10,18 +10,18 @@ use super::disk::{Shared, SlowLog, SlowState};
 use super::model::{Fact, Members};
 use super::network::{Faults, Flight, Network, Peer, TICK};
 use super::Rng;
-use crate::consensus::driver::{Driver, Input};
-use crate::consensus::message::Body;
-use crate::consensus::presence::{Presence, Watch};
-use crate::consensus::settings::{mix, RaftSettings};
-use crate::consensus::{bootstrap, ConsensusConfig, Start};
-use crate::error::{Error, Result};
-use crate::planted::{self, Bug};
-use crate::state::{Member, RaftId, Role};
-use crate::store::memory::{MemoryLog, MemoryState, Trouble};
-use crate::store::{LogStore, StateStore};
 use cid::Cid;
 use libp2p::PeerId;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::planted::{self, Bug};
+use pinfold_raft::driver::{Driver, Input};
+use pinfold_raft::message::Body;
+use pinfold_raft::presence::{Presence, Watch};
+use pinfold_raft::settings::{mix, RaftSettings};
+use pinfold_raft::{bootstrap, ConsensusConfig, Start};
+use pinfold_state::store::memory::{MemoryLog, MemoryState, Trouble};
+use pinfold_state::store::{LogStore, StateStore};
+use pinfold_state::{Member, RaftId, Role};
 use raft::eraftpb::{Message, MessageType};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -537,7 +537,7 @@ impl Sim {
             }
             return Ok(());
         }
-        let frame = crate::consensus::message::decode(bytes)
+        let frame = pinfold_raft::message::decode(bytes)
             .map_err(|e| broken("garbled", format!("a frame from peer {from} cannot be read: {e}")))?;
         self.hash = super::hash(self.hash ^ self.ms, bytes);
         if let Body::Messages(messages) = &frame.body {

@@ -11,17 +11,17 @@
 
 use super::client::{Told, Waiting};
 use super::model::Stamp;
-use crate::consensus::driver::Outlet;
-use crate::consensus::presence::Presence;
-use crate::consensus::snapshot::SnapshotRequest;
-use crate::error::Result;
-use crate::state::{Applied, Event, Member, RaftId};
-use crate::store::memory::{MemoryLog, MemoryState};
-use crate::store::{
-    Incarnation, LogBatch, LogStore, SnapshotSink, SnapshotSource, StateStore, Table, WriteBatch,
-};
 use libp2p::PeerId;
 use parking_lot::{Mutex, MutexGuard};
+use pinfold_base::error::Result;
+use pinfold_raft::driver::Outlet;
+use pinfold_raft::presence::Presence;
+use pinfold_raft::snapshot::SnapshotRequest;
+use pinfold_state::store::memory::{MemoryLog, MemoryState};
+use pinfold_state::store::{
+    Incarnation, LogBatch, LogStore, SnapshotSink, SnapshotSource, StateStore, Table, WriteBatch,
+};
+use pinfold_state::{Applied, Event, Member, RaftId};
 use raft::eraftpb::{Entry, HardState};
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -4,8 +4,8 @@ use super::client::Request;
 use super::knobs::Knobs;
 use super::schedule::{Event, What};
 use super::Rng;
-use crate::state::tree::{Body, Entry, Folder, Id, Op, Seen, TreeChange, FIRST_ID, ROOT};
-use crate::state::{version, Command};
+use pinfold_state::tree::{Body, Entry, Folder, Id, Op, Seen, TreeChange, FIRST_ID, ROOT};
+use pinfold_state::{version, Command};
 
 /// Half of them are folders.
 const ENTRIES: u64 = 6;

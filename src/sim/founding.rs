@@ -7,10 +7,11 @@
 //! ships; their disks are [`Record`]s. Whatever more than half have durably accepted is chosen, whether
 //! anybody knows it or not: two such plans, or one that breaks the rules, end the run with a sentence.
 
+#[cfg(test)]
+mod tests;
+
 use super::Rng;
-use crate::consensus::founding::{
-    majority, Answer, Ask, AskKind, Ballot, Founder, Founding, Mail, Plan, Record,
-};
+use pinfold_raft::founding::{majority, Answer, Ask, AskKind, Ballot, Founder, Founding, Mail, Plan, Record};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// One step of virtual time, ms.
@@ -40,7 +41,7 @@ pub(crate) fn founder(peer: &str, raft_id: u64) -> Founder {
         name: format!("n{raft_id}"),
         addresses,
         voter: false,
-        release: crate::VERSION.into(),
+        release: pinfold_base::VERSION.into(),
     }
 }
 

@@ -110,7 +110,7 @@ impl Knobs {
             trailing_logs: if tiny { rng.below(10) } else { rng.between((20, 2_000)) },
             snapshot_threshold: if tiny { rng.between((1, 12)) } else { rng.between((20, 500)) },
             snapshot_interval: if tiny { TICK } else { rng.between((TICK, 5_000)) },
-            version: rng.between((1, u64::from(crate::state::version::SPOKEN))) as u16,
+            version: rng.between((1, u64::from(pinfold_state::version::SPOKEN))) as u16,
             witness: peers > 2 && rng.chance(40),
         }
     }

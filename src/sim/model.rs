@@ -1,15 +1,15 @@
 //! What the committed log means: a second, small state machine of plain maps.
 //!
-//! It shares nothing with [`crate::state::Machine`] but the commands' meaning: it does not decode what is in the log but
+//! It shares nothing with [`pinfold_state::Machine`] but the commands' meaning: it does not decode what is in the log but
 //! knows each proposal by its id, keeps every key's whole history by log index, and says for any index what a
 //! peer that has applied it must show, and what the proposer must have been told. Only changes of membership are read
 //! from the entries: the leaders make those by themselves.
 
-use crate::consensus::membership;
-use crate::consensus::proposals::id_of;
-use crate::error::Kind;
-use crate::state::{Command, Meaning as _, Member, MemberChange, Models, Pin, PinMode, RaftId, Role};
 use libp2p::PeerId;
+use pinfold_base::error::Kind;
+use pinfold_raft::membership;
+use pinfold_raft::proposals::id_of;
+use pinfold_state::{Command, Meaning as _, Member, MemberChange, Models, Pin, PinMode, RaftId, Role};
 use raft::eraftpb::{Entry, EntryType};
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -7,7 +7,7 @@
 use super::client::{Request, Ticket, Told};
 use super::disk::Mark;
 use super::Rng;
-use crate::consensus::snapshot::{Chunk, SnapshotRequest};
+use pinfold_raft::snapshot::{Chunk, SnapshotRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 

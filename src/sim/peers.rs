@@ -2,12 +2,12 @@
 
 use super::cluster::{peer_id, Life, Node, Sim};
 use super::network::{Peer, TICK};
-use crate::consensus::driver::Driver;
-use crate::consensus::Status;
-use crate::error::{Error, Result};
-use crate::state::{Member, Pin, RaftId, Role};
-use crate::store::{StateStore, Table};
 use libp2p::PeerId;
+use pinfold_base::error::{Error, Result};
+use pinfold_raft::driver::Driver;
+use pinfold_raft::Status;
+use pinfold_state::store::{StateStore, Table};
+use pinfold_state::{Member, Pin, RaftId, Role};
 
 impl Sim {
     /// Ticks since the beginning.

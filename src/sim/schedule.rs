@@ -190,7 +190,7 @@ fn request(rng: &mut Rng, knobs: &Knobs) -> What {
         "expire" => Request::Expire(name(rng), ends(rng)),
         "read" => Request::Read(name(rng)),
         "refresh" => Request::Refresh(1 + rng.below(knobs.peers), format!("name{}", rng.below(4))),
-        "raise" => Request::Raise(rng.between((1, u64::from(crate::state::version::SPOKEN))) as u16),
+        "raise" => Request::Raise(rng.between((1, u64::from(pinfold_state::version::SPOKEN))) as u16),
         _ => Request::Pin(wish(rng, false, 0)),
     };
     What::Ask(at, request)

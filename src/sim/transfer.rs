@@ -6,10 +6,10 @@
 use super::check::Broken;
 use super::cluster::Sim;
 use super::network::{Flight, Peer, TICK};
-use crate::consensus::driver::Input;
-use crate::consensus::snapshot::{Chunk, Giver, Receiver, SnapshotRequest, MAX_STREAMS};
-use crate::error::{Error, Result};
-use crate::store::StateStore;
+use pinfold_base::error::{Error, Result};
+use pinfold_raft::driver::Input;
+use pinfold_raft::snapshot::{Chunk, Giver, Receiver, SnapshotRequest, MAX_STREAMS};
+use pinfold_state::store::StateStore;
 
 impl Sim {
     /// The taker asks; the giver opens its state.

@@ -5,10 +5,10 @@ use super::cluster::{Node, Sim, Work, CLUSTER, HEARTBEAT, INBOX, SIMULATED};
 use super::disk::{Mark, Recorder};
 use super::network::{Flight, Peer, TICK};
 use super::schedule::EPOCH;
-use crate::consensus::driver::{Driver, Input, NEWS_WAIT};
-use crate::consensus::presence::Presence;
-use crate::error::Result;
-use crate::planted;
+use pinfold_base::error::Result;
+use pinfold_base::planted;
+use pinfold_raft::driver::{Driver, Input, NEWS_WAIT};
+use pinfold_raft::presence::Presence;
 
 impl Sim {
     /// Gives a peer an input and lets it turn, unless it works or stands still.

@@ -15,11 +15,11 @@
 use super::pin::{Pin, PinMode, PinType};
 use super::requests::{self, PinV5};
 use super::types::Outcome;
-use crate::clock::Timestamp;
-use crate::error::{Error, Kind, Result};
 use crate::store::record::{self, Blob};
 use cid::Cid;
 use libp2p::{Multiaddr, PeerId};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 
 /// Format of records and commands that the first pinfold knew.
@@ -206,7 +206,7 @@ impl<'a> PinV1<'a> {
 }
 
 /// The longest beginning of `text` within `limit` bytes that is text again.
-pub(crate) fn cut(text: &str, limit: usize) -> &str {
+pub fn cut(text: &str, limit: usize) -> &str {
     let mut end = text.len().min(limit);
     while !text.is_char_boundary(end) {
         end -= 1;

@@ -6,15 +6,15 @@
 //! defence against somebody who may write to the state.
 
 use super::machine::DIGEST_KEY;
-use crate::error::Result;
 use crate::store::{StateStore, Table};
+use pinfold_base::error::Result;
 use ring::digest::{Context, SHA256};
 
 /// Rows per read transaction of [`compute`].
 const PAGE: usize = 1_000;
 
 /// What one row contributes.
-pub(crate) fn row(table: Table, key: &[u8], value: &[u8]) -> u128 {
+pub fn row(table: Table, key: &[u8], value: &[u8]) -> u128 {
     let tag: u8 = match table {
         Table::Pins => 1,
         Table::Members => 2,
@@ -35,16 +35,16 @@ pub(crate) fn row(table: Table, key: &[u8], value: &[u8]) -> u128 {
 
 /// Adds up rows, from wherever they are read, and keeps the digest that is among them.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Sum {
+pub struct Sum {
     /// What the rows so far add up to.
-    pub(crate) digest: u128,
+    pub digest: u128,
     /// What was written as their digest, once its row has come by.
-    pub(crate) stored: Option<u128>,
+    pub stored: Option<u128>,
 }
 
 impl Sum {
     /// Takes a replicated row.
-    pub(crate) fn add(&mut self, table: Table, key: &[u8], value: &[u8]) {
+    pub fn add(&mut self, table: Table, key: &[u8], value: &[u8]) {
         // The digest is a row too, and cannot contain itself.
         if table == Table::Meta && key == DIGEST_KEY {
             self.stored = <[u8; 16]>::try_from(value).ok().map(u128::from_be_bytes);

@@ -2,10 +2,10 @@
 
 use super::digest;
 use super::pin::Pin;
-use crate::error::{Error, Result};
-use crate::planted::{self, Bug};
 use crate::store::{Applied, StateStore, Table, WriteBatch};
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::planted::{self, Bug};
 use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;

@@ -20,9 +20,9 @@ use super::tree::TreeChange;
 use super::trust::Trust;
 use super::types::{Event, Outcome};
 use super::version::RaiseVersion;
-use crate::error::{Error, Kind, Result};
 use crate::store::record::{self, Fault};
 use crate::store::StateStore;
+use pinfold_base::error::{Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
 
@@ -220,7 +220,7 @@ macro_rules! families {
 
             /// Whether this key of [`Table::Meta`](crate::store::Table::Meta) is that of a row of which there may be as many as
             /// pins.
-            pub(crate) fn is_one_of_many(key: &[u8]) -> bool {
+            pub fn is_one_of_many(key: &[u8]) -> bool {
                 false $( || <$change>::is_one_of_many(key) )+
             }
         }

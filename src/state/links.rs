@@ -11,11 +11,11 @@ use super::family::{self, Encoded, Family, Form, Meaning};
 use super::trust::{signed, Key};
 use super::types::{Event, Outcome};
 use super::version;
-use crate::clock::Timestamp;
-use crate::error::{Error, Kind, Result};
 use crate::store::record::{self, Blob};
 use crate::store::{StateStore, Table};
 use cid::Cid;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 

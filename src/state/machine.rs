@@ -14,9 +14,9 @@ use super::family::Command;
 use super::members::{member_key, Member, Role};
 use super::types::{Event, Outcome};
 use super::version::{self, check_version, version_of, version_row, VERSION_KEY};
-use crate::error::{Error, Kind, Result};
-use crate::planted::{self, Bug};
 use crate::store::{record, Applied, RaftId, StateStore, Table};
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::planted::{self, Bug};
 use raft::eraftpb::ConfState;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ mod recover;
 pub use recover::{recoveries, Recovery};
 
 /// Key of the digest in [`Table::Meta`].
-pub(crate) const DIGEST_KEY: &[u8] = b"digest";
+pub const DIGEST_KEY: &[u8] = b"digest";
 /// Key of the Raft configuration in [`Table::Meta`].
 const CONF_STATE_KEY: &[u8] = b"conf_state";
 /// Key of the list of removed Raft ids in [`Table::Meta`].

@@ -6,10 +6,10 @@ use super::family::{self, Encoded, Family, Form};
 use super::pin::Pin;
 use super::types::{Event, Outcome};
 use super::version;
-use crate::error::{Error, Kind, Result};
 use crate::store::record::{self, Blob};
 use crate::store::{RaftId, Table};
 use libp2p::{Multiaddr, PeerId};
+use pinfold_base::error::{Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]

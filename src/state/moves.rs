@@ -9,10 +9,10 @@
 //! same handful of peers: about 45 bytes for a move instead of 300.
 
 use super::codec::{check_cid, to_cid, to_peer, MAX_ALLOCATIONS};
-use crate::error::{Error, Result};
 use crate::store::record::Blob;
 use cid::Cid;
 use libp2p::PeerId;
+use pinfold_base::error::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 

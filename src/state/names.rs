@@ -11,10 +11,10 @@ use super::pin::Pin;
 use super::requests::{add, end, PinRequest, RequestId, MAX_REQUEST_METADATA};
 use super::tree::Lookup as _;
 use super::types::Event;
-use crate::clock::Timestamp;
-use crate::error::{Error, Kind, Result};
 use crate::store::record::{self, Blob};
 use crate::store::{StateStore, Table};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
 use ring::digest::{digest, SHA256};
 use std::sync::Arc;
 

@@ -2,12 +2,12 @@
 
 use super::requests::{PinRequest, RequestId};
 use super::tree::Factors;
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
-use crate::types::{type_name, PinJson, PinRequestJson, PIN_TYPES};
-pub use crate::types::{PinMode, PinType};
 use cid::Cid;
 use libp2p::{Multiaddr, PeerId};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::types::{type_name, PinJson, PinRequestJson, PIN_TYPES};
+pub use pinfold_base::types::{PinMode, PinType};
 use std::collections::BTreeMap;
 
 /// A pin as replicated. Its JSON form is [`PinJson`].

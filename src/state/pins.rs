@@ -9,12 +9,12 @@ use super::pin::{Pin, PinMode};
 use super::tree::{self, Lookup as _};
 use super::types::{Event, Outcome};
 use super::{names, requests, version, Command};
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
-use crate::planted::{self, Bug};
 use crate::store::record::Blob;
 use crate::store::Table;
 use cid::Cid;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::planted::{self, Bug};
 use std::sync::Arc;
 
 /// A change of the pins.

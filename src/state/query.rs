@@ -8,12 +8,12 @@
 
 use super::pin::Pin;
 use super::tree::Tree;
-use crate::advice::here;
-use crate::error::{Context as _, Error, Result};
-use crate::runtime;
 use crate::store::{StateStore, Table};
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _};
+use pinfold_base::advice::here;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::runtime;
 use std::collections::VecDeque;
 use std::sync::Arc;
 

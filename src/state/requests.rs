@@ -17,11 +17,11 @@ use super::pin::{Pin, PinMode};
 use super::tree::Lookup as _;
 use super::types::{Event, Outcome};
 use super::{names, version};
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
 use crate::store::record::Blob;
 use crate::store::Table;
 use cid::Cid;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -135,7 +135,7 @@ pub enum RequestChange {
 /// Whether the requests of a pin are within the limits.
 ///
 /// # Errors
-/// [`crate::Kind::Invalid`] naming the limit; [`crate::Kind::Conflict`] for too many.
+/// [`pinfold_base::Kind::Invalid`] naming the limit; [`pinfold_base::Kind::Conflict`] for too many.
 pub(super) fn check(pin: &Pin) -> Result<()> {
     if pin.requests.len() > MAX_REQUESTS {
         return Err(Error::conflict(format!(

@@ -12,8 +12,8 @@ use super::draft::{Draft, Failure, Step};
 use super::family::{self, Encoded, Family, Form};
 use super::types::{Event, Outcome};
 use super::{version, MAX_LINKS};
-use crate::error::{Error, Kind, Result};
 use crate::store::{record, StateStore, Table};
+use pinfold_base::error::{Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -354,7 +354,7 @@ pub(super) mod tests {
     }
 
     /// One of each kind, in an order in which all are accepted.
-    pub(in crate::state) fn changes() -> Vec<RosterChange> {
+    pub(crate) fn changes() -> Vec<RosterChange> {
         vec![
             add_user("ann"),
             add_user("bob"),

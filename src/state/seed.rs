@@ -7,8 +7,8 @@ use super::machine::conf_state_row;
 use super::members::{member_key, Member};
 use super::version::version_row;
 use super::{Applied, Pin};
-use crate::error::Result;
 use crate::store::{StateStore, Table};
+use pinfold_base::error::Result;
 use raft::eraftpb::ConfState;
 
 /// Rows handed to the store at a time.

@@ -4,14 +4,14 @@ use super::codec::{
     MAX_ALLOCATIONS, MAX_CID, MAX_HASH, MAX_METADATA, MAX_METADATA_BYTES, MAX_NAME, MAX_ORIGINS,
 };
 use super::*;
-use crate::clock::Timestamp;
-use crate::error::Kind;
 use crate::store::memory::MemoryState;
 use crate::store::{StateStore, Table};
 use cid::Cid;
 use futures::StreamExt as _;
 use libp2p::{Multiaddr, PeerId};
 use multihash::Multihash;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Kind;
 use raft::eraftpb::ConfState;
 use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
@@ -566,7 +566,7 @@ fn lists_and_streams_cross_pages() {
     expected.sort();
     let listed: Vec<_> = pins.iter().map(|p| p.expect("pin").cid.to_bytes()).collect();
     assert_eq!(listed, expected);
-    let streamed: Vec<_> = crate::runtime::block_on(pins.stream().collect());
+    let streamed: Vec<_> = pinfold_base::runtime::block_on(pins.stream().collect());
     assert_eq!(streamed.len(), count);
     assert_eq!(streamed.last().map(|p| p.as_ref().expect("pin").cid.to_bytes()), expected.last().cloned());
     assert_eq!(pins.get(&all[7].cid).expect("get").as_ref(), Some(&all[7]));

@@ -14,8 +14,8 @@ pub use shelf::Shelf;
 use super::codec::{MAX_ALLOCATIONS, MAX_METADATA_BYTES};
 use super::tree::Viewer;
 use super::Pins;
-use crate::error::{Context as _, Result};
-use crate::input::pins::MAX_ENTRY;
+use pinfold_base::error::{Context as _, Result};
+use pinfold_base::input::pins::MAX_ENTRY;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -43,10 +43,10 @@ pub fn backup(pins: &Pins, dir: &Path) -> Result<PathBuf> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::seed::seed;
-    use crate::state::{version, Applied, Pin, PinMode, PinRequest, PinType};
+    use crate::seed::seed;
     use crate::store::memory::MemoryState;
-    use crate::types::json;
+    use crate::{version, Applied, Pin, PinMode, PinRequest, PinType};
+    use pinfold_base::types::json;
     use raft::eraftpb::ConfState;
     use std::sync::Arc;
 
@@ -80,8 +80,8 @@ mod tests {
 
     #[test]
     fn requests_come_back_with_their_pins() {
-        let created = crate::clock::Timestamp { secs: 1_700_000_000, nanos: 5 };
-        let replaced = crate::clock::Timestamp { secs: 1_800_000_000, nanos: 7 };
+        let created = pinfold_base::clock::Timestamp { secs: 1_700_000_000, nanos: 5 };
+        let replaced = pinfold_base::clock::Timestamp { secs: 1_800_000_000, nanos: 7 };
         let request = |id| PinRequest {
             id,
             name: "n".into(),
@@ -134,7 +134,7 @@ mod tests {
             (&format!("{{\"cid\":\"{CID}\",\"name\":\"{}\"}}", "x".repeat(5_000)), "but the limit is 4096"),
         ] {
             let error = read(&format!("{good}{good}{bad}")).expect_err(bad);
-            assert_eq!(error.kind(), crate::Kind::Invalid, "{bad}");
+            assert_eq!(error.kind(), pinfold_base::Kind::Invalid, "{bad}");
             assert!(error.message().starts_with("object 3 of the import (line 3) is not a pin"), "{error}");
             assert!(error.message().contains(why), "{error}");
         }

@@ -18,8 +18,8 @@ use super::codec::{FORMAT, FORMAT_2};
 use super::draft::{Draft, Step};
 use super::family::{self, Encoded, Family, Form};
 use super::types::{Event, Outcome};
-use crate::error::{Error, Kind, Result};
 use crate::store::{record, Table};
+use pinfold_base::error::{Error, Kind, Result};
 
 /// What every pinfold speaks, and what a cluster speaks whose state does not say otherwise.
 pub const FIRST: u16 = 1;
@@ -164,7 +164,7 @@ pub(super) fn check_version(cluster: u16) -> Result<()> {
     Err(Error::version(format!(
         "the cluster speaks version {cluster}, but this pinfold ({}) only up to {}: install the version that the \
          other peers run",
-        crate::VERSION,
+        pinfold_base::VERSION,
         SPOKEN
     )))
 }
@@ -201,7 +201,7 @@ mod tests {
         ] {
             assert_eq!(spoken_by(release), speaks, "{release}");
         }
-        assert_eq!(spoken_by(crate::VERSION), SPOKEN, "this release is missing in the table");
+        assert_eq!(spoken_by(pinfold_base::VERSION), SPOKEN, "this release is missing in the table");
         assert_eq!(first_release(REALLOCATE), "0.2.0 or newer");
         assert_eq!(first_release(WITNESS), "0.3.0 or newer");
         assert_eq!(first_release(TRUST), "0.5.0 or newer");

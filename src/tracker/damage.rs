@@ -8,13 +8,13 @@ use super::queue::Op;
 use super::rows::TableReader;
 use super::runner::{report, Inner, Tracker};
 use super::scan::Scan;
-use crate::clock::Timestamp;
-use crate::error::Result;
-use crate::ipfs::Damage;
-use crate::runtime::{self, Bell};
-use crate::store::Table;
 use cid::Cid;
 use parking_lot::Mutex;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::runtime::{self, Bell};
+use pinfold_ipfs::Damage;
+use pinfold_state::store::Table;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -7,10 +7,10 @@
 use super::plan::{Achieved, Record};
 use super::queue::{Key, Op, Pending};
 use super::runner::Inner;
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
-use crate::runtime;
 use parking_lot::Mutex;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
 use std::collections::HashSet;
 use std::sync::Arc;
 

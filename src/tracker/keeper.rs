@@ -11,9 +11,9 @@
 
 use super::runner::{report, Inner};
 use super::scan;
-use crate::error::Result;
-use crate::ipfs::Run;
-use crate::runtime::{self, Backoff};
+use pinfold_base::error::Result;
+use pinfold_base::runtime::{self, Backoff};
+use pinfold_ipfs::Run;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -5,13 +5,13 @@
 //! is *queued* by definition, so nothing is forgotten by a restart and a queue may overflow without harm.
 
 use super::Status;
-use crate::clock::Timestamp;
-use crate::error::{Kind, Result};
-use crate::ipfs::IpfsPin;
-use crate::planted::{self, Bug};
-use crate::state::{Pin, PinMode, PinType};
-use crate::store::record;
 use libp2p::PeerId;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Kind, Result};
+use pinfold_base::planted::{self, Bug};
+use pinfold_ipfs::IpfsPin;
+use pinfold_state::store::record;
+use pinfold_state::{Pin, PinMode, PinType};
 use serde::{Deserialize, Serialize};
 
 /// Longest error text that is kept, bytes.
@@ -34,7 +34,7 @@ pub enum Achieved {
     Intended,
 }
 
-/// What this peer last achieved for a CID; kept in [`crate::store::Table::Local`].
+/// What this peer last achieved for a CID; kept in [`pinfold_state::store::Table::Local`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
     pub achieved: Achieved,
@@ -94,7 +94,7 @@ impl Record {
     /// From the store, where it lay under this key.
     ///
     /// # Errors
-    /// [`crate::Kind::Version`] for a newer format, [`crate::Kind::Corrupt`] for garbage.
+    /// [`pinfold_base::Kind::Version`] for a newer format, [`pinfold_base::Kind::Corrupt`] for garbage.
     pub fn decode(key: &[u8], bytes: &[u8]) -> Result<Self> {
         record::decode_summed(PLAIN, SUMMED, key, bytes)
             .map_err(|fault| fault.into_error("a local tracker record", Kind::Corrupt))

@@ -6,10 +6,10 @@
 //! many pins there are.
 
 use super::runner::Tracker;
-use crate::clock::Timestamp;
-use crate::error::Error;
-use crate::runtime::{self, Bell};
 use parking_lot::Mutex;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Error;
+use pinfold_base::runtime::{self, Bell};
 use std::fmt;
 use std::time::Duration;
 

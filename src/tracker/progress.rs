@@ -5,10 +5,10 @@
 use super::queue::Key;
 use super::rows::Row;
 use super::runner::Tracker;
-use crate::error::Result;
-use crate::ipfs::Progress;
 use cid::Cid;
 use parking_lot::Mutex;
+use pinfold_base::error::Result;
+use pinfold_ipfs::Progress;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;

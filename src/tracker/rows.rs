@@ -6,14 +6,14 @@
 use super::plan::{self, Record};
 use super::presence::{Presence, Silence};
 use super::queue::{Op, Pending, Queue};
-use crate::clock::Timestamp;
-use crate::error::Result;
-use crate::ipfs::{Away, Ipfs};
-use crate::state::Pin;
-use crate::store::{StateStore, Table};
-use crate::types::{Status, StatusFilter};
 use libp2p::PeerId;
 use parking_lot::Mutex;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::types::{Status, StatusFilter};
+use pinfold_ipfs::{Away, Ipfs};
+use pinfold_state::store::{StateStore, Table};
+use pinfold_state::Pin;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -28,7 +28,7 @@ const LOOKS_PER_PAGE: usize = 20_000;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
     /// CID bytes.
-    #[serde(with = "crate::store::record::run")]
+    #[serde(with = "pinfold_state::store::record::run")]
     pub key: Vec<u8>,
     pub status: Status,
     /// Since when.

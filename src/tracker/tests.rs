@@ -3,16 +3,16 @@
 use super::plan::{Achieved, Record};
 use super::queue::{Limits, Offer, Op, Queue, MAX_QUEUED, RETRY_FIRST_MS};
 use super::*;
-use crate::clock::Timestamp;
-use crate::config::{ClusterConfig, PinTrackerSection};
-use crate::ipfs::scripted::Scripted;
-use crate::ipfs::Away;
-use crate::runtime::{self, block_on};
-use crate::state::{Event, Pin, PinMode};
-use crate::store::memory::MemoryState;
-use crate::store::{StateStore, Table, WriteBatch};
 use cid::Cid;
 use libp2p::PeerId;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::runtime::{self, block_on};
+use pinfold_config::{ClusterConfig, PinTrackerSection};
+use pinfold_ipfs::scripted::Scripted;
+use pinfold_ipfs::Away;
+use pinfold_state::store::memory::MemoryState;
+use pinfold_state::store::{StateStore, Table, WriteBatch};
+use pinfold_state::{Event, Pin, PinMode};
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -115,7 +115,7 @@ impl Bench {
     fn wait(&self, what: &str, condition: impl Fn() -> bool) {
         let deadline = Instant::now() + PATIENCE;
         while !condition() {
-            crate::assert_in_time!(Instant::now() < deadline, "{what}: not within {PATIENCE:?}");
+            testkit::assert_in_time!(Instant::now() < deadline, "{what}: not within {PATIENCE:?}");
             std::thread::sleep(Duration::from_millis(2));
         }
     }
@@ -548,7 +548,7 @@ fn pins_that_nobody_has_do_not_delay_the_others() {
     }
     let began = Instant::now();
     bench.wait("all that somebody has", || bench.ipfs.script().pins.len() == 340);
-    crate::assert_in_time!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+    testkit::assert_in_time!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
 }
 
 #[test]

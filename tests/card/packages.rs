@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 /// A package of the image with a higher Debian revision, after a shell command has changed its files.
 pub fn revised(lan: &Lan, package: &str, revision: usize, change: &str) -> PathBuf {
-    let original = built(&format!("{package}_{}-1_amd64.deb", pinfold::VERSION));
+    let original = built(&format!("{package}_{}-1_amd64.deb", pinfold_base::VERSION));
     let new = lan.file(&format!("{package}_{revision}_amd64.deb"));
     let script = format!(
         "dpkg-deb -R \"$1\" \"$2.d\"; (cd \"$2.d\"; sed -i '/^Version:/s/-1$/-{revision}/' DEBIAN/control; {change})
@@ -52,7 +52,8 @@ impl Repository {
         };
         std::thread::spawn(move || {
             for request in server.incoming_requests() {
-                let path = pinfold::input::percent::decode(request.url().as_bytes(), false).expect("a path");
+                let path =
+                    pinfold_base::input::percent::decode(request.url().as_bytes(), false).expect("a path");
                 let _ = match std::fs::File::open(
                     folder.join(String::from_utf8_lossy(&path).trim_start_matches('/')),
                 ) {

@@ -5,9 +5,9 @@
 //! a power cut does to LMDB's files is the crash images' business; here a peer is only killed, so that what was
 //! flushed must be there, and of the rest a beginning.
 
-use pinfold::sim::Rng;
-use pinfold::state::Applied;
-use pinfold::store::{lmdb, LogBatch, LogStore, StateStore, Table, WriteBatch};
+use pinfold_sim::Rng;
+use pinfold_state::store::{lmdb, LogBatch, LogStore, StateStore, Table, WriteBatch};
+use pinfold_state::Applied;
 use raft::eraftpb::{Entry, HardState};
 use std::collections::BTreeMap;
 use std::path::Path;

@@ -91,7 +91,6 @@ mod library {
     mod ipfs;
     mod net;
     mod repin_scripts;
-    mod rooms;
     mod state_scripts;
     mod tracker_scripts;
 }

@@ -166,7 +166,7 @@ impl KuboDaemon {
                 break address;
             }
             assert!(child.try_wait().expect("wait").is_none(), "the daemon ended at once");
-            crate::assert_in_time!(Instant::now() < deadline, "the daemon did not come up");
+            testkit::assert_in_time!(Instant::now() < deadline, "the daemon did not come up");
             std::thread::sleep(Duration::from_millis(20));
         };
         self.child = Some(child);

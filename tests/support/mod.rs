@@ -8,8 +8,6 @@ pub mod certificates;
 pub mod clock;
 pub mod cluster;
 pub mod crash;
-pub mod deadline;
-pub mod dice;
 pub mod disk;
 pub mod executable;
 pub mod fake_kubo;
@@ -28,10 +26,10 @@ pub mod nemesis;
 mod ports;
 pub mod proxied;
 pub mod public;
-mod skipped;
 pub mod slow_disk;
 
-pub use skipped::skip;
+#[allow(unused_imports)] // not every test program needs all of them
+pub use testkit::{deadline, dice, skip};
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};

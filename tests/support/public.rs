@@ -7,11 +7,11 @@ use cid::Cid;
 use futures::AsyncWriteExt as _;
 use libp2p::PeerId;
 use parking_lot::Mutex;
-use pinfold::ipfs::embedded::bitswap::wire::{self, Encoder, Entry, Message, WantKind};
-use pinfold::ipfs::embedded::bitswap::{verify, PROTOCOL};
-use pinfold::net::strangers::{Finding, Gate, Query, Strangers};
-use pinfold::net::{Host, HostConfig, Keys, Stream};
-use pinfold::runtime::{block_on, spawn};
+use pinfold_base::runtime::{block_on, spawn};
+use pinfold_ipfs::embedded::bitswap::wire::{self, Encoder, Entry, Message, WantKind};
+use pinfold_ipfs::embedded::bitswap::{verify, PROTOCOL};
+use pinfold_net::strangers::{Finding, Gate, Query, Strangers};
+use pinfold_net::{Host, HostConfig, Keys, Stream};
 use serde_json::{json, Value};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -147,7 +147,7 @@ impl Stranger {
     }
 }
 
-async fn send(host: &Host, peer: PeerId, message: Bytes) -> pinfold::Result<()> {
+async fn send(host: &Host, peer: PeerId, message: Bytes) -> pinfold_base::Result<()> {
     let mut stream = host.open(peer, PROTOCOL, PATIENCE).await?;
     stream.write_all(&message).await?;
     stream.close().await?;
@@ -160,7 +160,7 @@ async fn listen(
     mut stream: Stream,
     heard: Arc<Mutex<Heard>>,
     liar: Option<Host>,
-) -> pinfold::Result<()> {
+) -> pinfold_base::Result<()> {
     while let Some(length) = wire::read_length(&mut stream).await? {
         let (message, mut lies) =
             (Message::decode(wire::read_body(&mut stream, length).await?)?, Encoder::new());

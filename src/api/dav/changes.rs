@@ -2,17 +2,17 @@
 
 use super::conditions::Reach;
 use super::{refuse, response, Answer, DavCall, Refusal};
-use crate::api::serving::entries::tag;
-use crate::cluster::files::{LockRequest, Locks, Placed, Taken};
-use crate::error::{Error, Kind, Result};
 use crate::http::{Body, Response};
-use crate::input::path::TreePath;
-use crate::ipfs::unixfs::{Attributes, ImportWish};
-use crate::state::tree::{Folder, Setting};
-use crate::types::Shortfall;
+use crate::serving::entries::tag;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use hyper::StatusCode;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::path::TreePath;
+use pinfold_base::types::Shortfall;
+use pinfold_cluster::files::{LockRequest, Locks, Placed, Taken};
+use pinfold_ipfs::unixfs::{Attributes, ImportWish};
+use pinfold_state::tree::{Folder, Setting};
 
 /// Why something could not be put at a path: its folder is missing, or its name is not as expected.
 pub(super) fn unplaced(error: Error) -> Refusal {

@@ -1,12 +1,12 @@
 //! What a write has to pass: `If-Match`, `If-None-Match`, WebDAV's `If`, and other clients' locks.
 
 use super::{refuse, Answer, DavCall};
-use crate::api::serving::conditions::judge;
-use crate::api::serving::entries::tag;
-use crate::cluster::files::{Lock, LockRequest, Locks};
-use crate::input::path::TreePath;
-use crate::state::tree::Trail;
+use crate::serving::conditions::judge;
+use crate::serving::entries::tag;
 use hyper::StatusCode;
+use pinfold_base::input::path::TreePath;
+use pinfold_cluster::files::{Lock, LockRequest, Locks};
+use pinfold_state::tree::Trail;
 
 /// One parenthesis of an `If` header: all of its conditions must hold for its resource.
 #[derive(Debug, PartialEq)]

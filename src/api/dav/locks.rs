@@ -3,13 +3,13 @@
 use super::changes::unplaced;
 use super::conditions::{covers, locked, Reach};
 use super::{refuse, response, xml, Answer, DavCall};
-use crate::cluster::files::{Lock, LockRequest, Locks, Taken};
-use crate::error::Kind;
-use crate::input::path::TreePath;
-use crate::ipfs::unixfs::{Attributes, ImportWish};
 use futures::stream::{self, StreamExt as _};
 use hyper::header::HeaderValue;
 use hyper::StatusCode;
+use pinfold_base::error::Kind;
+use pinfold_base::input::path::TreePath;
+use pinfold_cluster::files::{Lock, LockRequest, Locks, Taken};
+use pinfold_ipfs::unixfs::{Attributes, ImportWish};
 use std::time::Duration;
 
 /// Longest life of a lock that is not refreshed, seconds.

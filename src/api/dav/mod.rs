@@ -20,14 +20,14 @@ pub(super) use properties::of_server;
 
 use super::serving::blocks::Blocks;
 use super::serving::entries;
-use crate::cluster::files::Files;
-use crate::error::{Error, Kind};
 use crate::http::front::Call;
 use crate::http::query::decode;
 use crate::http::{full, Response};
-use crate::input::path::TreePath;
 use hyper::header::{HeaderName, HeaderValue};
 use hyper::StatusCode;
+use pinfold_base::error::{Error, Kind};
+use pinfold_base::input::path::TreePath;
+use pinfold_cluster::files::Files;
 use std::sync::Arc;
 
 const DRIVE: &str = "/dav";
@@ -78,7 +78,7 @@ pub(super) fn options() -> Response {
 pub(super) async fn answer(
     method: &str,
     files: Files,
-    blocks: crate::Result<Arc<Blocks>>,
+    blocks: pinfold_base::Result<Arc<Blocks>>,
     call: Call,
 ) -> Response {
     let answering = async {

@@ -2,17 +2,17 @@
 
 use super::conditions::{covers, Reach};
 use super::{locks, xml, Answer, DavCall, DRIVE};
-use crate::api::serving::entries::{http_date, length, tag};
-use crate::api::serving::{media, together};
-use crate::clock::Timestamp;
-use crate::cluster::files::{Lock, LockRequest};
 use crate::http::front::Call;
 use crate::http::{streamed, Response};
-use crate::input::path::{escaped, Name, TreePath};
-use crate::input::raw;
-use crate::state::tree::{Entry, Setting};
+use crate::serving::entries::{http_date, length, tag};
+use crate::serving::{media, together};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use hyper::StatusCode;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::input::path::{escaped, Name, TreePath};
+use pinfold_base::input::raw;
+use pinfold_cluster::files::{Lock, LockRequest};
+use pinfold_state::tree::{Entry, Setting};
 use roxmltree::Node;
 use std::fmt::Write as _;
 use std::time::UNIX_EPOCH;
@@ -61,7 +61,7 @@ fn resource(href: &str, groups: &[(StatusCode, String)]) -> String {
 }
 
 /// The answer for `/`, where Explorer starts.
-pub(in crate::api) fn of_server(call: &Call) -> crate::Result<Response> {
+pub(crate) fn of_server(call: &Call) -> pinfold_base::Result<Response> {
     let prefix = call.prefix()?;
     let folder = |path| {
         resource(

@@ -1,9 +1,9 @@
 //! XML from clients, within limits, and XML for them.
 
 use super::{refuse, response, Answer, DavCall, Refusal};
-use crate::error::Kind;
 use crate::http::Response;
 use hyper::StatusCode;
+use pinfold_base::error::Kind;
 use roxmltree::{Document, Node, ParsingOptions, NS_XML_URI};
 use std::fmt::Write as _;
 

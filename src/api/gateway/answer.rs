@@ -4,26 +4,26 @@ use super::page::{self, Links};
 use super::path::{follow, GatewayPath, Resolved};
 use super::redirects::{self, Answer};
 use super::{header, text, Gateway, Refused};
-use crate::api::precise_status;
-use crate::api::query::Query;
-use crate::api::serving::blocks::Blocks;
-use crate::api::serving::conditions::{judge, wanted, Instead};
-use crate::api::serving::file::{bytes, File};
-use crate::api::serving::form::{CarWish, Form, Wish};
-use crate::api::serving::name::{disposition, given};
-use crate::api::serving::tar::{Archive, Reading};
-use crate::api::serving::{car, gathered, media, preview};
-use crate::error::{Error, Kind, Result};
 use crate::http::{empty, full, streamed, Response, ResponseBody};
-use crate::input::{percent, raw};
-use crate::ipfs::unixfs::hash::{CBOR, DAG_CBOR, DAG_JSON, DAG_PB, JSON, RAW};
-use crate::ipfs::unixfs::{self, BlockGetter, Node};
+use crate::precise_status;
+use crate::query::Query;
+use crate::serving::blocks::Blocks;
+use crate::serving::conditions::{judge, wanted, Instead};
+use crate::serving::file::{bytes, File};
+use crate::serving::form::{CarWish, Form, Wish};
+use crate::serving::name::{disposition, given};
+use crate::serving::tar::{Archive, Reading};
+use crate::serving::{car, gathered, media, preview};
 use bstr::{BStr, ByteSlice as _};
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::StreamExt;
 use hyper::header::{self as names, HeaderMap, HeaderValue};
 use hyper::StatusCode;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::{percent, raw};
+use pinfold_ipfs::unixfs::hash::{CBOR, DAG_CBOR, DAG_JSON, DAG_PB, JSON, RAW};
+use pinfold_ipfs::unixfs::{self, BlockGetter, Node};
 use std::sync::Arc;
 
 const FOR_EVER: &str = "public, max-age=29030400, immutable";
@@ -204,7 +204,7 @@ impl Content<'_> {
             }
             Err(error) if error.kind() == Kind::NotFound => {
                 let folder = Node::read(&cid, block)?;
-                let tag = format!("\"DirIndex-{}_CID-{cid}\"", crate::VERSION);
+                let tag = format!("\"DirIndex-{}_CID-{cid}\"", pinfold_base::VERSION);
                 if let Err(instead) = judge(asked.headers, &[&tag, &format!("\"{cid}\"")]) {
                     return Ok(instead.response(&tag, FOR_A_WEEK));
                 }
@@ -345,7 +345,7 @@ impl Content<'_> {
             if !asked.address.ends_with('/') {
                 return Ok(asked.with_slash());
             }
-            let tag = format!("\"DagIndex-{}_CID-{cid}\"", crate::VERSION);
+            let tag = format!("\"DagIndex-{}_CID-{cid}\"", pinfold_base::VERSION);
             if let Err(instead) = judge(asked.headers, &[&tag]) {
                 return Ok(instead.response(&tag, ""));
             }

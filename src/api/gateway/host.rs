@@ -1,9 +1,9 @@
 //! Host names: under `CID.ipfs.NAME` each content has an origin of its own, so that browsers keep pages of strangers apart.
 
 use super::path::dns_label;
-use crate::error::{Error, Result};
 use cid::Cid;
 use hyper::header::{HeaderMap, HOST};
+use pinfold_base::error::{Error, Result};
 
 /// Longest part of a host name, bytes.
 const MAX_LABEL: usize = 63;

@@ -22,22 +22,22 @@ mod redirects;
 
 use super::query::{decode, Query};
 use super::{precise_status, Backend};
-use crate::cluster::Cluster;
-use crate::config::{GatewayConfig, HttpDoor};
-use crate::error::{Error, Result};
 use crate::http::access::AccessFile;
 use crate::http::auth::{Caller, Refusal};
 use crate::http::entrance::{viewer, Entrance, Who};
 use crate::http::server::Server;
 use crate::http::{empty, full, is_https, Request, Response, Service};
-use crate::input::{content, percent};
-use crate::ipfs::Ipfs;
 use answer::{moved, Asked};
 use async_trait::async_trait;
 use host::HostName;
 use hyper::header::{HeaderName, HeaderValue, ALLOW, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use hyper::{Method, StatusCode};
 use path::GatewayPath;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::{content, percent};
+use pinfold_cluster::Cluster;
+use pinfold_config::{GatewayConfig, HttpDoor};
+use pinfold_ipfs::Ipfs;
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -4,18 +4,18 @@ use super::answer::moved;
 use super::host::{self, HostName};
 use super::path::GatewayPath;
 use super::{header, Gateway, Refused};
-use crate::api::query::Query;
-use crate::api::serving::conditions::judge;
-use crate::api::serving::form::{Form, Wish};
-use crate::api::serving::name::{disposition, given};
-use crate::cluster::Target;
-use crate::error::{Error, Kind};
 use crate::http::entrance::viewer;
 use crate::http::{full, is_https, Request, Response};
-use crate::input::content::{exact_cid, from_label, ContentPath, Root};
-use crate::public::{ipns, names};
+use crate::query::Query;
+use crate::serving::conditions::judge;
+use crate::serving::form::{Form, Wish};
+use crate::serving::name::{disposition, given};
 use hyper::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, ETAG, X_CONTENT_TYPE_OPTIONS};
 use hyper::StatusCode;
+use pinfold_base::error::{Error, Kind};
+use pinfold_base::input::content::{exact_cid, from_label, ContentPath, Root};
+use pinfold_cluster::Target;
+use pinfold_ipfs::public::{ipns, names};
 use std::time::Duration;
 
 impl Gateway {
@@ -96,7 +96,7 @@ impl Gateway {
             .await)
     }
 
-    async fn target(&self, request: &Request, name: &str) -> crate::Result<Target> {
+    async fn target(&self, request: &Request, name: &str) -> pinfold_base::Result<Target> {
         let target = self
             .cluster
             .target(ContentPath { root: Root::Ipns(name.to_owned()), names: Vec::new() }, false)

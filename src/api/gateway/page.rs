@@ -3,20 +3,20 @@
 //! Entries are sent as they are read, so that a folder of any size needs no more memory than a small one.
 
 use super::path::GatewayPath;
-use crate::api::human;
-use crate::api::serving::blocks::Blocks;
-use crate::api::serving::markup::escape;
-use crate::api::serving::page::{begin, tile, END};
-use crate::api::serving::{media, together};
-use crate::error::{Error, Result};
-use crate::input::percent;
-use crate::ipfs::unixfs::hash::DAG_PB;
-use crate::ipfs::unixfs::node::PbLink;
-use crate::ipfs::unixfs::Node;
+use crate::human;
+use crate::serving::blocks::Blocks;
+use crate::serving::markup::escape;
+use crate::serving::page::{begin, tile, END};
+use crate::serving::{media, together};
 use bstr::ByteSlice as _;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt as _};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::percent;
+use pinfold_ipfs::unixfs::hash::DAG_PB;
+use pinfold_ipfs::unixfs::node::PbLink;
+use pinfold_ipfs::unixfs::Node;
 use std::fmt::Write as _;
 use std::sync::Arc;
 

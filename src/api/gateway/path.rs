@@ -1,19 +1,19 @@
 //! The content path of a request, and where it leads.
 
-use crate::api::query::decode;
-use crate::cluster::Target;
-use crate::error::{Error, Result};
-use crate::input::content::{self, exact_cid};
-use crate::input::{percent, raw};
-use crate::ipfs::ipld::{self, Value};
-use crate::ipfs::unixfs::hash::{DAG_PB, RAW};
-use crate::ipfs::unixfs::{self, BlockGetter, Node};
+use crate::query::decode;
 use async_trait::async_trait;
 use bstr::{BStr, BString, ByteSlice as _};
 use bytes::Bytes;
 use cid::multibase::Base;
 use cid::Cid;
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content::{self, exact_cid};
+use pinfold_base::input::{percent, raw};
+use pinfold_cluster::Target;
+use pinfold_ipfs::ipld::{self, Value};
+use pinfold_ipfs::unixfs::hash::{DAG_PB, RAW};
+use pinfold_ipfs::unixfs::{self, BlockGetter, Node};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;

@@ -3,10 +3,10 @@
 //! Only under an origin of its own: elsewhere one site's rules would lead into another. Rules go from the top, the first
 //! that fits counts. Where the specification leaves something open, it is as in Kubo.
 
-use crate::api::query::Query;
-use crate::error::{Error, Result};
-use crate::input::percent;
+use crate::query::Query;
 use hyper::StatusCode;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::percent;
 
 /// The file at the root of a site.
 pub(super) const FILE: &str = "_redirects";

@@ -11,15 +11,15 @@ mod wanted;
 
 pub(super) use wanted::{Comparison, Wanted};
 
-use crate::clock::Timestamp;
-use crate::cluster::{Cluster, Stand};
-use crate::error::{Error, Result};
-use crate::runtime;
-use crate::state::tree::Tree;
-use crate::state::{Pin, PinRequest};
 use cid::Cid;
 use futures::StreamExt;
 use parking_lot::Mutex;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_cluster::{Cluster, Stand};
+use pinfold_state::tree::Tree;
+use pinfold_state::{Pin, PinRequest};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

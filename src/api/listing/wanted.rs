@@ -1,42 +1,37 @@
 //! What a request must be to be on a list.
 
-use crate::clock::Timestamp;
-use crate::cluster::RequestStatus;
-use crate::input::login::composed;
-use crate::input::path::Name;
-use crate::state::tree::{Lookup as _, Tree, Viewer, ROOT};
-use crate::state::Pin;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::input::login::composed;
+use pinfold_base::input::path::Name;
+use pinfold_cluster::RequestStatus;
+use pinfold_state::tree::{Lookup as _, Tree, Viewer, ROOT};
+use pinfold_state::Pin;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(in crate::api) struct Comparison {
+pub(crate) struct Comparison {
     /// Whether it need only be in the name somewhere.
-    pub(in crate::api) partial: bool,
+    pub(crate) partial: bool,
     /// Whether capital letters are like small ones.
-    pub(in crate::api) folded: bool,
+    pub(crate) folded: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::api) struct Wanted {
+pub(crate) struct Wanted {
     /// In small letters where capital ones are like them.
-    pub(in crate::api) name: Option<(String, Comparison)>,
-    pub(in crate::api) meta: BTreeMap<String, String>,
-    pub(in crate::api) standings: Vec<RequestStatus>,
-    pub(in crate::api) after: Option<Timestamp>,
+    pub(crate) name: Option<(String, Comparison)>,
+    pub(crate) meta: BTreeMap<String, String>,
+    pub(crate) standings: Vec<RequestStatus>,
+    pub(crate) after: Option<Timestamp>,
     /// Also lists the added entries that this viewer may see.
-    pub(in crate::api) files_of: Option<Viewer>,
+    pub(crate) files_of: Option<Viewer>,
     /// Whether the top-level files are listed along with it.
-    pub(in crate::api) beside_files: bool,
+    pub(crate) beside_files: bool,
 }
 
 impl Wanted {
     /// Whether a request is wanted, as far as it says itself.
-    pub(in crate::api) fn takes(
-        &self,
-        name: &str,
-        metadata: &BTreeMap<String, String>,
-        created: Timestamp,
-    ) -> bool {
+    pub(crate) fn takes(&self, name: &str, metadata: &BTreeMap<String, String>, created: Timestamp) -> bool {
         let is_named = self.name.as_ref().is_none_or(|(wanted, how)| {
             let folded = how.folded.then(|| composed(&name.to_lowercase()).into_owned());
             let name = folded.as_deref().unwrap_or(name);

@@ -9,23 +9,23 @@ mod table;
 pub use table::documentation;
 
 use super::Backend;
-use crate::cluster::{Cluster, ContentHealth, ScrubStatus};
-use crate::config::{HttpDoor, MetricsSection};
-use crate::error::{Error, Result};
 use crate::http::entrance::{Entrance, Who};
 use crate::http::server::Server;
 use crate::http::{empty, full, Request, Response, Service};
-use crate::ipfs::embedded::bitswap;
-use crate::ipfs::{Ipfs, RepoStat};
-use crate::meter::Timing;
-use crate::runtime::{self, Bell};
-use crate::state::tree::{Lookup as _, Node, REMOVED, ROOT};
-use crate::tracker::{Status, StatusFilter};
-use crate::types::ConsensusHealth;
 use async_trait::async_trait;
 use hyper::header::{HeaderValue, ALLOW, CONTENT_TYPE};
 use hyper::{Method, StatusCode};
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::meter::Timing;
+use pinfold_base::runtime::{self, Bell};
+use pinfold_base::types::ConsensusHealth;
+use pinfold_cluster::{Cluster, ContentHealth, ScrubStatus};
+use pinfold_config::{HttpDoor, MetricsSection};
+use pinfold_ipfs::embedded::bitswap;
+use pinfold_ipfs::{Ipfs, RepoStat};
+use pinfold_state::tree::{Lookup as _, Node, REMOVED, ROOT};
+use pinfold_tracker::{Status, StatusFilter};
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -220,7 +220,7 @@ fn text(reading: &Reading) -> String {
             Source::Read(read) => read(reading).map(|value| format!("{name} {value}\n")),
             Source::Counted(count) => Some(format!("{name} {}\n", count.get())),
             Source::Timed(timing) => Some(classes(name, timing)),
-            Source::Version => Some(format!("{name}{{version=\"{}\"}} 1\n", crate::VERSION)),
+            Source::Version => Some(format!("{name}{{version=\"{}\"}} 1\n", pinfold_base::VERSION)),
         };
         if let Some(value) = value {
             let _ =

@@ -1,8 +1,8 @@
 //! The table of all figures: what is served, and `docs/metrics.md`, are made of it.
 
 use super::Reading;
-use crate::cluster::ScrubStatus;
-use crate::meter::{self, Count, Timing};
+use pinfold_base::meter::{self, Count, Timing};
+use pinfold_cluster::ScrubStatus;
 
 /// What Prometheus calls the kinds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -32,11 +32,16 @@ async function showList(kind, mayHaveFiles) {
     section.hidden = files.length === 0;
     note.textContent = files.length > SHOWN ? `These are the first ${SHOWN}; pinfold ls --${kind} lists all.` : "";
     const shown = files.slice(0, SHOWN).sort((one, other) => one.path.localeCompare(other.path));
-    renewLines(section.querySelector("ul"), shown, ({ path, cid, removed }) => `${cid} ${removed} ${path}`, line);
+    renewLines(section.querySelector("ul"), shown, keyOf, line);
   } catch (error) {
     section.hidden = false;
     note.textContent = error.message;
   }
+}
+
+/** @param {FileAtRisk} file */
+function keyOf({ path, cid, removed }) {
+  return `${cid} ${removed} ${path}`;
 }
 
 /**

@@ -2,11 +2,11 @@
 //! client, and loads nothing from elsewhere.
 
 use super::serving::page::is_wanted;
-use crate::error::{Error, Result};
 use crate::http::front::Call;
 use crate::http::{full, Response};
 use hyper::header::{HeaderName, HeaderValue, CACHE_CONTROL, CONTENT_TYPE};
 use hyper::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
+use pinfold_base::error::{Error, Result};
 
 pub const HTML: &str = "text/html; charset=utf-8";
 pub const SCRIPT: &str = "text/javascript; charset=utf-8";

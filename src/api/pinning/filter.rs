@@ -4,13 +4,13 @@
 //! and a `limit` beyond the highest counts as that.
 
 use super::MAX_NAME;
-use crate::api::listing::{Comparison, Part, Wanted};
-use crate::api::query::Query;
-use crate::clock::Timestamp;
-use crate::cluster::RequestStatus;
-use crate::error::{Error, Result};
-use crate::input::login::composed;
+use crate::listing::{Comparison, Part, Wanted};
+use crate::query::Query;
 use cid::Cid;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::login::composed;
+use pinfold_cluster::RequestStatus;
 
 /// Results of a page, where the client does not say.
 const USUAL_LIMIT: usize = 10;
@@ -97,7 +97,7 @@ mod tests {
         assert_eq!((usual.limit, usual.wanted.standings), (10, vec![RequestStatus::Pinned]));
         assert_eq!(
             parsed("limit=99999999999999999999").map(|f| f.limit).map_err(|e| e.kind()),
-            Err(crate::Kind::Invalid)
+            Err(pinfold_base::Kind::Invalid)
         );
         for looks in ["name=x", "cid=bafkqaaa", "meta={}"] {
             assert_eq!(parsed(looks).expect(looks).wanted.standings, [RequestStatus::Pinned], "{looks}");

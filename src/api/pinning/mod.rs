@@ -1,7 +1,7 @@
 //! The pinning service API (port 9097), version 1.0.0 of its specification: what `ipfs pin remote`, IPFS Desktop and other
 //! programs ask to keep something.
 //!
-//! Every request has an id of its own, and a pin stays as long as one of them is left (see [`crate::state::RequestChange`]). What
+//! Every request has an id of its own, and a pin stays as long as one of them is left (see [`pinfold_state::RequestChange`]). What
 //! was pinned or added in another way is listed, too, under its CID as the id, as ipfs-cluster has it. Ordinary files are not.
 //!
 //! | file | what |
@@ -14,22 +14,22 @@ mod filter;
 
 use super::listing::{request_of, FoundPin, Listings};
 use super::Backend;
-use crate::clock::Timestamp;
-use crate::cluster::{Cluster, PinOptions, RequestStatus};
-use crate::config::{HttpDoor, RestApiConfig};
-use crate::error::{Context, Error, Kind, Result};
 use crate::http::access::AccessFile;
 use crate::http::front::{self, Call, Front, Routed, JSON};
 use crate::http::routes::{routes, Route, Routes};
 use crate::http::server::Server;
 use crate::http::{empty, Body, Request, Response, Service};
-use crate::input::text;
-use crate::state::{Pin, PinRequest, RequestId};
-use crate::types::GlobalPinInfo;
 use async_trait::async_trait;
 use hyper::header::CONTENT_TYPE;
 use hyper::StatusCode;
 use libp2p::Multiaddr;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Context, Error, Kind, Result};
+use pinfold_base::input::text;
+use pinfold_base::types::GlobalPinInfo;
+use pinfold_cluster::{Cluster, PinOptions, RequestStatus};
+use pinfold_config::{HttpDoor, RestApiConfig};
+use pinfold_state::{Pin, PinRequest, RequestId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::{Arc, LazyLock};

@@ -4,16 +4,16 @@
 //! in words before a byte is read, for an option that is ignored gives another CID than the one that was asked for.
 
 use super::{Proxy, ProxyCall};
-use crate::api::query::Query;
-use crate::api::rest::add::{add_options, reply, upload, Warning};
-use crate::cluster::{AddOptions, AddPart, Preserve};
-use crate::error::{Error, Result};
 use crate::http::Response;
-use crate::input::value::boolean;
-use crate::ipfs::unixfs::Attributes;
-use crate::types::AddedOutput;
+use crate::query::Query;
+use crate::rest::add::{add_options, reply, upload, Warning};
 use futures::StreamExt;
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::value::boolean;
+use pinfold_base::types::AddedOutput;
+use pinfold_cluster::{AddOptions, AddPart, Preserve};
+use pinfold_ipfs::unixfs::Attributes;
 use serde::Serialize;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -174,7 +174,7 @@ fn preserve(query: &Query) -> Result<Preserve> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::PartKind;
+    use pinfold_cluster::PartKind;
 
     fn of(text: &str) -> Result<AddOptions> {
         options(&Query::parse(text).expect("query"))

@@ -13,12 +13,12 @@
 //! and at the port they are asking.
 
 use super::forward::Forward;
-use crate::error::{Error, Result};
 use crate::http::empty;
-use crate::runtime;
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper::{Method, Uri};
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
 use std::time::{Duration, Instant};
 
 /// How long the daemon may take to tell its policy; the client waits meanwhile.

@@ -15,10 +15,7 @@
 //! It must never: hold a body, send a request twice that may have been acted upon, or take the daemon's silence
 //! for an answer.
 
-use crate::error::{Error, Result};
 use crate::http::{long, streamed, Body, Request, Response, ResponseBody};
-use crate::ipfs::kubo::dial::{Dialer, Target};
-use crate::ipfs::kubo::pool::{self, Pool};
 use bytes::Bytes;
 use futures::Stream;
 use http_body_util::BodyExt;
@@ -27,6 +24,9 @@ use hyper::client::conn::http1;
 use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::Uri;
+use pinfold_base::error::{Error, Result};
+use pinfold_ipfs::kubo::dial::{Dialer, Target};
+use pinfold_ipfs::kubo::pool::{self, Pool};
 use std::fmt::Display;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -71,7 +71,7 @@ impl Forward {
     /// Passes a request on, and its answer back.
     ///
     /// # Errors
-    /// [`crate::Kind::Unavailable`] when the daemon cannot be reached or breaks off before its answer began.
+    /// [`pinfold_base::Kind::Unavailable`] when the daemon cannot be reached or breaks off before its answer began.
     pub(super) async fn forward(&self, request: Request) -> Result<Response> {
         let (parts, body) = request.into_parts();
         match body.is_empty() {
@@ -254,7 +254,7 @@ impl Drop for Answer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::block_on;
+    use pinfold_base::runtime::block_on;
     use std::io::{BufRead, BufReader, Write};
     use std::net::TcpListener;
     use std::sync::mpsc;

@@ -11,17 +11,17 @@ use super::node::archive::{Line, Root, MAX_ROOTS};
 use super::node::upload::Files;
 use super::put::{with_option, Lines};
 use super::{words, Origin, Proxy, ProxyCall};
-use crate::cluster::Cluster;
-use crate::error::{Error, Result};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
-use crate::ipfs::car;
-use crate::runtime;
 use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, Stream, StreamExt};
 use hyper::header::CONTENT_TYPE;
 use hyper::StatusCode;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_cluster::Cluster;
+use pinfold_ipfs::car;
 use serde_json::Value;
 use smol::lock::RwLockReadGuardArc;
 use std::sync::Arc;
@@ -148,7 +148,7 @@ async fn roots_of(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ipfs::unixfs::hash;
+    use pinfold_ipfs::unixfs::hash;
 
     #[test]
     fn roots_are_read_from_what_goes_by() {
@@ -167,7 +167,10 @@ mod tests {
         form.extend(b"--b--\r\n");
         let read = |form: &[u8], size: usize| {
             let pieces: Vec<_> = form.chunks(size).map(|piece| Ok(Bytes::copy_from_slice(piece))).collect();
-            crate::runtime::block_on(roots_of(stream::iter(pieces), Some("multipart/form-data; boundary=b")))
+            pinfold_base::runtime::block_on(roots_of(
+                stream::iter(pieces),
+                Some("multipart/form-data; boundary=b"),
+            ))
         };
         for size in [1, 7, 100_000] {
             assert_eq!(read(&form, size).expect("roots"), cids, "in pieces of {size}");

@@ -1,25 +1,25 @@
 //! `pin/ls`: the shared list of pins in Kubo's two forms, at constant memory.
 //!
 //! Programs get what the cluster has decided to keep, as from ipfs-cluster's proxy. A cluster above this one (it
-//! says so in a header, see [`COMPOSITE`](crate::ipfs::kubo::COMPOSITE)) asks in order to compare, so it gets what *is*
+//! says so in a header, see [`COMPOSITE`](pinfold_ipfs::kubo::COMPOSITE)) asks in order to compare, so it gets what *is*
 //! kept: a pin that failed here is not in its list, and it can see, say and repair that.
 //!
 //! Of something that is named, the list also says which pinned folder contains it ([`within`](super::within)).
 
 use super::paths::path;
 use super::{words, Proxy, ProxyCall};
-use crate::cluster::{Cluster, Holding};
-use crate::error::{Error, Kind, Result};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::{streamed, Response};
-use crate::input::content;
-use crate::state::{Pin, PinMode};
-use crate::tracker::StatusFilter;
-use crate::types::json;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::content;
+use pinfold_base::types::json;
+use pinfold_cluster::{Cluster, Holding};
+use pinfold_state::{Pin, PinMode};
+use pinfold_tracker::StatusFilter;
 use serde::Serialize;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -180,7 +180,7 @@ impl Proxy {
     }
 }
 
-async fn held(cluster: &Cluster, info: &crate::types::GlobalPinInfo) -> Result<Option<Pin>> {
+async fn held(cluster: &Cluster, info: &pinfold_base::types::GlobalPinInfo) -> Result<Option<Pin>> {
     let cid: Cid = content::exact_cid(&info.cid)?;
     let pin = match cluster.allocation(&cid).await {
         // Still pinned somewhere, but no longer wanted.
@@ -224,9 +224,9 @@ fn text_of(page: Vec<Result<Pin>>, show: Show, first: bool) -> Result<Bytes> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::Timestamp;
-    use crate::runtime::block_on;
     use http_body_util::BodyExt;
+    use pinfold_base::clock::Timestamp;
+    use pinfold_base::runtime::block_on;
 
     fn pin(n: u64) -> Pin {
         let hash = cid::multihash::Multihash::wrap(0x12, &[n as u8; 32]).expect("hash");

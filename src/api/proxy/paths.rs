@@ -1,8 +1,8 @@
 //! What a client names: CIDs and Kubo's paths, checked and refused in Kubo's words.
 
-use crate::error::{Error, Result};
-use crate::input::content::{ContentPath, Odd};
-use crate::input::raw;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content::{ContentPath, Odd};
+use pinfold_base::input::raw;
 
 /// A path of a client's: a bare CID, `/ipfs/…`, `/ipld/…`, `/ipns/…`, or whatever else names content.
 pub(super) fn path(text: &str) -> Result<ContentPath> {

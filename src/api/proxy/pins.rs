@@ -7,16 +7,16 @@
 
 use super::paths::{path, pin_path};
 use super::{words, Proxy, ProxyCall};
-use crate::cluster::PinOptions;
-use crate::error::{Error, Kind, Result};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
-use crate::input::content::ContentPath;
-use crate::state::PinMode;
 use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt};
 use hyper::StatusCode;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::content::ContentPath;
+use pinfold_cluster::PinOptions;
+use pinfold_state::PinMode;
 use serde::Serialize;
 use std::future::Future;
 
@@ -202,7 +202,7 @@ fn progress_lines(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::block_on;
+    use pinfold_base::runtime::block_on;
 
     fn play(followed: Vec<Vec<Result<u64>>>) -> Vec<String> {
         let followed = followed.into_iter().map(|steps| stream::iter(steps).boxed()).collect();

@@ -4,16 +4,16 @@
 //! pinned in the cluster before the line goes on to the client.
 
 use super::{words, Origin, Proxy, ProxyCall};
-use crate::cluster::Cluster;
-use crate::error::{Error, Result};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::{Response, ResponseBody};
-use crate::input::content;
 use bytes::{Buf, BytesMut};
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
 use http_body_util::BodyExt;
 use hyper::{StatusCode, Uri};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content;
+use pinfold_cluster::Cluster;
 use serde_json::Value;
 
 /// Longest line of the IPFS side's answer, bytes.
@@ -133,8 +133,8 @@ fn value(line: &[u8]) -> Result<Value> {
 mod tests {
     use super::*;
     use crate::http;
-    use crate::runtime::block_on;
     use bytes::Bytes;
+    use pinfold_base::runtime::block_on;
 
     #[test]
     fn the_ipfs_side_is_told_not_to_pin() {

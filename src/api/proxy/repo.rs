@@ -2,11 +2,11 @@
 
 use super::node::REPO_VERSION;
 use super::{words, Proxy, ProxyCall};
-use crate::error::Result;
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
-use crate::ipfs::RepoFacts;
 use futures::StreamExt;
+use pinfold_base::error::Result;
+use pinfold_ipfs::RepoFacts;
 use serde::Serialize;
 
 /// What Kubo says of one repository: sizes and blocks are those of all peers together, path and version those of the

@@ -7,16 +7,16 @@
 use super::forward::Forward;
 use super::put::Lines;
 use super::{Origin, Proxy};
-use crate::api::serving::walk::Visited;
-use crate::cluster::files::Files;
-use crate::error::Result;
-use crate::ipfs::unixfs::{links_of, may_link, BlockGetter};
-use crate::runtime;
-use crate::state::{Pin, PinMode};
+use crate::serving::walk::Visited;
 use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::{StreamExt, TryStreamExt as _};
 use hyper::StatusCode;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_cluster::files::Files;
+use pinfold_ipfs::unixfs::{links_of, may_link, BlockGetter};
+use pinfold_state::{Pin, PinMode};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -35,7 +35,7 @@ impl Proxy {
     /// A recursive pin of the cluster whose DAG contains this block.
     ///
     /// # Errors
-    /// [`crate::Kind::Timeout`] when there is too much to search.
+    /// [`pinfold_base::Kind::Timeout`] when there is too much to search.
     pub(super) async fn pinned_through(&self, cid: &Cid, files: Files) -> Result<Option<Cid>> {
         let search = async {
             match &self.origin {
@@ -139,13 +139,13 @@ async fn contains(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::Timestamp;
-    use crate::error::Error;
-    use crate::ipfs::ipld::{encode, Value};
-    use crate::ipfs::unixfs::hash::{cid_of, DAG_CBOR, RAW};
-    use crate::runtime::block_on;
     use async_trait::async_trait;
     use bytes::Bytes;
+    use pinfold_base::clock::Timestamp;
+    use pinfold_base::error::Error;
+    use pinfold_base::runtime::block_on;
+    use pinfold_ipfs::ipld::{encode, Value};
+    use pinfold_ipfs::unixfs::hash::{cid_of, DAG_CBOR, RAW};
     use std::collections::HashMap;
 
     #[derive(Clone, Default)]

@@ -1,10 +1,10 @@
 //! Answers in Kubo's words: errors, and JSON without a line end, as ipfs-cluster's proxy writes it.
 
-use crate::error::{Error, Kind, Result};
 use crate::http::{full, Response};
-use crate::types::json;
 use hyper::header::{HeaderValue, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
 use hyper::StatusCode;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::types::json;
 use serde::Serialize;
 
 /// The media type of nearly everything.
@@ -75,7 +75,8 @@ mod tests {
     #[test]
     fn errors_are_kubo_s_to_the_byte() {
         let text = |response: Response| {
-            let body = crate::runtime::block_on(response.into_body().collect()).expect("body").to_bytes();
+            let body =
+                pinfold_base::runtime::block_on(response.into_body().collect()).expect("body").to_bytes();
             String::from_utf8(body.to_vec()).expect("utf-8")
         };
         let response = refuse(&Error::not_found("pin is not part of the pinset"));

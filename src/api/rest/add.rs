@@ -5,20 +5,20 @@
 //! still see the later ones.
 
 use super::{answer, as_json, Rest, RestCall};
-use crate::api::multipart::{boundary, parts};
-use crate::api::query::Query;
-use crate::cluster::{AddOptions, AddPart, Preserve};
-use crate::error::{Error, Result};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
-use crate::ipfs::unixfs::hash::function;
-use crate::ipfs::unixfs::{Chunker, ImportWish, Layout};
-use crate::state::PinMode;
-use crate::types::{AddedOutput, Shortfall};
+use crate::multipart::{boundary, parts};
+use crate::query::Query;
 use bytes::Bytes;
 use futures::stream::BoxStream;
 use futures::{Stream, StreamExt, TryStreamExt};
 use hyper::header::{HeaderMap, HeaderName, HeaderValue, CACHE_CONTROL, CONNECTION, CONTENT_TYPE};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::types::{AddedOutput, Shortfall};
+use pinfold_cluster::{AddOptions, AddPart, Preserve};
+use pinfold_ipfs::unixfs::hash::function;
+use pinfold_ipfs::unixfs::{Chunker, ImportWish, Layout};
+use pinfold_state::PinMode;
 use serde::Serialize;
 use std::sync::{Arc, OnceLock};
 
@@ -42,10 +42,10 @@ impl Rest {
 
 /// Reports a shortfall in a header, unless the answer has begun before that is known.
 #[derive(Default)]
-pub(in crate::api) struct Warning(Arc<OnceLock<Shortfall>>);
+pub(crate) struct Warning(Arc<OnceLock<Shortfall>>);
 
 impl Warning {
-    pub(in crate::api) fn watch(
+    pub(crate) fn watch(
         &self,
         added: BoxStream<'static, Result<AddedOutput>>,
     ) -> BoxStream<'static, Result<AddedOutput>> {
@@ -53,7 +53,7 @@ impl Warning {
         added.inspect_ok(move |line| _ = line.shortfall.map(|shortfall| seen.set(shortfall))).boxed()
     }
 
-    pub(in crate::api) fn mark(self, mut response: Response) -> Response {
+    pub(crate) fn mark(self, mut response: Response) -> Response {
         if let Some(Ok(value)) = self.0.get().map(|shortfall| HeaderValue::try_from(shortfall.to_string())) {
             response.headers_mut().insert(Shortfall::HEADER, value);
         }
@@ -62,7 +62,7 @@ impl Warning {
 }
 
 /// The files of an upload, as they arrive.
-pub(in crate::api) fn upload(
+pub(crate) fn upload(
     headers: &HeaderMap,
     body: impl Stream<Item = Result<Bytes>> + Send + 'static,
 ) -> Result<BoxStream<'static, Result<AddPart>>> {
@@ -74,7 +74,7 @@ pub(in crate::api) fn upload(
 ///
 /// # Errors
 /// What went wrong before the first line, and with one piece anything.
-pub(in crate::api) async fn reply<T>(added: BoxStream<'static, Result<T>>, streamed: bool) -> Result<Response>
+pub(crate) async fn reply<T>(added: BoxStream<'static, Result<T>>, streamed: bool) -> Result<Response>
 where
     T: Serialize + Send + 'static,
 {
@@ -108,7 +108,7 @@ fn no_keeping(headers: &mut HeaderMap) {
 }
 
 /// The options of `POST /add`. What this version cannot do is refused before a byte is read.
-pub(crate) fn add_options(query: &Query) -> Result<AddOptions> {
+pub fn add_options(query: &Query) -> Result<AddOptions> {
     // Whoever uploads has decided what is hidden.
     query.flag("hidden", false)?;
     let archive = match query.get("format") {
@@ -198,7 +198,7 @@ fn import_wish(query: &Query) -> Result<ImportWish> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ipfs::unixfs::ImportOptions;
+    use pinfold_ipfs::unixfs::ImportOptions;
 
     fn options(text: &str) -> Result<AddOptions> {
         add_options(&Query::parse(text)?)

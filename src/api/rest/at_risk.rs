@@ -1,12 +1,12 @@
 //! `GET /health/files`: the files that have no copy or too few, one per line.
 
 use super::{as_json, switch, Rest, RestCall};
-use crate::cluster::RiskFilter;
-use crate::error::Result;
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
-use crate::input::path::TreePath;
 use futures::StreamExt as _;
+use pinfold_base::error::Result;
+use pinfold_base::input::path::TreePath;
+use pinfold_cluster::RiskFilter;
 
 impl Rest {
     pub(super) async fn files_at_risk(&self, call: &RestCall) -> Result<Response> {

@@ -2,12 +2,12 @@
 
 use super::add::upload;
 use super::{answer, as_json, switch, Rest, RestCall};
-use crate::cluster::backup::{Extra, PinRules, SavedAccounts};
-use crate::error::{Error, Result};
 use crate::http::stream::{written, OnSuccess};
 use crate::http::Response;
-use crate::input::pins::{Entry, List};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::pins::{Entry, List};
+use pinfold_cluster::backup::{Extra, PinRules, SavedAccounts};
 
 /// Largest body with accounts. A cluster at all its limits has a few megabytes of them.
 const MAX_ACCOUNTS: usize = 16 << 20;

@@ -1,24 +1,24 @@
 //! `POST /pins` (pinfold's own): many pins in one request.
 //!
-//! The body is a list of pins in any form that [`crate::input::pins`] reads. It is read as it comes and committed batch by
-//! batch (see [`crate::cluster`]'s `bulk`), however long it is; reading waits for committing, so that a fast client is
+//! The body is a list of pins in any form that [`pinfold_base::input::pins`] reads. It is read as it comes and committed batch by
+//! batch (see [`pinfold_cluster`]'s `bulk`), however long it is; reading waits for committing, so that a fast client is
 //! slowed down and never buffered. The query has the options of `POST /pins/CID`, for the lines that are a CID alone. The
-//! answer is one object, [`crate::cluster::Imported`].
+//! answer is one object, [`pinfold_cluster::Imported`].
 //!
 //! Clients of the pinning service API that were given the wrong port post their requests here, too: they are told.
 //!
 //! A list that is cut off ends with an error, and its last, incomplete line is never taken for a whole one.
 
 use super::{answer, as_json, Rest, RestCall};
-use crate::api::pinning;
-use crate::error::{Error, Result};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
-use crate::input::pins::{Entry, List};
+use crate::pinning;
 use bytes::Bytes;
 use futures::{stream, Stream, StreamExt, TryStreamExt};
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use hyper::StatusCode;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::pins::{Entry, List};
 use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
 
@@ -151,7 +151,8 @@ mod tests {
             "!" => Err(Error::invalid("cut off")),
             p => Ok(Bytes::from_static(p.as_bytes())),
         });
-        let entries: Vec<_> = crate::runtime::block_on(entries(stream::iter(pieces), false, false).collect());
+        let entries: Vec<_> =
+            pinfold_base::runtime::block_on(entries(stream::iter(pieces), false, false).collect());
         let words = entries.into_iter().map(|entry| match entry {
             Ok(Entry::Bad { line, why, .. }) => format!("{line}? {why}"),
             Ok(entry) => entry.line().to_string(),

@@ -12,25 +12,25 @@
 //! labelled as anything a browser would run. It must never: write, pin, or hold a file in memory.
 
 use super::{switch, Rest, RestCall};
-use crate::api::query::decode_cid;
-use crate::api::serving::blocks::Blocks;
-use crate::api::serving::conditions::{wanted, Instead};
-use crate::api::serving::file::File;
-use crate::api::serving::form::{CarWish, Wish};
-use crate::api::serving::name::disposition;
-use crate::api::serving::tar::{Archive, Reading};
-use crate::api::serving::{car, media, together};
-use crate::error::{Error, Kind, Result};
 use crate::http::front::Routed as _;
 use crate::http::{full, streamed, Response};
-use crate::input::content::{ContentPath, Root};
-use crate::input::raw;
-use crate::ipfs::{unixfs, DirEntry, NodeKind};
-use crate::types::json;
+use crate::query::decode_cid;
+use crate::serving::blocks::Blocks;
+use crate::serving::conditions::{wanted, Instead};
+use crate::serving::file::File;
+use crate::serving::form::{CarWish, Wish};
+use crate::serving::name::disposition;
+use crate::serving::tar::{Archive, Reading};
+use crate::serving::{car, media, together};
 use bstr::{BString, ByteSlice as _};
 use futures::stream::{self, BoxStream, StreamExt};
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::StatusCode;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::content::{ContentPath, Root};
+use pinfold_base::input::raw;
+use pinfold_base::types::json;
+use pinfold_ipfs::{unixfs, DirEntry, NodeKind};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -238,7 +238,7 @@ fn content_path(path: &[String]) -> Result<ContentPath> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ipfs::unixfs::Attributes;
+    use pinfold_ipfs::unixfs::Attributes;
 
     const CID: &str = "QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o";
 
@@ -254,7 +254,7 @@ mod tests {
             attributes: Attributes::default(),
         };
         let play = |entries: Vec<Result<DirEntry>>| {
-            crate::runtime::block_on(async {
+            pinfold_base::runtime::block_on(async {
                 let folder = entry("", NodeKind::Directory);
                 let body = listing(folder, stream::iter(entries).boxed())?.into_body();
                 let text = http_body_util::BodyExt::collect(body).await?.to_bytes();

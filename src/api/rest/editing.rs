@@ -2,15 +2,15 @@
 
 use super::files::stat;
 use super::{answer, form, no_content, switch, Rest, RestCall};
-use crate::api::serving::preview::{picture_type, SMALL};
-use crate::cluster::files::{Files, Taken, Target};
-use crate::cluster::AddOptions;
-use crate::error::{Error, Result};
 use crate::http::entrance::Who;
 use crate::http::Response;
-use crate::input::path::{Name, TreePath};
-use crate::state::tree::{Factors, Folder, FolderForm, Setting};
-use crate::types::Access;
+use crate::serving::preview::{picture_type, SMALL};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::{Name, TreePath};
+use pinfold_base::types::Access;
+use pinfold_cluster::files::{Files, Taken, Target};
+use pinfold_cluster::AddOptions;
+use pinfold_state::tree::{Factors, Folder, FolderForm, Setting};
 use serde::{Deserialize, Deserializer};
 
 /// The body of `POST /files/PATH`: where it comes from.

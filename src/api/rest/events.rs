@@ -5,17 +5,17 @@
 //! no id: they are no part of the log, and `ready`, which comes first, says what is wrong at present.
 
 use super::{switch, Rest, RestCall};
-use crate::cluster::files::Files;
-use crate::cluster::{Cluster, Follower, Happening, Place, Start};
-use crate::error::{Error, Result};
 use crate::http::Response;
-use crate::runtime;
-use crate::state::{Event, Member, Pin};
 use bytes::Bytes;
 use futures::stream;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue, ACCEPT, CACHE_CONTROL, CONTENT_TYPE};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_cluster::files::Files;
+use pinfold_cluster::{Cluster, Follower, Happening, Place, Start};
+use pinfold_state::{Event, Member, Pin};
 use serde::Serialize;
 use serde_json::{json, Value};
 use std::time::Duration;

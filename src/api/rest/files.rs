@@ -10,19 +10,19 @@
 
 use super::content::{kind_name, labelled, with_entries};
 use super::{answer, switch, Rest, RestCall};
-use crate::api::serving::name::disposition;
-use crate::api::serving::{entries, preview};
-use crate::clock::Timestamp;
-use crate::cluster::files::Files;
-use crate::error::{Error, Result};
 use crate::http::{streamed, Response};
-use crate::input::login::fold;
-use crate::input::path::{is_clutter, TreePath};
-use crate::input::raw;
-use crate::state::tree::{Entry, Node, Trail};
-use crate::types::{FileInfo, FileStat};
+use crate::serving::name::disposition;
+use crate::serving::{entries, preview};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_DISPOSITION};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::login::fold;
+use pinfold_base::input::path::{is_clutter, TreePath};
+use pinfold_base::input::raw;
+use pinfold_base::types::{FileInfo, FileStat};
+use pinfold_cluster::files::Files;
+use pinfold_state::tree::{Entry, Node, Trail};
 use std::collections::HashSet;
 use std::future::ready;
 

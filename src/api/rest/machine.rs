@@ -2,11 +2,11 @@
 //! passes the request on through the socket that `$PINFOLD_MACHINE` names.
 
 use super::{as_json, RestCall};
-use crate::error::{Context as _, Error, Result};
 use crate::http::endpoint::{Address, Endpoint};
 use crate::http::{full, Response};
-use crate::input::percent;
 use hyper::Method;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::input::percent;
 
 const SOCKET: &str = "PINFOLD_MACHINE";
 /// Largest request body, bytes: an uploaded package is held in memory.

@@ -6,7 +6,7 @@
 //! It must never: answer a request half, do something for a request it then calls invalid, or decide
 //! anything that is [`Cluster`]'s to decide.
 
-pub(crate) mod add;
+pub mod add;
 mod at_risk;
 mod backup;
 mod bulk;
@@ -38,18 +38,18 @@ pub(super) use uploads::Uploads;
 
 use super::listing::Listings;
 use super::Doors;
-use crate::cluster::{Cluster, Concern, Overview};
-use crate::error::{Error, Result};
 use crate::http::access::AccessFile;
 use crate::http::front::{self, Call as RestCall, Front, Routed, JSON};
 use crate::http::routes::{Route, Routes};
 use crate::http::{empty, Request, Response, Service};
-use crate::input::value::boolean;
-use crate::runtime;
-use crate::types::ErrorBody;
 use async_trait::async_trait;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue, CONTENT_TYPE, USER_AGENT};
 use hyper::StatusCode;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::value::boolean;
+use pinfold_base::runtime;
+use pinfold_base::types::ErrorBody;
+use pinfold_cluster::{Cluster, Concern, Overview};
 use serde::{de::DeserializeOwned, Serialize};
 use std::sync::{Arc, Weak};
 

@@ -4,10 +4,10 @@
 //! rebalance; a peer that is drained stays drained and goes on being emptied.
 
 use super::{as_json, switch, Rest, RestCall};
-use crate::api::query::parse_peer_id;
-use crate::error::Result;
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
+use crate::query::parse_peer_id;
+use pinfold_base::error::Result;
 
 impl Rest {
     pub(super) async fn drain(&self, peer: &str, call: &RestCall) -> Result<Response> {

@@ -9,16 +9,16 @@
 
 use super::files::shown;
 use super::{answer, switch, Rest, RestCall};
-use crate::api::listing::{Comparison, FoundPin, Part, Wanted};
-use crate::clock::Timestamp;
-use crate::cluster::{RequestStatus, Stand};
-use crate::error::{Context as _, Result};
 use crate::http::Response;
-use crate::input::{login::composed, path::TreePath, raw};
-use crate::state::tree::Node;
-use crate::state::Pin;
-use crate::types::{Meant, Named, NamedPage};
+use crate::listing::{Comparison, FoundPin, Part, Wanted};
 use futures::{StreamExt, TryStreamExt as _};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Context as _, Result};
+use pinfold_base::input::{login::composed, path::TreePath, raw};
+use pinfold_base::types::{Meant, Named, NamedPage};
+use pinfold_cluster::{RequestStatus, Stand};
+use pinfold_state::tree::Node;
+use pinfold_state::Pin;
 use std::collections::BTreeMap;
 
 /// Results of a page, where nobody says, and at most.

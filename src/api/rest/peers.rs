@@ -1,12 +1,12 @@
 //! Routes about members: list, add, remove.
 
 use super::{answer, as_json, no_content, switch, Rest, RestCall};
-use crate::api::query::parse_peer_id;
-use crate::cluster::MoveProgress;
-use crate::error::{Error, Result};
 use crate::http::stream::{ndjson, OnSuccess};
 use crate::http::Response;
+use crate::query::parse_peer_id;
 use futures::stream::{self, StreamExt as _};
+use pinfold_base::error::{Error, Result};
+use pinfold_cluster::MoveProgress;
 use serde::Deserialize;
 
 /// Largest body of `POST /peers`, bytes; a peer id is about 60.

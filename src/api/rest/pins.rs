@@ -1,21 +1,21 @@
 //! Routes about pins: put, remove, list, status, sync, recover.
 
 use super::{answer, as_json, switch, Rest, RestCall};
-use crate::api::lines::{append_pin, append_status, Holders};
-use crate::api::query::decode_cid;
-use crate::cluster::PinOptions;
-use crate::error::{Error, Result};
 use crate::http::stream::{ndjson, written, OnSuccess};
 use crate::http::Response;
-use crate::input::content::{ContentPath, Odd, Root};
-use crate::input::raw;
-use crate::runtime;
-use crate::state::{Pin, PinType};
-use crate::tracker::StatusFilter;
-use crate::types::{GlobalPinInfo, PinJson, Status, Unpinned, PIN_TYPES};
+use crate::lines::{append_pin, append_status, Holders};
+use crate::query::decode_cid;
 use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content::{ContentPath, Odd, Root};
+use pinfold_base::input::raw;
+use pinfold_base::runtime;
+use pinfold_base::types::{GlobalPinInfo, PinJson, Status, Unpinned, PIN_TYPES};
+use pinfold_cluster::PinOptions;
+use pinfold_state::{Pin, PinType};
+use pinfold_tracker::StatusFilter;
 
 /// Statuses asked for at once by `GET /pins?cids=…`.
 const STATUSES_AT_ONCE: usize = 8;

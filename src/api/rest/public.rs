@@ -1,12 +1,12 @@
 //! Routes about the public network.
 
 use super::{answer, form, no_content, Rest, RestCall};
-use crate::api::query::decode_cid;
-use crate::error::{Error, Result};
 use crate::http::Response;
-use crate::runtime;
-use crate::types::Scope;
+use crate::query::decode_cid;
 use futures::channel::oneshot;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::Scope;
 use serde::Deserialize;
 
 #[derive(Deserialize)]

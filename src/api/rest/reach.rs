@@ -1,13 +1,13 @@
 //! Routes about how other machines reach this board: its addresses and its certificate.
 
 use super::{answer, Rest};
-use crate::accounts::authority::sha256;
-use crate::error::{Error, Result};
 use crate::http::{full, Response};
-use crate::runtime;
-use crate::types::{Certificates, Link, OpenDoor};
 use futures::channel::oneshot;
 use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_TYPE};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::{Certificates, Link, OpenDoor};
+use pinfold_cluster::accounts::authority::sha256;
 
 impl Rest {
     pub(super) async fn reload_doors(&self) -> Result<Response> {

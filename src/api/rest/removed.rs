@@ -2,17 +2,17 @@
 
 use super::content::kind_name;
 use super::{answer, no_content, switch, Rest, RestCall};
-use crate::api::serving::entries::kind;
-use crate::clock::Timestamp;
-use crate::error::{Context as _, Error, Result};
 use crate::http::{Body, Response};
-use crate::input::login::fold;
-use crate::input::pins::{Entry, List};
-use crate::state::tree::transfer::{records_in, Record};
-use crate::state::{transfer, Pin};
-use crate::types::{RemovedFile, RemovedPage};
+use crate::serving::entries::kind;
 use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::input::login::fold;
+use pinfold_base::input::pins::{Entry, List};
+use pinfold_base::types::{RemovedFile, RemovedPage};
+use pinfold_state::tree::transfer::{records_in, Record};
+use pinfold_state::{transfer, Pin};
 use std::collections::VecDeque;
 
 /// Results of a listing by default, and at most.
@@ -27,7 +27,7 @@ impl Rest {
     pub(super) async fn removed(&self, call: &RestCall) -> Result<Response> {
         let (files, limit) =
             (self.files(call), call.query.number("limit")?.unwrap_or(LIMITS[0]).min(LIMITS[1]));
-        self.cluster.consensus().check_version(crate::state::version::FILES)?;
+        self.cluster.consensus().check_version(pinfold_state::version::FILES)?;
         let search = fold(call.query.get("search").unwrap_or_default());
         let (mut page, mut newest, mut all) = (RemovedPage::default(), VecDeque::new(), files.removed());
         while let Some((origin, node)) = all.try_next().await? {

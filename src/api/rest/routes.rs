@@ -1,12 +1,12 @@
 //! The table of this API's routes. What `docs/api.md` says of them is made of it.
 
 use super::{answer, machine, no_content, Rest};
-use crate::api::{dav, page};
 use crate::http::routes::{routes, Routes};
+use crate::{dav, page};
 use hyper::Method;
 use std::sync::LazyLock;
 
-pub(in crate::api) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
+pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
     routes! { Rest:
         GET "/id" Reader IpfsCluster AllPeers "This peer: its id, name, version, addresses and IPFS node.",
             |api, _| answer(&api.cluster.id().await);

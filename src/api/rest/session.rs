@@ -1,12 +1,12 @@
 //! `/session`: signing in and out on the page. Signing in needs no majority, so the page is there on bad days too.
 
 use super::{answer, form, no_content, switch, Rest, RestCall};
-use crate::error::{Error, Result};
 use crate::http::auth::credentials::cookie;
 use crate::http::entrance::Who;
 use crate::http::front::{failure, Routed as _};
 use crate::http::{Response, User};
 use hyper::header::{HeaderValue, CACHE_CONTROL, SET_COOKIE};
+use pinfold_base::error::{Error, Result};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 

@@ -6,24 +6,24 @@
 
 use super::files::shown;
 use super::{Rest, RestCall};
-use crate::api::human;
-use crate::api::query::Query;
-use crate::api::serving::markup::escape;
-use crate::api::serving::page::{begin, is_wanted, message, tile, END};
-use crate::api::serving::{entries::listed, preview, together};
-use crate::error::{Error, Kind, Result};
 use crate::http::front::failure;
 use crate::http::{full, streamed, Response};
-use crate::input::content::ContentPath;
-use crate::input::path::TreePath;
-use crate::input::{percent, raw};
-use crate::ipfs::{unixfs, DirEntry, NodeKind};
-use crate::state::tree::{Lookup as _, Viewer};
+use crate::human;
+use crate::query::Query;
+use crate::serving::markup::escape;
+use crate::serving::page::{begin, is_wanted, message, tile, END};
+use crate::serving::{entries::listed, preview, together};
 use bstr::BString;
 use futures::stream::{self, BoxStream, StreamExt};
 use hyper::header::{
     HeaderName, HeaderValue, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY,
 };
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::input::path::TreePath;
+use pinfold_base::input::{percent, raw};
+use pinfold_ipfs::{unixfs, DirEntry, NodeKind};
+use pinfold_state::tree::{Lookup as _, Viewer};
 
 /// A page of names needs its style and the viewer, a picture or a film only itself: the page in which a browser shows it is
 /// bound by this, too.
@@ -146,7 +146,7 @@ fn row(here: &str, entry: &DirEntry) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ipfs::unixfs::Attributes;
+    use pinfold_ipfs::unixfs::Attributes;
 
     #[test]
     fn a_name_is_text_and_leads_nowhere_else() {

@@ -5,13 +5,13 @@
 //! into logs.
 
 use super::{Rest, RestCall};
-use crate::advice::here;
-use crate::config::{reach, Invite, Opener, MAX_INVITE_PEERS};
-use crate::error::{Error, Result};
 use crate::http::entrance::is_peers_user;
-use crate::state;
-use crate::types::Invitation;
 use libp2p::Multiaddr;
+use pinfold_base::advice::here;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::types::Invitation;
+use pinfold_config::{reach, Invite, Opener, MAX_INVITE_PEERS};
+use pinfold_state as state;
 use qrcodegen::{QrCode, QrCodeEcc};
 use serde::Serialize;
 

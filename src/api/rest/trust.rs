@@ -3,9 +3,9 @@
 //! No answer has the secret, and only one has anything that a board could come with: see `token`.
 
 use super::{answer, no_content, switch, Rest, RestCall};
-use crate::error::{Context, Error, Result};
 use crate::http::Response;
-use crate::input::value::duration;
+use pinfold_base::error::{Context, Error, Result};
+use pinfold_base::input::value::duration;
 use std::time::Duration;
 
 /// How long an invitation is open, unless it is said.

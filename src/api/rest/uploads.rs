@@ -18,16 +18,12 @@ mod answer;
 mod incoming;
 mod table;
 
-pub(in crate::api) use table::Uploads;
+pub(crate) use table::Uploads;
 
 use super::add::{add_options, reply, upload};
 use super::{no_content, Rest, RestCall};
-use crate::cluster::{AddPart, PartKind};
-use crate::error::{Error, Kind, Result};
 use crate::http::front::{self, Routed as _};
 use crate::http::{empty, Response};
-use crate::input::{percent, raw, upload::file_name as cleaned};
-use crate::ipfs::unixfs::Attributes;
 use bstr::BString;
 use data_encoding::BASE64;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
@@ -37,6 +33,10 @@ use hyper::header::{
 };
 use hyper::StatusCode;
 use incoming::{Pieces, Taken, Upload};
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::{percent, raw, upload::file_name as cleaned};
+use pinfold_cluster::{AddPart, PartKind};
+use pinfold_ipfs::unixfs::Attributes;
 use std::time::Duration;
 
 /// The version of the protocol.

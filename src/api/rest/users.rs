@@ -1,11 +1,11 @@
 //! `/users` and `/tokens`. Passwords travel in the body, because addresses are logged.
 
 use super::{answer, form, no_content, Rest, RestCall};
-use crate::error::{Context as _, Error, Result};
 use crate::http::entrance::Who;
 use crate::http::Response;
-use crate::input::login::fold;
-use crate::input::value::duration;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::input::login::fold;
+use pinfold_base::input::value::duration;
 use serde::Deserialize;
 
 const NEW_USER: &str = r#"{"name": "ann", "password": "…", "read_only": false}"#;

@@ -8,17 +8,17 @@
 //! | `GET /links`, `POST /links?path=CID/a/b&name=NAME&for=7d`, `DELETE /links/ID` | what is shown to whoever has the link |
 
 use super::{answer, no_content, switch, Rest, RestCall};
-use crate::api::query::decode_cid;
-use crate::clock::Timestamp;
-use crate::cluster::Stand;
-use crate::error::{Context, Error, Result};
 use crate::http::Response;
-use crate::input::content::ContentPath;
-use crate::input::path::TreePath;
-use crate::input::value::duration;
-use crate::state::tree::Node;
-use crate::types::ContentVersion;
+use crate::query::decode_cid;
 use cid::Cid;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Context, Error, Result};
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::input::path::TreePath;
+use pinfold_base::input::value::duration;
+use pinfold_base::types::ContentVersion;
+use pinfold_cluster::Stand;
+use pinfold_state::tree::Node;
 use std::time::Duration;
 
 /// How long a link is open, unless it is said.

@@ -3,14 +3,14 @@
 //! Until the answer begins, each block must come within the limit of the door, so that what nobody has is an error that says
 //! so. Once it is under way there is more patience: a slow line needs it for all that is fetched ahead.
 
-use crate::error::{Error, Result};
-use crate::ipfs::unixfs::{hash, BlockGetter};
-use crate::ipfs::Ipfs;
-use crate::runtime;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_ipfs::unixfs::{hash, BlockGetter};
+use pinfold_ipfs::Ipfs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,7 +19,7 @@ use std::time::Duration;
 const UNDER_WAY: Duration = Duration::from_secs(120);
 
 /// A reader for one answer.
-pub(in crate::api) struct Blocks {
+pub(crate) struct Blocks {
     from: Arc<dyn BlockGetter>,
     limit: Duration,
     is_under_way: AtomicBool,
@@ -27,13 +27,13 @@ pub(in crate::api) struct Blocks {
 
 impl Blocks {
     /// Blocks of this node and, with `fetch`, of those that it knows; the first ones must each come within `limit`.
-    pub(in crate::api) fn of(ipfs: &Arc<dyn Ipfs>, fetch: bool, limit: Duration) -> Result<Arc<Blocks>> {
+    pub(crate) fn of(ipfs: &Arc<dyn Ipfs>, fetch: bool, limit: Duration) -> Result<Arc<Blocks>> {
         Ok(Arc::new(Blocks { from: ipfs.block_reader(fetch)?, limit, is_under_way: AtomicBool::new(false) }))
     }
 
     /// Waits for the first piece of an answer: until it is there, a missing block is an error and not an answer that breaks
     /// off.
-    pub(in crate::api) async fn begin<T: Send + 'static>(
+    pub(crate) async fn begin<T: Send + 'static>(
         &self,
         mut pieces: BoxStream<'static, Result<T>>,
     ) -> Result<BoxStream<'static, Result<T>>> {
@@ -76,8 +76,8 @@ impl BlockGetter for Blocks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ipfs::unixfs::hash::{cid_of, RAW};
-    use crate::Kind;
+    use pinfold_base::Kind;
+    use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
     use std::time::Instant;
 
     /// Every block takes this long.
@@ -100,7 +100,7 @@ mod tests {
             let cid = cid_of(1, RAW, b"x");
             let started = Instant::now();
             assert_eq!(blocks.get(&cid).await.expect_err("too late").kind(), Kind::Timeout);
-            crate::assert_in_time!(started.elapsed() < UNDER_WAY);
+            testkit::assert_in_time!(started.elapsed() < UNDER_WAY);
             let sent = blocks.begin(stream::iter([Ok(1), Ok(2)]).boxed()).await.expect("a piece");
             assert_eq!(sent.map(|piece| piece.expect("a piece")).collect::<Vec<_>>().await, [1, 2]);
             assert_eq!(&blocks.get(&cid).await.expect("in time")[..], b"x");

@@ -3,17 +3,17 @@
 use super::blocks::Blocks;
 use super::form::{CarWish, Scope};
 use super::walk::{Visited, Walk};
-use crate::error::Result;
-use crate::ipfs::car;
-use crate::ipfs::unixfs::{hash, BlockGetter, Node};
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use pinfold_base::error::Result;
+use pinfold_ipfs::car;
+use pinfold_ipfs::unixfs::{hash, BlockGetter, Node};
 use std::ops::Range;
 use std::sync::Arc;
 
 /// The archive of a block, piece by piece, with the blocks in front that prove the way to it.
-pub(in crate::api) async fn archive(
+pub(crate) async fn archive(
     blocks: Arc<Blocks>,
     cid: Cid,
     proof: &[Cid],

@@ -8,7 +8,7 @@ use std::ops::Range;
 
 /// Why the content is not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::api) enum Instead {
+pub(crate) enum Instead {
     /// The client has it.
     Unchanged,
     /// The client wants another version of it.
@@ -21,7 +21,7 @@ pub(in crate::api) enum Instead {
 
 impl Instead {
     /// The answer without a text.
-    pub(in crate::api) fn response(self, tag: &str, kept: &str) -> Response {
+    pub(crate) fn response(self, tag: &str, kept: &str) -> Response {
         let mut response = Response::new(empty());
         *response.status_mut() = match self {
             Instead::Unchanged => StatusCode::NOT_MODIFIED,
@@ -47,7 +47,7 @@ fn bare(tag: &str) -> &str {
 }
 
 /// Whether to send what is known by these tags.
-pub(in crate::api) fn judge(headers: &HeaderMap, tags: &[&str]) -> Result<(), Instead> {
+pub(crate) fn judge(headers: &HeaderMap, tags: &[&str]) -> Result<(), Instead> {
     // `None` when the header is not there.
     let names_it = |header: HeaderName, same: fn(&str, &str) -> bool| {
         headers.contains_key(&header).then(|| {
@@ -67,11 +67,7 @@ pub(in crate::api) fn judge(headers: &HeaderMap, tags: &[&str]) -> Result<(), In
 }
 
 /// Which of its bytes to send of something with this tag and size; `None` is all.
-pub(in crate::api) fn wanted(
-    headers: &HeaderMap,
-    tag: &str,
-    size: u64,
-) -> Result<Option<Range<u64>>, Instead> {
+pub(crate) fn wanted(headers: &HeaderMap, tag: &str, size: u64) -> Result<Option<Range<u64>>, Instead> {
     judge(headers, &[tag])?;
     let Some(value) = headers.get(names::RANGE) else { return Ok(None) };
     // Some clients ask for a range of whatever they get: of nothing there is none.

@@ -5,22 +5,22 @@ use super::conditions::{wanted, Instead};
 use super::file::{self, File};
 use super::media;
 use super::tar::{Archive, Reading, Source};
-use crate::error::Result;
 use crate::http::front::Call;
 use crate::http::Response;
-use crate::input::raw;
-use crate::ipfs::unixfs::Attributes;
-use crate::ipfs::{DirEntry, NodeKind};
-use crate::state::tree::{Body, Entry, Node};
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_TYPE, ETAG, LAST_MODIFIED, X_CONTENT_TYPE_OPTIONS};
+use pinfold_base::error::Result;
+use pinfold_base::input::raw;
+use pinfold_ipfs::unixfs::Attributes;
+use pinfold_ipfs::{DirEntry, NodeKind};
+use pinfold_state::tree::{Body, Entry, Node};
 use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
-pub(in crate::api) fn kind(entry: &Entry) -> NodeKind {
+pub(crate) fn kind(entry: &Entry) -> NodeKind {
     match entry.body {
         Body::Folder(_) => NodeKind::Directory,
         Body::Symlink(_) => NodeKind::Symlink,
@@ -28,7 +28,7 @@ pub(in crate::api) fn kind(entry: &Entry) -> NodeKind {
     }
 }
 
-pub(in crate::api) fn target(entry: &Entry) -> Option<&str> {
+pub(crate) fn target(entry: &Entry) -> Option<&str> {
     if let Body::Symlink(target) = &entry.body {
         Some(target)
     } else {
@@ -37,7 +37,7 @@ pub(in crate::api) fn target(entry: &Entry) -> Option<&str> {
 }
 
 /// An entry as a listing of UnixFS has it, with the tree's mode and time.
-pub(in crate::api) fn listed(name: &str, entry: &Entry) -> DirEntry {
+pub(crate) fn listed(name: &str, entry: &Entry) -> DirEntry {
     DirEntry {
         name: raw::bytes(name),
         cid: entry.cid().unwrap_or_default(),
@@ -49,21 +49,21 @@ pub(in crate::api) fn listed(name: &str, entry: &Entry) -> DirEntry {
 }
 
 /// Bytes of a download. That of a symbolic link is its target.
-pub(in crate::api) fn length(entry: &Entry) -> u64 {
+pub(crate) fn length(entry: &Entry) -> u64 {
     target(entry).map_or(entry.size, |target| raw::bytes(target).len() as u64)
 }
 
 /// The strong ETag of anything but a folder.
-pub(in crate::api) fn tag(entry: &Entry) -> Option<String> {
+pub(crate) fn tag(entry: &Entry) -> Option<String> {
     entry.cid().filter(|_| !entry.is_folder()).map(|cid| format!("\"{cid}\""))
 }
 
-pub(in crate::api) fn http_date(nanos: i64) -> String {
+pub(crate) fn http_date(nanos: i64) -> String {
     httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_nanos(nanos.max(0).unsigned_abs()))
 }
 
 /// A file's bytes, never labelled as something that a browser would run.
-pub(in crate::api) async fn send(blocks: Arc<Blocks>, entry: &Entry, call: &Call) -> Result<Response> {
+pub(crate) async fn send(blocks: Arc<Blocks>, entry: &Entry, call: &Call) -> Result<Response> {
     let tag = tag(entry).unwrap_or_default();
     let range = match wanted(&call.headers, &tag, length(entry)) {
         Ok(range) => range,
@@ -94,7 +94,7 @@ pub(in crate::api) async fn send(blocks: Arc<Blocks>, entry: &Entry, call: &Call
 }
 
 /// A tar archive of `top` and of a walk below it.
-pub(in crate::api) async fn archive(
+pub(crate) async fn archive(
     blocks: Arc<Blocks>,
     top: DirEntry,
     below: BoxStream<'static, Result<(String, Node)>>,

@@ -2,15 +2,15 @@
 
 use super::blocks::Blocks;
 use super::{gathered, media};
-use crate::error::Result;
 use crate::http::{full, streamed, Response, ResponseBody};
-use crate::ipfs::unixfs::{self, READ_AHEAD};
-use crate::runtime;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt};
 use hyper::header::{self as names, HeaderValue};
 use hyper::StatusCode;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_ipfs::unixfs::{self, READ_AHEAD};
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
@@ -51,21 +51,21 @@ fn part(body: ResponseBody, range: Option<Range<u64>>, size: u64) -> Response {
 }
 
 /// The answer with bytes that are at hand, or a range of them.
-pub(in crate::api) fn bytes(data: Bytes, range: Option<Range<u64>>) -> Response {
+pub(crate) fn bytes(data: Bytes, range: Option<Range<u64>>) -> Response {
     let size = data.len() as u64;
     let wanted = range.as_ref().map(|range| data.slice(range.start as usize..range.end as usize));
     part(full(wanted.unwrap_or(data)), range, size)
 }
 
-pub(in crate::api) struct File {
-    pub(in crate::api) blocks: Arc<Blocks>,
-    pub(in crate::api) cid: Cid,
-    pub(in crate::api) size: u64,
+pub(crate) struct File {
+    pub(crate) blocks: Arc<Blocks>,
+    pub(crate) cid: Cid,
+    pub(crate) size: u64,
 }
 
 impl File {
     /// The answer with its bytes, or a range of them; for a `head` only their number.
-    pub(in crate::api) async fn send(&self, range: Option<Range<u64>>, head: bool) -> Result<Response> {
+    pub(crate) async fn send(&self, range: Option<Range<u64>>, head: bool) -> Result<Response> {
         let wanted = range.clone().unwrap_or(0..self.size);
         let length = wanted.end - wanted.start;
         let body = match head || length == 0 {
@@ -91,7 +91,7 @@ impl File {
     }
 
     /// Its media type, as its first bytes tell.
-    pub(in crate::api) async fn media(&self, range: Option<&Range<u64>>) -> Result<String> {
+    pub(crate) async fn media(&self, range: Option<&Range<u64>>) -> Result<String> {
         let beginning = async {
             let head = Some(0..media::HEAD);
             gathered(unixfs::cat_ahead(self.blocks.clone(), self.cid, head, 1).await?).await

@@ -1,12 +1,12 @@
 //! In which form content is wanted: `?format=` and `Accept`, and the options of a CAR.
 
-use crate::api::query::Query;
-use crate::error::{Error, Result};
-use crate::input::percent;
+use crate::query::Query;
 use hyper::header::{HeaderMap, ACCEPT};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::percent;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::api) enum Form {
+pub(crate) enum Form {
     /// One block.
     Raw,
     Car,
@@ -37,31 +37,31 @@ const FORMS: [(Form, &str, &str); 8] = [
 
 impl Form {
     /// Its name in `format=`.
-    pub(in crate::api) fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         FORMS.iter().find(|(form, ..)| *form == self).map_or("", |(_, name, _)| name)
     }
 
-    pub(in crate::api) fn media(self) -> &'static str {
+    pub(crate) fn media(self) -> &'static str {
         FORMS.iter().find(|(form, ..)| *form == self).map_or("", |(.., media)| media)
     }
 }
 
 /// What a request says of the form of its answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(in crate::api) struct Wish {
+pub(crate) struct Wish {
     /// The form, if it is not the content's own.
-    pub(in crate::api) form: Option<Form>,
+    pub(crate) form: Option<Form>,
     /// The query that says what `Accept` said; `None` when the address says it itself.
-    pub(in crate::api) location: Option<String>,
+    pub(crate) location: Option<String>,
     /// A browser asks, to show it.
-    pub(in crate::api) html: bool,
+    pub(crate) html: bool,
     /// Parameters of the media type.
     car: Vec<(String, String)>,
 }
 
 impl Wish {
     /// Reads it. The address counts before the header.
-    pub(in crate::api) fn of(query: &Query, headers: &HeaderMap) -> Wish {
+    pub(crate) fn of(query: &Query, headers: &HeaderMap) -> Wish {
         let accept = headers.get_all(ACCEPT).iter().filter_map(|value| value.to_str().ok());
         let media: Vec<&str> = accept.flat_map(|value| value.split(',')).map(str::trim).collect();
         let named = |text: &str| text.split(';').next().unwrap_or("").trim().to_ascii_lowercase();
@@ -105,7 +105,7 @@ fn location(query: &Query, form: Form, car: &[(String, String)]) -> String {
 
 /// How much of what a path leads to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::api) enum Scope {
+pub(crate) enum Scope {
     All,
     /// A file whole, or a folder without what is in it.
     Entity,
@@ -114,17 +114,17 @@ pub(in crate::api) enum Scope {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(in crate::api) struct CarWish {
-    pub(in crate::api) scope: Scope,
+pub(crate) struct CarWish {
+    pub(crate) scope: Scope,
     /// Which bytes of a file; negative numbers count from its end, `None` is its end.
-    pub(in crate::api) bytes: Option<(i64, Option<i64>)>,
+    pub(crate) bytes: Option<(i64, Option<i64>)>,
     /// Whether a block comes as often as something links to it.
-    pub(in crate::api) repeats: bool,
+    pub(crate) repeats: bool,
 }
 
 impl CarWish {
     /// Reads them.
-    pub(in crate::api) fn of(query: &Query, wish: &Wish) -> Result<CarWish> {
+    pub(crate) fn of(query: &Query, wish: &Wish) -> Result<CarWish> {
         const CAR: &str = "application/vnd.ipld.car";
         let bad = |what: &str| Error::invalid(format!("unsupported {CAR} {what}"));
         if !["", "1"].contains(&wish.car_parameter(query, "car-version")) {
@@ -149,7 +149,7 @@ impl CarWish {
     }
 
     /// The media type that says what was done.
-    pub(in crate::api) fn media(&self) -> String {
+    pub(crate) fn media(&self) -> String {
         format!(
             "application/vnd.ipld.car; version=1; order=dfs; dups={}",
             if self.repeats { "y" } else { "n" }

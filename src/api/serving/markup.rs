@@ -1,11 +1,11 @@
 //! Text of strangers in pages that are made here.
 
-use crate::log::steers;
+use pinfold_base::log::steers;
 use std::fmt::Write as _;
 
 /// Text as it may stand in a page, between tags and in attributes. Line breaks, marks that turn the order of letters and the
 /// like are shown as what they are.
-pub(in crate::api) fn escape(text: &str) -> String {
+pub(crate) fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for c in text.chars() {
         match c {

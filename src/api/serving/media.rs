@@ -5,13 +5,13 @@ use bstr::ByteSlice as _;
 /// So many first bytes tell what a file without a telling name is.
 pub(super) const HEAD: u64 = 3072;
 /// Of what cannot be told.
-pub(in crate::api) const UNKNOWN: &str = "application/octet-stream";
+pub(crate) const UNKNOWN: &str = "application/octet-stream";
 /// Marks in front of a text, and the encodings that they stand for.
 const MARKS: [(&[u8], &str); 2] = [(b"\xff\xfe", "utf-16le"), (b"\xfe\xff", "utf-16be")];
 const UTF8_MARK: &[u8] = b"\xef\xbb\xbf";
 
 /// The media type that a name tells.
-pub(in crate::api) fn by_name(name: &[u8]) -> Option<String> {
+pub(crate) fn by_name(name: &[u8]) -> Option<String> {
     let name = name.to_str().ok()?;
     let (_, extension) = name.rsplit_once('.')?;
     let media = mime_guess::from_ext(extension).first_raw()?;
@@ -100,7 +100,7 @@ fn labelled(media: &str) -> String {
 }
 
 /// Whether a browser runs what is in it.
-pub(in crate::api) fn is_active(media: &str) -> bool {
+pub(crate) fn is_active(media: &str) -> bool {
     let media = media.split(';').next().unwrap_or("").trim();
     media == "text/html" || media == "image/svg+xml" || media.ends_with("/xml") || media.ends_with("+xml")
 }

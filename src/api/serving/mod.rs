@@ -29,9 +29,9 @@ pub(super) mod preview;
 pub(super) mod tar;
 pub(super) mod walk;
 
-use crate::error::{Error, Result};
 use bytes::{Bytes, BytesMut};
 use futures::stream::{BoxStream, Stream, StreamExt};
+use pinfold_base::error::{Error, Result};
 
 /// Pieces that are ready together are sent together, up to this many.
 const TOGETHER: usize = 128;

@@ -1,12 +1,12 @@
 //! What a download is called.
 
-use crate::api::query::Query;
-use crate::input::percent;
+use crate::query::Query;
 use hyper::header::HeaderValue;
+use pinfold_base::input::percent;
 
 /// The header for a name, and whether it is for saving (`attachment`) or for showing (`inline`). Old clients get a plain
 /// form of the name, without letters and quotes that they would misread.
-pub(in crate::api) fn disposition(kind: &str, name: &str) -> HeaderValue {
+pub(crate) fn disposition(kind: &str, name: &str) -> HeaderValue {
     let plain = |c: char| if (' '..='~').contains(&c) && !"\"\\".contains(c) { c } else { '_' };
     let (plain, exact): (String, _) = (name.chars().map(plain).collect(), percent::encode(name.as_bytes()));
     HeaderValue::try_from(format!("{kind}; filename=\"{plain}\"; filename*=UTF-8''{exact}"))
@@ -14,7 +14,7 @@ pub(in crate::api) fn disposition(kind: &str, name: &str) -> HeaderValue {
 }
 
 /// The name that `?filename=` gives. Folder pages, Kubo's and ours, escape it twice.
-pub(in crate::api) fn given(query: &Query) -> Option<String> {
+pub(crate) fn given(query: &Query) -> Option<String> {
     let name = query.get("filename")?;
     let is_escaped = name.contains('%') && name.bytes().all(|byte| byte.is_ascii_graphic());
     let once_more = is_escaped.then(|| percent::decode(name.as_bytes(), false)).flatten();

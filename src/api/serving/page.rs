@@ -14,16 +14,16 @@ const STYLE: &str = concat!(
     include_str!("tiles.css"),
     include_str!("viewer.css")
 );
-pub(in crate::api) const END: &str = "</body></html>\n";
+pub(crate) const END: &str = "</body></html>\n";
 
 /// Whether the client is a browser that shows what it gets to somebody.
-pub(in crate::api) fn is_wanted(headers: &HeaderMap) -> bool {
+pub(crate) fn is_wanted(headers: &HeaderMap) -> bool {
     let kinds = headers.get_all(ACCEPT).iter().filter_map(|kinds| kinds.to_str().ok());
     kinds.flat_map(|kinds| kinds.split(',')).any(|kind| kind.trim().starts_with("text/html"))
 }
 
 /// A page up to what it shows.
-pub(in crate::api) fn begin(title: &str) -> String {
+pub(crate) fn begin(title: &str) -> String {
     format!(
         "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><meta name=\"viewport\" \
          content=\"width=device-width\"><title>{}</title><style>{STYLE}</style></head>\n<body>",
@@ -32,14 +32,14 @@ pub(in crate::api) fn begin(title: &str) -> String {
 }
 
 /// A page that says one thing.
-pub(in crate::api) fn message(title: &str, text: &str) -> String {
+pub(crate) fn message(title: &str, text: &str) -> String {
     let begin = begin(title);
     let (title, text) = (escape(title), escape(text));
     format!("{begin}<main class=\"message\"><h1>{title}</h1><p>{text}</p></main>{END}")
 }
 
 /// An entry of a folder. `address` is percent-encoded, and `about` is markup.
-pub(in crate::api) fn tile(address: &str, name: &BStr, is_folder: bool, about: &str) -> String {
+pub(crate) fn tile(address: &str, name: &BStr, is_folder: bool, about: &str) -> String {
     let is_visual =
         media::by_name(name).is_some_and(|media| media.starts_with("image/") || media.starts_with("video/"));
     let picture = match is_visual && !is_folder {

@@ -2,26 +2,26 @@
 
 use super::blocks::Blocks;
 use super::gathered;
-use crate::error::{Error, Result};
 use crate::http::{full, Response};
-use crate::ipfs::unixfs;
 use bytes::Bytes;
 use cid::Cid;
 use exif::{In, Tag};
 use hyper::header::{HeaderValue, CONTENT_TYPE, X_CONTENT_TYPE_OPTIONS};
+use pinfold_base::error::{Error, Result};
+use pinfold_ipfs::unixfs;
 use std::sync::Arc;
 
 /// A picture up to this size is its own preview; of a larger one, this much is searched.
-pub(in crate::api) const SMALL: usize = 128 << 10;
+pub(crate) const SMALL: usize = 128 << 10;
 const JPEG_START: &[u8] = b"\xff\xd8";
 
 /// The media type of a picture that every browser shows, and that runs nothing.
-pub(in crate::api) fn picture_type(data: &[u8]) -> Option<&'static str> {
+pub(crate) fn picture_type(data: &[u8]) -> Option<&'static str> {
     let known = ["image/jpeg", "image/png", "image/gif", "image/webp", "image/avif", "image/bmp"];
     infer::get(data).map(|kind| kind.mime_type()).filter(|media| known.contains(media))
 }
 
-pub(in crate::api) async fn send(blocks: Arc<Blocks>, file: Cid) -> Result<Response> {
+pub(crate) async fn send(blocks: Arc<Blocks>, file: Cid) -> Result<Response> {
     let size = unixfs::Node::load(&*blocks, &file).await?.size();
     let start = gathered(unixfs::cat_ahead(blocks, file, Some(0..size.min(SMALL as u64)), 1).await?).await?;
     let picture = if size <= SMALL as u64 { Some(start) } else { thumbnail(&start) };

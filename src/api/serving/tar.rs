@@ -6,18 +6,18 @@
 //! block, which is never large, is read before its header is written. What was kept without a time gets the one that was
 //! given; with zero the same content gives the same archive.
 
-use crate::error::{Error, Result};
-use crate::input::upload::MAX_PATH;
-use crate::ipfs::unixfs::hash::RAW;
-use crate::ipfs::unixfs::node::MAX_BLOCK;
-use crate::ipfs::unixfs::{self, Attributes, BlockGetter};
-use crate::ipfs::{DirEntry, NodeKind};
 use async_trait::async_trait;
 use bstr::{BStr, BString, ByteSlice as _};
 use bytes::{Bytes, BytesMut};
 use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::upload::MAX_PATH;
+use pinfold_ipfs::unixfs::hash::RAW;
+use pinfold_ipfs::unixfs::node::MAX_BLOCK;
+use pinfold_ipfs::unixfs::{self, Attributes, BlockGetter};
+use pinfold_ipfs::{DirEntry, NodeKind};
 use std::sync::Arc;
 use tar::{EntryType, Header};
 
@@ -32,13 +32,13 @@ const SHORT: usize = 100;
 
 /// Where the content comes from.
 #[async_trait]
-pub(in crate::api) trait Source: Send + Sync + 'static {
+pub(crate) trait Source: Send + Sync + 'static {
     /// What this is, and a folder's entries.
     async fn ls(&self, cid: &Cid) -> Result<(DirEntry, BoxStream<'static, Result<DirEntry>>)>;
     async fn cat(&self, cid: &Cid) -> Result<BoxStream<'static, Result<Bytes>>>;
 }
 
-pub(in crate::api) struct Reading(pub(in crate::api) Arc<dyn BlockGetter>);
+pub(crate) struct Reading(pub(crate) Arc<dyn BlockGetter>);
 
 #[async_trait]
 impl Source for Reading {
@@ -64,7 +64,7 @@ struct Content {
     bytes: BoxStream<'static, Result<Bytes>>,
 }
 
-pub(in crate::api) struct Archive {
+pub(crate) struct Archive {
     source: Arc<dyn Source>,
     out: BytesMut,
     root: Option<(BString, DirEntry, BoxStream<'static, Result<DirEntry>>)>,
@@ -77,7 +77,7 @@ pub(in crate::api) struct Archive {
 
 impl Archive {
     /// An archive of one thing, which is called `name` in it; what has no time was changed at `time`.
-    pub(in crate::api) fn new(
+    pub(crate) fn new(
         source: Arc<dyn Source>,
         name: BString,
         time: u64,
@@ -88,7 +88,7 @@ impl Archive {
         Archive { source, out: BytesMut::new(), root, levels: Vec::new(), content: None, ended: false, time }
     }
 
-    pub(in crate::api) fn into_stream(self) -> impl Stream<Item = Result<Bytes>> + Send {
+    pub(crate) fn into_stream(self) -> impl Stream<Item = Result<Bytes>> + Send {
         stream::unfold(Some(self), |archive| async move {
             let mut archive = archive?;
             match archive.next().await {
@@ -358,7 +358,7 @@ mod tests {
     }
 
     fn archive(fake: Fake, root: DirEntry) -> Result<Vec<u8>> {
-        crate::runtime::block_on(async {
+        pinfold_base::runtime::block_on(async {
             let fake = Arc::new(fake);
             let entries = match root.kind {
                 NodeKind::Directory => fake.ls(&root.cid).await?.1,
@@ -450,12 +450,16 @@ mod tests {
             let file = fake.file(name, vec![1], 1);
             let folder = fake.folder("folder", vec![file]);
             let root = fake.folder("root", vec![folder]);
-            assert_eq!(archive(fake, root).expect_err(name).kind(), crate::Kind::Invalid);
+            assert_eq!(archive(fake, root).expect_err(name).kind(), pinfold_base::Kind::Invalid);
         }
         for claimed in [9, 11] {
             let mut fake = Fake::default();
             let file = fake.file("f", vec![1; 10], claimed);
-            assert_eq!(archive(fake, file).expect_err("size").kind(), crate::Kind::Corrupt, "{claimed}");
+            assert_eq!(
+                archive(fake, file).expect_err("size").kind(),
+                pinfold_base::Kind::Corrupt,
+                "{claimed}"
+            );
         }
     }
 }

@@ -3,11 +3,11 @@
 //! Each block once, unless repeats are wanted. The next few are fetched while one is looked at, which is what makes it fast over a network; how many
 //! is limited over the whole walk, because a malicious DAG could otherwise make every level hold some.
 
-use crate::error::{Error, Result};
-use crate::ipfs::unixfs::{links_of, BlockGetter};
-use crate::runtime;
 use bytes::Bytes;
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_ipfs::unixfs::{links_of, BlockGetter};
 use smol::Task;
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
@@ -16,7 +16,7 @@ use std::sync::Arc;
 /// Blocks fetched ahead, over the whole walk.
 const AHEAD: usize = 16;
 /// Most links that may wait: several of the widest nodes, one below the other.
-pub(in crate::api) const MAX_WAITING: usize = 500_000;
+pub(crate) const MAX_WAITING: usize = 500_000;
 /// Most blocks of one walk; each visited one is remembered in eight bytes.
 const MAX_VISITED: usize = 20_000_000;
 
@@ -27,14 +27,14 @@ struct Waiting {
 
 /// Blocks that were visited, as keyed fingerprints: nobody can construct two that are taken for one.
 #[derive(Default)]
-pub(in crate::api) struct Visited {
+pub(crate) struct Visited {
     keys: RandomState,
     seen: HashSet<u64>,
 }
 
 impl Visited {
     /// Marks a CID; whether it was new.
-    pub(in crate::api) fn insert(&mut self, cid: &Cid) -> Result<bool> {
+    pub(crate) fn insert(&mut self, cid: &Cid) -> Result<bool> {
         if self.seen.len() >= MAX_VISITED {
             return Err(Error::too_large(format!("the DAG has more than {MAX_VISITED} blocks")));
         }
@@ -46,7 +46,7 @@ impl Visited {
     }
 }
 
-pub(in crate::api) struct Walk {
+pub(crate) struct Walk {
     blocks: Arc<dyn BlockGetter>,
     waiting: Vec<Waiting>,
     visited: Visited,
@@ -55,23 +55,18 @@ pub(in crate::api) struct Walk {
 }
 
 impl Walk {
-    pub(in crate::api) fn new(blocks: Arc<dyn BlockGetter>, root: Cid) -> Self {
+    pub(crate) fn new(blocks: Arc<dyn BlockGetter>, root: Cid) -> Self {
         Walk::after(blocks, root, Visited::default(), false)
     }
 
     /// A walk that leaves out what was `visited` before; with `repeats` it leaves out nothing.
-    pub(in crate::api) fn after(
-        blocks: Arc<dyn BlockGetter>,
-        root: Cid,
-        visited: Visited,
-        repeats: bool,
-    ) -> Self {
+    pub(crate) fn after(blocks: Arc<dyn BlockGetter>, root: Cid, visited: Visited, repeats: bool) -> Self {
         let waiting = vec![Waiting { cid: root, fetch: None }];
         Walk { blocks, waiting, visited, repeats, ahead: 0 }
     }
 
     /// The next block; the error says which one it was.
-    pub(in crate::api) async fn next(&mut self) -> Result<Option<(Cid, Bytes)>, (Cid, Error)> {
+    pub(crate) async fn next(&mut self) -> Result<Option<(Cid, Bytes)>, (Cid, Error)> {
         while let Some(Waiting { cid, fetch }) = self.waiting.pop() {
             self.ahead -= usize::from(fetch.is_some());
             if !self.visited.insert(&cid).map_err(|e| (cid, e))? && !self.repeats {

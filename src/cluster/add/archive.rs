@@ -1,17 +1,17 @@
 //! `add` of a CAR archive: its blocks as they are, then its roots as pins.
 
 use super::{AddPart, Import, PartKind};
-use crate::cluster::Cluster;
-use crate::error::{Error, Result};
-use crate::ipfs::unixfs::hash::inline_content;
-use crate::ipfs::unixfs::{links_of, BlockSink, Imported, Node};
-use crate::ipfs::{car, Block};
-use crate::runtime;
+use crate::Cluster;
 use bstr::BString;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::BoxStream;
 use futures::StreamExt;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_ipfs::unixfs::hash::inline_content;
+use pinfold_ipfs::unixfs::{links_of, BlockSink, Imported, Node};
+use pinfold_ipfs::{car, Block};
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 

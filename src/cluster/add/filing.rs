@@ -1,15 +1,15 @@
 //! An upload that goes into the file tree: entries are noted as its files and folders are finished.
 
 use super::AddOptions;
-use crate::cluster::files::{entry_of, new_id, unmarked, Files, Outline, Room, Target};
-use crate::cluster::{Cluster, PinOptions};
-use crate::error::Result;
-use crate::input::raw;
-use crate::ipfs::unixfs::{Attributes, Imported};
-use crate::state::public::PublicChange;
-use crate::state::tree::{Added, Body, Claim, Id, Lookup as _, Op, StoredCid};
-use crate::state::{mark_in, Pin};
+use crate::files::{entry_of, new_id, unmarked, Files, Outline, Room, Target};
+use crate::{Cluster, PinOptions};
 use bstr::{BStr, BString, ByteSlice as _};
+use pinfold_base::error::Result;
+use pinfold_base::input::raw;
+use pinfold_ipfs::unixfs::{Attributes, Imported};
+use pinfold_state::public::PublicChange;
+use pinfold_state::tree::{Added, Body, Claim, Id, Lookup as _, Op, StoredCid};
+use pinfold_state::{mark_in, Pin};
 use std::collections::{HashMap, VecDeque};
 
 pub(super) struct Filing {

@@ -18,13 +18,13 @@ use super::super::{Cluster, Inner, PEER_TIMEOUT};
 use super::blocks::{Batch, Data};
 use super::spread::{Accept, Batches, Stored};
 use super::STORE_TIMEOUT;
-use crate::error::{Error, Kind, Result};
-use crate::ipfs::{Block, Ipfs, Lease};
-use crate::meter;
-use crate::net::rpc::{Call, Freely, Method};
-use crate::runtime::{self, Backoff};
-use crate::types::Shortfall;
 use libp2p::PeerId;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::meter;
+use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::types::Shortfall;
+use pinfold_ipfs::{Block, Ipfs, Lease};
+use pinfold_net::rpc::{Call, Freely, Method};
 use serde::{Deserialize, Serialize};
 use smol::lock::RwLockReadGuardArc;
 use std::sync::{Arc, Weak};
@@ -69,10 +69,10 @@ pub(super) enum Kept {
 }
 
 /// An upload whose pins are being committed. Dropped before they all are, nobody may know whether one is.
-pub(in crate::cluster) struct Committing {
+pub(crate) struct Committing {
     cluster: Cluster,
     kept: Vec<Kept>,
-    pub(in crate::cluster) shortfall: Option<Shortfall>,
+    pub(crate) shortfall: Option<Shortfall>,
 }
 
 impl Committing {
@@ -81,7 +81,7 @@ impl Committing {
     }
 
     /// Everything that was to be pinned is.
-    pub(in crate::cluster) fn done(mut self) {
+    pub(crate) fn done(mut self) {
         let applied = self.cluster.inner.state.applied().index;
         for kept in self.kept.drain(..) {
             if let Kept::There(holder) = kept {
@@ -260,7 +260,7 @@ impl Drop for Receiving<'_> {
     }
 }
 
-pub(in crate::cluster) fn answers(calls: &Calls<'_>) {
+pub(crate) fn answers(calls: &Calls<'_>) {
     calls.freely(&UPLOAD, |cluster, call| Box::pin(serve(cluster, call)));
     calls.one(&RECEIVING, |cluster, _, ()| {
         Box::pin(async { Ok(Arc::strong_count(&cluster.inner.receiving) > 1) })
@@ -270,7 +270,7 @@ pub(in crate::cluster) fn answers(calls: &Calls<'_>) {
 
 impl Cluster {
     /// Whether an upload is on its way to a board, or may be. Peers before 0.12 cannot tell, and count as idle.
-    pub(in crate::cluster) async fn is_receiving(&self, board: PeerId) -> bool {
+    pub(crate) async fn is_receiving(&self, board: PeerId) -> bool {
         self.inner.rpc.ask(board, &RECEIVING, &()).await.unwrap_or_else(|error| error.kind() != Kind::Version)
     }
 }

@@ -7,14 +7,14 @@
 
 use super::holder::Kept;
 use super::STORE_TIMEOUT;
-use crate::error::{Error, Result};
-use crate::ipfs::unixfs::BlockSink;
-use crate::ipfs::Block;
-use crate::runtime;
-use crate::types::Shortfall;
 use async_trait::async_trait;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use libp2p::PeerId;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::Shortfall;
+use pinfold_ipfs::unixfs::BlockSink;
+use pinfold_ipfs::Block;
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::Arc;

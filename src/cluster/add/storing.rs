@@ -2,14 +2,14 @@
 
 use super::holder::Committing;
 use super::Spread;
-use crate::cluster::{Cluster, PinOptions};
-use crate::error::Result;
-use crate::ipfs::unixfs::BlockSink;
-use crate::state::Pin;
+use crate::{Cluster, PinOptions};
 use cid::Cid;
 use libp2p::PeerId;
+use pinfold_base::error::Result;
+use pinfold_ipfs::unixfs::BlockSink;
+use pinfold_state::Pin;
 
-pub(in crate::cluster) struct Storing {
+pub(crate) struct Storing {
     cluster: Cluster,
     options: Box<PinOptions>,
     allocations: Vec<PeerId>,
@@ -17,14 +17,14 @@ pub(in crate::cluster) struct Storing {
 }
 
 impl Storing {
-    pub(in crate::cluster) async fn begin(cluster: &Cluster, options: PinOptions) -> Result<Storing> {
+    pub(crate) async fn begin(cluster: &Cluster, options: PinOptions) -> Result<Storing> {
         let (holders, allocations) = cluster.holders(&options, false).await?;
         let spread = Box::new(cluster.spread(&holders, &allocations, cluster.needs(&options))?);
         Ok(Storing { cluster: cluster.clone(), options: Box::new(options), allocations, spread })
     }
 
     /// For blocks that belong with those of a pin: they go to its holders, and to nobody else.
-    pub(in crate::cluster) fn beside(cluster: &Cluster, pin: &Pin) -> Result<Storing> {
+    pub(crate) fn beside(cluster: &Cluster, pin: &Pin) -> Result<Storing> {
         let mut holders = cluster.alive();
         holders.retain(|peer| pin.is_allocated_to(peer));
         let options = Box::new(PinOptions::of(pin.clone()));
@@ -32,12 +32,12 @@ impl Storing {
         Ok(Storing { cluster: cluster.clone(), options, allocations: pin.allocations.clone(), spread })
     }
 
-    pub(in crate::cluster) fn sink(&mut self) -> &mut dyn BlockSink {
+    pub(crate) fn sink(&mut self) -> &mut dyn BlockSink {
         &mut *self.spread
     }
 
     /// Waits until the blocks are durable; the pin for them, and what keeps them until it is committed.
-    pub(in crate::cluster) async fn finish(self, root: Cid) -> Result<(Pin, Committing)> {
+    pub(crate) async fn finish(self, root: Cid) -> Result<(Pin, Committing)> {
         let stored = Box::pin(self.spread.finish()).await?;
         let mut pin = Pin { allocations: self.allocations, ..self.cluster.described(root, &self.options)? };
         stored.correct(&mut pin.allocations);

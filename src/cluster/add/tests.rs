@@ -3,11 +3,11 @@
 use super::holder::{store_all, Hold, Kept};
 use super::spread::{BATCHES_AHEAD, BATCH_BYTES};
 use super::*;
-use crate::error::Kind;
-use crate::ipfs::scripted::Scripted;
-use crate::ipfs::unixfs::{hash, BlockSink as _};
-use crate::ipfs::Block;
-use crate::runtime::block_on;
+use pinfold_base::error::Kind;
+use pinfold_base::runtime::block_on;
+use pinfold_ipfs::scripted::Scripted;
+use pinfold_ipfs::unixfs::{hash, BlockSink as _};
+use pinfold_ipfs::Block;
 use std::sync::Arc;
 
 fn block(n: u32, size: usize) -> Block {
@@ -22,7 +22,7 @@ fn spread(holders: Vec<Holder>) -> Spread {
 
 /// A board on a machine of its own.
 fn board() -> Board {
-    Board { peer: PeerId::random(), machine: crate::random::id().expect("an id") }
+    Board { peer: PeerId::random(), machine: pinfold_base::random::id().expect("an id") }
 }
 
 fn stores_on(board: Board, node: &Scripted) -> Holder {

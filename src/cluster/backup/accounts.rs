@@ -2,13 +2,13 @@
 
 use super::format::{PublicEntry, Secrets, Sharing};
 use crate::accounts::fingerprint;
-use crate::cluster::Cluster;
-use crate::error::{Error, Result};
-use crate::input::path::TreePath;
-use crate::state::public::{Followed, NameKey, PublicChange};
-use crate::state::roster::{Fingerprint, Roster, RosterChange};
-use crate::state::tree::{Id, Lookup as _, StoredCid};
-use crate::state::Command;
+use crate::Cluster;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::TreePath;
+use pinfold_state::public::{Followed, NameKey, PublicChange};
+use pinfold_state::roster::{Fingerprint, Roster, RosterChange};
+use pinfold_state::tree::{Id, Lookup as _, StoredCid};
+use pinfold_state::Command;
 use serde::{Deserialize, Serialize};
 
 /// The body of `POST /restore/accounts`.

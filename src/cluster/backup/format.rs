@@ -1,13 +1,13 @@
 //! What a backup holds besides the pin list. These types are stored as JSON: a change that an older release would misread
 //! needs a new [`FORMAT`].
 
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
-use crate::state::public::NameKey;
-use crate::state::roster::addresses::Proof;
-use crate::state::roster::Roster;
-use crate::state::tree::transfer::Record;
-use crate::state::tree::{Entry, Id, StoredCid};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_state::public::NameKey;
+use pinfold_state::roster::addresses::Proof;
+use pinfold_state::roster::Roster;
+use pinfold_state::tree::transfer::Record;
+use pinfold_state::tree::{Entry, Id, StoredCid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -20,7 +20,7 @@ pub fn check_format(format: u32) -> Result<()> {
     }
     Err(Error::version(format!(
         "the backup has format {format}, but pinfold {} reads only up to {FORMAT}: upgrade pinfold",
-        crate::VERSION
+        pinfold_base::VERSION
     )))
 }
 

@@ -2,19 +2,19 @@
 
 use super::accounts::AccountsReport;
 use super::format::{Extra, SavedLink};
-use crate::clock::Timestamp;
-use crate::cluster::Cluster;
-use crate::error::Result;
-use crate::input::path::TreePath;
-use crate::net::Key;
-use crate::state::roster::addresses::{masks, xor, Proof};
-use crate::state::roster::RosterChange;
-use crate::state::tree::{
+use crate::Cluster;
+use futures::{Stream, TryStreamExt as _};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::input::path::TreePath;
+use pinfold_net::Key;
+use pinfold_state::roster::addresses::{masks, xor, Proof};
+use pinfold_state::roster::RosterChange;
+use pinfold_state::store::StateStore;
+use pinfold_state::tree::{
     Batch, Entry, Id, Lookup as _, Node, Op, StoredCid, Trail, Tree, TreeChange, LINKED, REMOVED, ROOT,
 };
-use crate::state::{links, Command, LinkChange, Pins, ShareLink};
-use crate::store::StateStore;
-use futures::{Stream, TryStreamExt as _};
+use pinfold_state::{links, Command, LinkChange, Pins, ShareLink};
 use std::collections::{BTreeMap, HashSet};
 
 pub(super) fn is_in_export(trail: &Trail) -> bool {
@@ -78,7 +78,7 @@ fn derived_proof(id: u64, secret: &Key) -> Proof {
 
 impl Cluster {
     /// The secret part of a link's address.
-    pub(in crate::cluster) fn link_proof(&self, id: u64) -> Result<Proof> {
+    pub(crate) fn link_proof(&self, id: u64) -> Result<Proof> {
         let mask = masks(&*self.inner.state)?.remove(&id).unwrap_or_default();
         Ok(xor(&derived_proof(id, &self.secret()?), &mask))
     }

@@ -5,21 +5,21 @@
 //! fails does not stop the others.
 
 use super::placement::Placement;
-use crate::clock::Timestamp;
-use crate::cluster::add::Storing;
-use crate::cluster::files::Files;
-use crate::cluster::{AddPart, Cluster, PinOptions};
-use crate::error::{Error, Result};
-use crate::input::pins::{Entry, MAX_ENTRY};
-use crate::ipfs::{car, unixfs};
-use crate::state::tree::Viewer;
-use crate::state::{transfer, Command, Pin, PinMode, RequestChange, RequestId};
-use crate::types::{Status, PUBLIC_KEY};
+use crate::add::Storing;
+use crate::files::Files;
+use crate::{AddPart, Cluster, PinOptions};
 use bstr::BString;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use libp2p::PeerId;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::pins::{Entry, MAX_ENTRY};
+use pinfold_base::types::{Status, PUBLIC_KEY};
+use pinfold_ipfs::{car, unixfs};
+use pinfold_state::tree::Viewer;
+use pinfold_state::{transfer, Command, Pin, PinMode, RequestChange, RequestId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -66,7 +66,7 @@ pub struct PinsReport {
 pub struct FailedPin {
     /// Its position in the request, from 0.
     pub index: usize,
-    /// [`crate::Kind::Corrupt`] if its archive is damaged.
+    /// [`pinfold_base::Kind::Corrupt`] if its archive is damaged.
     pub error: Error,
 }
 
@@ -224,7 +224,7 @@ impl Restoring {
             pin.metadata.insert(PROVISIONAL_KEY.to_owned(), true.to_string());
             json = serde_json::to_value(pin.to_json()).map_err(|_| not_a_pin())?;
         }
-        crate::cluster::pins::check_expiry(&pin)?;
+        crate::pins::check_expiry(&pin)?;
         let is_public = pin.mark() == Some(true);
         if !self.rules.public {
             remove_public_marks(&mut json);

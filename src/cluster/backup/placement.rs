@@ -3,11 +3,11 @@
 //! A restore fills boards faster than they report their free space, so the usual allocation would send everything to the one
 //! that was emptiest at the start. This asks for their room first, and counts what it has sent since.
 
-use crate::allocator::{allocate, Candidate, Request};
-use crate::cluster::Cluster;
-use crate::error::{Error, Result};
-use crate::state::Pin;
+use crate::Cluster;
 use libp2p::PeerId;
+use pinfold_allocator::{allocate, Candidate, Request};
+use pinfold_base::error::{Error, Result};
+use pinfold_state::Pin;
 use std::collections::HashMap;
 
 const FREE_SPACE: &str = "freespace";

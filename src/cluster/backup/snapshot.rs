@@ -3,16 +3,16 @@
 use super::format::{Extra, Head, LeftOut, PublicEntry, Secrets, Sharing, Snapshot, FORMAT};
 use super::links;
 use crate::accounts::Vault;
-use crate::clock::Timestamp;
-use crate::cluster::Cluster;
-use crate::error::Result;
-use crate::runtime;
-use crate::state::public::{Followed, Publicity};
-use crate::state::roster::{Fingerprint, Roster};
-use crate::state::tree::{Lookup as _, StoredCid, Tree, Viewer};
-use crate::store::frozen::Frozen;
-use crate::types::json;
+use crate::Cluster;
 use futures::stream::{BoxStream, StreamExt as _};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_base::types::json;
+use pinfold_state::public::{Followed, Publicity};
+use pinfold_state::roster::{Fingerprint, Roster};
+use pinfold_state::store::frozen::Frozen;
+use pinfold_state::tree::{Lookup as _, StoredCid, Tree, Viewer};
 use smol::lock::Semaphore;
 use std::sync::Arc;
 use std::time::Duration;
@@ -54,7 +54,7 @@ impl Cluster {
     fn backup_head(&self, tree: &Tree, viewer: &Viewer, with_secrets: bool) -> Result<Head> {
         let mut snapshot = Snapshot {
             format: FORMAT,
-            release: crate::VERSION.to_owned(),
+            release: pinfold_base::VERSION.to_owned(),
             cluster: format!("{:016x}", self.consensus().status().cluster_id),
             applied: tree.0.applied().index,
             taken: Timestamp::now().trunc(),

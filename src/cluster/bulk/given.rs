@@ -1,7 +1,7 @@
 //! What the options of an import change in a pin that exists.
 
-use crate::cluster::PinOptions;
-use crate::state::Pin;
+use crate::PinOptions;
+use pinfold_state::Pin;
 
 /// `old`, with the values of `wanted` for the options that were given. What a list alone says changes nothing, because
 /// lists know less about a pin than the cluster does.

@@ -1,13 +1,13 @@
 //! What an import would do, without doing it: every pin as it would be, then what would come of the list.
 
 use super::{Batches, Imported, Importer};
-use crate::cluster::{Cluster, PinOptions};
-use crate::error::{Error, Result};
-use crate::input::pins::Entry;
-use crate::state::tree::Viewer;
-use crate::types::PinJson;
+use crate::{Cluster, PinOptions};
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::pins::Entry;
+use pinfold_base::types::PinJson;
+use pinfold_state::tree::Viewer;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 

@@ -44,7 +44,7 @@ fn decide(wish: Pin, existing: Option<&Pin>, open: bool, all: &[PeerId]) -> Resu
 #[test]
 fn batches_are_bounded_in_lines_and_in_bytes() {
     let sizes = |lines: Vec<Entry>| {
-        crate::runtime::block_on(async {
+        pinfold_base::runtime::block_on(async {
             let mut batches = batches(lines.into_iter().map(Ok).collect());
             let mut sizes = Vec::new();
             while let Some(batch) = batches.next().await.expect("lines") {
@@ -63,7 +63,7 @@ fn batches_are_bounded_in_lines_and_in_bytes() {
 
 #[test]
 fn an_error_of_the_list_comes_after_what_was_whole() {
-    crate::runtime::block_on(async {
+    pinfold_base::runtime::block_on(async {
         let mut batches = batches(vec![Ok(line(1, 1)), Err(Error::invalid("cut off"))]);
         assert_eq!(batches.next().await.expect("what was whole").map(|batch| batch.len()), Some(1));
         assert_eq!(batches.next().await.expect_err("it was cut off").message(), "cut off");
@@ -138,7 +138,7 @@ fn what_was_done_is_told_up_to_the_first_batch_that_failed() {
         cids: HashSet::new(),
         task: runtime::spawn(async move { result }),
     };
-    crate::runtime::block_on(async {
+    pinfold_base::runtime::block_on(async {
         let mut flights = Flights::default();
         let added = || Ok(Imported { lines: 5, added: 5, ..Imported::default() });
         flights.under_way.push_back(flight(5, added()));

@@ -2,15 +2,15 @@
 
 use super::place::Arrival;
 use super::{now, Files, Taken, Target};
-use crate::error::{Error, Result};
-use crate::input::login::fold;
-use crate::input::path::Name;
-use crate::runtime;
-use crate::state::tree::{Body, Entry, Folder, Id, Lookup as _, Trail, Viewer, REMOVED, ROOT};
-use crate::state::Pin;
-use crate::types::Access;
 use cid::Cid;
 use futures::TryStreamExt as _;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::login::fold;
+use pinfold_base::input::path::Name;
+use pinfold_base::runtime;
+use pinfold_base::types::Access;
+use pinfold_state::tree::{Body, Entry, Folder, Id, Lookup as _, Trail, Viewer, REMOVED, ROOT};
+use pinfold_state::Pin;
 use ring::digest::{digest, SHA256};
 
 /// No CID is shorter than this, except for one that contains its content.
@@ -28,7 +28,7 @@ fn home_of(user: &str) -> Id {
 
 impl Files {
     /// Gives every user a private folder.
-    pub(in crate::cluster) async fn make_homes(&self) -> Result<()> {
+    pub(crate) async fn make_homes(&self) -> Result<()> {
         for (key, user) in &self.cluster.accounts().roster()?.users {
             let arrival = match self.tree.node(home_of(key))? {
                 Some(node) if node.folder == REMOVED => Arrival::moved(node),

@@ -5,10 +5,10 @@
 //! never too high.
 
 use super::Files;
-use crate::error::{Kind, Result};
-use crate::state::tree::{Lookup as _, Note, Op, REMOVED};
-use crate::store::record;
 use parking_lot::Mutex;
+use pinfold_base::error::{Kind, Result};
+use pinfold_state::store::record;
+use pinfold_state::tree::{Lookup as _, Note, Op, REMOVED};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

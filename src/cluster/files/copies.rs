@@ -1,15 +1,15 @@
 //! How many copies files have.
 
 use super::Files;
-use crate::allocator::repin::Held;
-use crate::cluster::copies::{Copies, Said};
-use crate::cluster::{PinOptions, RequestStatus, Stand};
-use crate::error::{Error, Result};
-use crate::state::tree::{Entry, Factors, Lookup as _, Node, Trail};
-use crate::state::Pin;
-use crate::types::Status;
+use crate::copies::{Copies, Said};
+use crate::{PinOptions, RequestStatus, Stand};
 use cid::Cid;
 use libp2p::PeerId;
+use pinfold_allocator::repin::Held;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::types::Status;
+use pinfold_state::tree::{Entry, Factors, Lookup as _, Node, Trail};
+use pinfold_state::Pin;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Entries by which the copies of a folder that has changed are judged.
@@ -83,7 +83,7 @@ impl Files {
         Ok(worst.unwrap_or(Stand { standing: RequestStatus::Pinned, copies: boards, wanted: boards }))
     }
 
-    /// The copies of up to [`MAX_BATCH`](crate::state::Command::MAX_BATCH) pins, with one call to each board.
+    /// The copies of up to [`MAX_BATCH`](pinfold_state::Command::MAX_BATCH) pins, with one call to each board.
     pub(super) async fn stands(&self, pins: &[Pin]) -> Vec<Stand> {
         let (consensus, mut asked) = (self.cluster.consensus(), BTreeMap::<PeerId, Vec<Cid>>::new());
         let members = consensus.members();

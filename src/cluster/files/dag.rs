@@ -1,21 +1,21 @@
 //! Between entries and UnixFS: a folder's CID on request, and entries for a folder that has one.
 
 use super::{new_entry, Files, Outline, Placed, Target};
-use crate::cluster::MAX_ENTRIES;
-use crate::error::{Error, Result};
-use crate::input::path::{too_deep, MAX_DEPTH};
-use crate::input::raw;
-use crate::ipfs::unixfs::hash::{inline_content, DAG_PB};
-use crate::ipfs::unixfs::node::PbNode;
-use crate::ipfs::unixfs::{self, Attributes, BlockGetter, BlockSink, Entries, ImportOptions, Imported};
-use crate::ipfs::{Block, DirEntry, Ipfs, NodeKind};
-use crate::runtime;
-use crate::state::tree::{Body, Content, Entry, Folder, FolderForm, Node, StoredCid};
+use crate::MAX_ENTRIES;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::{Cid, Version};
 use futures::future::BoxFuture;
 use futures::TryStreamExt as _;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::{too_deep, MAX_DEPTH};
+use pinfold_base::input::raw;
+use pinfold_base::runtime;
+use pinfold_ipfs::unixfs::hash::{inline_content, DAG_PB};
+use pinfold_ipfs::unixfs::node::PbNode;
+use pinfold_ipfs::unixfs::{self, Attributes, BlockGetter, BlockSink, Entries, ImportOptions, Imported};
+use pinfold_ipfs::{Block, DirEntry, Ipfs, NodeKind};
+use pinfold_state::tree::{Body, Content, Entry, Folder, FolderForm, Node, StoredCid};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,12 +26,7 @@ const AT_ONCE: usize = 16;
 /// Blocks of folders that are stored together.
 const TOGETHER: usize = 64;
 
-pub(in crate::cluster) fn entry_of(
-    name: &str,
-    body: Body,
-    done: &Imported,
-    about: Attributes,
-) -> Result<Entry> {
+pub(crate) fn entry_of(name: &str, body: Body, done: &Imported, about: Attributes) -> Result<Entry> {
     let new = new_entry(name, body)?;
     Ok(Entry {
         content: Some(Content { cid: StoredCid(done.cid), dag_size: done.dag_size }),
@@ -43,7 +38,7 @@ pub(in crate::cluster) fn entry_of(
 }
 
 /// The body of a folder with this CID and these attributes in its block.
-pub(in crate::cluster) fn folder_body(cid: &Cid, Attributes { mode, mtime }: Attributes) -> Body {
+pub(crate) fn folder_body(cid: &Cid, Attributes { mode, mtime }: Attributes) -> Body {
     Body::Folder(Folder {
         form: FolderForm { cid_v1: cid.version() == Version::V1, mode, mtime },
         ..Folder::default()

@@ -2,11 +2,11 @@
 
 use super::place::{removal, Arrival};
 use super::{new_entry, new_id, Files, Placed, Taken, Target};
-use crate::error::{Error, Kind, Result};
-use crate::input::path::TreePath;
-use crate::state::tree::transfer::{Record, Restore};
-use crate::state::tree::{Body, Folder, FolderForm, Lookup as _, Op, Setting, Trail, Viewer, ROOT};
 use futures::{Stream, TryStreamExt as _};
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::path::TreePath;
+use pinfold_state::tree::transfer::{Record, Restore};
+use pinfold_state::tree::{Body, Folder, FolderForm, Lookup as _, Op, Setting, Trail, Viewer, ROOT};
 
 /// How often a copy starts over because a pin of its source has gone.
 const COPY_ATTEMPTS: usize = 3;

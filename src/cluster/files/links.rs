@@ -2,15 +2,15 @@
 //! keeps its content until the link ends.
 
 use super::{link_to_pin, new_id, now, Files, Outline};
-use crate::clock::Timestamp;
-use crate::cluster::links::check_life;
-use crate::error::{Error, Result};
-use crate::input::path::Name;
-use crate::random;
-use crate::state::tree::{Batch, Body, Entry, Id, Lookup as _, Op, Trail, Viewer, FIRST_ID, LINKED, ROOT};
-use crate::state::MAX_LINKS;
-use crate::types::{Access, Link, Right};
+use crate::links::check_life;
 use futures::TryStreamExt as _;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::Name;
+use pinfold_base::random;
+use pinfold_base::types::{Access, Link, Right};
+use pinfold_state::tree::{Batch, Body, Entry, Id, Lookup as _, Op, Trail, Viewer, FIRST_ID, LINKED, ROOT};
+use pinfold_state::MAX_LINKS;
 use std::time::Duration;
 
 fn is_open(link: &Entry) -> bool {

@@ -3,14 +3,14 @@
 //! A new leader starts without any. Tokens name their term, so that a client whose lock went with the old leader can still save.
 
 use super::Files;
-use crate::cluster::rpc::Calls;
-use crate::cluster::Cluster;
-use crate::error::{Error, Result};
-use crate::input::path::TreePath;
-use crate::net::rpc::Method;
-use crate::random;
-use crate::state::tree::Viewer;
+use crate::rpc::Calls;
+use crate::Cluster;
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::TreePath;
+use pinfold_base::random;
+use pinfold_net::rpc::Method;
+use pinfold_state::tree::Viewer;
 use serde::{Deserialize, Serialize};
 use std::time::{Duration, Instant};
 
@@ -68,7 +68,7 @@ impl Locks {
 }
 
 #[derive(Default)]
-pub(in crate::cluster) struct LockTable(Mutex<Vec<Held>>);
+pub(crate) struct LockTable(Mutex<Vec<Held>>);
 
 struct Held {
     lock: Lock,
@@ -113,7 +113,7 @@ impl LockTable {
     }
 }
 
-pub(in crate::cluster) fn answers(calls: &Calls<'_>) {
+pub(crate) fn answers(calls: &Calls<'_>) {
     calls.one(&LOCKS, |cluster, _, (path, request)| {
         Box::pin(async move { here(cluster, &TreePath::parse(&path)?, request) })
     });

@@ -55,17 +55,18 @@ pub(super) use upkeep::tasks;
 pub(super) use write::Room;
 
 use super::Cluster;
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
-use crate::input::path::TreePath;
-use crate::state::tree::{
-    Batch, Body, Entry, Lookup as _, Node, Op, Trail, Tree, TreeChange, Viewer, Walk, FIRST_ID,
-};
-use crate::state::{version, Command};
-use crate::types::Right;
-use crate::{random, runtime};
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::TreePath;
+use pinfold_base::random;
+use pinfold_base::runtime;
+use pinfold_base::types::Right;
+use pinfold_state::tree::{
+    Batch, Body, Entry, Lookup as _, Node, Op, Trail, Tree, TreeChange, Viewer, Walk, FIRST_ID,
+};
+use pinfold_state::{version, Command};
 
 /// The tree as one viewer may use it; clone is cheap.
 #[derive(Clone)]

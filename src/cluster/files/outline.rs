@@ -4,21 +4,21 @@
 
 use super::place::Arrival;
 use super::{new_id, now, Files, Placed, Target};
-use crate::cluster::MAX_ENTRIES;
-use crate::error::{Error, Result};
-use crate::input::path::Name;
-use crate::state::tree::{Batch, Entry, Factors, Id, Lookup as _, Node, Op, StoredCid, Terms, STAGED};
+use crate::MAX_ENTRIES;
 use futures::TryStreamExt as _;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::Name;
+use pinfold_state::tree::{Batch, Entry, Factors, Id, Lookup as _, Node, Op, StoredCid, Terms, STAGED};
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 
 #[derive(Default)]
-pub(in crate::cluster) struct Outline {
-    pub(in crate::cluster) top: Box<Entry>,
+pub(crate) struct Outline {
+    pub(crate) top: Box<Entry>,
     /// The pin for all entries that do not name one.
-    pub(in crate::cluster) keeper: Option<StoredCid>,
+    pub(crate) keeper: Option<StoredCid>,
     /// Whether the client has named the pin of an added entry.
-    pub(in crate::cluster) is_named: bool,
+    pub(crate) is_named: bool,
     /// What is below the top: id, folder and record. A folder's id is lower than those of its contents.
     below: Vec<(Id, Id, Box<[u8]>)>,
     names: HashSet<u64>,
@@ -27,7 +27,7 @@ pub(in crate::cluster) struct Outline {
 
 impl Outline {
     /// Adds an entry. Names that differ only in their Unicode form are numbered.
-    pub(in crate::cluster) fn add(&mut self, folder: Id, mut entry: Entry) -> Result<()> {
+    pub(crate) fn add(&mut self, folder: Id, mut entry: Entry) -> Result<()> {
         if self.below.len() >= MAX_ENTRIES {
             return Err(Error::too_large(format!(
                 "the folder has more than {MAX_ENTRIES} entries: take it in parts"
@@ -95,7 +95,7 @@ impl Files {
     }
 
     /// Puts an outline into the tree, after the operations in `first`.
-    pub(in crate::cluster) async fn graft(
+    pub(crate) async fn graft(
         &self,
         first: Vec<Op>,
         mut outline: Outline,

@@ -1,20 +1,21 @@
 //! Share links to a CID. Each is one entry in [`LINKED`], which claims the content until the link ends and reads none of it.
 
 use super::Files;
-use crate::clock::Timestamp;
-use crate::cluster::links::check_life;
-use crate::error::{Error, Kind, Result};
-use crate::input::content::ContentPath;
-use crate::input::path::Name;
-use crate::input::raw;
-use crate::state::tree::{Body, Content, Entry, Lookup as _, Op, Origin, StoredCid, Viewer, LINKED, ROOT};
-use crate::state::{links, Command, LinkChange, Pin, PinMode, Share, ShareLink};
-use crate::types::{Access, Link};
-use crate::{random, runtime};
+use crate::links::check_life;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::input::path::Name;
+use pinfold_base::input::raw;
+use pinfold_base::random;
+use pinfold_base::runtime;
+use pinfold_base::types::{Access, Link};
+use pinfold_state::tree::{Body, Content, Entry, Lookup as _, Op, Origin, StoredCid, Viewer, LINKED, ROOT};
+use pinfold_state::{links, Command, LinkChange, Pin, PinMode, Share, ShareLink};
 use std::time::Duration;
 
 /// The link that an entry stands for, if it is one to a CID.
-pub(in crate::cluster) fn link_to_pin(entry: &Entry) -> Option<ShareLink> {
+pub(crate) fn link_to_pin(entry: &Entry) -> Option<ShareLink> {
     let Body::Pinned { path, name } = &entry.body else { return None };
     Some(ShareLink {
         id: entry.id,

@@ -1,22 +1,22 @@
 //! Pinning a CID that files may have too. Every API pins through here, so that all make the same checks.
 
 use super::Files;
-use crate::cluster::amend::{keep_alive, keep_open};
-use crate::cluster::{Keep, PinOptions};
-use crate::error::{Error, Kind, Result};
-use crate::input::content::ContentPath;
-use crate::runtime;
-use crate::state::tree::{Added, Batch, Claim, Factors, Lookup as _, Op, Trail, Viewer, DISCARDED, ROOT};
-use crate::state::{mark_in, Pin, PinMode, PinRequest, RequestId, Share, Shares};
+use crate::amend::{keep_alive, keep_open};
+use crate::{Keep, PinOptions};
 use cid::Cid;
 use libp2p::PeerId;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::runtime;
+use pinfold_state::tree::{Added, Batch, Claim, Factors, Lookup as _, Op, Trail, Viewer, DISCARDED, ROOT};
+use pinfold_state::{mark_in, Pin, PinMode, PinRequest, RequestId, Share, Shares};
 
 /// How often a change of claims starts over because an entry has changed meanwhile.
 pub(super) const ATTEMPTS: usize = 10;
 
 impl Files {
     /// Refuses to pin what the viewer may not see, or to give a public mark to what the viewer may not change. Blocks.
-    pub(in crate::cluster) fn check_claim(&self, cid: &Cid, mark: Option<bool>) -> Result<()> {
+    pub(crate) fn check_claim(&self, cid: &Cid, mark: Option<bool>) -> Result<()> {
         self.check_cid(cid)?;
         mark.map_or(Ok(()), |_| self.check_entries(cid))
     }
@@ -80,7 +80,7 @@ impl Files {
 
     /// Changes the added entries of a CID that has no plain pin; `None` if there are none that the viewer may change. After an
     /// upload, which never shortens an expiry, `uploaded_to` names the boards that have received it.
-    pub(in crate::cluster) async fn repin(
+    pub(crate) async fn repin(
         &self,
         cid: Cid,
         options: &PinOptions,
@@ -130,7 +130,7 @@ impl Files {
             if uploaded_to.is_some() {
                 keep_alive(&mut new, &old);
             }
-            crate::allocator::check_factors(new.replication_min, new.replication_max)?;
+            pinfold_allocator::check_factors(new.replication_min, new.replication_max)?;
             // An entry that was never given a number goes on following its folder.
             let is_set = is_given || !is_kept && (from.copies.is_some() || new.factors() != old.factors());
             let to =
@@ -200,7 +200,7 @@ impl Files {
     }
 
     /// Whether a pin is there only for files, and one of them is an added entry that does not expire.
-    pub(in crate::cluster) fn keeps_for_good(&self, pin: &Pin) -> bool {
+    pub(crate) fn keeps_for_good(&self, pin: &Pin) -> bool {
         let lasts = |trail: Trail, added: Added| Ok(trail.area() == ROOT && added.expires.is_none());
         pin.is_only_filed() && self.tree.any_added(&pin.cid, lasts).unwrap_or(false)
     }
@@ -212,7 +212,7 @@ impl Files {
 }
 
 /// A pin whose public mark belongs to an added entry, and so not to all files with its content.
-pub(in crate::cluster) fn unmarked(mut pin: Pin) -> Pin {
+pub(crate) fn unmarked(mut pin: Pin) -> Pin {
     Share { copies: pin.factors(), public: None }.describe(&mut pin);
     Pin { mode: PinMode::Recursive, ..pin }
 }

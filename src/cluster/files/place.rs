@@ -1,14 +1,14 @@
 //! Giving something a name that may be taken. Every upload, move, copy and restore ends here.
 
 use super::Files;
-use crate::error::{Error, Kind, Result};
-use crate::input::path::{is_clutter, Name, TreePath};
-use crate::state::tree::{
-    Added, Batch, Claim, Entry, Factors, Id, Lookup, Node, Op, Seen, Setting, Trail, ROOT,
-};
-use crate::types::Shortfall;
 use cid::Cid;
 use futures::TryStreamExt as _;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::path::{is_clutter, Name, TreePath};
+use pinfold_base::types::Shortfall;
+use pinfold_state::tree::{
+    Added, Batch, Claim, Entry, Factors, Id, Lookup, Node, Op, Seen, Setting, Trail, ROOT,
+};
 use std::collections::HashMap;
 
 /// How often a write starts over because another one took its name first. Each round has a winner.
@@ -312,7 +312,7 @@ fn inherit(entry: &mut Entry, old: &Node, arrival: &Arrival) -> Vec<Setting> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::tree::{Body, Folder};
+    use pinfold_state::tree::{Body, Folder};
     use std::cell::Cell;
 
     fn entry(id: Id) -> Entry {

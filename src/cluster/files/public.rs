@@ -1,11 +1,11 @@
 //! Marking files, folders and pins as public.
 
 use super::Files;
-use crate::error::{Error, Result};
-use crate::runtime;
-use crate::state::public::PublicChange;
-use crate::state::tree::{StoredCid, Trail, Viewer, ROOT};
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_state::public::PublicChange;
+use pinfold_state::tree::{StoredCid, Trail, Viewer, ROOT};
 
 impl Files {
     /// Whether it is marked, or in a marked folder.

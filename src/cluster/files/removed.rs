@@ -2,16 +2,16 @@
 
 use super::place::Arrival;
 use super::{Files, Placed, Taken, Target};
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
-use crate::input::path::{Name, TreePath};
-use crate::runtime;
-use crate::state::tree::{
+use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::{Name, TreePath};
+use pinfold_base::runtime;
+use pinfold_base::types::{Rewound, Right};
+use pinfold_state::tree::{
     Batch, Claim, Folder, FolderForm, Id, Lookup as _, Node, Op, Origin, Trail, DISCARDED, REMOVED, ROOT,
 };
-use crate::state::{Pin, PinRequest};
-use crate::types::{Rewound, Right};
-use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
+use pinfold_state::{Pin, PinRequest};
 use std::collections::{BTreeMap, HashMap};
 
 /// An empty file that is replaced within this time only held the place for its content; nanoseconds.

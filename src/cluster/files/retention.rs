@@ -3,19 +3,19 @@
 use super::ages::{Ages, Marks};
 use super::removed::is_placeholder;
 use super::Files;
-use crate::clock::Timestamp;
-use crate::cluster::{Cluster, RequestStatus, StoreOf};
-use crate::error::Result;
-use crate::input::path::Name;
-use crate::runtime;
-use crate::state::tree::{
-    unsettled, Batch, Factors, Id, Lookup as _, Node, Note, Op, Origin, DISCARDED, LINKED, REMOVED,
-};
-use crate::state::Pin;
-use crate::types::Right;
+use crate::{Cluster, RequestStatus, StoreOf};
 use cid::Cid;
 use futures::{stream, StreamExt as _, TryStreamExt as _};
 use libp2p::PeerId;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::input::path::Name;
+use pinfold_base::runtime;
+use pinfold_base::types::Right;
+use pinfold_state::tree::{
+    unsettled, Batch, Factors, Id, Lookup as _, Node, Note, Op, Origin, DISCARDED, LINKED, REMOVED,
+};
+use pinfold_state::Pin;
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ enum Relief {
 
 impl Cluster {
     /// Whether removed files were recently deleted early to make room.
-    pub(in crate::cluster) fn was_squeezed(&self) -> Result<bool> {
+    pub(crate) fn was_squeezed(&self) -> Result<bool> {
         let at = self.tree().note(Note::Squeezed)?.and_then(|at| at.try_into().ok()).map(i64::from_be_bytes);
         Ok(at.is_some_and(|at| Timestamp::now().secs.saturating_sub(at) < TOLD))
     }

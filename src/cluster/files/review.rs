@@ -1,14 +1,14 @@
 //! The leader makes pins match what their entries need: their numbers of copies, and no content that was deleted for good.
 
 use super::Files;
-use crate::error::Result;
-use crate::runtime;
-use crate::state::tree::{
-    Batch, Claim, Factors, Id, Lookup as _, Note, Op, StoredCid, DISCARDED, ROOT, STAGED,
-};
-use crate::state::{links, Pin, Pins, ShareLink, Shares};
 use cid::Cid;
 use futures::TryStreamExt as _;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_state::tree::{
+    Batch, Claim, Factors, Id, Lookup as _, Note, Op, StoredCid, DISCARDED, ROOT, STAGED,
+};
+use pinfold_state::{links, Pin, Pins, ShareLink, Shares};
 use std::collections::HashMap;
 
 /// What the entries of a pin need.

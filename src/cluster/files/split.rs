@@ -5,15 +5,15 @@
 //! folder's [`Bundle`] while the holders read, so a new leader carries on.
 
 use super::Files;
-use crate::clock::Timestamp;
-use crate::cluster::add::Storing;
-use crate::error::{Error, Kind, Result};
-use crate::ipfs::unixfs::{self, Needed, Pruned};
-use crate::ipfs::Block;
-use crate::runtime;
-use crate::state::tree::{unsettled, Bundle, Factors, Lookup as _, Node, Op, StoredCid, Trail};
-use crate::state::{Command, Pin};
+use crate::add::Storing;
 use cid::Cid;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime;
+use pinfold_ipfs::unixfs::{self, Needed, Pruned};
+use pinfold_ipfs::Block;
+use pinfold_state::tree::{unsettled, Bundle, Factors, Lookup as _, Node, Op, StoredCid, Trail};
+use pinfold_state::{Command, Pin};
 
 fn rebundling(keeper: StoredCid, from: Bundle, to: Bundle) -> Op {
     Op::Rebundle { keeper, from: Box::new(from), to: Box::new(to), review: None }

@@ -2,19 +2,19 @@
 
 use super::pinning::{unmarked, ATTEMPTS};
 use super::Files;
-use crate::clock::Timestamp;
-use crate::cluster::pins::NOT_PINNED;
-use crate::error::{Error, Kind, Result};
-use crate::input::path::TreePath;
-use crate::runtime;
-use crate::state::tree::{
+use crate::pins::NOT_PINNED;
+use cid::Cid;
+use futures::TryStreamExt as _;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::path::TreePath;
+use pinfold_base::runtime;
+use pinfold_base::types::Unpinned;
+use pinfold_state::tree::{
     expiries, split_folders, Added, Batch, Claim, Ending, Factors, Id, Lookup as _, Node, Op, StoredCid,
     Trail, REMOVED, ROOT,
 };
-use crate::state::{Pin, RequestId};
-use crate::types::Unpinned;
-use cid::Cid;
-use futures::TryStreamExt as _;
+use pinfold_state::{Pin, RequestId};
 
 /// Most paths of each kind that an answer names.
 const MAX_NAMED: usize = 100;
@@ -214,7 +214,7 @@ impl Files {
     }
 
     /// Ends the claims of the added entries that have expired; the next expiry.
-    pub(in crate::cluster) async fn expire_added(&self, now: Timestamp) -> Result<Option<Timestamp>> {
+    pub(crate) async fn expire_added(&self, now: Timestamp) -> Result<Option<Timestamp>> {
         let mut next = None;
         let mut after = Some(Vec::new());
         while let Some(from) = after {
@@ -256,7 +256,7 @@ impl Files {
     }
 
     /// Takes the unpinned entries off the list of Removed, because their content is about to be collected.
-    pub(in crate::cluster) async fn forget_unpinned(&self) -> Result<()> {
+    pub(crate) async fn forget_unpinned(&self) -> Result<()> {
         let mut batch = Batch::default();
         let mut removed = self.removed();
         while let Some((_, node)) = removed.try_next().await? {

@@ -7,15 +7,15 @@
 
 use super::access::derived_id;
 use super::{Files, Outline};
-use crate::error::{Kind, Result};
-use crate::input::path::Name;
-use crate::runtime;
-use crate::state::tree::{
-    Added, Batch, Claim, Id, Lookup as _, Node, Note, Op, Origin, StoredCid, Trail, REMOVED,
-};
-use crate::state::{holder, Command, Pin, PinMode, PinRequest, PinType, Pins, RequestId};
 use cid::Cid;
 use futures::{stream, Stream, StreamExt as _, TryStreamExt as _};
+use pinfold_base::error::{Kind, Result};
+use pinfold_base::input::path::Name;
+use pinfold_base::runtime;
+use pinfold_state::tree::{
+    Added, Batch, Claim, Id, Lookup as _, Node, Note, Op, Origin, StoredCid, Trail, REMOVED,
+};
+use pinfold_state::{holder, Command, Pin, PinMode, PinRequest, PinType, Pins, RequestId};
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -156,7 +156,7 @@ impl Files {
 
     /// Converts the pins of a list from a release without a tree, which have just been restored; how many entries it made.
     pub async fn convert_list(&self, mut pins: impl Stream<Item = Result<Pin>> + Unpin) -> Result<u64> {
-        self.cluster.consensus().check_version(crate::state::version::CLAIMS)?;
+        self.cluster.consensus().check_version(pinfold_state::version::CLAIMS)?;
         let mut names = Names::default();
         let mut labels = Vec::new();
         while let Some(pin) = pins.try_next().await? {

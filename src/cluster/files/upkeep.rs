@@ -3,11 +3,11 @@
 use super::ages::Ages;
 use super::retention::Pressure;
 use super::Files;
-use crate::cluster::Cluster;
-use crate::error::Result;
-use crate::runtime;
-use crate::state::tree::{Lookup as _, Node, Op, Viewer, STAGED};
+use crate::Cluster;
 use futures::future::BoxFuture;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_state::tree::{Lookup as _, Node, Op, Viewer, STAGED};
 use std::time::{Duration, Instant};
 
 /// Between two looks for work that somebody may be waiting for.
@@ -22,7 +22,7 @@ const ABANDONED: Duration = Duration::from_secs(3_600);
 
 type Task<S> = for<'a> fn(&'a Files, &'a mut S) -> BoxFuture<'a, Result<()>>;
 
-pub(in crate::cluster) fn tasks(cluster: &Cluster) -> [smol::Task<()>; 7] {
+pub(crate) fn tasks(cluster: &Cluster) -> [smol::Task<()>; 7] {
     let interval = cluster.inner.settings.state_sync_interval;
     let ages = Ages::default();
     [
@@ -99,7 +99,7 @@ fn repeat_resting<S: Send + 'static>(
 impl Files {
     /// Discards the staged folders that are as they were at the last look.
     async fn drop_abandoned(&self, before: &mut Vec<Node>) -> Result<()> {
-        let staged = self.tree.children(STAGED, b"", crate::state::Command::MAX_BATCH)?;
+        let staged = self.tree.children(STAGED, b"", pinfold_state::Command::MAX_BATCH)?;
         let ops =
             staged.iter().filter(|node| before.contains(node)).map(|node| Op::Discard(node.seen())).collect();
         *before = staged;

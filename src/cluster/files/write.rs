@@ -2,15 +2,15 @@
 
 use super::dag::entry_of;
 use super::{Files, Outline, Placed, Taken, Target};
-use crate::cluster::add::Storing;
-use crate::cluster::PinOptions;
-use crate::error::{Error, Result};
-use crate::input::{path::Name, raw};
-use crate::ipfs::unixfs::{self, Attributes, FileImporter, ImportOptions, ImportWish};
-use crate::state::tree::{Body, Factors, FolderForm, Lookup as _, Op, Setting, StoredCid, Trail};
-use crate::state::Pin;
+use crate::add::Storing;
+use crate::PinOptions;
 use bytes::Bytes;
 use futures::stream::{BoxStream, TryStreamExt as _};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::{path::Name, raw};
+use pinfold_ipfs::unixfs::{self, Attributes, FileImporter, ImportOptions, ImportWish};
+use pinfold_state::tree::{Body, Factors, FolderForm, Lookup as _, Op, Setting, StoredCid, Trail};
+use pinfold_state::Pin;
 
 impl Files {
     /// Stores one file. `about` goes into the entry, and does not affect the CID.
@@ -92,19 +92,19 @@ impl Files {
     }
 
     /// What a pin for this place looks like.
-    pub(in crate::cluster) fn pin_options(&self, target: &Target) -> Result<PinOptions> {
+    pub(crate) fn pin_options(&self, target: &Target) -> Result<PinOptions> {
         let name = self.pin_name(target, target.name.as_ref().map_or("", |name| &name.text))?;
         let place = self.reached(target)?;
         Ok(PinOptions { name, min_boards: place.min_boards().unwrap_or(0), ..copies_options(place.copies()) })
     }
 
     /// Anyone may see a pin's name in alerts and events, so it is empty for a restricted folder.
-    pub(in crate::cluster) fn pin_name(&self, target: &Target, name: &str) -> Result<String> {
+    pub(crate) fn pin_name(&self, target: &Target, name: &str) -> Result<String> {
         Ok(self.reached(target)?.access().map_or_else(|| raw::shown(name), |_| String::new()))
     }
 
     /// The copies that something gets at this place.
-    pub(in crate::cluster) fn copies_at(&self, target: &Target) -> Result<Option<Factors>> {
+    pub(crate) fn copies_at(&self, target: &Target) -> Result<Option<Factors>> {
         Ok(self.reached(target)?.copies())
     }
 
@@ -125,7 +125,7 @@ impl Files {
     }
 
     /// The operations that keep content which the holders of `pin` have just stored.
-    pub(in crate::cluster) fn keeping(&self, pin: &Pin) -> Result<Vec<Op>> {
+    pub(crate) fn keeping(&self, pin: &Pin) -> Result<Vec<Op>> {
         pin.check()?;
         let mut ops = vec![Op::Keep(pin.encode())];
         let old = if self.cluster.has_claims() { None } else { self.cluster.find(&pin.cid)? };

@@ -3,13 +3,13 @@
 //! point.
 
 use super::names::Target;
-use crate::cluster::{Cluster, Holding, PinOptions};
-use crate::error::{Error, Result};
-use crate::input::content::ContentPath;
-use crate::runtime;
-use crate::state::public::{Followed, PublicChange};
-use crate::state::{version, Pin, Pins, RequestId};
-use crate::types::FOLLOW_KEY;
+use crate::{Cluster, Holding, PinOptions};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::runtime;
+use pinfold_base::types::FOLLOW_KEY;
+use pinfold_state::public::{Followed, PublicChange};
+use pinfold_state::{version, Pin, Pins, RequestId};
 use std::collections::BTreeMap;
 use std::time::Duration;
 

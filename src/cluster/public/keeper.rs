@@ -1,18 +1,18 @@
 //! Tells the [`World`] what to serve, whenever the pins, the tree, the marks or the public boards have changed.
 
 use super::policy::{has_restricted_files, Policy};
-use crate::clock::Timestamp;
-use crate::cluster::Cluster;
-use crate::error::Result;
-use crate::ipfs::PinTask;
-use crate::public::{Offer, World};
-use crate::runtime::{self, Bell};
-use crate::state::public::PublicChange;
-use crate::state::tree::{Id, Lookup as _, Viewer, ROOT};
-use crate::state::{Event, PinMode, Pins};
-use crate::types::{Scope, FOLLOW_KEY};
+use crate::Cluster;
 use cid::Cid;
 use parking_lot::Mutex;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::runtime::{self, Bell};
+use pinfold_base::types::{Scope, FOLLOW_KEY};
+use pinfold_ipfs::public::{Offer, World};
+use pinfold_ipfs::PinTask;
+use pinfold_state::public::PublicChange;
+use pinfold_state::tree::{Id, Lookup as _, Viewer, ROOT};
+use pinfold_state::{Event, PinMode, Pins};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -57,7 +57,7 @@ pub(super) async fn run(cluster: Cluster, world: Arc<World>) {
 
 impl Cluster {
     /// The CIDs of the marked files and folders, which no pin keeps.
-    pub(in crate::cluster) fn public_folders(&self) -> Vec<(Cid, i64)> {
+    pub(crate) fn public_folders(&self) -> Vec<(Cid, i64)> {
         self.inner.public.folders.lock().values().filter_map(|marked| marked.root).collect()
     }
 }
@@ -113,7 +113,7 @@ impl Keeper {
         if cluster.wished_scope() != Scope::All || cluster.publicity()?.everything.is_some() {
             return Ok(());
         }
-        while cluster.cluster_version() < crate::state::version::PUBLIC && cluster.member_ids().len() == 1 {
+        while cluster.cluster_version() < pinfold_state::version::PUBLIC && cluster.member_ids().len() == 1 {
             runtime::sleep(REST.1).await;
         }
         cluster

@@ -2,22 +2,22 @@
 //! a name alive. A record goes outside only while its target is public.
 
 use crate::accounts::fingerprint;
-use crate::advice::here;
-use crate::clock::Timestamp;
-use crate::cluster::rpc::Calls;
-use crate::cluster::Cluster;
-use crate::error::{Context as _, Error, Kind, Result};
-use crate::input::content::ContentPath;
-use crate::net::rpc::Method;
-use crate::public::ipns::{self, Record};
-use crate::public::names::{canonical, Pointer};
-use crate::public::World;
-use crate::runtime;
-use crate::state::public::{NameKey, PublicChange, Published, OWN_KEY};
-use crate::state::{version, Command};
+use crate::rpc::Calls;
+use crate::Cluster;
 use data_encoding::BASE64;
 use libp2p::identity::Keypair;
 use libp2p::PeerId;
+use pinfold_base::advice::here;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::runtime;
+use pinfold_ipfs::public::ipns::{self, Record};
+use pinfold_ipfs::public::names::{canonical, Pointer};
+use pinfold_ipfs::public::World;
+use pinfold_net::rpc::Method;
+use pinfold_state::public::{NameKey, PublicChange, Published, OWN_KEY};
+use pinfold_state::{version, Command};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,18 +1,18 @@
 //! From `/ipns/…` to content. The cluster's own names resolve on every board, also without the Internet; for the others, a
 //! private board asks a public one.
 
-use crate::cluster::rpc::{cid_of, Calls};
-use crate::cluster::{Cluster, PinOptions};
-use crate::error::{Context as _, Error, Kind, Result};
-use crate::input::content::{ContentPath, Root};
-use crate::net::rpc::Method;
-use crate::public::ipns;
-use crate::public::names::{canonical, Pointer};
-use crate::runtime;
-use crate::types::{FOLLOW_KEY, PUBLIC_KEY};
+use crate::rpc::{cid_of, Calls};
+use crate::{Cluster, PinOptions};
 use cid::Cid;
 use futures::future::BoxFuture;
 use libp2p::PeerId;
+use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_base::input::content::{ContentPath, Root};
+use pinfold_base::runtime;
+use pinfold_base::types::{FOLLOW_KEY, PUBLIC_KEY};
+use pinfold_ipfs::public::ipns;
+use pinfold_ipfs::public::names::{canonical, Pointer};
+use pinfold_net::rpc::Method;
 use std::time::Duration;
 
 const MAX_DEPTH: usize = 32;

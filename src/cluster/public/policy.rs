@@ -1,18 +1,18 @@
 //! What is public, and which board serves it. Whatever cannot be read counts as private. All calls block.
 
-use crate::cluster::Cluster;
-use crate::error::Result;
-use crate::ipfs::PinTask;
-use crate::public::Offer;
-use crate::state::tree::{Lookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT};
-use crate::state::{mark_in, Pin, PinType, Share, Shares};
-use crate::types::Scope;
+use crate::Cluster;
 use cid::Cid;
 use libp2p::PeerId;
+use pinfold_base::error::Result;
+use pinfold_base::types::Scope;
+use pinfold_ipfs::public::Offer;
+use pinfold_ipfs::PinTask;
+use pinfold_state::tree::{Lookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT};
+use pinfold_state::{mark_in, Pin, PinType, Share, Shares};
 
 /// The rules as they are at one moment.
 #[derive(Clone, PartialEq, Eq)]
-pub(in crate::cluster) struct Policy {
+pub(crate) struct Policy {
     pub scope: Scope,
     me: PeerId,
     /// The boards that strangers get content from: of those with this scope, the reachable ones if there are any.
@@ -20,7 +20,7 @@ pub(in crate::cluster) struct Policy {
 }
 
 impl Cluster {
-    pub(in crate::cluster) fn policy(&self) -> Policy {
+    pub(crate) fn policy(&self) -> Policy {
         let (scope, mut boards) = (self.scope(), self.public_boards());
         boards.retain(|(_, board)| board.scope == scope);
         if boards.iter().any(|(_, board)| !board.addresses.is_empty()) {

@@ -4,12 +4,12 @@
 //! there. Whoever leads treats its copies as those of a peer that has been silent for so long: after the time of grace
 //! others make new ones. Allocation leaves it out at once.
 
-use crate::cluster::Cluster;
-use crate::ipfs::Away;
 use crate::monitor::liveness::Presence;
 use crate::monitor::{Monitor, Reading, CONTENT_AWAY};
-use crate::runtime;
+use crate::Cluster;
 use libp2p::PeerId;
+use pinfold_base::runtime;
+use pinfold_ipfs::Away;
 use std::time::Duration;
 
 /// Between two looks at whether the content came or went.
@@ -17,7 +17,7 @@ const LOOK: Duration = Duration::from_secs(1);
 
 impl Cluster {
     /// What the others are told with each ping, while the content cannot be had.
-    pub(in crate::cluster) fn content_away(&self) -> Option<Reading> {
+    pub(crate) fn content_away(&self) -> Option<Reading> {
         let ttl_ms = (self.inner.settings.ping_interval * 2).as_millis() as u64;
         self.inner.ipfs.away().map(|away| reading(&away, ttl_ms))
     }
@@ -44,7 +44,7 @@ fn presence(away: Duration, grace: Duration) -> Presence {
 
 /// Tells at once when the content goes and when it comes: until the next ping others would allocate to this peer, or
 /// copy what is there.
-pub(in crate::cluster) async fn tell(cluster: Cluster) {
+pub(crate) async fn tell(cluster: Cluster) {
     let mut was = false;
     loop {
         let away = cluster.inner.ipfs.away().is_some();

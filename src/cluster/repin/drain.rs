@@ -6,19 +6,19 @@
 //! it is undone. Pins that are everywhere stay: that is what everywhere means.
 
 use super::{called, MoveProgress, CALL};
-use crate::advice::here;
-use crate::clock::Timestamp;
-use crate::cluster::rpc::Calls;
-use crate::cluster::Cluster;
-use crate::error::{Context, Error, Kind, Result};
 use crate::monitor::{Reading, DRAINED};
-use crate::net::rpc::Method;
-use crate::runtime;
-use crate::state::Pin;
+use crate::rpc::Calls;
+use crate::Cluster;
 use async_channel::Sender;
 use futures::stream::BoxStream;
 use futures::StreamExt;
 use libp2p::PeerId;
+use pinfold_base::advice::here;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Context, Error, Kind, Result};
+use pinfold_base::runtime;
+use pinfold_net::rpc::Method;
+use pinfold_state::Pin;
 use std::io::Write;
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -75,7 +75,7 @@ impl Cluster {
     }
 
     /// Tells a peer to be drained, or no longer.
-    pub(in crate::cluster) async fn set_drained(&self, peer: PeerId, yes: bool) -> Result<()> {
+    pub(crate) async fn set_drained(&self, peer: PeerId, yes: bool) -> Result<()> {
         self.inner.rpc.ask(peer, &DRAIN, &yes).await?;
         // What the peer has told everyone may not have reached us yet.
         let readings = &self.inner.readings;
@@ -111,13 +111,13 @@ impl Cluster {
     }
 
     /// Whether a member takes no new pins, as it last said.
-    pub(in crate::cluster) fn is_drained(&self, peer: &PeerId) -> bool {
+    pub(crate) fn is_drained(&self, peer: &PeerId) -> bool {
         let readings = &self.inner.readings;
         readings.lock().reading(DRAINED, peer, readings.now_ms()).is_some()
     }
 
     /// What the others are told with each ping, while this peer is drained.
-    pub(in crate::cluster) fn drained(&self) -> Option<Reading> {
+    pub(crate) fn drained(&self) -> Option<Reading> {
         self.inner.repin.drained.load(Ordering::SeqCst).then(|| {
             let ttl_ms = (self.inner.settings.ping_interval * 2).as_millis() as u64;
             drained_reading(ttl_ms)
@@ -139,7 +139,7 @@ impl Cluster {
     }
 
     /// Is drained, or not, until the next start; whether it was before.
-    pub(in crate::cluster) async fn announce_drained(&self, yes: bool) -> bool {
+    pub(crate) async fn announce_drained(&self, yes: bool) -> bool {
         let was = self.inner.repin.drained.swap(yes, Ordering::SeqCst);
         if was != yes {
             log::info!(

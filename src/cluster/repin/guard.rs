@@ -1,4 +1,4 @@
-//! Gathers the evidence for the guard ([`crate::allocator::guard`]) from the holders, a page of pins at a time.
+//! Gathers the evidence for the guard ([`pinfold_allocator::guard`]) from the holders, a page of pins at a time.
 //!
 //! Records are asked for first, because that is cheap. Copies are read only once the records allow a release. A peer
 //! before 0.12 cannot read its copies on request, so its records are taken as proof.
@@ -6,18 +6,18 @@
 use super::pass::{MovablePin, PAGE};
 use super::verifier::{Order, Request, LACKS, VERIFY};
 use super::{called, View};
-use crate::allocator::guard::{judge, Evidence, Release, Verdict};
-use crate::allocator::repin::{self, Held, HolderState};
-use crate::allocator::verification::Verifications;
-use crate::cluster::Cluster;
-use crate::error::{Kind, Result};
-use crate::random;
-use crate::runtime::{self, Backoff};
-use crate::state::{Pin, PinMode};
+use crate::Cluster;
 use cid::Cid;
 use futures::future::join_all;
 use libp2p::PeerId;
 use parking_lot::Mutex;
+use pinfold_allocator::guard::{judge, Evidence, Release, Verdict};
+use pinfold_allocator::repin::{self, Held, HolderState};
+use pinfold_allocator::verification::Verifications;
+use pinfold_base::error::{Kind, Result};
+use pinfold_base::random;
+use pinfold_base::runtime::{self, Backoff};
+use pinfold_state::{Pin, PinMode};
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
@@ -60,7 +60,7 @@ pub(super) struct Waiting {
 
 /// An empty set of verifications.
 pub(super) fn verifications() -> Mutex<Verifications> {
-    let now = || crate::clock::Timestamp::now().unix_nanos().unsigned_abs();
+    let now = || pinfold_base::clock::Timestamp::now().unix_nanos().unsigned_abs();
     Mutex::new(Verifications::new(random::id().unwrap_or_else(|_| now())))
 }
 

@@ -6,16 +6,16 @@
 use super::guard::{Known, Waiting};
 use super::pass::{MovablePin, PAGE};
 use super::MoveProgress;
-use crate::allocator::repin;
-use crate::cluster::Cluster;
-use crate::error::{Error, Result};
-use crate::runtime;
-use crate::state::{Event, Pin};
+use crate::Cluster;
 use async_channel::Receiver;
 use cid::Cid;
 use futures::TryStreamExt as _;
 use libp2p::PeerId;
 use parking_lot::Mutex;
+use pinfold_allocator::repin;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_state::{Event, Pin};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -129,8 +129,8 @@ impl Cluster {
     /// Returns when everything that `peer` holds has verified copies on other boards, however long that takes.
     ///
     /// # Errors
-    /// [`crate::Kind::Conflict`] when that cannot be achieved; others when the leader cannot be reached.
-    pub(in crate::cluster) async fn hand_over_copies(
+    /// [`pinfold_base::Kind::Conflict`] when that cannot be achieved; others when the leader cannot be reached.
+    pub(crate) async fn hand_over_copies(
         &self,
         peer: PeerId,
         tell: &(dyn Fn(MoveProgress) + Sync),

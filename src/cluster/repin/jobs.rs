@@ -6,15 +6,15 @@
 //! call is given up, the leader stops, and what is half done is finished or undone by its next pass.
 
 use super::{Shared, CALL};
-use crate::cluster::rpc::Calls;
-use crate::cluster::Cluster;
-use crate::error::{Error, Kind, Result};
-use crate::net::rpc::{Each, Method, Out};
-use crate::runtime;
+use crate::rpc::Calls;
+use crate::Cluster;
 use async_channel::Sender;
 use futures::stream::BoxStream;
 use futures::StreamExt;
 use libp2p::PeerId;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime;
+use pinfold_net::rpc::{Each, Method, Out};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
@@ -169,7 +169,7 @@ impl Cluster {
     }
 
     /// What `run` tells, and its last word, as a stream. It is given up when the stream is dropped.
-    pub(in crate::cluster) fn as_stream<F>(
+    pub(crate) fn as_stream<F>(
         &self,
         run: impl FnOnce(Cluster, Sender<MoveProgress>) -> F,
     ) -> BoxStream<'static, Result<MoveProgress>>

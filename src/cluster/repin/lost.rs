@@ -1,15 +1,15 @@
 //! Naming the content that went with a dead or stolen board.
 
 use super::pass::{MovablePin, PAGE};
-use crate::advice::here;
-use crate::allocator::repin::Held;
-use crate::cluster::Cluster;
-use crate::error::Result;
-use crate::runtime;
-use crate::state::tree::{Viewer, ROOT};
+use crate::Cluster;
 use cid::Cid;
 use futures::TryStreamExt as _;
 use libp2p::PeerId;
+use pinfold_allocator::repin::Held;
+use pinfold_base::advice::here;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_state::tree::{Viewer, ROOT};
 use std::time::Duration;
 
 /// How long the search may take. The leader starts to take the peer out of the allocations soon after.

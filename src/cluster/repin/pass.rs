@@ -7,19 +7,19 @@
 
 use super::guard::Decision;
 use super::{called, View};
-use crate::allocator::guard::Evidence;
-use crate::allocator::repin::{grow, settle, Held, HolderState, Pool, Subject};
-use crate::cluster::rpc::Calls;
-use crate::cluster::Cluster;
-use crate::error::{Context, Error, Result};
 use crate::monitor::liveness::Liveness;
-use crate::net::rpc::Method;
-use crate::runtime::{self, Backoff};
-use crate::state::{Command, Move, Outcome, Pin, PinChange, PinMode, PinType, MAX_MENTIONS};
-use crate::store::Table;
-use crate::tracker::TableReader;
+use crate::rpc::Calls;
+use crate::Cluster;
 use cid::Cid;
 use libp2p::PeerId;
+use pinfold_allocator::guard::Evidence;
+use pinfold_allocator::repin::{grow, settle, Held, HolderState, Pool, Subject};
+use pinfold_base::error::{Context, Error, Result};
+use pinfold_base::runtime::{self, Backoff};
+use pinfold_net::rpc::Method;
+use pinfold_state::store::Table;
+use pinfold_state::{Command, Move, Outcome, Pin, PinChange, PinMode, PinType, MAX_MENTIONS};
+use pinfold_tracker::TableReader;
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
@@ -188,7 +188,7 @@ fn names(view: &View) -> Vec<PeerId> {
 }
 
 /// A pin that may have to move.
-pub(in crate::cluster) struct MovablePin {
+pub(crate) struct MovablePin {
     pub cid: Cid,
     pub mode: PinMode,
     pub min: usize,
@@ -227,17 +227,17 @@ impl MovablePin {
 }
 
 /// Walks over the pins, one page at a time.
-pub(in crate::cluster) struct Walk {
+pub(crate) struct Walk {
     reader: Option<TableReader>,
 }
 
 impl Walk {
-    pub(in crate::cluster) fn new(cluster: &Cluster) -> Self {
+    pub(crate) fn new(cluster: &Cluster) -> Self {
         Walk { reader: Some(TableReader::new(cluster.inner.state.clone(), Table::Pins)) }
     }
 
     /// The pins of the next `rows` rows that pass; `None` at the end.
-    pub(in crate::cluster) async fn page(
+    pub(crate) async fn page(
         &mut self,
         rows: usize,
         passes: impl Fn(&MovablePin) -> bool + Send + 'static,
@@ -508,10 +508,7 @@ impl Cluster {
     }
 
     /// What these peers have of these pins, at most [`PAGE`] each.
-    pub(in crate::cluster) async fn held_by(
-        &self,
-        asked: BTreeMap<PeerId, Vec<Cid>>,
-    ) -> HashMap<(PeerId, Cid), Held> {
+    pub(crate) async fn held_by(&self, asked: BTreeMap<PeerId, Vec<Cid>>) -> HashMap<(PeerId, Cid), Held> {
         let asked = asked.into_iter().map(|(peer, cids)| async move {
             let keys: Vec<Vec<u8>> = cids.iter().map(Cid::to_bytes).collect();
             let answer = self.inner.rpc.ask(peer, &HELD, &keys).await;

@@ -3,13 +3,13 @@
 //! The pin's record has no place for that wish, so the leader is told, and remembers it until it has trimmed the pin. A wish
 //! that is lost with the leader costs no copy: those with the most free space stay instead.
 
-use crate::cluster::rpc::{cid_of, Calls};
-use crate::cluster::Cluster;
-use crate::error::{Error, Result};
-use crate::net::rpc::Method;
+use crate::rpc::{cid_of, Calls};
+use crate::Cluster;
 use cid::Cid;
 use libp2p::PeerId;
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
+use pinfold_net::rpc::Method;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -42,7 +42,7 @@ impl Preferences {
 
 impl Cluster {
     /// Tells the leader who should keep a pin, before the change that gives it too many holders is proposed.
-    pub(in crate::cluster) async fn prefer_holders(&self, cid: &Cid, peers: &[PeerId]) {
+    pub(crate) async fn prefer_holders(&self, cid: &Cid, peers: &[PeerId]) {
         let Some(leader) = self.inner.consensus.leader().filter(|_| !peers.is_empty()) else { return };
         let wish = Wish {
             format: FORMAT,

@@ -5,14 +5,15 @@
 //! drain cancels a removal, from any board. A removal that the guard refuses undoes its own drain.
 
 use super::{called, MoveProgress};
-use crate::advice::here;
-use crate::cluster::Cluster;
-use crate::error::{Error, Kind, Result};
 use crate::monitor::PING;
-use crate::{durable, runtime};
+use crate::Cluster;
 use async_channel::{Receiver, Sender};
 use libp2p::PeerId;
 use parking_lot::Mutex;
+use pinfold_base::advice::here;
+use pinfold_base::durable;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -27,7 +28,7 @@ const AGAIN: Duration = Duration::from_secs(2);
 /// How the leaving peer came to be drained.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(in crate::cluster) enum Drained {
+pub(crate) enum Drained {
     Before,
     ForRemoval,
     /// It runs 0.1, which cannot be drained.
@@ -98,7 +99,7 @@ pub(super) async fn resume(cluster: &Cluster) {
 impl Cluster {
     /// Starts the removal of a live peer unless it is running already. Yields its progress, up to an error or a report
     /// that is `done`; the removal does not depend on anyone reading that.
-    pub(in crate::cluster) async fn start_removal(
+    pub(crate) async fn start_removal(
         &self,
         peer: PeerId,
         drained: Drained,
@@ -201,7 +202,7 @@ fn cancelled(peer: PeerId) -> Error {
 }
 
 /// The guard has not agreed.
-pub(in crate::cluster) fn remains(peer: PeerId, why: &Error) -> Error {
+pub(crate) fn remains(peer: PeerId, why: &Error) -> Error {
     let message = format!(
         "peer {peer} remains a member: {why}. `pinfold drain {peer}` moves its content, however long that takes, \
          and shows the progress; then remove it. To remove it anyway, stop it first"
@@ -209,7 +210,7 @@ pub(in crate::cluster) fn remains(peer: PeerId, why: &Error) -> Error {
     Error::new(why.kind(), here(message))
 }
 
-pub(in crate::cluster) fn needs_majority(peer: PeerId, error: &Error) -> Error {
+pub(crate) fn needs_majority(peer: PeerId, error: &Error) -> Error {
     let message = format!(
         "peer {peer} remains a member, because removing one needs a majority: {error}. Start the missing peers; if \
          they are gone for good, stop this peer and run `pinfold state recover`"
@@ -218,7 +219,7 @@ pub(in crate::cluster) fn needs_majority(peer: PeerId, error: &Error) -> Error {
 }
 
 /// For a caller that stops waiting before the removal has ended.
-pub(in crate::cluster) fn still_running(peer: PeerId, why: &Error) -> Error {
+pub(crate) fn still_running(peer: PeerId, why: &Error) -> Error {
     let advice =
         here(format!("The removal goes on in the background; `pinfold drain --undo {peer}` cancels it"));
     Error::new(why.kind(), format!("{why}. {advice}"))

@@ -5,12 +5,12 @@
 //! it, and names the key in its log and among the alerts.
 
 use super::{called, Walk};
-use crate::cluster::Cluster;
-use crate::error::Result;
 use crate::monitor::PING;
-use crate::types::Alert;
+use crate::Cluster;
 use cid::Cid;
 use libp2p::PeerId;
+use pinfold_base::error::Result;
+use pinfold_base::types::Alert;
 
 /// The key, which is the name of the alert as well.
 const KEY: &str = "cluster.disable_repinning";
@@ -18,7 +18,7 @@ const KEY: &str = "cluster.disable_repinning";
 const PAGE: usize = 5_000;
 
 /// Tells of the copies that are missing because a peer is silent, if there are any. `silence` is the alert of its ping.
-pub(in crate::cluster) async fn tell(cluster: Cluster, silence: Alert) {
+pub(crate) async fn tell(cluster: Cluster, silence: Alert) {
     let Ok(peer) = silence.metric.peer.parse::<PeerId>() else { return };
     match cluster.short_without(peer).await {
         Ok((0, _)) => {}

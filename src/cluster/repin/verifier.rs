@@ -4,20 +4,20 @@
 //! result is reported once and then forgotten; so is work that nobody has asked about for [`LEASE`].
 
 use super::pass::{ANSWER, PAGE};
-use crate::allocator::verification::{LEASE_MS, WINDOW};
-use crate::cluster::rpc::{cid_of, Calls};
-use crate::cluster::Cluster;
-use crate::error::{Error, Kind, Result};
-use crate::net::rpc::Method;
-use crate::runtime;
-use crate::state::PinMode;
-use crate::store::Table;
-use crate::tracker::plan::Record;
+use crate::rpc::{cid_of, Calls};
+use crate::Cluster;
 use cid::Cid;
 use event_listener::Event;
 use futures::StreamExt as _;
 use libp2p::PeerId;
 use parking_lot::Mutex;
+use pinfold_allocator::verification::{LEASE_MS, WINDOW};
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime;
+use pinfold_net::rpc::Method;
+use pinfold_state::store::Table;
+use pinfold_state::PinMode;
+use pinfold_tracker::plan::Record;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::Ordering;
@@ -176,7 +176,7 @@ impl Verifier {
 
 impl Cluster {
     /// How many copies a member is reading for the guard, if any; another member's count is that of its last ping.
-    pub(in crate::cluster) fn verifying(&self, peer: &PeerId) -> Option<u64> {
+    pub(crate) fn verifying(&self, peer: &PeerId) -> Option<u64> {
         if *peer == self.inner.me {
             let count = self.inner.repin.verifier.jobs.lock().unfinished().count() as u64;
             return (count > 0).then_some(count);

@@ -1,9 +1,9 @@
 //! What a board remembers of its scrubs, and the arithmetic of their pace. No clock is read here.
 
-use crate::clock::Timestamp;
-use crate::durable::write_private;
-use crate::error::{Error, Result};
-use crate::tracker::Tally;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::durable::write_private;
+use pinfold_base::error::{Error, Result};
+use pinfold_tracker::Tally;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::Duration;

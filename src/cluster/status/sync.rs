@@ -6,15 +6,15 @@
 //! *now*.
 
 use super::{run, send_found, PinWalk};
-use crate::cluster::rpc::{cid_of, Calls};
-use crate::cluster::{Cluster, PEER_TIMEOUT};
-use crate::error::Result;
-use crate::net::rpc::{Each, Method};
-use crate::store::Table;
-use crate::tracker::{Row, Status, StatusFilter, TableReader};
-use crate::types::GlobalPinInfo;
+use crate::rpc::{cid_of, Calls};
+use crate::{Cluster, PEER_TIMEOUT};
 use cid::Cid;
 use futures::stream::BoxStream;
+use pinfold_base::error::Result;
+use pinfold_base::types::GlobalPinInfo;
+use pinfold_net::rpc::{Each, Method};
+use pinfold_state::store::Table;
+use pinfold_tracker::{Row, Status, StatusFilter, TableReader};
 use std::collections::VecDeque;
 
 /// Compare this CID with IPFS; your row of it.

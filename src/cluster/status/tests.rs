@@ -1,10 +1,10 @@
 //! The merge: every peer, every pin, every filter, against a plain model of what must come out.
 
 use super::*;
-use crate::runtime::block_on;
-use crate::state::Role;
-use crate::store::memory::MemoryState;
-use crate::store::WriteBatch;
+use pinfold_base::runtime::block_on;
+use pinfold_state::store::memory::MemoryState;
+use pinfold_state::store::WriteBatch;
+use pinfold_state::Role;
 use std::collections::HashMap;
 
 /// Peers of the cluster in these tests.

@@ -5,7 +5,7 @@
 //! at them), both get it.
 
 use super::{dropped, follow_the_connector, put, Change};
-use crate::config::schema::{insert, lookup, remove};
+use crate::schema::{insert, lookup, remove};
 use serde_json::{json, Value};
 
 /// How an old value is written today.

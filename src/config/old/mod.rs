@@ -15,8 +15,8 @@ mod tests;
 
 use super::identity::Stored;
 use super::schema::{insert, lookup, mentions, remove};
-use crate::advice::here;
-use crate::error::Error;
+use pinfold_base::advice::here;
+use pinfold_base::error::Error;
 use serde_json::Value;
 
 /// The most moved keys that one warning names; the others are counted.

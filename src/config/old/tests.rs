@@ -1,8 +1,8 @@
 //! Files of every age of ipfs-cluster, as they were: what each of their keys means here.
 
-use crate::config::schema::{insert, lookup, remove};
-use crate::config::tests::{error_of, golden, parse, temp};
-use crate::config::*;
+use crate::schema::{insert, lookup, remove};
+use crate::tests::{error_of, golden, parse, temp};
+use crate::*;
 use serde_json::{json, Value};
 use std::time::Duration;
 

@@ -1,7 +1,7 @@
 //! Keys that get other values: all of them or none, secrets unseen, and everything else as it was.
 
 use super::*;
-use crate::config::edit::{Assignments, Edit};
+use crate::edit::{Assignments, Edit};
 use std::path::PathBuf;
 
 /// A folder with the file of `pinfold init`.

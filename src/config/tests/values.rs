@@ -1,9 +1,9 @@
 //! Every key of the table with every kind of value, in the file and by its variable.
 
 use super::{parse, with_env};
-use crate::config::schema::{insert, lookup};
-use crate::config::*;
-use crate::Kind;
+use crate::schema::{insert, lookup};
+use crate::*;
+use pinfold_base::Kind;
 use serde_json::{json, Value};
 
 /// The most characters of a message about a value.

@@ -1,4 +1,4 @@
-//! What only the node inside this process can be asked, beyond [`crate::ipfs::Ipfs`]: its own blocks one by one, what
+//! What only the node inside this process can be asked, beyond [`crate::Ipfs`]: its own blocks one by one, what
 //! it keeps, and what it exchanges. The RPC that looks like Kubo's stands on this.
 //!
 //! Nothing here weakens what the store promises: a removal goes through the collection's own rules ([`super::gc`]), a
@@ -7,15 +7,15 @@
 use super::gc;
 use super::node::{Getter, Node};
 use super::{Embedded, Pace};
-use crate::error::{Error, Result};
-use crate::ipfs::unixfs::hash::RAW;
-use crate::ipfs::unixfs::BlockGetter;
-use crate::runtime;
+use crate::unixfs::hash::RAW;
+use crate::unixfs::BlockGetter;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -152,7 +152,7 @@ impl Embedded {
                 match store.verify(&Cid::new_v1(RAW, hash)) {
                     Ok(block) => bytes += block.map_or(0, |block| block.len()),
                     // The store has listed it as lost.
-                    Err(error) if error.kind() == crate::Kind::Corrupt => {}
+                    Err(error) if error.kind() == pinfold_base::Kind::Corrupt => {}
                     Err(error) => return Err(error),
                 }
                 step = Some((hash.to_bytes(), count));

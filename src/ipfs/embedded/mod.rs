@@ -28,17 +28,17 @@ mod walk;
 
 use super::unixfs::{self, BlockGetter};
 use super::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoStat, Wanted};
-use crate::config::EmbeddedSection;
-use crate::error::Result;
-use crate::input::content::ContentPath;
-use crate::net::{Host, HostConfig, Keys};
-use crate::runtime;
-use crate::types::PinMode;
 use async_trait::async_trait;
 use bitswap::Bitswap;
 pub use blocks::{survey, Lease};
 pub use node::Fetch;
 pub use outside::{Outside, Purpose};
+use pinfold_base::error::Result;
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::runtime;
+use pinfold_base::types::PinMode;
+use pinfold_config::EmbeddedSection;
+use pinfold_net::{Host, HostConfig, Keys};
 pub use repair::Pace;
 pub(super) use walk::Walk;
 
@@ -138,7 +138,7 @@ impl Embedded {
         let mut store = StoreConfig::new(config.folder.clone(), config.storage_max);
         store.segment_size = config.segment_size;
         runtime::unblock(move || {
-            crate::durable::make_folder(&store.folder)?;
+            pinfold_base::durable::make_folder(&store.folder)?;
             store.reserve = StoreConfig::reserve_in(&store.folder);
             BlockStore::open(store)
         })
@@ -147,7 +147,7 @@ impl Embedded {
 
     /// The second half, which has to do with the network.
     pub async fn open_on(store: BlockStore, config: EmbeddedConfig) -> Result<Embedded> {
-        let agent = format!("pinfold/{}", crate::VERSION);
+        let agent = format!("pinfold/{}", pinfold_base::VERSION);
         let public_key = config.keypair.public();
         let host = Host::start(HostConfig {
             listen_key: "ipfs_connector.embedded.listen_multiaddress",

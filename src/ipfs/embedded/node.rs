@@ -7,14 +7,10 @@ use super::outside::{Purpose, Session, Slot};
 use super::pins::Pins;
 use super::walk::{Reading, Walk};
 use super::{bitswap, gc};
-use crate::clock::format_duration;
-use crate::error::{Error, Kind, Result};
-use crate::ipfs::damage::Reporter;
-use crate::ipfs::unixfs::BlockGetter;
-use crate::ipfs::PinTask;
-use crate::ipfs::{Block, IpfsPin, Progress, Wanted};
-use crate::runtime::{self, Bell};
-use crate::types::PinMode;
+use crate::damage::Reporter;
+use crate::unixfs::BlockGetter;
+use crate::PinTask;
+use crate::{Block, IpfsPin, Progress, Wanted};
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
@@ -22,6 +18,10 @@ use futures::future::{self, BoxFuture, Either};
 use futures::stream::{self, BoxStream, FuturesUnordered, StreamExt};
 use futures::FutureExt;
 use parking_lot::{Mutex, RwLock};
+use pinfold_base::clock::format_duration;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime::{self, Bell};
+use pinfold_base::types::PinMode;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -143,7 +143,7 @@ impl Node {
         .await
     }
 
-    /// Pins; see [`crate::ipfs::Ipfs::pin`].
+    /// Pins; see [`crate::Ipfs::pin`].
     pub(super) async fn pin(&self, task: PinTask, progress: Progress) -> Result<()> {
         let wanted = match task.mode {
             PinMode::Recursive => IpfsPin::Recursive,
@@ -155,7 +155,7 @@ impl Node {
         self.fetch_and_pin(task, progress, Reading::Linkable).await
     }
 
-    /// See [`crate::ipfs::Ipfs::repair`].
+    /// See [`crate::Ipfs::repair`].
     pub(super) async fn repair(&self, task: PinTask, progress: Progress) -> Result<()> {
         // Damaged blocks that a reader has just noticed leave the index first.
         self.store.commit().await?;

@@ -3,13 +3,13 @@
 //! The node does not know what is public. Whoever is attached decides that before any CID leaves the board.
 
 use super::node::Fetch;
-use crate::error::Result;
-use crate::runtime;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
 use libp2p::Multiaddr;
 use parking_lot::{Mutex, RwLock};
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -24,7 +24,7 @@ const RECHECK: Duration = Duration::from_secs(2);
 #[derive(Clone)]
 pub enum Purpose {
     Read,
-    Pin(Arc<crate::ipfs::PinTask>),
+    Pin(Arc<crate::PinTask>),
 }
 
 impl Purpose {

@@ -4,12 +4,12 @@
 //! as it was given, so that version 0 and 1 of the same content are two pins of one set of blocks, as in Kubo.
 
 use super::blocks::{lmdb, Tables};
-use crate::error::{Error, Result};
-use crate::ipfs::IpfsPin;
-use crate::store::crc32c;
-use crate::types::PinMode;
+use crate::IpfsPin;
 use cid::Cid;
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::types::PinMode;
+use pinfold_state::store::crc32c;
 use std::ops::Bound;
 use std::sync::{Arc, OnceLock};
 

@@ -7,13 +7,13 @@
 use super::blocks::{Durability, Hash};
 use super::node::Node;
 use super::walk::{Reading, Walk};
-use crate::error::Result;
-use crate::ipfs::unixfs::hash::RAW;
-use crate::ipfs::{Damage, IpfsPin};
-use crate::runtime;
-use crate::types::PinMode;
+use crate::unixfs::hash::RAW;
+use crate::{Damage, IpfsPin};
 use cid::Cid;
 use futures::stream::{FuturesUnordered, StreamExt};
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_base::types::PinMode;
 use std::time::{Duration, Instant};
 
 /// Lost blocks that are requested, or recorded, at once.
@@ -49,7 +49,7 @@ enum OnMissing {
 }
 
 impl Node {
-    /// See [`crate::ipfs::Ipfs::verify`].
+    /// See [`crate::Ipfs::verify`].
     pub(super) async fn verify(&self, cid: Cid, mode: PinMode) -> Result<bool> {
         let pinned = matches!(
             (self.pin_state(cid).await?, mode),

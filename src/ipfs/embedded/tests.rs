@@ -3,16 +3,16 @@
 use super::blocks::{Durability, StoreConfig};
 use super::node::{Exchange, Fetch};
 use super::*;
-use crate::error::Kind;
-use crate::input::content::ContentPath;
-use crate::ipfs::unixfs::hash::{cid_of, DAG_CBOR, DAG_PB, RAW};
-use crate::ipfs::unixfs::{
+use crate::unixfs::hash::{cid_of, DAG_CBOR, DAG_PB, RAW};
+use crate::unixfs::{
     build_directory, Attributes, BlockGetter, BlockSink, Chunker, Entries, FileImporter, ImportOptions,
     Imported,
 };
-use crate::runtime::block_on;
 use futures::StreamExt;
 use parking_lot::Mutex;
+use pinfold_base::error::Kind;
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::runtime::block_on;
 use std::collections::{HashMap, HashSet};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
@@ -406,7 +406,7 @@ fn one_collection_at_a_time() {
     block_on(first.collect::<Vec<_>>());
     let deadline = std::time::Instant::now() + Duration::from_secs(5);
     while block_on(bench.node.gc()).is_err() {
-        crate::assert_in_time!(std::time::Instant::now() < deadline, "the collection never ends");
+        testkit::assert_in_time!(std::time::Instant::now() < deadline, "the collection never ends");
         std::thread::yield_now();
     }
 }
@@ -529,10 +529,7 @@ fn a_block_that_left_no_record_is_missed_by_every_pin_that_needs_it() {
     bench.node.reporter.connect(listener);
     assert_eq!(block_on(bench.node.find_incomplete(Pace::Full)).unwrap(), 2);
     let reports: Vec<_> = std::iter::from_fn(|| reports.try_recv().ok()).collect();
-    assert!(
-        [small, large].iter().all(|root| reports.contains(&crate::ipfs::Damage::Pin(*root))),
-        "{reports:?}"
-    );
+    assert!([small, large].iter().all(|root| reports.contains(&crate::Damage::Pin(*root))), "{reports:?}");
 
     let bench = bench.restart();
     assert_eq!(bench.node.store.lost(10).unwrap(), [*shared.hash()]);
@@ -576,7 +573,7 @@ fn two_nodes_exchange_a_folder_over_their_own_swarm() {
         assert_eq!(b.gc().await.unwrap().count().await, 0);
         let reader = b.block_reader(true).unwrap();
         let (this, entries) = unixfs::ls(reader.clone(), root).await.unwrap();
-        assert_eq!(this.kind, crate::ipfs::NodeKind::Directory);
+        assert_eq!(this.kind, crate::NodeKind::Directory);
         assert_eq!(entries.count().await, 30);
         let third = b.resolve(&path(&format!("/ipfs/{root}/3"))).await.unwrap();
         let parts = unixfs::cat(reader, third, Some(10..20)).await.unwrap();
@@ -619,7 +616,7 @@ fn a_collection_comes_by_itself_when_an_interval_says_so() {
     let (_folder, by_itself, pinned) = open(Some(Duration::from_millis(50)));
     let deadline = std::time::Instant::now() + Duration::from_secs(30);
     while count(&by_itself) > pinned {
-        crate::assert_in_time!(std::time::Instant::now() < deadline, "{} blocks", count(&by_itself));
+        testkit::assert_in_time!(std::time::Instant::now() < deadline, "{} blocks", count(&by_itself));
         std::thread::sleep(Duration::from_millis(10));
     }
     assert_eq!(count(&by_itself), pinned, "what a pin reaches stays");

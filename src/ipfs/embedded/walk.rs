@@ -5,11 +5,11 @@
 //! blocks that the walk takes for one.
 
 use super::blocks::{BlockStore, Hash, LeaseId};
-use crate::error::{Error, Kind, Result};
-use crate::ipfs::unixfs::hash::inline_content;
-use crate::ipfs::unixfs::{links_of, may_link, LINKING};
+use crate::unixfs::hash::inline_content;
+use crate::unixfs::{links_of, may_link, LINKING};
 use bytes::Bytes;
 use cid::Cid;
+use pinfold_base::error::{Error, Kind, Result};
 use std::collections::HashSet;
 use std::hash::{BuildHasher, RandomState};
 
@@ -31,7 +31,7 @@ pub(super) enum Reading {
     Everything,
 }
 
-pub(in crate::ipfs) struct Walk {
+pub(crate) struct Walk {
     reading: Reading,
     keys: RandomState,
     visited: HashSet<u64>,
@@ -42,7 +42,7 @@ pub(in crate::ipfs) struct Walk {
 }
 
 impl Walk {
-    pub(in crate::ipfs) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Walk::reading(Reading::Linkable)
     }
 
@@ -57,12 +57,12 @@ impl Walk {
         }
     }
 
-    pub(in crate::ipfs) fn begin(&mut self, root: Cid) {
+    pub(crate) fn begin(&mut self, root: Cid) {
         self.waiting.push(root);
     }
 
     /// Blocks that are here, so far.
-    pub(in crate::ipfs) fn reached(&self) -> u64 {
+    pub(crate) fn reached(&self) -> u64 {
         self.reached
     }
 
@@ -72,7 +72,7 @@ impl Walk {
     }
 
     /// The next block, for a caller that reads blocks itself and passes them to [`Walk::arrived`].
-    pub(in crate::ipfs) fn next_unvisited(&mut self) -> Option<Cid> {
+    pub(crate) fn next_unvisited(&mut self) -> Option<Cid> {
         loop {
             let cid = self.waiting.pop()?;
             if self.mark(&cid) {
@@ -173,7 +173,7 @@ impl Walk {
     }
 
     /// A missing block has come (and is stored).
-    pub(in crate::ipfs) fn arrived(&mut self, cid: &Cid, block: &Bytes) -> Result<()> {
+    pub(crate) fn arrived(&mut self, cid: &Cid, block: &Bytes) -> Result<()> {
         self.reached += 1;
         self.follow(cid, block)
     }

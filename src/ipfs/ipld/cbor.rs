@@ -6,9 +6,9 @@
 //! Plain CBOR is the same without links, and with names in the order in which they came.
 
 use super::{put, Budget, Names, Value};
-use crate::error::{Error, Result};
 use bytes::Bytes;
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
 
 /// The tag of a link.
 const LINK: u64 = 42;

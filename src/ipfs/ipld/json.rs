@@ -6,9 +6,9 @@
 //! Plain JSON is the same without links and bytes; Kubo indents it, and leaves the names in their order.
 
 use super::{put, Budget, Names, Value};
-use crate::error::{Error, Result};
 use cid::Cid;
 use data_encoding::BASE64_NOPAD;
+use pinfold_base::error::{Error, Result};
 
 /// The name that makes a map a link or bytes.
 const SLASH: &str = "/";
@@ -239,7 +239,7 @@ fn special(entries: Vec<(String, Value)>) -> Result<Value> {
     }
     match value {
         Value::Text(text) => {
-            let cid: Result<Cid> = crate::input::content::exact_cid(text);
+            let cid: Result<Cid> = pinfold_base::input::content::exact_cid(text);
             cid.map(Value::Link)
         }
         Value::Map(inner) => match inner.as_slice() {

@@ -15,10 +15,10 @@ mod tests;
 
 pub use json::float_text;
 
-use crate::error::{Error, Result};
-use crate::ipfs::unixfs::hash::{CBOR, DAG_CBOR, DAG_JSON, DAG_PB, JSON, RAW};
+use crate::unixfs::hash::{CBOR, DAG_CBOR, DAG_JSON, DAG_PB, JSON, RAW};
 use bytes::Bytes;
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
 
 /// Deepest nesting of lists and maps; recursion stays far from the stack's end.
 pub const MAX_DEPTH: usize = 128;
@@ -49,7 +49,7 @@ pub fn knows(codec: u64) -> bool {
 /// A block as a value.
 ///
 /// # Errors
-/// [`crate::Kind::Corrupt`] for malformed bytes, [`crate::Kind::Invalid`] for an unknown codec.
+/// [`pinfold_base::Kind::Corrupt`] for malformed bytes, [`pinfold_base::Kind::Invalid`] for an unknown codec.
 pub fn decode(codec: u64, block: &Bytes) -> Result<Value> {
     match codec {
         RAW => Ok(Value::Bytes(block.clone())),
@@ -63,7 +63,7 @@ pub fn decode(codec: u64, block: &Bytes) -> Result<Value> {
 /// A value as the bytes of a block.
 ///
 /// # Errors
-/// [`crate::Kind::Invalid`] when the codec cannot hold this value, or is unknown.
+/// [`pinfold_base::Kind::Invalid`] when the codec cannot hold this value, or is unknown.
 pub fn encode(codec: u64, value: &Value) -> Result<Vec<u8>> {
     match codec {
         RAW => match value {
@@ -113,7 +113,7 @@ impl Value {
     /// The value below one segment of a path.
     ///
     /// # Errors
-    /// [`crate::Kind::NotFound`] when there is none, [`crate::Kind::Invalid`] where there can be none.
+    /// [`pinfold_base::Kind::NotFound`] when there is none, [`pinfold_base::Kind::Invalid`] where there can be none.
     pub fn lookup(&self, segment: &str) -> Result<&Value> {
         let missing = || Error::not_found(format!("key not found: {segment:?}"));
         match self {

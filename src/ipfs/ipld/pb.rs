@@ -1,13 +1,13 @@
 //! dag-pb as a value: `{"Data":…,"Links":[{"Hash":…,"Name":…,"Tsize":…}]}`, what is absent as null.
 //!
-//! Beside [`crate::ipfs::unixfs::node`], because there an absent name and an empty one are the same, which is right for
+//! Beside [`crate::unixfs::node`], because there an absent name and an empty one are the same, which is right for
 //! files and folders; here the bytes must come back as they were.
 
 use super::{wrong_kind, Budget, Value};
-use crate::error::{Error, Result};
-use crate::ipfs::unixfs::proto::{put_bytes, put_number, Fields, Value as Field};
+use crate::unixfs::proto::{put_bytes, put_number, Fields, Value as Field};
 use bytes::Bytes;
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
 
 fn bad(what: &str) -> Error {
     Error::corrupt(format!("protobuf: (PBNode) {what}"))

@@ -1,7 +1,7 @@
 //! Against what Kubo 0.42 makes of the same input (CIDs recorded from it), and against noise.
 
 use super::*;
-use crate::ipfs::unixfs::hash::cid_of;
+use crate::unixfs::hash::cid_of;
 
 fn put_json(text: &str) -> Result<String> {
     let value = decode(DAG_JSON, &Bytes::copy_from_slice(text.as_bytes()))?;

@@ -3,14 +3,14 @@
 //! Only the fields that are used, lenient where Go is (`null` for an empty list, missing for zero), strict where a
 //! wrong value would do harm (CIDs, peer ids).
 
-use crate::error::{Error, Result};
-use crate::input::value::size;
-use crate::ipfs::unixfs::hash::function;
-use crate::ipfs::unixfs::{Chunker, ImportWish, Layout};
-use crate::ipfs::IpfsId;
+use crate::unixfs::hash::function;
+use crate::unixfs::{Chunker, ImportWish, Layout};
+use crate::IpfsId;
 use cid::Cid;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::value::size;
 use serde::Deserialize;
 
 fn cid_of(text: &str) -> Result<Cid> {
@@ -351,6 +351,6 @@ mod unit {
         let answer = ResolveAnswer {
             path: "/ipfs/bafkreib7zef5jwctsiyrt7q6m6iwurbl7pygrnz55nwo5vjkgs4bosvmdy/a".into(),
         };
-        assert_eq!(answer.into_cid("x").expect_err("inside").kind(), crate::Kind::Invalid);
+        assert_eq!(answer.into_cid("x").expect_err("inside").kind(), pinfold_base::Kind::Invalid);
     }
 }

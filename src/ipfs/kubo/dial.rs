@@ -6,12 +6,12 @@
 //!
 //! It must never: wait for an address without a limit, or give up while another address is untried.
 
-use crate::error::{Error, Kind, Result};
-use crate::runtime;
 use async_io::Async;
 use futures_rustls::rustls::pki_types::ServerName;
 use futures_rustls::TlsConnector;
 use libp2p::{multiaddr::Protocol, Multiaddr};
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime;
 use rustix::net::sockopt;
 use smol::io::{AsyncRead, AsyncWrite};
 use std::io;
@@ -67,7 +67,8 @@ impl Dialer {
         }
         let tls = match https {
             true => {
-                let config = crate::tls::config(true).map_err(|e| Error::invalid(format!("{key}: {e}")))?;
+                let config =
+                    pinfold_base::tls::config(true).map_err(|e| Error::invalid(format!("{key}: {e}")))?;
                 Some(TlsConnector::from(Arc::new(config)))
             }
             false => None,

@@ -9,8 +9,6 @@
 use super::dial::{Dialer, Target};
 use super::pool::{self, Pool};
 use super::words::{self, name_of, quote, MAX_QUOTE};
-use crate::error::{Error, Kind, Result};
-use crate::runtime;
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -19,6 +17,8 @@ use hyper::header::{self, HeaderValue};
 use hyper::{Method, Request, Response, StatusCode};
 use libp2p::Multiaddr;
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime;
 use serde::de::DeserializeOwned;
 use smol::lock::{Semaphore, SemaphoreGuardArc};
 use std::sync::Arc;

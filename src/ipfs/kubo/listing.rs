@@ -8,12 +8,12 @@
 //! middle of such a run, the pin is made anew.
 
 use super::Kubo;
-use crate::error::{Error, Result};
-use crate::runtime;
-use crate::types::PinMode;
 use cid::Cid;
 use futures::StreamExt as _;
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::PinMode;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::time::{Duration, Instant};
 
@@ -122,9 +122,9 @@ impl Kubo {
 mod tests {
     use super::super::fake::{Fake, Say};
     use super::*;
-    use crate::config::IpfsHttpConfig;
-    use crate::ipfs::unixfs::hash;
-    use crate::runtime::block_on;
+    use crate::unixfs::hash;
+    use pinfold_base::runtime::block_on;
+    use pinfold_config::IpfsHttpConfig;
 
     const LISTING: &str = "pin/ls?type=recursive";
     const QUESTION: &str = "pin/ls?arg=";
@@ -143,7 +143,7 @@ mod tests {
         let deadline = Instant::now() + Duration::from_secs(60);
         for n in (1..).take_while(|_| !done()) {
             assert!(!block_on(kubo.has_pin(&cid(n), PinMode::Recursive)).unwrap());
-            crate::assert_in_time!(Instant::now() < deadline, "no listing after {n} pins");
+            testkit::assert_in_time!(Instant::now() < deadline, "no listing after {n} pins");
         }
     }
 

@@ -23,10 +23,10 @@
 //! | `verify` | verifying and repairing a copy |
 
 mod answers;
-pub(crate) mod dial;
+pub mod dial;
 mod http;
 mod listing;
-pub(crate) mod pool;
+pub mod pool;
 mod room;
 mod stall;
 mod upload;
@@ -39,16 +39,9 @@ mod fake;
 #[cfg(test)]
 mod tests;
 
-use crate::clock::format_duration;
-use crate::config::IpfsHttpConfig;
-use crate::error::{Context as _, Error, Kind, Result};
-use crate::input::authorization::authorization;
-use crate::input::content::ContentPath;
-use crate::ipfs::damage::Reporter;
-use crate::ipfs::unixfs::{self, hash, BlockGetter};
-use crate::ipfs::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoFacts, RepoStat, Run};
-use crate::runtime;
-use crate::types::PinMode;
+use crate::damage::Reporter;
+use crate::unixfs::{self, hash, BlockGetter};
+use crate::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoFacts, RepoStat, Run};
 use answers::{
     ConfigAnswer, ConnectAnswer, GcLine, IdAnswer, PeersAnswer, PinAddLine, PinLine, PinsAnswer,
     ResolveAnswer, StatAnswer,
@@ -57,9 +50,16 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt};
-pub(crate) use http::COMPOSITE;
+pub use http::COMPOSITE;
 use http::{arg, Client, Lines};
 use libp2p::{Multiaddr, PeerId};
+use pinfold_base::clock::format_duration;
+use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_base::input::authorization::authorization;
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::runtime;
+use pinfold_base::types::PinMode;
+use pinfold_config::IpfsHttpConfig;
 use serde::de::DeserializeOwned;
 use smol::lock::Semaphore;
 use smol::Task;

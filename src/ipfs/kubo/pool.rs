@@ -6,10 +6,10 @@
 //! more than it was told to.
 
 use super::dial::{Socket, Target};
-use crate::runtime;
 use hyper::body::Body;
 use hyper::client::conn::http1;
 use parking_lot::Mutex;
+use pinfold_base::runtime;
 use smol::Task;
 use std::time::{Duration, Instant};
 

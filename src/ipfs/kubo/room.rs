@@ -6,11 +6,11 @@
 
 use super::http::arg;
 use super::Kubo;
-use crate::advice::here;
-use crate::error::{Error, Result};
-use crate::ipfs::{Ipfs, RepoStat};
-use crate::runtime;
+use crate::{Ipfs, RepoStat};
 use cid::Cid;
+use pinfold_base::advice::here;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
 use smol::lock::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -40,7 +40,7 @@ impl Room {
 
 impl Kubo {
     /// # Errors
-    /// [`crate::Kind::Full`] when the repository has reached its limit. One that does not tell is not full.
+    /// [`pinfold_base::Kind::Full`] when the repository has reached its limit. One that does not tell is not full.
     pub(super) async fn must_have_room(&self) -> Result<()> {
         let mut told = self.room.told.lock().await;
         if let Some((at, stat)) = *told {

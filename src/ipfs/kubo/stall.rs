@@ -9,7 +9,7 @@
 use super::answers::DisconnectAnswer;
 use super::http::arg;
 use super::Kubo;
-use crate::ipfs::Run;
+use crate::Run;
 use libp2p::PeerId;
 use parking_lot::Mutex;
 use std::collections::HashSet;
@@ -56,7 +56,7 @@ impl Stall {
 }
 
 impl Kubo {
-    /// See [`crate::ipfs::Ipfs::swarm_drop_stalled`].
+    /// See [`crate::Ipfs::swarm_drop_stalled`].
     pub(super) async fn drop_stalled(&self, nodes: &[PeerId]) -> bool {
         let mut dropped = false;
         for node in self.stall.take_suspects(nodes) {

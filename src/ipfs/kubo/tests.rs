@@ -3,9 +3,9 @@
 use super::fake::{Fake, Say};
 use super::http::{MAX_JSON, MAX_LINE, QUICK_FAILURES};
 use super::*;
-use crate::config::Hidden;
-use crate::ipfs::unixfs::hash;
-use crate::runtime::block_on;
+use crate::unixfs::hash;
+use pinfold_base::runtime::block_on;
+use pinfold_config::Hidden;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const CID: &str = "QmYw4XzAQxGkjhXwcbPdFrf2Toip4uioyuJstfzEPayf9w";
@@ -87,7 +87,7 @@ fn a_daemon_that_stays_down_is_asked_once_a_second_and_at_once_again_when_it_is_
         let start = Instant::now();
         let refused = futures::future::select_all(calls.into_iter().map(Box::pin)).await.0;
         assert!(refused.expect_err("down").kind() == Kind::Unavailable);
-        crate::assert_in_time!(start.elapsed() < Duration::from_secs(2));
+        testkit::assert_in_time!(start.elapsed() < Duration::from_secs(2));
     });
 }
 
@@ -224,7 +224,7 @@ fn progress_keeps_a_pin_alive_and_its_heartbeat_does_not() {
         let error = block_on(kubo(&fake).pin(request(PinMode::Recursive), quiet())).expect_err("stuck");
         assert_eq!(error.kind(), Kind::Timeout, "{error}");
         assert!(error.message().contains("no progress for 400ms"), "{error}");
-        crate::assert_in_time!(start.elapsed() < Duration::from_millis(1500), "{:?}", start.elapsed());
+        testkit::assert_in_time!(start.elapsed() < Duration::from_millis(1500), "{:?}", start.elapsed());
     }
 }
 
@@ -258,12 +258,12 @@ fn dropping_a_pin_hangs_up() {
     let task = runtime::spawn(async move { kubo.pin(request(PinMode::Recursive), quiet()).await });
     let deadline = Instant::now() + Duration::from_secs(5);
     while fake.count("pin/add") == 0 {
-        crate::assert_in_time!(Instant::now() < deadline, "never asked");
+        testkit::assert_in_time!(Instant::now() < deadline, "never asked");
         std::thread::sleep(Duration::from_millis(5));
     }
     drop(task);
     while fake.abandoned.load(Ordering::SeqCst) == 0 {
-        crate::assert_in_time!(Instant::now() < deadline, "the daemon still works for nobody");
+        testkit::assert_in_time!(Instant::now() < deadline, "the daemon still works for nobody");
         std::thread::sleep(Duration::from_millis(5));
     }
 }

@@ -1,9 +1,9 @@
 //! Blocks as multipart bodies for `block/put`, many per request.
 
-use crate::error::{Error, Result};
-use crate::ipfs::unixfs::hash;
-use crate::ipfs::Block;
+use crate::unixfs::hash;
+use crate::Block;
 use bytes::{BufMut, Bytes, BytesMut};
+use pinfold_base::error::{Error, Result};
 use std::fmt::Write;
 
 /// Bytes of blocks per request: bounds the memory of one upload.

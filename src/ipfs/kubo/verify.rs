@@ -6,14 +6,14 @@
 
 use super::http::arg;
 use super::Kubo;
-use crate::error::{Error, Kind, Result};
-use crate::ipfs::embedded::Walk;
-use crate::ipfs::{Damage, Ipfs, IpfsPin, Progress};
-use crate::runtime;
-use crate::types::PinMode;
+use crate::embedded::Walk;
+use crate::{Damage, Ipfs, IpfsPin, Progress};
 use bytes::Bytes;
 use cid::Cid;
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::PinMode;
 use std::collections::HashSet;
 
 /// Damaged pins that are remembered, so that each is counted once.

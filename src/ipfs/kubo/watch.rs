@@ -11,12 +11,12 @@
 use super::answers::IdAnswer;
 use super::http::{Client, Connection};
 use super::words::name_of;
-use crate::error::{Error, Kind, Result};
-use crate::ipfs::Run;
-use crate::runtime;
+use crate::Run;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::{Method, StatusCode};
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,7 +37,7 @@ const STARTED: &str = "process_start_time_seconds ";
 pub(super) struct Watch(smol::lock::Mutex<Option<(Connection, Run)>>);
 
 impl Watch {
-    /// See [`crate::ipfs::Ipfs::current_run`].
+    /// See [`crate::Ipfs::current_run`].
     pub(super) async fn current_run(&self, client: &Arc<Client>) -> Result<Run> {
         let mut kept = self.0.lock().await;
         *kept = None;
@@ -57,7 +57,7 @@ impl Watch {
         Ok(run)
     }
 
-    /// See [`crate::ipfs::Ipfs::run_over`].
+    /// See [`crate::Ipfs::run_over`].
     pub(super) async fn run_over(&self, client: &Arc<Client>) {
         let mut kept = self.0.lock().await;
         let Some((connection, run)) = kept.as_mut() else {

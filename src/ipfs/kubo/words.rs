@@ -3,8 +3,8 @@
 //! What it says is quoted, short and on one line, behind ipfs-cluster's `IPFS error (…). Code: …. Message: …`, which
 //! scripts look for. The advice comes after it. The kind of the error is told by the words too, as far as they tell.
 
-use crate::error::{Error, Kind};
 use hyper::StatusCode;
+use pinfold_base::error::{Error, Kind};
 use serde::Deserialize;
 
 /// Most characters of a daemon's own words in one of our sentences.

@@ -20,9 +20,9 @@
 //! never: make anything where a disk is missing; write a note of a store that is not durable.
 
 use super::mounts;
-use crate::durable;
-use crate::durable::write_private;
-use crate::error::{Context, Error, Result};
+use pinfold_base::durable;
+use pinfold_base::durable::write_private;
+use pinfold_base::error::{Context, Error, Result};
 use serde::{Deserialize, Serialize};
 use std::io::{ErrorKind, Read};
 use std::os::unix::fs::MetadataExt;

@@ -22,7 +22,7 @@
 //! keep the peer from starting.
 
 mod mark;
-pub(crate) mod mounts;
+pub mod mounts;
 
 pub use mark::Place;
 
@@ -31,10 +31,6 @@ use super::unixfs::BlockGetter;
 use super::{
     Away, Block, DamageSender, Ipfs, IpfsId, IpfsPin, Lease, PinTask, Progress, RepoStat, Run, Wanted,
 };
-use crate::error::{Error, Kind, Result};
-use crate::input::content::ContentPath;
-use crate::runtime;
-use crate::types::PinMode;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
@@ -43,6 +39,10 @@ use futures::stream::BoxStream;
 use libp2p::{Multiaddr, PeerId};
 use mounts::Health;
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::runtime;
+use pinfold_base::types::PinMode;
 use std::os::unix::fs::MetadataExt;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};

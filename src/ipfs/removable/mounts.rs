@@ -44,7 +44,7 @@ const REMOTE_FUSE: &[&str] = &[
 
 /// How the mount is that a folder lies on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Health {
+pub enum Health {
     /// As far as the system says.
     Well,
     ReadOnly,
@@ -54,10 +54,10 @@ pub(crate) enum Health {
 
 /// A place where a disk should be mounted, and none is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Unmounted {
-    pub(crate) point: PathBuf,
+pub struct Unmounted {
+    pub point: PathBuf,
     /// What, as fstab calls it.
-    pub(crate) device: String,
+    pub device: String,
 }
 
 /// A line of mountinfo, as far as it matters.
@@ -119,7 +119,7 @@ fn real(path: &Path) -> PathBuf {
 }
 
 /// How the mount is that a folder lies on.
-pub(crate) fn health(folder: &Path) -> Health {
+pub fn health(folder: &Path) -> Health {
     let Ok(text) = std::fs::read_to_string(MOUNTINFO) else { return Health::Well };
     health_in(&text, &real(folder))
 }
@@ -137,7 +137,7 @@ fn health_in(mountinfo: &str, folder: &Path) -> Health {
 
 /// In what memory a folder lies, when that is no disk: then nothing in it survives the power. An overlay of a system
 /// that is kept read-only (raspi-config, overlayroot) writes to memory; one of a container does not.
-pub(crate) fn in_memory(folder: &Path) -> Option<&'static str> {
+pub fn in_memory(folder: &Path) -> Option<&'static str> {
     const TMPFS: u64 = 0x0102_1994;
     const RAMFS: u64 = 0x8584_58f6;
     const OVERLAY: u64 = 0x794c_7630;
@@ -153,7 +153,7 @@ pub(crate) fn in_memory(folder: &Path) -> Option<&'static str> {
 }
 
 /// The network file system that a folder lies on, or will lie on when it is made.
-pub(crate) fn remote(folder: &Path) -> Option<&'static str> {
+pub fn remote(folder: &Path) -> Option<&'static str> {
     let folder = real(folder);
     let there = folder.ancestors().find(|path| path.exists())?;
     // As in `in_memory`.
@@ -191,7 +191,7 @@ fn is_missing(devices: &Path, device: u64) -> bool {
 }
 
 /// The place above a path (or the path itself) where fstab wants a disk, when none is mounted there.
-pub(crate) fn unmounted(path: &Path) -> Option<Unmounted> {
+pub fn unmounted(path: &Path) -> Option<Unmounted> {
     let (fstab, mountinfo) = (std::fs::read_to_string(FSTAB).ok()?, std::fs::read_to_string(MOUNTINFO).ok()?);
     let same_device = |point: &Path| {
         let device = |path: &Path| path.metadata().map(|m| m.dev()).ok();

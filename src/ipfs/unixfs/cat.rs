@@ -7,11 +7,11 @@
 
 use super::read::Node;
 use super::BlockGetter;
-use crate::error::{Error, Result};
-use crate::runtime;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
 use smol::Task;
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -57,7 +57,7 @@ pub async fn cat(
 /// The same with so many blocks fetched ahead, [`READ_AHEAD`] at most: they wait in memory for a slow reader.
 ///
 /// # Errors
-/// [`crate::Kind::Invalid`] for a folder or link, and whatever the getter says. Later errors are in the stream, which
+/// [`pinfold_base::Kind::Invalid`] for a folder or link, and whatever the getter says. Later errors are in the stream, which
 /// ends after the first.
 pub async fn cat_ahead(
     getter: Arc<dyn BlockGetter>,

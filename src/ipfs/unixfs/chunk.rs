@@ -5,7 +5,7 @@
 //! number here, decides about CIDs, and is what `ipfs add` uses.
 
 use super::node::MAX_BLOCK;
-use crate::error::{Error, Result};
+use pinfold_base::error::{Error, Result};
 use std::sync::OnceLock;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -277,7 +277,7 @@ mod tests {
             "rabin-32-64-64",
             "rabin-9999999",
         ] {
-            assert_eq!(Chunker::parse(bad).expect_err(bad).kind(), crate::Kind::Invalid);
+            assert_eq!(Chunker::parse(bad).expect_err(bad).kind(), pinfold_base::Kind::Invalid);
         }
     }
 

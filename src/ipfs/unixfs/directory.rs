@@ -9,8 +9,8 @@ use super::layout::{give, make_node};
 use super::node::{Attributes, DataType, PbLink, PbNode, UnixFs};
 use super::options::{ImportOptions, Sharding};
 use super::{BlockSink, Imported};
-use crate::error::{Error, Result};
-use crate::ipfs::Block;
+use crate::Block;
+use pinfold_base::error::{Error, Result};
 
 /// Builds a folder from its entries, emits its block(s).
 pub async fn build_directory(

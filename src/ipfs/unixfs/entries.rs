@@ -4,10 +4,10 @@
 //! that go back to the system as a whole.
 
 use super::Imported;
-use crate::error::{Error, Result};
 use bstr::{BStr, ByteSlice};
 use cid::Cid;
 use hashbrown::HashTable;
+use pinfold_base::error::{Error, Result};
 use std::hash::{BuildHasher, RandomState};
 
 /// Longest name of an entry, bytes: what Linux can hold is 255, other systems' names grow up to four times in UTF-8.
@@ -43,7 +43,7 @@ impl Entries {
     /// Puts something finished into the folder.
     ///
     /// # Errors
-    /// [`crate::Kind::Invalid`] for an impossible name, and for one that is taken.
+    /// [`pinfold_base::Kind::Invalid`] for an impossible name, and for one that is taken.
     pub fn add(&mut self, name: &BStr, target: &Imported) -> Result<()> {
         check_name(name)?;
         if self.contains(name) {
@@ -125,7 +125,7 @@ fn check_name(name: &BStr) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ipfs::unixfs::hash::{cid_of, RAW};
+    use crate::unixfs::hash::{cid_of, RAW};
 
     #[test]
     fn what_goes_in_comes_out_whole_and_once() {

@@ -1,10 +1,10 @@
 //! The links of a Git object (the codec git-raw).
 
 use super::hash::GIT_RAW;
-use crate::error::{Error, Result};
 use bstr::ByteSlice as _;
 use cid::{Cid, Hash};
 use data_encoding::HEXLOWER;
+use pinfold_base::error::{Error, Result};
 
 const SHA1: u64 = 0x11;
 const DIGEST: usize = 20;

@@ -4,8 +4,8 @@
 //! consumes one byte per level, so a name leads eight levels deep at most.
 
 use super::node::{DataType, UnixFs};
-use crate::error::{Error, Result};
 use bstr::BStr;
+use pinfold_base::error::{Error, Result};
 
 /// UnixFS's number for the hash function of names: murmur3-x64-64.
 pub(super) const HASH_TYPE: u64 = 0x22;

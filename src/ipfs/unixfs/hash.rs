@@ -7,9 +7,9 @@
 //! SHA-1 and SHA-2 are ring's (which TLS and noise link anyway): it finds the hash instructions of both x86 and ARM at run
 //! time, and hashing is what adding content costs on a small board.
 
-use crate::error::{Error, Result};
 use blake2::digest::{ExtendableOutput, Update, VariableOutput, XofReader};
 use cid::{Cid, Hash, Version};
+use pinfold_base::error::{Error, Result};
 use ring::digest::{digest, SHA1_FOR_LEGACY_USE_ONLY, SHA256, SHA512};
 use sha3::Digest;
 
@@ -148,7 +148,7 @@ pub fn cid_of(version: u8, codec: u64, data: &[u8]) -> Cid {
 /// Whether `data` is what `hash` names.
 ///
 /// # Errors
-/// [`crate::Kind::Invalid`] for a hash function that pinfold cannot compute.
+/// [`pinfold_base::Kind::Invalid`] for a hash function that pinfold cannot compute.
 pub fn matches(hash: &Hash, data: &[u8]) -> Result<bool> {
     if hash.code() == IDENTITY {
         return Ok(data == hash.digest());
@@ -166,7 +166,7 @@ pub fn matches(hash: &Hash, data: &[u8]) -> Result<bool> {
 /// Checks that `data` is the block that `cid` names.
 ///
 /// # Errors
-/// [`crate::Kind::Corrupt`] when it is not, [`crate::Kind::Invalid`] for an unknown hash function.
+/// [`pinfold_base::Kind::Corrupt`] when it is not, [`pinfold_base::Kind::Invalid`] for an unknown hash function.
 pub fn verify(cid: &Cid, data: &[u8]) -> Result<()> {
     if matches(cid.hash(), data).map_err(|e| e.context(cid))? {
         Ok(())
@@ -230,8 +230,8 @@ mod tests {
     fn a_changed_byte_and_an_unknown_function_are_noticed() {
         let cid = cid_of(1, RAW, b"content");
         assert!(verify(&cid, b"content").is_ok());
-        assert_eq!(verify(&cid, b"c0ntent").unwrap_err().kind(), crate::Kind::Corrupt);
+        assert_eq!(verify(&cid, b"c0ntent").unwrap_err().kind(), pinfold_base::Kind::Corrupt);
         let odd = Cid::new_v1(RAW, Hash::wrap(0xd5, &[0; 16]).unwrap());
-        assert_eq!(verify(&odd, b"content").unwrap_err().kind(), crate::Kind::Invalid);
+        assert_eq!(verify(&odd, b"content").unwrap_err().kind(), pinfold_base::Kind::Invalid);
     }
 }

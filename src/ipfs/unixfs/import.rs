@@ -11,10 +11,10 @@ use super::node::{Attributes, DataType, PbNode, UnixFs, MAX_TARGET};
 use super::options::{ImportOptions, Layout};
 use super::proto::{put_bytes_head, put_number};
 use super::{BlockSink, Imported};
-use crate::error::{Error, Result};
-use crate::ipfs::Block;
-use crate::runtime;
+use crate::Block;
 use bytes::Bytes;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
 use smol::Task;
 use std::collections::VecDeque;
 
@@ -64,7 +64,7 @@ impl FileImporter {
     /// More content.
     ///
     /// # Errors
-    /// The sink's, or [`crate::Kind::Invalid`] for impossible options. The importer is of no use afterwards.
+    /// The sink's, or [`pinfold_base::Kind::Invalid`] for impossible options. The importer is of no use afterwards.
     pub async fn push(&mut self, mut data: &[u8], sink: &mut dyn BlockSink) -> Result<()> {
         let longest = self.options.chunker.longest();
         if !(1..=Chunker::MAX).contains(&longest) {

@@ -6,10 +6,10 @@ use super::hash::{inline_content, DAG_PB};
 use super::node::{Attributes, DataType, PbLink, PbNode, UnixFs};
 use super::options::{ImportOptions, Layout};
 use super::{BlockSink, Imported};
-use crate::error::{Error, Result};
-use crate::ipfs::Block;
+use crate::Block;
 use bstr::BString;
 use bytes::Bytes;
+use pinfold_base::error::{Error, Result};
 
 /// Subtrees of one depth that a node of a trickle tree has before the next are deeper.
 const REPEAT: usize = 4;

@@ -6,10 +6,10 @@
 use super::hash::{CBOR, DAG_CBOR, DAG_JSON, DAG_PB, JSON, RAW};
 use super::hash::{DAG_JOSE, GIT_RAW};
 use super::node::{PbNode, MAX_BLOCK, MAX_LINKS};
-use crate::error::{Error, Result};
-use crate::ipfs::ipld::{self, Value};
+use crate::ipld::{self, Value};
 use bytes::Bytes;
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
 
 /// Deepest nesting of a dag-cbor block; recursion stays far from the stack's end.
 const MAX_CBOR_DEPTH: usize = 128;
@@ -21,7 +21,7 @@ const LINKLESS: [u64; 3] = [JSON, CBOR, 0x72];
 /// The CIDs that a block links to, in stored order, repeated where the block repeats them.
 ///
 /// # Errors
-/// [`crate::Kind::Corrupt`] for malformed bytes, [`crate::Kind::Invalid`] for a codec that cannot be followed.
+/// [`pinfold_base::Kind::Corrupt`] for malformed bytes, [`pinfold_base::Kind::Invalid`] for a codec that cannot be followed.
 pub fn links_of(cid: &Cid, block: &Bytes) -> Result<Vec<Cid>> {
     let links = match cid.codec() {
         RAW => Ok(Vec::new()),
@@ -179,7 +179,7 @@ impl<'a> Scanner<'a> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ipfs::unixfs::hash::cid_of;
+    use crate::unixfs::hash::cid_of;
 
     fn link(cid: &Cid) -> Vec<u8> {
         let bytes = cid.to_bytes();
@@ -214,7 +214,7 @@ mod tests {
         block.extend([0x7f, 0x61, b't', 0x61, b'u', 0xff, 0xff, 0xff]);
         let cid = cid_of(1, DAG_CBOR, &block);
         assert_eq!(links_of(&cid, &block.clone().into()).unwrap(), vec![a]);
-        assert_eq!(crate::ipfs::ipld::decode(DAG_CBOR, &block.clone().into()).unwrap().links(), vec![a]);
+        assert_eq!(crate::ipld::decode(DAG_CBOR, &block.clone().into()).unwrap().links(), vec![a]);
         for n in 0..block.len() {
             assert!(links_of(&cid, &block[..n].to_vec().into()).is_err(), "cut at {n}");
         }

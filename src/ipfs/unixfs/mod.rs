@@ -32,7 +32,7 @@ mod layout;
 mod links;
 pub mod node;
 mod options;
-pub(crate) mod proto;
+pub mod proto;
 mod prune;
 mod read;
 mod stamp;
@@ -40,10 +40,10 @@ mod stamp;
 mod tests;
 
 use super::Block;
-use crate::error::Result;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
+use pinfold_base::error::Result;
 
 pub use cat::{cat, cat_ahead, READ_AHEAD};
 pub use chunk::Chunker;

@@ -6,11 +6,11 @@
 
 use super::hash::{cid_len, varint_len, DAG_PB};
 use super::proto::{put_bytes, put_bytes_head, put_fixed, put_number, Fields, Value};
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
 use bstr::BString;
 use bytes::Bytes;
 use cid::Cid;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
 
 /// Largest block that is ever decoded, bytes; larger ones cannot travel by Bitswap.
 pub const MAX_BLOCK: usize = 2 * 1024 * 1024;
@@ -70,7 +70,7 @@ impl PbNode {
     /// Reads a node; its data shares the block's memory.
     ///
     /// # Errors
-    /// [`crate::Kind::Corrupt`] for anything that is no dag-pb, [`crate::Kind::TooLarge`] above [`MAX_BLOCK`].
+    /// [`pinfold_base::Kind::Corrupt`] for anything that is no dag-pb, [`pinfold_base::Kind::TooLarge`] above [`MAX_BLOCK`].
     pub fn decode(block: &Bytes) -> Result<PbNode> {
         if block.len() > MAX_BLOCK {
             return Err(Error::too_large(format!(
@@ -317,7 +317,7 @@ fn push_size(sizes: &mut Vec<u64>, n: u64) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ipfs::unixfs::hash::{cid_of, DAG_PB, RAW};
+    use crate::unixfs::hash::{cid_of, DAG_PB, RAW};
 
     fn sample() -> PbNode {
         PbNode {
@@ -366,7 +366,7 @@ mod tests {
         assert!(node(&[0x1a, 0]).is_err(), "unknown field");
         assert!(unixfs(&[]).is_err(), "no type");
         assert!(unixfs(&[8, 9]).is_err(), "unknown type");
-        assert_eq!(node(&vec![0; MAX_BLOCK + 1]).unwrap_err().kind(), crate::Kind::TooLarge);
+        assert_eq!(node(&vec![0; MAX_BLOCK + 1]).unwrap_err().kind(), pinfold_base::Kind::TooLarge);
     }
 
     #[test]

@@ -2,10 +2,10 @@
 
 use super::chunk::Chunker;
 use super::hash::{self, DAG_PB, MAX_INLINE, SHA2_256};
-use crate::error::{Error, Result};
-use crate::ipfs::Block;
+use crate::Block;
 use bytes::Bytes;
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
 
 /// Links of a full node of a file; go-unixfs's default, on which every CID of a large file depends.
 const LINKS: usize = 174;
@@ -230,7 +230,7 @@ mod tests {
             ImportWish { links: Some(1), ..ImportWish::default() },
             ImportWish { fanout: Some(100), ..ImportWish::default() },
         ] {
-            assert_eq!(wish.settle().unwrap_err().kind(), crate::Kind::Invalid);
+            assert_eq!(wish.settle().unwrap_err().kind(), pinfold_base::Kind::Invalid);
         }
     }
 }

@@ -3,7 +3,7 @@
 //! The reader works on borrowed bytes, never allocates, and cannot be made to read outside of them: every length is
 //! compared with what is left before it is used.
 
-use crate::error::{Error, Result};
+use pinfold_base::error::{Error, Result};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Value<'a> {

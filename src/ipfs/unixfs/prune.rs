@@ -4,10 +4,10 @@ use super::hamt::{self, ShardForm};
 use super::hash::{cid_of, DAG_PB};
 use super::node::{DataType, PbLink, PbNode, UnixFs};
 use super::BlockGetter;
-use crate::error::{Error, Result};
-use crate::ipfs::Block;
+use crate::Block;
 use cid::Cid;
 use futures::future::BoxFuture;
+use pinfold_base::error::{Error, Result};
 use std::collections::HashMap;
 
 /// Deepest nesting of folders and their shards that is followed.

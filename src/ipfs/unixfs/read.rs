@@ -7,13 +7,13 @@ use super::hamt::{name_hash, place, ShardForm, MAX_DEPTH};
 use super::hash::{DAG_PB, RAW};
 use super::node::{Attributes, DataType, PbLink, PbNode, UnixFs, MAX_BLOCK, MAX_TARGET};
 use super::BlockGetter;
-use crate::error::{Error, Result};
-use crate::input::content::ContentPath;
-use crate::ipfs::{DirEntry, NodeKind};
+use crate::{DirEntry, NodeKind};
 use bstr::{BStr, BString};
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content::ContentPath;
 use std::sync::Arc;
 
 /// Entries of a listing whose blocks are fetched at once.
@@ -41,7 +41,7 @@ impl Node {
     /// Reads a block.
     ///
     /// # Errors
-    /// [`crate::Kind::Corrupt`] for malformed bytes, [`crate::Kind::Invalid`] for what is no UnixFS.
+    /// [`pinfold_base::Kind::Corrupt`] for malformed bytes, [`pinfold_base::Kind::Invalid`] for what is no UnixFS.
     pub fn read(cid: &Cid, block: Bytes) -> Result<Node> {
         match cid.codec() {
             RAW => Ok(Node::Raw(block)),
@@ -111,7 +111,7 @@ impl Node {
 /// Follows a path through folders, sharded or not. Symbolic links are not followed.
 ///
 /// # Errors
-/// [`crate::Kind::NotFound`] when a name is not there, and whatever the getter says.
+/// [`pinfold_base::Kind::NotFound`] when a name is not there, and whatever the getter says.
 pub async fn resolve(getter: &dyn BlockGetter, path: &ContentPath) -> Result<Cid> {
     let mut cid = path.root_cid().ok_or_else(|| {
         Error::invalid(format!("{path}: names under /ipns cannot be resolved here; use the /ipfs path"))
@@ -130,7 +130,7 @@ async fn step(getter: &dyn BlockGetter, folder: &Cid, name: &BStr) -> Result<Cid
 /// The entry `name` of a folder whose (first) node is at hand.
 ///
 /// # Errors
-/// [`crate::Kind::NotFound`] when there is none, and whatever the getter says.
+/// [`pinfold_base::Kind::NotFound`] when there is none, and whatever the getter says.
 pub async fn child(getter: &dyn BlockGetter, folder: &Cid, node: Node, name: &BStr) -> Result<Cid> {
     let missing = || Error::not_found(format!("no link named {name:?} under {folder}"));
     let mut node = node;

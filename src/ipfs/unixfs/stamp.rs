@@ -2,8 +2,8 @@
 
 use super::node::{DataType, PbNode, UnixFs};
 use super::{Attributes, BlockGetter, BlockSink, ImportOptions, Imported, Node};
-use crate::error::{Error, Result};
 use cid::{Cid, Version};
+use pinfold_base::error::{Error, Result};
 
 /// Emits the new root. What `about` leaves open stays as it is.
 pub async fn restamp(

@@ -2,12 +2,12 @@
 
 use super::hash::{cid_of, verify, DAG_PB};
 use super::*;
-use crate::error::{Error, Kind};
-use crate::input::content::ContentPath;
-use crate::ipfs::{DirEntry, NodeKind};
-use crate::runtime::block_on;
+use crate::{DirEntry, NodeKind};
 use futures::StreamExt;
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Kind};
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::runtime::block_on;
 use serde_json::Value;
 use std::collections::HashMap;
 use std::sync::Arc;

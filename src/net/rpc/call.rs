@@ -2,12 +2,12 @@
 
 use super::frame::{Channel, Frame, WireError};
 use super::{IDLE_LIMIT, PROTOCOL};
-use crate::error::{Error, Result};
-use crate::net::sentences;
-use crate::runtime::Timer;
+use crate::sentences;
 use bytes::Bytes;
 use libp2p::PeerId;
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::Timer;
 use serde::{de::DeserializeOwned, Serialize};
 use std::future::{poll_fn, Future};
 use std::pin::Pin;

@@ -14,9 +14,9 @@
 
 use super::pipe::Pipe;
 use super::MAX_FRAME;
-use crate::error::Error;
 use bytes::{Bytes, BytesMut};
 use futures::{AsyncRead, AsyncWrite};
+use pinfold_base::error::Error;
 use serde::Serialize;
 use std::io;
 use std::pin::Pin;

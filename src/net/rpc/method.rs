@@ -7,12 +7,12 @@
 //! ```
 
 use super::{Access, Call, Handler, Rpc, PROTOCOL};
-use crate::error::{Error, Kind, Result};
-use crate::runtime;
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use libp2p::PeerId;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime;
 use serde::{de::DeserializeOwned, Serialize};
 use std::marker::PhantomData;
 use std::sync::Arc;

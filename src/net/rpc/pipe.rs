@@ -97,11 +97,11 @@ mod tests {
 
     #[test]
     fn a_full_pipe_holds_the_writer_up_and_a_dropped_end_is_noticed() {
-        crate::runtime::block_on(async {
+        pinfold_base::runtime::block_on(async {
             let (mut a, mut b) = pipe();
             let sent: Vec<u8> = (0..3 * CAPACITY).map(|n| n as u8).collect();
             let copy = sent.clone();
-            let writer = crate::runtime::spawn(async move {
+            let writer = pinfold_base::runtime::spawn(async move {
                 a.write_all(&copy).await.expect("write");
                 a
             });

@@ -4,7 +4,7 @@
 //! against it until Bitswap has processed it, and when the total is too high the peer with the largest share is dropped. The
 //! bytes of other protocols are never credited, which costs a long-lived peer an occasional reconnection.
 
-use crate::net::swarm::Shared;
+use crate::swarm::Shared;
 use futures::{AsyncRead, AsyncWrite};
 use libp2p::PeerId;
 use parking_lot::Mutex;
@@ -18,7 +18,7 @@ const LIMIT: usize = 48 << 20;
 
 #[derive(Default)]
 pub struct Backlog {
-    pub(in crate::net) host: OnceLock<Weak<Shared>>,
+    pub(crate) host: OnceLock<Weak<Shared>>,
     bytes: Mutex<HashMap<PeerId, usize>>,
 }
 
@@ -43,11 +43,11 @@ impl Backlog {
         }
     }
 
-    pub(in crate::net) fn connected(&self, peer: PeerId) {
+    pub(crate) fn connected(&self, peer: PeerId) {
         self.bytes.lock().entry(peer).or_default();
     }
 
-    pub(in crate::net) fn disconnected(&self, peer: &PeerId) {
+    pub(crate) fn disconnected(&self, peer: &PeerId) {
         self.bytes.lock().remove(peer);
     }
 
@@ -68,7 +68,7 @@ impl Backlog {
 }
 
 /// A connection whose incoming bytes count against its peer, if there is a backlog.
-pub(in crate::net) struct Metered<T> {
+pub(crate) struct Metered<T> {
     pub io: T,
     pub peer: PeerId,
     pub backlog: Option<Arc<Backlog>>,

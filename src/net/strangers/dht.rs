@@ -2,8 +2,8 @@
 
 use super::records::Records;
 use super::{Gate, Strangers};
-use crate::net::behaviour::Behaviour;
-use crate::net::{book, transport};
+use crate::behaviour::Behaviour;
+use crate::{book, transport};
 use async_channel::Sender;
 use libp2p::core::Endpoint;
 use libp2p::kad::{self, GetProvidersOk, GetRecordOk, Mode, QueryId, QueryInfo, QueryResult, Quorum};
@@ -26,9 +26,9 @@ const FLOOD: (u32, Duration) = (1_200, Duration::from_secs(60));
 /// How long an overrun server is only a client.
 const RETREAT: Duration = Duration::from_secs(3_600);
 
-pub(in crate::net) type Kademlia = kad::Behaviour<Records>;
+pub(crate) type Kademlia = kad::Behaviour<Records>;
 
-pub(in crate::net) fn kademlia(own: PeerId, strangers: &Strangers) -> Kademlia {
+pub(crate) fn kademlia(own: PeerId, strangers: &Strangers) -> Kademlia {
     let mut config = kad::Config::new(kad::PROTOCOL_NAME);
     config
         .set_max_packet_size(MAX_PACKET)
@@ -68,7 +68,7 @@ pub enum Order {
     Present { addresses: Vec<Multiaddr>, serves: bool },
 }
 
-pub(in crate::net) struct Dht {
+pub(crate) struct Dht {
     gate: Arc<Gate>,
     waiting: VecDeque<(Query, Sender<Finding>)>,
     running: HashMap<QueryId, Sender<Finding>>,

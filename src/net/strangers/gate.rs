@@ -3,7 +3,7 @@
 //! Home routers run out of NAT entries because of new connections, not open ones. And an address that a stranger names must
 //! never lead into the home network.
 
-use crate::net::handshakes::network_of;
+use crate::handshakes::network_of;
 use libp2p::multiaddr::{Multiaddr, Protocol};
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -80,7 +80,7 @@ impl Gate {
     }
 
     /// Takes back a dial that never left this machine.
-    pub(in crate::net) fn refund(&self) {
+    pub(crate) fn refund(&self) {
         self.state.lock().outgoing.0.pop_back();
     }
 
@@ -99,7 +99,7 @@ impl Gate {
     }
 
     /// Counts an incoming connection; false if it is one too many.
-    pub(in crate::net) fn accept(&self, from: IpAddr, now: Instant) -> bool {
+    pub(crate) fn accept(&self, from: IpAddr, now: Instant) -> bool {
         let (mut state, source) = (self.state.lock(), network_of(from));
         if state.expected.take_if(|expected| *expected == from).is_some() {
             return true;

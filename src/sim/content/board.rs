@@ -1,14 +1,14 @@
 //! A board: its blocks, and a tracker that follows the real plan.
 
 use super::{blocks, contents, BlockId, Content, World};
-use crate::allocator::guard::Evidence;
-use crate::allocator::repin::HolderState;
-use crate::allocator::{Candidate, Weighed};
-use crate::clock::Timestamp;
-use crate::state::{Pin, PinMode};
-use crate::tracker::plan::{self, Achieved, Action, Record};
-use crate::tracker::Status;
 use libp2p::PeerId;
+use pinfold_allocator::guard::Evidence;
+use pinfold_allocator::repin::HolderState;
+use pinfold_allocator::{Candidate, Weighed};
+use pinfold_base::clock::Timestamp;
+use pinfold_state::{Pin, PinMode};
+use pinfold_tracker::plan::{self, Achieved, Action, Record};
+use pinfold_tracker::Status;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Seconds for which a dead board is only silent.

@@ -2,13 +2,13 @@
 
 use super::board::Board;
 use super::{blocks, cid_of, Checked, Content, World};
-use crate::allocator::{allocate, Request};
-use crate::clock::Timestamp;
-use crate::error::Result;
-use crate::state::tree::{
+use pinfold_allocator::{allocate, Request};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_state::tree::{
     self, Body, Entry, Factors, Id, Lookup as _, Note, Op, StoredCid, TreeChange, FIRST_ID, ROOT,
 };
-use crate::state::{Command, Pin, PinChange};
+use pinfold_state::{Command, Pin, PinChange};
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Claim {

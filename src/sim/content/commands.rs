@@ -4,12 +4,12 @@ use super::board::Board;
 use super::claims::Claim;
 use super::leader::{Removal, Split};
 use super::{contents, raft_id, Checked, Content, World, FOLDER, IN_FOLDER};
-use crate::allocator::rebalance::{Planner, Slot};
-use crate::allocator::repin::HolderState;
-use crate::allocator::verification::Verifications;
-use crate::state::tree::Factors;
-use crate::state::{Member, MemberChange, Role};
 use libp2p::PeerId;
+use pinfold_allocator::rebalance::{Planner, Slot};
+use pinfold_allocator::repin::HolderState;
+use pinfold_allocator::verification::Verifications;
+use pinfold_state::tree::Factors;
+use pinfold_state::{Member, MemberChange, Role};
 use std::collections::BTreeMap;
 
 const FACTORS: [Factors; 6] =
@@ -108,7 +108,7 @@ impl World {
     }
 
     fn rebalance(&mut self) -> Checked {
-        let slot = |candidate: crate::allocator::Candidate| {
+        let slot = |candidate: pinfold_allocator::Candidate| {
             let held = self.records.values().filter(|pin| pin.allocations.contains(&candidate.peer));
             Slot { copies: held.count() as u64, capacity: 1, candidate }
         };

@@ -2,12 +2,12 @@
 
 use super::claims::Claim;
 use super::{blocks, cid_of, contents, Checked, Content, World, FOLDER};
-use crate::allocator::guard::{judge, Evidence, Release, Verdict};
-use crate::allocator::repin::{self, HolderState, Pool, Subject};
-use crate::allocator::verification::Verifications;
-use crate::allocator::Candidate;
-use crate::state::{Command, Move, PinChange};
 use libp2p::PeerId;
+use pinfold_allocator::guard::{judge, Evidence, Release, Verdict};
+use pinfold_allocator::repin::{self, HolderState, Pool, Subject};
+use pinfold_allocator::verification::Verifications;
+use pinfold_allocator::Candidate;
+use pinfold_state::{Command, Move, PinChange};
 use std::collections::BTreeSet;
 
 /// Seconds after which a removal or a split gives up.
@@ -202,8 +202,9 @@ impl World {
         for mut removal in std::mem::take(&mut self.removals) {
             let peer = removal.peer;
             removal.unchecked.retain(|content| {
-                let is_held =
-                    |pin: &crate::state::Pin| repin::is_held_by(&peer, pin.is_everywhere(), &pin.allocations);
+                let is_held = |pin: &pinfold_state::Pin| {
+                    repin::is_held_by(&peer, pin.is_everywhere(), &pin.allocations)
+                };
                 let Some(pin) = self.held(*content).filter(|_| is_held(&self.records[content])) else {
                     return false;
                 };

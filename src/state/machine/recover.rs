@@ -5,9 +5,9 @@
 //! their Raft ids remembered, so that none of them ever means anything again.
 
 use super::{conf_state_row, member_key, Machine, CONF_STATE_KEY, FORMAT, MAX_REMOVED, REMOVED_KEY};
-use crate::error::{Kind, Result};
-use crate::state::{Applied, Member};
 use crate::store::{record, StateStore, Table};
+use crate::{Applied, Member};
+use pinfold_base::error::{Kind, Result};
 use raft::eraftpb::ConfState;
 use serde::{Deserialize, Serialize};
 
@@ -69,8 +69,8 @@ impl Machine {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::state::Role;
     use crate::store::memory::MemoryState;
+    use crate::Role;
     use libp2p::PeerId;
     use std::sync::Arc;
 

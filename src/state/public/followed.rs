@@ -1,9 +1,9 @@
 //! The highest sequence number seen for each followed IPNS name, so that an old record cannot turn a pin back.
 
-use crate::error::{Kind, Result};
-use crate::state::codec::FORMAT_8;
-use crate::state::draft::{Draft, Step};
+use crate::codec::FORMAT_8;
+use crate::draft::{Draft, Step};
 use crate::store::{record, StateStore, Table};
+use pinfold_base::error::{Kind, Result};
 use serde::{Deserialize, Serialize};
 
 const ROW: &[u8] = b"followed";

@@ -4,10 +4,10 @@
 //! holds, for each such link, the XOR of its old proof and the one that it would have here. That reveals neither, and
 //! changing the secret still ends every address.
 
-use crate::error::{Kind, Result};
-use crate::state::codec::FORMAT;
-use crate::state::draft::Draft;
+use crate::codec::FORMAT;
+use crate::draft::Draft;
 use crate::store::{record, StateStore, Table};
+use pinfold_base::error::{Kind, Result};
 use std::collections::BTreeMap;
 
 const ROW: &[u8] = b"link_masks";

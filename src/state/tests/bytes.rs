@@ -32,11 +32,11 @@ fn every_command() -> Vec<Command> {
 }
 
 fn public_changes() -> impl Iterator<Item = Command> {
-    use crate::state::public::{PublicChange::*, Published};
+    use crate::public::{PublicChange::*, Published};
     let [lifetime, ttl] = [600, 5].map(std::time::Duration::from_secs);
     let changes = [
         Everything { on: true, unless_decided: false },
-        MarkPin(crate::state::tree::StoredCid(cid("c")), true),
+        MarkPin(crate::tree::StoredCid(cid("c")), true),
         AddKey { name: "a".into(), id: "k1".into(), secret: [1; 32] },
         AddKey { name: "b".into(), id: "k2".into(), secret: [2; 32] },
         RemoveKey("b".into()),
@@ -48,11 +48,11 @@ fn public_changes() -> impl Iterator<Item = Command> {
 }
 
 fn tree_change() -> Command {
-    Command::Tree(crate::state::tree::tests::every_kind())
+    Command::Tree(crate::tree::tests::every_kind())
 }
 
 fn roster_changes() -> impl Iterator<Item = Command> {
-    crate::state::roster::tests::changes().into_iter().map(Command::Roster)
+    crate::roster::tests::changes().into_iter().map(Command::Roster)
 }
 
 /// A state that has a row of every kind.
@@ -134,8 +134,8 @@ fn what_was_written_once_is_written_so_for_ever() {
     for (table, key, value) in every_row() {
         lines.push(format!("{table:?} {} {}", HEXLOWER.encode(&key), HEXLOWER.encode(&value)));
     }
-    lines.extend(lines_of(crate::state::tree::tests::claims::every_kind()));
-    lines.extend(lines_of(crate::state::tree::tests::claims::link_and_split()));
+    lines.extend(lines_of(crate::tree::tests::claims::every_kind()));
+    lines.extend(lines_of(crate::tree::tests::claims::link_and_split()));
     let written: String = lines.iter().map(|line| format!("{line}\n")).collect();
     for (number, (line, known)) in lines.iter().zip(KNOWN.lines()).enumerate() {
         assert_eq!(line, known, "line {}", number + 1);

@@ -2,22 +2,22 @@
 //!
 //! Tolerant where files of older versions differ: CIDs as links, numeric types, fields that are missing, spelled as Go
 //! spelled them before they had names, or unknown (told once each); lists, maps and tables instead of lines
-//! ([`crate::input::pins`]).
+//! ([`pinfold_base::input::pins`]).
 //! Strict about everything else: what is not a pin is told with its number and line. [`Import`] only reads;
 //! nothing is changed until the caller has seen the end of the file and its [`Report`]. One pin is held at a time.
 
 use super::leaks::Leaks;
-use crate::advice::here;
-use crate::clock::Timestamp;
-use crate::error::{Context as _, Error, Result};
-use crate::input::content::must_be_content;
-use crate::input::json;
-use crate::input::pins::{folded, Entry, List, Listed};
-use crate::state::tree::transfer::records_in;
-use crate::state::Pin;
-use crate::types::{PinJson, PinRequestJson, PIN_TYPES};
+use crate::tree::transfer::records_in;
+use crate::Pin;
 use bytes::Bytes;
 use libp2p::PeerId;
+use pinfold_base::advice::here;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::input::content::must_be_content;
+use pinfold_base::input::json;
+use pinfold_base::input::pins::{folded, Entry, List, Listed};
+use pinfold_base::types::{PinJson, PinRequestJson, PIN_TYPES};
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
@@ -219,7 +219,7 @@ impl<R: Read> Import<R> {
                 if let Some(spool) = &mut self.tree {
                     for record in records_in(&bytes)? {
                         spool
-                            .write_all(&crate::types::json::to_vec(&record)?)
+                            .write_all(&pinfold_base::types::json::to_vec(&record)?)
                             .context("keeping the file tree in a temporary file")?;
                     }
                 }

@@ -10,7 +10,7 @@
 //! told, because that one may be gone. Nor can it be proved: what is copied and what was meant looks the same, so that a
 //! person decides.
 
-use crate::state::Pin;
+use crate::Pin;
 use sha2::{Digest as _, Sha256};
 use std::collections::HashMap;
 
@@ -106,8 +106,8 @@ fn print<'a>(parts: impl IntoIterator<Item = &'a [u8]>) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::clock::Timestamp;
     use cid::Cid;
+    use pinfold_base::clock::Timestamp;
 
     fn pin(name: &str, made: i64, expires: i64) -> Pin {
         let mut pin = Pin::new(Cid::default(), Timestamp::from_secs(made));

@@ -3,8 +3,8 @@
 //! Numbers and not times order them: the clock of a small board may be wrong. A new one is there as a whole or not at
 //! all, and nothing is removed before it is there for good.
 
-use crate::durable::write_private_with;
-use crate::error::{Context as _, Result};
+use pinfold_base::durable::write_private_with;
+use pinfold_base::error::{Context as _, Result};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
@@ -22,7 +22,7 @@ impl Shelf {
     /// Looks into a folder, which is made if it is not there.
     pub fn of(dir: &Path) -> Result<Shelf> {
         let doing = || format!("the backup folder {}", dir.display());
-        crate::durable::make_folder(dir)?;
+        pinfold_base::durable::make_folder(dir)?;
         let mut numbers = Vec::new();
         for entry in std::fs::read_dir(dir).context(doing())? {
             let name = entry.context(doing())?.file_name();

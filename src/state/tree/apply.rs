@@ -3,14 +3,14 @@
 
 use super::{is_area, rows, Body, Claim, FileEvent, Id, Lookup, Node, Note, Op, Seen, Setting, Terms, Trail};
 use super::{DISCARDED, REMOVED, ROOT};
-use crate::error::{Error, Result};
-use crate::input::path::{too_deep, MAX_DEPTH};
-use crate::planted::{self, Bug};
-use crate::state::draft::{Draft, Failure, Step};
-use crate::state::family::Family as _;
-use crate::state::{Event, LinkChange};
+use crate::draft::{Draft, Failure, Step};
+use crate::family::Family as _;
 use crate::store::Table;
+use crate::{Event, LinkChange};
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::{too_deep, MAX_DEPTH};
+use pinfold_base::planted::{self, Bug};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
@@ -83,7 +83,7 @@ impl<'d> Editor<'d> {
             }
             Op::Set(id, setting) => self.set(id, setting),
             Op::Purge => self.purge(),
-            Op::Keep(record) => self.keep(crate::state::Pin::decode(&record)?),
+            Op::Keep(record) => self.keep(crate::Pin::decode(&record)?),
             // Proposed just before the cluster got claims.
             Op::Erase(_) if self.has_claims => refuse(changed()),
             Op::Erase(cid) => self.erase(&cid.0),

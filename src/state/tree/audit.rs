@@ -2,10 +2,10 @@
 //! sum of hashes, and what indexes and folders state is subtracted.
 
 use super::{rows, Bundle, Entry, Node};
-use crate::error::{Error, Result};
-use crate::state::digest;
+use crate::digest;
 use crate::store::Table;
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
 use std::collections::HashMap;
 
 #[derive(Default)]

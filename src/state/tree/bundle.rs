@@ -5,11 +5,11 @@
 
 use super::apply::{changed, refuse, Editor};
 use super::{rows, Id, Lookup, Note, StoredCid};
-use crate::error::{Kind, Result};
-use crate::state::codec::{check_cid, FORMAT_9};
-use crate::state::draft::Step;
+use crate::codec::{check_cid, FORMAT_9};
+use crate::draft::Step;
 use crate::store::record;
 use cid::Cid;
+use pinfold_base::error::{Kind, Result};
 use serde::{Deserialize, Serialize};
 
 /// The pins behind a keeper. This type is its own encoding.

@@ -5,14 +5,14 @@
 use super::apply::Editor;
 use super::model::Model;
 use super::{rows, Added, Body, Bundle, Claim, Ending, Entry, Factors, FolderForm, Id, Note, StoredCid};
-use crate::error::{Error, Result};
-use crate::input::path::{Name, MAX_KEY};
-use crate::state::codec::{check_cid, to_peer, FORMAT_7};
-use crate::state::draft::{Draft, Step};
-use crate::state::family::{self, Encoded, Family, Form};
-use crate::state::{version, Command, Event, Outcome, Pin};
+use crate::codec::{check_cid, to_peer, FORMAT_7};
+use crate::draft::{Draft, Step};
+use crate::family::{self, Encoded, Family, Form};
 use crate::store::record;
-use crate::types::Access;
+use crate::{version, Command, Event, Outcome, Pin};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::{Name, MAX_KEY};
+use pinfold_base::types::Access;
 use serde::{Deserialize, Serialize};
 
 /// Most operations in one command: a few for each item of a [`Batch`].
@@ -120,7 +120,7 @@ pub enum Op {
         request: u64,
         is_replaced: bool,
     },
-    /// Takes a link off the list of [`links`](crate::state::links()) for the entry that replaces it. Refused if it was revoked.
+    /// Takes a link off the list of [`links`](crate::links()) for the entry that replaces it. Refused if it was revoked.
     AdoptLink(Id),
 }
 

@@ -5,16 +5,16 @@
 
 use super::apply::{changed, refuse, Editor};
 use super::{rows, Factors, Id, Lookup, Node, Origin, StoredCid, Trail, REMOVED, ROOT};
-use crate::clock::Timestamp;
-use crate::error::{Error, Kind, Result};
-use crate::input::raw;
-use crate::state::claims::{mark_in, Claims, Share};
-use crate::state::codec::FORMAT_9;
-use crate::state::draft::{Draft, Failure, Step};
-use crate::state::{Command, Pin};
+use crate::claims::{mark_in, Claims, Share};
+use crate::codec::FORMAT_9;
+use crate::draft::{Draft, Failure, Step};
 use crate::store::record;
-use crate::types::PUBLIC_KEY;
+use crate::{Command, Pin};
 use cid::Cid;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::raw;
+use pinfold_base::types::PUBLIC_KEY;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -118,13 +118,13 @@ impl AddedRow {
 
 impl Draft {
     /// The newest added entry of a CID.
-    pub(in crate::state) fn first_added(&self, cid: &Cid) -> Result<Option<Added>> {
+    pub(crate) fn first_added(&self, cid: &Cid) -> Result<Option<Added>> {
         let Some((id, _)) = self.added_index(cid)?.into_iter().next() else { return Ok(None) };
         Ok(self.node(id)?.and_then(|node| node.terms.claim.added().cloned()))
     }
 
     /// What to call the pin of an ordinary file. Those of private files have no names.
-    pub(in crate::state) fn file_name(&self, cid: &Cid) -> Result<Option<String>> {
+    pub(crate) fn file_name(&self, cid: &Cid) -> Result<Option<String>> {
         let Some(id) = self.users(cid, None, 1)?.pop() else { return Ok(None) };
         let Some(trail) = self.trail(id)? else { return Ok(None) };
         if self.access(&trail)?.is_some() {
@@ -135,7 +135,7 @@ impl Draft {
 }
 
 /// Changes the public marks of the added entries of a CID; whether it has any.
-pub(in crate::state) fn mark_added(draft: &mut Draft, cid: &Cid, on: bool) -> Step<bool> {
+pub(crate) fn mark_added(draft: &mut Draft, cid: &Cid, on: bool) -> Step<bool> {
     let mut editor = Editor::new(draft, None)?;
     let mut ids = editor.draft.added_rows(cid, usize::MAX)?;
     ids.truncate(if on { Command::MAX_BATCH } else { usize::MAX });

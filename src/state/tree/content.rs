@@ -1,23 +1,23 @@
 //! The tree as a reason to keep a pin.
 //!
 //! A pin that only the tree needs is an ordinary record with `only_requested` set and no requests, so allocation, failover and
-//! status treat it like any other. From cluster version 10 on, the entries of a pin are one of its [claims](crate::state::Shares).
+//! status treat it like any other. From cluster version 10 on, the entries of a pin are one of its [claims](crate::Shares).
 
 use super::apply::{refuse, Editor};
 use super::{rows, Bundle, Claim, Factors, Lookup, Node, Note, StoredCid, Trail, DISCARDED};
-use crate::clock::Timestamp;
-use crate::error::Error;
-use crate::input::raw;
-use crate::state::claims::{mark_in, Claims, Share};
-use crate::state::codec::{check_cid, to_peer};
-use crate::state::draft::{Draft, Failure, Step};
-use crate::state::{names, requests, Command, Event, Pin, PinMode, RequestId};
+use crate::claims::{mark_in, Claims, Share};
+use crate::codec::{check_cid, to_peer};
+use crate::draft::{Draft, Failure, Step};
 use crate::store::Table;
+use crate::{names, requests, Command, Event, Pin, PinMode, RequestId};
 use cid::Cid;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Error;
+use pinfold_base::input::raw;
 use std::sync::Arc;
 
 /// Before cluster version 10: deletes the entries of a pin that is being removed.
-pub(in crate::state) fn erase(draft: &mut Draft, cid: &Cid) -> Step<Vec<Event>> {
+pub(crate) fn erase(draft: &mut Draft, cid: &Cid) -> Step<Vec<Event>> {
     let mut editor = Editor::new(draft, None)?;
     while editor.draft.needs(cid)? {
         editor.erase(cid)?;

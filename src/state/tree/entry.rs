@@ -4,11 +4,11 @@
 //! to the end. Times are nanoseconds since 1970, by the proposer's clock.
 
 use super::{Claim, Id, FIRST_ID};
-use crate::error::{Error, Kind, Result};
-use crate::state::codec::{check_cid, FORMAT_7, FORMAT_9};
+use crate::codec::{check_cid, FORMAT_7, FORMAT_9};
 use crate::store::record::{self, Blob};
-use crate::types::{Access, Right};
 use cid::Cid;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::types::{Access, Right};
 use serde::{de, Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 

@@ -2,9 +2,9 @@
 //! which changes are refused; [`Audit`] covers totals and indexes.
 
 use super::{is_area, Audit, Id, Op, Seen, TreeChange, DISCARDED, REMOVED, ROOT};
-use crate::error::{Kind, Result};
-use crate::state::Meaning;
 use crate::store::{StateStore, Table};
+use crate::Meaning;
+use pinfold_base::error::{Kind, Result};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq)]

@@ -3,14 +3,14 @@
 use super::rows::{self, Row};
 use super::{is_area, Added, AddedRow, Body, Bundle, Claim, Entry, Factors, Folder, Id, Note, Origin, Seen};
 use super::{REMOVED, ROOT};
-use crate::error::{Error, Result};
-use crate::input::path::{TreePath, MAX_DEPTH};
-use crate::input::raw;
-use crate::state::draft::Draft;
-use crate::state::{version, Command, Pin};
+use crate::draft::Draft;
 use crate::store::{StateStore, Table};
-use crate::types::Access;
+use crate::{version, Command, Pin};
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::{TreePath, MAX_DEPTH};
+use pinfold_base::input::raw;
+use pinfold_base::types::Access;
 use std::ops::Deref;
 use std::sync::Arc;
 

@@ -13,10 +13,10 @@
 //! | `t/n`, number | a [`Note`] |
 
 use super::{Id, Node, REMOVED};
-use crate::error::{Error, Result};
-use crate::state::draft::Draft;
+use crate::draft::Draft;
 use crate::store::Table;
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
 use serde::{Deserialize, Serialize};
 
 pub(super) const ALL: &[u8] = b"t/";
@@ -48,11 +48,11 @@ pub(super) fn note(note: Note) -> Vec<u8> {
     [b"t/n", &[note as u8][..]].concat()
 }
 
-pub(in crate::state) fn begin_upgrade(draft: &mut Draft) -> Result<()> {
+pub(crate) fn begin_upgrade(draft: &mut Draft) -> Result<()> {
     draft.put(Table::Meta, note(Note::Upgrade), Some(Vec::new()))
 }
 
-pub(in crate::state) fn ask_for_review(draft: &mut Draft) -> Result<()> {
+pub(crate) fn ask_for_review(draft: &mut Draft) -> Result<()> {
     let index = draft.batch.applied.unwrap_or_default().index;
     draft.put(Table::Meta, note(Note::Review), Some(index.to_be_bytes().to_vec()))
 }

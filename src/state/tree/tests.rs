@@ -1,14 +1,14 @@
-pub(in crate::state) mod claims;
+pub(crate) mod claims;
 
 use super::transfer::{records_in, Restore};
 use super::*;
-use crate::clock::Timestamp;
-use crate::error::Kind;
-use crate::input::path::{Name, MAX_DEPTH};
-use crate::state::tests::cid;
-use crate::state::{Applied, Command, Machine, Meaning as _, Pin, PinChange, Pins};
 use crate::store::memory::MemoryState;
-use crate::types::{Access, Right};
+use crate::tests::cid;
+use crate::{Applied, Command, Machine, Meaning as _, Pin, PinChange, Pins};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Kind;
+use pinfold_base::input::path::{Name, MAX_DEPTH};
+use pinfold_base::types::{Access, Right};
 use std::sync::Arc;
 
 struct World {
@@ -102,7 +102,7 @@ fn private() -> Setting {
 }
 
 /// Every kind of operation, setting and entry, in an order in which all are accepted.
-pub(in crate::state) fn every_kind() -> TreeChange {
+pub(crate) fn every_kind() -> TreeChange {
     let other = |id, body| {
         Op::put(LINKED, Entry { expires: Some(9), ..Entry::new(id, "l", body, 3) }, true).expect("a name")
     };
@@ -267,7 +267,7 @@ fn an_export_has_only_pins_for_lines_and_restores_the_tree_once() {
     let lines: Vec<Vec<u8>> = world.tree.export(Viewer::Board).collect::<Result<_, _>>().expect("readable");
     assert!(
         lines.len() > 1
-            && lines.iter().all(|line| serde_json::from_slice::<crate::types::PinJson>(line).is_ok())
+            && lines.iter().all(|line| serde_json::from_slice::<pinfold_base::types::PinJson>(line).is_ok())
     );
     assert_eq!(world.tree.export(Viewer::Other).count(), 0);
     other.pin(PinChange::Put(Box::new(pin("a"))));

@@ -6,11 +6,11 @@
 use super::{
     is_area, Batch, Claim, Entry, Id, Lookup, Op, Setting, StoredCid, Terms, Tree, Viewer, REMOVED, ROOT,
 };
-use crate::clock::Timestamp;
-use crate::error::{Error, Result};
-use crate::input::path::Name;
-use crate::state::{Pin, Pins};
-use crate::types::{json, PinJson};
+use crate::{Pin, Pins};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::Name;
+use pinfold_base::types::{json, PinJson};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet};
 use std::io::{self, BufRead, Read as _};
@@ -40,7 +40,7 @@ impl Record {
     /// Removes the public mark that an added entry has as a pin.
     pub fn unmark(&mut self) {
         if let Claim::Added(added) = &mut self.claim {
-            added.metadata.remove(crate::types::PUBLIC_KEY);
+            added.metadata.remove(pinfold_base::types::PUBLIC_KEY);
         }
     }
 }
@@ -230,7 +230,7 @@ impl Restore {
                 *cid = None;
             }
         }
-        let is_inline = entry.cid().is_some_and(|cid| crate::state::codec::check_cid(&cid).is_err());
+        let is_inline = entry.cid().is_some_and(|cid| crate::codec::check_cid(&cid).is_err());
         entry.content = entry.content.filter(|_| entry.keeper.is_some() || is_inline);
         let Some(&(folder, is_new)) =
             self.folders.get(&folder).filter(|_| entry.is_folder() || entry.content.is_some())

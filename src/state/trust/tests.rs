@@ -1,6 +1,6 @@
 use super::*;
-use crate::state::{Applied, Command, Machine};
 use crate::store::memory::MemoryState;
+use crate::{Applied, Command, Machine};
 use libp2p::PeerId;
 use std::sync::Arc;
 

@@ -3,10 +3,10 @@
 //! libFuzzer chooses its next input by the coverage of the last ones, which varies with addresses, hash maps and threads, so
 //! two of its runs differ even with the same seed. The gate runs these inputs instead.
 
-use crate::dice::Dice;
 use pinfold::fuzz::{seeds, Target};
 use std::io;
 use std::path::{Path, PathBuf};
+use testkit::dice::Dice;
 
 /// The most changes that make one mutant.
 const CHANGES: usize = 4;

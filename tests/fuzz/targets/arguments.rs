@@ -5,7 +5,7 @@ use super::failure::Failure;
 use super::help::help;
 use super::normalise::{normalise, Asked};
 use super::table::{self, Command};
-use crate::fuzz::Input;
+use testkit::fuzz::Input;
 
 /// All words that the table knows, so that an input says with a byte what would take it years to spell.
 fn known_words() -> Vec<String> {

@@ -3,14 +3,14 @@
 use super::ledger::{Ledger, MAX_WANTS};
 use super::verify::{cid_of, inline, supported};
 use super::wire::{read_body, read_length, Encoder, Message, MAX_ENTRIES, MAX_MESSAGE};
-use crate::fuzz::Input;
-use crate::ipfs::unixfs::hash;
-use crate::runtime::block_on;
+use crate::unixfs::hash;
 use bytes::Bytes;
+use pinfold_base::runtime::block_on;
+use testkit::fuzz::Input;
 
 /// Messages one after the other, as a peer's stream has them: limits hold, each block is named by its own bytes, a message
 /// of what was read reads the same, and the ledger answers each want once.
-pub(crate) fn messages(data: &[u8]) {
+pub fn messages(data: &[u8]) {
     let mut input = Input(data);
     let mut ledger = Ledger::default();
     let framed = input.flag();

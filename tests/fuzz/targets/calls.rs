@@ -1,12 +1,12 @@
 //! Calls between peers, as bytes on the stream of a call, to the handlers that ship.
 
 use super::Cluster;
-use crate::fuzz::Input;
-use crate::net::rpc;
-use crate::runtime::block_on;
+use pinfold_base::runtime::block_on;
+use pinfold_net::rpc;
+use testkit::fuzz::Input;
 
 /// A call with any messages, or any bytes as a stream: it is answered with an end mark that can be read, or dropped.
-pub(crate) fn call(cluster: &Cluster, data: &[u8]) {
+pub fn call(cluster: &Cluster, data: &[u8]) {
     let mut input = Input(data);
     let methods = rpc::fuzz::methods(&cluster.inner.rpc);
     let method = methods[input.below(methods.len())];

@@ -1,18 +1,18 @@
 //! What the peers of a cluster call each other with, and how a founding set agrees.
 
-use super::Input;
-use crate::clock::Timestamp;
-use crate::cluster::{JoinReply, JoinRequest};
-use crate::consensus::founding::{Answer, Ask, AskKind, Ballot, Founder, Founding, Outcome, Plan, Record};
-use crate::consensus::snapshot::SnapshotRequest;
-use crate::consensus::wire::{MemberRequest, MemberRequestKind, ProposeAnswer, ProposeRequest};
-use crate::monitor::{Monitor, Reading};
-use crate::state::Member;
-use crate::tracker::{Row, StatusFilter};
 use libp2p::PeerId;
+use pinfold_base::clock::Timestamp;
+use pinfold_cluster::monitor::{Monitor, Reading};
+use pinfold_cluster::{JoinReply, JoinRequest};
+use pinfold_raft::founding::{Answer, Ask, AskKind, Ballot, Founder, Founding, Outcome, Plan, Record};
+use pinfold_raft::snapshot::SnapshotRequest;
+use pinfold_raft::wire::{MemberRequest, MemberRequestKind, ProposeAnswer, ProposeRequest};
+use pinfold_state::Member;
+use pinfold_tracker::{Row, StatusFilter};
 use serde::de::DeserializeOwned;
 use serde::Serialize;
 use std::sync::OnceLock;
+use testkit::fuzz::Input;
 
 /// A message of a call: whatever can be read is the same when it is written and read again.
 fn message<T: Serialize + DeserializeOwned>(data: &[u8]) -> Option<T> {
@@ -47,7 +47,7 @@ pub(super) fn messages(data: &[u8]) {
             }
         }
         7 => {
-            if let Some(answers) = message::<Vec<crate::Result<ProposeAnswer>>>(data) {
+            if let Some(answers) = message::<Vec<pinfold_base::Result<ProposeAnswer>>>(data) {
                 for answer in answers.into_iter().flatten() {
                     let _ = answer.decode();
                 }
@@ -133,7 +133,7 @@ fn answer(input: &mut Input<'_>) -> Answer {
         3 => Answer::Refused(ballot(input)),
         4 => Answer::Chosen(plan(input)),
         5 => Answer::OtherList(vec![String::from_utf8_lossy(input.bytes()).into_owned()]),
-        6 => Answer::Member(crate::consensus::founding::Belonging {
+        6 => Answer::Member(pinfold_raft::founding::Belonging {
             cluster_id: input.number(),
             members: list().into_iter().take(input.below(4)).collect(),
             applied: input.number(),
@@ -163,7 +163,7 @@ pub(super) fn founding(data: &[u8]) {
         name: "us".to_owned(),
         addresses: Vec::new(),
         voter: true,
-        release: crate::VERSION.to_owned(),
+        release: pinfold_base::VERSION.to_owned(),
     };
     let mut founding = Founding::new(us, Record::new(1, list()), 7, 42);
     let mut now = 0u64;

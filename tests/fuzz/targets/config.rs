@@ -1,11 +1,11 @@
 //! What a folder holds: service.json of all ages, identity.json, swarm.key, peerstore.
 
 use super::{Config, Env, Folder, Identity, SwarmKey, Upgrade};
-use crate::fuzz::folder;
+use testkit::fuzz::folder;
 
 /// Any text as service.json: what is understood, written down, is understood the same and does not change any more; what is
 /// old can be upgraded, means the same afterwards, and needs it no more.
-pub(crate) fn config(data: &[u8]) {
+pub fn config(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     let env = Env::empty();
     let Ok((config, _)) = Config::parse("service.json", &text, &env) else { return };
@@ -31,13 +31,13 @@ pub(crate) fn config(data: &[u8]) {
             }
         }
         // A file may carry an identity that is none: that is for its owner to mend.
-        Err(error) => assert_ne!(error.kind(), crate::Kind::Internal, "{error}"),
+        Err(error) => assert_ne!(error.kind(), pinfold_base::Kind::Internal, "{error}"),
     }
     let _ = std::fs::remove_dir_all(&base);
 }
 
 /// Any text as identity.json, as a private key, as swarm.key and as peerstore.
-pub(crate) fn identity(data: &[u8]) {
+pub fn identity(data: &[u8]) {
     let text = String::from_utf8_lossy(data);
     if let Some(key) = SwarmKey::parse(text.as_bytes()) {
         assert_eq!(SwarmKey::parse(key.to_text().as_bytes()), Some(key));

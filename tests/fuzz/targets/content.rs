@@ -1,29 +1,29 @@
 //! Content: archives, files and folders as blocks, values inside of blocks, the block store's files, and what a Kubo answers.
 
-use super::{folder, pieces, Input};
-use crate::config::IpfsHttpConfig;
-use crate::error::{Error, Result};
-use crate::input::content::{ContentPath, Root};
-use crate::ipfs::car;
-use crate::ipfs::embedded::blocks::{BlockStore, Durability, StoreConfig};
-use crate::ipfs::ipld::{self, Value};
-use crate::ipfs::kubo::Kubo;
-use crate::ipfs::unixfs::hash::{self, DAG_CBOR, DAG_JSON, DAG_PB, RAW};
-use crate::ipfs::unixfs::node::{DataType, PbLink, PbNode, UnixFs};
-use crate::ipfs::unixfs::{self, BlockGetter};
-use crate::ipfs::{Block, Ipfs, PinTask};
-use crate::runtime::block_on;
-use crate::state::PinMode;
 use async_trait::async_trait;
 use bstr::BString;
 use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, StreamExt};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content::{ContentPath, Root};
+use pinfold_base::runtime::block_on;
+use pinfold_config::IpfsHttpConfig;
+use pinfold_ipfs::car;
+use pinfold_ipfs::embedded::blocks::{BlockStore, Durability, StoreConfig};
+use pinfold_ipfs::ipld::{self, Value};
+use pinfold_ipfs::kubo::Kubo;
+use pinfold_ipfs::unixfs::hash::{self, DAG_CBOR, DAG_JSON, DAG_PB, RAW};
+use pinfold_ipfs::unixfs::node::{DataType, PbLink, PbNode, UnixFs};
+use pinfold_ipfs::unixfs::{self, BlockGetter};
+use pinfold_ipfs::{Block, Ipfs, PinTask};
+use pinfold_state::PinMode;
 use std::collections::HashMap;
 use std::io::{Read, Write};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
+use testkit::fuzz::{folder, pieces, Input};
 
 /// Content that is read from one file before it is left: small blocks can promise any length.
 const ENOUGH: usize = 1 << 20;

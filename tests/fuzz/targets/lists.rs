@@ -1,8 +1,8 @@
 //! Lists of pins in whatever form people have them.
 
-use super::{pieces, Input};
-use crate::input::pins::{Entry, List};
 use bytes::Bytes;
+use pinfold_base::input::pins::{Entry, List};
+use testkit::fuzz::{pieces, Input};
 
 /// All entries of a list that comes in these pieces; `None` when it is no text.
 fn entries(pieces: Vec<Bytes>) -> Option<Vec<Entry>> {
@@ -21,7 +21,7 @@ pub(super) fn lists(data: &[u8]) {
     let mut input = Input(data);
     let (seed, text) = (input.byte(), input.rest());
     let whole = entries(vec![Bytes::copy_from_slice(text)]);
-    let torn = entries(pieces(text, seed).into_iter().flatten().collect());
+    let torn = entries(pieces::<pinfold_base::Error>(text, seed).into_iter().flatten().collect());
     assert_eq!(torn, whole);
     let whole = whole.unwrap_or_default();
     // That a list has no end is told at its end, of the line where it begins.

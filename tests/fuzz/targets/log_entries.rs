@@ -3,7 +3,7 @@
 use super::{decode_entry, encode_entry};
 
 /// Any bytes as the entry that should lie there: read, it is the same when it is written and read again.
-pub(crate) fn entries(data: &[u8]) {
+pub fn entries(data: &[u8]) {
     // The index is the row's key, which the record must repeat: try the one it has.
     let claimed = data.get(2..).and_then(|rest| postcard::take_from_bytes::<u64>(rest).ok());
     let index =

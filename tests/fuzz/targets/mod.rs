@@ -57,7 +57,7 @@ impl Target {
 
 pub const TARGETS: &[Target] = &[
     // Between peers of a cluster.
-    Target::new("rpc_frames", crate::net::rpc::fuzz::frames).holding(2 << 20),
+    Target::new("rpc_frames", pinfold_net::rpc::fuzz::frames).holding(2 << 20),
     Target::new("cluster_calls", cluster::messages).holding(4 << 20),
     Target::new("raft_frames", raft_frames::frames),
     Target::new("raft_driver", raft_driver::driver).holding(16 << 20).up_to(1 << 10),
@@ -67,11 +67,11 @@ pub const TARGETS: &[Target] = &[
     // What a disk or a log gives back.
     Target::new("records", state::records).holding(4 << 20),
     Target::new("commands", state::commands).holding(8 << 20),
-    Target::new("log_entries", crate::store::lmdb::log::fuzz::entries),
+    Target::new("log_entries", pinfold_state::store::lmdb::log::fuzz::entries),
     Target::new("segments", content::segments).holding(32 << 20),
     // Files that people write or copy.
-    Target::new("config", crate::config::fuzz::config).holding(8 << 20),
-    Target::new("identity", crate::config::fuzz::identity),
+    Target::new("config", pinfold_config::fuzz::config).holding(8 << 20),
+    Target::new("identity", pinfold_config::fuzz::identity),
     Target::new("import", state::import).holding(4 << 20),
     Target::new("lists", lists::lists).holding(4 << 20),
     // What clients send and type.
@@ -81,104 +81,15 @@ pub const TARGETS: &[Target] = &[
     Target::new("query", names::query),
     Target::new("names", names::names),
     Target::new("multipart", names::multipart),
-    Target::new("tokens", crate::http::auth::fuzz::tokens),
+    Target::new("tokens", pinfold_api::http::auth::fuzz::tokens),
     Target::new("arguments", crate::cli::fuzz::arguments).holding(2 << 20),
-    Target::new("node_calls", crate::api::proxy::node::call::fuzz::calls),
+    Target::new("node_calls", pinfold_api::proxy::node::call::fuzz::calls),
     // Content.
     Target::new("car", content::car).holding(4 << 20),
     Target::new("unixfs", content::unixfs).holding(16 << 20),
     Target::new("ipld", content::ipld),
-    Target::new("bitswap", crate::ipfs::embedded::bitswap::fuzz::messages).holding(2 << 20),
+    Target::new("bitswap", pinfold_ipfs::embedded::bitswap::fuzz::messages).holding(2 << 20),
     Target::new("tar", crate::cli::get::fuzz::unpack).holding(2 << 20).up_to(8 << 10),
-    Target::new("strangers", crate::public::fuzz::answers).holding(4 << 20),
+    Target::new("strangers", pinfold_ipfs::public::fuzz::answers).holding(4 << 20),
     Target::new("kubo", content::kubo).holding(8 << 20),
 ];
-
-/// Bytes, taken from the front: decisions first, text last. At the end everything is zero.
-pub(crate) struct Input<'a>(pub(crate) &'a [u8]);
-
-impl<'a> Input<'a> {
-    pub(crate) fn byte(&mut self) -> u8 {
-        match self.0.split_first() {
-            Some((first, rest)) => {
-                self.0 = rest;
-                *first
-            }
-            None => 0,
-        }
-    }
-
-    pub(crate) fn below(&mut self, n: usize) -> usize {
-        usize::from(self.byte()) % n.max(1)
-    }
-
-    pub(crate) fn flag(&mut self) -> bool {
-        self.byte() & 1 == 1
-    }
-
-    pub(crate) fn array<const N: usize>(&mut self) -> [u8; N] {
-        std::array::from_fn(|_| self.byte())
-    }
-
-    /// A number of the kind that code trips over: small, near a power of two, at the end, or any.
-    pub(crate) fn number(&mut self) -> u64 {
-        match self.byte() {
-            n @ 0..=199 => u64::from(n),
-            n @ 200..=231 => 1 << (2 * (n - 200)),
-            n @ 232..=247 => u64::MAX - u64::from(n - 232),
-            _ => u64::from_le_bytes(self.array()),
-        }
-    }
-
-    /// Some bytes: their length comes first.
-    pub(crate) fn bytes(&mut self) -> &'a [u8] {
-        let length = usize::from(self.byte());
-        self.take(length)
-    }
-
-    /// At most that many bytes.
-    pub(crate) fn take(&mut self, length: usize) -> &'a [u8] {
-        let (taken, rest) = self.0.split_at(length.min(self.0.len()));
-        self.0 = rest;
-        taken
-    }
-
-    /// Whether nothing is left.
-    pub(crate) fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    pub(crate) fn rest(&mut self) -> &'a [u8] {
-        std::mem::take(&mut self.0)
-    }
-
-    pub(crate) fn text(&mut self) -> std::borrow::Cow<'a, str> {
-        String::from_utf8_lossy(self.rest())
-    }
-}
-
-/// `data` in pieces whose lengths follow from `seed`.
-pub(crate) fn pieces(data: &[u8], seed: u8) -> Vec<crate::Result<bytes::Bytes>> {
-    let (mut out, mut rest, mut state) = (Vec::new(), data, u32::from(seed) | 1);
-    while !rest.is_empty() {
-        state = state.wrapping_mul(0x9e37_79b1).rotate_left(7);
-        let (piece, after) = rest.split_at((1 + state as usize % 37).min(rest.len()));
-        out.push(Ok(bytes::Bytes::copy_from_slice(piece)));
-        rest = after;
-    }
-    out
-}
-
-/// Where the inputs of this process have their folders: in memory, where `tests/fuzz/run` finds a place for that.
-fn folders() -> std::path::PathBuf {
-    let base = std::env::var_os("PINFOLD_FUZZ_DIR").map_or_else(std::env::temp_dir, Into::into);
-    base.join(format!("pinfold-fuzz-{}", std::process::id()))
-}
-
-/// An empty folder, made anew for each input.
-pub(crate) fn folder(name: &str) -> std::path::PathBuf {
-    let folder = folders().join(name);
-    let _ = std::fs::remove_dir_all(&folder);
-    std::fs::create_dir_all(&folder).expect("a folder for an input");
-    folder
-}

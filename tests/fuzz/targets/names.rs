@@ -1,22 +1,22 @@
 //! Small languages: query strings, CIDs, addresses, times, sizes, forms.
 
-use super::{pieces, Input};
-use crate::api::multipart::{boundary, parts};
-use crate::api::query::{decode, decode_cid, parse_peer_id, Query};
-use crate::api::rest::add::add_options;
-use crate::clock::{format_duration, Timestamp};
-use crate::cluster::{AddPart, PartKind};
-use crate::config::address::host_port;
-use crate::error::Kind;
-use crate::input::content::{self, ContentPath};
-use crate::input::upload::{MAX_NAME, MAX_PATH};
-use crate::input::value::{boolean, duration, size, size_doubt};
-use crate::input::{json, raw, value};
-use crate::ipfs::unixfs;
-use crate::runtime::block_on;
 use bstr::BString;
 use futures::{stream, StreamExt};
 use libp2p::{Multiaddr, PeerId};
+use pinfold_api::multipart::{boundary, parts};
+use pinfold_api::query::{decode, decode_cid, parse_peer_id, Query};
+use pinfold_api::rest::add::add_options;
+use pinfold_base::clock::{format_duration, Timestamp};
+use pinfold_base::error::Kind;
+use pinfold_base::input::content::{self, ContentPath};
+use pinfold_base::input::upload::{MAX_NAME, MAX_PATH};
+use pinfold_base::input::value::{boolean, duration, size, size_doubt};
+use pinfold_base::input::{json, raw, value};
+use pinfold_base::runtime::block_on;
+use pinfold_cluster::{AddPart, PartKind};
+use pinfold_config::address::host_port;
+use pinfold_ipfs::unixfs;
+use testkit::fuzz::{pieces, Input};
 
 /// A query string and the options of a pin in it.
 pub(super) fn query(data: &[u8]) {
@@ -71,7 +71,7 @@ pub(super) fn names(data: &[u8]) {
             if let Ok(address) = text.parse::<Multiaddr>() {
                 let _ = host_port(&address);
                 let again: Multiaddr = address.to_string().parse().expect("read again");
-                let _ = (again, crate::config::address::is_tcp(&address));
+                let _ = (again, pinfold_config::address::is_tcp(&address));
             }
         }
         3 => {
@@ -129,7 +129,7 @@ pub(super) fn names(data: &[u8]) {
 /// What a form holds: each part with its content, or what is wrong with it.
 type Form = Result<Vec<(BString, PartKind, Vec<u8>)>, (Kind, String)>;
 
-fn form(pieces: Vec<crate::Result<bytes::Bytes>>) -> Form {
+fn form(pieces: Vec<pinfold_base::Result<bytes::Bytes>>) -> Form {
     let mut parts = parts(stream::iter(pieces), "b");
     block_on(async {
         let mut out: Vec<(BString, PartKind, Vec<u8>)> = Vec::new();

@@ -3,11 +3,11 @@
 use super::super::path::Path;
 use super::super::table::find;
 use super::{base_of, check_value, pairs, NodeCall};
-use crate::api::query::decode;
-use crate::fuzz::Input;
+use crate::query::decode;
+use testkit::fuzz::Input;
 
 /// Any path and query: what is taken apart has the arguments its command needs and options of the kinds it knows.
-pub(crate) fn calls(data: &[u8]) {
+pub fn calls(data: &[u8]) {
     let mut input = Input(data);
     let form = match input.below(3) {
         0 => None,

@@ -5,24 +5,24 @@
 //! a peer propose, or bring a peer a message that its sender never sent: one that was on its way with a field changed, one
 //! made of likely numbers, or bytes. A stranger who knows the cluster's secret says such things, too, and nothing may come of it.
 
-use super::Input;
-use crate::clock::Timestamp;
-use crate::consensus::driver::{Driver, Input as Event, Outlet};
-use crate::consensus::message::{self, Body, Frame};
-use crate::consensus::presence::Presence;
-use crate::consensus::settings::RaftSettings;
-use crate::consensus::snapshot::{Chunk, Fetched, SnapshotRequest};
-use crate::consensus::{bootstrap, ConsensusConfig, Start};
-use crate::state::{
+use libp2p::PeerId;
+use pinfold_base::clock::Timestamp;
+use pinfold_raft::driver::{Driver, Input as Event, Outlet};
+use pinfold_raft::message::{self, Body, Frame};
+use pinfold_raft::presence::Presence;
+use pinfold_raft::settings::RaftSettings;
+use pinfold_raft::snapshot::{Chunk, Fetched, SnapshotRequest};
+use pinfold_raft::{bootstrap, ConsensusConfig, Start};
+use pinfold_state::store::memory::{MemoryLog, MemoryState};
+use pinfold_state::store::StateStore;
+use pinfold_state::{
     membership_key, version, Applied, Command, Member, MemberChange, Pin, PinChange, RaftId, Role, Trust,
 };
-use crate::store::memory::{MemoryLog, MemoryState};
-use crate::store::StateStore;
-use libp2p::PeerId;
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use testkit::fuzz::Input;
 
 const PEERS: usize = 3;
 const CLUSTER: u64 = 0xc1;
@@ -59,7 +59,7 @@ impl Outlet for Mail {
     }
     fn step(&mut self, _: Presence) {}
     fn show_members(&mut self, _: &BTreeMap<RaftId, Member>) {}
-    fn emit(&mut self, _: Vec<crate::state::Event>) {}
+    fn emit(&mut self, _: Vec<pinfold_state::Event>) {}
 }
 
 /// Who they are, always the same.
@@ -162,9 +162,9 @@ impl Cluster {
             let source = giver.state.snapshot().ok()?;
             let history = giver.driver.as_ref()?.history();
             let conf = history.lock().at(source.applied().index)?;
-            let mut chunks = crate::consensus::snapshot::Giver::new(source, conf);
+            let mut chunks = pinfold_raft::snapshot::Giver::new(source, conf);
             let mut receiver =
-                crate::consensus::snapshot::Receiver::new(&self.peers[to].state, request.at_least).ok()?;
+                pinfold_raft::snapshot::Receiver::new(&self.peers[to].state, request.at_least).ok()?;
             while let Some(mut chunk) = chunks.next_chunk().ok()? {
                 if let (Chunk::Header { applied, conf_state }, Some((mark, conf))) = (&mut chunk, &lie) {
                     (*applied, *conf_state) = (*mark, message::encode_conf_state(conf));
@@ -175,7 +175,7 @@ impl Cluster {
         });
         match { givers }.next() {
             Some(fetched) => Event::SnapshotFetched(Box::<Fetched>::new(fetched)),
-            None => Event::SnapshotFailed(crate::Error::unavailable("nobody has it")),
+            None => Event::SnapshotFailed(pinfold_base::Error::unavailable("nobody has it")),
         }
     }
 
@@ -286,7 +286,7 @@ fn entry(input: &mut Input<'_>, index: u64, term: u64) -> Entry {
                     ..members().swap_remove(input.below(PEERS))
                 }),
             };
-            entry.context = crate::consensus::membership::encode_change(input.number(), &change).into();
+            entry.context = pinfold_raft::membership::encode_change(input.number(), &change).into();
         }
         2 => entry.data = input.bytes().to_vec().into(),
         3 => {

@@ -1,7 +1,7 @@
 //! Raft frames as they come off the wire: read, written and read again; and the small codecs beside them.
 
-use crate::consensus::membership::{decode_change, encode_change};
-use crate::consensus::message::{
+use pinfold_raft::membership::{decode_change, encode_change};
+use pinfold_raft::message::{
     decode, decode_conf_state, encode_conf_state, encode_messages, encode_notice, is_remote, Body,
     MAX_FRAME_BYTES,
 };

@@ -1,8 +1,9 @@
 //! The corpus with every `cargo test`: each input that ever taught the fuzzers something, and each that ever failed.
 
-use super::{folders, Target, TARGETS};
+use super::{Target, TARGETS};
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
+use testkit::fuzz::folders;
 
 /// Bytes of all inputs together: they live in the repository.
 const MAX_CORPUS: u64 = 2 << 20;

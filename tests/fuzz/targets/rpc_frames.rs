@@ -2,12 +2,12 @@
 
 use super::frame::{Channel, Frame, Line, WireError, METHOD_MAX};
 use super::{pipe, serve, Permit, Rpc, MAX_FRAME};
-use crate::error::Error;
-use crate::fuzz::pieces;
 use bytes::Bytes;
 use futures::task::noop_waker;
 use futures::AsyncWriteExt;
+use pinfold_base::error::Error;
 use std::task::{Context, Poll};
+use testkit::fuzz::pieces;
 
 /// What a stream says: the method, the frames, and how it ends.
 #[derive(Debug, PartialEq)]
@@ -77,10 +77,10 @@ fn listen(pieces: &[Bytes], watched: bool) -> Said {
 }
 
 /// Any bytes as a stream, in one piece and in many: the same is heard. What was heard, said again, is heard again.
-pub(crate) fn frames(data: &[u8]) {
+pub fn frames(data: &[u8]) {
     let Some((&seed, data)) = data.split_first() else { return };
     let whole = listen(&[Bytes::copy_from_slice(data)], false);
-    let many: Vec<Bytes> = pieces(data, seed).into_iter().flatten().collect();
+    let many: Vec<Bytes> = pieces::<Error>(data, seed).into_iter().flatten().collect();
     assert_eq!(listen(&many, seed & 1 == 1), whole, "it matters how it arrives");
 
     let Some(method) = &whole.method else { return };
@@ -117,10 +117,10 @@ pub(crate) fn frames(data: &[u8]) {
 
 /// Makes a call of ours out of raw bytes and gives the answer's messages; `None` when there was no end mark, which is how a
 /// stream of nonsense ends.
-pub(crate) async fn raw_call(rpc: &Rpc, bytes: &[u8]) -> Option<Vec<Bytes>> {
+pub async fn raw_call(rpc: &Rpc, bytes: &[u8]) -> Option<Vec<Bytes>> {
     let (mut near, far) = pipe::pipe();
     let permit = Permit::take(&rpc.inner, rpc.host().peer_id()).ok()?;
-    let serving = crate::runtime::spawn(serve(permit, Line::Local(far)));
+    let serving = pinfold_base::runtime::spawn(serve(permit, Line::Local(far)));
     // A handler that does not want to read all of it ends the call.
     let _ = near.write_all(bytes).await;
     let _ = near.close().await;
@@ -139,7 +139,7 @@ pub(crate) async fn raw_call(rpc: &Rpc, bytes: &[u8]) -> Option<Vec<Bytes>> {
 }
 
 /// Every call that is answered, in the order of their names.
-pub(crate) fn methods(rpc: &Rpc) -> Vec<&'static str> {
+pub fn methods(rpc: &Rpc) -> Vec<&'static str> {
     let mut names: Vec<_> = rpc.inner.methods.read().keys().copied().collect();
     names.sort_unstable();
     names

@@ -1,18 +1,18 @@
 //! What fuzzing begins with: real encodings, and files that real programs wrote. `PINFOLD_FUZZ=seeds` writes them.
 
-use crate::clock::Timestamp;
-use crate::consensus::founding::{Answer, Ask, AskKind, Ballot, Record};
-use crate::consensus::message::{encode_messages, encode_notice, Body};
-use crate::consensus::snapshot::{Chunk, SnapshotRequest};
-use crate::ipfs::car;
-use crate::ipfs::ipld::{self, Value};
-use crate::ipfs::unixfs::hash::{self, DAG_CBOR, DAG_JSON, DAG_PB, RAW};
-use crate::ipfs::unixfs::node::{DataType, PbLink, PbNode, UnixFs};
-use crate::state::{
+use libp2p::PeerId;
+use pinfold_base::clock::Timestamp;
+use pinfold_ipfs::car;
+use pinfold_ipfs::ipld::{self, Value};
+use pinfold_ipfs::unixfs::hash::{self, DAG_CBOR, DAG_JSON, DAG_PB, RAW};
+use pinfold_ipfs::unixfs::node::{DataType, PbLink, PbNode, UnixFs};
+use pinfold_raft::founding::{Answer, Ask, AskKind, Ballot, Record};
+use pinfold_raft::message::{encode_messages, encode_notice, Body};
+use pinfold_raft::snapshot::{Chunk, SnapshotRequest};
+use pinfold_state::{
     Applied, Command, Guest, Invitation, Member, Move, Outcome, Pin, PinChange, PinMode, RaiseVersion, Role,
     Trust, UpdateMember,
 };
-use libp2p::PeerId;
 use raft::eraftpb::{Entry, Message, MessageType};
 use std::path::Path;
 
@@ -174,8 +174,8 @@ fn rpc_frames() -> Vec<Vec<u8>> {
 
 fn cluster_calls() -> Vec<Vec<u8>> {
     let with = |kind: u8, body: Vec<u8>| [&[kind], &body[..]].concat();
-    let to = |value: &crate::cluster::JoinRequest| postcard::to_stdvec(value).expect("a message");
-    let reading = crate::monitor::Reading {
+    let to = |value: &pinfold_cluster::JoinRequest| postcard::to_stdvec(value).expect("a message");
+    let reading = pinfold_cluster::monitor::Reading {
         name: "ping".into(),
         value: "{}".into(),
         weight: 1,
@@ -185,7 +185,7 @@ fn cluster_calls() -> Vec<Vec<u8>> {
     vec![
         with(
             0,
-            to(&crate::cluster::JoinRequest {
+            to(&pinfold_cluster::JoinRequest {
                 raft_id: 7,
                 name: "a".into(),
                 addresses: vec!["/ip4/127.0.0.1/tcp/1".into()],
@@ -193,7 +193,7 @@ fn cluster_calls() -> Vec<Vec<u8>> {
             }),
         ),
         with(1, {
-            let reply = crate::cluster::JoinReply { cluster_id: 5, members: vec![member().encode()] };
+            let reply = pinfold_cluster::JoinReply { cluster_id: 5, members: vec![member().encode()] };
             postcard::to_stdvec(&reply).expect("a message")
         }),
         with(2, postcard::to_stdvec(&vec![reading]).expect("a message")),
@@ -300,7 +300,7 @@ fn raft_frames() -> Vec<Vec<u8>> {
     meta.mut_conf_state().voters = vec![1, 2, 3];
     let mut read = of(MessageType::MsgReadIndex);
     read.set_entries(vec![Entry { data: vec![1; 8].into(), ..Entry::default() }].into());
-    let change = crate::consensus::membership::encode_change(1, &crate::state::MemberChange::Put(member()));
+    let change = pinfold_raft::membership::encode_change(1, &pinfold_state::MemberChange::Put(member()));
     let all = [append, snapshot, read, of(MessageType::MsgHeartbeat), of(MessageType::MsgRequestPreVote)];
     let mut out = encode_messages(7, 1, 2, &all);
     out.extend(all.iter().flat_map(|message| encode_messages(7, 1, 2, std::slice::from_ref(message))));
@@ -422,7 +422,7 @@ fn ipld_blocks() -> Vec<Vec<u8>> {
 }
 
 fn bitswap() -> Vec<Vec<u8>> {
-    use crate::ipfs::embedded::bitswap::wire::{Encoder, Entry as Want, WantKind};
+    use pinfold_ipfs::embedded::bitswap::wire::{Encoder, Entry as Want, WantKind};
     let cid = hash::cid_of(1, RAW, b"leaf");
     let want = |kind, cancel| Want { cid, priority: 7, kind, cancel, send_dont_have: true };
     let mut out = Encoder::new();

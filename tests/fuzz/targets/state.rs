@@ -1,22 +1,22 @@
 //! Records and commands of the replicated state, snapshots of it, and pinsets as files.
 
-use super::Input;
-use crate::clock::Timestamp;
-use crate::consensus::message::encode_conf_state;
-use crate::consensus::snapshot::{Chunk, Receiver, MAX_CHUNK_ROWS};
-use crate::state::transfer::{import as read_pins, import_all, ImportOptions, MAX_FAULTS};
-use crate::state::{
-    version, Applied, Command, Guest, Invitation, Machine, Member, Outcome, Pin, PinChange, PinMode, PinType,
-    RaiseVersion, Role, Trust, UpdateMember,
-};
-use crate::store::memory::MemoryState;
-use crate::store::{StateStore, Table};
-use crate::types::json;
 use cid::Cid;
 use libp2p::{Multiaddr, PeerId};
 use multihash::Multihash;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::types::json;
+use pinfold_raft::message::encode_conf_state;
+use pinfold_raft::snapshot::{Chunk, Receiver, MAX_CHUNK_ROWS};
+use pinfold_state::store::memory::MemoryState;
+use pinfold_state::store::{StateStore, Table};
+use pinfold_state::transfer::{import as read_pins, import_all, ImportOptions, MAX_FAULTS};
+use pinfold_state::{
+    version, Applied, Command, Guest, Invitation, Machine, Member, Outcome, Pin, PinChange, PinMode, PinType,
+    RaiseVersion, Role, Trust, UpdateMember,
+};
 use raft::eraftpb::ConfState;
 use std::sync::Arc;
+use testkit::fuzz::Input;
 
 /// Pins of one input's world: few, so that commands meet.
 const CIDS: u8 = 4;
@@ -122,7 +122,7 @@ fn command(input: &mut Input<'_>) -> Command {
         5 => Command::Pin(PinChange::PutMany((0..input.below(6)).map(|_| pin(input)).collect())),
         6 => Command::Version(RaiseVersion(input.number() as u16)),
         _ => {
-            let one = |input: &mut Input<'_>| crate::state::Move {
+            let one = |input: &mut Input<'_>| pinfold_state::Move {
                 cid: cid(input),
                 from: (0..input.below(4)).map(|_| peer(input)).collect(),
                 to: (0..input.below(4)).map(|_| peer(input)).collect(),

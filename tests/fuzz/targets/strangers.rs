@@ -1,16 +1,16 @@
 //! What the public network answers: DNS, delegated routers, IPNS records, and blocks of rare codecs.
 
 use super::ipns::Record;
-use crate::clock::Timestamp;
-use crate::fuzz::Input;
-use crate::ipfs::unixfs::hash::{cid_of, DAG_JOSE, GIT_RAW};
-use crate::ipfs::unixfs::links_of;
-use crate::ipfs::unixfs::proto::put_bytes;
+use crate::unixfs::hash::{cid_of, DAG_JOSE, GIT_RAW};
+use crate::unixfs::links_of;
+use crate::unixfs::proto::put_bytes;
 use libp2p::identity::Keypair;
+use pinfold_base::clock::Timestamp;
 use std::time::Duration;
+use testkit::fuzz::Input;
 
 /// Nothing panics, and no change to a record changes what it says.
-pub(crate) fn answers(data: &[u8]) {
+pub fn answers(data: &[u8]) {
     let mut input = Input(data);
     let (kind, bytes) = (input.below(6), input.rest());
     let key = Keypair::ed25519_from_bytes([7; 32]).expect("a key");

@@ -1,8 +1,8 @@
 //! A tar stream as `pinfold get` unpacks it: it comes from a peer that may lie.
 
 use super::unpack as unpack_into;
-use crate::fuzz::{folder, Input};
 use std::path::Path;
+use testkit::fuzz::{folder, Input};
 
 /// Any bytes, or a made archive of likely and unlikely names: nothing is written outside of its place, nothing longer than
 /// what came, and nothing through a link.

@@ -2,16 +2,16 @@
 
 use super::token::{check, issue, issuer, Claims};
 use super::{credentials::pair, same};
-use crate::config::{Invite, Opener};
-use crate::fuzz::Input;
-use crate::password::Password;
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
+use pinfold_base::password::Password;
+use pinfold_config::{Invite, Opener};
 use ring::hmac;
 use sha2::{Digest, Sha256};
+use testkit::fuzz::Input;
 
 /// A bearer token of any claims, signed rightly or not; an invitation of any body, with its checksum or not; and any text
 /// as either. Only the right key proves, and only its own user.
-pub(crate) fn tokens(data: &[u8]) {
+pub fn tokens(data: &[u8]) {
     let mut input = Input(data);
     let password = Password::Plain("a secret of ann's".to_owned());
     match input.below(5) {

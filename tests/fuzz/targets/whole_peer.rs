@@ -4,20 +4,20 @@
 //! It is started once. After each input the pins are as they were before, so that one input does not explain another.
 
 use super::{start, DaemonOptions, Peer, RunMode};
-use crate::cluster::files::LockRequest;
-use crate::config::init::{init, InitOptions, Ports};
-use crate::config::{Config, Env, Folder};
-use crate::fuzz::{folder, Input};
-use crate::input::path::TreePath;
-use crate::runtime::block_on;
-use crate::state::tree::{Audit, Node, Viewer, ROOT};
-use crate::state::{Command, Pin, PinChange};
-use crate::store::Table;
+use pinfold_base::input::path::TreePath;
+use pinfold_base::runtime::block_on;
+use pinfold_cluster::files::LockRequest;
+use pinfold_config::init::{init, InitOptions, Ports};
+use pinfold_config::{Config, Env, Folder};
+use pinfold_state::store::Table;
+use pinfold_state::tree::{Audit, Node, Viewer, ROOT};
+use pinfold_state::{Command, Pin, PinChange};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::OnceLock;
 use std::time::Duration;
+use testkit::fuzz::{folder, Input};
 
 /// An answer that takes longer is not waited for: content that nobody has is looked for until its client goes.
 const PATIENCE: Duration = Duration::from_millis(300);
@@ -40,7 +40,7 @@ fn whole() -> &'static Whole {
         let (mut config, _) = Config::load(&here, &Env::empty()).expect("a configuration");
         config.cluster.mdns_interval = Duration::ZERO;
         // An input may switch the board to public, which must not leave this machine.
-        let node = crate::config::public::section(&mut config).expect("an embedded node");
+        let node = pinfold_config::public::section(&mut config).expect("an embedded node");
         (node.bootstrap, node.routers, node.gateways) = Default::default();
         (node.dns_servers, node.disable_port_mapping) = (vec!["127.0.0.1:1".into()], true);
         node.public_listen_multiaddress = vec!["/ip4/127.0.0.1/tcp/0".parse().expect("an address")];
@@ -253,6 +253,6 @@ pub(crate) fn drive(data: &[u8]) {
 /// Calls of another peer.
 pub(crate) fn calls(data: &[u8]) {
     let whole = whole();
-    crate::cluster::fuzz::call(&whole.peer.cluster, data);
+    pinfold_cluster::fuzz::call(&whole.peer.cluster, data);
     whole.clean();
 }

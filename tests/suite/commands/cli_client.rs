@@ -124,7 +124,7 @@ fn silence_ends_at_the_timeout_with_its_own_exit_code() {
         let ran = ctl(&server, folder.path(), line);
         assert_eq!(ran.code, 62, "{line}: {ran:?}");
         assert!(ran.out.contains("deadline exceeded"), "{}", ran.out);
-        crate::assert_in_time!(started.elapsed() < Duration::from_secs(10));
+        testkit::assert_in_time!(started.elapsed() < Duration::from_secs(10));
     }
 }
 

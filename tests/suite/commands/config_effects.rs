@@ -3,7 +3,7 @@
 
 use crate::support;
 
-use pinfold::config::{self, Config, Env};
+use pinfold_config::{self as config, Config, Env};
 use serde_json::{json, Value};
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -50,10 +50,10 @@ fn refusal_after(wait_for_leader: &str, network: &str) -> Duration {
 fn a_write_waits_for_a_leader_as_long_as_both_timeouts_allow() {
     let short = refusal_after("1s", "30s");
     assert!(short.as_millis() >= 900, "wait_for_leader_timeout 1s: {short:?}");
-    crate::assert_in_time!(short.as_millis() < 3_000, "wait_for_leader_timeout 1s: {short:?}");
+    testkit::assert_in_time!(short.as_millis() < 3_000, "wait_for_leader_timeout 1s: {short:?}");
     let shorter = refusal_after("30s", "500ms");
     assert!(shorter.as_millis() >= 400, "network_timeout 500ms: {shorter:?}");
-    crate::assert_in_time!(shorter.as_millis() < 2_500, "network_timeout 500ms: {shorter:?}");
+    testkit::assert_in_time!(shorter.as_millis() < 2_500, "network_timeout 500ms: {shorter:?}");
     let long = refusal_after("4s", "30s");
     assert!(long >= Duration::from_millis(3_900), "wait_for_leader_timeout 4s: {long:?}");
 }
@@ -87,7 +87,7 @@ fn a_leader_that_stands_still_is_replaced_after_the_election_timeout() {
     // The last heartbeat was up to a second ago, and a tick may have been due.
     assert!(slow >= Duration::from_millis(3_500), "election_timeout 5s: {slow:?}");
     let fast = leaderless("100ms", "400ms");
-    crate::assert_in_time!(fast < slow.min(Duration::from_secs(4)), "election_timeout 400ms: {fast:?}");
+    testkit::assert_in_time!(fast < slow.min(Duration::from_secs(4)), "election_timeout 400ms: {fast:?}");
 }
 
 /// Whether a peer that was away while 60 pins were made got the state as a whole.

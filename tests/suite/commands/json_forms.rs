@@ -33,7 +33,7 @@ fn result(peer: &Peer, args: &[&str]) -> Value {
 fn commands_for_a_stopped_peer() {
     let folder = tempfile::tempdir().expect("a folder");
     let peer = &Peer::fresh(folder.path().join("peer"));
-    assert_eq!(result(peer, &["version"]), json!({ "version": pinfold::VERSION }));
+    assert_eq!(result(peer, &["version"]), json!({ "version": pinfold_base::VERSION }));
     assert!(fed(peer, &["hash-password"], "sun and sea\n")["hash"].is_string());
     assert!(result(peer, &["swarm-key"])["key"].as_str().is_some_and(|key| key.starts_with("/key/swarm")));
     assert_eq!(result(peer, &["init", "--loopback", "--randomports"])["peer_id"], peer.id());

@@ -5,7 +5,7 @@ use crate::support;
 
 use libp2p::identity::Keypair;
 use libp2p::{Multiaddr, PeerId};
-use pinfold::net::{Host, HostConfig};
+use pinfold_net::{Host, HostConfig};
 use std::io::Write;
 use std::net::TcpListener;
 use std::path::PathBuf;
@@ -156,7 +156,7 @@ fn of_another_kind(keypair: Keypair) -> Host {
         mdns: None,
         max_connections: 10,
     };
-    pinfold::runtime::block_on(Host::start(config)).expect("host")
+    pinfold_base::runtime::block_on(Host::start(config)).expect("host")
 }
 
 #[test]

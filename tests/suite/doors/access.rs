@@ -3,7 +3,7 @@
 use super::routes::{example, rows};
 use crate::support;
 
-use pinfold::config::{Admits, DOORS};
+use pinfold_config::{Admits, DOORS};
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpStream};
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE};
@@ -29,7 +29,7 @@ fn door(peer: &Peer, name: &str) -> SocketAddr {
 
 #[test]
 fn every_route_and_door_has_a_row() {
-    let page = pinfold::api::documentation();
+    let page = pinfold_api::documentation();
     for (door, heading) in [("rest", "REST API"), ("pinning", "Pinning service API")] {
         let routes: BTreeSet<String> =
             rows(&page, heading).iter().map(|row| format!("{} {}", row.method, row.path)).collect();

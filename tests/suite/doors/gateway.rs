@@ -3,8 +3,8 @@
 
 use crate::support;
 
-use pinfold::ipfs::car::{self, Reader};
-use pinfold::runtime::block_on;
+use pinfold_base::runtime::block_on;
+use pinfold_ipfs::car::{self, Reader};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::io::Write;
@@ -303,7 +303,7 @@ fn strangers_pages_and_names_do_no_harm() {
         let started = Instant::now();
         let nobody = ask(door, "GET", &format!("/ipfs/{}", cid_of(7)), &[]);
         assert_eq!(nobody.status, 504, "{}", nobody.text());
-        crate::assert_in_time!(started.elapsed() < Duration::from_secs(25), "{:?}", started.elapsed());
+        testkit::assert_in_time!(started.elapsed() < Duration::from_secs(25), "{:?}", started.elapsed());
     }
 }
 
@@ -342,7 +342,7 @@ fn a_part_of_a_file_needs_no_other_part() {
     };
     let (last, time) = get(&[("Range", "bytes=1048000-1048575")]);
     assert_eq!((last.status, last.body), (206, vec![4; 576]));
-    crate::assert_in_time!(time < Duration::from_secs(4), "{time:?}");
+    testkit::assert_in_time!(time < Duration::from_secs(4), "{time:?}");
     // Nobody has all of it: that is an error, and not a film that breaks off.
     assert_eq!(get(&[]).0.status, 504);
 }

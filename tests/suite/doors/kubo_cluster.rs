@@ -408,7 +408,7 @@ fn a_configuration_of_ipfs_cluster_runs_as_before() {
     assert_eq!(peer.json("GET", &format!("/allocations/{cid}"))["allocations"], json!([peer.id()]));
     let (status, took) = peer.stop();
     assert!(status.success(), "{status}");
-    crate::assert_in_time!(took < pinfold::daemon::STOP_LIMIT + Duration::from_secs(1), "{took:?}");
+    testkit::assert_in_time!(took < pinfold::daemon::STOP_LIMIT + Duration::from_secs(1), "{took:?}");
     assert_eq!(
         std::fs::read(peer.folder.join("service.json")).expect("service.json"),
         before,

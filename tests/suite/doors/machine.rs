@@ -39,3 +39,24 @@ fn requests_and_answers_pass_through_on_a_card_only() {
     assert_eq!(ask(&peer, "POST", "/machine/reset", Some(b"{}")), "409 POST /reset {}");
     assert_eq!(ask(&peer, "POST", "/machine/a%20b%3F", Some(b"")), "409 POST /a%20b%3F ");
 }
+
+#[test]
+fn a_link_named_pinfold_card_runs_the_cards_commands() {
+    let tmp = tempfile::tempdir().expect("folder");
+    let link = tmp.path().join("pinfold-card");
+    std::os::unix::fs::symlink(support::executable::executable(), &link).expect("a link");
+    let run = |word: &str| {
+        let output = std::process::Command::new(&link).arg(word).output().expect("it starts");
+        let text = [output.stdout, output.stderr].concat();
+        (output.status.code(), String::from_utf8_lossy(&text).into_owned())
+    };
+    assert_eq!(run("version"), (Some(0), format!("{}\n", pinfold_base::VERSION)));
+    for word in ["--help", "-h", "help"] {
+        let (code, help) = run(word);
+        assert!(code == Some(0) && help.contains("read-qr") && !help.contains("daemon"), "{help}");
+    }
+    let (code, refusal) = run("daemon");
+    assert_eq!(code, Some(pinfold_base::Kind::Invalid.exit_code().into()));
+    assert!(refusal.contains("daemon") && refusal.contains("pinfold-card --help"), "{refusal}");
+    assert!(run("read-qr").1.contains("no QR code was found"));
+}

@@ -3,8 +3,8 @@
 
 use crate::support;
 
-use pinfold::ipfs::car;
-use pinfold::ipfs::unixfs::hash;
+use pinfold_ipfs::car;
+use pinfold_ipfs::unixfs::hash;
 use serde_json::Value;
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -342,7 +342,7 @@ fn the_client_s_limit_and_wish_are_honoured() {
             assert_eq!(answer.status, 500, "{call}: {}", answer.text());
             assert!(answer.text().contains("context deadline exceeded"), "{call}: {}", answer.text());
         }
-        crate::assert_in_time!(
+        testkit::assert_in_time!(
             started.elapsed() < Duration::from_secs(10),
             "{call} took {:?}",
             started.elapsed()
@@ -600,7 +600,7 @@ fn no_noise_is_left_without_an_answer() {
         let started = Instant::now();
         let answer = send(to, method, &path, &headers, body.as_deref());
         let answer = answer.unwrap_or_else(|e| panic!("seed {seed}, round {round}: {method} {path}: {e}"));
-        crate::assert_in_time!(
+        testkit::assert_in_time!(
             started.elapsed() < Duration::from_secs(30),
             "seed {seed}, round {round}: {method} {path} took {:?}",
             started.elapsed()

@@ -176,7 +176,7 @@ fn first_evening(boards: &Boards, with_authority: bool) {
         browser.choose("#files", boards.home(LAPTOP).join("letter.txt").to_str().expect("UTF-8"));
         browser.wait("document.getElementById('names').innerText.includes('letter.txt')");
         println!("from `pinfold open` to the second user's upload: {:.1?}", began.elapsed());
-        crate::assert_in_time!(began.elapsed() < Duration::from_secs(120));
+        testkit::assert_in_time!(began.elapsed() < Duration::from_secs(120));
         assert_eq!(boards.ok(BOARD, "pinfold cat letter.txt"), "hello");
         assert_eq!(browser.run("return document.cookie"), "");
         boards.ok(BOARD, "pinfold user rm 'bob<i>'");

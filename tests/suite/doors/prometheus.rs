@@ -2,7 +2,7 @@
 
 use crate::support;
 
-use pinfold::api::metrics::documentation;
+use pinfold_api::metrics::documentation;
 use serde_json::{json, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -98,7 +98,7 @@ fn a_scrape_is_answered_whatever_is_wrong() {
     wait_for("a board that knows no leader", PATIENCE, || {
         let began = Instant::now();
         let now = figures(&cluster.peers[follower]);
-        crate::assert_in_time!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
+        testkit::assert_in_time!(began.elapsed() < Duration::from_secs(5), "{:?}", began.elapsed());
         let alone = now["pinfold_leader_known"] == 0.0 && now["pinfold_members_silent"] == 2.0;
         alone.then_some(()).ok_or_else(|| format!("{now:?}"))
     });

@@ -3,7 +3,7 @@
 
 use crate::support::{self, http, proxied};
 
-use pinfold::ipfs::car;
+use pinfold_ipfs::car;
 use serde_json::{json, Value};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -433,7 +433,7 @@ fn its_limits_are_those_of_the_config() {
     };
     let about = |what: &str, took: Duration| {
         assert!(took > Duration::from_millis(700), "{what}: {took:?}");
-        crate::assert_in_time!(took < Duration::from_secs(20), "{what}: {took:?}");
+        testkit::assert_in_time!(took < Duration::from_secs(20), "{what}: {took:?}");
     };
     about("half a head", lives("POST /api/v0/pin/ls HTT").0);
     let (took, answer) = lives("POST /api/v0/version HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\n\r\n");

@@ -3,7 +3,7 @@
 
 use crate::support;
 
-use pinfold::api::documentation;
+use pinfold_api::documentation;
 use serde_json::json;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, TcpStream};

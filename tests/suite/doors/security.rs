@@ -339,7 +339,7 @@ fn strangers_who_guess_passwords_burn_no_more_than_one_core_and_keep_nobody_out(
             assert_eq!(ask(peer, "GET", "/id", &[&basic("ann:secret")]).0, 200);
         }
         let took = began.elapsed();
-        crate::assert_in_time!(took < Duration::from_secs(20), "{took:?} for 20 requests of a known user");
+        testkit::assert_in_time!(took < Duration::from_secs(20), "{took:?} for 20 requests of a known user");
         let answers: Vec<u16> = guesses.into_iter().map(|guess| guess.join().expect("thread")).collect();
         assert!(answers.iter().all(|status| [401, 429].contains(status)), "{answers:?}");
         assert!(answers.contains(&429), "the line has an end: {answers:?}");

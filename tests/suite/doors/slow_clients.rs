@@ -195,7 +195,7 @@ fn hundreds_of_slow_clients_keep_no_fast_one_out() {
         });
         let took = slowest(to);
         done.store(true, Ordering::Relaxed);
-        crate::assert_in_time!(took < FAST, "{took:?} beside {MANY} slow heads");
+        testkit::assert_in_time!(took < FAST, "{took:?} beside {MANY} slow heads");
     });
 
     // Answers that nobody takes: their connections are busy, and there are still places.
@@ -207,7 +207,7 @@ fn hundreds_of_slow_clients_keep_no_fast_one_out() {
         })
         .collect();
     let took = slowest(to);
-    crate::assert_in_time!(took < FAST, "{took:?} beside {MANY} clients that do not read");
+    testkit::assert_in_time!(took < FAST, "{took:?} beside {MANY} clients that do not read");
     // And beyond the places: those who make us wait give way after a moment.
     let more: Vec<TcpStream> = (0..50)
         .map(|_| {
@@ -259,10 +259,10 @@ fn tls_handshakes_that_never_begin_keep_nobody_out() {
         .output()
         .expect("starts");
     ok(asked);
-    crate::assert_in_time!(began.elapsed() < FAST, "{:?} beside silent handshakes", began.elapsed());
+    testkit::assert_in_time!(began.elapsed() < FAST, "{:?} beside silent handshakes", began.elapsed());
     for stream in &mut silent {
         let (_, took) = until_closed(stream);
-        crate::assert_in_time!(took < PATIENCE);
+        testkit::assert_in_time!(took < PATIENCE);
     }
 }
 
@@ -297,5 +297,5 @@ fn half_open_connections_at_the_cluster_port_stop_no_cluster() {
     for stream in &mut silent {
         let _ = until_closed(stream);
     }
-    crate::assert_in_time!(began.elapsed() < PATIENCE, "{:?}", began.elapsed());
+    testkit::assert_in_time!(began.elapsed() < PATIENCE, "{:?}", began.elapsed());
 }

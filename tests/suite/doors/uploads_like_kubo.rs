@@ -2,7 +2,7 @@
 
 use crate::support;
 
-use pinfold::ipfs::{car, unixfs::hash};
+use pinfold_ipfs::{car, unixfs::hash};
 use serde_json::{json, Value};
 use std::ffi::OsStr;
 use std::fs;

@@ -2,7 +2,7 @@
 
 use crate::support;
 
-use pinfold::password::Hashed;
+use pinfold_base::password::Hashed;
 use serde_json::{json, Value};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -359,7 +359,7 @@ fn a_clock_in_1970_makes_a_valid_certificate_and_revives_no_token() {
     let peer = &mut cluster.peers[0];
     let tokens = [Login::named(peer, &["brief", "--for", "1s"]), Login::named(peer, &["lasting"])];
     peer.stop();
-    clock.set(1_000 - pinfold::clock::Timestamp::now().secs);
+    clock.set(1_000 - pinfold_base::clock::Timestamp::now().secs);
     clock.start(peer);
     assert_eq!(tokens.map(|token| token.status(peer.rest(), "GET /version")), [503, 200]);
     let authority = peer.folder.with_extension("crt");
@@ -369,7 +369,8 @@ fn a_clock_in_1970_makes_a_valid_certificate_and_revives_no_token() {
     std::fs::create_dir(&client).expect("a folder");
     let next_year = Clock::new(&client).expect("a second clock");
     next_year.set(
-        pinfold::clock::Timestamp::released().secs + 365 * 24 * 3_600 - pinfold::clock::Timestamp::now().secs,
+        pinfold_base::clock::Timestamp::released().secs + 365 * 24 * 3_600
+            - pinfold_base::clock::Timestamp::now().secs,
     );
     let mut command = support::cluster::pinfold();
     next_year.of(&mut command);

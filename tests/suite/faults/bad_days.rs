@@ -34,7 +34,7 @@ fn assert_fails(peer: &mut Peer, args: &[&str], words: &[&str]) -> String {
     let said = peer.log();
     assert!(!status.success(), "{args:?} ended well:\n{said}");
     assert!(status.code().is_some_and(|c| c != 101), "{status}:\n{said}");
-    crate::assert_in_time!(took < SECONDS, "{args:?} took {took:?}:\n{said}");
+    testkit::assert_in_time!(took < SECONDS, "{args:?} took {took:?}:\n{said}");
     assert!(!said.contains("panic"), "{said}");
     for word in words {
         assert!(said.contains(word), "\"{word}\" is missing:\n{said}");
@@ -308,7 +308,7 @@ fn another_secret_another_peer_and_none_at_all_end_the_joining_with_the_reason()
 /// Membership for a host that has no calls to give.
 struct Nobody;
 
-impl pinfold::net::rpc::Membership for Nobody {
+impl pinfold_net::rpc::Membership for Nobody {
     fn is_member(&self, _: &PeerId) -> bool {
         false
     }
@@ -319,12 +319,12 @@ fn a_peer_of_another_version_is_told_apart() {
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = one(&tmp);
     // It has the secret and speaks libp2p, but knows none of our calls.
-    let (host, _rpc) = pinfold::runtime::block_on(async {
+    let (host, _rpc) = pinfold_base::runtime::block_on(async {
         let mut psk = [0; 32];
         for (byte, pair) in psk.iter_mut().zip(SECRET.as_bytes().chunks(2)) {
             *byte = u8::from_str_radix(std::str::from_utf8(pair).expect("ASCII"), 16).expect("hex");
         }
-        let host = pinfold::net::Host::start(pinfold::net::HostConfig {
+        let host = pinfold_net::Host::start(pinfold_net::HostConfig {
             listen_key: "cluster.listen_multiaddress",
             keypair: libp2p::identity::Keypair::generate_ed25519(),
             keys: Some(psk).into(),
@@ -338,7 +338,7 @@ fn a_peer_of_another_version_is_told_apart() {
         })
         .await
         .expect("host");
-        let rpc = pinfold::net::rpc::Rpc::start(host.clone(), Arc::new(Nobody)).expect("rpc");
+        let rpc = pinfold_net::rpc::Rpc::start(host.clone(), Arc::new(Nobody)).expect("rpc");
         (host, rpc)
     });
     let address = format!("{}/p2p/{}", host.addresses()[0], host.peer_id());

@@ -521,7 +521,7 @@ fn a_damaged_token_ends_at_once_and_makes_nothing() {
         peer.spawn(&["join", bad]);
         let (status, took) = peer.wait_end();
         assert_eq!(status.code(), Some(2), "{bad}: {}", peer.log());
-        crate::assert_in_time!(took < Duration::from_secs(20), "{took:?}");
+        testkit::assert_in_time!(took < Duration::from_secs(20), "{took:?}");
         let words = peer.log();
         assert!(words.contains("token"), "{words}");
         assert!(!words.contains("panic"), "{words}");

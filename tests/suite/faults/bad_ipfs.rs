@@ -152,7 +152,7 @@ fn whatever_a_daemon_answers_the_pins_end_in_errors_and_recover() {
         daemon.turn(mood);
         let (status, took) = peer.stop();
         assert!(status.success(), "{mood:?}: {}", peer.log());
-        crate::assert_in_time!(
+        testkit::assert_in_time!(
             took < pinfold::daemon::STOP_LIMIT + Duration::from_secs(2),
             "{mood:?}: {took:?}"
         );

@@ -11,13 +11,13 @@
 use crate::support;
 
 use pinfold::check;
-use pinfold::clock::Timestamp;
-use pinfold::consensus::{bootstrap, Start};
-use pinfold::ipfs::embedded::blocks::{BlockStore, Durability, StoreConfig};
-use pinfold::ipfs::unixfs::hash::{cid_of, RAW};
-use pinfold::state::{Applied, Command, Machine, Pin, PinChange, PinMode};
-use pinfold::store::{self, LogBatch, LogStore as _, StateStore, Table, WriteBatch};
-use pinfold::tracker::plan::Record;
+use pinfold_base::clock::Timestamp;
+use pinfold_ipfs::embedded::blocks::{BlockStore, Durability, StoreConfig};
+use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
+use pinfold_raft::{bootstrap, Start};
+use pinfold_state::store::{self, LogBatch, LogStore as _, StateStore, Table, WriteBatch};
+use pinfold_state::{Applied, Command, Machine, Pin, PinChange, PinMode};
+use pinfold_tracker::plan::Record;
 use raft::eraftpb::{Entry, HardState};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -99,7 +99,7 @@ fn make_data(data: &Path) {
 
 /// Everything that a daemon can read from its data, as text.
 fn read_data(data: &Path) -> Result<Vec<String>, String> {
-    let said = |e: pinfold::Error| e.to_string();
+    let said = |e: pinfold_base::Error| e.to_string();
     // Setting room aside takes longer than everything else that a flip does.
     let options = store::Options { reserve: 0, ..store::Options::default() };
     let log = store::open_log(&data.join("log"), &options).map_err(said)?;
@@ -139,7 +139,7 @@ fn read_data(data: &Path) -> Result<Vec<String>, String> {
         all.push(format!("{table:?} {} {:x}", state.count(table), rows.finish()));
     }
     // Every pin that was ever asked for is found or not, as before.
-    let pins = pinfold::state::Pins::new(state);
+    let pins = pinfold_state::Pins::new(state);
     for n in 0..PINS {
         all.push(format!("{n} {}", pins.get(&cid(n)).map_err(said)?.is_some()));
     }

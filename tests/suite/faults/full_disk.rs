@@ -47,7 +47,7 @@ fn pin_until_refused(peer: &Peer, first: u64) -> (Vec<String>, String) {
             Ok((status, body)) => return (acknowledged, format!("{status} {body}")),
             Err(error) => return (acknowledged, error),
         }
-        crate::assert_in_time!(
+        testkit::assert_in_time!(
             Instant::now() < deadline,
             "pins were taken for {PATIENCE:?} with a full disk"
         );
@@ -170,7 +170,7 @@ fn a_disk_that_fills_up_under_writes_loses_no_acknowledged_pin() {
             assert_eq!(missing, 0, "{missing} of {} acknowledged pins are missing", acknowledged.len());
             // The state cannot be committed nor the export be written: the stop says so, and ends all the same.
             let (_, took) = on.peer.stop();
-            crate::assert_in_time!(took < SECONDS, "{took:?}");
+            testkit::assert_in_time!(took < SECONDS, "{took:?}");
         }
         _ => drop(on.peer.wait_end()),
     }

@@ -23,7 +23,7 @@ fn a_leader_that_is_killed_is_replaced_long_before_the_timeout() {
         let started = Instant::now();
         let other = &cluster.peers[(leader + 1) % 3];
         other.json("POST", &format!("/pins/{}", cid_of(round)));
-        crate::assert_in_time!(started.elapsed() < LIMIT, "round {round}: {:?}", started.elapsed());
+        testkit::assert_in_time!(started.elapsed() < LIMIT, "round {round}: {:?}", started.elapsed());
         cluster.peers[leader].start(&["daemon"]);
     }
 }

@@ -4,11 +4,11 @@
 use crate::support;
 
 use libp2p::PeerId;
-use pinfold::cluster::{join, JoinRequest};
-use pinfold::monitor::Reading;
-use pinfold::net::rpc::{Membership, Method, Rpc};
-use pinfold::net::{Host, HostConfig};
-use pinfold::runtime::block_on;
+use pinfold_base::runtime::block_on;
+use pinfold_cluster::monitor::Reading;
+use pinfold_cluster::{join, JoinRequest};
+use pinfold_net::rpc::{Membership, Method, Rpc};
+use pinfold_net::{Host, HostConfig};
 use serde_json::{json, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -333,11 +333,11 @@ struct Ear {
 }
 
 impl Ear {
-    fn take(&self) -> pinfold::Result<()> {
+    fn take(&self) -> pinfold_base::Result<()> {
         let refuses = self.refuse.swap(false, Ordering::SeqCst);
         self.heard.lock().expect("lock").push((Instant::now(), refuses));
         match refuses {
-            true => Err(pinfold::Error::unavailable("this peer is still starting")),
+            true => Err(pinfold_base::Error::unavailable("this peer is still starting")),
             false => Ok(()),
         }
     }
@@ -382,10 +382,9 @@ fn who_could_not_take_a_round_is_told_again_before_the_next() {
         raft_id: 77,
         name: "ear".into(),
         addresses: host.addresses().iter().map(ToString::to_string).collect(),
-        version: pinfold::VERSION.into(),
+        version: pinfold_base::VERSION.into(),
     };
-    let (id, address) =
-        pinfold::net::split_p2p(&peer.address().parse().expect("address")).expect("a peer id");
+    let (id, address) = pinfold_net::split_p2p(&peer.address().parse().expect("address")).expect("a peer id");
     block_on(async {
         host.connect(id, vec![address]).await.expect("connected");
         join(&rpc, id, &request).await.expect("a member");
@@ -400,5 +399,5 @@ fn who_could_not_take_a_round_is_told_again_before_the_next() {
             _ => Err(format!("{said:?}")),
         }
     });
-    crate::assert_in_time!(again < ROUND / 2, "{again:?}");
+    testkit::assert_in_time!(again < ROUND / 2, "{again:?}");
 }

@@ -82,7 +82,7 @@ impl Client<'_> {
                 }
                 Err(_) => *self.book.refused.lock().expect("lock") += 1,
             }
-            crate::assert_in_time!(Instant::now() < deadline, "nobody takes a connection");
+            testkit::assert_in_time!(Instant::now() < deadline, "nobody takes a connection");
         }
         unreachable!("numbers do not end")
     }

@@ -75,7 +75,7 @@ fn beside_a_daemon_under_load_it_sees_one_moment_and_nothing_damaged() {
         }
         let began = std::time::Instant::now();
         while looks < 12 || last < 20 {
-            crate::assert_in_time!(began.elapsed() < PATIENCE, "{looks} looks, applied {last}");
+            testkit::assert_in_time!(began.elapsed() < PATIENCE, "{looks} looks, applied {last}");
             let found = report(&peer);
             let damage: Vec<&Value> = found["findings"]
                 .as_array()

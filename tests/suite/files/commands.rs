@@ -2,7 +2,7 @@
 
 use crate::support;
 
-use pinfold::clock::Timestamp;
+use pinfold_base::clock::Timestamp;
 use std::fs::{self, File, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::time::{Duration, UNIX_EPOCH};

@@ -22,8 +22,8 @@ fn named_pins_become_files_once_the_last_board_is_upgraded() {
     let album = add("photo", &["-w", "--name", "album"]);
     add("1", &["--name", "twin.txt"]);
     // Pins have their times in whole seconds.
-    let second = pinfold::clock::Timestamp::now().secs;
-    becomes(true, || pinfold::clock::Timestamp::now().secs > second);
+    let second = pinfold_base::clock::Timestamp::now().secs;
+    becomes(true, || pinfold_base::clock::Timestamp::now().secs > second);
     add("2", &["--name", "twin.txt"]);
     add("unique", &["--name", "twin (2).txt"]);
     let draft = add("draft", &["--name", "plan"]);
@@ -86,7 +86,7 @@ fn an_unpin_moves_an_entry_of_the_last_release_to_removed() {
 
     elder.stop();
     elder.start_as(&support::executable::executable(), &["daemon"]);
-    becomes(pinfold::state::version::SPOKEN, || new.consensus()["cluster_version"].take());
+    becomes(pinfold_state::version::SPOKEN, || new.consensus()["cluster_version"].take());
     new.does(&["pin", "add", "--name", "label", &later]);
     unpin(&later, "later");
 }

@@ -3,8 +3,8 @@
 
 use goldenscript::{Command, Runner};
 use libp2p::PeerId;
-use pinfold::allocator::{allocate, Candidate, Request, Weighed};
-use pinfold::monitor::machine_id;
+use pinfold_allocator::{allocate, Candidate, Request, Weighed};
+use pinfold_cluster::monitor::machine_id;
 use std::collections::BTreeMap;
 use std::error::Error;
 

@@ -23,9 +23,9 @@
 //! Random misfortune over many seeds is in `tests/sim.rs`.
 
 use cid::Cid;
-use pinfold::clock::Timestamp;
-use pinfold::sim::{Faults, Life, Request, Sim};
-use pinfold::state::{Command, LinkChange, Role, ShareLink};
+use pinfold_base::clock::Timestamp;
+use pinfold_sim::{Faults, Life, Request, Sim};
+use pinfold_state::{Command, LinkChange, Role, ShareLink};
 use std::error::Error;
 use std::fmt::Write as _;
 

@@ -2,8 +2,8 @@
 //! is measured in ticks. (Those that need threads are tested in `src/consensus/tests.rs`, those that can be seen
 //! from outside a process in `tests/suite/commands/config_effects.rs`.)
 
-use pinfold::consensus::ConsensusConfig;
-use pinfold::sim::{Faults, Request, Sim};
+use pinfold_raft::ConsensusConfig;
+use pinfold_sim::{Faults, Request, Sim};
 use std::time::Duration;
 
 /// A tick is a quarter of the heartbeat of 100 ms.
@@ -26,7 +26,7 @@ fn three(seed: u64, change: impl Fn(&mut ConsensusConfig)) -> Sim {
         );
     }
     let all_vote = |s: &Sim| {
-        s.driver(1).is_some_and(|d| d.members().values().all(|m| m.role == pinfold::state::Role::Voter))
+        s.driver(1).is_some_and(|d| d.members().values().all(|m| m.role == pinfold_state::Role::Voter))
     };
     assert!(sim.run_until(400, |s| all_vote(s) && s.is_settled()).expect("sound"));
     sim

@@ -1,6 +1,6 @@
 //! The simulated content of a cluster (`src/sim/content`). `PINFOLD_CONTENT_SEEDS=N` runs more seeds, from `PINFOLD_SEED`.
 
-use pinfold::sim::content::{run, Report};
+use pinfold_sim::content::{run, Report};
 
 const SEEDS: u64 = 150;
 

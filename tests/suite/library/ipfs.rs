@@ -10,10 +10,10 @@ mod interop;
 mod steps;
 
 use libp2p::{identity::Keypair, Multiaddr};
-use pinfold::config::IpfsHttpConfig;
-use pinfold::ipfs::embedded::{Embedded, EmbeddedConfig};
-use pinfold::ipfs::kubo::Kubo;
-use pinfold::ipfs::Ipfs;
+use pinfold_config::IpfsHttpConfig;
+use pinfold_ipfs::embedded::{Embedded, EmbeddedConfig};
+use pinfold_ipfs::kubo::Kubo;
+use pinfold_ipfs::Ipfs;
 use std::any::Any;
 use std::sync::Arc;
 use std::time::Duration;
@@ -64,12 +64,12 @@ pub async fn embedded(psk: Option<[u8; 32]>, pin_timeout: Duration) -> Node {
 #[test]
 fn kubo_passes_the_acceptance_tests() {
     let (Some(node), Some(neighbour)) = (kubo(None, PIN_TIMEOUT), kubo(None, PIN_TIMEOUT)) else { return };
-    pinfold::runtime::block_on(steps::all(&node, &neighbour));
+    pinfold_base::runtime::block_on(steps::all(&node, &neighbour));
 }
 
 #[test]
 fn the_embedded_node_passes_the_acceptance_tests() {
-    pinfold::runtime::block_on(async {
+    pinfold_base::runtime::block_on(async {
         let (node, neighbour) = (embedded(None, PIN_TIMEOUT).await, embedded(None, PIN_TIMEOUT).await);
         steps::all(&node, &neighbour).await;
         node.ipfs.close().await;

@@ -7,11 +7,11 @@ use futures::{AsyncReadExt, AsyncWriteExt};
 use libp2p::identity::Keypair;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
-use pinfold::config::{Env, Folder, Identity};
-use pinfold::error::{Error, Kind};
-use pinfold::net::rpc::{Each, Freely, Limits, Membership, Method, Rpc, MAX_FRAME, PROTOCOL};
-use pinfold::net::{Host, HostConfig, HostEvent};
-use pinfold::runtime::{block_on, sleep, spawn};
+use pinfold_base::error::{Error, Kind};
+use pinfold_base::runtime::{block_on, sleep, spawn};
+use pinfold_config::{Env, Folder, Identity};
+use pinfold_net::rpc::{Each, Freely, Limits, Membership, Method, Rpc, MAX_FRAME, PROTOCOL};
+use pinfold_net::{Host, HostConfig, HostEvent};
 use std::collections::HashSet;
 use std::io::Write;
 use std::net::{TcpListener, TcpStream};
@@ -60,7 +60,7 @@ fn port_of(address: &Multiaddr) -> u16 {
 async fn until(what: &str, condition: impl Fn() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !condition() {
-        crate::assert_in_time!(Instant::now() < deadline, "waited in vain until {what}");
+        testkit::assert_in_time!(Instant::now() < deadline, "waited in vain until {what}");
         sleep(Duration::from_millis(5)).await;
     }
 }
@@ -210,7 +210,7 @@ fn another_secret_is_told_at_once_from_both_sides_and_to_strangers_without_one()
             let started = Instant::now();
             let error = ours.connect_addr(at(&other)).await.expect_err("another secret");
             assert_says(&error, Kind::Conflict, &["cluster secret", "differs", "/ip4/127.0.0.1/tcp/"]);
-            crate::assert_in_time!(
+            testkit::assert_in_time!(
                 started.elapsed() < Duration::from_secs(2),
                 "took {:?}",
                 started.elapsed()
@@ -369,7 +369,7 @@ fn dialling_each_other_at_the_same_moment_ends_in_one_peer() {
             // The protocol was registered after the connection was up; identify tells of it.
             let deadline = Instant::now() + PATIENCE;
             while let Err(error) = rpc_a.ask(b.peer_id(), &PUBLIC, &()).await {
-                crate::assert_in_time!(Instant::now() < deadline, "{error}");
+                testkit::assert_in_time!(Instant::now() < deadline, "{error}");
                 sleep(Duration::from_millis(5)).await;
             }
             a.close().await;
@@ -418,7 +418,10 @@ fn survivors_find_each_other_by_the_addresses_they_were_told() {
         a.set_addresses(b.peer_id(), b.addresses());
         let told = Instant::now();
         until("the survivors are connected", || a.is_connected(&b.peer_id())).await;
-        crate::assert_in_time!(told.elapsed() < Duration::from_secs(2), "new addresses are dialled at once");
+        testkit::assert_in_time!(
+            told.elapsed() < Duration::from_secs(2),
+            "new addresses are dialled at once"
+        );
     });
 }
 
@@ -463,7 +466,7 @@ fn raw_streams_carry_bytes_and_an_unknown_protocol_is_a_version_mismatch() {
             Err(error) => assert_says(&error, Kind::Version, &version),
             Ok(mut stream) => {
                 let error = stream.read(&mut [0]).await.expect_err("not spoken");
-                let error = pinfold::net::stream_error(b.peer_id(), "/test/echo/2", "asking", &error);
+                let error = pinfold_net::stream_error(b.peer_id(), "/test/echo/2", "asking", &error);
                 assert_says(&error, Kind::Version, &version);
             }
         }
@@ -711,7 +714,7 @@ fn neighbours_of_the_same_network_are_discovered() {
                 assert!(!addresses.is_empty());
                 break;
             }
-            crate::assert_in_time!(Instant::now() < deadline, "nobody was discovered");
+            testkit::assert_in_time!(Instant::now() < deadline, "nobody was discovered");
             sleep(Duration::from_millis(20)).await;
         }
         a.connect(b.peer_id(), Vec::new()).await.expect("discovery told where b is");

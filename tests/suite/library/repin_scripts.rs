@@ -20,11 +20,11 @@
 
 use goldenscript::{ArgumentConsumer, Command, Runner};
 use libp2p::PeerId;
-use pinfold::allocator::guard::{judge, Evidence, Verdict};
-use pinfold::allocator::rebalance::{Planner, Slot};
-use pinfold::allocator::repin::{grow, settle, Growth, HolderState, Pool, Subject};
-use pinfold::allocator::{Candidate, Weighed};
-use pinfold::monitor::machine_id;
+use pinfold_allocator::guard::{judge, Evidence, Verdict};
+use pinfold_allocator::rebalance::{Planner, Slot};
+use pinfold_allocator::repin::{grow, settle, Growth, HolderState, Pool, Subject};
+use pinfold_allocator::{Candidate, Weighed};
+use pinfold_cluster::monitor::machine_id;
 use std::collections::BTreeMap;
 use std::error::Error;
 

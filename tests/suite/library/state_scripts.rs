@@ -24,13 +24,13 @@
 use cid::Cid;
 use goldenscript::Command as Line;
 use libp2p::PeerId;
-use pinfold::clock::Timestamp;
-use pinfold::state::{
+use pinfold_base::clock::Timestamp;
+use pinfold_state::store::memory::MemoryState;
+use pinfold_state::store::{open_state, Options, StateStore};
+use pinfold_state::{
     Applied, Command, Event, Machine, Member, MemberChange, Move, Outcome, Pin, PinChange, PinMode, Pins,
     RaiseVersion, Role, UpdateMember,
 };
-use pinfold::store::memory::MemoryState;
-use pinfold::store::{open_state, Options, StateStore};
 use raft::eraftpb::ConfState;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
@@ -97,7 +97,7 @@ impl Peer {
         self.store.clone().expect("open")
     }
 
-    fn apply(&mut self, entry: Entry) -> Answer<(pinfold::Result<Outcome>, Vec<Event>)> {
+    fn apply(&mut self, entry: Entry) -> Answer<(pinfold_base::Result<Outcome>, Vec<Event>)> {
         let index = self.machine().applied().index + 1;
         let at = Applied { index, term: 1 };
         Ok(match entry {
@@ -334,7 +334,8 @@ impl goldenscript::Runner for Stage {
                 self.conf(vec![MemberChange::Remove(id)])?
             }
             "ls" => {
-                let pins: Vec<Pin> = Pins::new(self.peer.store()).iter().collect::<pinfold::Result<_>>()?;
+                let pins: Vec<Pin> =
+                    Pins::new(self.peer.store()).iter().collect::<pinfold_base::Result<_>>()?;
                 pins.iter().map(|pin| self.show(pin)).collect::<Vec<_>>().join("\n")
             }
             "get" => {

@@ -3,11 +3,11 @@
 use cid::Cid;
 use goldenscript::{Command, Runner};
 use libp2p::PeerId;
-use pinfold::clock::Timestamp;
-use pinfold::ipfs::IpfsPin;
-use pinfold::state::{Pin, PinMode};
-use pinfold::tracker::plan::{correct, covers, decide, settled_status, Achieved, Action, Record};
-use pinfold::tracker::queue::{End, Job, Limits, Offer, Op, Queue, Stall, MAX_QUEUED};
+use pinfold_base::clock::Timestamp;
+use pinfold_ipfs::IpfsPin;
+use pinfold_state::{Pin, PinMode};
+use pinfold_tracker::plan::{correct, covers, decide, settled_status, Achieved, Action, Record};
+use pinfold_tracker::queue::{End, Job, Limits, Offer, Op, Queue, Stall, MAX_QUEUED};
 use std::collections::BTreeMap;
 use std::error::Error;
 
@@ -232,7 +232,7 @@ impl Runner for Script {
                 }
             }
             "after" => {
-                let wait = pinfold::input::value::duration(&Self::name_arg(command)?)?;
+                let wait = pinfold_base::input::value::duration(&Self::name_arg(command)?)?;
                 self.now += wait.as_millis() as u64;
                 String::new()
             }

@@ -35,7 +35,7 @@ fn fails_as_told() {
     let folder = plan.parent().expect("a folder");
     match failure {
         "wait" => never(),
-        "time limit" => crate::assert_in_time!(Duration::from_secs(2) < Duration::from_secs(1)),
+        "time limit" => testkit::assert_in_time!(Duration::from_secs(2) < Duration::from_secs(1)),
         "wait in a thread" => std::thread::scope(|scope| drop(scope.spawn(never))),
         "assertion" => assert_eq!(failure, "a write that was acknowledged"),
         "abort" => rustix::process::kill_process(rustix::process::getpid(), rustix::process::Signal::KILL)

@@ -5,7 +5,7 @@
 
 use crate::support;
 
-use pinfold::state::version::{first_release, spoken_by, REALLOCATE, SPOKEN};
+use pinfold_state::version::{first_release, spoken_by, REALLOCATE, SPOKEN};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -134,7 +134,7 @@ fn wait_raised(peers: &[Peer]) {
             let health = peer.consensus();
             let members = health["members"].as_array().cloned().unwrap_or_default();
             let told =
-                members.len() == peers.len() && members.iter().all(|m| m["version"] == pinfold::VERSION);
+                members.len() == peers.len() && members.iter().all(|m| m["version"] == pinfold_base::VERSION);
             (health["cluster_version"] == SPOKEN && told).then_some(()).ok_or_else(|| health.to_string())
         });
     }
@@ -177,8 +177,8 @@ fn every_call(peer: &Peer, peers: usize, known: &str, file: &Path) {
 
 /// Applied index, digest and cluster version of a stopped peer's state.
 fn digest(peer: &Peer) -> (u64, u128, u16) {
-    let (_log, state) = pinfold::store::open(&peer.folder.join("raft")).expect("stores");
-    let machine = pinfold::state::Machine::open(Arc::new(state)).expect("machine");
+    let (_log, state) = pinfold_state::store::open(&peer.folder.join("raft")).expect("stores");
+    let machine = pinfold_state::Machine::open(Arc::new(state)).expect("machine");
     machine.verify().expect("the rows are what the digest says");
     (machine.applied().index, machine.digest(), machine.cluster_version())
 }
@@ -247,7 +247,7 @@ fn upgrade_one_by_one(old: &Old) {
             assert!(done.contains("nothing to upgrade"), "{done}");
         }
         peers[n].start(&["daemon"]);
-        assert_eq!(peers[n].json("GET", "/version")["version"], pinfold::VERSION);
+        assert_eq!(peers[n].json("GET", "/version")["version"], pinfold_base::VERSION);
         let before = writer.count();
         wait_for("writing goes on", PATIENCE, || {
             (writer.count() > before + 20).then_some(()).ok_or_else(String::new)
@@ -300,7 +300,7 @@ fn upgrade_one_by_one(old: &Old) {
         }
     }
     // Last, so that a retry cannot hide a lost write.
-    crate::assert_in_time!(longest < ELECTION, "nobody could write for {longest:?}");
+    testkit::assert_in_time!(longest < ELECTION, "nobody could write for {longest:?}");
 }
 
 /// Brings the data of a stopped peer to this build's format. `next`, which runs, has to wait meanwhile.

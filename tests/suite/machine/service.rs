@@ -89,7 +89,7 @@ fn a_predecessor_that_was_killed_and_hangs_in_its_disk_is_waited_for() {
     let began = Instant::now();
     let refused = second.ctl(&["daemon"]);
     assert_eq!(refused.status.code(), Some(5), "{}", said(&refused));
-    crate::assert_in_time!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
+    testkit::assert_in_time!(began.elapsed() < Duration::from_secs(20), "{:?}", began.elapsed());
     let whom = format!("in use by process {} (daemon), which was killed but cannot end", first.pid());
     assert!(said(&refused).contains(&whom), "{}", said(&refused));
 

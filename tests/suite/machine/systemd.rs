@@ -3,10 +3,10 @@
 
 use crate::support;
 
-use pinfold::consensus::message::encode_conf_state;
-use pinfold::consensus::snapshot::{Chunk, Receiver};
-use pinfold::state::Applied;
-use pinfold::store::{open_state, Options, StateStore as _, Table, WriteBatch};
+use pinfold_raft::message::encode_conf_state;
+use pinfold_raft::snapshot::{Chunk, Receiver};
+use pinfold_state::store::{open_state, Options, StateStore as _, Table, WriteBatch};
+use pinfold_state::Applied;
 use raft::eraftpb::ConfState;
 use serde_json::Value;
 use std::os::unix::net::UnixDatagram;

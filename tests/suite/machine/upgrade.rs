@@ -113,7 +113,7 @@ fn a_folder_without_data_has_nothing_to_upgrade() {
     peer.json("POST", &format!("/pins/{}", cid_of(1)));
     assert_eq!(
         peer.consensus()["cluster_version"],
-        pinfold::state::version::SPOKEN,
+        pinfold_state::version::SPOKEN,
         "a new cluster starts with what it can"
     );
     peer.stop();
@@ -168,13 +168,12 @@ fn an_upgrade_that_does_not_fit_on_the_disk_is_refused_and_changes_nothing() {
 }
 
 /// A host that has the secret and speaks the cluster's protocol under the number of another age.
-fn from_the_future() -> (pinfold::net::Host, async_channel::Receiver<(libp2p::PeerId, pinfold::net::Stream)>)
-{
+fn from_the_future() -> (pinfold_net::Host, async_channel::Receiver<(libp2p::PeerId, pinfold_net::Stream)>) {
     let mut psk = [0; 32];
     for (byte, pair) in psk.iter_mut().zip(SECRET.as_bytes().chunks(2)) {
         *byte = u8::from_str_radix(std::str::from_utf8(pair).expect("ASCII"), 16).expect("hex");
     }
-    let host = pinfold::runtime::block_on(pinfold::net::Host::start(pinfold::net::HostConfig {
+    let host = pinfold_base::runtime::block_on(pinfold_net::Host::start(pinfold_net::HostConfig {
         listen_key: "cluster.listen_multiaddress",
         keypair: libp2p::identity::Keypair::generate_ed25519(),
         keys: Some(psk).into(),
@@ -204,7 +203,7 @@ fn a_peer_of_another_protocol_is_told_by_version_on_both_sides() {
         "could not join",
         "does not speak /pinfold/rpc/1 but /pinfold/rpc/9",
         "runs pinfold/9.4.2",
-        &format!("this peer runs pinfold/{}", pinfold::VERSION),
+        &format!("this peer runs pinfold/{}", pinfold_base::VERSION),
         "update this peer",
     ];
     for word in words {
@@ -214,7 +213,7 @@ fn a_peer_of_another_protocol_is_told_by_version_on_both_sides() {
     peer.start(&["daemon"]);
     let (place, id) = (peer.address(), peer.id());
     let place = place.split("/p2p/").next().expect("address").parse().expect("address");
-    pinfold::runtime::block_on(host.connect(id.parse().expect("id"), vec![place]))
+    pinfold_base::runtime::block_on(host.connect(id.parse().expect("id"), vec![place]))
         .expect("the secret is right");
     wait_for("the warning", PATIENCE, || {
         let said = peer.log();
@@ -226,10 +225,10 @@ fn a_peer_of_another_protocol_is_told_by_version_on_both_sides() {
     let peer_id = id.parse().expect("id");
     let refused = wait_for("a refusal", PATIENCE, || {
         let opened = host.open(peer_id, "/pinfold/rpc/9", Duration::from_secs(5));
-        pinfold::runtime::block_on(opened).map(drop).err().ok_or_else(|| "a stream opened".to_owned())
+        pinfold_base::runtime::block_on(opened).map(drop).err().ok_or_else(|| "a stream opened".to_owned())
     });
     assert!(refused.message().contains("update peer"), "{refused}");
-    assert!(refused.message().contains(&format!("it runs pinfold/{}", pinfold::VERSION)), "{refused}");
+    assert!(refused.message().contains(&format!("it runs pinfold/{}", pinfold_base::VERSION)), "{refused}");
 }
 
 /// A member that is gone is known by what it ran.
@@ -244,25 +243,25 @@ fn the_version_of_a_dead_peer_is_told() {
     };
     wait_for("the version of the second", PATIENCE, || {
         let told = version(&cluster.peers[0]);
-        (told == pinfold::VERSION).then_some(()).ok_or_else(|| told.to_string())
+        (told == pinfold_base::VERSION).then_some(()).ok_or_else(|| told.to_string())
     });
     cluster.peers[1].kill();
-    assert_eq!(version(&cluster.peers[0]), pinfold::VERSION);
+    assert_eq!(version(&cluster.peers[0]), pinfold_base::VERSION);
     let peers = cluster.peers[0].lines("/peers");
     let told = peers.iter().find(|p| p["id"] == dead.as_str()).expect("listed");
-    assert!(told["error"] != "" && told["version"] == pinfold::VERSION, "{told}");
+    assert!(told["error"] != "" && told["version"] == pinfold_base::VERSION, "{told}");
 }
 
 /// Peers of both builds must write the same bytes for the same thing, or their digests differ: what the real 0.1.0 put
 /// into its log and its rows is read here, and written again.
 #[test]
 fn what_the_first_release_wrote_is_written_the_same_today() {
-    use pinfold::state::{Command, Member, Pin};
-    use pinfold::store::{LogStore, StateStore, Table};
+    use pinfold_state::store::{LogStore, StateStore, Table};
+    use pinfold_state::{Command, Member, Pin};
     let tmp = tempfile::tempdir().expect("folder");
     let peer = fixture(tmp.path().join("p"));
     ok(peer.ctl(&["state", "upgrade", "-y"]));
-    let (log, state) = pinfold::store::open(&peer.folder.join("raft")).expect("stores");
+    let (log, state) = pinfold_state::store::open(&peer.folder.join("raft")).expect("stores");
     let entries = log.entries(log.first_index(), log.last_index() + 1, u64::MAX).expect("entries");
     let mut kinds = std::collections::BTreeSet::new();
     for entry in entries.iter().filter(|e| e.get_entry_type() == raft::eraftpb::EntryType::EntryNormal) {

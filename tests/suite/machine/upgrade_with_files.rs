@@ -133,7 +133,7 @@ fn upgrade(old: &Path, has_tree: bool) {
             peer.start(&["daemon"]);
         }
         for peer in &peers {
-            becomes(pinfold::state::version::SPOKEN, || peer.consensus()["cluster_version"].clone());
+            becomes(pinfold_state::version::SPOKEN, || peer.consensus()["cluster_version"].clone());
             // Named pins become files in the background.
             becomes(true, || {
                 ["album", "one copy", "plan"].iter().all(|name| peer.names("").contains(&name.to_string()))

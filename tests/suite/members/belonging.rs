@@ -3,7 +3,7 @@
 use crate::support;
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
-use pinfold::config::{Invite, Opener};
+use pinfold_config::{Invite, Opener};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
@@ -202,8 +202,8 @@ fn a_new_secret_is_in_the_durable_state_before_it_is_in_the_file() {
         Some(secret(peer)).filter(|now| *now != old).ok_or_else(|| "it has the old one".to_owned())
     });
     peer.kill();
-    let (_log, state) = pinfold::store::open(&peer.folder.join("raft")).expect("stores");
-    let known = pinfold::state::secrets(&state).expect("readable").expect("the state knows of the change");
+    let (_log, state) = pinfold_state::store::open(&peer.folder.join("raft")).expect("stores");
+    let known = pinfold_state::secrets(&state).expect("readable").expect("the state knows of the change");
     assert_eq!([known.former[0], known.present].map(|key| HEXLOWER.encode(&key)), [old, new]);
 }
 
@@ -247,7 +247,7 @@ fn a_dead_token_is_refused_without_waiting_for_boards_that_do_not_answer() {
     cluster.peers[1].signal("STOP");
     let began = std::time::Instant::now();
     refused(&join(&late, &token, &[]), "does not accept this invitation");
-    crate::assert_in_time!(began.elapsed() < Duration::from_secs(25), "{:?}", began.elapsed());
+    testkit::assert_in_time!(began.elapsed() < Duration::from_secs(25), "{:?}", began.elapsed());
 }
 
 #[test]
@@ -313,7 +313,7 @@ fn a_token_of_the_time_before_invitations_still_opens() {
     let host = &cluster.peers[0];
     let mut invitation = Invite::parse(&invite(host, &[])).expect("a token");
     let own = HEXLOWER.decode(secret(host).as_bytes()).expect("hex");
-    invitation.opener = Opener::Secret(pinfold::config::Secret::new(own.try_into().expect("32 bytes")));
+    invitation.opener = Opener::Secret(pinfold_config::Secret::new(own.try_into().expect("32 bytes")));
     let token = invitation.to_token().expect("a token");
     let mut attic = Peer::fresh(cluster.path("attic"));
     attic.start(&["join", &token]);

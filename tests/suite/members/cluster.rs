@@ -124,7 +124,7 @@ fn a_minority_refuses_writes_and_still_reads() {
         cluster.peers[2].request("POST", &format!("/pins/{}", cid_of(8))).expect("an answer");
     assert_eq!(status, 500, "{body}");
     assert!(body.contains("leader"), "{body}");
-    crate::assert_in_time!(started.elapsed() < Duration::from_secs(30));
+    testkit::assert_in_time!(started.elapsed() < Duration::from_secs(30));
     assert_eq!(cluster.peers[2].pinned_cids(), [cid.as_str()]);
     let info = cluster.peers[2].json("GET", &format!("/pins/{cid}"));
     let map = info["peer_map"].as_object().expect("map");
@@ -294,7 +294,7 @@ fn a_clean_stop_takes_at_most_three_seconds_by_any_signal() {
         cluster.peers[leader].signal(signal);
         let (status, took) = cluster.peers[leader].wait_end();
         assert!(status.success(), "SIG{signal}: {status}\n{}", cluster.peers[leader].log());
-        crate::assert_in_time!(
+        testkit::assert_in_time!(
             took <= pinfold::daemon::STOP_LIMIT + Duration::from_secs(1),
             "SIG{signal}: {took:?}"
         );

@@ -307,7 +307,7 @@ fn bootstrap_to_an_address_where_nobody_is_ends_as_in_ipfs_cluster_and_is_waited
     let log = late.log();
     assert_eq!(status.code(), Some(1), "{log}");
     assert!(log.contains("could not join within 1s: ") && log.contains("connection refused"), "{log}");
-    crate::assert_in_time!(took < Duration::from_secs(20), "{took:?}");
+    testkit::assert_in_time!(took < Duration::from_secs(20), "{took:?}");
     // Boards that have power again start in any order.
     late.spawn(&bootstrap);
     wait_for("more than that time", PATIENCE, || {

@@ -98,7 +98,7 @@ fn twenty_peers_join_one_at_the_same_instant() {
     }
     let took = started.elapsed();
     eprintln!("joined: {CROWD} peers in {took:?}");
-    crate::assert_in_time!(took < CROWD_LIMIT, "{took:?}");
+    testkit::assert_in_time!(took < CROWD_LIMIT, "{took:?}");
     cluster.peers[0].wait_voters(7);
     wait_pins(&cluster.peers[CROWD], &[1]);
     wait_write(&cluster.peers[CROWD], 2);
@@ -506,7 +506,7 @@ fn content_with_one_copy_is_copied_before_its_holder_is_removed_or_leaves() {
     cluster.peers[last].wait_candidates(2);
     let (status, took) = cluster.peers[leaver].stop();
     assert!(status.success(), "{}", cluster.peers[leaver].log());
-    crate::assert_in_time!(took < Duration::from_secs(34), "{took:?}");
+    testkit::assert_in_time!(took < Duration::from_secs(34), "{took:?}");
     cluster.peers[last].wait_members(1);
     for cid in [&first, &second, &third] {
         cluster.peers[last].wait_status(cid, "pinned", 1);
@@ -682,7 +682,7 @@ fn without_a_majority_a_removal_ends_soon_and_names_who_is_silent_since_when() {
         let output = left.ctl(&["peers", "rm", &gone.id()]);
         let said = all_said(&output);
         assert!(!output.status.success(), "{said}");
-        crate::assert_in_time!(began.elapsed() < Duration::from_secs(20), "{said}");
+        testkit::assert_in_time!(began.elapsed() < Duration::from_secs(20), "{said}");
         words.iter().for_each(|word| assert!(said.contains(word), "no {word:?} in {said}"));
     };
     refused(&["remains a member", "there is no majority: "]);
@@ -731,7 +731,7 @@ fn a_removal_ends_soon_when_the_majority_is_lost_while_content_moves() {
         [other, victim].iter().for_each(|peer| peer.signal("STOP"));
         let began = Instant::now();
         let output = removal.join().expect("an end");
-        crate::assert_in_time!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
+        testkit::assert_in_time!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
         output
     });
     [other, victim].iter().for_each(|peer| peer.signal("CONT"));

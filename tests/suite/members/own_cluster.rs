@@ -3,7 +3,7 @@
 
 use crate::support;
 
-use pinfold::config::{Invite, Opener, Secret};
+use pinfold_config::{Invite, Opener, Secret};
 use std::io::Write;
 use std::process::Stdio;
 use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE};

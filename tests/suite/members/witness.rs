@@ -250,7 +250,7 @@ fn a_witness_holds_nothing_and_is_asked_for_nothing() {
     let id = witness.id();
     let started = std::time::Instant::now();
     ok(home.peers[0].ctl(&["peers", "rm", &id]));
-    crate::assert_in_time!(started.elapsed() < Duration::from_secs(20), "{:?}", started.elapsed());
+    testkit::assert_in_time!(started.elapsed() < Duration::from_secs(20), "{:?}", started.elapsed());
     home.peers[0].wait_members(2);
 }
 

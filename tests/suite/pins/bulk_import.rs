@@ -420,7 +420,7 @@ fn without_a_majority_in_the_middle_it_says_how_far_it_came_and_can_be_repeated(
     let _ = stream.write_all(&second);
     let (started, mut answer) = (Instant::now(), String::new());
     stream.read_to_string(&mut answer).expect("an answer");
-    crate::assert_in_time!(started.elapsed() < LIMIT);
+    testkit::assert_in_time!(started.elapsed() < LIMIT);
     assert!(answer.starts_with("HTTP/1.1 5"), "{answer}");
     assert!(answer.contains("everything up to line 5000 is done (5000 added,"), "{answer}");
 

@@ -117,7 +117,7 @@ fn who_missed_more_than_is_known_is_told_so_and_nonsense_is_refused() {
     // It ends with the peer, and does not hold it up.
     let (status, took) = peer.stop();
     assert!(status.success(), "{status}");
-    crate::assert_in_time!(took < Duration::from_secs(8), "{took:?}");
+    testkit::assert_in_time!(took < Duration::from_secs(8), "{took:?}");
     assert_eq!(reader.next(), None);
     peer.start(&["daemon"]);
 
@@ -195,7 +195,7 @@ fn who_takes_nothing_holds_nobody_up_and_the_seats_are_counted() {
     let woke = Instant::now();
     // Heartbeats end every read, so only a deadline for all lines can end the wait.
     let mut lines = BufReader::new(stuck).lines().map(|line| {
-        crate::assert_in_time!(woke.elapsed() < PATIENCE, "the reader to catch up");
+        testkit::assert_in_time!(woke.elapsed() < PATIENCE, "the reader to catch up");
         line.expect("a line")
     });
     let entry = |id: &str| id.split('.').next().and_then(|index| index.parse::<u64>().ok());

@@ -98,7 +98,7 @@ fn a_list_does_not_wait_for_content_that_nobody_has() {
     }
     let began = Instant::now();
     let list = ok(peer.ctl(&["ls", "--limit", "0"]));
-    crate::assert_in_time!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+    testkit::assert_in_time!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
     let line = |word: &str| list.lines().filter(|line| line.contains(word)).count();
     assert_eq!((line(" ? "), line("12 B")), (60, 1), "{list}");
 }

@@ -77,7 +77,7 @@ fn a_timeout_counts_from_the_last_progress_and_the_error_says_what_was_waited_fo
     peer.json("POST", &format!("/pins/{}", cid_of(2)));
     peer.wait_status(&cid_of(2), "pin_error", 1);
     assert!(began.elapsed() >= limit);
-    crate::assert_in_time!(began.elapsed() < limit + Duration::from_secs(10));
+    testkit::assert_in_time!(began.elapsed() < limit + Duration::from_secs(10));
     let item = peer.json("GET", &format!("/pins/{}", cid_of(2)));
     let error = error_of(&item, peer);
     assert!(
@@ -117,7 +117,7 @@ fn stuck_pins_block_nobody(node: Node) {
     peer.json("POST", &format!("/pins/{cid}"));
     peer.wait_status(&cid, "pinned", 2);
     let took = began.elapsed();
-    crate::assert_in_time!(took < Duration::from_secs(45), "{took:?} behind {stuck} pins that nobody has");
+    testkit::assert_in_time!(took < Duration::from_secs(45), "{took:?} behind {stuck} pins that nobody has");
     println!("{node:?}: {took:?}");
     // What will be retried soon says so and is tried again.
     let in_error = peer.lines("/pins?local=true&filter=pin_error");
@@ -129,7 +129,7 @@ fn stuck_pins_block_nobody(node: Node) {
     let began = Instant::now();
     peer.json("POST", &format!("/pins/{cid}"));
     peer.wait_status(&cid, "pinned", 2);
-    crate::assert_in_time!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
+    testkit::assert_in_time!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
 }
 
 #[test]

@@ -199,7 +199,7 @@ fn whoever_comes_back_need_not_wait_for_the_end_of_a_dead_connection() {
     let reached = wait_for("what was sent", PATIENCE, || {
         let asked = Instant::now();
         let reached = offset(&ask(peer, "HEAD", &place, &[], None));
-        crate::assert_in_time!(asked.elapsed() < Duration::from_secs(20), "it waits for the other one");
+        testkit::assert_in_time!(asked.elapsed() < Duration::from_secs(20), "it waits for the other one");
         if reached > 0 {
             return Ok(reached);
         }
@@ -256,7 +256,7 @@ fn what_nobody_goes_on_with_is_garbage() {
     begin(peer, "", &kind, body.len());
     let (status, took) = cluster.peers[0].stop();
     assert!(status.success(), "{status}");
-    crate::assert_in_time!(took < Duration::from_secs(20), "{took:?}");
+    testkit::assert_in_time!(took < Duration::from_secs(20), "{took:?}");
 }
 
 #[test]

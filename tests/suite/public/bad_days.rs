@@ -4,9 +4,9 @@ use crate::support;
 
 use futures::AsyncWriteExt as _;
 use libp2p::PeerId;
-use pinfold::ipfs::embedded::bitswap::PROTOCOL;
-use pinfold::net::strangers::Order;
-use pinfold::runtime::{block_on, sleep, spawn};
+use pinfold_base::runtime::{block_on, sleep, spawn};
+use pinfold_ipfs::embedded::bitswap::PROTOCOL;
+use pinfold_net::strangers::Order;
 use serde_json::json;
 use std::net::TcpListener;
 use std::time::Duration;
@@ -122,7 +122,7 @@ fn a_stranger_who_trickles_and_hoards_is_dropped() {
     let (hoarder, honest) = (Stranger::at(&address), Stranger::at(&address));
     let board = hoarder.host.connected()[0];
     // Messages of 2 MiB that are never finished.
-    let hoard = |mut stream: pinfold::net::Stream| async move {
+    let hoard = |mut stream: pinfold_net::Stream| async move {
         let mut piece = [&[0x80, 0x80, 0x80, 1][..], &vec![0; 250_000]].concat();
         while stream.write_all(&piece).await.is_ok() && stream.flush().await.is_ok() {
             piece = vec![0];

@@ -4,8 +4,8 @@ use crate::support;
 
 use libp2p::identity::Keypair;
 use parking_lot::Mutex;
-use pinfold::clock::Timestamp;
-use pinfold::public::ipns::{self, Record};
+use pinfold_base::clock::Timestamp;
+use pinfold_ipfs::public::ipns::{self, Record};
 use serde_json::{json, Value};
 use std::sync::Arc;
 use std::time::Duration;

@@ -8,13 +8,13 @@ use super::disk::{Disk, Random};
 use super::search::{Contract, Failure, Report, Search, Verdict};
 use super::trace::{Child, Recording};
 use crate::support::copy_tree;
-use pinfold::clock::Timestamp;
-use pinfold::config::{init, Config, Env, Folder, Identity};
 use pinfold::daemon::{state_import, ImportOverrides};
-use pinfold::ipfs::unixfs::hash::{cid_of, RAW};
-use pinfold::state::{transfer, Machine, Pin, Pins};
-use pinfold::store::upgrade::{plan, Upgrade};
-use pinfold::store::{self, Options, StateStore};
+use pinfold_base::clock::Timestamp;
+use pinfold_config::{init, Config, Env, Folder, Identity};
+use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
+use pinfold_state::store::upgrade::{plan, Upgrade};
+use pinfold_state::store::{self, Options, StateStore};
+use pinfold_state::{transfer, Machine, Pin, Pins};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -34,14 +34,14 @@ fn pinset(n: u64) -> Vec<u8> {
     let state = store::memory::MemoryState::new();
     let pin = |i: u64| Ok(Pin::new(cid_of(1, RAW, &[i as u8]), Timestamp::ZERO));
     let conf = raft::eraftpb::ConfState::default();
-    let at = pinfold::state::Applied { index: 1, term: 1 };
-    pinfold::state::seed(&state, (0..n).map(pin), &[], &conf, 1, at).expect("memory");
+    let at = pinfold_state::Applied { index: 1, term: 1 };
+    pinfold_state::seed(&state, (0..n).map(pin), &[], &conf, 1, at).expect("memory");
     let mut out = Vec::new();
     transfer::export(&Pins::new(Arc::new(state)), &mut out).expect("memory");
     out
 }
 
-fn text(error: pinfold::Error) -> String {
+fn text(error: pinfold_base::Error) -> String {
     error.to_string()
 }
 

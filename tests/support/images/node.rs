@@ -10,12 +10,12 @@ use super::trace::{Child, Recording};
 use bytes::Bytes;
 use cid::Cid;
 use futures::TryStreamExt as _;
-use pinfold::ipfs::embedded::blocks::Durability;
-use pinfold::ipfs::embedded::{Embedded, EmbeddedConfig};
-use pinfold::ipfs::unixfs::hash::{cid_of, DAG_CBOR, RAW};
-use pinfold::ipfs::{Block, Ipfs as _, PinTask};
-use pinfold::runtime::block_on;
-use pinfold::state::PinMode;
+use pinfold_base::runtime::block_on;
+use pinfold_ipfs::embedded::blocks::Durability;
+use pinfold_ipfs::embedded::{Embedded, EmbeddedConfig};
+use pinfold_ipfs::unixfs::hash::{cid_of, DAG_CBOR, RAW};
+use pinfold_ipfs::{Block, Ipfs as _, PinTask};
+use pinfold_state::PinMode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
@@ -138,7 +138,7 @@ impl Plan {
     }
 }
 
-async fn open(folder: &Path) -> pinfold::Result<Embedded> {
+async fn open(folder: &Path) -> pinfold_base::Result<Embedded> {
     let keys = libp2p::identity::Keypair::ed25519_from_bytes([7; 32]).expect("a key");
     let mut config = EmbeddedConfig::new(folder.join("data/ipfs"), keys);
     config.segment_size = SEGMENT;
@@ -149,27 +149,28 @@ async fn open(folder: &Path) -> pinfold::Result<Embedded> {
     loop {
         match Embedded::open(config.clone()).await {
             Err(error)
-                if (error.kind() == pinfold::Kind::Conflict || error.message().contains("already open"))
+                if (error.kind() == pinfold_base::Kind::Conflict
+                    || error.message().contains("already open"))
                     && std::time::Instant::now() < deadline =>
             {
-                pinfold::runtime::sleep(Duration::from_millis(1)).await;
+                pinfold_base::runtime::sleep(Duration::from_millis(1)).await;
             }
             other => return other,
         }
     }
 }
 
-async fn put(node: &Embedded, plan: &Plan, cids: &[Cid]) -> pinfold::Result<()> {
+async fn put(node: &Embedded, plan: &Plan, cids: &[Cid]) -> pinfold_base::Result<()> {
     let blocks = plan.blocks(cids).into_iter().map(|(cid, data)| Block::new(cid, data));
     node.put_blocks(blocks.collect()).await
 }
 
-async fn pin(node: &Embedded, root: Cid, mode: PinMode) -> pinfold::Result<()> {
+async fn pin(node: &Embedded, root: Cid, mode: PinMode) -> pinfold_base::Result<()> {
     let request = PinTask { cid: root, mode, update_from: None, providers: Vec::new() };
     node.pin(request, Arc::new(|_| {})).await
 }
 
-async fn collect(node: &Embedded) -> pinfold::Result<Vec<Cid>> {
+async fn collect(node: &Embedded) -> pinfold_base::Result<Vec<Cid>> {
     node.gc().await?.try_collect().await
 }
 
@@ -182,7 +183,7 @@ pub async fn work(
     plan: &Plan,
     say: &(dyn Fn(String) + Sync),
     order: Option<&(dyn Fn(&str) -> usize + Sync)>,
-) -> pinfold::Result<()> {
+) -> pinfold_base::Result<()> {
     let mut node = open(folder).await?;
     say("open".into());
     for (i, step) in plan.steps.iter().enumerate() {
@@ -194,7 +195,7 @@ pub async fn work(
                     async move {
                         put(node, plan, cids).await?;
                         say(format!("P{i}.{j}"));
-                        Ok::<_, pinfold::Error>(())
+                        Ok::<_, pinfold_base::Error>(())
                     }
                 });
                 futures::future::try_join_all(puts).await.map(drop)
@@ -382,7 +383,7 @@ impl Kept {
         if let Some(step) = under_way {
             promise.begun(step, &self.plan, &known.parts);
         }
-        let text = |e: pinfold::Error| e.to_string();
+        let text = |e: pinfold_base::Error| e.to_string();
         // Pins: those that were acknowledged, and no other but what is under way.
         let pins: BTreeMap<Cid, PinMode> =
             node.list_pins().await.map_err(text)?.try_collect().await.map_err(|e| format!("pins: {e}"))?;

@@ -10,15 +10,15 @@ use super::search::{Contract, Failure, Report, Search, Verdict};
 use super::trace::{Child, Event, Recording};
 use cid::Cid;
 use libp2p::PeerId;
-use pinfold::clock::Timestamp;
-use pinfold::consensus::{bootstrap, driver::Driver, settings::RaftSettings, ConsensusConfig, Start};
-use pinfold::ipfs::unixfs::hash::{cid_of, RAW};
-use pinfold::state::{version, Applied, Command, Machine, Member, Pin, PinChange, Pins, Role};
-use pinfold::store::memory::MemoryState;
-use pinfold::store::{
+use pinfold_base::clock::Timestamp;
+use pinfold_base::Kind;
+use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
+use pinfold_raft::{bootstrap, driver::Driver, settings::RaftSettings, ConsensusConfig, Start};
+use pinfold_state::store::memory::MemoryState;
+use pinfold_state::store::{
     open_log, open_state, LmdbLog, LmdbState, LogBatch, LogStore, Options, StateStore, Table,
 };
-use pinfold::Kind;
+use pinfold_state::{version, Applied, Command, Machine, Member, Pin, PinChange, Pins, Role};
 use raft::eraftpb::{ConfState, Entry, HardState};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
@@ -131,7 +131,7 @@ fn member(raft_id: u64) -> Member {
         name: "images".into(),
         addresses: Vec::new(),
         role: Role::Voter,
-        version: pinfold::VERSION.into(),
+        version: pinfold_base::VERSION.into(),
         witness: false,
     }
 }
@@ -393,7 +393,7 @@ impl Planner {
         let conf = ConfState { voters: vec![self.plan.raft_id], ..ConfState::default() };
         let us = [member(self.plan.raft_id)];
         let pins = given.values().cloned().map(Ok);
-        pinfold::state::seed(&store, pins, &us, &conf, version::SPOKEN, applied).expect("memory");
+        pinfold_state::seed(&store, pins, &us, &conf, version::SPOKEN, applied).expect("memory");
         hand_over(&store, &*self.reference, applied).expect("memory");
         self.machine.reload().expect("memory");
         (self.applied, self.pins) = (applied, Arc::new(given));
@@ -416,7 +416,7 @@ impl Planner {
 }
 
 /// Gives a state to a store as a snapshot, chunk by chunk.
-fn hand_over(from: &dyn StateStore, to: &dyn StateStore, applied: Applied) -> pinfold::Result<()> {
+fn hand_over(from: &dyn StateStore, to: &dyn StateStore, applied: Applied) -> pinfold_base::Result<()> {
     let (mut source, mut sink) = (from.snapshot()?, to.begin_install()?);
     loop {
         let rows = source.next(4_000)?;
@@ -434,14 +434,14 @@ pub struct Live {
     machine: Machine,
 }
 
-fn open_both(root: &Path) -> pinfold::Result<(LmdbLog, LmdbState)> {
+fn open_both(root: &Path) -> pinfold_base::Result<(LmdbLog, LmdbState)> {
     let data = root.join("raft");
     Ok((open_log(&data.join("log"), &OPTIONS)?, open_state(&data.join("state"), &OPTIONS)?))
 }
 
 impl Live {
     /// A first start: the stores are made and a cluster of one is founded.
-    pub fn found(root: &Path, cluster_id: u64, say: &dyn Fn(String)) -> pinfold::Result<Live> {
+    pub fn found(root: &Path, cluster_id: u64, say: &dyn Fn(String)) -> pinfold_base::Result<Live> {
         let (mut log, state) = open_both(root)?;
         say(format!("opened {}", log.incarnation().raft_id));
         let state = Arc::new(state);
@@ -451,7 +451,7 @@ impl Live {
         Ok(Live { log, machine: Machine::open(shared)?, state })
     }
 
-    fn again(root: &Path) -> pinfold::Result<Live> {
+    fn again(root: &Path) -> pinfold_base::Result<Live> {
         let (mut log, state) = open_both(root)?;
         let state = Arc::new(state);
         let shared: Arc<dyn StateStore> = state.clone();
@@ -464,7 +464,7 @@ impl Live {
         self.log.incarnation().raft_id
     }
 
-    fn apply(&mut self, upto: u64) -> pinfold::Result<()> {
+    fn apply(&mut self, upto: u64) -> pinfold_base::Result<()> {
         let from = self.machine.applied().index + 1;
         if from > upto {
             return Ok(());
@@ -486,7 +486,7 @@ impl Live {
         root: &Path,
         plan: &Plan,
         say: &(dyn Fn(String) + Sync),
-    ) -> pinfold::Result<()> {
+    ) -> pinfold_base::Result<()> {
         for (step, marks) in &plan.steps {
             if let Step::Reopen = step {
                 let applied = slot.take().map_or(0, |live| live.machine.applied().index);
@@ -502,20 +502,20 @@ impl Live {
                 if marks.dirty {
                     say(format!("s{}", marks.state));
                 }
-                Ok::<_, pinfold::Error>(())
+                Ok::<_, pinfold_base::Error>(())
             };
             let append = |log: &mut LmdbLog, batch: &LogBatch, version: usize| {
                 say(format!("L{version}"));
                 log.append(batch.clone())?;
                 say(format!("l{version}"));
-                Ok::<_, pinfold::Error>(())
+                Ok::<_, pinfold_base::Error>(())
             };
             match step {
                 Step::Append(batch) => append(&mut live.log, batch, marks.log)?,
                 Step::Apply(upto) => live.apply(*upto)?,
                 Step::Local(key, value) => {
                     let writes = vec![(Table::Local, key.clone(), value.clone())];
-                    live.state.write(pinfold::store::WriteBatch::new(writes, None))?;
+                    live.state.write(pinfold_state::store::WriteBatch::new(writes, None))?;
                 }
                 Step::Flush => flush(&live.state)?,
                 Step::FlushBeside(batches) => std::thread::scope(|scope| {
@@ -680,7 +680,7 @@ impl Stores {
     }
 
     fn state_version(&self, state: &Arc<LmdbState>, known: &Known) -> Result<usize, String> {
-        let broken = |e: pinfold::Error| format!("the state: {e}");
+        let broken = |e: pinfold_base::Error| format!("the state: {e}");
         let applied = state.applied();
         let shared: Arc<dyn StateStore> = state.clone();
         let pins = all_pins(&shared)?;

@@ -10,14 +10,14 @@ use super::path;
 use super::reply::Reply;
 use super::upload::Files;
 use super::Node;
-use crate::api::serving::walk::Walk;
-use crate::cluster::Cluster;
-use crate::error::{Error, Result};
-use crate::ipfs::unixfs::BlockGetter;
-use crate::ipfs::{car, Block, Ipfs, Lease};
+use crate::serving::walk::Walk;
 use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, StreamExt};
+use pinfold_base::error::{Error, Result};
+use pinfold_cluster::Cluster;
+use pinfold_ipfs::unixfs::BlockGetter;
+use pinfold_ipfs::{car, Block, Ipfs, Lease};
 use serde::Serialize;
 use std::sync::Arc;
 
@@ -26,7 +26,7 @@ const BATCH_BYTES: usize = 4 << 20;
 /// Blocks of the same.
 const BATCH_BLOCKS: usize = 1_024;
 /// Most roots that one import pins.
-pub(in crate::api::proxy) const MAX_ROOTS: usize = 10_000;
+pub(in crate::proxy) const MAX_ROOTS: usize = 10_000;
 
 pub(super) async fn export(node: &Node, call: &NodeCall) -> Result<Reply> {
     let blocks = node.embedded()?.reader(call.offline);
@@ -54,7 +54,7 @@ pub(super) async fn export(node: &Node, call: &NodeCall) -> Result<Reply> {
 
 /// What became of a root.
 #[derive(Serialize)]
-pub(in crate::api::proxy) struct Root {
+pub(in crate::proxy) struct Root {
     #[serde(rename = "Cid")]
     cid: Slash,
     #[serde(rename = "PinErrorMsg")]
@@ -62,7 +62,7 @@ pub(in crate::api::proxy) struct Root {
 }
 
 #[derive(Serialize)]
-pub(in crate::api::proxy) struct Stats {
+pub(in crate::proxy) struct Stats {
     #[serde(rename = "BlockCount")]
     blocks: u64,
     #[serde(rename = "BlockBytesCount")]
@@ -70,7 +70,7 @@ pub(in crate::api::proxy) struct Stats {
 }
 
 impl Root {
-    pub(in crate::api::proxy) fn new(root: &Cid, pinned: Result<()>) -> Root {
+    pub(in crate::proxy) fn new(root: &Cid, pinned: Result<()>) -> Root {
         let error = pinned.err().map(|e| e.message().to_owned()).unwrap_or_default();
         Root { cid: Slash::of(root), error }
     }
@@ -78,7 +78,7 @@ impl Root {
 
 /// A line of an import: a root, or the totals at the end.
 #[derive(Serialize)]
-pub(in crate::api::proxy) enum Line {
+pub(in crate::proxy) enum Line {
     Root(Root),
     Stats(Stats),
 }

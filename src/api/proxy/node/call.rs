@@ -5,23 +5,23 @@
 //! values as strictly (`stream=x` is an error). What is missing or malformed is refused before anything is done, with
 //! Kubo's plain-text 400.
 
-#[cfg(any(test, fuzzing))]
+#[cfg(feature = "testing")]
 #[path = "../../../../tests/fuzz/targets/node_calls.rs"]
-pub(crate) mod fuzz;
+pub mod fuzz;
 
 use super::table::{find, Arg, Command, Kind, GLOBAL};
 use super::upload::piped;
 use super::{reply, Deadline};
-use crate::api::multipart::{boundary, is_form};
-use crate::api::query::decode;
-use crate::error::{Error, Result};
 use crate::http::{long, Body, Request, Response};
-use crate::input::raw;
-use crate::input::value::{boolean, duration};
+use crate::multipart::{boundary, is_form};
+use crate::query::decode;
 use cid::multibase::Base;
 use cid::{Cid, Version};
 use hyper::header::CONTENT_TYPE;
 use hyper::Method;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::raw;
+use pinfold_base::input::value::{boolean, duration};
 use std::time::{Duration, Instant};
 
 const PREFIX: &str = "/api/v0/";

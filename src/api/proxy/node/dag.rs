@@ -6,16 +6,16 @@ use super::path;
 use super::reply::Reply;
 use super::upload::Files;
 use super::Node;
-use crate::api::human;
-use crate::api::serving::walk::{Visited, Walk};
-use crate::error::{Error, Result};
-use crate::ipfs::ipld;
-use crate::ipfs::unixfs::node::MAX_BLOCK;
-use crate::ipfs::unixfs::BlockGetter;
-use crate::ipfs::Block;
+use crate::human;
+use crate::serving::walk::{Visited, Walk};
 use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, StreamExt};
+use pinfold_base::error::{Error, Result};
+use pinfold_ipfs::ipld;
+use pinfold_ipfs::unixfs::node::MAX_BLOCK;
+use pinfold_ipfs::unixfs::BlockGetter;
+use pinfold_ipfs::Block;
 use serde::Serialize;
 use std::sync::Arc;
 
@@ -24,7 +24,7 @@ const MAX_INPUT: usize = 4 * MAX_BLOCK;
 
 /// A CID as IPLD writes it.
 #[derive(Clone, Debug, Serialize)]
-pub(in crate::api::proxy) struct Slash {
+pub(in crate::proxy) struct Slash {
     #[serde(rename = "/")]
     pub(super) cid: String,
 }

@@ -3,14 +3,14 @@
 use super::call::NodeCall;
 use super::reply::Reply;
 use super::{mfs, Node};
-use crate::api::serving::walk::{Visited, MAX_WAITING};
-use crate::cluster::files::Files;
-use crate::error::{Error, Kind, Result};
-use crate::ipfs::unixfs::hash::DAG_PB;
-use crate::ipfs::unixfs::node::{PbLink, PbNode};
-use crate::ipfs::unixfs::BlockGetter;
-use crate::ipfs::{unixfs, NodeKind};
+use crate::serving::walk::{Visited, MAX_WAITING};
 use bstr::BString;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_cluster::files::Files;
+use pinfold_ipfs::unixfs::hash::DAG_PB;
+use pinfold_ipfs::unixfs::node::{PbLink, PbNode};
+use pinfold_ipfs::unixfs::BlockGetter;
+use pinfold_ipfs::{unixfs, NodeKind};
 use serde::Serialize;
 
 /// Go's marks of a folder and of a symbolic link in a mode.

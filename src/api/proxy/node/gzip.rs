@@ -1,12 +1,12 @@
 //! What `get --compress` sends, compressed while it is read.
 
 use super::reply::Pieces;
-use crate::error::{Context, Error};
-use crate::runtime;
 use bytes::Bytes;
 use flate2::write::GzEncoder;
 use flate2::Compression;
 use futures::{stream, StreamExt};
+use pinfold_base::error::{Context, Error};
+use pinfold_base::runtime;
 use std::io::Write;
 
 /// The level that Kubo takes unless told.
@@ -34,9 +34,9 @@ pub(super) fn compressed(pieces: Pieces, level: u32) -> Pieces {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::Result;
-    use crate::runtime::block_on;
     use futures::TryStreamExt;
+    use pinfold_base::error::Result;
+    use pinfold_base::runtime::block_on;
     use std::io::Read;
 
     #[test]

@@ -4,20 +4,20 @@ use super::call::{base_of, NodeCall};
 use super::reply::Reply;
 use super::table::{Opt, COMMANDS, GLOBAL};
 use super::{Node, KUBO_VERSION, REPO_VERSION};
-use crate::api::human;
-use crate::error::{Error, Result};
-use crate::input::content::LIBP2P_KEY;
+use crate::human;
 use cid::Cid;
 use data_encoding::BASE64;
 use futures::{stream, StreamExt};
 use libp2p::{Multiaddr, PeerId};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content::LIBP2P_KEY;
 use serde::Serialize;
 use serde_json::{json, Value};
 use std::collections::BTreeMap;
 
 /// Protocols that this node speaks.
 const PROTOCOLS: [&str; 4] =
-    [crate::ipfs::embedded::bitswap::PROTOCOL, "/ipfs/id/1.0.0", "/ipfs/id/push/1.0.0", "/ipfs/ping/1.0.0"];
+    [pinfold_ipfs::embedded::bitswap::PROTOCOL, "/ipfs/id/1.0.0", "/ipfs/id/push/1.0.0", "/ipfs/ping/1.0.0"];
 
 /// `version`. Clients decide by it what they may ask, so it is the version of the API; what answers is in `Commit`.
 pub(super) fn version(call: &NodeCall) -> Result<Reply> {
@@ -68,7 +68,7 @@ struct Id {
 /// The public key inside of a peer id: the short ones are there whole.
 fn key_of(peer: &PeerId) -> String {
     let hash = peer.as_ref();
-    if hash.code() == crate::ipfs::unixfs::hash::IDENTITY {
+    if hash.code() == pinfold_ipfs::unixfs::hash::IDENTITY {
         BASE64.encode(hash.digest())
     } else {
         String::new()
@@ -96,9 +96,7 @@ pub(super) async fn id(node: &Node, call: &NodeCall) -> Result<Reply> {
     let me = host.peer_id();
     let peer = match call.args.first().map(String::as_str).filter(|text| *text != "self") {
         None => me,
-        Some(text) => {
-            crate::api::query::parse_peer_id(text).map_err(|_| Error::invalid("invalid peer id"))?
-        }
+        Some(text) => crate::query::parse_peer_id(text).map_err(|_| Error::invalid("invalid peer id"))?,
     };
     let base = call.option("peerid-base").unwrap_or("");
     let with_id = |addresses: Vec<libp2p::Multiaddr>| {

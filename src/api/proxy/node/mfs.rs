@@ -5,18 +5,18 @@
 use super::call::{Form, NodeCall};
 use super::reply::Reply;
 use super::{path, upload, Node};
-use crate::clock::Timestamp;
-use crate::cluster::files::{Files, Taken};
-use crate::error::{Error, Result};
-use crate::input::path::{Name, TreePath};
-use crate::input::raw;
-use crate::ipfs::unixfs::hash::{DAG_PB, RAW};
-use crate::ipfs::unixfs::{self, Attributes, BlockGetter, ImportWish, Layout};
-use crate::state::tree::{Folder, FolderForm, Trail};
-use crate::types::json;
 use bytes::Bytes;
 use cid::{Cid, Version};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::{Name, TreePath};
+use pinfold_base::input::raw;
+use pinfold_base::types::json;
+use pinfold_cluster::files::{Files, Taken};
+use pinfold_ipfs::unixfs::hash::{DAG_PB, RAW};
+use pinfold_ipfs::unixfs::{self, Attributes, BlockGetter, ImportWish, Layout};
+use pinfold_state::tree::{Folder, FolderForm, Trail};
 use serde_json::json;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 

@@ -23,7 +23,7 @@
 
 pub(super) mod archive;
 mod block;
-pub(crate) mod call;
+pub mod call;
 mod content;
 mod dag;
 mod files;
@@ -38,15 +38,15 @@ mod swarm;
 mod table;
 pub(super) mod upload;
 
-use crate::cluster::files::Files;
-use crate::cluster::Cluster;
-use crate::error::{Error, Result};
 use crate::http::entrance::viewer;
 use crate::http::{Request, Response};
-use crate::ipfs::embedded::Embedded;
-use crate::ipfs::Ipfs;
 use call::{Form, NodeCall};
 use libp2p::Multiaddr;
+use pinfold_base::error::{Error, Result};
+use pinfold_cluster::files::Files;
+use pinfold_cluster::Cluster;
+use pinfold_ipfs::embedded::Embedded;
+use pinfold_ipfs::Ipfs;
 use reply::Reply;
 use std::sync::Arc;
 use std::time::Instant;

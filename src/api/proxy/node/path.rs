@@ -6,16 +6,16 @@
 use super::call::{CidWriter, NodeCall};
 use super::reply::Reply;
 use super::Node as Here;
-use crate::error::{Error, Result};
-use crate::input::content::{self, ContentPath, Root};
-use crate::input::raw;
-use crate::ipfs::ipld::{self, Value};
-use crate::ipfs::unixfs::hash::{DAG_PB, RAW};
-use crate::ipfs::unixfs::node::PbNode;
-use crate::ipfs::unixfs::{self, BlockGetter, Node};
 use bstr::BString;
 use bytes::Bytes;
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content::{self, ContentPath, Root};
+use pinfold_base::input::raw;
+use pinfold_ipfs::ipld::{self, Value};
+use pinfold_ipfs::unixfs::hash::{DAG_PB, RAW};
+use pinfold_ipfs::unixfs::node::PbNode;
+use pinfold_ipfs::unixfs::{self, BlockGetter, Node};
 use serde::Serialize;
 
 /// Longest path, bytes.

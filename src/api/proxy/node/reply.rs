@@ -9,12 +9,9 @@
 //! asked only when the client reads: that is the back-pressure.
 
 use super::Deadline;
-use crate::api::proxy::words;
-use crate::error::{Error, Result};
 use crate::http::stream::header_text;
 use crate::http::{full, Response};
-use crate::runtime;
-use crate::types::json;
+use crate::proxy::words;
 use bytes::Bytes;
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
@@ -24,6 +21,9 @@ use hyper::header::{
     HeaderMap, HeaderName, HeaderValue, ALLOW, CONTENT_TYPE, SERVER, TRAILER, X_CONTENT_TYPE_OPTIONS,
 };
 use hyper::StatusCode;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::json;
 use serde::Serialize;
 use std::future::Future;
 use std::pin::Pin;
@@ -229,7 +229,7 @@ impl hyper::body::Body for Answer {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::block_on;
+    use pinfold_base::runtime::block_on;
     use std::time::Duration;
 
     fn play(reply: Reply, deadline: Deadline) -> (u16, HeaderMap, String, Option<String>) {

@@ -2,20 +2,20 @@
 //! archive).
 
 use super::call::Form;
-use crate::api::multipart::{boundary, is_form, parts};
-use crate::cluster::{AddPart, PartKind};
-use crate::error::{Error, Result};
-use crate::input::raw;
+use crate::multipart::{boundary, is_form, parts};
 use bytes::{Bytes, BytesMut};
 use futures::stream::BoxStream;
 use futures::{stream, Stream, StreamExt};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::raw;
+use pinfold_cluster::{AddPart, PartKind};
 
 /// Most bytes of arguments in a body: those of some 17,000 CIDs.
 const MAX_ARGUMENTS: usize = 1 << 20;
 
 /// The arguments of a call that come in its body, a line each: so the `ipfs` command sends what is piped into it, all but
 /// the first.
-pub(in crate::api::proxy) async fn piped(
+pub(in crate::proxy) async fn piped(
     body: impl Stream<Item = Result<Bytes>> + Send + Unpin + 'static,
     content_type: Option<&str>,
 ) -> Result<Vec<String>> {
@@ -35,7 +35,7 @@ pub(in crate::api::proxy) async fn piped(
     Ok(lines.filter(|line| !line.is_empty()).map(raw::text).collect())
 }
 
-pub(in crate::api::proxy) struct Files {
+pub(in crate::proxy) struct Files {
     parts: BoxStream<'static, Result<AddPart>>,
     /// The head of the next part was read while the one before was.
     begun: bool,
@@ -47,7 +47,7 @@ impl Files {
     }
 
     /// The same with the bytes of a form, wherever they come from.
-    pub(in crate::api::proxy) fn read(
+    pub(in crate::proxy) fn read(
         body: impl Stream<Item = Result<Bytes>> + Send + Unpin + 'static,
         content_type: Option<&str>,
     ) -> Result<Files> {
@@ -57,7 +57,7 @@ impl Files {
     }
 
     /// Goes to the next file; false at the end of the form.
-    pub(in crate::api::proxy) async fn next(&mut self) -> Result<bool> {
+    pub(in crate::proxy) async fn next(&mut self) -> Result<bool> {
         if std::mem::take(&mut self.begun) {
             return Ok(true);
         }
@@ -105,7 +105,7 @@ impl Files {
     }
 
     /// The present file as it comes.
-    pub(in crate::api::proxy) fn stream(&mut self) -> impl Stream<Item = Result<Bytes>> + Send + Unpin + '_ {
+    pub(in crate::proxy) fn stream(&mut self) -> impl Stream<Item = Result<Bytes>> + Send + Unpin + '_ {
         stream::unfold(Some(self), |files| async move {
             let files = files?;
             match files.data().await {

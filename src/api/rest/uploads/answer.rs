@@ -1,9 +1,9 @@
 //! What an import has answered, for a client that may have lost it.
 
-use crate::error::{Error, Result};
-use crate::types::{json, AddedOutput};
 use futures::stream::{self, BoxStream};
 use futures::StreamExt as _;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::types::{json, AddedOutput};
 use std::collections::VecDeque;
 
 /// Longest answer that is kept, bytes of JSON. Of a longer one the last lines are: those of what was pinned come last.
@@ -76,7 +76,7 @@ mod tests {
 
     #[test]
     fn an_answer_is_the_same_each_time_and_keeps_its_end() {
-        crate::runtime::block_on(async {
+        pinfold_base::runtime::block_on(async {
             let said = vec![Ok(line("a<b")), Ok(line("")), Err(Error::full("no room"))];
             let answer = Answer::of(stream::iter(said.clone()).boxed()).await;
             for _ in 0..2 {

@@ -4,11 +4,11 @@
 //! dead, which this side is the last to learn.
 
 use super::answer::Answer;
-use crate::error::{Error, Result};
-use crate::runtime::{self, Timer};
 use bytes::Bytes;
 use futures::{Stream, StreamExt as _};
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::{self, Timer};
 use smol::lock::OnceCell;
 use std::convert::Infallible;
 use std::future::Future;

@@ -3,11 +3,11 @@
 
 use super::answer::Answer;
 use super::incoming::Upload;
-use crate::error::{Error, Result};
-use crate::runtime;
-use crate::types::AddedOutput;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::AddedOutput;
 use smol::lock::{Semaphore, SemaphoreGuardArc};
 use std::collections::HashMap;
 use std::sync::{Arc, Weak};
@@ -22,7 +22,7 @@ const MAX_ANSWERS: usize = 16;
 
 /// The uploads of one peer, whichever way they come.
 #[derive(Clone)]
-pub(in crate::api) struct Uploads(Arc<Table>);
+pub(crate) struct Uploads(Arc<Table>);
 
 struct Table {
     places: Mutex<HashMap<String, Place>>,
@@ -40,7 +40,7 @@ struct Place {
 
 impl Uploads {
     /// `patience`: how long an upload waits for its next piece, and an answer for being asked for.
-    pub(in crate::api) fn new(patience: Duration) -> Uploads {
+    pub(crate) fn new(patience: Duration) -> Uploads {
         Uploads(Arc::new(Table {
             places: Mutex::default(),
             open: Arc::new(Semaphore::new(MAX_OPEN)),

@@ -484,7 +484,7 @@ impl Client {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ipfs::embedded::bitswap::tests::raw_cid;
+    use crate::embedded::bitswap::tests::raw_cid;
     use WantKind::{Block, Have};
 
     struct Bench {

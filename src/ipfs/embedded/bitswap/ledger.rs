@@ -160,7 +160,7 @@ impl Ledger {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ipfs::embedded::bitswap::tests::raw_cid;
+    use crate::embedded::bitswap::tests::raw_cid;
 
     fn want(n: u64, kind: WantKind) -> Entry {
         let cid = raw_cid(&n.to_le_bytes());

@@ -12,15 +12,15 @@ use super::client::{Client, SessionId, WaiterId};
 use super::ledger::{Ledger, Task as Job};
 use super::wire::{self, Encoder, Message, WantKind};
 use super::{verify, BlockSource, PeerStats, Stats, MAX_ACTIVE, PROTOCOL};
-use crate::error::{Error, Result};
-use crate::net::{Host, Stream};
-use crate::runtime;
 use async_channel::{Receiver, Sender};
 use bytes::Bytes;
 use cid::Cid;
 use futures::channel::oneshot;
 use libp2p::PeerId;
 use parking_lot::Mutex;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_net::{Host, Stream};
 use smol::io::{AsyncWriteExt, BufReader};
 use smol::lock::{Semaphore, SemaphoreGuard};
 use smol::Task;
@@ -426,7 +426,7 @@ impl Shared {
                     continue;
                 }
                 Ok(((), Ok(None))) => return,
-                Ok(((), Err(error))) if error.kind() != crate::Kind::Corrupt => {
+                Ok(((), Err(error))) if error.kind() != pinfold_base::Kind::Corrupt => {
                     log::debug!(target: "bitswap", "a stream from {peer} ended: {error}");
                     return;
                 }

@@ -18,9 +18,9 @@
 //! (for [`link::BAN`]). It sets no time limit for a fetch: whoever waits knows how long it is worth.
 
 pub mod client;
-#[cfg(any(test, fuzzing))]
+#[cfg(feature = "testing")]
 #[path = "../../../../tests/fuzz/targets/bitswap.rs"]
-pub(crate) mod fuzz;
+pub mod fuzz;
 mod ledger;
 mod link;
 pub mod verify;
@@ -29,14 +29,14 @@ pub mod wire;
 #[cfg(test)]
 pub(crate) mod tests;
 
-use crate::error::{Error, Result};
-use crate::net::Host;
 use bytes::Bytes;
 use cid::Cid;
 use client::{SessionId, WaiterId, COMMON};
 use futures::channel::oneshot;
 use libp2p::PeerId;
 use link::Shared;
+use pinfold_base::error::{Error, Result};
+use pinfold_net::Host;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::Instant;
@@ -123,7 +123,7 @@ impl Bitswap {
     /// last of them cancels it. Blocks are *not* stored here.
     ///
     /// # Errors
-    /// [`crate::Kind::Invalid`] for a hash that cannot be verified, [`crate::Kind::Unavailable`] when Bitswap
+    /// [`pinfold_base::Kind::Invalid`] for a hash that cannot be verified, [`pinfold_base::Kind::Unavailable`] when Bitswap
     /// is closed.
     pub async fn fetch(&self, cid: Cid) -> Result<Bytes> {
         self.fetch_in(COMMON, cid).await
@@ -156,7 +156,7 @@ impl Bitswap {
         self.handle.shared.peer_stats(peer)
     }
 
-    /// Stops serving and fetching; fetches that wait fail with [`crate::Kind::Unavailable`].
+    /// Stops serving and fetching; fetches that wait fail with [`pinfold_base::Kind::Unavailable`].
     pub fn close(&self) {
         self.handle.shared.close();
     }

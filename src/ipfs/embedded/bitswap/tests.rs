@@ -2,13 +2,13 @@
 
 use super::wire::{self, Encoder, Entry, Message, WantKind};
 use super::*;
-use crate::error::Kind;
-use crate::ipfs::unixfs::hash;
-use crate::net::{HostConfig, Stream};
-use crate::runtime::{self, block_on};
+use crate::unixfs::hash;
 use async_channel::Receiver;
 use futures::stream::{self, StreamExt};
 use parking_lot::Mutex;
+use pinfold_base::error::Kind;
+use pinfold_base::runtime::{self, block_on};
+use pinfold_net::{HostConfig, Stream};
 use smol::io::AsyncWriteExt;
 use std::collections::HashMap;
 use std::time::Duration;
@@ -78,7 +78,7 @@ async fn join(a: &Host, b: &Host) {
 async fn until(what: &str, mut done: impl FnMut() -> bool) {
     let deadline = Instant::now() + PATIENCE;
     while !done() {
-        crate::assert_in_time!(Instant::now() < deadline, "waited in vain until {what}");
+        testkit::assert_in_time!(Instant::now() < deadline, "waited in vain until {what}");
         runtime::sleep(Duration::from_millis(5)).await;
     }
 }
@@ -458,7 +458,7 @@ fn what_cannot_be_verified_is_refused_and_what_is_in_the_cid_needs_nobody() {
     });
 }
 
-/// `cargo test --release throughput -- --ignored --nocapture`: two hosts in one process, store in memory.
+/// `cargo test --profile dist -p pinfold-ipfs throughput -- --ignored --nocapture`: two hosts in one process, store in memory.
 #[test]
 #[ignore = "a measurement, not a test"]
 fn throughput() {

@@ -2,13 +2,13 @@
 //!
 //! A block comes with everything of its CID but the digest, so the CID is *computed* from the bytes, never
 //! believed: what a peer sends can only ever be the block that its CID names. The hash functions are those
-//! of [`crate::ipfs::unixfs::hash`]; anything else is refused with a sentence.
+//! of [`crate::unixfs::hash`]; anything else is refused with a sentence.
 
 use super::wire::Prefix;
-use crate::error::{Error, Result};
-use crate::ipfs::unixfs::hash::{self, DAG_PB, IDENTITY};
+use crate::unixfs::hash::{self, DAG_PB, IDENTITY};
 use bytes::Bytes;
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
 
 /// Whether blocks of this CID can be checked here.
 pub fn supported(cid: &Cid) -> Result<()> {
@@ -42,7 +42,7 @@ pub fn cid_of(prefix: &Prefix, data: &[u8]) -> Option<Cid> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ipfs::unixfs::hash::SHA2_256;
+    use crate::unixfs::hash::SHA2_256;
     use multihash::Multihash;
 
     #[test]

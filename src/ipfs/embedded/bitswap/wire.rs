@@ -5,11 +5,11 @@
 //! [`MAX_ENTRIES`] entries into memory whatever the message claims, and block data stays a slice of
 //! the frame it came in. Nothing here looks at the meaning of a message, and no input may panic.
 
-use crate::error::{Error, Result};
-use crate::ipfs::unixfs::proto::{put_bytes, put_number, put_varint, read_varint, Fields, Value};
-use crate::runtime;
+use crate::unixfs::proto::{put_bytes, put_number, put_varint, read_varint, Fields, Value};
 use bytes::Bytes;
 use cid::Cid;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
 use smol::io::{AsyncRead, AsyncReadExt};
 use std::time::Duration;
 
@@ -172,7 +172,7 @@ impl Message {
     /// Reads a message (without its length).
     ///
     /// # Errors
-    /// [`crate::Kind::Corrupt`]: the sender does not speak Bitswap.
+    /// [`pinfold_base::Kind::Corrupt`]: the sender does not speak Bitswap.
     pub fn decode(frame: Bytes) -> Result<Message> {
         let mut message = Message::default();
         let mut fields = Fields::new(&frame);
@@ -287,7 +287,7 @@ impl Encoder {
 /// the stream between two messages.
 ///
 /// # Errors
-/// [`crate::Kind::Corrupt`] for a length beyond [`MAX_MESSAGE`]; else why reading failed.
+/// [`pinfold_base::Kind::Corrupt`] for a length beyond [`MAX_MESSAGE`]; else why reading failed.
 pub async fn read_length(stream: &mut (impl AsyncRead + Unpin)) -> Result<Option<usize>> {
     let mut byte = [0u8; 1];
     if stream.read(&mut byte).await? == 0 {
@@ -323,7 +323,7 @@ pub async fn read_body(stream: &mut (impl AsyncRead + Unpin), length: usize) -> 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::runtime::block_on;
+    use pinfold_base::runtime::block_on;
 
     async fn read_frame(stream: &mut &[u8]) -> Result<Option<Bytes>> {
         match read_length(stream).await? {
@@ -390,7 +390,7 @@ mod tests {
     fn a_length_over_the_limit_is_refused_before_anything_is_read() {
         for bad in [&[0x81u8, 0x80, 0x80, 0x02][..], &[0xff, 0xff, 0xff, 0xff, 0xff, 0xff], &[0xff; 64]] {
             let error = block_on(read_frame(&mut &bad[..])).expect_err("too long");
-            assert_eq!(error.kind(), crate::Kind::Corrupt, "{error}");
+            assert_eq!(error.kind(), pinfold_base::Kind::Corrupt, "{error}");
         }
     }
 

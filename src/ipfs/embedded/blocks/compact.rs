@@ -13,9 +13,9 @@ use super::room::Writing;
 use super::segment::{self, Location};
 use super::writer::Op;
 use super::{BlockStore, Hash, Shared};
-use crate::error::{Context, Kind, Result};
-use crate::runtime;
 use bytes::Bytes;
+use pinfold_base::error::{Context, Kind, Result};
+use pinfold_base::runtime;
 
 /// Bytes that are copied at once: writers wait no longer than that takes.
 const MOVE_BYTES: usize = 4 << 20;

@@ -4,10 +4,10 @@
 //! resized: it is address space, not memory or disk, and a fixed map needs no moment without readers.
 
 use super::held::Held;
-use crate::durable::Spare;
-use crate::error::{Error, Kind, Result};
 use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, Env, EnvOpenOptions, MdbError, RoTxn, RwTxn, WithoutTls};
+use pinfold_base::durable::Spare;
+use pinfold_base::error::{Error, Kind, Result};
 use rustix::fs::OFlags;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
@@ -67,7 +67,7 @@ impl Tables {
     /// Opens or makes the environment in a folder.
     pub(super) fn open(held: &Arc<Held>) -> Result<Tables> {
         let folder = held.path();
-        crate::store::pages::verify(&folder.join(FILE))?;
+        pinfold_state::store::pages::verify(&folder.join(FILE))?;
         // Programs up to pinfold 0.7 set room aside in a file of its own.
         let _ = held.remove("ballast");
         let mut size = MAP_SIZE;
@@ -169,7 +169,7 @@ fn open_env(folder: &Path, size: usize) -> heed::Result<Env<WithoutTls>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::error::Kind;
+    use pinfold_base::error::Kind;
 
     #[test]
     fn an_index_that_a_failed_commit_has_closed_says_so_until_it_is_opened_again() {

@@ -5,7 +5,7 @@
 //! the disk comes back. So the folder is opened once; every segment is opened, made and removed relative to that
 //! handle, which belongs to the disk however it is mounted. [`Held::is_still_there`] tells whether the path leads to it.
 
-use crate::error::{Context, Result};
+use pinfold_base::error::{Context, Result};
 use rustix::fs::{AtFlags, Mode, OFlags};
 use std::fs::File;
 use std::os::unix::fs::MetadataExt;

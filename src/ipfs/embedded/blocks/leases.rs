@@ -11,8 +11,8 @@
 //! Hashes are kept as keyed 64-bit fingerprints; should two ever collide, a block is kept that could go, never the
 //! other way.
 
-use crate::error::{Error, Result};
 use cid::Hash;
+use pinfold_base::error::{Error, Result};
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
 
@@ -161,7 +161,7 @@ impl Leases {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ipfs::unixfs::hash::sha256;
+    use crate::unixfs::hash::sha256;
 
     #[test]
     fn what_nobody_has_a_lease_on_goes_unless_it_is_put_while_a_collection_runs() {
@@ -237,7 +237,7 @@ mod tests {
             leases.touch(&Hash::wrap(0x12, &n.to_le_bytes()).unwrap(), large);
         }
         assert!(leases.protects(&sha256(b"anything")));
-        assert_eq!(leases.begin_collection().unwrap_err().kind(), crate::Kind::Unavailable);
+        assert_eq!(leases.begin_collection().unwrap_err().kind(), pinfold_base::Kind::Unavailable);
         leases.end(large);
         leases.begin_collection().unwrap();
         assert!(leases.protects(&other) && !leases.protects(&sha256(b"anything")));

@@ -34,17 +34,17 @@ mod writer;
 pub(crate) use env::{lmdb, Tables};
 pub(crate) use leases::LeaseId;
 
-use crate::durable::Locked;
-use crate::error::{Context, Error, Result};
-use crate::ipfs::embedded::bitswap::BlockSource;
-use crate::ipfs::unixfs::node::MAX_BLOCK;
-use crate::ipfs::unixfs::{hash, is_bare_data};
+use crate::embedded::bitswap::BlockSource;
+use crate::unixfs::node::MAX_BLOCK;
+use crate::unixfs::{hash, is_bare_data};
 use bytes::Bytes;
 use cid::Cid;
 use held::Held;
 use leases::Leases;
 use lost::{Loss, Losses};
 use parking_lot::{Mutex, RwLock};
+use pinfold_base::durable::Locked;
+use pinfold_base::error::{Context, Error, Result};
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 use segment::{Location, Segment};
@@ -143,7 +143,7 @@ pub struct Lease {
 
 impl Lease {
     /// Whether its store is closed, and nothing left to hold.
-    pub(crate) fn is_over(&self) -> bool {
+    pub fn is_over(&self) -> bool {
         self.shared.strong_count() == 0
     }
 
@@ -191,7 +191,7 @@ impl BlockStore {
     /// When the folder cannot be used, another process uses it, or files in it are damaged beyond a torn end.
     pub fn open(config: StoreConfig) -> Result<BlockStore> {
         let folder = config.folder.clone();
-        crate::durable::make_folder(&folder)?;
+        pinfold_base::durable::make_folder(&folder)?;
         let held = Arc::new(Held::open(&folder)?);
         let lock = lock_folder(&held)?;
         let tables = Tables::open(&held)?;
@@ -230,7 +230,7 @@ impl BlockStore {
     /// Stores blocks whose hashes the caller has checked. All or none of them.
     ///
     /// # Errors
-    /// [`crate::Kind::TooLarge`] for an oversized block, [`crate::Kind::Full`] at a limit, [`crate::Kind::Io`].
+    /// [`pinfold_base::Kind::TooLarge`] for an oversized block, [`pinfold_base::Kind::Full`] at a limit, [`pinfold_base::Kind::Io`].
     pub async fn put(&self, blocks: Vec<(Cid, Bytes)>, durability: Durability) -> Result<()> {
         self.put_under(0, blocks, durability).await
     }
@@ -273,7 +273,7 @@ impl BlockStore {
     /// One block, its hash checked.
     ///
     /// # Errors
-    /// [`crate::Kind::Corrupt`] when the disk gave back other bytes or none; the block is then listed as lost, so that it
+    /// [`pinfold_base::Kind::Corrupt`] when the disk gave back other bytes or none; the block is then listed as lost, so that it
     /// can be put or fetched again.
     pub fn get(&self, cid: &Cid) -> Result<Option<Bytes>> {
         if let Some(content) = hash::inline_content(cid) {
@@ -331,7 +331,7 @@ impl BlockStore {
     /// Makes way for a new copy of a block, if the stored one is damaged: a put skips what is in the index.
     pub(crate) fn discard_if_damaged(&self, cid: &Cid) -> Result<()> {
         match self.get_as_written(cid) {
-            Err(error) if error.kind() != crate::Kind::Corrupt => Err(error),
+            Err(error) if error.kind() != pinfold_base::Kind::Corrupt => Err(error),
             _ => Ok(()),
         }
     }
@@ -396,7 +396,7 @@ impl BlockStore {
         self.writer.ops.close();
         let thread = self.writer.thread.lock().take();
         if let Some(thread) = thread {
-            let _ = crate::runtime::unblock(move || thread.join()).await;
+            let _ = pinfold_base::runtime::unblock(move || thread.join()).await;
         }
     }
 
@@ -415,7 +415,7 @@ impl BlockStore {
     /// The number of a lease, if it is one of this store.
     ///
     /// # Errors
-    /// [`crate::Kind::Unavailable`] for one from before the store was opened again.
+    /// [`pinfold_base::Kind::Unavailable`] for one from before the store was opened again.
     pub(crate) fn number_of(&self, lease: &Lease) -> Result<LeaseId> {
         if std::ptr::eq(lease.shared.as_ptr(), Arc::as_ptr(&self.shared)) {
             return Ok(lease.id);
@@ -433,7 +433,7 @@ impl BlockStore {
     /// A collection begins: what is put from now on stays.
     ///
     /// # Errors
-    /// [`crate::Kind::Unavailable`] when an upload or a pin is running that is too large to be told from garbage.
+    /// [`pinfold_base::Kind::Unavailable`] when an upload or a pin is running that is too large to be told from garbage.
     pub(crate) fn begin_collection(&self) -> Result<()> {
         self.shared.leases.lock().begin_collection()
     }
@@ -508,7 +508,7 @@ fn lock_folder(folder: &Held) -> Result<Locked> {
 impl Shared {
     /// Remembers that the disk refused a write; the lack of room is none of its faults.
     fn is_in_trouble(&self, error: &Error) {
-        if error.kind() == crate::Kind::Io {
+        if error.kind() == pinfold_base::Kind::Io {
             self.trouble.lock().get_or_insert_with(|| error.clone());
         }
     }

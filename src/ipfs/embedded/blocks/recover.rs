@@ -10,7 +10,7 @@ use super::held::Held;
 use super::segment::{name_of, Segment, FILE_HEADER};
 use super::writer::{segment_of, Account, Writer, MARK};
 use super::Shared;
-use crate::error::{Context, Error, Result};
+use pinfold_base::error::{Context, Error, Result};
 use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::sync::Arc;

@@ -6,7 +6,7 @@
 //! pins. Where others have taken that too, the bytes of dead blocks are given back in place ([`super::compact`]).
 
 use super::{Shared, StoreConfig};
-use crate::error::{Error, Result};
+use pinfold_base::error::{Error, Result};
 use std::path::Path;
 
 /// Of a small file system blocks leave at least this part free.

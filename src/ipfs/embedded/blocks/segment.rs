@@ -12,11 +12,11 @@
 //! real record by its mark. All numbers are little-endian.
 
 use super::held::Held;
-use crate::error::{Context, Error, Result};
-use crate::ipfs::unixfs::hash;
-use crate::ipfs::unixfs::node::MAX_BLOCK;
+use crate::unixfs::hash;
+use crate::unixfs::node::MAX_BLOCK;
 use bytes::Bytes;
 use cid::Hash;
+use pinfold_base::error::{Context, Error, Result};
 use rustix::buffer::spare_capacity;
 use rustix::fs::{fadvise, Advice, FallocateFlags, OFlags};
 use std::fs::File;

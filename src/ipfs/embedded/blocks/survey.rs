@@ -5,11 +5,11 @@ use super::recover::mark_of;
 use super::segment::{name_of, record_len, Location, Segment, FILE_HEADER};
 use super::writer::{segment_of, Account, MARK};
 use super::Hash;
-use crate::error::{Context as _, Error, Result};
-use crate::ipfs::embedded::pins::mode_of;
-use crate::ipfs::unixfs::hash;
-use crate::ipfs::unixfs::node::MAX_BLOCK;
+use crate::embedded::pins::mode_of;
+use crate::unixfs::hash;
+use crate::unixfs::node::MAX_BLOCK;
 use cid::Cid;
+use pinfold_base::error::{Context as _, Error, Result};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 

@@ -1,9 +1,9 @@
 //! Power cuts, damage, limits and collections of the block store.
 
 use super::*;
-use crate::error::Kind;
-use crate::ipfs::unixfs::hash::{cid_of, DAG_PB, RAW};
-use crate::runtime::block_on;
+use crate::unixfs::hash::{cid_of, DAG_PB, RAW};
+use pinfold_base::error::Kind;
+use pinfold_base::runtime::block_on;
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 
@@ -430,7 +430,7 @@ impl Drop for Tiny {
 #[test]
 fn a_full_disk_refuses_whole_puts_and_keeps_what_it_has() {
     let Some(tiny) = Tiny::mount("2m") else {
-        return crate::skipped::skip("no permission to mount a small file system");
+        return testkit::skip("no permission to mount a small file system");
     };
     let folder = tiny.0.path().join("blocks");
     let store = BlockStore::open(config(&folder)).unwrap();
@@ -505,7 +505,7 @@ fn dead_blocks_give_their_room_back_in_place() {
 #[test]
 fn a_compaction_without_room_for_copies_frees_what_is_dead() {
     let Some(tiny) = Tiny::mount("16m") else {
-        return crate::skipped::skip("no permission to mount a small file system");
+        return testkit::skip("no permission to mount a small file system");
     };
     let config = || StoreConfig { segment_size: 4 << 20, ..config(&tiny.0.path().join("blocks")) };
     let free = || {

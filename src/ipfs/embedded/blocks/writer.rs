@@ -10,9 +10,9 @@ use super::lost::{self, Loss};
 use super::room::Writing;
 use super::segment::{name_of, record_len, Location, Segment, FILE_HEADER};
 use super::{Durability, Hash, LeaseId, Shared};
-use crate::error::{Context, Error, Kind, Result};
-use crate::runtime::Backoff;
 use bytes::Bytes;
+use pinfold_base::error::{Context, Error, Kind, Result};
+use pinfold_base::runtime::Backoff;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
@@ -631,7 +631,7 @@ enum Wait {
 /// The next request, or a pause without one.
 fn wait(queue: &async_channel::Receiver<Op>, pause: Duration) -> Wait {
     smol::block_on(smol::future::or(async { queue.recv().await.map_or(Wait::Closed, Wait::Op) }, async {
-        crate::runtime::sleep(pause).await;
+        pinfold_base::runtime::sleep(pause).await;
         Wait::Silence
     }))
 }

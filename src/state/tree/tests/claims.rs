@@ -1,10 +1,10 @@
 //! The rules from cluster version 10 on.
 
 use super::*;
-use crate::sim::Rng;
-use crate::state::public::PublicChange;
-use crate::state::{version, LinkChange, PinRequest, RaiseVersion, RequestChange, RequestId, ShareLink};
+use crate::public::PublicChange;
+use crate::{version, LinkChange, PinRequest, RaiseVersion, RequestChange, RequestId, ShareLink};
 use libp2p::PeerId;
+use testkit::dice::Dice;
 
 fn world() -> World {
     let mut world = World::new();
@@ -35,9 +35,9 @@ fn record(world: &World, content: &str) -> Option<Pin> {
 }
 
 /// Every command and operation that came with claims, in an order in which all are accepted.
-pub(in crate::state) fn every_kind() -> [Command; 3] {
+pub(crate) fn every_kind() -> [Command; 3] {
     let [t, u, v] = ["claimed", "successor", "folder"].map(|content| StoredCid(cid(content)));
-    let metadata = [(crate::types::PUBLIC_KEY.to_owned(), "true".to_owned())].into();
+    let metadata = [(pinfold_base::types::PUBLIC_KEY.to_owned(), "true".to_owned())].into();
     let full = Added {
         name: "n".into(),
         metadata,
@@ -82,7 +82,7 @@ pub(in crate::state) fn every_kind() -> [Command; 3] {
 }
 
 /// The same for a link that becomes an entry, and a folder whose pin is split.
-pub(in crate::state) fn link_and_split() -> [Command; 3] {
+pub(crate) fn link_and_split() -> [Command; 3] {
     let t = StoredCid(cid("linked"));
     let link = ShareLink {
         id: 123,
@@ -164,20 +164,21 @@ fn a_conversion_is_refused_once_its_name_has_been_replaced() {
 #[test]
 fn no_command_about_pins_removes_or_weakens_an_ordinary_file() {
     for seed in 0..40 {
-        let mut rng = Rng::new(seed);
+        let mut dice = Dice::of(seed);
+        let mut below = |n: u64| dice.number() % n;
         let mut world = world();
         // The copies that each ordinary file came with.
         let mut ordinary = Vec::new();
         for id in 20..80 {
-            let content = ["a", "b"][rng.below(2) as usize];
+            let content = ["a", "b"][below(2) as usize];
             let stored = StoredCid(cid(content));
-            let holders: Vec<u64> = (rng.below(4)..).take(1 + rng.below(3) as usize).collect();
+            let holders: Vec<u64> = (below(4)..).take(1 + below(3) as usize).collect();
             let pin = Pin { expire_at: Timestamp::from_secs(9), ..held(content, &holders) };
-            let request = PinRequest { id: 1 + rng.below(2), name: id.to_string(), ..PinRequest::own(&pin) };
-            let any = 20 + rng.below(id - 19);
+            let request = PinRequest { id: 1 + below(2), name: id.to_string(), ..PinRequest::own(&pin) };
+            let any = 20 + below(id - 19);
             let tree = |ops| Command::Tree(TreeChange { at: 7, ops });
             let put = vec![Op::Keep(pin.encode()), file(id, ROOT, content, content)];
-            let command = match rng.below(11) {
+            let command = match below(11) {
                 0 => {
                     ordinary.push((id, content, pin.factors()));
                     tree(put)
@@ -190,14 +191,14 @@ fn no_command_about_pins_removes_or_weakens_an_ordinary_file() {
                     pin: Box::new(Pin { requests: vec![request], ..pin }),
                     instead_of: None,
                 }),
-                6 => Command::Request(RequestChange::End(RequestId { cid: stored.0, id: rng.below(3) })),
+                6 => Command::Request(RequestChange::End(RequestId { cid: stored.0, id: below(3) })),
                 7 => tree(vec![Op::End(
                     any,
-                    [Ending::Unpin, Ending::Removal, Ending::Expiry(9)][rng.below(3) as usize],
+                    [Ending::Unpin, Ending::Removal, Ending::Expiry(9)][below(3) as usize],
                 )]),
                 8 => tree(vec![Op::Repin { id: any, from: Box::default(), to: Box::new(Added::of(&pin)) }]),
                 9 => tree(vec![Op::Erase(stored)]),
-                _ => Command::Public(PublicChange::MarkPin(stored, rng.chance(50))),
+                _ => Command::Public(PublicChange::MarkPin(stored, below(2) == 0)),
             };
             let before = record(&world, content).map(|pin| pin.allocations).unwrap_or_default();
             let _ = world.command(command.clone());

@@ -4,9 +4,9 @@ use super::steps::{add_file, add_folder, content, quiet, read, request};
 use super::{embedded, kubo, PIN_TIMEOUT};
 use crate::support::cluster::PATIENCE;
 use futures::stream::{StreamExt, TryStreamExt};
-use pinfold::ipfs::{unixfs::hash, Block, PinTask};
-use pinfold::runtime::{block_on, sleep, spawn};
-use pinfold::state::PinMode;
+use pinfold_base::runtime::{block_on, sleep, spawn};
+use pinfold_ipfs::{unixfs::hash, Block, PinTask};
+use pinfold_state::PinMode;
 use std::time::Duration;
 
 async fn exchange(psk: Option<[u8; 32]>) {
@@ -37,7 +37,7 @@ async fn exchange(psk: Option<[u8; 32]>) {
         let our_ipfs = our_ipfs.clone();
         async move {
             assert_eq!(our_ipfs.get_block(&block.cid, true).await?, block.data);
-            Ok::<_, pinfold::Error>(())
+            Ok::<_, pinfold_base::Error>(())
         }
     });
     fetched.await.expect("all of them");

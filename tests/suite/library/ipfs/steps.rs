@@ -6,13 +6,13 @@ use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{StreamExt, TryStreamExt};
 use libp2p::Multiaddr;
-use pinfold::input::content::ContentPath;
-use pinfold::ipfs::unixfs::{
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::{Kind, Result};
+use pinfold_ipfs::unixfs::{
     self, hash, Attributes, BlockSink, Entries, FileImporter, ImportOptions, Imported,
 };
-use pinfold::ipfs::{Block, Ipfs, IpfsPin, NodeKind, PinTask, Progress};
-use pinfold::state::PinMode;
-use pinfold::{Kind, Result};
+use pinfold_ipfs::{Block, Ipfs, IpfsPin, NodeKind, PinTask, Progress};
+use pinfold_state::PinMode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -253,7 +253,7 @@ async fn nobody_has_it(ipfs: &dyn Ipfs) {
         assert!(error.message().contains(&cid.to_string()), "{error}");
         let took = start.elapsed();
         assert!(took >= PIN_TIMEOUT, "{took:?}");
-        crate::assert_in_time!(took < PIN_TIMEOUT * 3, "{took:?}");
+        testkit::assert_in_time!(took < PIN_TIMEOUT * 3, "{took:?}");
         assert_eq!(ipfs.pin_state(&cid).await.expect("state"), IpfsPin::Unpinned);
     }
 }
@@ -264,8 +264,8 @@ async fn connect(ipfs: &dyn Ipfs, address: &Multiaddr, other: &dyn Ipfs) {
     assert!(ipfs.swarm_peers().await.expect("peers").contains(&them));
     let deadline = Instant::now() + Duration::from_secs(10);
     while !other.swarm_peers().await.expect("peers").contains(&me) {
-        crate::assert_in_time!(Instant::now() < deadline, "the other side does not know");
-        pinfold::runtime::sleep(Duration::from_millis(20)).await;
+        testkit::assert_in_time!(Instant::now() < deadline, "the other side does not know");
+        pinfold_base::runtime::sleep(Duration::from_millis(20)).await;
     }
     let stranger = libp2p::PeerId::random();
     let wrong: Multiaddr = format!("/ip4/127.0.0.1/tcp/1/p2p/{stranger}").parse().expect("address");
@@ -288,7 +288,7 @@ async fn fetch(ipfs: &dyn Ipfs, other: &dyn Ipfs) {
 async fn cancel(ipfs: &dyn Ipfs) {
     let cid = hash::cid_of(1, hash::RAW, b"cancelled");
     let nap = async {
-        pinfold::runtime::sleep(Duration::from_millis(300)).await;
+        pinfold_base::runtime::sleep(Duration::from_millis(300)).await;
         None
     };
     let pin = async { Some(ipfs.pin(request(cid, PinMode::Recursive), quiet()).await) };

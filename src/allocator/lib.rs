@@ -1,0 +1,195 @@
+//! Who holds a pin: a pure function of replication factors, present holders, and metrics.
+//!
+//! The rules are ipfs-cluster's: holders that are alive stay, user allocations come first,
+//! the rest is spread by the `allocate_by` metrics: a partitionable metric (a tag) groups the
+//! candidates and the next copy goes to the group that has fewest; any other metric orders by weight, best first.
+//! Before all metrics, copies go to different machines where that is possible.
+//! [`repin`] decides what moves when holders die, return or leave, [`rebalance`] what moves for evenness' sake,
+//! and [`guard`] whether a copy may be given up.
+//! The function reads no clock, no network and no state: whoever proposes a pin gathers the
+//! [`Candidate`]s and commits the answer, so that every peer stores the same allocations.
+
+pub mod guard;
+pub mod rebalance;
+pub mod repin;
+pub mod verification;
+
+use libp2p::PeerId;
+use pinfold_base::error::{Error, Result};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// One metric of a candidate, in the order of `allocate_by`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Weighed {
+    /// For ordering: more is better.
+    pub weight: i64,
+    /// For grouping, when `partitionable`.
+    pub value: String,
+    /// Whether replicas are spread over the values (tags) instead of ordered by weight.
+    pub partitionable: bool,
+}
+
+/// A live member that has every `allocate_by` metric.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Candidate {
+    pub peer: PeerId,
+    /// Equal for peers on one machine.
+    pub machine: u64,
+    /// Its metrics, one per `allocate_by` name.
+    pub metrics: Vec<Weighed>,
+}
+
+#[derive(Clone, Debug)]
+pub struct Request<'a> {
+    /// Fewest copies (-1 with `max` -1: everywhere).
+    pub min: i32,
+    pub max: i32,
+    /// Present holders, in stored order.
+    pub current: &'a [PeerId],
+    /// Holders the user asked for, best first.
+    pub preferred: &'a [PeerId],
+    pub candidates: &'a [Candidate],
+}
+
+/// Validates replication factors as ipfs-cluster does.
+pub fn check_factors(min: i32, max: i32) -> Result<()> {
+    if min == 0 || max == 0 {
+        return Err(Error::invalid("cluster.replication_factor_min and max must be set (not 0)"));
+    }
+    if min < -1 {
+        return Err(Error::invalid(
+            "cluster.replication_factor_min is invalid: use -1 (everywhere) or 1 and more",
+        ));
+    }
+    if max < -1 {
+        return Err(Error::invalid(
+            "cluster.replication_factor_max is invalid: use -1 (everywhere) or 1 and more",
+        ));
+    }
+    if (min == -1) != (max == -1) {
+        return Err(Error::invalid(
+            "cluster.replication_factor_min and max must be -1 when one of them is (everywhere is all or nothing)",
+        ));
+    }
+    if min > max {
+        return Err(Error::invalid("cluster.replication_factor_min is larger than max"));
+    }
+    Ok(())
+}
+
+/// Chooses the holders. Empty means everywhere.
+///
+/// # Errors
+/// [`pinfold_base::Kind::Unavailable`] `not enough peers to allocate CID…` with the counts.
+pub fn allocate(request: &Request<'_>) -> Result<Vec<PeerId>> {
+    check_factors(request.min, request.max)?;
+    if request.min < 0 {
+        return Ok(Vec::new());
+    }
+    let (min, max) = (request.min as usize, request.max as usize);
+    let alive: Vec<PeerId> = request
+        .current
+        .iter()
+        .filter(|p| request.candidates.iter().any(|c| c.peer == **p))
+        .copied()
+        .collect();
+    if alive.len() >= min {
+        // Enough are alive: nothing moves. A dead holder stays listed while there is room for it, so that
+        // its return costs nothing; surplus goes from the end, the dead first.
+        let mut kept = request.current.to_vec();
+        while kept.len() > max {
+            let dead = kept.iter().rposition(|p| !alive.contains(p));
+            kept.remove(dead.unwrap_or(kept.len() - 1));
+        }
+        return Ok(kept);
+    }
+    let free: Vec<&Candidate> = request.candidates.iter().filter(|c| !alive.contains(&c.peer)).collect();
+    let (needed, wanted) = (min - alive.len(), max - alive.len());
+    if free.len() < needed {
+        return Err(Error::unavailable(format!(
+            "not enough peers to allocate CID. Needed at least: {needed}. Wanted at most: {wanted}. Available candidates: {}. See logs for more info.",
+            free.len()
+        )));
+    }
+    let mut chosen = alive;
+    let holding: Vec<&Candidate> = request.candidates.iter().filter(|c| chosen.contains(&c.peer)).collect();
+    let preferred = request.preferred.iter().filter(|p| free.iter().any(|c| c.peer == **p)).copied();
+    for peer in preferred.chain(rank(&free, &holding)) {
+        if chosen.len() == max {
+            break;
+        }
+        if !chosen.contains(&peer) {
+            chosen.push(peer);
+        }
+    }
+    Ok(chosen)
+}
+
+/// Candidates in the order in which further copies should be placed, where `held` have one already: on the machines
+/// with the fewest copies, there by the first metric, and among what it calls equal (or of one group) by the next.
+pub fn rank(candidates: &[&Candidate], held: &[&Candidate]) -> Vec<PeerId> {
+    let machines: BTreeSet<u64> = candidates.iter().chain(held).map(|c| c.machine).collect();
+    if machines.len() == 1 || machines.len() == candidates.len() + held.len() {
+        return balanced(candidates, held, 0);
+    }
+    let mut rest = candidates.to_vec();
+    let mut held = held.to_vec();
+    let mut order = Vec::with_capacity(rest.len());
+    loop {
+        let copies = |c: &Candidate| held.iter().filter(|h| h.machine == c.machine).count();
+        let fewest = rest.iter().map(|c| copies(c)).min();
+        let open: Vec<&Candidate> = rest.iter().copied().filter(|c| Some(copies(c)) == fewest).collect();
+        let best = balanced(&open, &held, 0).first().copied();
+        let Some(next) = rest.iter().position(|c| Some(c.peer) == best) else { return order };
+        order.push(rest[next].peer);
+        held.push(rest.remove(next));
+    }
+}
+
+fn balanced(candidates: &[&Candidate], held: &[&Candidate], level: usize) -> Vec<PeerId> {
+    let Some(first) = candidates.first() else { return Vec::new() };
+    let Some(metric) = first.metrics.get(level) else {
+        let mut peers: Vec<PeerId> = candidates.iter().map(|c| c.peer).collect();
+        peers.sort_unstable();
+        return peers;
+    };
+    if !metric.partitionable {
+        let mut sorted: Vec<&&Candidate> = candidates.iter().collect();
+        let weight = |c: &Candidate| c.metrics.get(level).map_or(i64::MIN, |m| m.weight);
+        sorted.sort_by(|a, b| weight(b).cmp(&weight(a)).then_with(|| a.peer.cmp(&b.peer)));
+        return sorted.into_iter().map(|c| c.peer).collect();
+    }
+    // Groups by value. The one with the fewest copies is next; of those, the heaviest by the next metric that has
+    // weights. Without any copy yet that is a round-robin.
+    let value = |c: &Candidate| c.metrics.get(level).map_or(String::new(), |m| m.value.clone());
+    let mut groups: BTreeMap<String, Vec<&Candidate>> = BTreeMap::new();
+    for c in candidates {
+        groups.entry(value(c)).or_default().push(c);
+    }
+    struct Group {
+        copies: usize,
+        weight: i128,
+        peers: std::collections::VecDeque<PeerId>,
+    }
+    let mut groups: Vec<Group> = groups
+        .into_iter()
+        .map(|(name, members)| {
+            let weight = members
+                .iter()
+                .flat_map(|c| c.metrics.iter().skip(level + 1).find(|m| !m.partitionable))
+                .map(|m| i128::from(m.weight))
+                .sum();
+            let inside: Vec<&Candidate> = held.iter().filter(|c| value(c) == name).copied().collect();
+            let peers = balanced(&members, &inside, level + 1).into();
+            Group { copies: inside.len(), weight, peers }
+        })
+        .collect();
+    // Stable: equal weights stay in the order of the values.
+    groups.sort_by_key(|g| std::cmp::Reverse(g.weight));
+    let mut order = Vec::with_capacity(candidates.len());
+    while let Some(next) = groups.iter_mut().filter(|g| !g.peers.is_empty()).min_by_key(|g| g.copies) {
+        next.copies += 1;
+        order.extend(next.peers.pop_front());
+    }
+    order
+}

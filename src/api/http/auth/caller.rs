@@ -1,0 +1,221 @@
+//! Someone who has logged in, and for how long that holds.
+//!
+//! Uploads, downloads and event streams outlast the check at the door. Their bodies keep checking through a [`Lease`].
+
+use super::token::{self, Claims, Session, Stamp};
+use super::{Account, Logins};
+use crate::http::{Response, ResponseBody, User};
+use bytes::Bytes;
+use futures::FutureExt as _;
+use http_body_util::BodyExt as _;
+use hyper::body::{Body, Frame, SizeHint};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::login::fold;
+use pinfold_base::password::Password;
+use pinfold_base::random;
+use pinfold_base::runtime::Timer;
+use pinfold_net::Key;
+use pinfold_state::roster::{self, Token};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+/// How often a stream that has nothing to say checks its caller.
+const RECHECK: Duration = Duration::from_secs(1);
+
+pub struct Caller {
+    pub(super) proof: Proof,
+    pub(super) logins: Arc<Logins>,
+}
+
+pub(super) enum Proof {
+    Password(Account),
+    /// A session, or a token from `POST /token`, and the cluster secret that it was checked with.
+    Signed(Account, Claims, Option<Key>),
+    Named(Token),
+}
+
+impl Caller {
+    fn account(&self) -> Option<&Account> {
+        match &self.proof {
+            Proof::Password(account) | Proof::Signed(account, ..) => Some(account),
+            Proof::Named(_) => None,
+        }
+    }
+
+    /// No user's name has a colon, so a token cannot be mistaken for one.
+    pub fn name(&self) -> String {
+        match &self.proof {
+            Proof::Password(account) | Proof::Signed(account, ..) => account.name.clone(),
+            Proof::Named(token) => format!("token:{}", token.name),
+        }
+    }
+
+    /// `None` for a named token and for a user of service.json.
+    pub fn user(&self) -> Option<&roster::User> {
+        self.account()?.user.as_ref()
+    }
+
+    /// The folded name of the cluster's user for whom they act.
+    pub fn acts_for(&self) -> Option<String> {
+        match &self.proof {
+            Proof::Named(token) => token.user.as_ref().map(|(user, _)| user.clone()),
+            _ => self.user().map(|user| fold(&user.name)),
+        }
+    }
+
+    pub fn is_named_token(&self) -> bool {
+        self.account().is_none()
+    }
+
+    /// Whether they gave a password, now or when they signed in.
+    pub fn is_person(&self) -> bool {
+        matches!(self.proof, Proof::Password(_)) || self.session().is_some()
+    }
+
+    /// The id of their session, and when it expires.
+    pub fn session(&self) -> Option<(u64, i64)> {
+        let Proof::Signed(_, claims, _) = &self.proof else { return None };
+        Some((claims.session()?.id, claims.expires?))
+    }
+
+    /// Refuses a read-only user or token. `readers` are those of service.json.
+    pub(in crate::http) fn may_write(&self, readers: &super::ReadOnly) -> Result<()> {
+        let (what, name, read_only) = match (&self.proof, self.user()) {
+            (Proof::Named(token), _) => ("token", &token.name, token.read_only),
+            (_, Some(user)) => ("user", &user.name, user.read_only),
+            (_, None) => return readers.judge(&self.name()),
+        };
+        match read_only {
+            true => Err(Error::forbidden(format!("the {what} {name:?} may only read: use another {what}"))),
+            false => Ok(()),
+        }
+    }
+
+    /// Whether what they logged in with is still valid.
+    pub(super) fn is_current(&self) -> Result<bool> {
+        let accounts = &self.logins.accounts;
+        if let Proof::Named(token) = &self.proof {
+            return Ok(accounts.token(&token.secret).is_ok());
+        }
+        if let Some(user) = self.user() {
+            if accounts.roster()?.users.get(&fold(&user.name)) != Some(user) {
+                return Ok(false);
+            }
+        }
+        let Proof::Signed(account, claims, secret) = &self.proof else { return Ok(true) };
+        if let Some(session) = claims.session() {
+            let has_ended = |ended: &roster::SignOuts| {
+                session.epoch < ended.epoch || ended.sessions.contains_key(&session.id)
+            };
+            if accounts.roster()?.sign_outs.get(&fold(&account.name)).is_some_and(has_ended) {
+                return Ok(false);
+            }
+        }
+        Ok(claims.stamp.unwrap_or_default().generation == account.generation()
+            && claims.expires.is_none_or(|at| Timestamp::now().secs < at)
+            && (matches!(account.password, Password::Plain(_)) || *secret == self.logins.secret()))
+    }
+
+    /// The answer to `POST /token`. It ends after `life`, and no later than what the caller came with.
+    pub fn token(&self, life: Option<Duration>) -> Result<String> {
+        let (account, limit) = match &self.proof {
+            Proof::Password(account) => (account, None),
+            Proof::Signed(account, claims, _) if claims.session().is_none() => (account, claims.expires),
+            _ => {
+                return Err(Error::forbidden(
+                    "a named token or a session cannot be exchanged for a token: use a password",
+                ))
+            }
+        };
+        let wanted = life.map(|life| Timestamp::now().plus(life).secs);
+        self.issue(account, wanted.into_iter().chain(limit).min(), None)
+    }
+
+    /// The value of a new session's cookie.
+    pub fn begin_session(&self, life: Duration) -> Result<String> {
+        let Proof::Password(account) = &self.proof else {
+            return Err(Error::forbidden("sign in with a password"));
+        };
+        let roster = self.logins.accounts.roster()?;
+        let epoch = roster.sign_outs.get(&fold(&account.name)).map_or(0, |ended| ended.epoch);
+        self.issue(
+            account,
+            Some(Timestamp::now().plus(life).secs),
+            Some(Session { id: random::id()?, epoch }),
+        )
+    }
+
+    fn issue(&self, account: &Account, expires: Option<i64>, session: Option<Session>) -> Result<String> {
+        let stamp = Stamp { generation: account.generation(), run: self.logins.run, session };
+        // Tokens of service.json's users are those of ipfs-cluster, byte for byte.
+        let stamp = (account.user.is_some() || session.is_some()).then_some(stamp);
+        let claims = Claims { user: account.name.clone(), expires, stamp };
+        token::issue(&claims, &account.password, self.logins.secret().as_ref())
+            .ok_or_else(|| Error::unauthorized("unauthorized"))
+    }
+
+    /// Names the caller in the access log, and ends the response when their login does.
+    pub fn bind(caller: Option<Arc<Caller>>, mut response: Response) -> Response {
+        let Some(caller) = caller else { return response };
+        response.extensions_mut().insert(User(caller.name()));
+        response.map(|inner| Leased { inner, lease: Lease::new(caller), begun: false }.boxed_unsync())
+    }
+}
+
+/// Watches a caller's login for as long as a body lasts.
+pub struct Lease {
+    caller: Arc<Caller>,
+    timer: Option<Timer>,
+}
+
+impl Lease {
+    pub(in crate::http) fn new(caller: Arc<Caller>) -> Lease {
+        Lease { caller, timer: None }
+    }
+
+    /// Fails once the login has ended, and has the task woken for the next check.
+    pub(in crate::http) fn check(&mut self, cx: &mut Context<'_>) -> Result<()> {
+        while self.timer.get_or_insert_with(|| Timer::after(RECHECK)).poll_unpin(cx).is_ready() {
+            self.timer = None;
+        }
+        match self.caller.is_current()? {
+            true => Ok(()),
+            false => {
+                Err(Error::unauthorized("unauthorized: the login expired or was revoked during this request"))
+            }
+        }
+    }
+}
+
+struct Leased {
+    inner: ResponseBody,
+    lease: Lease,
+    /// What is ready at once is sent unchecked: it may be the answer to signing out.
+    begun: bool,
+}
+
+impl Body for Leased {
+    type Data = Bytes;
+    type Error = Error;
+
+    fn poll_frame(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Result<Frame<Bytes>>>> {
+        let this = self.get_mut();
+        let next = Pin::new(&mut this.inner).poll_frame(cx);
+        let is_first = !std::mem::replace(&mut this.begun, true);
+        if !(matches!(next, Poll::Ready(None)) || is_first && next.is_ready()) {
+            this.lease.check(cx)?;
+        }
+        next
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.inner.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.inner.size_hint()
+    }
+}

@@ -1,0 +1,459 @@
+//! Who may talk to an API: the cluster's users and named tokens, and the users of the API's own section of service.json.
+//!
+//! A request presents [`credentials`], and becomes a [`Caller`] if they hold. Passwords are compared in constant time, behind a
+//! [`door`] that strangers cannot overrun. Sessions and the tokens of `POST /token` are JWTs ([`token`]) that a change of the
+//! password revokes.
+//!
+//! It must never: log a password or a token, or let an empty user or password match.
+
+mod caller;
+pub mod credentials;
+mod door;
+#[cfg(feature = "testing")]
+#[path = "../../../../tests/fuzz/targets/tokens.rs"]
+pub mod fuzz;
+pub mod read_only;
+pub mod token;
+
+use super::{Remote, Response, User};
+use caller::Proof;
+pub use caller::{Caller, Lease};
+use credentials::Presented;
+use data_encoding::HEXLOWER;
+use door::{Door, Source, Verdict};
+use hyper::header::{HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
+use hyper::StatusCode;
+use pinfold_base::error::{Context, Error, Kind, Result};
+use pinfold_base::input::login::{composed, fold};
+use pinfold_base::password::{Hashed, Password};
+use pinfold_base::random;
+use pinfold_base::runtime;
+use pinfold_cluster::accounts::{fingerprint, tokens, Accounts};
+use pinfold_net::{Key, Keys};
+use pinfold_state::roster;
+pub use read_only::ReadOnly;
+use sha2::{Digest, Sha256};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Challenge for user and password.
+const BASIC: &str = "Basic realm=\"Restricted IPFS Cluster API\"";
+const BEARER: &str = "Bearer realm=\"Restricted IPFS Cluster API\"";
+/// Challenge after a wrong token.
+const BAD_TOKEN: &str = "Bearer realm=\"Restricted IPFS Cluster API\", error=\"invalid_token\"";
+/// How long a token waits for a board that has just started to hear from a majority.
+const CONFIRMATION: Duration = Duration::from_secs(3);
+
+/// Why a request is not let in, and what goes with the answer.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Refusal {
+    pub error: Error,
+    /// The status to answer with: 401, 403, 429 when too many passwords are being checked, or 503 when this board cannot tell.
+    pub status: StatusCode,
+    /// Who is refused, if he has proved that.
+    pub user: Option<String>,
+    /// Values for `WWW-Authenticate`, in order.
+    pub challenges: Vec<HeaderValue>,
+}
+
+impl Refusal {
+    fn new(message: &str, challenges: &[&'static str]) -> Self {
+        Refusal {
+            error: Error::unauthorized(message),
+            status: StatusCode::UNAUTHORIZED,
+            user: None,
+            challenges: challenges.iter().map(|c| HeaderValue::from_static(c)).collect(),
+        }
+    }
+
+    /// Puts what goes with it on an answer.
+    pub fn dress(self, response: &mut Response) {
+        if self.status == StatusCode::TOO_MANY_REQUESTS {
+            response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
+        }
+        for challenge in self.challenges {
+            response.headers_mut().append(WWW_AUTHENTICATE, challenge);
+        }
+        if let Some(user) = self.user {
+            response.extensions_mut().insert(User(user));
+        }
+    }
+
+    /// For a request that presents nothing.
+    pub fn anonymous() -> Self {
+        Refusal::new("unauthorized: no auth provided", &[BEARER, BASIC])
+    }
+
+    fn denied() -> Self {
+        Refusal::new("unauthorized: access denied", &[BASIC])
+    }
+
+    /// The same without the challenge that makes a browser ask for a password.
+    #[must_use]
+    pub fn without_prompt(mut self) -> Self {
+        self.challenges.retain(|challenge| challenge != BASIC);
+        self
+    }
+
+    fn busy() -> Self {
+        Refusal {
+            error: Error::unavailable("too many login attempts at once; try again soon"),
+            status: StatusCode::TOO_MANY_REQUESTS,
+            user: None,
+            challenges: Vec::new(),
+        }
+    }
+}
+
+impl From<Error> for Refusal {
+    fn from(error: Error) -> Refusal {
+        let status = match error.kind() {
+            Kind::Unauthorized => return Refusal::new(error.message(), &[BAD_TOKEN]),
+            Kind::Forbidden => StatusCode::FORBIDDEN,
+            _ => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        Refusal { error, status, user: None, challenges: Vec::new() }
+    }
+}
+
+/// What all APIs of a peer share, so that guessing at five ports is no faster than at one.
+pub struct Logins {
+    accounts: Arc<Accounts>,
+    /// The cluster's: its secret has a part in the tokens of hashed passwords.
+    keys: Keys,
+    door: Door,
+    /// Random for each start.
+    run: u64,
+}
+
+impl Logins {
+    pub fn new(accounts: Arc<Accounts>, keys: Keys) -> Result<Arc<Logins>> {
+        Ok(Arc::new(Logins { accounts, keys, door: Door::new()?, run: random::id()? }))
+    }
+
+    fn secret(&self) -> Option<Key> {
+        self.keys.ring().present
+    }
+
+    /// A stolen board can sign tokens with the keys that it has, and this board may have missed its removal.
+    async fn trust_keys(&self) -> Result<()> {
+        smol::future::or(self.keys.until_confirmed(), runtime::sleep(CONFIRMATION)).await;
+        self.keys.is_confirmed().then_some(()).ok_or_else(|| {
+            Error::unavailable("this board has not reached a majority since it started, so it cannot check older tokens: use a password")
+        })
+    }
+}
+
+/// A name and its password.
+#[derive(Clone)]
+struct Account {
+    name: String,
+    password: Password,
+    /// `None` for a user of service.json.
+    user: Option<roster::User>,
+}
+
+impl Account {
+    fn generation(&self) -> u64 {
+        self.user.as_ref().map_or(0, |user| user.generation)
+    }
+
+    /// What the door remembers it by: a changed password is another account.
+    fn id(&self) -> String {
+        let password = match &self.password {
+            Password::Plain(plain) => plain.as_bytes(),
+            Password::Hashed(hashed) => hashed.hash(),
+        };
+        format!("{}:{}", self.name, HEXLOWER.encode(&Sha256::digest(password)))
+    }
+}
+
+/// The logins of one API.
+pub struct Auth {
+    /// Its `basic_auth_credentials`.
+    section: BTreeMap<String, Password>,
+    logins: Arc<Logins>,
+}
+
+impl Auth {
+    /// `users` have their passwords as the configuration has them.
+    pub fn new(users: BTreeMap<String, String>, logins: Arc<Logins>) -> Result<Self> {
+        let parsed = users.into_iter().map(|(user, text)| {
+            let password =
+                Password::parse(&text).context(format!("basic_auth_credentials: the user \"{user}\""))?;
+            Ok((user, password))
+        });
+        Ok(Auth { section: parsed.collect::<Result<_>>()?, logins })
+    }
+
+    /// Whether credentials are meant for this cluster. Clients that insist on sending some, and those of a Kubo behind the
+    /// proxy, must get through where no login is required. With `any_user`, unknown names count too.
+    pub fn recognises(&self, presented: &Presented, any_user: bool) -> bool {
+        let is_user = |name: &str| {
+            any_user || self.logins.accounts.roster().is_ok_and(|all| all.users.contains_key(&fold(name)))
+        };
+        match presented {
+            Presented::Named(_) | Presented::Session(_) => true,
+            Presented::Password { name, .. } => is_user(name),
+            Presented::Signed(token) => token::issuer(token).is_some_and(|name| is_user(&name)),
+            Presented::Unreadable => false,
+        }
+    }
+
+    /// Who has presented this. Failures are logged and counted.
+    pub async fn check(&self, presented: &Presented, remote: Remote) -> Result<Caller, Refusal> {
+        let (checked, name) = match presented {
+            // Some clients try this before they ask their user.
+            Presented::Password { name, password } if name.is_empty() || password.is_empty() => {
+                return Err(Refusal::denied())
+            }
+            Presented::Unreadable => return Err(Refusal::denied()),
+            // A session that has ended is no attack.
+            Presented::Session(token) => return Ok(self.signed(token, true).await?),
+            Presented::Password { name, password } => {
+                (self.password(name, password, remote).await, Some(name.as_str()))
+            }
+            Presented::Signed(token) => (self.signed(token, false).await.map_err(Refusal::from), None),
+            Presented::Named(token) => (self.named(token).map_err(Refusal::from), None),
+        };
+        let failures = &self.logins.accounts.failures;
+        match (&checked, name) {
+            (Ok(_), Some(name)) => failures.succeeded(name, remote.0),
+            (Err(refusal), _) if refusal.status == StatusCode::UNAUTHORIZED => {
+                failures.failed(name, remote.0)
+            }
+            _ => {}
+        }
+        checked
+    }
+
+    fn caller(&self, proof: Proof) -> Caller {
+        Caller { proof, logins: self.logins.clone() }
+    }
+
+    /// A name may stand both in service.json and in the roster, with different passwords.
+    fn accounts(&self, name: &str) -> Result<Vec<Account>> {
+        let own = self.section.get(name).map(|password| Account {
+            name: name.into(),
+            password: password.clone(),
+            user: None,
+        });
+        let mut found = Vec::from_iter(own);
+        if let Some(user) = self.logins.accounts.roster()?.users.get(&fold(name)) {
+            match self.logins.accounts.password(user) {
+                Ok(password) => {
+                    found.push(Account { name: user.name.clone(), password, user: Some(user.clone()) })
+                }
+                Err(error) if found.is_empty() => return Err(error),
+                Err(_) => {}
+            }
+        }
+        Ok(found)
+    }
+
+    async fn password(&self, name: &str, given: &str, remote: Remote) -> Result<Caller, Refusal> {
+        let (door, source) = (&self.logins.door, Source::of(remote.0.map(|address| address.ip())));
+        let mut accounts = self.accounts(name)?;
+        accounts.sort_by_key(|account| !door.remembers(&account.id(), given));
+        if accounts.is_empty()
+            && door.ask(source, None, given, verifier(self.decoy()?)).await == Verdict::Busy
+        {
+            return Err(Refusal::busy());
+        }
+        for account in accounts {
+            let verdict =
+                door.ask(source, Some(&account.id()), given, verifier(account.password.clone())).await;
+            let caller = self.caller(Proof::Password(account));
+            match verdict {
+                // The user may have been removed while this stood in line.
+                Verdict::Right if caller.is_current()? => return Ok(caller),
+                Verdict::Right | Verdict::Wrong => {}
+                Verdict::Busy => return Err(Refusal::busy()),
+            }
+        }
+        Err(Refusal::denied())
+    }
+
+    /// What an unknown user is checked against, so that it takes as long as for a known one.
+    fn decoy(&self) -> Result<Password> {
+        let of_cluster = (!self.logins.accounts.roster()?.users.is_empty()).then(Hashed::decoy);
+        let of_section = self.section.values().filter_map(|password| match password {
+            Password::Hashed(hashed) => Some(hashed.clone()),
+            Password::Plain(_) => None,
+        });
+        Ok(of_section
+            .chain(of_cluster)
+            .max_by_key(Hashed::rounds)
+            .map_or(Password::Plain(String::new()), Password::Hashed))
+    }
+
+    async fn signed(&self, token: &str, is_session: bool) -> Result<Caller> {
+        let invalid = || Error::unauthorized("unauthorized: invalid token");
+        let accounts = self.accounts(&token::issuer(token).ok_or_else(invalid)?)?;
+        let secret = self.logins.secret();
+        for account in &accounts {
+            let former =
+                account.user.as_ref().and_then(|user| self.logins.accounts.vault.token_key(&user.password));
+            let mut signers = std::iter::once(account.password.clone()).chain(former.map(Password::Plain));
+            let Some(claims) = signers.find_map(|signer| token::check(token, &signer, secret.as_ref()))
+            else {
+                continue;
+            };
+            if account.user.is_some() && claims.stamp.unwrap_or_default().run != self.logins.run {
+                self.logins.trust_keys().await?;
+            }
+            let is_in_place = claims.session().is_some() == is_session;
+            let caller = self.caller(Proof::Signed(account.clone(), claims, secret));
+            return if is_in_place && caller.is_current()? { Ok(caller) } else { Err(invalid()) };
+        }
+        // Until 0.5 the hash alone signed.
+        Err(match accounts.iter().any(|account| token::check(token, &account.password, None).is_some()) {
+            true => Error::unauthorized("unauthorized: this token was made by a pinfold before 0.6; ask for a new one with POST /token"),
+            false => invalid(),
+        })
+    }
+
+    fn named(&self, token: &str) -> Result<Caller> {
+        let token = self.logins.accounts.token(&fingerprint(&tokens::hash(token)))?;
+        self.logins.accounts.usage.note(&token);
+        Ok(self.caller(Proof::Named(token)))
+    }
+}
+
+fn verifier(password: Password) -> impl FnOnce(&str) -> bool {
+    move |given| match password {
+        // New passwords are hashed in NFC, those of service.json as they were typed.
+        Password::Hashed(hashed) => {
+            hashed.verify(given) || composed(given) != given && hashed.verify(&composed(given))
+        }
+        Password::Plain(known) => same(&known, given),
+    }
+}
+
+/// Equality in a time that depends on neither text, only on the length of what was sent.
+fn same(known: &str, given: &str) -> bool {
+    same_bytes(&Sha256::digest(known), &Sha256::digest(given))
+}
+
+fn same_bytes(a: &[u8], b: &[u8]) -> bool {
+    a.len() == b.len() && a.iter().zip(b).fold(0, |all, (x, y)| std::hint::black_box(all | (x ^ y))) == 0
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use data_encoding::BASE64;
+    use hyper::header::{HeaderMap, AUTHORIZATION};
+    use pinfold_base::runtime::block_on;
+
+    fn logins(secret: Option<Key>) -> Arc<Logins> {
+        Logins::new(Arc::new(Accounts::none()), secret.into()).expect("logins")
+    }
+
+    fn token_of(auth: &Auth, user: &str) -> Option<String> {
+        auth.caller(Proof::Password(auth.accounts(user).ok()?.pop()?)).token(None).ok()
+    }
+
+    fn users(list: &[(&str, &str)]) -> Auth {
+        users_of(list, Some([1; 32]))
+    }
+
+    fn users_of(list: &[(&str, &str)], secret: Option<Key>) -> Auth {
+        let users = list.iter().map(|(u, p)| ((*u).to_owned(), (*p).to_owned())).collect();
+        Auth::new(users, logins(secret)).expect("users")
+    }
+
+    fn auth() -> Auth {
+        users(&[("ann", "secret"), ("empty", "")])
+    }
+
+    fn check(auth: &Auth, value: &str) -> Result<String, String> {
+        let headers = HeaderMap::from_iter([(AUTHORIZATION, HeaderValue::from_str(value).expect("value"))]);
+        let presented = Presented::authorization(&headers).expect("presented");
+        block_on(auth.check(&presented, Remote(None)))
+            .map(|caller| caller.name())
+            .map_err(|r| r.error.message().to_owned())
+    }
+
+    fn basic(text: &str) -> String {
+        format!("Basic {}", BASE64.encode(text.as_bytes()))
+    }
+
+    fn denied() -> Result<String, String> {
+        Err("unauthorized: access denied".to_owned())
+    }
+
+    #[test]
+    fn passwords() {
+        assert_eq!(check(&auth(), &basic("ann:secret")), Ok("ann".into()));
+        for text in ["ann:wrong", "ann:", "ann", ":", "empty:", "bob:secret", ":secret"] {
+            assert_eq!(check(&auth(), &basic(text)), denied(), "{text}");
+        }
+        assert_eq!(check(&auth(), "Basic !!!"), denied());
+        assert_eq!(check(&auth(), "Digest x"), denied());
+        let refusal = Refusal::anonymous();
+        assert_eq!(refusal.error.message(), "unauthorized: no auth provided");
+        assert_eq!(refusal.challenges, [BEARER, BASIC]);
+        assert_eq!(refusal.status, StatusCode::UNAUTHORIZED);
+    }
+
+    #[test]
+    fn hashed_passwords_beside_plain_ones() {
+        let hash = Hashed::new("sesame:open").expect("hash").to_text();
+        let auth = users(&[("ann", "secret"), ("bob", &hash)]);
+        assert_eq!(check(&auth, &basic("bob:sesame:open")), Ok("bob".into()));
+        assert_eq!(check(&auth, &basic("ann:secret")), Ok("ann".into()));
+        for text in ["bob:wrong", "eve:sesame:open", &format!("bob:{hash}"), "bob:"] {
+            assert_eq!(check(&auth, &basic(text)), denied(), "{text}");
+        }
+        let bad = Auth::new([("ann".to_owned(), "$pbkdf2-sha256$i=1$x$y".to_owned())].into(), logins(None));
+        assert!(bad.err().expect("damaged").message().contains("the user \"ann\""));
+    }
+
+    #[test]
+    fn tokens() {
+        let token = token_of(&auth(), "ann").expect("token");
+        assert_eq!(check(&auth(), &format!("bEARER {token}")), Ok("ann".into()));
+        let invalid = Err("unauthorized: invalid token".to_owned());
+        for at in 0..token.len() {
+            let mut broken = token.clone().into_bytes();
+            broken[at] = if broken[at] == b'A' { b'B' } else { b'A' };
+            let broken = String::from_utf8(broken).expect("ascii");
+            if broken != token {
+                assert_eq!(check(&auth(), &format!("Bearer {broken}")), invalid, "{at}");
+            }
+        }
+        for bad in ["", "a.b.c", "..", "eyJhbGciOiJub25lIn0.eyJpc3MiOiJhbm4ifQ."] {
+            assert_eq!(check(&auth(), &format!("Bearer {bad}")), invalid, "{bad}");
+        }
+        // A token of a user without password could be made by anybody.
+        assert_eq!(token_of(&auth(), "empty"), None, "no password");
+        assert_eq!(token_of(&auth(), "bob"), None, "unknown user");
+    }
+
+    #[test]
+    fn a_hash_alone_signs_no_token() {
+        let hash = Hashed::new("secret").expect("hash").to_text();
+        let [here, elsewhere, open] =
+            [Some([1; 32]), Some([2; 32]), None].map(|secret| users_of(&[("ann", &hash)], secret));
+        let token = |auth: &Auth| format!("Bearer {}", token_of(auth, "ann").expect("token"));
+        assert_eq!(check(&here, &token(&here)), Ok("ann".into()));
+        assert_eq!(check(&here, &token(&elsewhere)), Err("unauthorized: invalid token".into()));
+        let old = check(&here, &token(&open)).expect_err("signed by the hash");
+        assert!(old.contains("before 0.6; ask for a new one"), "{old}");
+    }
+
+    #[test]
+    fn a_token_ends_with_the_password_that_signed_it() {
+        let (one, two) = (Hashed::new("secret").expect("hash"), Hashed::new("secret").expect("hash"));
+        let (one, two) = (users(&[("ann", &one.to_text())]), users(&[("ann", &two.to_text())]));
+        let token = format!("Bearer {}", token_of(&one, "ann").expect("token"));
+        assert_eq!(check(&one, &token), Ok("ann".into()));
+        for changed in [&two, &auth()] {
+            assert!(check(changed, &token).is_err());
+        }
+        let plain = format!("Bearer {}", token_of(&auth(), "ann").expect("token"));
+        assert!(check(&one, &plain).is_err(), "neither does a plain password sign for its hash");
+    }
+}

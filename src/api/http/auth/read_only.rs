@@ -1,0 +1,57 @@
+//! Users who may read and change nothing (`read_only_users`). What is open to them, each call says itself
+//! ([`Who`](crate::http::entrance::Who)).
+
+use pinfold_base::error::{Error, Result};
+use pinfold_config::RestApiConfig;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// The names of such users, each with the section that has it.
+#[derive(Clone, Debug, Default)]
+pub struct ReadOnly(Arc<BTreeMap<String, &'static str>>);
+
+impl ReadOnly {
+    /// Those of the REST API. They are readers on every other API, too, that knows them.
+    pub fn of(api: Option<&RestApiConfig>) -> ReadOnly {
+        ReadOnly::default().and("api.restapi", api.map_or(&[], |api| &api.read_only_users))
+    }
+
+    /// With those of a further section.
+    pub(crate) fn and(&self, section: &'static str, users: &[String]) -> ReadOnly {
+        let mut all = BTreeMap::clone(&self.0);
+        all.extend(users.iter().map(|user| (user.clone(), section)));
+        ReadOnly(Arc::new(all))
+    }
+
+    /// Refuses these users, and lets everybody else pass.
+    pub(crate) fn judge(&self, user: &str) -> Result<()> {
+        let Some(section) = self.0.get(user) else { return Ok(()) };
+        Err(Error::new(
+            pinfold_base::Kind::Forbidden,
+            format!(
+                "the user \"{user}\" may only read: use another user, or remove the name from \
+                 {section}.read_only_users"
+            ),
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_names_the_user_and_the_key() {
+        let names = ["kid".to_owned()];
+        let readers = ReadOnly::default().and("api.restapi", &names).and("api.pinsvcapi", &["tv".to_owned()]);
+        for (user, key) in [("kid", "api.restapi.read_only_users"), ("tv", "api.pinsvcapi.read_only_users")] {
+            let error = readers.judge(user).expect_err("refused");
+            assert_eq!(error.kind(), pinfold_base::Kind::Forbidden);
+            assert!(
+                error.message().contains(&format!("\"{user}\"")) && error.message().contains(key),
+                "{error}"
+            );
+        }
+        readers.judge("ann").expect("no reader");
+    }
+}

@@ -1,0 +1,135 @@
+//! Where an API is, and a connection to it, for programs that ask.
+
+use bytes::Bytes;
+use futures::{AsyncRead, AsyncWrite};
+use futures_rustls::rustls::pki_types::ServerName;
+use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Body;
+use hyper::client::conn::http1::{self, SendRequest};
+use hyper::header::{CONTENT_LENGTH, HOST};
+use hyper::http::request;
+use hyper::{Method, Request, StatusCode};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::tls;
+use smol::net::{unix::UnixStream, TcpStream};
+use std::fmt::Display;
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+/// Largest answer that [`Endpoint::ask`] reads, bytes.
+const MAX_ANSWER: usize = 1 << 20;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Address {
+    /// Host (name or address, IPv6 without brackets) and port.
+    Tcp(String, u16),
+    Unix(PathBuf),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Endpoint {
+    pub place: Address,
+    /// Whether it speaks TLS.
+    pub https: bool,
+}
+
+impl Endpoint {
+    /// Host and port as they stand in a URL and in the `Host` header.
+    pub fn authority(&self) -> String {
+        match &self.place {
+            Address::Tcp(host, port) if host.contains(':') => format!("[{host}]:{port}"),
+            Address::Tcp(host, port) => format!("{host}:{port}"),
+            // A numeric host, so that nobody tries to resolve it.
+            Address::Unix(_) => "127.0.0.1".into(),
+        }
+    }
+
+    pub fn url(&self, path: &str) -> String {
+        format!("{}://{}{path}", if self.https { "https" } else { "http" }, self.authority())
+    }
+
+    /// What to call it in an error.
+    pub fn label(&self) -> String {
+        match &self.place {
+            Address::Unix(path) => format!("unix:{}", path.display()),
+            Address::Tcp(..) => self.url(""),
+        }
+    }
+
+    /// Whether the way to it never leaves this machine.
+    pub fn is_this_machine(&self) -> bool {
+        match &self.place {
+            Address::Unix(_) => true,
+            Address::Tcp(host, _) => {
+                host == "localhost" || host.parse::<std::net::IpAddr>().is_ok_and(|ip| ip.is_loopback())
+            }
+        }
+    }
+
+    /// A connection to it, still without TLS.
+    pub async fn connect(&self) -> io::Result<Box<dyn Connection>> {
+        Ok(match &self.place {
+            Address::Unix(path) => Box::new(UnixStream::connect(path).await?),
+            Address::Tcp(host, port) => {
+                let stream = TcpStream::connect((host.as_str(), *port)).await?;
+                // A flag that cannot be set costs a little latency, nothing else.
+                let _ = stream.set_nodelay(true);
+                Box::new(stream)
+            }
+        })
+    }
+
+    /// The connection with TLS where the address speaks it. `verify` wants a certificate that this machine trusts.
+    pub async fn secure(&self, plain: Box<dyn Connection>, verify: bool) -> io::Result<Box<dyn Connection>> {
+        let (true, Address::Tcp(host, _)) = (self.https, &self.place) else { return Ok(plain) };
+        let config = tls::config(verify).map_err(io::Error::other)?;
+        let name = ServerName::try_from(host.clone())
+            .map_err(|_| io::Error::other(format!("\"{host}\" is not a valid name for a certificate")))?;
+        let connector = futures_rustls::TlsConnector::from(Arc::new(config));
+        Ok(Box::new(connector.connect(name, plain).await?))
+    }
+
+    /// Sends one request over a connection to it. The status of the answer, and its body of at most `limit` bytes.
+    pub async fn exchange(
+        &self,
+        wire: Box<dyn Connection>,
+        mut request: request::Builder,
+        body: Bytes,
+        limit: usize,
+    ) -> Result<(StatusCode, Bytes)> {
+        let failed = |error: &dyn Display| Error::unavailable(error.to_string());
+        if request.method_ref() != Some(&Method::GET) {
+            request = request.header(CONTENT_LENGTH, body.len());
+        }
+        let request = request.header(HOST, self.authority()).body(Full::new(body)).map_err(|e| failed(&e))?;
+        let (mut sender, _connection) = speak(wire).await.map_err(|e| failed(&e))?;
+        let (head, body) = sender.send_request(request).await.map_err(|e| failed(&e))?.into_parts();
+        let body = Limited::new(body, limit).collect().await;
+        Ok((head.status, body.map_err(|e| failed(&format!("the response was cut off: {e}")))?.to_bytes()))
+    }
+
+    /// The same on a new connection, without TLS or credentials.
+    pub async fn ask(&self, method: Method, path: &str, body: Bytes) -> Result<(StatusCode, Bytes)> {
+        let wire = self.connect().await.map_err(|error| Error::unavailable(error.to_string()))?;
+        self.exchange(wire, Request::builder().method(method).uri(path), body, MAX_ANSWER).await
+    }
+}
+
+/// What HTTP is spoken over.
+pub trait Connection: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Connection for T {}
+
+/// Begins to speak HTTP. Dropping the task closes the connection.
+pub async fn speak<B>(wire: Box<dyn Connection>) -> hyper::Result<(SendRequest<B>, smol::Task<()>)>
+where
+    B: Body<Data: Send, Error: Into<Box<dyn std::error::Error + Send + Sync>>> + Send + 'static,
+{
+    let (sender, connection) = http1::handshake(runtime::HyperIo(wire)).await?;
+    let connection = runtime::spawn(async move {
+        // What goes wrong here shows where the answer is read.
+        let _ = connection.await;
+    });
+    Ok((sender, connection))
+}

@@ -1,0 +1,217 @@
+//! The way in, the same at every door. Before an API sees a request, it passes, in this order:
+//!
+//! 1. the rules for browsers: under which name the API was asked, and which web page asks ([`super::browsers`]),
+//! 2. credentials ([`super::auth`]),
+//! 3. what read-only users and tokens are kept from.
+//!
+//! What a call asks of its caller is said by [`Who`]; routes have to say it ([`super::routes`]).
+//!
+//! It must never: let somebody do more because of the door that he came to.
+
+use super::access::AccessFile;
+use super::auth::credentials::Presented;
+use super::auth::{Auth, Caller, Lease, Logins, ReadOnly, Refusal};
+use super::browsers::{is_part_of_own_page, Browsers, Pages};
+use super::message::is_forwarded;
+use super::{local_user, Remote, Request};
+use hyper::{HeaderMap, Method};
+use pinfold_base::advice::here;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_config::{Api, Folder, HttpDoor, Login};
+use pinfold_state::tree::Viewer;
+use std::sync::Arc;
+
+/// Who may make a call. Each of them may do what those before may.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Who {
+    Anyone,
+    /// Whoever has a link, which is in the address and says what it shows.
+    Linked,
+    /// Every user, those too who may only read.
+    Reader,
+    /// Users who may change something.
+    Owner,
+    /// The same in person, with a password or a session: a token must not create what outlasts it.
+    Admin,
+    /// Commands of the folder's owner, through its socket.
+    Socket,
+}
+
+impl Who {
+    pub fn name(self) -> &'static str {
+        match self {
+            Who::Anyone => "anyone",
+            Who::Linked => "link",
+            Who::Reader => "reader",
+            Who::Owner => "owner",
+            Who::Admin => "admin",
+            Who::Socket => "socket",
+        }
+    }
+}
+
+pub struct Entrance {
+    /// `None` on the folder's socket, where credentials mean nothing.
+    auth: Option<Auth>,
+    login: Login,
+    /// Whether the page is served here. Browsers send its cookie to the other ports too.
+    has_sessions: bool,
+    readers: ReadOnly,
+    browsers: Browsers,
+    access_file: Option<AccessFile>,
+}
+
+impl Entrance {
+    /// As the section of a door says. `readers` are the users whom other sections let only read.
+    pub fn of(
+        http: &HttpDoor<'_>,
+        folder: &Folder,
+        logins: Arc<Logins>,
+        readers: &ReadOnly,
+    ) -> Result<Entrance> {
+        let (section, login) = (http.door.section, http.login());
+        let listen: Vec<String> = http.listen.iter().map(ToString::to_string).collect();
+        Ok(Entrance {
+            auth: Some(Auth::new(http.users.0.clone().unwrap_or_default(), logins)?),
+            login,
+            has_sessions: matches!(http.api, Api::Rest(_)),
+            readers: readers.and(section, http.read_only_users),
+            browsers: Browsers::new(section, &listen, http.allowed_hosts, login == Login::Everyone),
+            access_file: folder.file(http.log_file).map(AccessFile::open).transpose()?,
+        })
+    }
+
+    /// The same for whoever may open the peer's folder, whom nobody need ask.
+    #[must_use]
+    pub fn for_owner(&self) -> Entrance {
+        Entrance {
+            auth: None,
+            login: Login::Nobody,
+            has_sessions: false,
+            readers: ReadOnly::default(),
+            browsers: self.browsers.clone(),
+            access_file: self.access_file.clone(),
+        }
+    }
+
+    /// Lets a request in that only `who` may make, and tells its caller, if they have logged in; the answer then belongs in
+    /// [`Caller::bind`]. Without `pages` every web page may make it, or the API judges them itself.
+    pub async fn admit(
+        &self,
+        request: &mut Request,
+        who: Who,
+        pages: Option<&Pages<'_>>,
+    ) -> Result<Option<Arc<Caller>>, Refusal> {
+        let (method, headers) = (request.method(), request.headers());
+        let remote = request.extensions().get::<Remote>().copied().unwrap_or(Remote(None));
+        // No browser reaches a Unix socket.
+        if remote.0.is_some() {
+            if !self.requires_login(headers, remote) {
+                self.browsers.host(headers)?;
+            }
+            pages.map_or(Ok(()), |pages| pages.judge(method, headers))?;
+        }
+        // Browsers send no credentials with a preflight.
+        if who <= Who::Linked || *method == Method::OPTIONS {
+            return Ok(None);
+        }
+        let caller = self.identify(headers, remote).await?.map(Arc::new);
+        if let Err(error) = self.authorise(caller.as_deref(), who, headers, remote).await {
+            return Err(Refusal { user: caller.map(|caller| caller.name()), ..error.into() });
+        }
+        let viewer = match &caller {
+            Some(caller) => caller.acts_for().map_or(Viewer::Other, Viewer::User),
+            None if remote.is_loopback() && !is_forwarded(headers) => Viewer::Board,
+            None => Viewer::Other,
+        };
+        request.extensions_mut().insert(viewer);
+        request.body_mut().lease = caller.clone().map(Lease::new);
+        Ok(caller)
+    }
+
+    pub fn requires_login(&self, headers: &HeaderMap, remote: Remote) -> bool {
+        match self.login {
+            Login::Nobody => false,
+            Login::OtherMachines => !remote.is_loopback() || is_forwarded(headers),
+            Login::Everyone => true,
+        }
+    }
+
+    /// Who asks; `None` for someone who need not say.
+    pub async fn identify(&self, headers: &HeaderMap, remote: Remote) -> Result<Option<Caller>, Refusal> {
+        let Some(auth) = &self.auth else { return Ok(None) };
+        let is_required = self.requires_login(headers, remote);
+        let is_ours = |given: &Presented| is_required || auth.recognises(given, self.login != Login::Nobody);
+        let session = self.has_sessions.then(|| Presented::session(headers)).flatten();
+        if let Some(session) = &session {
+            if let Ok(caller) = auth.check(session, remote).await {
+                return Ok(Some(caller));
+            }
+        }
+        let found = match Presented::authorization(headers).filter(is_ours) {
+            Some(given) => auth.check(&given, remote).await.map(Some),
+            None if is_required => Err(Refusal::anonymous()),
+            None => Ok(None),
+        };
+        // The page has its own form.
+        let is_page = session.is_some() || self.has_sessions && is_part_of_own_page(headers);
+        found.map_err(|refusal| if is_page { refusal.without_prompt() } else { refusal })
+    }
+
+    /// Whether someone who was let in counts as `who`.
+    pub async fn authorise(
+        &self,
+        caller: Option<&Caller>,
+        who: Who,
+        headers: &HeaderMap,
+        remote: Remote,
+    ) -> Result<()> {
+        if let Some(caller) = caller.filter(|_| who >= Who::Owner) {
+            caller.may_write(&self.readers)?;
+        }
+        let refusal = match (who, caller) {
+            (Who::Socket, _) if self.auth.is_some() => "only commands on the board itself may do this",
+            (Who::Admin, Some(caller)) if !caller.is_person() => "a token cannot manage users or tokens: use a password",
+            (Who::Admin, None) if !is_peers_user(headers, remote).await => {
+                "managing users and tokens requires a login: sign in, or run `pinfold user` on the board, with sudo if it \
+                 runs as a service"
+            }
+            _ => return Ok(()),
+        };
+        Err(Error::forbidden(here(refusal)))
+    }
+
+    /// Checks what someone has typed into the page.
+    pub async fn sign_in(&self, name: String, password: String, remote: Remote) -> Result<Caller, Refusal> {
+        let auth =
+            self.auth.as_ref().ok_or_else(|| Error::forbidden("the folder's socket needs no sign-in"))?;
+        auth.check(&Presented::Password { name, password }, remote).await.map_err(Refusal::without_prompt)
+    }
+
+    /// Whether everybody is asked for a password.
+    pub fn asks(&self) -> bool {
+        self.login == Login::Everyone
+    }
+
+    pub fn is_read_only(&self, caller: Option<&Caller>) -> bool {
+        caller.is_some_and(|caller| caller.may_write(&self.readers).is_err())
+    }
+
+    pub fn access_file(&self) -> Option<&AccessFile> {
+        self.access_file.as_ref()
+    }
+}
+
+/// Whether the request comes from a program of the user that the peer runs as, who can read its folder anyway.
+pub async fn is_peers_user(headers: &HeaderMap, remote: Remote) -> bool {
+    match remote.0 {
+        None => true,
+        Some(client) => !is_forwarded(headers) && runtime::unblock(move || local_user::is_ours(client)).await,
+    }
+}
+
+/// As whom a request that was [admitted](Entrance::admit) uses the file tree.
+pub fn viewer(request: &hyper::http::Extensions) -> Viewer {
+    request.get().cloned().unwrap_or(Viewer::Other)
+}

@@ -1,0 +1,282 @@
+//! What stands before the routes of the REST and the pinning service API: a request passes the way in ([`Entrance`]), then CORS,
+//! then the removal of trailing slashes, in that order, as in ipfs-cluster. What it may do, and which pages may ask it, says
+//! its route.
+
+use super::access::AccessFile;
+use super::auth::Caller;
+use super::browsers::{Pages, Reads};
+use super::cors::Cors;
+use super::entrance::{Entrance, Who};
+use super::query::{decode, Query};
+use super::routes::{Known, On, Route, Routes};
+use super::{empty, full, is_https, prefix, Body, Remote, Request, Response};
+use async_trait::async_trait;
+use hyper::header::{
+    HeaderMap, HeaderName, HeaderValue, ACCESS_CONTROL_REQUEST_METHOD, CONTENT_TYPE, LOCATION,
+};
+use hyper::{Method, StatusCode, Uri};
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::input::value::duration;
+use pinfold_base::types::json;
+use pinfold_config::RestApiConfig;
+use pinfold_state::tree::Viewer;
+use serde::Serialize;
+use std::sync::Arc;
+
+/// The media type of nearly everything.
+pub const JSON: HeaderValue = HeaderValue::from_static("application/json");
+
+/// A request, decoded as far as all routes need it.
+pub struct Call {
+    /// Decoded path components, without the empty first one.
+    pub path: Vec<String>,
+    pub query: Query,
+    pub headers: HeaderMap,
+    /// Only the head of the answer is wanted.
+    pub head: bool,
+    /// Who asks; `None` without authentication.
+    pub caller: Option<Arc<Caller>>,
+    pub viewer: Viewer,
+    pub remote: Remote,
+    pub https: bool,
+    pub body: Body,
+}
+
+impl Call {
+    /// The decoded words of its path and the values of its query.
+    pub fn words(&self) -> impl Iterator<Item = &str> {
+        self.path.iter().map(String::as_str).chain(self.query.pairs().map(|(_, value)| value))
+    }
+
+    pub fn header(&self, name: &str) -> Option<&str> {
+        self.headers.get(name).and_then(|value| std::str::from_utf8(value.as_bytes()).ok()).map(str::trim)
+    }
+
+    /// What a reverse proxy puts before our paths.
+    pub fn prefix(&self) -> Result<&str> {
+        prefix::of(&self.headers)
+    }
+
+    /// A word of the path, which its route says to be there.
+    pub fn word(&self, place: usize) -> &str {
+        self.path.get(place).map_or("", String::as_str)
+    }
+}
+
+/// An API with a table of routes.
+#[async_trait]
+pub trait Routed: Send + Sync + Sized + 'static {
+    /// Whether a `*` in `cors_allowed_origins` was written for what this API has in common with ipfs-cluster's.
+    const HEEDS_STAR: bool;
+
+    fn routes() -> &'static Routes<Self>;
+    fn is_witness(&self) -> bool;
+    /// Answers a call of this route.
+    async fn respond(&self, route: &Route<Self>, call: Call) -> Result<Response>;
+    /// An error in the words of this API.
+    fn failed(&self, status: StatusCode, error: &Error) -> Response;
+}
+
+/// The answer to an error under the status of its kind.
+pub fn failure(api: &impl Routed, error: &Error) -> Response {
+    let code = error.kind().http_status();
+    api.failed(StatusCode::from_u16(code).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR), error)
+}
+
+pub fn json<T: Serialize + ?Sized>(status: StatusCode, value: &T) -> Result<Response> {
+    let mut response = Response::new(full(json::to_vec(value)?));
+    *response.status_mut() = status;
+    response.headers_mut().insert(CONTENT_TYPE, JSON);
+    Ok(response)
+}
+
+pub struct Front {
+    entrance: Entrance,
+    cors: Cors,
+    /// For routes that only pages may ask which the configuration names.
+    cors_of_named: Cors,
+    /// They go on every answer.
+    headers: Vec<(HeaderName, HeaderValue)>,
+}
+
+impl Front {
+    /// As a section of the configuration says.
+    pub fn new(section: &str, config: &RestApiConfig, entrance: Entrance) -> Result<Front> {
+        let headers =
+            config.headers.iter().flat_map(|(name, values)| values.iter().map(move |value| (name, value)));
+        let headers = headers
+            .map(|(name, value)| match (HeaderName::try_from(name), HeaderValue::try_from(value)) {
+                (Ok(name), Ok(value)) => Ok((name, value)),
+                _ => Err(Error::invalid(format!(
+                    "{section}.headers: \"{name}: {value}\" is not an HTTP header; correct or remove it"
+                ))),
+            })
+            .collect::<Result<_>>()?;
+        let cors = Cors::of(config);
+        Ok(Front { entrance, cors_of_named: cors.for_named_pages(), cors, headers })
+    }
+
+    /// The same for whoever may open the peer's folder, whom nobody need ask.
+    #[must_use]
+    pub fn for_owner(&self) -> Front {
+        let cors = Cors::default();
+        let entrance = self.entrance.for_owner();
+        Front { entrance, cors_of_named: cors.for_named_pages(), cors, headers: Vec::new() }
+    }
+
+    /// Whether every web page that is open on this machine may read what ipfs-cluster's API has.
+    pub fn is_open(&self) -> bool {
+        !self.entrance.asks() && self.cors.is_open()
+    }
+
+    pub fn access_file(&self) -> Option<&AccessFile> {
+        self.entrance.access_file()
+    }
+
+    pub fn entrance(&self) -> &Entrance {
+        &self.entrance
+    }
+
+    /// Answers a request, by its route if it may come so far.
+    pub async fn serve<A: Routed>(&self, mut request: Request, api: &A) -> Response {
+        let (method, asked) = (request.method().clone(), request.headers().clone());
+        let path = components(request.uri());
+        let words = path.as_ref().map_or(&[][..], |path| trimmed(path));
+        let route = A::routes().find(wanted(&method, &asked), words);
+        let redirect = match route.is_some_and(Route::takes_slash) {
+            true => None,
+            false => without_slash(&request),
+        };
+        let is_ours = !A::HEEDS_STAR || route.is_some_and(|route| route.known == Known::Pinfold);
+        let (cors, reads) = match is_ours {
+            true => (&self.cors_of_named, Reads::Named),
+            false if self.is_open() => (&self.cors, Reads::All),
+            false => (&self.cors, Reads::Allowed),
+        };
+        let who = route.map_or(Who::Owner, |route| route.who);
+        // Where it leads says who may go there.
+        let who = if redirect.is_some() { who.min(Who::Reader) } else { who };
+        let caller = match self.entrance.admit(&mut request, who, Some(&Pages { cors, reads })).await {
+            Ok(caller) => caller,
+            Err(refusal) => {
+                let mut response = self.dressed(api.failed(refusal.status, &refusal.error));
+                if refusal.user.is_some() {
+                    cors.apply(&method, &asked, response.headers_mut());
+                }
+                refusal.dress(&mut response);
+                return response;
+            }
+        };
+        if Cors::is_preflight(&method, &asked) {
+            let mut response = Response::new(empty());
+            *response.status_mut() = StatusCode::NO_CONTENT;
+            *response.headers_mut() = cors.preflight(&asked);
+            return response;
+        }
+        let answer = match (redirect, path) {
+            (Some(redirect), _) => Ok(redirect),
+            (None, Ok(path)) => respond(api, route, path, request, caller.clone()).await,
+            (None, Err(error)) => Err(error),
+        };
+        let mut response = self.dressed(answer.unwrap_or_else(|error| failure(api, &error)));
+        cors.apply(&method, &asked, response.headers_mut());
+        Caller::bind(caller, response)
+    }
+
+    /// Adds what every answer carries.
+    fn dressed(&self, mut response: Response) -> Response {
+        for (name, value) in &self.headers {
+            response.headers_mut().append(name, value.clone());
+        }
+        response
+    }
+
+    /// The answer to `POST /token`.
+    ///
+    /// # Errors
+    /// [`pinfold_base::Kind::Unauthorized`] where nobody is asked for a password.
+    pub fn token(&self, call: &Call) -> Result<Response> {
+        let life = call.query.get("expire-in").map(duration).transpose().context("expire-in")?;
+        let token = call.caller.as_ref().ok_or_else(|| Error::unauthorized("unauthorized"))?.token(life)?;
+        json(StatusCode::OK, &serde_json::json!({ "token": token }))
+    }
+}
+
+/// The method by which a request's route is found: of a preflight, that of the request that is to follow.
+fn wanted<'r>(method: &'r Method, headers: &'r HeaderMap) -> &'r str {
+    match *method {
+        // hyper leaves the body out of the answer.
+        Method::HEAD => Method::GET.as_str(),
+        Method::OPTIONS => {
+            let next = headers.get(ACCESS_CONTROL_REQUEST_METHOD).and_then(|method| method.to_str().ok());
+            next.unwrap_or(method.as_str())
+        }
+        _ => method.as_str(),
+    }
+}
+
+async fn respond<A: Routed>(
+    api: &A,
+    route: Option<&Route<A>>,
+    path: Vec<String>,
+    request: Request,
+    caller: Option<Arc<Caller>>,
+) -> Result<Response> {
+    let https = is_https(&request);
+    let (parts, body) = request.into_parts();
+    let query = Query::parse(parts.uri.query().unwrap_or(""))?;
+    let route = route.ok_or_else(|| Error::not_found("not found"))?;
+    if route.on == On::Holders && api.is_witness() {
+        return Err(Error::forbidden("this peer is a witness, which only votes: use another board"));
+    }
+    let (head, remote) =
+        (parts.method == Method::HEAD, parts.extensions.get::<Remote>().copied().unwrap_or(Remote(None)));
+    let viewer = super::entrance::viewer(&parts.extensions);
+    api.respond(
+        route,
+        Call { path, query, headers: parts.headers, head, caller, viewer, remote, https, body },
+    )
+    .await
+}
+
+/// The decoded components of a path, without the empty first one.
+fn components(uri: &Uri) -> Result<Vec<String>> {
+    let path = uri.path().split('/').skip(1).map(|component| decode(component, false));
+    path.collect::<Option<_>>()
+        .ok_or_else(|| Error::invalid(format!("the path {} is not valid percent-encoding", uri.path())))
+}
+
+/// The same without what slashes at the end make of it.
+fn trimmed(path: &[String]) -> &[String] {
+    let end = path.iter().rposition(|word| !word.is_empty()).unwrap_or(0);
+    path.get(..=end).unwrap_or_default()
+}
+
+/// The redirect that a path with a trailing slash gets. `/` itself is simply not found: ipfs-cluster
+/// redirects it to itself, for ever.
+fn without_slash(request: &Request) -> Option<Response> {
+    let path = request.uri().path();
+    let trimmed = path.trim_end_matches('/');
+    if trimmed == path || trimmed.is_empty() {
+        return None;
+    }
+    // One slash in front, or the target would be another host.
+    let mut target = format!("{}/{}", prefix::of(request.headers()).ok()?, trimmed.trim_start_matches('/'));
+    if let Some(query) = request.uri().query() {
+        target.push('?');
+        target.push_str(query);
+    }
+    let location = HeaderValue::from_str(&target).ok()?;
+    let mut response = if *request.method() == Method::GET || *request.method() == Method::HEAD {
+        let link = target.replace('&', "&amp;").replace('"', "&#34;").replace('<', "&lt;");
+        let mut response = Response::new(full(format!("<a href=\"{link}\">Temporary Redirect</a>.\n\n")));
+        let html = HeaderValue::from_static("text/html; charset=utf-8");
+        response.headers_mut().insert(CONTENT_TYPE, html);
+        response
+    } else {
+        Response::new(empty())
+    };
+    *response.status_mut() = StatusCode::TEMPORARY_REDIRECT;
+    response.headers_mut().insert(LOCATION, location);
+    Some(response)
+}

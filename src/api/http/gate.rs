@@ -1,0 +1,607 @@
+//! The gate between a socket and hyper: the deadlines hyper does not keep, and trailers for everybody.
+//!
+//! *Deadlines.* A connection that sends nothing, half a request head, or does not read its answer must not
+//! hold its place for ever. The gate knows whether a head is under way because it watches the bytes go by:
+//! the first byte of a head starts the head deadline, silence between requests is bounded by the idle
+//! deadline, and a blocked write by the write deadline. (Silence inside a body is [`Body`](super::Body)'s.)
+//!
+//! *Trailers.* hyper sends a declared trailer only to clients whose request said `TE: trailers`. ipfs-cluster
+//! sends `X-Stream-Error` to all, and its clients never ask. So the gate adds that header line after each
+//! request line. To find the next request line it follows `Content-Length`; a chunked or otherwise unusual
+//! request makes it stop looking ([`Connection::is_opaque`]), and the server then closes the connection after
+//! that answer. A client that confuses the gate confuses only the reading of its own stream: hyper stays the
+//! only one that decides where a request ends.
+//!
+//! *Long queries.* Where a server takes them, the gate takes out of a request line what is too long for hyper, see
+//! [`long`](super::long).
+//!
+//! It must never: change, hold back or drop any other byte of what the client sent.
+
+use super::long::{LongQuery, Rest, Room, SHOWN};
+use bytes::{Buf, Bytes};
+use futures::io::{AsyncRead, AsyncWrite};
+use parking_lot::Mutex;
+use pinfold_base::runtime::Timer;
+use std::future::Future;
+use std::io;
+use std::pin::Pin;
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::Arc;
+use std::task::{ready, Context, Poll};
+use std::time::{Duration, Instant};
+
+/// The line that makes hyper send trailers.
+const TE_LINE: &[u8] = b"TE: trailers\r\n";
+/// As much of a header line as is looked at: enough for `transfer-encoding` and for a 64-bit length.
+const LINE_LOOK: usize = 48;
+
+/// Both directions of a connection, whatever is underneath (TCP, TLS, Unix).
+pub(super) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
+
+/// How long a connection may keep us waiting.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Patience {
+    /// For a whole request head, and for the first byte on a new connection.
+    pub head: Duration,
+    /// Between two requests.
+    pub idle: Duration,
+    /// For the client to take some of its answer.
+    pub write: Duration,
+}
+
+/// What the server knows about a connection while it lives.
+#[derive(Debug)]
+pub(super) struct Connection {
+    in_flight: AtomicUsize,
+    opaque: AtomicBool,
+    idle_since: Mutex<Instant>,
+    /// Since when a request under way waits for its client: for bytes of its body, and for it to take its answer.
+    waiting: [Mutex<Option<Instant>>; 2],
+    /// Of the request whose head is being read.
+    long_query: Mutex<Option<LongQuery>>,
+}
+
+/// What a request waits for: an index into `Connection::waiting`.
+const BODY: usize = 0;
+const ANSWER: usize = 1;
+
+impl Connection {
+    pub(super) fn new() -> Self {
+        Connection {
+            in_flight: AtomicUsize::new(0),
+            opaque: AtomicBool::new(false),
+            idle_since: Mutex::new(Instant::now()),
+            waiting: [Mutex::default(), Mutex::default()],
+            long_query: Mutex::default(),
+        }
+    }
+
+    /// What the address of the request that was just read lacks.
+    pub(super) fn long_query(&self) -> Option<LongQuery> {
+        self.long_query.lock().take()
+    }
+
+    /// A request was read; its answer is not finished until [`Connection::end`].
+    pub(super) fn begin(&self) {
+        self.in_flight.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// An answer was sent or given up.
+    pub(super) fn end(&self) {
+        *self.idle_since.lock() = Instant::now();
+        self.in_flight.fetch_sub(1, Ordering::Relaxed);
+    }
+
+    /// Since when no request is being answered; `None` while one is.
+    pub(super) fn idle_since(&self) -> Option<Instant> {
+        (self.in_flight.load(Ordering::Relaxed) == 0).then(|| *self.idle_since.lock())
+    }
+
+    /// Since when the client has made this connection's request wait; `None` while it does not.
+    pub(super) fn stalled_since(&self) -> Option<Instant> {
+        let since = |waiting: &Mutex<Option<Instant>>| *waiting.lock();
+        self.waiting.iter().filter_map(since).max()
+    }
+
+    fn waits(&self, what: usize, waits: bool) {
+        let mut since = self.waiting[what].lock();
+        match (waits, since.is_some()) {
+            (true, false) => *since = Some(Instant::now()),
+            (false, true) => *since = None,
+            _ => {}
+        }
+    }
+
+    /// The connection ends with the answer that is being given.
+    pub(super) fn give_up(&self) {
+        self.opaque.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether the gate lost sight of where the next request begins.
+    pub(super) fn is_opaque(&self) -> bool {
+        self.opaque.load(Ordering::Relaxed)
+    }
+}
+
+/// Where in the stream of requests the next byte belongs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    /// Between requests; blank lines are skipped, as hyper does.
+    Start,
+    RequestLine,
+    /// In what hyper does not get of one.
+    Rest,
+    Headers,
+    /// In a body with this many bytes left.
+    Body(u64),
+    /// Not known any more.
+    Opaque,
+}
+
+/// Why the gate stops at a byte.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stop {
+    /// A request line has ended.
+    Ended,
+    /// Its query is too long for hyper from here on.
+    TooLong,
+}
+
+/// Follows the requests on a connection, byte by byte, to find the ends of request lines.
+#[derive(Debug)]
+struct Scanner {
+    phase: Phase,
+    /// Bytes of a request line that hyper gets, and whether this one has a query.
+    shown: usize,
+    asks: bool,
+    line: Vec<u8>,
+    line_length: usize,
+    content_length: Option<u64>,
+    unusual: bool,
+}
+
+impl Scanner {
+    fn new(shown: usize) -> Self {
+        Scanner {
+            phase: Phase::Start,
+            shown,
+            asks: false,
+            line: Vec::with_capacity(LINE_LOOK),
+            line_length: 0,
+            content_length: None,
+            unusual: false,
+        }
+    }
+
+    /// Follows `bytes` up to where the gate has to do something and returns the offset of that, or to the end.
+    fn scan(&mut self, bytes: &[u8]) -> Option<(usize, Stop)> {
+        let mut at = 0;
+        while let Some(&byte) = bytes.get(at) {
+            match self.phase {
+                // The gate takes the rest of a line by itself.
+                Phase::Opaque | Phase::Rest => return None,
+                Phase::Body(left) => {
+                    let here = (bytes.len() - at) as u64;
+                    self.phase = if left > here { Phase::Body(left - here) } else { Phase::Start };
+                    at += left.min(here) as usize;
+                    continue;
+                }
+                Phase::Start => {
+                    if byte != b'\r' && byte != b'\n' {
+                        (self.phase, self.line_length, self.asks) = (Phase::RequestLine, 1, false);
+                    }
+                }
+                Phase::RequestLine => {
+                    if byte == b'\n' {
+                        (self.phase, self.line_length) = (Phase::Headers, 0);
+                        return Some((at + 1, Stop::Ended));
+                    }
+                    self.line_length += 1;
+                    self.asks |= byte == b'?';
+                    if self.line_length == self.shown && self.asks {
+                        (self.phase, self.line_length) = (Phase::Rest, 0);
+                        return Some((at + 1, Stop::TooLong));
+                    }
+                }
+                Phase::Headers => {
+                    if byte == b'\n' {
+                        self.end_of_line();
+                    } else {
+                        if self.line.len() < LINE_LOOK {
+                            self.line.push(byte);
+                        }
+                        self.line_length += 1;
+                    }
+                }
+            }
+            at += 1;
+        }
+        None
+    }
+
+    fn end_of_line(&mut self) {
+        let line = self.line.strip_suffix(b"\r").unwrap_or(&self.line);
+        if line.is_empty() && self.line_length <= 1 {
+            let length = self.content_length.take().unwrap_or(0);
+            self.phase = match (self.unusual, length) {
+                (true, _) => Phase::Opaque,
+                (false, 0) => Phase::Start,
+                (false, n) => Phase::Body(n),
+            };
+        } else if let Some(colon) = line.iter().position(|b| *b == b':') {
+            let (name, value) = (&line[..colon], &line[colon + 1..]);
+            if name.eq_ignore_ascii_case(b"transfer-encoding") || name.eq_ignore_ascii_case(b"upgrade") {
+                self.unusual = true;
+            } else if name.eq_ignore_ascii_case(b"content-length") {
+                let length = std::str::from_utf8(value).ok().and_then(|v| v.trim().parse().ok());
+                self.unusual |= length.is_none() || self.content_length.is_some();
+                self.content_length = length;
+            }
+        }
+        self.line.clear();
+        self.line_length = 0;
+    }
+}
+
+/// One direction's deadline. The timer is armed lazily and left alone while the deadline only moves away,
+/// so that a busy connection costs no timer work.
+#[derive(Debug, Default)]
+struct Deadline {
+    at: Option<Instant>,
+    timer: Option<(Instant, Timer)>,
+}
+
+impl Deadline {
+    fn clear(&mut self) {
+        self.at = None;
+    }
+
+    /// Whether the deadline has passed; otherwise the task is woken when it does.
+    fn poll(&mut self, cx: &mut Context<'_>, new: impl FnOnce() -> Instant) -> bool {
+        let at = *self.at.get_or_insert_with(new);
+        loop {
+            let now = Instant::now();
+            if now >= at {
+                return true;
+            }
+            let (armed, timer) = match &mut self.timer {
+                Some(timer) if timer.0 <= at => timer,
+                slot => slot.insert((at, Timer::at(at))),
+            };
+            if *armed <= now || Pin::new(timer).poll(cx).is_ready() {
+                self.timer = None;
+                continue;
+            }
+            return false;
+        }
+    }
+}
+
+pub(super) struct Gate {
+    inner: Box<dyn Duplex>,
+    connection: Arc<Connection>,
+    patience: Patience,
+    scanner: Scanner,
+    /// Where long queries are taken.
+    room: Option<Arc<Room>>,
+    /// What is taken out of a request line.
+    rest: Option<Rest>,
+    /// What hyper gets next.
+    adding: Bytes,
+    /// Bytes read from the socket but not looked at yet, from `raw_at` on.
+    raw: Vec<u8>,
+    raw_at: usize,
+    first: bool,
+    head_began: Option<Instant>,
+    reading: Deadline,
+    writing: Deadline,
+}
+
+impl Gate {
+    pub(super) fn new(
+        inner: Box<dyn Duplex>,
+        connection: Arc<Connection>,
+        patience: Patience,
+        room: Option<Arc<Room>>,
+    ) -> Self {
+        let shown = if room.is_some() { SHOWN } else { usize::MAX };
+        Gate {
+            inner,
+            connection,
+            patience,
+            scanner: Scanner::new(shown),
+            room,
+            rest: None,
+            adding: Bytes::new(),
+            raw: Vec::new(),
+            raw_at: 0,
+            first: true,
+            head_began: None,
+            reading: Deadline::default(),
+            writing: Deadline::default(),
+        }
+    }
+
+    /// Looks at `bytes` before hyper gets them: all of them, or those up to where something is added or taken out.
+    fn pass(&mut self, buf: &[u8]) -> usize {
+        let before = self.scanner.phase;
+        let found = self.scanner.scan(buf);
+        match self.scanner.phase {
+            Phase::RequestLine | Phase::Rest | Phase::Headers => {
+                if before == Phase::Start || self.head_began.is_none() {
+                    self.head_began = Some(Instant::now());
+                }
+            }
+            phase => {
+                self.head_began = None;
+                self.first = false;
+                if phase == Phase::Opaque {
+                    self.connection.opaque.store(true, Ordering::Relaxed);
+                }
+            }
+        }
+        match found {
+            Some((end, Stop::Ended)) => {
+                self.adding = Bytes::from_static(TE_LINE);
+                end
+            }
+            Some((end, Stop::TooLong)) => {
+                self.rest = self.room.clone().map(Rest::new);
+                end
+            }
+            None => buf.len(),
+        }
+    }
+
+    /// Bytes that nobody has looked at: those put back, or new ones.
+    fn poll_raw(&mut self, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        if self.raw_at < self.raw.len() {
+            let n = (self.raw.len() - self.raw_at).min(buf.len());
+            buf[..n].copy_from_slice(&self.raw[self.raw_at..self.raw_at + n]);
+            self.raw_at += n;
+            return Poll::Ready(Ok(n));
+        }
+        // Given back: an idle connection should cost as little as it can.
+        (self.raw, self.raw_at) = (Vec::new(), 0);
+        match Pin::new(&mut self.inner).poll_read(cx, buf) {
+            Poll::Ready(read) => {
+                if read.is_ok() {
+                    self.reading.clear();
+                    self.connection.waits(BODY, false);
+                }
+                Poll::Ready(read)
+            }
+            Poll::Pending => {
+                // Of a chunked body the end is not known here; its silence has a limit of its own.
+                self.connection.waits(BODY, matches!(self.scanner.phase, Phase::Body(_)));
+                if !self.read_deadline(cx) {
+                    return Poll::Pending;
+                }
+                if self.scanner.phase == Phase::Start {
+                    // Nothing was promised: end it as if the client had.
+                    return Poll::Ready(Ok(0));
+                }
+                Poll::Ready(Err(timed_out("the request head did not arrive in time")))
+            }
+        }
+    }
+
+    /// Puts back the end of what [`Gate::poll_raw`] gave last.
+    fn put_back(&mut self, bytes: &[u8]) {
+        if self.raw.is_empty() {
+            self.raw = bytes.to_vec();
+        } else {
+            self.raw_at -= bytes.len();
+        }
+    }
+
+    /// Takes the rest of a long request line out of the stream, and adds what follows the query in it. False when the client
+    /// ends before.
+    fn poll_rest(&mut self, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<bool>> {
+        while let Some(mut rest) = self.rest.take() {
+            let read = match self.poll_raw(cx, buf) {
+                Poll::Ready(Ok(read)) if read > 0 => read,
+                other => {
+                    self.rest = Some(rest);
+                    return other.map_ok(|_| false);
+                }
+            };
+            let end = buf[..read].iter().position(|byte| *byte == b'\n').map(|end| end + 1);
+            self.put_back(&buf[end.unwrap_or(read)..read]);
+            if !rest.add(&buf[..end.unwrap_or(read)]) {
+                // hyper refuses it as too long.
+                (self.scanner.phase, self.adding) = (Phase::Opaque, rest.give_up().into());
+            } else if end.is_some() {
+                let (query, mut after) = rest.end();
+                after.extend_from_slice(TE_LINE);
+                *self.connection.long_query.lock() = Some(query);
+                (self.scanner.phase, self.adding) = (Phase::Headers, after.into());
+            } else {
+                self.rest = Some(rest);
+            }
+        }
+        Poll::Ready(Ok(true))
+    }
+
+    fn read_deadline(&mut self, cx: &mut Context<'_>) -> bool {
+        let patience = self.patience;
+        let (first, began) = (self.first, self.head_began);
+        match self.scanner.phase {
+            Phase::RequestLine | Phase::Rest | Phase::Headers => {
+                // The deadline is the head's, not this read's.
+                self.reading.at = began.map(|b| b + patience.head);
+                self.reading.poll(cx, || Instant::now() + patience.head)
+            }
+            Phase::Start => {
+                let limit = if first { patience.head } else { patience.idle };
+                // hyper may ask for the next request while it still answers the last one, and not again when it
+                // has. So there is always a timer; when it fires too early, it is set to what is left.
+                let since = self.connection.idle_since().unwrap_or_else(Instant::now);
+                self.reading.at = Some(since + limit);
+                self.reading.poll(cx, Instant::now)
+            }
+            _ => {
+                self.reading.clear();
+                false
+            }
+        }
+    }
+
+    fn written(&mut self, cx: &mut Context<'_>, result: Poll<io::Result<usize>>) -> Poll<io::Result<usize>> {
+        self.connection.waits(ANSWER, result.is_pending());
+        if result.is_ready() {
+            self.writing.clear();
+            return result;
+        }
+        let limit = self.patience.write;
+        if self.writing.poll(cx, || Instant::now() + limit) {
+            return Poll::Ready(Err(timed_out("the client is not reading the answer")));
+        }
+        Poll::Pending
+    }
+}
+
+fn timed_out(what: &str) -> io::Error {
+    io::Error::new(io::ErrorKind::TimedOut, what.to_owned())
+}
+
+impl AsyncRead for Gate {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        if buf.is_empty() {
+            return Poll::Ready(Ok(0));
+        }
+        if !ready!(this.poll_rest(cx, buf))? {
+            return Poll::Ready(Ok(0));
+        }
+        if !this.adding.is_empty() {
+            let n = this.adding.len().min(buf.len());
+            this.adding.copy_to_slice(&mut buf[..n]);
+            return Poll::Ready(Ok(n));
+        }
+        let read = ready!(this.poll_raw(cx, buf))?;
+        let passed = this.pass(&buf[..read]);
+        this.put_back(&buf[passed..read]);
+        Poll::Ready(Ok(passed))
+    }
+}
+
+impl AsyncWrite for Gate {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        let result = Pin::new(&mut this.inner).poll_write(cx, buf);
+        this.written(cx, result)
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[io::IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let this = self.get_mut();
+        let result = Pin::new(&mut this.inner).poll_write_vectored(cx, bufs);
+        this.written(cx, result)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        let result = Pin::new(&mut this.inner).poll_flush(cx).map(|r| r.map(|()| 0));
+        this.written(cx, result).map(|r| r.map(|_| ()))
+    }
+
+    fn poll_close(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        let result = Pin::new(&mut this.inner).poll_close(cx).map(|r| r.map(|()| 0));
+        this.written(cx, result).map(|r| r.map(|_| ()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use futures::AsyncReadExt;
+
+    /// What hyper would get when the stream arrives in pieces of `step` bytes.
+    fn through(stream: &[u8], step: usize) -> (Vec<u8>, Phase) {
+        let (mut scanner, mut out) = (Scanner::new(usize::MAX), Vec::new());
+        for piece in stream.chunks(step) {
+            let mut rest = piece;
+            while let Some((n, Stop::Ended)) = scanner.scan(rest) {
+                out.extend_from_slice(&rest[..n]);
+                out.extend_from_slice(TE_LINE);
+                rest = &rest[n..];
+            }
+            out.extend_from_slice(rest);
+        }
+        (out, scanner.phase)
+    }
+
+    #[test]
+    fn every_request_line_is_followed_by_te_however_the_bytes_arrive() {
+        let sent = b"\r\nGET /a HTTP/1.1\r\nHost: x\r\n\r\n\
+            POST /b HTTP/1.1\r\ncontent-LENGTH: 21\r\n\r\nGET /no HTTP/1.1\r\n\r\nx\
+            GET /c HTTP/1.1\r\n\r\n";
+        let want = b"\r\nGET /a HTTP/1.1\r\nTE: trailers\r\nHost: x\r\n\r\n\
+            POST /b HTTP/1.1\r\nTE: trailers\r\ncontent-LENGTH: 21\r\n\r\nGET /no HTTP/1.1\r\n\r\nx\
+            GET /c HTTP/1.1\r\nTE: trailers\r\n\r\n";
+        for step in 1..=sent.len() {
+            let (got, phase) = through(sent, step);
+            assert_eq!(String::from_utf8_lossy(&got), String::from_utf8_lossy(want), "step {step}");
+            assert_eq!(phase, Phase::Start);
+        }
+    }
+
+    #[test]
+    fn what_it_cannot_follow_goes_through_untouched() {
+        for head in [
+            "Transfer-Encoding: chunked",
+            "Upgrade: h2c",
+            "Content-Length: abc",
+            "Content-Length: 5\r\nContent-Length: 5",
+            "Content-Length: 99999999999999999999999999999999999999999999999999999999999",
+        ] {
+            let rest = "0\r\n\r\nGET /next HTTP/1.1\r\n\r\n";
+            let sent = format!("POST / HTTP/1.1\r\n{head}\r\n\r\n{rest}");
+            let (got, phase) = through(sent.as_bytes(), 7);
+            let want = format!("POST / HTTP/1.1\r\nTE: trailers\r\n{head}\r\n\r\n{rest}");
+            assert_eq!(String::from_utf8_lossy(&got), want);
+            assert_eq!(phase, Phase::Opaque, "{head}");
+        }
+    }
+
+    #[test]
+    fn a_query_too_long_for_hyper_comes_beside_the_request() {
+        let (long, after) =
+            ("x".repeat(SHOWN * 2), " HTTP/1.1\r\nContent-Length: 1\r\n\r\n.GET /b?c HTTP/1.1\r\n\r\n");
+        let start = "POST /a?";
+        let sent = [start, &long, after].concat();
+        let want = [start, &long[..SHOWN - start.len()], after]
+            .concat()
+            .replace("1.1\r\n", "1.1\r\nTE: trailers\r\n");
+        for size in [1, 100, SHOWN, 1 << 20] {
+            let connection = Arc::new(Connection::new());
+            let minute = Duration::from_secs(60);
+            let patience = Patience { head: minute, idle: minute, write: minute };
+            let client = Box::new(futures::io::Cursor::new(sent.clone().into_bytes()));
+            let mut gate = Gate::new(client, connection.clone(), patience, Some(Room::new()));
+            let (mut got, mut queries, mut piece) = (Vec::new(), Vec::new(), vec![0; size]);
+            loop {
+                let read = pinfold_base::runtime::block_on(gate.read(&mut piece)).expect("bytes");
+                got.extend_from_slice(&piece[..read]);
+                queries.extend(connection.long_query());
+                if read == 0 {
+                    break;
+                }
+            }
+            assert!(got == want.as_bytes(), "read {size} bytes at a time");
+            let mut request = hyper::Request::new(());
+            *request.uri_mut() = want[5..SHOWN].parse().expect("an address");
+            request.extensions_mut().insert(queries.pop().expect("the rest of the query"));
+            assert_eq!(
+                (super::super::long::query(&request.into_parts().0), queries.len()),
+                (long.as_str().into(), 0)
+            );
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! The routes of an API as a table: which request is answered how, who may make it, and what stands about it in `docs/api.md`.
+//!
+//! A path is written as people write it: `/pins/CID/recover`. A word in capitals stands for any, with what follows it
+//! (`/SCRIPT.js`), and `..` at the end for all that follows. One that ends with a slash may be asked with and without it; all
+//! others only without. The first row that fits counts.
+
+use super::entrance::Who;
+use super::front::Call;
+use super::Response;
+use futures::future::BoxFuture;
+use pinfold_base::error::Result;
+use std::fmt::Write as _;
+
+/// Who else has a route: web pages for which `cors_allowed_origins` is `*` may ask what ipfs-cluster has, for whose API that was
+/// written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Known {
+    IpfsCluster,
+    Pinfold,
+}
+
+/// Which peers answer a route.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum On {
+    /// All but witnesses.
+    Holders,
+    /// Witnesses too: the route changes nothing and names no content.
+    AllPeers,
+}
+
+pub struct Route<A: 'static> {
+    /// `HEAD` is `GET` without a body.
+    pub method: &'static str,
+    pub path: &'static str,
+    pub who: Who,
+    pub known: Known,
+    pub on: On,
+    /// A sentence.
+    pub about: &'static str,
+    pub answer: for<'a> fn(&'a A, Call) -> BoxFuture<'a, Result<Response>>,
+}
+
+impl<A> Route<A> {
+    /// Whether its path may end with a slash.
+    pub fn takes_slash(&self) -> bool {
+        self.path.ends_with('/')
+    }
+}
+
+/// Makes the table of an API: `METHOD "path" Who Known On "about", |api, call| answer;` for each route.
+macro_rules! routes {
+    ($api:ty: $($method:ident $path:literal $who:ident $known:ident $on:ident $about:literal,
+        |$this:pat_param, $call:pat_param| $answer:expr;)+) => {
+        $crate::http::routes::Routes::new(vec![$($crate::http::routes::Route {
+            method: stringify!($method),
+            path: $path,
+            who: $crate::http::entrance::Who::$who,
+            known: $crate::http::routes::Known::$known,
+            on: $crate::http::routes::On::$on,
+            about: $about,
+            answer: |$this: &$api, $call: $crate::http::front::Call| Box::pin(async move { $answer }),
+        }),+])
+    };
+}
+pub(crate) use routes;
+
+/// A word of a path.
+#[derive(Debug)]
+enum Word {
+    Is(&'static str),
+    /// Any that ends so.
+    Ends(&'static str),
+}
+
+impl Word {
+    fn fits(&self, word: &str) -> bool {
+        match self {
+            Word::Is(known) => word == *known,
+            Word::Ends(end) => word.ends_with(end),
+        }
+    }
+}
+
+struct Pattern {
+    words: Vec<Word>,
+    /// Whether more may follow.
+    is_open: bool,
+}
+
+impl Pattern {
+    fn parse(path: &'static str) -> Pattern {
+        let path = if path.len() > 1 { path.trim_end_matches('/') } else { path };
+        let whole = path.strip_suffix("/..");
+        let words = whole.unwrap_or(path).split('/').skip(1).map(|word| {
+            match word.trim_start_matches(|c: char| c.is_ascii_uppercase()) {
+                end if end.len() < word.len() => Word::Ends(end),
+                _ => Word::Is(word),
+            }
+        });
+        Pattern { words: words.collect(), is_open: whole.is_some() }
+    }
+
+    fn fits(&self, path: &[String]) -> bool {
+        (path.len() == self.words.len() || self.is_open && path.len() > self.words.len())
+            && self.words.iter().zip(path).all(|(known, word)| known.fits(word))
+    }
+}
+
+pub struct Routes<A: 'static>(Vec<(Pattern, Route<A>)>);
+
+impl<A> Routes<A> {
+    pub fn new(table: Vec<Route<A>>) -> Routes<A> {
+        Routes(table.into_iter().map(|route| (Pattern::parse(route.path), route)).collect())
+    }
+
+    /// The route of a request, by the decoded words of its path.
+    pub fn find(&self, method: &str, path: &[String]) -> Option<&Route<A>> {
+        let fits = |(pattern, route): &&(Pattern, Route<A>)| route.method == method && pattern.fits(path);
+        self.0.iter().find(fits).map(|(_, route)| route)
+    }
+
+    pub fn iter(&self) -> impl Iterator<Item = &Route<A>> {
+        self.0.iter().map(|(_, route)| route)
+    }
+
+    /// The table as it stands in the documentation.
+    pub fn documentation(&self) -> String {
+        let mut page =
+            String::from("| request | who | ipfs-cluster | on a witness | what |\n|---|---|---|---|---|\n");
+        for Route { method, path, who, known, on, about, .. } in self.iter() {
+            let known = if *known == Known::IpfsCluster { "yes" } else { "no" };
+            let witness = if *on == On::AllPeers { "yes" } else { "no" };
+            let _ = writeln!(page, "| `{method} {path}` | {} | {known} | {witness} | {about} |", who.name());
+        }
+        page
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::http::empty;
+
+    #[test]
+    fn the_first_path_that_fits_counts() {
+        let found = |routes: &Routes<()>, method: &str, path: &str| {
+            let path: Vec<String> = path.split('/').skip(1).map(str::to_owned).collect();
+            routes.find(method, &path).map(|route| route.path)
+        };
+        let routes = routes! { ():
+            GET "/" Reader Pinfold AllPeers "The page.", |_, _| Ok(Response::new(empty()));
+            POST "/uploads/" Owner Pinfold Holders "A beginning.", |_, _| Ok(Response::new(empty()));
+            GET "/SCRIPT.js" Reader Pinfold AllPeers "A script.", |_, _| Ok(Response::new(empty()));
+            POST "/pins/recover" Owner IpfsCluster Holders "All.", |_, _| Ok(Response::new(empty()));
+            POST "/pins/CID" Owner IpfsCluster Holders "One.", |_, _| Ok(Response::new(empty()));
+            GET "/ipfs/CID/.." Reader Pinfold Holders "Content.", |_, _| Ok(Response::new(empty()));
+        };
+        for (method, path, wanted) in [
+            ("GET", "/", Some("/")),
+            ("GET", "/page.js", Some("/SCRIPT.js")),
+            ("GET", "/page.css", None),
+            ("POST", "/uploads", Some("/uploads/")),
+            ("POST", "/pins/recover", Some("/pins/recover")),
+            ("POST", "/pins/bafy", Some("/pins/CID")),
+            ("GET", "/pins/bafy", None),
+            ("GET", "/ipfs", None),
+            ("GET", "/ipfs/bafy", Some("/ipfs/CID/..")),
+            ("GET", "/ipfs/bafy/a/b", Some("/ipfs/CID/..")),
+        ] {
+            assert_eq!(found(&routes, method, path), wanted, "{method} {path}");
+        }
+    }
+}

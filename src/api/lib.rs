@@ -1,0 +1,73 @@
+//! The APIs that the server of [`crate::http`] serves.
+//!
+//! | file | keeps |
+//! |---|---|
+//! | `doors` | opening the APIs, and opening them again when service.json has changed |
+//! | `certificate` | the certificate that the cluster issues to this board |
+//! | `own` | asking the daemon of a folder on this machine |
+//! | `query`, `multipart` | what comes in |
+//! | `lines` | what goes out |
+//! | `serving` | content over HTTP, for every API that shows files |
+//! | `proxy` | the IPFS proxy: looks like an IPFS daemon, pins in the cluster |
+//! | `dav` | the network drive |
+//! | `gateway` | content for browsers, as the gateway specification has it |
+//! | `listing` | what is pinned, newest first, page by page |
+//! | `page` | what a browser gets at the address of the REST API |
+//! | `pinning` | the pinning service API |
+//! | `metrics` | figures for Prometheus |
+//! | `rest` | the routes of ipfs-cluster's REST API, and pinfold's own reading of content |
+//!
+//! Everything that a client sends is checked in this room, so that [`Cluster`](pinfold_cluster::Cluster) only sees values of
+//! the right type and size. Errors are said in the form of the API that is being spoken.
+
+mod certificate;
+mod dav;
+mod doors;
+pub mod gateway;
+pub mod http;
+pub mod human;
+mod lines;
+mod listing;
+pub mod metrics;
+pub mod multipart;
+pub mod own;
+pub mod page;
+pub mod pinning;
+pub mod proxy;
+pub mod query;
+pub mod rest;
+mod serving;
+
+pub use doors::{Doors, TestAlert};
+
+use doors::Backend;
+use hyper::StatusCode;
+use pinfold_base::error::Kind;
+use pinfold_config::DOORS;
+use std::fmt::Write as _;
+
+/// What `docs/api.md` says of doors and routes.
+#[must_use]
+pub fn documentation() -> String {
+    let mut page =
+        String::from("| port | section | what | who may enter | on a witness |\n|---|---|---|---|---|\n");
+    for door in &DOORS {
+        let purpose = door.purpose.replace("ADDRESS", &format!("/ip4/127.0.0.1/tcp/{}", door.port));
+        let who = door.admits.sentence();
+        let witness = if door.on_witness { "yes" } else { "no" };
+        let _ = writeln!(page, "| {} | `{}` | {purpose} | {who} | {witness} |", door.port, door.section);
+    }
+    let _ = write!(page, "\n## REST API\n\n{}", rest::ROUTES.documentation());
+    let _ = write!(page, "\n## Pinning service API\n\n{}", pinning::ROUTES.documentation());
+    page
+}
+
+/// The status of an error where no client of ipfs-cluster expects a 500.
+pub fn precise_status(kind: Kind) -> StatusCode {
+    match kind {
+        Kind::Conflict => StatusCode::CONFLICT,
+        Kind::Timeout => StatusCode::GATEWAY_TIMEOUT,
+        Kind::Unavailable | Kind::NotLeader => StatusCode::SERVICE_UNAVAILABLE,
+        _ => StatusCode::from_u16(kind.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR),
+    }
+}

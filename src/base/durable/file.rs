@@ -1,0 +1,217 @@
+//! Files that are replaced as a whole: after a power cut there is the old content or the new one.
+
+use super::{folder_of, sync_folder};
+use crate::error::{Context as _, Error, Result};
+use std::ffi::{OsStr, OsString};
+use std::fs::{File, OpenOptions, Permissions};
+use std::io::{BufWriter, ErrorKind, Write};
+use std::os::unix::fs::{fchown, MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+/// A draft that nobody has touched for so long was left by a writer that was cut off.
+const FORGOTTEN: Duration = Duration::from_secs(24 * 3_600);
+
+/// Replaces a file as a whole, durably, readable by the owner only. A symbolic link stays one: the file it points to is
+/// replaced.
+///
+/// # Errors
+/// Names the file and what the system said; the file is then as it was.
+pub fn write_private(path: &Path, bytes: &[u8]) -> Result<()> {
+    write_private_with(path, |file| file.write_all(bytes).context(format!("writing {}", path.display())))
+}
+
+/// The same with what `content` writes, which may be more than fits into memory.
+pub fn write_private_with(path: &Path, content: impl FnOnce(&mut dyn Write) -> Result<()>) -> Result<()> {
+    let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
+    let draft = Draft::write(&target, content)?;
+    std::fs::rename(&draft.path, &target).context(format!("writing {}", path.display()))?;
+    sync_folder(folder_of(&target))
+}
+
+/// Like [`write_private`], for a file that must not be there yet.
+///
+/// # Errors
+/// [`crate::Kind::Conflict`] when it is.
+pub fn write_new_private(path: &Path, bytes: &[u8]) -> Result<()> {
+    let exists = || {
+        Error::conflict(format!(
+            "{} already exists and is never overwritten; move it away first",
+            path.display()
+        ))
+    };
+    if path.symlink_metadata().is_ok() {
+        return Err(exists());
+    }
+    let write = |file: &mut dyn Write| file.write_all(bytes).context(format!("writing {}", path.display()));
+    let draft = Draft::write(path, write)?;
+    // A hard link is the one way to give a name only if it is free that every kernel knows.
+    match std::fs::hard_link(&draft.path, path) {
+        Err(e) if e.kind() == ErrorKind::AlreadyExists => return Err(exists()),
+        // FAT and some network filesystems have no hard links; the check above must do.
+        Err(_) => std::fs::rename(&draft.path, path).context(format!("writing {}", path.display()))?,
+        Ok(()) => {}
+    }
+    drop(draft);
+    sync_folder(folder_of(path))
+}
+
+/// A flushed neighbour of the file that it is to become; what is left of it goes with this.
+struct Draft {
+    path: PathBuf,
+}
+
+impl Drop for Draft {
+    fn drop(&mut self) {
+        // Renamed, as a rule.
+        let _ = std::fs::remove_file(&self.path);
+    }
+}
+
+impl Draft {
+    fn write(of: &Path, content: impl FnOnce(&mut dyn Write) -> Result<()>) -> Result<Draft> {
+        static COUNTER: AtomicU64 = AtomicU64::new(0);
+        let doing = || format!("writing {}", of.display());
+        let Some(name) = of.file_name() else {
+            return Err(Error::invalid(format!("{} does not name a file", of.display())));
+        };
+        let mut prefix = name.to_os_string();
+        prefix.push(".tmp.");
+        remove_forgotten(folder_of(of), &prefix);
+        // Two writers never share one.
+        let number = COUNTER.fetch_add(1, Ordering::Relaxed);
+        prefix.push(format!("{}.{number}", std::process::id()));
+        let draft = Draft { path: of.with_file_name(prefix) };
+        // A leftover of a process with the same number that was cut off is in nobody's way.
+        match std::fs::remove_file(&draft.path) {
+            Err(e) if e.kind() != ErrorKind::NotFound => return Err(Error::from_io(doing(), &e)),
+            _ => {}
+        }
+        let opened = OpenOptions::new().write(true).create_new(true).mode(0o600).open(&draft.path);
+        let file = opened.context(doing())?;
+        // A mask or an ACL may have made it something else.
+        file.set_permissions(Permissions::from_mode(0o600)).context(doing())?;
+        keep_owner(of, &file).context(doing())?;
+        let mut file = BufWriter::new(file);
+        content(&mut file)?;
+        let file = file.into_inner().map_err(|e| Error::from_io(doing(), e.error()))?;
+        file.sync_all().context(doing())?;
+        Ok(draft)
+    }
+}
+
+/// Removes the drafts of writers that were cut off: some of them are large.
+fn remove_forgotten(folder: &Path, prefix: &OsStr) {
+    let is_forgotten = |name: OsString| {
+        let path = folder.join(&name);
+        let begins = name.as_encoded_bytes().starts_with(prefix.as_encoded_bytes());
+        let touched = || path.metadata().and_then(|m| m.modified()).ok()?.elapsed().ok();
+        (begins && touched().is_some_and(|age| age > FORGOTTEN)).then_some(path)
+    };
+    for entry in std::fs::read_dir(folder).into_iter().flatten().flatten() {
+        if let Some(path) = is_forgotten(entry.file_name()) {
+            let _ = std::fs::remove_file(path);
+        }
+    }
+}
+
+/// Gives what root writes to the one whose file it replaces, or whose folder it is in: whoever runs the peer must be
+/// able to read it.
+fn keep_owner(path: &Path, file: &File) -> std::io::Result<()> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    let whose = std::fs::metadata(path).or_else(|_| std::fs::metadata(folder_of(path)))?;
+    let now = file.metadata()?;
+    if (whose.uid(), whose.gid()) == (now.uid(), now.gid()) {
+        return Ok(());
+    }
+    fchown(file, Some(whose.uid()), Some(whose.gid()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::SystemTime;
+
+    fn mode(path: &Path) -> u32 {
+        path.metadata().expect("metadata").permissions().mode() & 0o777
+    }
+
+    fn names(dir: &tempfile::TempDir) -> usize {
+        std::fs::read_dir(dir.path()).expect("list").count()
+    }
+
+    #[test]
+    fn what_root_writes_belongs_to_whose_folder_it_is() {
+        if !rustix::process::geteuid().is_root() {
+            return;
+        }
+        let dir = tempfile::tempdir().expect("temp dir");
+        let (old, new) = (dir.path().join("service.json"), dir.path().join("identity.json"));
+        let (uid, gid) = (54321, 54322);
+        std::os::unix::fs::chown(dir.path(), Some(uid), Some(gid)).expect("chown");
+        write_new_private(&new, b"{}").expect("write");
+        write_private(&old, b"{}").expect("write");
+        let owner = |path: &Path| path.metadata().map(|m| (m.uid(), m.gid())).expect("metadata");
+        assert_eq!(owner(&new), (uid, gid), "as the folder");
+        assert_eq!(owner(&old), (uid, gid), "as the folder");
+        std::os::unix::fs::chown(&old, Some(11111), None).expect("chown");
+        write_private(&old, b"{ }").expect("write");
+        assert_eq!(owner(&old), (11111, gid), "as the file that was there");
+    }
+
+    #[test]
+    fn only_the_owner_may_read_it() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let path = dir.path().join("f");
+        write_private(&path, b"{}").expect("write");
+        assert_eq!(mode(&path), 0o600);
+        // A file that was open to others is closed when it is written.
+        std::fs::set_permissions(&path, Permissions::from_mode(0o644)).expect("chmod");
+        write_private(&path, b"{ }").expect("write");
+        assert_eq!(mode(&path), 0o600);
+        assert_eq!(std::fs::read(&path).expect("read"), b"{ }");
+        assert_eq!(names(&dir), 1, "no draft is left");
+    }
+
+    #[test]
+    fn a_new_file_never_replaces_an_old_one() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let path = dir.path().join("f");
+        write_new_private(&path, b"one").expect("first");
+        let error = write_new_private(&path, b"two").expect_err("second");
+        assert_eq!(error.kind(), crate::Kind::Conflict);
+        assert_eq!(std::fs::read(&path).expect("read"), b"one");
+        assert_eq!(mode(&path), 0o600);
+        assert_eq!(names(&dir), 1);
+    }
+
+    #[test]
+    fn a_failed_write_leaves_the_old_content() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let path = dir.path().join("f");
+        write_private(&path, b"one").expect("first");
+        let failed = write_private_with(&path, |w| {
+            w.write_all(b"two")?;
+            Err(Error::internal("stop"))
+        });
+        assert!(failed.is_err());
+        assert_eq!(std::fs::read(&path).expect("read"), b"one");
+        assert_eq!(names(&dir), 1, "no draft is left");
+    }
+
+    #[test]
+    fn drafts_that_were_cut_off_are_removed_in_the_end() {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let old = [("f.tmp.77.0", 2), ("f.tmp.78.0", 0), ("f.tmpl", 2), ("ff.tmp.77.0", 2)];
+        for (name, days) in old {
+            let file = File::create(dir.path().join(name)).expect("a draft");
+            file.set_modified(SystemTime::now() - FORGOTTEN * days).expect("its age");
+        }
+        write_private(&dir.path().join("f"), b"new").expect("written");
+        let left = |name: &str| dir.path().join(name).exists();
+        assert_eq!(old.map(|(name, _)| left(name)), [false, true, true, true]);
+    }
+}

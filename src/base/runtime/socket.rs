@@ -1,0 +1,253 @@
+//! Connected stream sockets on the event loop.
+//!
+//! A socket is registered once and remembers whether it is ready. Layers above it poll it many times for each message,
+//! and none of these polls reaches the kernel unless something has arrived.
+
+use super::poller::{NO_SOCKET, POLLER};
+use futures::{AsyncRead, AsyncWrite};
+use parking_lot::Mutex;
+use rustix::event::epoll::{Event, EventFlags};
+use rustix::io::Errno;
+use rustix::net::{self, RecvFlags, SendFlags};
+use std::collections::BTreeMap;
+use std::future::poll_fn;
+use std::io;
+use std::os::fd::OwnedFd;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{ready, Context, Poll, Waker};
+
+/// Keys are never used twice, so a late event cannot reach the wrong socket.
+struct Registry {
+    sockets: BTreeMap<u64, Arc<Ways>>,
+    last_key: u64,
+}
+
+static REGISTRY: Mutex<Registry> = Mutex::new(Registry { sockets: BTreeMap::new(), last_key: NO_SOCKET });
+
+#[derive(Debug, Default)]
+struct Ways {
+    reading: Way,
+    writing: Way,
+}
+
+/// One direction of a socket.
+#[derive(Debug, Default)]
+struct Way(Mutex<Readiness>);
+
+#[derive(Debug, Default)]
+struct Readiness {
+    /// Events that the kernel has reported.
+    events: u64,
+    /// Their number when an attempt last found that it would have to wait.
+    exhausted_at: Option<u64>,
+    /// The stream has ended or failed, and no further event will say so.
+    closed: bool,
+    waker: Option<Waker>,
+}
+
+impl Way {
+    fn report(&self, closed: bool) {
+        let mut state = self.0.lock();
+        state.events += 1;
+        state.closed |= closed;
+        let waker = state.waker.take();
+        drop(state);
+        waker.into_iter().for_each(Waker::wake);
+    }
+
+    /// Ready when an attempt is worthwhile, with the number of events so far.
+    fn poll_ready(&self, cx: &mut Context<'_>) -> Poll<u64> {
+        let mut state = self.0.lock();
+        if state.exhausted_at != Some(state.events) {
+            return Poll::Ready(state.events);
+        }
+        match &mut state.waker {
+            Some(waker) => waker.clone_from(cx.waker()),
+            none => *none = Some(cx.waker().clone()),
+        }
+        Poll::Pending
+    }
+
+    /// Makes the attempt whenever it is worthwhile. If it moves fewer than `wanted` bytes, the next one would only find
+    /// that it has to wait.
+    fn poll(
+        &self,
+        cx: &mut Context<'_>,
+        wanted: usize,
+        mut attempt: impl FnMut() -> rustix::io::Result<usize>,
+    ) -> Poll<io::Result<usize>> {
+        loop {
+            let events = ready!(self.poll_ready(cx));
+            match attempt() {
+                Err(Errno::AGAIN) => self.0.lock().exhausted_at = Some(events),
+                Err(Errno::INTR) => (),
+                Ok(moved) if 0 < moved && moved < wanted => {
+                    let mut state = self.0.lock();
+                    state.exhausted_at = Some(events).filter(|_| !state.closed);
+                    return Poll::Ready(Ok(moved));
+                }
+                result => return Poll::Ready(Ok(result?)),
+            }
+        }
+    }
+}
+
+/// Wakes the tasks that wait for these events.
+pub(super) fn dispatch(events: &mut Vec<Event>) {
+    for Event { flags, data, .. } in events.drain(..) {
+        let Some(ways) = REGISTRY.lock().sockets.get(&data.u64()).cloned() else { continue };
+        let broken = flags.intersects(EventFlags::HUP | EventFlags::ERR);
+        let ended = broken || flags.contains(EventFlags::RDHUP);
+        if ended || flags.contains(EventFlags::IN) {
+            ways.reading.report(ended);
+        }
+        if broken || flags.contains(EventFlags::OUT) {
+            ways.writing.report(broken);
+        }
+    }
+}
+
+/// A TCP or Unix stream. Dropping it closes it.
+#[derive(Debug)]
+pub struct Socket {
+    descriptor: OwnedFd,
+    key: u64,
+    ways: Arc<Ways>,
+}
+
+impl Socket {
+    pub fn new(stream: impl Into<OwnedFd>) -> io::Result<Socket> {
+        super::executor::start();
+        let ways = Arc::new(Ways::default());
+        let key = {
+            let mut registry = REGISTRY.lock();
+            registry.last_key += 1;
+            let key = registry.last_key;
+            registry.sockets.insert(key, ways.clone());
+            key
+        };
+        let socket = Socket { descriptor: stream.into(), key, ways };
+        POLLER.register(&socket.descriptor, key, EventFlags::IN | EventFlags::OUT | EventFlags::RDHUP)?;
+        Ok(socket)
+    }
+
+    /// The next byte, which stays in the socket; `None` at the end of the stream.
+    pub async fn peek(&self) -> io::Result<Option<u8>> {
+        let mut byte = [0];
+        let read = poll_fn(|cx| self.poll_receive(cx, &mut byte, RecvFlags::PEEK)).await?;
+        Ok((read > 0).then_some(byte[0]))
+    }
+
+    fn poll_receive(&self, cx: &mut Context<'_>, room: &mut [u8], how: RecvFlags) -> Poll<io::Result<usize>> {
+        self.ways.reading.poll(cx, room.len(), || {
+            net::recv(&self.descriptor, &mut *room, how | RecvFlags::DONTWAIT).map(|(read, _)| read)
+        })
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        REGISTRY.lock().sockets.remove(&self.key);
+    }
+}
+
+impl AsyncRead for Socket {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, room: &mut [u8]) -> Poll<io::Result<usize>> {
+        self.poll_receive(cx, room, RecvFlags::empty())
+    }
+}
+
+impl AsyncWrite for Socket {
+    fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        let send = || net::send(&self.descriptor, bytes, SendFlags::DONTWAIT | SendFlags::NOSIGNAL);
+        // A short write proves nothing: the kernel promises an event only after it has refused one.
+        self.ways.writing.poll(cx, 0, send)
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_close(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::runtime::{block_on, spawn, timeout};
+    use futures::{AsyncReadExt as _, AsyncWriteExt as _};
+    use std::io::Write as _;
+    use std::net::{Shutdown, TcpListener, TcpStream};
+    use std::os::unix::net::UnixStream;
+    use std::time::{Duration, Instant};
+
+    const LIMIT: Duration = Duration::from_secs(60);
+
+    fn tcp() -> (TcpStream, TcpStream) {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let dialled = TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        (dialled, listener.accept().unwrap().0)
+    }
+
+    fn read_all(socket: &mut Socket) -> Vec<u8> {
+        let mut all = Vec::new();
+        block_on(timeout(LIMIT, "reading", async { Ok(socket.read_to_end(&mut all).await.unwrap()) }))
+            .unwrap();
+        all
+    }
+
+    #[test]
+    fn more_than_the_kernel_buffers_arrives_whole() {
+        let (tcp, unix) = (tcp(), UnixStream::pair().unwrap());
+        for (from, to) in [(tcp.0.into(), tcp.1.into()), (OwnedFd::from(unix.0), OwnedFd::from(unix.1))] {
+            let (mut from, mut to) = (Socket::new(from).unwrap(), Socket::new(to).unwrap());
+            let sent = (0..=250).collect::<Vec<u8>>().repeat(100_000);
+            let copy = sent.clone();
+            spawn(async move { from.write_all(&copy).await.unwrap() }).detach();
+            assert!(read_all(&mut to) == sent);
+        }
+    }
+
+    #[test]
+    fn an_end_that_came_with_the_last_bytes_is_seen() {
+        let (mut from, to) = tcp();
+        from.write_all(b"last words").unwrap();
+        from.shutdown(Shutdown::Write).unwrap();
+        let mut to = Socket::new(to).unwrap();
+        let deadline = Instant::now() + LIMIT;
+        while !to.ways.reading.0.lock().closed {
+            testkit::assert_in_time!(Instant::now() < deadline, "the end is reported");
+            std::thread::yield_now();
+        }
+        assert_eq!(block_on(to.peek()).unwrap(), Some(b'l'));
+        assert_eq!(read_all(&mut to), b"last words");
+    }
+
+    #[test]
+    fn the_kernel_is_not_asked_again_until_it_reports_an_event() {
+        let (way, mut attempts) = (Way::default(), 0);
+        let mut read = |result: rustix::io::Result<usize>| {
+            let polled = way.poll(&mut Context::from_waker(Waker::noop()), 10, || {
+                attempts += 1;
+                result
+            });
+            (polled.is_ready(), attempts)
+        };
+        assert_eq!([read(Ok(10)), read(Ok(3)), read(Ok(3))], [(true, 1), (true, 2), (false, 2)]);
+        way.report(false);
+        assert_eq!([read(Err(Errno::AGAIN)), read(Ok(3))], [(false, 3), (false, 3)]);
+    }
+
+    #[test]
+    fn an_event_during_an_attempt_is_not_lost() {
+        let (way, mut results) = (Way::default(), vec![Ok(1), Err(Errno::AGAIN)]);
+        let polled = way.poll(&mut Context::from_waker(Waker::noop()), 10, || {
+            way.report(false);
+            results.pop().unwrap()
+        });
+        assert!(matches!(polled, Poll::Ready(Ok(1))));
+    }
+}

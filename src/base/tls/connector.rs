@@ -1,0 +1,86 @@
+//! HTTPS for ureq with the trust of this module. ureq's own connector takes roots, but no verifier.
+
+use futures_rustls::rustls::pki_types::ServerName;
+use futures_rustls::rustls::{ClientConfig, ClientConnection, StreamOwned};
+use std::io::{Read as _, Write as _};
+use std::sync::Arc;
+use ureq::unversioned::transport::{
+    Buffers, ConnectionDetails, Connector, Either, LazyBuffers, NextTimeout, Transport, TransportAdapter,
+};
+use ureq::Error;
+
+/// Goes behind what connects; passes connections of plain HTTP on as they are.
+#[derive(Debug)]
+pub struct Https(Arc<ClientConfig>);
+
+impl Https {
+    /// Trusts whom this machine trusts; `None` where it keeps no certificates.
+    pub fn new() -> Option<Https> {
+        super::config(true).ok().map(|config| Https(Arc::new(config)))
+    }
+}
+
+impl<In: Transport> Connector<In> for Https {
+    type Out = Either<In, Sealed>;
+
+    fn connect(
+        &self,
+        details: &ConnectionDetails<'_>,
+        chained: Option<In>,
+    ) -> Result<Option<Self::Out>, Error> {
+        let Some(transport) = chained else { return Ok(None) };
+        if !details.needs_tls() || transport.is_tls() {
+            return Ok(Some(Either::A(transport)));
+        }
+        // An IPv6 address has brackets in a URL, and none in a certificate.
+        let host = details.uri.host().unwrap_or_default().trim_matches(['[', ']']);
+        let name = ServerName::try_from(host.to_owned()).map_err(|_| Error::BadUri(host.to_owned()))?;
+        let mut connection = ClientConnection::new(self.0.clone(), name).map_err(Error::Rustls)?;
+        let mut socket =
+            TransportAdapter::new(Box::new(transport) as Box<dyn Transport>, details.current_time.clone());
+        socket.set_timeout(details.timeout);
+        connection.complete_io(&mut socket)?;
+        let buffers =
+            LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size());
+        Ok(Some(Either::B(Sealed { buffers, stream: StreamOwned::new(connection, socket) })))
+    }
+}
+
+/// A connection under TLS.
+pub struct Sealed {
+    buffers: LazyBuffers,
+    stream: StreamOwned<ClientConnection, TransportAdapter>,
+}
+
+impl std::fmt::Debug for Sealed {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_tuple("Sealed").field(&self.stream.sock.inner()).finish()
+    }
+}
+
+impl Transport for Sealed {
+    fn buffers(&mut self) -> &mut dyn Buffers {
+        &mut self.buffers
+    }
+
+    fn transmit_output(&mut self, amount: usize, timeout: NextTimeout) -> Result<(), Error> {
+        self.stream.sock.set_timeout(timeout);
+        self.stream.write_all(&self.buffers.output()[..amount])?;
+        Ok(())
+    }
+
+    fn await_input(&mut self, timeout: NextTimeout) -> Result<bool, Error> {
+        self.stream.sock.set_timeout(timeout);
+        let amount = self.stream.read(self.buffers.input_append_buf())?;
+        self.buffers.input_appended(amount);
+        Ok(amount > 0)
+    }
+
+    fn is_open(&mut self) -> bool {
+        self.stream.sock.get_mut().is_open()
+    }
+
+    fn is_tls(&self) -> bool {
+        true
+    }
+}

@@ -1,0 +1,332 @@
+//! Trust for HTTPS as a client (the command line, a daemon behind TLS): the machine's own certificates, or none asked for.
+//!
+//! A board's certificate is often signed by a home-made authority that was added to the machine's
+//! bundle, so that bundle decides. `$SSL_CERT_FILE` names another.
+//!
+//! A certificate that `openssl req -x509` made calls itself an authority, and rustls takes no authority for a server. Where
+//! that very certificate is among the trusted ones it is the server's, as curl and browsers see it: see [`Trusted`].
+
+mod certificate;
+mod connector;
+
+pub use certificate::{CertificateState, Validity};
+pub use connector::Https;
+
+use crate::clock::Timestamp;
+use crate::input::text;
+use certificate::is_for_servers;
+use futures_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
+use futures_rustls::rustls::client::{verify_server_name, WebPkiServerVerifier};
+use futures_rustls::rustls::crypto::{ring, CryptoProvider};
+use futures_rustls::rustls::pki_types::{pem::PemObject, CertificateDer, ServerName, UnixTime};
+use futures_rustls::rustls::server::ParsedCertificate;
+use futures_rustls::rustls::{
+    self, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
+};
+use std::error::Error;
+use std::sync::Arc;
+
+/// Where systems keep the certificates they trust; the first that exists counts.
+const BUNDLES: [&str; 5] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+    "/etc/pki/ca-trust/extracted/pem/tls-ca-bundle.pem",
+    "/etc/ssl/cert.pem",
+];
+
+/// The certificates this machine trusts; `None` when it keeps none.
+pub(crate) fn system_roots() -> Option<Vec<CertificateDer<'static>>> {
+    let named = std::env::var_os("SSL_CERT_FILE").map(std::path::PathBuf::from);
+    let file = named.into_iter().chain(BUNDLES.iter().map(Into::into)).find(|f| f.is_file())?;
+    let bytes = std::fs::read(file).ok()?;
+    let bytes = text::whole(bytes.clone()).map_or(bytes, String::into_bytes);
+    let roots: Vec<_> = CertificateDer::pem_slice_iter(&bytes).filter_map(Result::ok).collect();
+    (!roots.is_empty()).then_some(roots)
+}
+
+pub fn config(verify: bool) -> Result<ClientConfig, String> {
+    let provider = Arc::new(ring::default_provider());
+    let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
+        .with_safe_default_protocol_versions()
+        .map_err(|e| e.to_string())?;
+    if !verify {
+        return Ok(builder
+            .dangerous()
+            .with_custom_certificate_verifier(Arc::new(AnyCertificate(provider)))
+            .with_no_client_auth());
+    }
+    let (certificates, mut roots) = (system_roots().unwrap_or_default(), RootCertStore::empty());
+    roots.add_parsable_certificates(certificates.iter().cloned());
+    if roots.is_empty() {
+        return Err("this machine has no trusted certificates; name a bundle with SSL_CERT_FILE, or pass \
+            --no-check-certificate"
+            .into());
+    }
+    let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
+    let verifier = Trusted { usual: usual.map_err(|e| e.to_string())?, certificates };
+    Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
+}
+
+/// Verifies as rustls does, and takes a trusted certificate for a server's although it calls itself an authority.
+#[derive(Debug)]
+struct Trusted {
+    usual: Arc<WebPkiServerVerifier>,
+    certificates: Vec<CertificateDer<'static>>,
+}
+
+/// How webpki calls what [`Trusted`] makes an exception of. It looks at the time of the certificate before.
+const AUTHORITY: &str = "CaUsedAsEndEntity";
+
+impl ServerCertVerifier for Trusted {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        others: &[CertificateDer<'_>],
+        name: &ServerName<'_>,
+        ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        match self.usual.verify_server_cert(certificate, others, name, ocsp, now) {
+            Err(rustls::Error::InvalidCertificate(CertificateError::Other(why)))
+                if why.to_string() == AUTHORITY => {}
+            result => return result,
+        }
+        if !self.certificates.iter().any(|trusted| trusted.as_ref() == certificate.as_ref()) {
+            return Err(CertificateError::UnknownIssuer.into());
+        }
+        // What would have come after it.
+        if !is_for_servers(certificate) {
+            return Err(CertificateError::InvalidPurpose.into());
+        }
+        verify_server_name(&ParsedCertificate::try_from(certificate)?, name)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.usual.verify_tls12_signature(message, certificate, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.usual.verify_tls13_signature(message, certificate, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.usual.supported_verify_schemes()
+    }
+}
+
+/// What is wrong with the server's certificate, if that is what went wrong.
+pub fn trouble(error: &(dyn Error + 'static)) -> Option<String> {
+    let rustls::Error::InvalidCertificate(why) = tls_error(error)? else { return None };
+    let at = |time: &UnixTime| {
+        let secs = i64::try_from(time.as_secs()).unwrap_or(i64::MAX);
+        format!("{} UTC", Timestamp::from_secs(secs).plain())
+    };
+    const ACCEPT: &str = "--no-check-certificate accepts any certificate";
+    Some(match why {
+        CertificateError::ExpiredContext { not_after, .. } => format!(
+            "the server's certificate expired on {}: renew it there ({ACCEPT})",
+            at(not_after)
+        ),
+        CertificateError::Expired => format!("the server's certificate expired: renew it there ({ACCEPT})"),
+        CertificateError::NotValidYetContext { not_before, time } => format!(
+            "the server's certificate is not valid before {}, but this machine's clock says {}: correct the wrong \
+             clock ({ACCEPT})",
+            at(not_before),
+            at(time)
+        ),
+        CertificateError::NotValidYet => {
+            format!("the server's certificate is not valid yet: correct the wrong clock ({ACCEPT})")
+        }
+        CertificateError::UnknownIssuer => format!(
+            "this machine does not trust the issuer of the server's certificate: add it to the machine's trusted \
+             certificates, or name it with SSL_CERT_FILE ({ACCEPT})"
+        ),
+        CertificateError::NotValidForNameContext { expected, presented } => format!(
+            "the server's certificate is for {}, not for {}: use a name that it has ({ACCEPT})",
+            presented.iter().map(|name| bare(name)).collect::<Vec<_>>().join(", "),
+            expected.to_str()
+        ),
+        CertificateError::NotValidForName => {
+            format!("the server's certificate is for another name: use a name that it has ({ACCEPT})")
+        }
+        _ => return None,
+    })
+}
+
+/// `DnsName("attic")` as people write it.
+fn bare(name: &str) -> &str {
+    name.split_once('(').map_or(name, |(_, name)| name.trim_end_matches(')').trim_matches('"'))
+}
+
+/// rustls's own error inside what ureq and the system wrap around it.
+fn tls_error<'e>(error: &'e (dyn Error + 'static)) -> Option<&'e rustls::Error> {
+    if let Some(found) = error.downcast_ref::<rustls::Error>() {
+        return Some(found);
+    }
+    // An input/output error passes over its content when asked for its source.
+    let content = error.downcast_ref::<std::io::Error>().and_then(std::io::Error::get_ref);
+    if let Some(found) = content.and_then(|content| tls_error(content as &(dyn Error + 'static))) {
+        return Some(found);
+    }
+    match error.downcast_ref::<ureq::Error>() {
+        Some(ureq::Error::Io(inner)) => tls_error(inner),
+        Some(ureq::Error::Rustls(inner)) => Some(inner),
+        _ => error.source().and_then(tls_error),
+    }
+}
+
+/// Accepts any certificate (`--no-check-certificate`); the handshake itself is still verified.
+#[derive(Debug)]
+struct AnyCertificate(Arc<CryptoProvider>);
+
+impl ServerCertVerifier for AnyCertificate {
+    fn verify_server_cert(
+        &self,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        rustls::crypto::verify_tls12_signature(
+            message,
+            certificate,
+            signed,
+            &self.0.signature_verification_algorithms,
+        )
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        rustls::crypto::verify_tls13_signature(
+            message,
+            certificate,
+            signed,
+            &self.0.signature_verification_algorithms,
+        )
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.0.signature_verification_algorithms.supported_schemes()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Duration;
+
+    /// What `openssl req -x509 -newkey ec -nodes -subj /CN=localhost -addext subjectAltName=DNS:localhost` makes …
+    const WEB: &str = "\
+-----BEGIN CERTIFICATE-----\n\
+MIIBlDCCATugAwIBAgIUNiMCSdhyVCR7Gj0MADv8TlvcUe0wCgYIKoZIzj0EAwIw\n\
+FDESMBAGA1UEAwwJbG9jYWxob3N0MCAXDTI2MTIxODE4NTEyOFoYDzIxMjYxMTI0\n\
+MTg1MTI4WjAUMRIwEAYDVQQDDAlsb2NhbGhvc3QwWTATBgcqhkjOPQIBBggqhkjO\n\
+PQMBBwNCAAQZjeYEXTr3GnD0XuTBVNmhKGV2YZ4DJwust9PjSPyqxWfbW9uriSWf\n\
++LRXPBNnPZwZRFyK63aAwu20YPYITa2Ho2kwZzAdBgNVHQ4EFgQUu1AF4pYQrqSt\n\
+O0FEr7IiqpdgNncwHwYDVR0jBBgwFoAUu1AF4pYQrqStO0FEr7IiqpdgNncwDwYD\n\
+VR0TAQH/BAUwAwEB/zAUBgNVHREEDTALgglsb2NhbGhvc3QwCgYIKoZIzj0EAwID\n\
+RwAwRAIgfJJAiRKR85LXI+k/wxqHREcG9v0W4Jk/bihpMAzgdVcCIG/PNBiEJdZW\n\
+ZGYa0qAcijeTcCFUbtkW67lOU/Dg1jqL\n\
+-----END CERTIFICATE-----\n\
+";
+    /// … with `-addext extendedKeyUsage=emailProtection` …
+    const MAIL: &str = "\
+-----BEGIN CERTIFICATE-----\n\
+MIIBqjCCAVCgAwIBAgIUfSVpspBQVM1M0P1WV7e4mqkPuHowCgYIKoZIzj0EAwIw\n\
+FDESMBAGA1UEAwwJbG9jYWxob3N0MCAXDTI2MTIxODE4NTEyOFoYDzIxMjYxMTI0\n\
+MTg1MTI4WjAUMRIwEAYDVQQDDAlsb2NhbGhvc3QwWTATBgcqhkjOPQIBBggqhkjO\n\
+PQMBBwNCAASR+6NB57m7lYq0FoxDGaaN1pTYfZolnuEfud3TfN6kZAeC99SsNtvG\n\
+Efltok8a0BihqRiTxocWz0KYbAPH9Ha5o34wfDAdBgNVHQ4EFgQUWNC5hGejBJOl\n\
+viAP391cdni4+dEwHwYDVR0jBBgwFoAUWNC5hGejBJOlviAP391cdni4+dEwDwYD\n\
+VR0TAQH/BAUwAwEB/zAUBgNVHREEDTALgglsb2NhbGhvc3QwEwYDVR0lBAwwCgYI\n\
+KwYBBQUHAwQwCgYIKoZIzj0EAwIDSAAwRQIhAM65Z8my3pySDt2ReWnQM10F3iKW\n\
+x2akHHFgd593dwvXAiBsQgT5optn5c2wqq7eAiNI0LY0j9cY5tAHNhpLuoWLJw==\n\
+-----END CERTIFICATE-----\n\
+";
+    /// … and with `-addext extendedKeyUsage=critical,clientAuth,serverAuth`.
+    const BOTH: &str = "\
+-----BEGIN CERTIFICATE-----\n\
+MIIBuTCCAV+gAwIBAgIUXcxreURxChPG7X+UVm/pgphWvtwwCgYIKoZIzj0EAwIw\n\
+FDESMBAGA1UEAwwJbG9jYWxob3N0MCAXDTI2MTIxODE4NTEyOFoYDzIxMjYxMTI0\n\
+MTg1MTI4WjAUMRIwEAYDVQQDDAlsb2NhbGhvc3QwWTATBgcqhkjOPQIBBggqhkjO\n\
+PQMBBwNCAASYU0Cy+CkBzHIfXzXSPQQaYHnAHNdqRRAPiws6JWRgxix+tiJm2BdW\n\
+uuhTCdPDcGeWI/IFDZy7d/hnAZ+GxGIzo4GMMIGJMB0GA1UdDgQWBBSoKmFEmlKq\n\
+TBrWC2PgtFzRqfH1BjAfBgNVHSMEGDAWgBSoKmFEmlKqTBrWC2PgtFzRqfH1BjAP\n\
+BgNVHRMBAf8EBTADAQH/MBQGA1UdEQQNMAuCCWxvY2FsaG9zdDAgBgNVHSUBAf8E\n\
+FjAUBggrBgEFBQcDAgYIKwYBBQUHAwEwCgYIKoZIzj0EAwIDSAAwRQIhAIdIs5ym\n\
+4s0XANTjaXAn0LtTw0De3XT0j+jGdAjBXkV3AiB+crPa5ErmW+vrbt/F4Ue1YcYK\n\
+jFM4eTH70lsNpuXx0A==\n\
+-----END CERTIFICATE-----\n\
+";
+
+    fn certificate(pem: &str) -> CertificateDer<'static> {
+        CertificateDer::from_pem_slice(pem.as_bytes()).expect("a certificate")
+    }
+
+    /// What becomes of `shown` where `trusted` is trusted.
+    fn shown(trusted: &str, shown: &str, name: &str, now: UnixTime) -> Result<(), rustls::Error> {
+        let (trusted, mut roots) = (certificate(trusted), RootCertStore::empty());
+        roots.add(trusted.clone()).expect("a root");
+        let provider = Arc::new(ring::default_provider());
+        let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
+        let verifier = Trusted { usual: usual.expect("a verifier"), certificates: vec![trusted] };
+        let name = ServerName::try_from(name).expect("a name");
+        verifier.verify_server_cert(&certificate(shown), &[], &name, &[], now).map(|_| ())
+    }
+
+    #[test]
+    fn the_names_of_a_certificate_are_told_bare() {
+        assert_eq!(
+            ["DnsName(\"attic\")", "IpAddress(192.0.2.1)", "x"].map(bare),
+            ["attic", "192.0.2.1", "x"]
+        );
+    }
+
+    #[test]
+    fn a_trusted_certificate_that_calls_itself_an_authority_is_good_for_its_name_time_and_purpose() {
+        let now = UnixTime::since_unix_epoch(Duration::from_secs(1_800_000_000));
+        shown(WEB, WEB, "localhost", now).expect("trusted");
+        shown(BOTH, BOTH, "localhost", now).expect("for servers, too");
+        let refused = |trusted, other, name, now| match shown(trusted, other, name, now) {
+            Err(rustls::Error::InvalidCertificate(why)) => why,
+            other => panic!("{other:?}"),
+        };
+        let stranger = refused(BOTH, WEB, "localhost", now);
+        assert!(matches!(stranger, CertificateError::UnknownIssuer), "{stranger:?}");
+        let name = refused(WEB, WEB, "attic", now);
+        assert!(matches!(name, CertificateError::NotValidForNameContext { .. }), "{name:?}");
+        let early = UnixTime::since_unix_epoch(Duration::from_secs(1));
+        let time = refused(WEB, WEB, "localhost", early);
+        assert!(matches!(time, CertificateError::NotValidYetContext { .. }), "{time:?}");
+        let purpose = refused(MAIL, MAIL, "localhost", now);
+        assert!(matches!(purpose, CertificateError::InvalidPurpose), "{purpose:?}");
+    }
+}

@@ -1,0 +1,37 @@
+//! Asking web servers that are not ours: what is added from a URL, and whom notices go to.
+
+use crate::tls;
+use std::time::Duration;
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{ConnectProxyConnector, Connector as _, TcpConnector};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest silence while something is sent.
+const WRITE_SILENCE: Duration = Duration::from_secs(24 * 3600);
+const READ_SILENCE: Duration = Duration::from_secs(120);
+/// Read and write buffer of a connection.
+const BUFFER: usize = 16 << 10;
+/// Largest header block of an answer.
+const MAX_HEADERS: usize = 64 << 10;
+
+/// A client that trusts whom this machine trusts, and goes through the environment's proxy if it names one. It blocks.
+pub fn agent() -> ureq::Agent {
+    let config = config().build();
+    let connector = ConnectProxyConnector::default().chain(TcpConnector::default());
+    match tls::Https::new() {
+        Some(https) => ureq::Agent::with_parts(config, connector.chain(https), DefaultResolver::default()),
+        None => config.new_agent(),
+    }
+}
+
+pub fn config() -> ureq::config::ConfigBuilder<ureq::typestate::AgentScope> {
+    ureq::Agent::config_builder()
+        .http_status_as_error(false)
+        .timeout_connect(Some(CONNECT_TIMEOUT))
+        .timeout_per_write(Some(WRITE_SILENCE))
+        .timeout_per_read(Some(READ_SILENCE))
+        .input_buffer_size(BUFFER)
+        .output_buffer_size(BUFFER)
+        .max_response_header_size(MAX_HEADERS)
+        .user_agent(format!("pinfold/{}", crate::VERSION))
+}

@@ -1,0 +1,238 @@
+//! Those who are told: what they know, and what to tell them next, in words.
+
+use super::ledger::{parts, trouble, Change, Ledger};
+use super::sending::State;
+use super::Notice;
+use crate::monitor::Told;
+use crate::{names, things, Attention, Concern, Expired, Overview};
+use pinfold_base::advice::own;
+use pinfold_base::types::MemberHealth;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The name of the trouble that pins have expired.
+const EXPIRED: &str = "expired:";
+/// What another member told is heard with its age, which is that of the last ping: the same seems to be so much later, at
+/// most, seconds. What is new is told an hour after the last.
+const DRIFT: i64 = 1_800;
+
+/// See the module. Times are since the start of this process.
+#[derive(Default)]
+pub(super) struct Audience {
+    ledger: Ledger,
+    /// How many of the pins that have expired here they know of.
+    expired: u64,
+}
+
+impl Audience {
+    /// One that is told nothing again after a restart.
+    pub(super) fn remembered(file: PathBuf) -> Audience {
+        Audience { ledger: Ledger::open(file), expired: 0 }
+    }
+
+    /// One that hears of what expires from here on.
+    pub(super) fn from_now(expired: &Expired) -> Audience {
+        Audience { expired: expired.count, ..Audience::default() }
+    }
+
+    /// What they know, for the other members.
+    pub(super) fn told(&self, now: Duration) -> Told {
+        self.ledger.told(now.as_secs())
+    }
+
+    /// Takes over what another member has told them.
+    pub(super) fn hear(&mut self, told: &Told, expired: &Expired, now: Duration) {
+        let before = self.ledger.last_begun(EXPIRED);
+        self.ledger.hear(told, now.as_secs());
+        let last = self.ledger.last_begun(EXPIRED);
+        if last.is_some_and(|last| before.is_none_or(|before| last > before + DRIFT)) {
+            self.expired = expired.count;
+        }
+    }
+
+    /// What to tell them now. Some changes are only to be noted: of those nobody wants to hear.
+    pub(super) fn news(
+        &mut self,
+        now: &Overview,
+        expired: &Expired,
+        at: Duration,
+        delay: Duration,
+    ) -> Vec<(Change, Option<Notice>)> {
+        let gone = (expired.count > self.expired).then(|| gone(expired, self.expired));
+        let troubles: Vec<&Attention> =
+            now.attention.iter().filter(|a| is_told(a.concern)).chain(&gone).collect();
+        let changes = self.ledger.look(&troubles, at, delay).into_iter();
+        changes
+            .map(|change| {
+                let notice = match &change {
+                    Change::Begun(name) => {
+                        troubles.iter().find(|a| trouble(a) == *name).map(|a| begun(a, now))
+                    }
+                    Change::Over(name) => over(name, now),
+                };
+                (change, notice)
+            })
+            .collect()
+    }
+
+    pub(super) fn told_of(&mut self, change: &Change, expired: &Expired, now: Duration) {
+        if let Some((Concern::Expired, _)) = parts(change.name()) {
+            self.expired = expired.count;
+        }
+        self.ledger.told_of(change, now.as_secs());
+    }
+}
+
+/// What is no trouble but advice stays on the screen.
+fn is_told(concern: Concern) -> bool {
+    match concern {
+        Concern::Leaderless
+        | Concern::Silent
+        | Concern::Lost
+        | Concern::Short
+        | Concern::Failed
+        | Concern::Full
+        | Concern::Disk
+        | Concern::Certificate
+        | Concern::Logins
+        | Concern::Expired => true,
+        // Whoever could hear of alerts that do not arrive does hear.
+        Concern::Undelivered
+        | Concern::Clock
+        | Concern::Few
+        | Concern::Colocated
+        | Concern::Versions
+        | Concern::Other => false,
+    }
+}
+
+/// What has expired since they knew of so many.
+fn gone(expired: &Expired, known: u64) -> Attention {
+    /// Names in one sentence.
+    const NAMED: usize = 3;
+    let count = expired.count - known;
+    let new = usize::try_from(count).unwrap_or(usize::MAX).min(expired.names.len());
+    let latest = expired.names.iter().skip(expired.names.len() - new).take(NAMED);
+    Attention {
+        concern: Concern::Expired,
+        peer: String::new(),
+        what: format!(
+            "{} expired and {} removed: {}",
+            things(count),
+            if count == 1 { "was" } else { "were" },
+            names(latest, count)
+        ),
+        command: own("ls"),
+    }
+}
+
+fn name_of(peer: &str, now: &Overview) -> String {
+    let board = now.boards.iter().find(|board| board.peer == peer);
+    board.map_or(peer, MemberHealth::label).to_owned()
+}
+
+fn begun(trouble: &Attention, now: &Overview) -> Notice {
+    let board = name_of(&trouble.peer, now);
+    Notice::new(trouble.concern, State::Begun, board, trouble.what.clone(), trouble.command.clone())
+}
+
+/// That something is well again; `None` when the board that it was about is gone.
+fn over(name: &str, now: &Overview) -> Option<Notice> {
+    let (concern, peer) = parts(name)?;
+    if !peer.is_empty() && !now.boards.iter().any(|board| board.peer == peer) {
+        return None;
+    }
+    let board = name_of(peer, now);
+    let what = match concern {
+        Concern::Leaderless => "there is a leader again, so things can be added".to_owned(),
+        Concern::Silent => format!("{board} is back"),
+        Concern::Lost => "everything has a reachable copy again".to_owned(),
+        Concern::Short => "everything has enough copies again".to_owned(),
+        // Files that were deleted early do not come back.
+        Concern::Full if peer.is_empty() => return None,
+        Concern::Full => format!("the store of {board} has free space again"),
+        Concern::Failed => "everything that no board could fetch has arrived or was removed".to_owned(),
+        // A board that is off does not say so.
+        Concern::Certificate if now.boards.iter().any(|b| b.peer == peer && !b.connected) => return None,
+        Concern::Disk if !now.content.scrubs.iter().any(|scrub| scrub.peer == peer) => return None,
+        Concern::Disk => format!("{board} no longer finds damaged blocks"),
+        Concern::Certificate => format!("the certificate of {board} was renewed"),
+        Concern::Logins => format!("the failed logins at {board} have stopped"),
+        Concern::Expired
+        | Concern::Undelivered
+        | Concern::Clock
+        | Concern::Few
+        | Concern::Colocated
+        | Concern::Versions
+        | Concern::Other => return None,
+    };
+    Some(Notice::new(concern, State::Over, board, what, own("overview")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ContentHealth;
+    use pinfold_base::types::ConsensusHealth;
+
+    const DELAY: Duration = Duration::from_secs(180);
+
+    fn minutes(n: u64) -> Duration {
+        Duration::from_secs(n * 60)
+    }
+
+    fn overview() -> Overview {
+        let health = ConsensusHealth {
+            cluster_id: String::new(),
+            leader: Some("a".into()),
+            term: 1,
+            committed: 1,
+            applied: 1,
+            cluster_version: 1,
+            witness_has_key: false,
+            members: Vec::new(),
+        };
+        Overview::of(health, ContentHealth::default())
+    }
+
+    /// What is told at this minute, when these have expired by then.
+    fn hear(people: &mut Audience, expired: &[&str], minute: u64) -> Vec<String> {
+        let names = expired.iter().map(|name| (*name).to_owned()).collect();
+        let expired = Expired { count: expired.len() as u64, names };
+        let news = people.news(&overview(), &expired, minutes(minute), DELAY);
+        news.iter().for_each(|(change, _)| people.told_of(change, &expired, minutes(minute)));
+        news.into_iter().filter_map(|(_, notice)| Some(notice?.message)).collect()
+    }
+
+    #[test]
+    fn what_expires_is_told_by_name_in_one_message_an_hour() {
+        let mut people = Audience::default();
+        assert!(hear(&mut people, &["a"], 0).is_empty(), "more may follow");
+        let told = hear(&mut people, &["a", "b"], 3);
+        assert!(
+            matches!(&told[..], [one] if one.contains("2 things") && one.ends_with(": a, b")),
+            "{told:?}"
+        );
+        for minute in 4..63 {
+            let told = hear(&mut people, &["a", "b", "c", "d", "e", "f"], minute);
+            assert!(told.is_empty(), "{minute}: {told:?}");
+        }
+        let told = hear(&mut people, &["a", "b", "c", "d", "e", "f"], 63);
+        assert!(matches!(&told[..], [one] if one.ends_with(": c, d, e and 1 more")), "{told:?}");
+    }
+
+    #[test]
+    fn who_takes_over_tells_only_what_expired_since() {
+        let (mut first, mut second) = (Audience::default(), Audience::default());
+        hear(&mut first, &["a"], 0);
+        assert_eq!(hear(&mut first, &["a"], 3).len(), 1);
+        let (told, one) = (first.told(minutes(3)), Expired { count: 1, names: ["a".to_owned()].into() });
+        second.hear(&told, &one, minutes(3));
+        // The same ping, heard again a moment later, says nothing new.
+        let two = Expired { count: 2, ..one };
+        second.hear(&told, &two, minutes(3) + Duration::from_secs(15));
+        assert!(hear(&mut second, &["a", "b"], 10).is_empty());
+        let told = hear(&mut second, &["a", "b"], 64);
+        assert!(matches!(&told[..], [one] if one.contains("1 thing ") && one.ends_with(": b")), "{told:?}");
+    }
+}

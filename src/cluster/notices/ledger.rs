@@ -1,0 +1,269 @@
+//! What people know: which troubles they were told of, and what to tell them next. Time comes in.
+
+use crate::monitor::{Mark, Told};
+use crate::{Attention, Concern};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::durable::write_private;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The same trouble is not told again before this, however often it comes and goes, seconds.
+const ONCE_IN: u64 = 3_600;
+/// A trouble that is over is remembered this long, seconds: a member that was away meanwhile, and took it with it, would tell
+/// its end a second time.
+const REMEMBERED: u64 = 7 * 24 * 3_600;
+/// Most troubles that are remembered: they travel with every ping.
+const MAX_MARKS: usize = 32;
+
+/// Something to tell, by the name of the trouble.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Change {
+    /// It has lasted long enough to be told.
+    Begun(String),
+    /// It has been over for as long.
+    Over(String),
+}
+
+/// The name of a trouble: what, and whose.
+pub(super) fn trouble(of: &Attention) -> String {
+    let concern = serde_json::to_value(of.concern).unwrap_or_default();
+    format!("{}:{}", concern.as_str().unwrap_or_default(), of.peer)
+}
+
+impl Change {
+    pub(super) fn name(&self) -> &str {
+        match self {
+            Change::Begun(name) | Change::Over(name) => name,
+        }
+    }
+
+    /// Whether the trouble lasts from here on. What has expired is told, and that is all.
+    pub(super) fn lasts(&self) -> bool {
+        matches!(self, Change::Begun(name) if !matches!(parts(name), Some((Concern::Expired, _))))
+    }
+}
+
+pub(super) fn parts(name: &str) -> Option<(Concern, &str)> {
+    let (concern, peer) = name.split_once(':')?;
+    let concern = serde_json::from_value(concern.into()).ok()?;
+    (concern != Concern::Other).then_some((concern, peer))
+}
+
+/// The file: what was told, and when that was written by the wall clock.
+#[derive(Default, Serialize, Deserialize)]
+struct Page {
+    written: i64,
+    told: Told,
+}
+
+/// What was told of one trouble, in seconds of this process; what was told before it began is below zero.
+#[derive(Clone, Copy, Debug)]
+struct Entry {
+    begun: i64,
+    heard: i64,
+    lasts: bool,
+}
+
+#[derive(Default)]
+pub(super) struct Ledger {
+    /// Where it outlasts a restart, if it has to.
+    file: Option<PathBuf>,
+    told: BTreeMap<String, Entry>,
+    /// Since when a trouble is there, or one that people know of is not.
+    since: BTreeMap<(String, bool), Duration>,
+}
+
+impl Ledger {
+    /// Reads what was told before; a file that cannot be read costs a notice too much, not one too few.
+    pub(super) fn open(file: PathBuf) -> Ledger {
+        let page: Page =
+            std::fs::read(&file).ok().and_then(|text| serde_json::from_slice(&text).ok()).unwrap_or_default();
+        let away = u64::try_from(Timestamp::now().secs - page.written).unwrap_or(0);
+        let mut ledger = Ledger { file: Some(file), ..Ledger::default() };
+        for (name, mark) in page.told {
+            let age = |seconds: u64| seconds.saturating_add(away);
+            ledger.take(name, &Mark { begun: age(mark.begun), heard: age(mark.heard), ..mark }, 0);
+        }
+        ledger
+    }
+
+    fn take(&mut self, name: String, mark: &Mark, now: u64) {
+        let at = |age: u64| i64::try_from(now).unwrap_or(i64::MAX).saturating_sub_unsigned(age);
+        let entry = Entry { begun: at(mark.begun), heard: at(mark.heard), lasts: mark.lasts };
+        if self.told.get(&name).is_none_or(|known| known.heard < entry.heard) {
+            self.told.insert(name, entry);
+        }
+    }
+
+    /// Takes over what another member has told.
+    pub(super) fn hear(&mut self, told: &Told, now: u64) {
+        told.iter().take(MAX_MARKS).for_each(|(name, mark)| self.take(name.clone(), mark, now));
+    }
+
+    /// When people last heard of a trouble of this name, in seconds of this process.
+    pub(super) fn last_begun(&self, name: &str) -> Option<i64> {
+        self.told.get(name).map(|entry| entry.begun)
+    }
+
+    /// What people know, for the others and for the time after a restart.
+    pub(super) fn told(&self, now: u64) -> Told {
+        let age = |at: i64| i64::try_from(now).unwrap_or(i64::MAX).saturating_sub(at).max(0).unsigned_abs();
+        let mut marks: Vec<(&String, Mark)> = self
+            .told
+            .iter()
+            .map(|(name, e)| (name, Mark { begun: age(e.begun), heard: age(e.heard), lasts: e.lasts }))
+            .filter(|(_, mark)| mark.lasts || mark.heard < REMEMBERED)
+            .collect();
+        marks.sort_by_key(|(_, mark)| mark.heard);
+        marks.into_iter().take(MAX_MARKS).map(|(name, mark)| (name.clone(), mark)).collect()
+    }
+
+    /// What to tell now, where these are all the troubles there are.
+    pub(super) fn look(&mut self, troubles: &[&Attention], now: Duration, delay: Duration) -> Vec<Change> {
+        let there: Vec<String> = troubles.iter().map(|of| trouble(of)).collect();
+        let known = |ledger: &Ledger, name: &String| ledger.told.get(name).is_some_and(|entry| entry.lasts);
+        let over = self.told.iter().filter(|(name, entry)| entry.lasts && !there.contains(name));
+        let news: Vec<(String, bool)> = there
+            .iter()
+            .filter(|name| !known(self, name))
+            .map(|name| (name.clone(), true))
+            .chain(over.map(|(name, _)| (name.clone(), false)))
+            .collect();
+        self.since.retain(|what, _| news.contains(what));
+        let mut changes = Vec::new();
+        for what in news {
+            let since = *self.since.entry(what.clone()).or_insert(now);
+            let seconds = i64::try_from(now.as_secs()).unwrap_or(i64::MAX);
+            let again =
+                self.told.get(&what.0).is_some_and(|e| seconds.saturating_sub(e.begun) < ONCE_IN as i64);
+            match what {
+                _ if now.saturating_sub(since) < delay => {}
+                (name, true) if !again => changes.push(Change::Begun(name)),
+                (_, true) => {}
+                (name, false) => changes.push(Change::Over(name)),
+            }
+        }
+        changes
+    }
+
+    pub(super) fn told_of(&mut self, change: &Change, now: u64) {
+        let now_at = i64::try_from(now).unwrap_or(i64::MAX);
+        let begun = match change {
+            Change::Begun(_) => now_at,
+            Change::Over(name) => self.last_begun(name).unwrap_or(now_at),
+        };
+        let entry = Entry { begun, heard: now_at, lasts: change.lasts() };
+        self.told.insert(change.name().to_owned(), entry);
+        let Some(file) = &self.file else { return };
+        let page = Page { written: Timestamp::now().secs, told: self.told(now) };
+        let text = serde_json::to_vec(&page).unwrap_or_default();
+        if let Err(error) = write_private(file, &text) {
+            log::warn!(target: "notices", "this alert may be repeated after a restart: {error}");
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn silent(peer: &str) -> Attention {
+        Attention { concern: Concern::Silent, peer: peer.into(), what: String::new(), command: String::new() }
+    }
+
+    fn minutes(n: u64) -> Duration {
+        Duration::from_secs(n * 60)
+    }
+
+    const DELAY: Duration = Duration::from_secs(180);
+
+    /// Looks, and tells what there is to tell.
+    fn look(ledger: &mut Ledger, troubles: &[&Attention], at: Duration) -> Vec<Change> {
+        let changes = ledger.look(troubles, at, DELAY);
+        changes.iter().for_each(|change| ledger.told_of(change, at.as_secs()));
+        changes
+    }
+
+    #[test]
+    fn what_lasts_is_told_once_and_so_is_its_end() {
+        let dir = tempfile::tempdir().expect("folder");
+        let mut ledger = Ledger::open(dir.path().join("told"));
+        let (cellar, name) = (silent("a"), "silent:a".to_owned());
+        assert!(look(&mut ledger, &[&cellar], minutes(0)).is_empty(), "a restart is no trouble");
+        assert!(look(&mut ledger, &[], minutes(2)).is_empty());
+        assert!(look(&mut ledger, &[&cellar], minutes(4)).is_empty(), "it begins anew");
+        assert_eq!(look(&mut ledger, &[&cellar], minutes(7)), [Change::Begun(name.clone())]);
+        assert!(look(&mut ledger, &[&cellar], minutes(200)).is_empty(), "once is enough");
+        assert!(look(&mut ledger, &[], minutes(201)).is_empty());
+        assert_eq!(look(&mut ledger, &[], minutes(204)), [Change::Over(name)]);
+        assert!(look(&mut ledger, &[], minutes(300)).is_empty());
+    }
+
+    #[test]
+    fn what_comes_and_goes_is_told_once_in_an_hour() {
+        let dir = tempfile::tempdir().expect("folder");
+        let mut ledger = Ledger::open(dir.path().join("told"));
+        let (cellar, mut begun) = (silent("a"), Vec::new());
+        for minute in 0..240 {
+            let troubles: &[&Attention] = if minute % 20 < 10 { &[&cellar] } else { &[] };
+            let changes = look(&mut ledger, troubles, minutes(minute));
+            begun.extend(changes.iter().any(|c| matches!(c, Change::Begun(_))).then_some(minute));
+        }
+        assert_eq!(begun, [3, 63, 123, 183]);
+    }
+
+    #[test]
+    fn whoever_takes_over_or_starts_again_knows_what_was_told() {
+        let dir = tempfile::tempdir().expect("folder");
+        let file = dir.path().join("told");
+        let mut first = Ledger::open(file.clone());
+        let (cellar, attic) = (silent("a"), silent("b"));
+        look(&mut first, &[&cellar], minutes(0));
+        assert_eq!(look(&mut first, &[&cellar], minutes(3)).len(), 1);
+
+        let mut second = Ledger::open(dir.path().join("other"));
+        second.hear(&first.told(200), 7);
+        for mut next in [second, Ledger::open(file)] {
+            assert!(look(&mut next, &[&cellar, &attic], minutes(1)).is_empty());
+            assert_eq!(look(&mut next, &[&cellar, &attic], minutes(4)), [Change::Begun("silent:b".into())]);
+            look(&mut next, &[&attic], minutes(5));
+            assert_eq!(look(&mut next, &[&attic], minutes(8)), [Change::Over("silent:a".into())]);
+        }
+    }
+
+    #[test]
+    fn the_end_of_a_long_trouble_is_told_once_also_by_who_was_away() {
+        let dir = tempfile::tempdir().expect("folder");
+        let mut teller = Ledger::open(dir.path().join("told"));
+        let cellar = silent("a");
+        look(&mut teller, &[&cellar], minutes(0));
+        look(&mut teller, &[&cellar], minutes(3));
+        let mut other = Ledger::open(dir.path().join("other"));
+        other.hear(&teller.told(200), 200);
+        // A night later.
+        look(&mut teller, &[], minutes(600));
+        assert_eq!(look(&mut teller, &[], minutes(603)), [Change::Over("silent:a".into())]);
+        other.hear(&teller.told(604 * 60), 604 * 60);
+        for minute in 605..615 {
+            assert_eq!(look(&mut other, &[], minutes(minute)), []);
+        }
+    }
+
+    #[test]
+    fn a_file_of_garbage_is_no_reason_to_be_silent() {
+        let dir = tempfile::tempdir().expect("folder");
+        let file = dir.path().join("told");
+        std::fs::write(&file, "{\"written\":1e99,").expect("written");
+        let (mut ledger, cellar) = (Ledger::open(file), silent("a"));
+        look(&mut ledger, &[&cellar], minutes(0));
+        assert_eq!(look(&mut ledger, &[&cellar], minutes(3)).len(), 1);
+    }
+
+    #[test]
+    fn names_are_read_back() {
+        assert_eq!(parts(&trouble(&silent("12D3"))), Some((Concern::Silent, "12D3")));
+        assert_eq!(parts("flood:x"), None);
+    }
+}

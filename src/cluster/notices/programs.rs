@@ -1,0 +1,215 @@
+//! Telling people by programs of this machine: `notifications.command`, and `sendmail` for `notifications.mail_to`.
+//!
+//! The service that our packages install may start no program, and `sendmail` needs more than most: it belongs to another
+//! user or group, writes a queue, and delivers in the background. So the service hands the notice over to a unit that may,
+//! by the socket that `$PINFOLD_NOTIFIER` names. That unit runs [`deliver`] as the same user.
+
+use super::sending::{Notice, State, LIMIT};
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_config::NotificationsSection;
+use serde::{Deserialize, Serialize};
+use std::io::{ErrorKind, Read, Write};
+use std::net::Shutdown;
+use std::os::unix::net::UnixStream;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+/// Names the socket of the unit that starts programs for this one.
+const NOTIFIER: &str = "PINFOLD_NOTIFIER";
+/// Largest notice that is handed over, bytes.
+const MAX_ERRAND: u64 = 1 << 20;
+/// Between two looks at whether a program has ended.
+const LOOK: Duration = Duration::from_millis(20);
+/// Where `sendmail` is: on the `$PATH`, which has no `sbin` for many, or else there.
+const SENDMAIL: [&str; 3] = ["sendmail", "/usr/sbin/sendmail", "/usr/lib/sendmail"];
+/// Longest subject of a mail, characters.
+const SUBJECT: usize = 70;
+
+/// What is handed over.
+#[derive(Serialize, Deserialize)]
+struct Errand {
+    command: String,
+    mail_to: String,
+    notice: Notice,
+}
+
+/// What became of each way, by its key: empty, or why it failed.
+type Answer = Vec<(String, String)>;
+
+/// Sends a notice in those of the two ways that are configured.
+pub(super) fn tell(how: &NotificationsSection, notice: &Notice) -> Vec<(String, Result<()>)> {
+    let (command, mail_to) = (how.command.clone(), how.mail_to.clone());
+    if command.is_empty() && mail_to.is_empty() {
+        return Vec::new();
+    }
+    let errand = Errand { command, mail_to, notice: notice.clone() };
+    let Some(socket) = std::env::var_os(NOTIFIER).filter(|path| !path.is_empty()) else {
+        return run_all(&errand);
+    };
+    match hand_over(Path::new(&socket), &errand) {
+        Ok(answer) => {
+            let way = |why: String| if why.is_empty() { Ok(()) } else { Err(Error::unavailable(why)) };
+            answer.into_iter().map(|(key, why)| (key, way(why))).collect()
+        }
+        Err(error) => vec![(
+            "notifications".to_owned(),
+            Err(error.context(
+                "the unit that starts programs cannot be reached (systemctl start pinfold-notifier.socket)",
+            )),
+        )],
+    }
+}
+
+fn hand_over(socket: &Path, errand: &Errand) -> Result<Answer> {
+    let failed = |e: std::io::Error| Error::from_io(socket.display(), &e);
+    let mut stream = UnixStream::connect(socket).map_err(failed)?;
+    // Both ways take their time one after the other.
+    stream.set_read_timeout(Some(LIMIT * 3)).map_err(failed)?;
+    stream.set_write_timeout(Some(LIMIT)).map_err(failed)?;
+    let errand = serde_json::to_vec(errand).map_err(|e| Error::internal(e.to_string()))?;
+    stream.write_all(&errand).map_err(failed)?;
+    stream.shutdown(Shutdown::Write).map_err(failed)?;
+    let mut answer = Vec::new();
+    stream.take(MAX_ERRAND).read_to_end(&mut answer).map_err(failed)?;
+    serde_json::from_slice(&answer).map_err(|_| Error::unavailable("it ended without an answer"))
+}
+
+/// Does what a peer hands over: reads it, and answers what became of it.
+pub fn deliver(from: impl Read, mut to: impl Write) -> Result<()> {
+    let errand: Errand = serde_json::from_reader(from.take(MAX_ERRAND))
+        .map_err(|e| Error::invalid(format!("this is for pinfold's own units: no notice came ({e})")))?;
+    let said = run_all(&errand).into_iter();
+    let answer: Answer =
+        said.map(|(key, way)| (key, way.err().map_or_else(String::new, |e| e.to_string()))).collect();
+    serde_json::to_writer(&mut to, &answer).map_err(std::io::Error::from).context("the answer")?;
+    to.flush().context("the answer")
+}
+
+fn run_all(errand: &Errand) -> Vec<(String, Result<()>)> {
+    let mut ways = Vec::new();
+    if !errand.command.is_empty() {
+        ways.push(("notifications.command".to_owned(), run(Path::new(&errand.command), &errand.notice)));
+    }
+    if !errand.mail_to.is_empty() {
+        ways.push(("notifications.mail_to".to_owned(), mail(&errand.mail_to, &errand.notice)));
+    }
+    ways
+}
+
+fn run(program: &Path, notice: &Notice) -> Result<()> {
+    let event = serde_json::to_value(notice.event).unwrap_or_default();
+    let state = if notice.state == State::Begun { "begun" } else { "over" };
+    let mut command = Command::new(program);
+    // A NUL cannot be in a variable.
+    let plain = |text: &str| text.replace('\0', " ");
+    command
+        .env("PINFOLD_EVENT", event.as_str().unwrap_or("test"))
+        .env("PINFOLD_STATE", state)
+        .env("PINFOLD_BOARD", plain(&notice.board))
+        .env("PINFOLD_MESSAGE", plain(&notice.message));
+    feed(start(&mut command), notice.text().as_bytes())
+}
+
+fn mail(to: &str, notice: &Notice) -> Result<()> {
+    let letter = letter(to, notice);
+    for program in SENDMAIL {
+        let mut command = Command::new(program);
+        match start(command.args(["-i", "-t"])) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            started => return feed(started, letter.as_bytes()),
+        }
+    }
+    let is_set = |name: &str| std::env::var_os(name).is_some();
+    Err(Error::unavailable(if is_set("SNAP") {
+        "a snap cannot reach the mail program of this machine: use notifications.webhook"
+    } else if is_set("container") {
+        "this container has no mail program: use notifications.webhook"
+    } else {
+        "this machine has no sendmail: install a mail program that brings it, such as msmtp-mta"
+    }))
+}
+
+/// A mail with its head.
+fn letter(to: &str, notice: &Notice) -> String {
+    let subject = data_encoding::BASE64.encode(format!("pinfold: {}", subject(&notice.message)).as_bytes());
+    format!(
+        "To: {to}\nSubject: =?UTF-8?B?{subject}?=\nAuto-Submitted: auto-generated\nMIME-Version: 1.0\n\
+         Content-Type: text/plain; charset=utf-8\nContent-Transfer-Encoding: 8bit\n\n{}",
+        notice.text()
+    )
+}
+
+/// As many whole words as a subject has room for.
+fn subject(message: &str) -> String {
+    let Some((end, _)) = message.char_indices().nth(SUBJECT) else { return message.to_owned() };
+    let cut = message[..end].rfind(' ').filter(|at| *at > 0).unwrap_or(end);
+    format!("{}…", message[..cut].trim_end_matches([' ', ',', ':', ';']))
+}
+
+fn start(command: &mut Command) -> std::io::Result<Child> {
+    command.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn()
+}
+
+/// Gives a program its input, and waits a limited time for its end.
+fn feed(started: std::io::Result<Child>, input: &[u8]) -> Result<()> {
+    let failed = |e: std::io::Error| Error::from_io("running it", &e);
+    let mut child = started.map_err(failed)?;
+    // It may end without reading; a notice fits into the pipe, so that writing does not wait for it.
+    let _ = child.stdin.take().map(|mut pipe| pipe.write_all(input));
+    let until = Instant::now() + LIMIT;
+    loop {
+        match child.try_wait().map_err(failed)? {
+            Some(status) if status.success() => return Ok(()),
+            Some(status) => return Err(Error::unavailable(format!("it ended with {status}"))),
+            None if Instant::now() >= until => {
+                let _ = child.kill();
+                let _ = child.wait();
+                return Err(Error::timeout(format!("it did not end within {LIMIT:?}, and was killed")));
+            }
+            None => std::thread::sleep(LOOK),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Concern;
+
+    fn notice(message: &str) -> Notice {
+        Notice::new(Concern::Silent, State::Begun, "cellar".into(), message.into(), "pinfold doctor".into())
+    }
+
+    #[test]
+    fn a_name_adds_no_line_and_no_head_to_a_mail() {
+        let letter = letter("ann@example.org", &notice("cellar\r\nBcc: eve@example.org\n\n is silent"));
+        let (head, body) = letter.split_once("\n\n").expect("a head");
+        assert!(!head.contains("Bcc") && head.lines().count() == 6, "{head}");
+        assert_eq!(body.lines().count(), 2, "{body}");
+    }
+
+    #[test]
+    fn a_subject_ends_with_a_whole_word() {
+        assert_eq!(subject("cellar is back"), "cellar is back");
+        let long =
+            "cellar is silent: look whether it has power and network, and whether somebody has moved it";
+        let cut = subject(long);
+        assert!(cut.chars().count() <= SUBJECT + 1 && cut.ends_with("whether…"), "{cut}");
+        assert!(long.starts_with(cut.trim_end_matches('…')));
+        assert_eq!(subject(&"ü".repeat(200)).chars().count(), SUBJECT + 1);
+    }
+
+    #[test]
+    fn what_is_handed_over_is_done_and_answered() {
+        let errand = Errand { command: "/nowhere/tell".into(), mail_to: String::new(), notice: notice("x") };
+        let mut answer = Vec::new();
+        deliver(&serde_json::to_vec(&errand).expect("JSON")[..], &mut answer).expect("an answer");
+        let answer: Answer = serde_json::from_slice(&answer).expect("JSON");
+        assert!(
+            matches!(&answer[..], [(key, why)] if key == "notifications.command" && !why.is_empty()),
+            "{answer:?}"
+        );
+        deliver(&b"hello"[..], Vec::new()).expect_err("no notice");
+    }
+}

@@ -1,0 +1,114 @@
+//! The ways that a notice takes: a program, the machine's mail, a web address. All of them end, and none sees a shell.
+
+use super::{programs, webhook};
+use crate::Concern;
+use pinfold_base::advice::own;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_config::NotificationsSection;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// Longest time for one way.
+pub(super) const LIMIT: Duration = Duration::from_secs(30);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum State {
+    Begun,
+    Over,
+}
+
+/// What a person is told. As JSON it is what a web address gets.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Notice {
+    /// What it is about; `null` when it is only a test.
+    pub event: Option<Concern>,
+    pub state: State,
+    /// The board that it is about; empty when it is about all.
+    pub board: String,
+    pub message: String,
+    /// The command that helps, or shows more.
+    pub command: String,
+    /// When it was told.
+    pub time: Timestamp,
+}
+
+impl Notice {
+    pub(super) fn new(
+        concern: Concern,
+        state: State,
+        board: String,
+        message: String,
+        command: String,
+    ) -> Notice {
+        Notice { event: Some(concern), state, board, message, command, time: Timestamp::now() }
+    }
+
+    /// One that only shows that it arrives.
+    #[must_use]
+    pub fn test(message: String) -> Notice {
+        Notice {
+            event: None,
+            state: State::Begun,
+            board: String::new(),
+            message,
+            command: own("overview"),
+            time: Timestamp::now(),
+        }
+    }
+
+    /// For a person. Names come from strangers, and stay on their line.
+    pub(super) fn text(&self) -> String {
+        let plain = |text: &str| text.replace(char::is_control, " ");
+        format!("{}\n{}\n", plain(&self.message), plain(&self.command))
+    }
+}
+
+/// What became of a notice.
+#[derive(Debug, Default)]
+pub struct Delivery {
+    /// Whether it was accepted in at least one way.
+    pub told: bool,
+    /// The ways that failed: each its key in the configuration, and why.
+    pub failed: Vec<String>,
+    /// How long the web address asked to be left alone.
+    pub wait: Option<Duration>,
+}
+
+impl Delivery {
+    fn note(&mut self, key: &str, way: Result<()>) {
+        match way {
+            Ok(()) => self.told = true,
+            Err(error) => self.failed.push(format!("{key}: {error}")),
+        }
+    }
+
+    /// Nobody took it: the error says why for each way. One that failed where another did not is only logged.
+    pub fn into_result(self) -> Result<()> {
+        let failed = self.failed.join("; ");
+        if !self.told {
+            return Err(Error::unavailable(failed));
+        }
+        if !failed.is_empty() {
+            log::warn!(target: "notices", "{failed}");
+        }
+        Ok(())
+    }
+}
+
+/// Sends it in every way that is configured. Blocks.
+#[must_use]
+pub fn send(how: &NotificationsSection, notice: &Notice) -> Delivery {
+    let mut delivery = Delivery::default();
+    for (key, way) in programs::tell(how, notice) {
+        delivery.note(&key, way);
+    }
+    // Last, for it may take its time.
+    if !how.webhook.0.is_empty() {
+        let (way, wait) = webhook::post(&how.webhook.0, how.webhook_format, notice);
+        delivery.note("notifications.webhook", way);
+        delivery.wait = wait;
+    }
+    delivery
+}

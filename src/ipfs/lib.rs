@@ -1,0 +1,261 @@
+//! The IPFS side behind one trait: Kubo over HTTP ([`kubo`]) or the node inside this process ([`embedded`]); a witness
+//! has [none]. A peer's embedded node is [removable]: its disk may go and come.
+//!
+//! The tracker, the API and the cluster room see only [`Ipfs`]. Both implementations pass the same acceptance
+//! tests (`tests/suite/library/ipfs.rs`). Whatever comes back from either is untrusted: sizes, hashes and shapes are
+//! checked here. No call waits for ever: pinning is bounded by time *without progress*.
+
+pub mod car;
+mod damage;
+pub mod embedded;
+pub mod ipld;
+pub mod kubo;
+pub mod none;
+pub mod public;
+pub mod removable;
+#[cfg(any(test, feature = "testing"))]
+pub mod scripted;
+pub mod unixfs;
+
+pub use damage::{Damage, DamageSender};
+pub use embedded::Lease;
+
+use async_trait::async_trait;
+use bstr::BString;
+use bytes::Bytes;
+use cid::Cid;
+use futures::stream::BoxStream;
+use libp2p::{Multiaddr, PeerId};
+use pinfold_base::error::Result;
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::types::PinMode;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Instant;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IpfsId {
+    pub id: PeerId,
+    /// Its addresses, with `/p2p/<id>`.
+    pub addresses: Vec<Multiaddr>,
+    pub agent: String,
+}
+
+/// Which run of which node answers: another one after a restart, a wipe or a replacement.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Run {
+    pub id: PeerId,
+    /// When its process began, in its own words; `None` when it does not tell.
+    pub started: Option<String>,
+}
+
+/// The content of this peer cannot be had for now, although nothing of it was removed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Away {
+    pub cause: String,
+    pub since: Instant,
+}
+
+#[derive(Clone, Debug)]
+pub struct PinTask {
+    pub cid: Cid,
+    pub mode: PinMode,
+    /// A recursively pinned CID that shares most of its content: lets Kubo use `pin/update`.
+    pub update_from: Option<Cid>,
+    /// Nodes that are likely to have it, with `/p2p/<id>`; connected to first, best effort.
+    pub providers: Vec<Multiaddr>,
+}
+
+impl PinTask {
+    pub fn new(cid: Cid, mode: PinMode) -> PinTask {
+        PinTask { cid, mode, update_from: None, providers: Vec::new() }
+    }
+}
+
+/// Told how many blocks a pin has reached so far; called often, must be quick.
+pub type Progress = Arc<dyn Fn(u64) + Send + Sync>;
+
+/// How a CID is pinned in the IPFS node itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum IpfsPin {
+    /// Not pinned (or only indirectly).
+    Unpinned,
+    Recursive,
+    Direct,
+}
+
+/// Size of the repository, bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RepoStat {
+    pub repo_size: u64,
+    pub storage_max: u64,
+    /// Number of blocks, when known.
+    pub objects: Option<u64>,
+}
+
+/// What else there is to know of a repository.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RepoFacts {
+    /// Number of blocks.
+    pub objects: u64,
+    /// Where it is on its machine.
+    pub path: String,
+    /// Its format in Kubo's words, `fs-repo@18`; empty when it is not one of Kubo's.
+    pub version: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NodeKind {
+    /// A file (UnixFS file or raw block).
+    File,
+    Directory,
+    Symlink,
+}
+
+/// One entry of a folder, or the thing itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct DirEntry {
+    /// Name in the folder, which need not be text; empty for the thing itself.
+    pub name: BString,
+    pub cid: Cid,
+    /// Size of the content in bytes (files), 0 for folders.
+    pub size: u64,
+    pub kind: NodeKind,
+    /// Target of a symbolic link.
+    pub target: Option<BString>,
+    /// Mode and time, where they were kept.
+    pub attributes: unixfs::Attributes,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Block {
+    /// Its CID; the receiver checks that the bytes hash to it.
+    pub cid: Cid,
+    pub data: Bytes,
+    /// Whether this process has just made the CID of these bytes.
+    is_hashed: bool,
+}
+
+impl Block {
+    /// A block that somebody says to have this CID.
+    pub fn new(cid: Cid, data: Bytes) -> Self {
+        Block { cid, data, is_hashed: false }
+    }
+
+    /// A block whose CID was made of its bytes here and now.
+    pub fn hashed(cid: Cid, data: Bytes) -> Self {
+        Block { cid, data, is_hashed: true }
+    }
+
+    /// Checks that the bytes are what the CID names, unless that is known.
+    pub fn verify(&self) -> Result<()> {
+        match self.is_hashed {
+            true => Ok(()),
+            false => unixfs::hash::verify(&self.cid, &self.data),
+        }
+    }
+}
+
+/// Tells a node what its peer is to hold. Content that is here whole is no garbage then, although the node's pin of it is
+/// still to come.
+#[async_trait]
+pub trait Wanted: Send + Sync + 'static {
+    /// Everything that the peer is to hold, as of this moment.
+    ///
+    /// # Errors
+    /// When the peer does not know: nothing may be collected then.
+    async fn wanted(&self) -> Result<BoxStream<'static, Result<(Cid, PinMode)>>>;
+}
+
+/// The IPFS node of this peer.
+#[async_trait]
+pub trait Ipfs: Send + Sync + 'static {
+    /// Who the node is; an error says that it cannot be reached and why.
+    async fn id(&self) -> Result<IpfsId>;
+    /// Which run of which node answers now. Asked out of turn: it must not wait behind other calls.
+    async fn current_run(&self) -> Result<Run> {
+        Ok(Run { id: self.id().await?.id, started: None })
+    }
+    /// Returns when the run that [`Ipfs::current_run`] last told of seems to be over. Never for a node inside this
+    /// process, which lives as long as we do.
+    async fn run_over(&self) {
+        std::future::pending::<()>().await;
+    }
+    /// Pins; returns when every block is here and the pin is durable. Fails after `pin_timeout` without
+    /// progress. Dropping the future cancels the work. Pinning what is pinned already succeeds at once and changes
+    /// nothing.
+    async fn pin(&self, request: PinTask, progress: Progress) -> Result<()>;
+    /// Pins what is here whole, without asking anybody for the rest; whether it was. A node that heeds what is wanted needs
+    /// no such call.
+    async fn pin_if_here(&self, _cid: &Cid, _mode: PinMode) -> Result<bool> {
+        Ok(false)
+    }
+    /// Reads and hashes every block of this node's own copy now, fetching nothing; whether it is whole. Damage to a pinned
+    /// copy is reported ([`Ipfs::report_damage_to`]). It takes as long as reading the copy; dropping the future cancels it.
+    ///
+    /// Kubo's blocks are read through its API and may come from the page cache. A lower cluster, and a daemon that serves
+    /// no blocks, are only asked whether they have the pin.
+    async fn verify(&self, cid: &Cid, mode: PinMode) -> Result<bool>;
+    /// As [`Ipfs::pin`], but does not trust an existing pin: fetches the blocks that it lacks.
+    async fn repair(&self, request: PinTask, progress: Progress) -> Result<()> {
+        self.pin(request, progress).await
+    }
+    /// From now on damage is reported to `listener`.
+    fn report_damage_to(&self, _listener: DamageSender) {}
+    /// Unpins either mode; unpinning what is not pinned succeeds.
+    async fn unpin(&self, cid: &Cid) -> Result<()>;
+    /// How this CID is pinned now.
+    async fn pin_state(&self, cid: &Cid) -> Result<IpfsPin>;
+    /// All recursive and direct pins, in no particular order.
+    async fn list_pins(&self) -> Result<BoxStream<'static, Result<(Cid, PinMode)>>>;
+    /// Stores blocks (durable before it returns), checking each hash. Refuses with `Full` at the storage limit.
+    async fn put_blocks(&self, blocks: Vec<Block>) -> Result<()>;
+    /// For whoever puts blocks that a pin will reach only later: what is put under a lease stays until it is dropped,
+    /// whoever collects. `None` where there is no such thing (Kubo).
+    async fn lease(&self) -> Result<Option<Lease>> {
+        Ok(None)
+    }
+    /// As [`Ipfs::put_blocks`], under a lease of this node.
+    async fn put_blocks_under(&self, _lease: &Lease, blocks: Vec<Block>) -> Result<()> {
+        self.put_blocks(blocks).await
+    }
+    /// From now on collections ask what the peer is to hold.
+    fn heed(&self, _wanted: Arc<dyn Wanted>) {}
+    /// One block, from disk or (embedded: while `fetch`) from the network.
+    async fn get_block(&self, cid: &Cid, fetch: bool) -> Result<Bytes>;
+    async fn repo_stat(&self) -> Result<RepoStat>;
+    /// More about the repository; a daemon counts its blocks for this, which may take it minutes.
+    async fn repo_facts(&self) -> Result<RepoFacts> {
+        let objects = self.repo_stat().await?.objects.unwrap_or(0);
+        let path = self.embedded().map(|node| node.folder().display().to_string());
+        Ok(RepoFacts { objects, path: path.unwrap_or_default(), version: String::new() })
+    }
+    /// Removes what no pin reaches; yields what was removed, and an error for what could not be: more may follow it.
+    async fn gc(&self) -> Result<BoxStream<'static, Result<Cid>>>;
+    async fn swarm_peers(&self) -> Result<Vec<PeerId>>;
+    /// Connects to `…/p2p/<id>`.
+    async fn swarm_connect(&self, address: &Multiaddr) -> Result<()>;
+    /// If a pin has stalled, disconnects from those of `nodes` that a new connection may help with; whether there were
+    /// any. The caller connects them again after a pause, for Kubo loses a node that is back at once (ipfs/boxo#1163).
+    async fn swarm_drop_stalled(&self, _nodes: &[PeerId]) -> bool {
+        false
+    }
+    async fn resolve(&self, path: &ContentPath) -> Result<Cid>;
+    /// Blocks for reading files and folders ([`unixfs`]), from disk or, with `fetch`, from others too.
+    fn block_reader(&self, fetch: bool) -> Result<Arc<dyn unixfs::BlockGetter>>;
+    /// How files become blocks here, as far as the node was told: what a client leaves open.
+    async fn import_settings(&self) -> Result<unixfs::ImportWish> {
+        Ok(unixfs::ImportWish::default())
+    }
+    /// Flushes and closes what is open.
+    async fn close(&self);
+    /// Whether everything that the node holds is out of reach for now: its disk is not there. What it held counts as
+    /// held nowhere meanwhile, but nothing of it is forgotten. Asked often: it must not wait.
+    fn away(&self) -> Option<Away> {
+        None
+    }
+    /// The node inside this process, if it is that and there; it can be asked more.
+    fn embedded(&self) -> Option<embedded::Embedded> {
+        None
+    }
+}

@@ -1,0 +1,92 @@
+//! Copies of public content that is allocated only to private boards. They get it from this board, and so do strangers.
+
+use super::World;
+use crate::PinTask;
+use parking_lot::Mutex;
+use pinfold_base::runtime::{self, Backoff, Bell};
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const AT_ONCE: usize = 16;
+/// A later review finds the others.
+const MAX_WAITING: usize = 512;
+const RETRY: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_secs(3_600));
+
+#[derive(Default)]
+pub(super) struct Copies {
+    state: Mutex<State>,
+    changed: Bell,
+}
+
+/// By the catalogue's fingerprints.
+#[derive(Default)]
+struct State {
+    waiting: HashMap<u64, PinTask>,
+    running: HashMap<u64, smol::Task<()>>,
+    failed: HashMap<u64, (Instant, Backoff)>,
+    done: HashSet<u64>,
+}
+
+impl Copies {
+    /// Whether the copy is complete; if not, it is queued.
+    pub fn ensure(&self, id: u64, content: &PinTask) -> bool {
+        let mut state = self.state.lock();
+        let is_done = state.done.contains(&id);
+        let is_due = state.failed.get(&id).is_none_or(|(at, _)| *at <= Instant::now());
+        if !is_done && is_due && !state.running.contains_key(&id) && state.waiting.len() < MAX_WAITING {
+            state.waiting.insert(id, content.clone());
+            self.changed.ring();
+        }
+        is_done
+    }
+
+    /// Cancels and forgets all others.
+    pub fn retain(&self, wanted: &HashSet<u64>) {
+        let mut state = self.state.lock();
+        state.waiting.retain(|id, _| wanted.contains(id));
+        state.running.retain(|id, _| wanted.contains(id));
+        state.failed.retain(|id, _| wanted.contains(id));
+        state.done.retain(|id| wanted.contains(id));
+        self.changed.ring();
+    }
+}
+
+pub(super) async fn run(world: Arc<World>) {
+    loop {
+        let retry = start(&world);
+        let due = async {
+            retry.map_or_else(smol::Timer::never, smol::Timer::at).await;
+            world.stale.ring();
+        };
+        smol::future::or(due, world.copies.changed.wait()).await;
+    }
+}
+
+/// Starts as many as there is room for; when the next retry is due.
+fn start(world: &Arc<World>) -> Option<Instant> {
+    let State { waiting, running, failed, .. } = &mut *world.copies.state.lock();
+    let next = waiting.extract_if(|_, _| true).take(AT_ONCE - running.len());
+    running.extend(next.map(|(id, content)| (id, runtime::spawn(copy(world.clone(), id, content)))));
+    let now = Instant::now();
+    failed.values().map(|(at, _)| *at).filter(|at| *at > now).min()
+}
+
+async fn copy(world: Arc<World>, id: u64, content: PinTask) {
+    let cid = content.cid;
+    let result = world.node.copy(content).await;
+    let mut state = world.copies.state.lock();
+    let mut backoff = state.failed.remove(&id).map_or(RETRY, |(_, backoff)| backoff);
+    match result {
+        Ok(()) => _ = state.done.insert(id),
+        Err(error) => {
+            log::warn!(target: "public", "cannot fetch the public {cid}, will try again: {error}");
+            let due = Instant::now() + backoff.pause();
+            backoff.failed();
+            state.failed.insert(id, (due, backoff));
+        }
+    }
+    state.running.remove(&id);
+    world.copies.changed.ring();
+    world.stale.ring();
+}

@@ -1,0 +1,100 @@
+//! TXT records, which the system's resolver does not offer.
+
+use super::World;
+use futures::{AsyncReadExt as _, AsyncWriteExt as _};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::random;
+use pinfold_base::runtime;
+use pinfold_config::address::dns_server;
+use simple_dns::rdata::RData;
+use simple_dns::{header_buffer, Name, Packet, PacketFlag, Question, SimpleDnsError, CLASS, RCODE, TYPE};
+use smol::Async;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
+use std::time::Duration;
+
+const ANSWER: Duration = Duration::from_secs(2);
+const ATTEMPTS: usize = 3;
+const MAX_DATAGRAM: usize = 1_500;
+
+impl World {
+    /// The texts of a name that begin with `prefix`, without it, and for how long they are valid.
+    pub(super) async fn txt(&self, name: &str, prefix: &str) -> Result<(Vec<String>, Duration)> {
+        let mut servers = self.settings.dns_servers.clone();
+        if servers.is_empty() {
+            let system =
+                runtime::unblock(|| std::fs::read_to_string("/etc/resolv.conf")).await.unwrap_or_default();
+            servers.extend(
+                system.lines().filter_map(|line| Some(line.strip_prefix("nameserver")?.trim().to_owned())),
+            );
+        }
+        let servers: Vec<SocketAddr> = servers.iter().filter_map(|server| dns_server(server)).collect();
+        let mut failure = Error::unavailable("this board has no DNS server");
+        for server in servers.iter().cycle().take(ATTEMPTS) {
+            match runtime::timeout(ANSWER, &server.to_string(), ask(*server, name))
+                .await
+                .and_then(|answer| texts(&answer, prefix))
+            {
+                Err(error) => failure = error,
+                found => return found,
+            }
+        }
+        Err(Error::unavailable(format!(
+            "cannot look up {name} ({failure}): check the connection, or set dns_servers"
+        )))
+    }
+}
+
+fn malformed(error: SimpleDnsError) -> Error {
+    Error::corrupt(error.to_string())
+}
+
+/// Sends a datagram, and waits for one from the same address.
+pub(super) async fn exchange(from: Option<IpAddr>, to: SocketAddr, request: &[u8]) -> Result<Vec<u8>> {
+    let any = if to.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
+    let (socket, mut answer) = (Async::<UdpSocket>::bind((from.unwrap_or(any), 0))?, vec![0; MAX_DATAGRAM]);
+    socket.get_ref().connect(to)?;
+    socket.send(request).await?;
+    let length = socket.recv(&mut answer).await?;
+    answer.truncate(length);
+    Ok(answer)
+}
+
+async fn ask(server: SocketAddr, name: &str) -> Result<Vec<u8>> {
+    const HEADER: usize = 12;
+    let id = random::bytes()?;
+    let mut query = Packet::new_query(u16::from_be_bytes(id));
+    query.set_flags(PacketFlag::RECURSION_DESIRED);
+    query.questions.push(Question::new(
+        Name::new(name).map_err(malformed)?,
+        TYPE::TXT.into(),
+        CLASS::IN.into(),
+        false,
+    ));
+    let query = query.build_bytes_vec().map_err(malformed)?;
+    let mut answer = exchange(None, server, &query).await?;
+    if answer.len() < HEADER || !answer.starts_with(&id) {
+        return Err(Error::corrupt(format!("{server} answered another question")));
+    }
+    if header_buffer::has_flags(&answer, PacketFlag::TRUNCATION).map_err(malformed)? {
+        let (mut stream, mut length) =
+            (Async::<TcpStream>::connect(server).await?, (query.len() as u16).to_be_bytes());
+        stream.write_all(&[&length[..], &query].concat()).await?;
+        stream.read_exact(&mut length).await?;
+        answer.resize(u16::from_be_bytes(length).into(), 0);
+        stream.read_exact(&mut answer).await?;
+    }
+    Ok(answer)
+}
+
+pub(super) fn texts(answer: &[u8], prefix: &str) -> Result<(Vec<String>, Duration)> {
+    let packet = Packet::parse(answer).map_err(malformed)?;
+    if ![RCODE::NoError, RCODE::NameError].contains(&packet.rcode()) {
+        return Err(Error::unavailable(format!("the DNS server answered {:?}", packet.rcode())));
+    }
+    let ttl = packet.answers.iter().map(|record| record.ttl).min().unwrap_or(0);
+    let found = packet.answers.into_iter().filter_map(|record| match record.rdata {
+        RData::TXT(text) => Some(String::try_from(text).ok()?.strip_prefix(prefix)?.trim().to_owned()),
+        _ => None,
+    });
+    Ok((found.collect(), Duration::from_secs(ttl.into())))
+}

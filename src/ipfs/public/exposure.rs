@@ -1,0 +1,142 @@
+//! Which blocks strangers may have, and which ones a read may search for. Strangers reach the store only through this.
+//!
+//! Blocks are remembered by keyed 64-bit fingerprints, so nobody can construct a public block that stands for a private one.
+
+use super::World;
+use crate::embedded::bitswap::BlockSource;
+use crate::embedded::Embedded;
+use crate::unixfs::links_of;
+use bytes::Bytes;
+use cid::Cid;
+use parking_lot::Mutex;
+use pinfold_base::error::Result;
+use std::collections::HashSet;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+/// In one generation of revealed CIDs.
+const MAX_REVEALED: usize = 1 << 16;
+/// The pause before each message of about a mebibyte, while the boards exchange blocks.
+const YIELD: Duration = Duration::from_millis(250);
+
+/// A set that is replaced gradually: the previous generation counts until it is dropped.
+#[derive(Default)]
+struct Generations {
+    current: HashSet<u64>,
+    previous: HashSet<u64>,
+}
+
+impl Generations {
+    fn contains(&self, fingerprint: u64) -> bool {
+        self.current.contains(&fingerprint) || self.previous.contains(&fingerprint)
+    }
+
+    fn advance(&mut self) {
+        self.previous = std::mem::take(&mut self.current);
+    }
+}
+
+pub(super) struct Exposure {
+    node: Embedded,
+    keys: RandomState,
+    /// The cluster has nothing private, so no list is needed.
+    everything: AtomicBool,
+    listed: Mutex<Generations>,
+    /// CIDs that came from outside. They may be searched for, but not served.
+    revealed: Mutex<Generations>,
+    /// Bytes that may still be served today.
+    pub allowance: AtomicU64,
+    /// Blocks that the boards had exchanged at the last message to a stranger.
+    exchanged: AtomicU64,
+}
+
+impl Exposure {
+    pub fn new(node: Embedded) -> Exposure {
+        let (keys, everything, listed, revealed, allowance, exchanged) = Default::default();
+        Exposure { node, keys, everything, listed, revealed, allowance, exchanged }
+    }
+
+    pub fn is_everything(&self) -> bool {
+        self.everything.load(Relaxed)
+    }
+
+    pub fn list(&self, cid: &Cid) {
+        self.listed.lock().current.insert(self.keys.hash_one(cid.hash()));
+    }
+
+    /// Replaces the list by what `fill` lists, even if that fails half way.
+    pub fn relist<T>(&self, fill: impl FnOnce() -> T) -> T {
+        self.listed.lock().advance();
+        let done = fill();
+        self.listed.lock().previous = HashSet::new();
+        done
+    }
+
+    fn serves(&self, cid: &Cid) -> bool {
+        self.is_everything() || self.listed.lock().contains(self.keys.hash_one(cid.hash()))
+    }
+
+    fn is_revealed(&self, cid: &Cid) -> bool {
+        self.revealed.lock().contains(self.keys.hash_one(cid.hash()))
+    }
+
+    pub fn may_search(&self, cid: &Cid) -> bool {
+        self.serves(cid) || self.is_revealed(cid)
+    }
+
+    fn reveal(&self, cid: &Cid) {
+        let mut revealed = self.revealed.lock();
+        if revealed.current.len() >= MAX_REVEALED {
+            revealed.advance();
+        }
+        revealed.current.insert(self.keys.hash_one(cid.hash()));
+    }
+
+    pub fn reveal_links(&self, cid: &Cid, block: &Bytes) {
+        if self.is_revealed(cid) {
+            links_of(cid, block).iter().flatten().for_each(|link| self.reveal(link));
+        }
+    }
+}
+
+impl World {
+    /// Says whether every block may be served and searched for. Takes effect at once.
+    pub fn expose_everything(&self, everything: bool) {
+        if self.exposure.everything.swap(everything, Relaxed) != everything {
+            self.announcements.clear();
+            self.start_over();
+        }
+    }
+
+    pub fn serves(&self, cid: &Cid) -> bool {
+        self.exposure.serves(cid)
+    }
+
+    /// Lets reads search for a CID that is known outside anyway, and for what it links to.
+    pub fn reveal(&self, cid: &Cid) {
+        self.exposure.reveal(cid);
+    }
+}
+
+impl BlockSource for Exposure {
+    fn get(&self, cid: &Cid) -> Result<Option<Bytes>> {
+        let Some(size) = self.size(cid)? else { return Ok(None) };
+        self.allowance.store(self.allowance.load(Relaxed).saturating_sub(size), Relaxed);
+        self.node.blocks().get_as_written(cid)
+    }
+
+    fn size(&self, cid: &Cid) -> Result<Option<u64>> {
+        // The store is not even asked about the others, so the time of the answer tells nothing.
+        match self.serves(cid) && self.allowance.load(Relaxed) > 0 {
+            true => self.node.blocks().size(cid),
+            false => Ok(None),
+        }
+    }
+
+    fn delay(&self) -> Option<Duration> {
+        let stats = self.node.bitswap().stats();
+        let blocks = stats.blocks_sent + stats.blocks_received;
+        (self.exchanged.swap(blocks, Relaxed) != blocks).then_some(YIELD)
+    }
+}

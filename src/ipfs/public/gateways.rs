@@ -1,0 +1,82 @@
+//! Blocks from trustless gateways: those of service.json, and providers with an HTTPS address.
+
+use super::routers::logged;
+use super::web::Web;
+use crate::unixfs::hash;
+use crate::unixfs::node::MAX_BLOCK;
+use bytes::Bytes;
+use cid::Cid;
+use libp2p::multiaddr::{Multiaddr, Protocol};
+use parking_lot::Mutex;
+use pinfold_base::runtime::{self, Backoff};
+use std::time::{Duration, Instant};
+
+const RETRY: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(120));
+
+/// A gateway as one search has experienced it.
+pub(super) struct Gateway {
+    pub url: String,
+    state: Mutex<State>,
+}
+
+struct State {
+    /// Whether its last answer was the right block.
+    delivers: bool,
+    /// Until it does, it is asked for one block at a time, and less and less often.
+    next_probe: Instant,
+    backoff: Backoff,
+}
+
+impl Gateway {
+    pub fn new(url: String, delay: Duration) -> Gateway {
+        Gateway {
+            url,
+            state: Mutex::new(State { delivers: false, next_probe: Instant::now() + delay, backoff: RETRY }),
+        }
+    }
+
+    /// Whether to ask it now. One that does not deliver is tried only while nobody else does.
+    pub fn take_turn(&self, is_stalled: bool) -> bool {
+        let mut state = self.state.lock();
+        let probes = !state.delivers && is_stalled && Instant::now() >= state.next_probe;
+        if probes {
+            state.next_probe = Instant::now() + state.backoff.pause();
+            state.backoff.failed();
+        }
+        state.delivers || probes
+    }
+
+    pub async fn fetch(&self, web: &Web, cid: Cid) -> Option<Bytes> {
+        let path = format!("/ipfs/{cid}?format=raw");
+        let answer = web.ask(&self.url, &path, "application/vnd.ipld.raw", None, MAX_BLOCK).await;
+        let block =
+            runtime::unblock(move || answer.and_then(|block| hash::verify(&cid, &block).map(|()| block)))
+                .await;
+        let mut state = self.state.lock();
+        state.delivers = block.is_ok();
+        if state.delivers {
+            state.backoff.reset();
+        }
+        logged(block).map(Bytes::from)
+    }
+}
+
+/// The URL of `/dns/NAME/tcp/443/https` and its like.
+pub(super) fn url_of(address: &Multiaddr) -> Option<String> {
+    let parts: Vec<Protocol<'_>> = address.iter().filter(|part| !matches!(part, Protocol::P2p(_))).collect();
+    let ([host, Protocol::Tcp(port), Protocol::Https]
+    | [host, Protocol::Tcp(port), Protocol::Tls, Protocol::Http]) = &parts[..]
+    else {
+        return None;
+    };
+    match host {
+        Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name)
+            if super::names::is_domain(name) =>
+        {
+            Some(format!("https://{name}:{port}"))
+        }
+        Protocol::Ip4(ip) => Some(format!("https://{ip}:{port}")),
+        Protocol::Ip6(ip) => Some(format!("https://[{ip}]:{port}")),
+        _ => None,
+    }
+}

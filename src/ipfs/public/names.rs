@@ -1,0 +1,160 @@
+//! Looking up one IPNS or DNSLink name on the public network, and publishing a record there.
+
+use super::ipns::{self, Record};
+use super::World;
+use futures::stream::{self, StreamExt as _};
+use libp2p::PeerId;
+use parking_lot::Mutex;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::runtime;
+use pinfold_net::strangers::{Finding, Query};
+use serde::{Deserialize, Serialize};
+use std::collections::VecDeque;
+use std::time::{Duration, Instant};
+
+const MAX_CACHED: usize = 256;
+const MAX_TTL: Duration = Duration::from_secs(3_600);
+const LOOKUP: Duration = Duration::from_secs(30);
+/// How long slow routers get once the DHT has finished and there is a valid record.
+const SECOND_OPINION: Duration = Duration::from_secs(2);
+/// How long the DHT gets after the first valid record, when a cached answer would have done too. Otherwise it gets all of
+/// [`LOOKUP`].
+const DHT_IN_A_HURRY: Duration = Duration::from_secs(5);
+/// Records from the DHT that are enough, as in Kubo.
+const DHT_QUORUM: usize = 16;
+
+/// What a name points to: content, or another name.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Pointer {
+    pub value: String,
+    pub ttl: Duration,
+    /// The signed record; empty for DNSLink.
+    pub record: Vec<u8>,
+}
+
+impl Pointer {
+    /// Verifies a record.
+    pub fn of(name: &PeerId, record: Vec<u8>) -> Result<Pointer> {
+        let now = Timestamp::now();
+        let Record { value, ttl, expires, .. } = Record::verify(name, &record, now)?;
+        Ok(Pointer { value, ttl: ttl.min(Duration::from_secs(expires.secs.abs_diff(now.secs))), record })
+    }
+}
+
+/// The names that were stored last, with the time of that.
+#[derive(Default)]
+pub struct Cache(Mutex<VecDeque<(String, Pointer, Instant)>>);
+
+impl Cache {
+    /// With its age.
+    pub fn get(&self, name: &str) -> Option<(Pointer, Duration)> {
+        self.0
+            .lock()
+            .iter()
+            .find(|(known, ..)| known == name)
+            .map(|(_, pointer, at)| (pointer.clone(), at.elapsed()))
+    }
+
+    pub fn put(&self, name: &str, pointer: Pointer) {
+        let mut all = self.0.lock();
+        all.retain(|(known, ..)| known != name);
+        all.truncate(MAX_CACHED - 1);
+        all.push_front((name.to_owned(), pointer, Instant::now()));
+    }
+}
+
+pub fn is_domain(name: &str) -> bool {
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.bytes().all(|b| b.is_ascii_alphanumeric() || b"-_".contains(&b))
+    };
+    let has_top = name.rsplit_once('.').is_some_and(|(_, top)| !top.bytes().all(|b| b.is_ascii_digit()));
+    has_top && name.len() <= 253 && name.split('.').all(is_label)
+}
+
+/// The one way to write a name.
+pub fn canonical(name: &str) -> Result<String> {
+    let domain = || Some(name.trim_end_matches('.').to_ascii_lowercase()).filter(|domain| is_domain(domain));
+    let known = ipns::parse(name).map(|key| ipns::text(&key)).or_else(domain);
+    known.ok_or_else(|| {
+        Error::invalid(format!("/ipns/{name} is not a name: use a key (k51…) or a domain with a DNSLink"))
+    })
+}
+
+impl World {
+    /// `name` is [`canonical`].
+    pub async fn look_up(&self, name: &str, fresh: bool) -> Result<Pointer> {
+        let known = match self.names.get(name) {
+            Some((pointer, age)) if !fresh && age < pointer.ttl.min(MAX_TTL) => return Ok(pointer),
+            other => other.map(|(pointer, _)| pointer.record),
+        };
+        let pointer = match ipns::parse(name) {
+            Some(key) => self.newest_record(&key, known, fresh).await?,
+            None => self.dnslink(name).await?,
+        };
+        self.names.put(name, pointer.clone());
+        Ok(pointer)
+    }
+
+    async fn dnslink(&self, domain: &str) -> Result<Pointer> {
+        let (values, ttl) = self.txt(&format!("_dnslink.{domain}"), "dnslink=").await?;
+        let value = values.into_iter().filter(|value| ContentPath::parse(value).is_ok()).min();
+        let missing = || {
+            Error::not_found(format!(
+                "{domain} has no DNSLink: check the name, and the TXT record of _dnslink.{domain}"
+            ))
+        };
+        Ok(Pointer { value: value.ok_or_else(missing)?, ttl, record: Vec::new() })
+    }
+
+    /// The record that is already known takes part, so that nobody can turn a name back by replaying an older one. Routers
+    /// answer first but from their caches, so the lookup waits for the DHT.
+    async fn newest_record(&self, name: &PeerId, known: Option<Vec<u8>>, fresh: bool) -> Result<Pointer> {
+        let verify =
+            |bytes: Vec<u8>| Record::verify(name, &bytes, Timestamp::now()).map(|record| (record, bytes));
+        let mut best = known.and_then(|bytes| verify(bytes).ok());
+        let mut failure = Error::unavailable(format!(
+            "could not resolve name {}: no record was found; is it still being published?",
+            ipns::text(name)
+        ));
+        // `None` marks the end of the DHT's answers.
+        let dht =
+            self.ask_dht(Query::Get(ipns::key(name))).take(DHT_QUORUM).map(Some).chain(stream::iter([None]));
+        let mut answers = stream::select(self.records_at_routers(name).map(Some), dht);
+        let mut until = Instant::now() + LOOKUP;
+        let mut patience = if fresh { LOOKUP } else { DHT_IN_A_HURRY };
+        let mut has_record = false;
+        loop {
+            let next = runtime::timeout(until.saturating_duration_since(Instant::now()), "", async {
+                Ok(answers.next().await)
+            });
+            let Ok(Some(answer)) = next.await else { break };
+            match answer {
+                Some(Finding::Value(bytes)) => match verify(bytes) {
+                    Ok(found) => {
+                        best = best.max(Some(found));
+                        has_record = true;
+                    }
+                    Err(error) => failure = error,
+                },
+                Some(_) => {}
+                None => patience = SECOND_OPINION,
+            }
+            if has_record {
+                until = until.min(Instant::now() + patience);
+            }
+        }
+        Pointer::of(name, best.ok_or(failure)?.1)
+    }
+
+    pub async fn publish(&self, name: &PeerId, record: Vec<u8>) -> Result<()> {
+        match self.store(name, record).count().await {
+            0 => Err(Error::unavailable(
+                "no node of the public network took the record: check the Internet connection and the clock",
+            )),
+            _ => Ok(()),
+        }
+    }
+}

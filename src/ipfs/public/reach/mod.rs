@@ -1,0 +1,247 @@
+//! Whether strangers can connect to this board, and making it so.
+//!
+//! Each round asks the router for the port again, from discovery on, so a router that has restarted or been replaced needs no
+//! special case. Only another node's dial-back confirms an address: a router's word does not.
+
+mod autonat;
+mod natpmp;
+mod upnp;
+
+use super::routers::logged;
+use super::World;
+use libp2p::{Multiaddr, PeerId};
+use parking_lot::Mutex;
+use pinfold_base::error::Result;
+use pinfold_base::runtime::{self, Backoff};
+use pinfold_net::strangers::is_global;
+use pinfold_net::{self as net, lan, Host, Stream};
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const FIRST_RETRY: Duration = Duration::from_secs(2);
+const SHORTEST_LEASE: Duration = Duration::from_secs(3_600);
+/// How long a round waits for a node that can test us.
+const ENTERING: Duration = Duration::from_secs(10);
+/// A result that nothing contradicts is tested again in every sixth round.
+const RETEST: u32 = 6;
+const UNMAPPING: Duration = Duration::from_secs(1);
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Testing,
+    Offline,
+    Untested,
+    Reachable(Vec<Multiaddr>),
+    Forward(SocketAddr),
+    Firewall(u16),
+    Shared,
+    SecondRouter(SocketAddr),
+}
+
+impl Verdict {
+    pub fn addresses(&self) -> &[Multiaddr] {
+        match self {
+            Verdict::Reachable(addresses) => addresses,
+            _ => &[],
+        }
+    }
+
+    /// Why nobody gets through to `own`, whose connections come from `seen`.
+    fn unreachable(own: SocketAddr, mapping: Option<Mapping>, seen: Option<IpAddr>) -> Verdict {
+        let is_carrier =
+            |ip: IpAddr| matches!(ip, IpAddr::V4(ip) if matches!(ip.octets(), [100, 64..=127, ..]));
+        match mapping {
+            _ if is_global(own.ip()) => Verdict::Firewall(own.port()),
+            // Providers use 10/8 too, so only this range points to a router of the owner's.
+            Some(Mapping { ip, port }) if ip.octets()[..2] == [192, 168] => {
+                Verdict::SecondRouter((ip, port.unwrap_or(own.port())).into())
+            }
+            Some(Mapping { ip, .. }) if seen.is_some_and(|seen| seen != ip) => Verdict::Shared,
+            Some(Mapping { port: Some(_), .. }) => Verdict::Firewall(own.port()),
+            None if is_carrier(own.ip()) => Verdict::Shared,
+            _ => Verdict::Forward(own),
+        }
+    }
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const CLOSED: &str = "not reachable from outside";
+        match self {
+            Verdict::Testing => write!(f, "testing whether others can reach this board"),
+            Verdict::Offline => {
+                write!(f, "no node of the public network answers; check the Internet connection")
+            }
+            Verdict::Untested => write!(f, "no node has agreed to test whether others can reach this board"),
+            Verdict::Reachable(all)
+                if all.iter().all(|one| net::socket_of(one).is_some_and(|at| at.is_ipv6())) =>
+            {
+                write!(f, "reachable from outside, but only over IPv6")
+            }
+            Verdict::Reachable(_) => write!(f, "reachable from outside"),
+            Verdict::Forward(to) => {
+                write!(f, "{CLOSED}; on your router, forward port {} to {}", to.port(), to.ip())
+            }
+            Verdict::Firewall(port) => write!(f, "{CLOSED}; open TCP port {port} in the firewall"),
+            Verdict::Shared => {
+                write!(f, "your provider shares your public address, so others cannot reach this board")
+            }
+            Verdict::SecondRouter(to) => {
+                write!(
+                    f,
+                    "{CLOSED}; your router is behind another one, which must forward port {} to {}",
+                    to.port(),
+                    to.ip()
+                )
+            }
+        }
+    }
+}
+
+/// What a router answered.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Mapping {
+    /// Its outer address; 0.0.0.0 if it has no public one.
+    ip: Ipv4Addr,
+    /// `None` if it refused.
+    port: Option<u16>,
+}
+
+pub(super) struct State {
+    verdict: Mutex<Verdict>,
+    mapping: Mutex<Option<Mapping>>,
+    dial_backs: async_channel::Receiver<(PeerId, Stream)>,
+}
+
+impl State {
+    pub fn new(host: &Host) -> Result<State> {
+        Ok(State {
+            verdict: Mutex::new(Verdict::Testing),
+            mapping: Mutex::default(),
+            dial_backs: host.accept(autonat::DIAL_BACK)?,
+        })
+    }
+
+    pub fn verdict(&self) -> Verdict {
+        self.verdict.lock().clone()
+    }
+}
+
+pub(super) async fn watch(world: Arc<World>) {
+    let (interval, given) =
+        (world.settings.public_check_interval, &world.settings.public_announce_multiaddress);
+    if !given.is_empty() {
+        return world.conclude(Verdict::Reachable(given.clone())).await;
+    }
+    let (mut backoff, mut confirmed) = (Backoff::new(FIRST_RETRY.min(interval), interval), None);
+    loop {
+        // In this order: a host that has just started knows only the first of its addresses.
+        world.until_testable().await;
+        let mapping = world.map(SHORTEST_LEASE.max(interval * 2)).await;
+        let situation = (world.candidates(mapping), mapping);
+        confirmed
+            .take_if(|(old, at): &mut (_, Instant)| *old != situation || at.elapsed() >= interval * RETEST);
+        if confirmed.is_none() || world.host.connected().is_empty() {
+            let verdict = world.judge(&situation.0, mapping).await;
+            confirmed = (!verdict.addresses().is_empty()).then(|| (situation, Instant::now()));
+            world.conclude(verdict).await;
+        }
+        runtime::sleep(if confirmed.is_some() { interval } else { backoff.pause() }).await;
+        backoff.note(confirmed.is_some());
+    }
+}
+
+impl World {
+    /// Where the host listens on the way to the Internet.
+    fn own_addresses(&self) -> [Option<SocketAddr>; 2] {
+        let listening: Vec<SocketAddr> = self.host.addresses().iter().filter_map(net::socket_of).collect();
+        let own = Vec::from_iter(
+            lan::addresses().into_iter().filter_map(|ip| listening.iter().find(|at| at.ip() == ip).copied()),
+        );
+        [own.iter().find(|at| at.is_ipv4()), own.iter().find(|at| at.is_ipv6() && is_global(at.ip()))]
+            .map(Option::<&_>::copied)
+    }
+
+    /// A lease of zero removes the mappings.
+    async fn map(&self, lease: Duration) -> Option<Mapping> {
+        let [four, six] = self.own_addresses().map(|own| own.filter(|_| !self.settings.disable_port_mapping));
+        let (before, lease) =
+            (*self.reach.mapping.lock(), u32::try_from(lease.as_secs()).unwrap_or(u32::MAX));
+        let forward = async {
+            let (own, router) = (four.filter(|own| !is_global(own.ip()))?, natpmp::router()?);
+            let port = before.and_then(|mapping| mapping.port);
+            match logged(natpmp::map(router, own, port, lease).await) {
+                Some(mapping) if mapping.port.is_some() => Some(mapping),
+                refusal => logged(upnp::map(router, own, port, lease).await).or(refusal),
+            }
+        };
+        let pinhole = async { logged(natpmp::pinhole(six?, &self.host.peer_id(), lease).await) };
+        let (mapping, _) = futures::join!(forward, pinhole);
+        *self.reach.mapping.lock() = mapping;
+        mapping
+    }
+
+    /// Best effort: the lease ends anyway.
+    pub(super) async fn unmap(&self) {
+        if self.settings.public_announce_multiaddress.is_empty() {
+            let _ =
+                runtime::timeout(UNMAPPING, "", async { Ok(Box::pin(self.map(Duration::ZERO)).await) }).await;
+        }
+    }
+
+    /// The IPv4 address that most peers see our connections come from.
+    fn seen_at(&self) -> Option<IpAddr> {
+        let seen =
+            self.host.connected().into_iter().filter_map(|peer| self.host.peer_info(&peer)?.sees_us_at);
+        let seen: Vec<IpAddr> = seen.filter(|ip| ip.is_ipv4() && is_global(*ip)).collect();
+        seen.iter().max_by_key(|ip| seen.iter().filter(|other| other == ip).count()).copied()
+    }
+
+    fn candidates(&self, mapping: Option<Mapping>) -> Vec<SocketAddr> {
+        let [four, six] = self.own_addresses();
+        let outer = four.and_then(|own| {
+            let ips = [Some(own.ip()), mapping.map(|mapping| mapping.ip.into()), self.seen_at()];
+            let port = mapping.and_then(|mapping| mapping.port).unwrap_or(own.port());
+            Some(SocketAddr::new(ips.into_iter().flatten().find(|ip| is_global(*ip))?, port))
+        });
+        outer.into_iter().chain(six).collect()
+    }
+
+    async fn until_testable(&self) {
+        let began = Instant::now();
+        while self.testers().is_empty() && began.elapsed() < ENTERING {
+            runtime::sleep(ENTERING / 50).await;
+        }
+    }
+
+    async fn judge(&self, candidates: &[SocketAddr], mapping: Option<Mapping>) -> Verdict {
+        let (before, mut reached, mut was_tested) = (self.reach.verdict(), Vec::new(), false);
+        for candidate in candidates {
+            let address = net::multiaddr(candidate.ip(), candidate.port());
+            let result = self.test(&address).await;
+            was_tested |= result.is_some();
+            reached.extend(result.unwrap_or(before.addresses().contains(&address)).then_some(address));
+        }
+        match self.own_addresses().into_iter().flatten().next() {
+            _ if self.host.connected().is_empty() => Verdict::Offline,
+            _ if !reached.is_empty() => Verdict::Reachable(reached),
+            Some(own) if was_tested => Verdict::unreachable(own, mapping, self.seen_at()),
+            _ if matches!(before, Verdict::Testing | Verdict::Offline | Verdict::Reachable(_)) => {
+                Verdict::Untested
+            }
+            _ => before,
+        }
+    }
+
+    async fn conclude(&self, verdict: Verdict) {
+        if std::mem::replace(&mut *self.reach.verdict.lock(), verdict.clone()) != verdict {
+            self.present().await;
+            log::info!(target: "public", "{verdict}");
+            if self.memory.move_to(verdict.addresses()) {
+                self.start_over();
+            }
+        }
+    }
+}

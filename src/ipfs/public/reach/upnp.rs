@@ -1,0 +1,172 @@
+//! Port mapping by UPnP: SSDP to find the router's description, SOAP to ask it. Only the default gateway is listened to.
+
+use super::Mapping;
+use crate::public::web::send;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::web;
+use roxmltree::{Document, Node, ParsingOptions};
+use smol::Async;
+use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
+use std::time::Duration;
+use ureq::http::{Request, Uri};
+
+const SSDP: (Ipv4Addr, u16) = (Ipv4Addr::new(239, 255, 255, 250), 1900);
+const SEARCH: &str =
+    "M-SEARCH * HTTP/1.1\r\nHOST: 239.255.255.250:1900\r\nMAN: \"ssdp:discover\"\r\nMX: 1\r\n\
+                      ST: urn:schemas-upnp-org:device:InternetGatewayDevice:1\r\n\r\n";
+const ANSWER: Duration = Duration::from_secs(2);
+const MAX_BODY: usize = 64 << 10;
+/// The parser recurses, so this also bounds its stack.
+const MAX_NODES: u32 = 1_500;
+/// Other boards behind the same router may have the first ones.
+const PORTS: usize = 8;
+const PORT_TAKEN: &str = "718";
+const ONLY_PERMANENT_LEASES: &str = "725";
+
+/// `outer` is the port of the mapping so far.
+pub(super) async fn map(
+    router: Ipv4Addr,
+    own: SocketAddr,
+    outer: Option<u16>,
+    lease: u32,
+) -> Result<Mapping> {
+    let description = runtime::timeout(ANSWER, "UPnP", discover(router, own)).await?;
+    runtime::unblock(move || {
+        // A router may offer several connections, of which one is up.
+        let offered = Service::all(&description)?
+            .into_iter()
+            .flat_map(|service| service.outer_address().map(|ip| (ip, service)));
+        let (ip, service) = offered
+            .min_by_key(|(ip, _)| ip.is_unspecified())
+            .ok_or_else(|| Error::unavailable("the router offers no port mapping by UPnP"))?;
+        Ok(Mapping { ip, port: service.forward(own, outer, lease)? })
+    })
+    .await
+}
+
+async fn discover(router: Ipv4Addr, own: SocketAddr) -> Result<Uri> {
+    let (socket, mut buffer) = (Async::<UdpSocket>::bind((own.ip(), 0))?, vec![0; 2_048]);
+    // Asked directly too: some switches drop multicast, and a firewall on the board drops the answers to it.
+    for to in [(router, SSDP.1), SSDP] {
+        socket.send_to(SEARCH.as_bytes(), to).await?;
+    }
+    loop {
+        let (length, from) = socket.recv_from(&mut buffer).await?;
+        let answer = String::from_utf8_lossy(&buffer[..length]);
+        let location = answer
+            .lines()
+            .filter_map(|line| line.split_once(':'))
+            .find(|(name, _)| name.eq_ignore_ascii_case("location"));
+        match location.and_then(|(_, url)| url.trim().parse::<Uri>().ok()) {
+            Some(url) if from.ip() == router && url.host() == Some(&router.to_string()) => return Ok(url),
+            _ => {}
+        }
+    }
+}
+
+/// All calls block.
+struct Service {
+    agent: ureq::Agent,
+    kind: String,
+    url: String,
+}
+
+fn parse(xml: &[u8]) -> Option<Document<'_>> {
+    let options = ParsingOptions { nodes_limit: MAX_NODES, ..ParsingOptions::default() };
+    Document::parse_with_options(std::str::from_utf8(xml).ok()?, options).ok()
+}
+
+fn text<'a>(within: Node<'a, '_>, name: &str) -> Option<&'a str> {
+    Some(within.descendants().find(|node| node.tag_name().name() == name)?.text()?.trim())
+}
+
+impl Service {
+    fn all(description: &Uri) -> Result<Vec<Service>> {
+        let agent =
+            web::config().proxy(None).max_redirects(0).timeout_global(Some(ANSWER)).build().new_agent();
+        let (_, xml) = send(&agent, Request::get(description), None, MAX_BODY)?;
+        let service = |node: Node<'_, '_>| {
+            let kind = text(node, "serviceType")
+                .filter(|kind| kind.contains(":WANIPConnection:") || kind.contains(":WANPPPConnection:"))?;
+            let control = text(node, "controlURL")?;
+            let url = match control.parse::<Uri>() {
+                Ok(url) if url.scheme().is_some() => {
+                    (url.host() == description.host()).then(|| control.to_owned())?
+                }
+                _ => format!("http://{}/{}", description.authority()?, control.trim_start_matches('/')),
+            };
+            Some(Service { agent: agent.clone(), kind: kind.to_owned(), url })
+        };
+        let document =
+            parse(&xml).ok_or_else(|| Error::corrupt("the router's UPnP description is not XML"))?;
+        Ok(document
+            .descendants()
+            .filter(|node| node.tag_name().name() == "service")
+            .filter_map(service)
+            .collect())
+    }
+
+    /// Whether it succeeded, and the text of one element of the answer.
+    fn call(&self, action: &str, arguments: &[(&str, String)], wanted: &str) -> Result<(bool, String)> {
+        let arguments: String =
+            arguments.iter().map(|(name, value)| format!("<New{name}>{value}</New{name}>")).collect();
+        let body = format!(
+            "<?xml version=\"1.0\"?><s:Envelope xmlns:s=\"http://schemas.xmlsoap.org/soap/envelope/\" \
+             s:encodingStyle=\"http://schemas.xmlsoap.org/soap/encoding/\"><s:Body><u:{action} xmlns:u=\"{}\">{arguments}\
+             </u:{action}></s:Body></s:Envelope>",
+            self.kind
+        );
+        let head = Request::post(&self.url)
+            .header("content-type", "text/xml; charset=\"utf-8\"")
+            .header("soapaction", format!("\"{}#{action}\"", self.kind));
+        let (status, xml) = send(&self.agent, head, Some(body.into()), MAX_BODY)?;
+        Ok((
+            status == 200,
+            parse(&xml).and_then(|answer| text(answer.root(), wanted).map(str::to_owned)).unwrap_or_default(),
+        ))
+    }
+
+    fn outer_address(&self) -> Result<Ipv4Addr> {
+        Ok(self
+            .call("GetExternalIPAddress", &[], "NewExternalIPAddress")?
+            .1
+            .parse()
+            .unwrap_or(Ipv4Addr::UNSPECIFIED))
+    }
+
+    fn forward(&self, own: SocketAddr, outer: Option<u16>, mut lease: u32) -> Result<Option<u16>> {
+        let key = |port: u16| {
+            vec![
+                ("RemoteHost", String::new()),
+                ("ExternalPort", port.to_string()),
+                ("Protocol", "TCP".into()),
+            ]
+        };
+        if lease == 0 {
+            return outer
+                .map(|port| self.call("DeletePortMapping", &key(port), ""))
+                .transpose()
+                .map(|_| None);
+        }
+        let mut port = outer.unwrap_or(own.port());
+        for _ in 0..PORTS {
+            let mut arguments = key(port);
+            arguments.extend([
+                ("InternalPort", own.port().to_string()),
+                ("InternalClient", own.ip().to_string()),
+                ("Enabled", "1".into()),
+                ("PortMappingDescription", "pinfold".into()),
+                ("LeaseDuration", lease.to_string()),
+            ]);
+            let (is_done, code) = self.call("AddPortMapping", &arguments, "errorCode")?;
+            match code.as_str() {
+                _ if is_done => return Ok(Some(port)),
+                PORT_TAKEN => port = port.saturating_add(1),
+                ONLY_PERMANENT_LEASES => lease = 0,
+                _ => break,
+            }
+        }
+        Ok(None)
+    }
+}

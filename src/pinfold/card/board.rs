@@ -1,0 +1,193 @@
+//! The running service: what it knows of the board, and the one job that it does at a time.
+
+use crate::card::control::Control;
+use crate::card::nearby::Nearby;
+use crate::card::places::{self, Places};
+use crate::card::programs::systemctl;
+use crate::card::settings::Settings;
+use crate::card::welcome::Welcome;
+use crate::card::{network, says, setup};
+use parking_lot::Mutex;
+use pinfold_api::http::server::{Limits, Server, ServerConfig};
+use pinfold_api::http::Service;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::runtime;
+use pinfold_net::lan;
+use serde::{Deserialize, Serialize};
+use std::os::unix::fs::MetadataExt as _;
+use std::sync::Arc;
+use std::time::Duration;
+
+const CONNECTIONS: usize = 64;
+const PER_ADDRESS: usize = 16;
+/// A clock that is off by less than this many seconds is left alone.
+const CLOCK_TOLERANCE: u64 = 60;
+/// Time for the answer to reach the browser before a job takes the page away.
+const FAREWELL: Duration = Duration::from_secs(1);
+
+pub struct Board {
+    pub places: Places,
+    pub name: String,
+    pub settings: Settings,
+    job: Mutex<Option<Job>>,
+}
+
+/// What the board is doing, or how the last job ended.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    pub text: String,
+    pub state: JobState,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum JobState {
+    Running,
+    Done,
+    Failed,
+}
+
+impl Board {
+    pub fn new(places: Places) -> Arc<Board> {
+        let settings = Settings::read(&places.boot());
+        Arc::new(Board { places, name: lan::host_label(), settings, job: Mutex::default() })
+    }
+
+    pub fn job(&self) -> Option<Job> {
+        self.job.lock().clone()
+    }
+
+    /// Runs `work` on a thread of its own, unless another job is running. It returns what to tell the owner, if anything.
+    pub fn begin(
+        self: &Arc<Self>,
+        text: &str,
+        work: impl FnOnce(&Board) -> Result<Option<String>> + Send + 'static,
+    ) -> Result<()> {
+        let mut job = self.job.lock();
+        if let Some(Job { text, state: JobState::Running }) = &*job {
+            return Err(Error::conflict(format!(
+                "this board is busy ({text}): try again when it has finished"
+            )));
+        }
+        let board = self.clone();
+        let thread = std::thread::Builder::new().spawn(move || {
+            let ended = work(&board).inspect_err(|error| log::warn!(target: "service", "{error}"));
+            *board.job.lock() = match ended {
+                Ok(text) => text.map(|text| Job { text, state: JobState::Done }),
+                Err(error) => Some(Job { text: error.message().into(), state: JobState::Failed }),
+            };
+        });
+        thread.context("starting a thread")?;
+        *job = Some(Job { text: text.into(), state: JobState::Running });
+        Ok(())
+    }
+
+    /// Says how far the running job is.
+    pub fn tell(&self, text: &str) {
+        *self.job.lock() = Some(Job { text: text.into(), state: JobState::Running });
+    }
+
+    /// The same before a step that stops the peer, whose page may be waiting for an answer.
+    pub fn say_farewell(&self, text: &str) {
+        self.tell(text);
+        std::thread::sleep(FAREWELL);
+    }
+
+    /// The job stays running, so that no other one begins while the system shuts down.
+    pub fn reboot(&self) -> Result<Option<String>> {
+        self.say_farewell("Restarting");
+        systemctl(&["reboot"])?;
+        loop {
+            std::thread::park();
+        }
+    }
+
+    /// What the owner should put right. It may block.
+    pub fn problems(&self) -> Vec<String> {
+        let at_boot = places::note(&self.places.run("problems")).unwrap_or_default();
+        let storage = self.places.storage_failure().into_iter().chain(at_boot.lines().map(String::from));
+        storage.chain(self.settings.problems.clone()).chain(network::wifi_problem(&self.settings)).collect()
+    }
+
+    pub fn has_time_server(&self) -> bool {
+        self.places.at("/run/systemd/timesync/synchronized").exists()
+    }
+
+    /// Takes the time from a browser or another board, in seconds since 1970, unless a time server has set the clock.
+    pub fn set_clock(&self, seconds: i64) -> Result<()> {
+        let now = Timestamp::now().secs;
+        if self.has_time_server() || now.abs_diff(seconds) < CLOCK_TOLERANCE {
+            return Ok(());
+        }
+        if !is_plausible(seconds) {
+            return Err(Error::invalid("the clock of your device is wrong: set it, and try again"));
+        }
+        let time = rustix::time::Timespec { tv_sec: seconds, tv_nsec: 0 };
+        let set = rustix::time::clock_settime(rustix::time::ClockId::Realtime, time);
+        set.map_err(std::io::Error::from).context("setting the clock")?;
+        // systemd starts the next boot's clock at this file's time.
+        std::fs::File::create(self.places.at("/var/lib/systemd/timesync/clock"))
+            .and_then(|file| file.set_modified(std::time::SystemTime::now()).and(file.sync_all()))
+            .context("saving the time")
+    }
+}
+
+/// From the year before this release, for devices that lag, to 50 years after it.
+fn is_plausible(seconds: i64) -> bool {
+    const YEAR: i64 = 365 * 24 * 3_600;
+    let released = Timestamp::released().secs;
+    (released - YEAR..released + 50 * YEAR).contains(&seconds)
+}
+
+pub fn listen(address: String, service: impl Service) -> Result<Server> {
+    let limits = Limits { connections: CONNECTIONS, per_address: PER_ADDRESS, ..Limits::default() };
+    runtime::block_on(Server::bind(
+        ServerConfig { listen: vec![address], tls: None, limits },
+        Arc::new(service),
+    ))
+}
+
+pub fn serve(places: Places) -> Result<()> {
+    let board = Board::new(places);
+    // Before anyone can ask for another job.
+    setup::resume(&board)?;
+    let socket = board.places.socket();
+    let control = Control { board: board.clone(), nearby: Nearby::start(&board.name) };
+    let _control = listen(format!("/unix{}", socket.display()), control)?;
+    let peer = std::fs::metadata(board.places.peer().path());
+    let given = peer.and_then(|peer| std::os::unix::fs::chown(&socket, Some(peer.uid()), Some(peer.gid())));
+    given.context("giving the socket to the peer")?;
+    // Not on IPv6, where a home network's addresses are reachable from the Internet.
+    let _welcome =
+        listen(format!("/ip4/0.0.0.0/tcp/{}", crate::card::welcome::PORT), Welcome::new(board.clone()))?;
+    says::keep_current(&board)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::sync::mpsc::channel;
+    use std::time::Instant;
+
+    #[test]
+    fn one_job_runs_at_a_time_and_its_failure_is_kept() {
+        let (_dir, places) = Places::temporary();
+        let (board, (go, wait)) = (Board::new(places), channel::<Error>());
+        board.begin("Waiting", move |_| Err(wait.recv().expect("an error"))).expect("begun");
+        assert!(board.begin("Another", |_| Ok(None)).expect_err("busy").message().contains("(Waiting)"));
+        go.send(Error::io("it broke")).expect("sent");
+        let until = Instant::now() + Duration::from_secs(60);
+        while board.job() != Some(Job { text: "it broke".into(), state: JobState::Failed }) {
+            assert!(Instant::now() < until, "{:?}", board.job());
+            std::thread::yield_now();
+        }
+        board.begin("Another", |_| Ok(None)).expect("free again");
+    }
+
+    #[test]
+    fn a_clock_is_not_set_to_nonsense() {
+        assert!(is_plausible(Timestamp::released().secs));
+        assert!(![0, -1, i64::MAX, 1 << 40].into_iter().any(is_plausible));
+    }
+}

@@ -1,0 +1,162 @@
+//! The socket behind the peer's `/machine`. Only root and the peer can open it, and the peer lets only admins through.
+
+use crate::card::board::{Board, Job};
+use crate::card::disks::{self, Disk, Place};
+use crate::card::nearby::{self, Nearby, NewBoard};
+use crate::card::updates::{self, Source};
+use crate::card::{places, settings, setup, web};
+use async_trait::async_trait;
+use hyper::StatusCode;
+use pinfold_api::http::{Request, Response, Service};
+use pinfold_api::rest::MAX_PACKAGE;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::runtime;
+use serde::{Deserialize, Serialize};
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+pub struct Control {
+    pub board: Arc<Board>,
+    pub nearby: Nearby,
+}
+
+#[derive(Serialize)]
+struct Machine {
+    name: String,
+    version: &'static str,
+    problems: Vec<String>,
+    job: Option<Job>,
+    new_boards: Vec<NewBoard>,
+    content: Place,
+    disks: Vec<Disk>,
+    repository: Option<String>,
+    restart_needed: bool,
+    /// When Debian's updates were last looked for with success.
+    checked: Option<String>,
+    now: Timestamp,
+    time_server: bool,
+}
+
+/// What the owner can ask for, by the last word of its path. Unknown fields are refused: a misspelt one must not fall back
+/// to a default.
+#[derive(Debug, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+enum Action {
+    Adopt {
+        address: Ipv4Addr,
+        token: String,
+    },
+    Disk {
+        id: u64,
+    },
+    Update {
+        from: Source,
+    },
+    /// The key file in base64.
+    Repository {
+        url: String,
+        key: String,
+    },
+    Clock {
+        now: i64,
+    },
+    Restart {},
+    Reset {
+        erase: bool,
+    },
+}
+
+impl Control {
+    async fn describe(&self) -> Result<Machine> {
+        let (board, new_boards) = (self.board.clone(), self.nearby.new_boards().await);
+        runtime::unblock(move || {
+            let places = &board.places;
+            // Before the rest, which is then at least as new as a job that has ended.
+            let job = board.job();
+            let (content, disks) = disks::look(places)?;
+            Ok(Machine {
+                name: board.name.clone(),
+                version: pinfold_base::VERSION,
+                problems: board.problems(),
+                job,
+                new_boards,
+                content,
+                disks,
+                repository: updates::repository(places),
+                restart_needed: updates::is_pending(places),
+                checked: places::note(&places.state("checked")),
+                now: Timestamp::now(),
+                time_server: board.has_time_server(),
+            })
+        })
+        .await
+    }
+
+    async fn respond(&self, request: Request) -> Result<Response> {
+        let (board, word) = (self.board.clone(), request.uri().path().trim_start_matches('/').to_owned());
+        match (request.method().as_str(), word.as_str()) {
+            ("GET", "") => return web::answer(&self.describe().await?),
+            ("POST", "package") => {
+                let package = request.into_body().collect(MAX_PACKAGE).await?;
+                runtime::unblock(move || updates::accept(&board.places, &package)).await?;
+            }
+            ("POST", _) => {
+                let fields: serde_json::Value = web::form(request).await?;
+                let action = serde_json::from_value(serde_json::json!({ word: fields }));
+                let action = action
+                    .map_err(|error| Error::invalid(format!("the request is not understood: {error}")))?;
+                runtime::unblock(move || act(&board, action)).await?;
+            }
+            _ => return Err(Error::not_found("not found")),
+        }
+        Ok(web::without_body(StatusCode::ACCEPTED))
+    }
+}
+
+fn act(board: &Arc<Board>, action: Action) -> Result<()> {
+    match action {
+        Action::Adopt { address, token } => {
+            let token = settings::token(&token)?;
+            board.begin("Adding the new board", move |_| {
+                let name = runtime::block_on(nearby::adopt(address, &token))
+                    .context("the new board was not added")?;
+                Ok(Some(format!("{name} has joined.")))
+            })
+        }
+        Action::Disk { id } => board.begin("Erasing the disk", move |board| disks::adopt(board, id)),
+        Action::Update { from } => {
+            board.begin("Looking for updates", move |board| updates::install(board, from))
+        }
+        Action::Repository { url, key } => updates::set_repository(
+            &board.places,
+            &url,
+            &data_encoding::BASE64.decode(key.as_bytes()).unwrap_or_default(),
+        ),
+        Action::Clock { now } => board.set_clock(now),
+        Action::Restart {} => board.begin("Restarting", |board| {
+            board.say_farewell("Restarting");
+            updates::restart(board)
+        }),
+        Action::Reset { erase } => board.begin("Resetting", move |board| setup::reset(board, erase)),
+    }
+}
+
+#[async_trait]
+impl Service for Control {
+    fn name(&self) -> &'static str {
+        "card's socket"
+    }
+
+    fn access_log(&self) -> &'static str {
+        "restapilog"
+    }
+
+    async fn call(&self, request: Request) -> Response {
+        self.respond(request).await.unwrap_or_else(|error| web::failure(&error))
+    }
+
+    fn failure(&self, error: &Error) -> Response {
+        web::failure(error)
+    }
+}

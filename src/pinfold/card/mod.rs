@@ -1,0 +1,142 @@
+//! `pinfold-card`: what makes a Debian system with pinfold an appliance. It is a role of the executable, reached through
+//! a link of that name that only the card image has, and it runs as root.
+//!
+//! | file | keeps |
+//! |---|---|
+//! | `settings`, `network`, `prepare` | pinfold.txt, and what is made of it early in each boot |
+//! | `stage` | how far the board is set up, on disk |
+//! | `board` | the running service, and its one job at a time |
+//! | `setup`, `disks`, `updates` | the jobs |
+//! | `welcome`, `qr` | the set-up page on port 80 |
+//! | `control` | the socket behind the peer's `/machine` |
+//! | `nearby`, `says` | multicast DNS; pinfold-says.txt |
+//! | `places`, `programs`, `peer`, `web` | paths; other programs; the peer; JSON over HTTP |
+//!
+//! Partitions, file systems and apt are left to the scripts in `packaging/image/system`.
+//!
+//! It must never: let anyone set up a board that is set up, erase content that nobody asked it to erase, or depend on a step
+//! that a power cut could leave half done.
+
+mod board;
+mod control;
+mod disks;
+mod nearby;
+mod network;
+mod peer;
+mod places;
+mod prepare;
+mod programs;
+mod qr;
+mod says;
+mod settings;
+mod setup;
+mod stage;
+mod updates;
+mod web;
+mod welcome;
+
+use argh::FromArgs;
+use hyper::Method;
+use pinfold_base::error::{Error, Result};
+use places::Places;
+use serde_json::{json, Value};
+use std::io::Write as _;
+use std::path::Path;
+
+/// The name under which the executable takes this role.
+const NAME: &str = "pinfold-card";
+
+/// The service of pinfold's card image. The card's units run these commands, as root.
+#[derive(FromArgs)]
+#[argh(help_triggers("-h", "--help", "help"))]
+struct Arguments {
+    #[argh(subcommand)]
+    command: Command,
+}
+
+#[derive(FromArgs)]
+#[argh(subcommand)]
+enum Command {
+    Prepare(Prepare),
+    Serve(Serve),
+    Status(Status),
+    Update(Update),
+    ReadQr(ReadQr),
+    Version(Version),
+}
+
+/// read the boot partition: name, network, SSH key, reset
+#[derive(FromArgs)]
+#[argh(subcommand, name = "prepare")]
+struct Prepare {}
+
+/// serve the set-up page, and what the peer's page asks of the machine
+#[derive(FromArgs)]
+#[argh(subcommand, name = "serve")]
+struct Serve {}
+
+/// print what the running service knows, as JSON
+#[derive(FromArgs)]
+#[argh(subcommand, name = "status")]
+struct Status {}
+
+/// have the running service install Debian's updates
+#[derive(FromArgs)]
+#[argh(subcommand, name = "update")]
+struct Update {}
+
+/// print the text of the QR code in the picture on standard input
+#[derive(FromArgs)]
+#[argh(subcommand, name = "read-qr")]
+struct ReadQr {}
+
+/// print the version
+#[derive(FromArgs)]
+#[argh(subcommand, name = "version")]
+struct Version {}
+
+/// Whether the executable was started through the link named `pinfold-card`.
+pub fn is_invoked() -> bool {
+    std::env::args_os().next().is_some_and(|program| Path::new(&program).ends_with(NAME))
+}
+
+/// Runs the command of this process, and returns its exit code.
+pub fn main() -> u8 {
+    let words: Vec<String> = std::env::args_os().skip(1).map(|word| word.to_string_lossy().into()).collect();
+    let words: Vec<&str> = words.iter().map(String::as_str).collect();
+    let result = match Arguments::from_args(&[NAME], &words) {
+        Ok(Arguments { command }) => {
+            pinfold_base::log::init("info,restapilog:warn").and_then(|()| run(command))
+        }
+        Err(exit) if exit.status.is_ok() => print(exit.output.trim_end()),
+        Err(exit) => Err(Error::invalid(format!(
+            "{}; `{NAME} --help` lists the commands",
+            exit.output.split_whitespace().collect::<Vec<_>>().join(" ")
+        ))),
+    };
+    match result {
+        Ok(()) => 0,
+        Err(error) => {
+            let _ = writeln!(std::io::stderr(), "{error}");
+            error.kind().exit_code()
+        }
+    }
+}
+
+fn run(command: Command) -> Result<()> {
+    let places = Places::of_card();
+    let ask =
+        |method, path, body| web::ask_blocking::<Value>(&web::unix(places.socket()), method, path, &body);
+    match command {
+        Command::Prepare(Prepare {}) => prepare::run(&places),
+        Command::Serve(Serve {}) => board::serve(places),
+        Command::Status(Status {}) => print(&format!("{:#}", ask(Method::GET, "/", Value::Null)?)),
+        Command::Update(Update {}) => ask(Method::POST, "/update", json!({ "from": "debian" })).map(drop),
+        Command::ReadQr(ReadQr {}) => print(&qr::read(std::io::stdin())?),
+        Command::Version(Version {}) => print(pinfold_base::VERSION),
+    }
+}
+
+fn print(text: &str) -> Result<()> {
+    writeln!(std::io::stdout(), "{text}").map_err(|error| Error::from_io("printing", &error))
+}

@@ -1,0 +1,131 @@
+//! Multicast DNS: this board's names, and the new boards on its network.
+//!
+//! Every board claims `pinfold.local` beside its own name; the first one gets it. What others announce is only a hint where
+//! to ask, and only addresses on the board's own link are asked.
+
+use crate::card::welcome::{State, PORT};
+use crate::card::{network, web};
+use hyper::Method;
+use mdns_sd::{IfKind, ServiceDaemon, ServiceEvent, ServiceInfo};
+use parking_lot::Mutex;
+use pinfold_api::http::endpoint::{Address, Endpoint};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_net::lan;
+use serde::Serialize;
+use serde_json::{json, Value};
+use std::collections::BTreeMap;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+
+const SERVICE: &str = "_pinfold-card._tcp.local.";
+/// Most boards that are remembered, and most addresses of each.
+const MAX_BOARDS: usize = 32;
+const MAX_ADDRESSES: usize = 4;
+const ANSWER: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Default)]
+pub struct Nearby {
+    heard: Arc<Mutex<BTreeMap<String, Vec<Ipv4Addr>>>>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct NewBoard {
+    name: String,
+    address: Ipv4Addr,
+}
+
+impl Nearby {
+    /// A network without multicast is only a line in the log.
+    pub fn start(name: &str) -> Nearby {
+        let nearby = Nearby::default();
+        if let Err(error) = nearby.announce_and_listen(name) {
+            log::warn!(target: "service", "multicast DNS does not work here, so use the board's address: {error}");
+        }
+        nearby
+    }
+
+    fn announce_and_listen(&self, name: &str) -> mdns_sd::Result<()> {
+        let daemon = ServiceDaemon::new()?;
+        daemon.disable_interface(vec![IfKind::IPv6, IfKind::LoopbackV4])?;
+        for (kind, host) in [(SERVICE, name), ("_http._tcp.local.", "pinfold")] {
+            let service =
+                ServiceInfo::new(kind, name, &format!("{host}.local."), "", PORT, &[("path", "/")][..])?;
+            daemon.register(service.enable_addr_auto())?;
+        }
+        let (events, nearby) = (daemon.browse(SERVICE)?, self.clone());
+        runtime::spawn(async move {
+            let _daemon = daemon;
+            while let Ok(event) = events.recv_async().await {
+                nearby.hear(event);
+            }
+        })
+        .detach();
+        Ok(())
+    }
+
+    fn hear(&self, event: ServiceEvent) {
+        let mut heard = self.heard.lock();
+        match event {
+            ServiceEvent::ServiceResolved(service)
+                if heard.len() < MAX_BOARDS || heard.contains_key(&service.fullname) =>
+            {
+                heard.insert(
+                    service.fullname.clone(),
+                    service.get_addresses_v4().into_iter().take(MAX_ADDRESSES).collect(),
+                );
+            }
+            ServiceEvent::ServiceRemoved(_, name) => drop(heard.remove(&name)),
+            _ => {}
+        }
+    }
+
+    /// The boards that wait to be set up.
+    pub async fn new_boards(&self) -> Vec<NewBoard> {
+        let addresses: Vec<Ipv4Addr> = self.heard.lock().values().flatten().copied().collect();
+        let asked = addresses.into_iter().map(|address| async move {
+            let state: State =
+                web::ask(&set_up_page(address).ok()?, Method::GET, "/state", &Value::Null, ANSWER)
+                    .await
+                    .ok()?;
+            state.is_waiting().then(|| NewBoard { name: lan::label(&state.name), address })
+        });
+        let mut boards: Vec<NewBoard> =
+            futures::future::join_all(asked).await.into_iter().flatten().collect();
+        boards.sort_by_key(|board| (board.name.clone(), board.address.is_link_local(), board.address));
+        boards.dedup_by(|next, first| next.name == first.name);
+        boards
+    }
+}
+
+fn set_up_page(address: Ipv4Addr) -> Result<Endpoint> {
+    match network::is_on_link(address) {
+        true => Ok(Endpoint { place: Address::Tcp(address.to_string(), PORT), https: false }),
+        false => Err(Error::invalid(format!(
+            "{address} is not on this board's network: paste the token on its page instead"
+        ))),
+    }
+}
+
+/// Hands a new board an invitation, and waits until it has joined.
+pub async fn adopt(address: Ipv4Addr, token: &str) -> Result<String> {
+    /// A join takes two minutes to fail.
+    const LOOKS: usize = 300;
+    let page = set_up_page(address)?;
+    let now = Timestamp::now().secs;
+    web::ask::<Value>(&page, Method::POST, "/join", &json!({ "token": token, "now": now }), ANSWER * 10)
+        .await?;
+    for _ in 0..LOOKS {
+        runtime::sleep(Duration::from_secs(1)).await;
+        match web::ask::<State>(&page, Method::GET, "/state", &Value::Null, ANSWER).await {
+            Ok(state) if state.set_up => return Ok(lan::label(&state.name)),
+            Ok(state) if state.is_waiting() => {
+                return Err(Error::conflict(state.job.map_or("it gave up".into(), |job| job.text)))
+            }
+            _ => {}
+        }
+    }
+    Err(Error::timeout(format!("it has not joined after five minutes: see why at http://{address}")))
+}

@@ -1,0 +1,158 @@
+//! The settings as systemd-networkd and `wpa_supplicant` read them, and why the network does not work.
+
+use crate::card::programs;
+use crate::card::settings::Settings;
+use data_encoding::HEXLOWER;
+use if_addrs::IfAddr;
+use ring::pbkdf2;
+use std::net::{IpAddr, Ipv4Addr};
+use std::num::NonZeroU32;
+use std::process::Command;
+
+/// How WPA2 derives its key from a password (IEEE 802.11, annex J).
+const WPA_ROUNDS: NonZeroU32 = NonZeroU32::new(4_096).expect("not zero");
+
+/// The .network files by name. A fixed address goes to Wi-Fi if there is one, so that a cable still works after a mistake.
+/// `id` is the board's own number, which keeps its link-local address the same from boot to boot.
+pub fn networkd(settings: &Settings, id: u16) -> [(&'static str, String); 2] {
+    let [high, low] = id.to_be_bytes();
+    let file = |kind: &str, metric: u16, link_local: Ipv4Addr, is_main: bool| {
+        let fixed = settings.address.filter(|_| is_main);
+        let router = settings.router.filter(|_| fixed.is_some());
+        let mut text = format!("[Match]\nType={kind}\nKind=!*\n\n[Network]\n");
+        text += &match fixed {
+            Some((address, prefix)) => format!("Address={address}/{prefix}\n"),
+            None => format!("DHCP=ipv4\nLinkLocalAddressing=yes\nIPv4LLStartAddress={link_local}\n"),
+        };
+        let servers = settings.dns.iter().chain(router.iter().filter(|_| settings.dns.is_empty()));
+        text.extend(servers.map(|server| format!("DNS={server}\n")));
+        text.extend(router.map(|router| format!("\n[Route]\nGateway={router}\nMetric={metric}\n")));
+        // The default identifier follows the machine id, which is new at each boot.
+        text + &format!("\n[DHCPv4]\nClientIdentifier=mac\nUseHostname=no\nRouteMetric={metric}\n")
+    };
+    let link_local = |third: u8| Ipv4Addr::new(169, 254, third, low.clamp(1, 254));
+    let has_wifi = settings.wifi.is_some();
+    [
+        ("50-cable.network", file("ether", 100, link_local(1 + high % 127), !has_wifi)),
+        ("50-wifi.network", file("wlan", 600, link_local(128 + high % 127), has_wifi)),
+    ]
+}
+
+/// The configuration of `wpa_supplicant`. Name and password are in hexadecimal, so no character in them has a meaning.
+pub fn supplicant(settings: &Settings) -> Option<String> {
+    let name = settings.wifi.as_ref()?.as_bytes();
+    let security = match settings.wifi_password.as_ref() {
+        None => "key_mgmt=NONE".into(),
+        Some(key) if key.len() == 64 => format!("key_mgmt=WPA-PSK\npsk={key}"),
+        Some(password) => {
+            let mut key = [0; 32];
+            pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA1, WPA_ROUNDS, name, password.as_bytes(), &mut key);
+            let (key, password) = (HEXLOWER.encode(&key), HEXLOWER.encode(password.as_bytes()));
+            format!("key_mgmt=WPA-PSK WPA-PSK-SHA256 SAE\nieee80211w=1\npsk={key}\nsae_password={password}")
+        }
+    };
+    let country = settings.country.as_ref().map(|code| format!("country={code}\n")).unwrap_or_default();
+    Some(format!(
+        "{country}sae_pwe=2\nnetwork={{\nssid={}\nscan_ssid=1\n{security}\n}}\n",
+        HEXLOWER.encode(name)
+    ))
+}
+
+/// The board's IPv4 addresses, the most useful first.
+pub fn addresses() -> Vec<Ipv4Addr> {
+    let all = pinfold_net::lan::addresses().into_iter();
+    let mut all: Vec<Ipv4Addr> =
+        all.filter_map(|ip| if let IpAddr::V4(ip) = ip { Some(ip) } else { None }).collect();
+    all.sort_by_key(Ipv4Addr::is_link_local);
+    all
+}
+
+/// Whether this is another machine that the board reaches without a router.
+pub fn is_on_link(ip: Ipv4Addr) -> bool {
+    let own = if_addrs::get_if_addrs().unwrap_or_default();
+    own.iter().all(|own| own.ip() != ip)
+        && own.iter().any(|own| match &own.addr {
+            IfAddr::V4(own) => !own.is_loopback() && own.ip & own.netmask == ip & own.netmask,
+            IfAddr::V6(_) => false,
+        })
+}
+
+/// Why the Wi-Fi network in the settings is not connected.
+pub fn wifi_problem(settings: &Settings) -> Option<String> {
+    settings.wifi.as_ref()?;
+    let adapters = crate::card::places::files("/sys/class/net".as_ref());
+    let adapters: Vec<_> = adapters.iter().filter(|path| path.join("phy80211").exists()).collect();
+    if adapters.is_empty() {
+        return Some(
+            "pinfold.txt names a Wi-Fi network, but no Wi-Fi adapter was found: use a network cable".into(),
+        );
+    }
+    if adapters
+        .iter()
+        .any(|path| crate::card::places::note(&path.join("operstate")).is_some_and(|state| state == "up"))
+    {
+        return None;
+    }
+    let words = ["--identifier=wpa_supplicant", "--lines=40", "--output=cat", "--quiet"];
+    Some(wifi_failure(&programs::run(Command::new("journalctl").args(words)).unwrap_or_default()).into())
+}
+
+/// What the last lines of `wpa_supplicant` mean.
+fn wifi_failure(log: &str) -> &'static str {
+    let recent = log.rsplit("CTRL-EVENT-CONNECTED").next().unwrap_or_default();
+    if recent.contains("reason=WRONG_KEY") {
+        "the Wi-Fi network refused the password: correct wifi-password in pinfold.txt"
+    } else if recent.contains("CTRL-EVENT-SSID-TEMP-DISABLED") {
+        "the Wi-Fi network does not let this board in: check wifi-password in pinfold.txt, and the router's settings"
+    } else {
+        "the Wi-Fi network was not found so far: check wifi, wifi-password and country in pinfold.txt, or move the board \
+         closer to the router"
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::card::settings::tests::of;
+
+    #[test]
+    fn the_key_is_that_of_the_standards_example() {
+        let file = supplicant(&of("wifi = IEEE\nwifi-password = password\ncountry = de")).expect("a file");
+        assert!(
+            file.contains("\npsk=f42c6fc52df0ebef9ebb4b90b38a5f902e83fe1b135a70e23aed762e9710a12e\n"),
+            "{file}"
+        );
+        assert!(file.starts_with("country=DE\n") && file.contains("\nssid=49454545\n"), "{file}");
+        assert!(supplicant(&of("wifi = open")).expect("a file").contains("key_mgmt=NONE"));
+        assert_eq!(supplicant(&of("name = attic")), None);
+    }
+
+    #[test]
+    fn a_fixed_address_goes_to_one_kind_of_interface() {
+        let fixed = "address = 10.0.0.7\nrouter = 10.0.0.1\n";
+        let has_it = |text: &str| {
+            networkd(&of(text), 0).map(|(_, file)| file.contains("Address=10.0.0.7/24\nDNS=10.0.0.1\n"))
+        };
+        assert_eq!(has_it(fixed), [true, false]);
+        assert_eq!(has_it(&format!("{fixed}wifi = home")), [false, true]);
+        for (id, address) in [(0, "169.254.128.1"), (0xfdff, "169.254.254.254")] {
+            let [_, (_, wifi)] = networkd(&of(""), id);
+            assert!(
+                wifi.contains(&format!("DHCP=ipv4\nLinkLocalAddressing=yes\nIPv4LLStartAddress={address}\n")),
+                "{wifi}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_wrong_password_is_told_from_a_missing_network() {
+        let refused = "wlan0: CTRL-EVENT-SSID-TEMP-DISABLED id=0 ssid=\"home\" auth_failures=1 duration=10 reason=WRONG_KEY\n";
+        assert!(wifi_failure(refused).contains("refused the password"));
+        assert!(wifi_failure(&format!("{refused}wlan0: CTRL-EVENT-CONNECTED\n")).contains("not found"));
+    }
+
+    #[test]
+    fn this_machine_is_not_its_own_neighbour() {
+        assert!(!addresses().into_iter().chain([Ipv4Addr::new(127, 0, 0, 2)]).any(is_on_link));
+    }
+}

@@ -1,0 +1,80 @@
+//! The board's peer, through its unit, its commands and its API. It may be a newer release than this program, so its files
+//! are only ever changed by its own commands.
+
+use crate::card::places::{self, Places};
+use crate::card::programs::{self, systemctl};
+use crate::card::web;
+use hyper::Method;
+use pinfold_base::error::{Context as _, Error, Result};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+pub const PAGE_PORT: u16 = 9094;
+const UNIT: &str = "pinfold.service";
+/// The unit starts only while this file exists.
+const ALLOWED: &str = "peer-may-run";
+/// How long the peer may take until it answers.
+const START: Duration = Duration::from_secs(180);
+const LOOK: Duration = Duration::from_millis(500);
+
+pub fn allow(places: &Places) -> Result<()> {
+    std::fs::write(places.run(ALLOWED), "").context("letting the peer start")
+}
+
+/// Waits for its API, not for the unit: that is ready only with a majority.
+pub fn start(places: &Places) -> Result<()> {
+    allow(places)?;
+    systemctl(&["start", "--no-block", UNIT])?;
+    let until = Instant::now() + START;
+    while !answers(places) {
+        if Instant::now() >= until {
+            return Err(Error::timeout(format!("pinfold does not start on this board: {}", last_words())));
+        }
+        std::thread::sleep(LOOK);
+    }
+    Ok(())
+}
+
+pub fn stop(places: &Places) -> Result<()> {
+    places::remove(&places.run(ALLOWED))?;
+    systemctl(&["stop", UNIT])
+}
+
+pub fn answers(places: &Places) -> bool {
+    get::<Value>(places, "/health").is_ok()
+}
+
+/// The last line of its log.
+pub fn last_words() -> String {
+    let words = ["--identifier=pinfold", "--lines=1", "--output=cat", "--quiet"];
+    programs::run(Command::new("journalctl").args(words)).unwrap_or_default().trim().to_owned()
+}
+
+pub fn command(places: &Places) -> Command {
+    let mut command = Command::new("pinfold");
+    command.arg("-c").arg(places.peer().path());
+    command
+}
+
+pub fn set(places: &Places, key: &str, value: &str) -> Result<()> {
+    programs::run(command(places).args(["config", "set", &format!("{key}={value}")])).map(drop)
+}
+
+/// The text at a key of its service.json.
+pub fn setting(places: &Places, key: &str) -> Option<String> {
+    let text = std::fs::read_to_string(places.peer().service_json()).ok()?;
+    let config: Value = serde_json::from_str(&text).ok()?;
+    Some(key.split('.').fold(&config, |section, name| &section[name]).as_str()?.to_owned())
+}
+
+pub fn get<T: DeserializeOwned>(places: &Places, path: &str) -> Result<T> {
+    ask(places, Method::GET, path, &Value::Null)
+}
+
+pub fn ask<T: DeserializeOwned>(places: &Places, method: Method, path: &str, body: &Value) -> Result<T> {
+    let socket =
+        places.peer().api_socket().ok_or_else(|| Error::internal("the peer's folder has no socket"))?;
+    web::ask_blocking(&web::unix(socket), method, path, body)
+}

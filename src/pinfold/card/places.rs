@@ -1,0 +1,89 @@
+//! Where things are on a card. `packaging/image/system` uses the same paths.
+
+use pinfold_base::error::{Context as _, Result};
+use pinfold_config::{Folder, SERVICE_FOLDER};
+use std::io::ErrorKind;
+use std::path::{Path, PathBuf};
+
+#[derive(Clone, Debug)]
+pub struct Places {
+    root: PathBuf,
+}
+
+impl Places {
+    pub fn of_card() -> Places {
+        Places { root: "/".into() }
+    }
+
+    /// A card's folders below a temporary one.
+    #[cfg(test)]
+    pub fn temporary() -> (tempfile::TempDir, Places) {
+        let dir = tempfile::tempdir().expect("a folder");
+        let places = Places { root: dir.path().into() };
+        for folder in [places.boot(), places.state(""), places.run(""), places.peer().path().into()] {
+            std::fs::create_dir_all(folder).expect("a folder");
+        }
+        (dir, places)
+    }
+
+    pub fn at(&self, path: &str) -> PathBuf {
+        self.root.join(path.trim_start_matches('/'))
+    }
+
+    /// The boot partition, mounted read-only.
+    pub fn boot(&self) -> PathBuf {
+        self.at("/media/boot")
+    }
+
+    /// A file on the data partition.
+    pub fn state(&self, name: &str) -> PathBuf {
+        self.at("/data/card").join(name)
+    }
+
+    /// A file that lasts until the next boot.
+    pub fn run(&self, name: &str) -> PathBuf {
+        self.at("/run/pinfold-card").join(name)
+    }
+
+    pub fn socket(&self) -> PathBuf {
+        self.run("socket")
+    }
+
+    pub fn script(&self, name: &str) -> PathBuf {
+        self.at("/usr/lib/pinfold-card").join(name)
+    }
+
+    pub fn peer(&self) -> Folder {
+        Folder::new(self.at(SERVICE_FOLDER))
+    }
+
+    /// Why there is no data partition, if there is none.
+    pub fn storage_failure(&self) -> Option<String> {
+        note(&self.run("no-storage"))
+    }
+}
+
+/// The text of a small file; `None` if there is none.
+pub fn note(path: &Path) -> Option<String> {
+    Some(std::fs::read_to_string(path).ok()?.trim().to_owned()).filter(|text| !text.is_empty())
+}
+
+/// Removes a file, or a folder with all in it, if it is there.
+pub fn remove(path: &Path) -> Result<()> {
+    let removed = std::fs::symlink_metadata(path).and_then(|found| match found.is_dir() {
+        true => std::fs::remove_dir_all(path),
+        false => std::fs::remove_file(path),
+    });
+    match removed {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        removed => removed.context(format!("removing {}", path.display())),
+    }
+}
+
+/// The files in a folder, sorted; none if it is missing.
+pub fn files(folder: &Path) -> Vec<PathBuf> {
+    let mut all: Vec<PathBuf> =
+        std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path()).collect();
+    all.sort();
+    all
+}

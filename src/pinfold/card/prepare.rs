@@ -1,0 +1,107 @@
+//! Early in each boot, before the network and the peer start: turns the boot partition's files into files under /run.
+
+use crate::card::places::{self, Places};
+use crate::card::settings::Settings;
+use crate::card::stage::Stage;
+use crate::card::{network, peer, programs};
+use pinfold_base::durable::write_private;
+use pinfold_base::error::{Context as _, Result};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+/// No step's failure stops the others: without a network, the owner could not even be told.
+pub fn run(places: &Places) -> Result<()> {
+    let (settings, id) = (Settings::read(&places.boot()), id(places));
+    let name = settings.name.clone().unwrap_or_else(|| format!("pinfold-{id:04x}"));
+    let named = rustix::system::sethostname(name.as_bytes())
+        .map_err(std::io::Error::from)
+        .context("setting the name");
+    let steps = [named, write_settings(places, &settings, id), reset(places)];
+    if Stage::load(places) == Stage::Ready {
+        peer::allow(places)?;
+    }
+    steps.into_iter().collect()
+}
+
+/// A number that tells this board from others with the same image.
+fn id(places: &Places) -> u16 {
+    let file = places.state("id");
+    places::note(&file).and_then(|text| text.parse().ok()).unwrap_or_else(|| {
+        let id = pinfold_base::random::bytes().map_or(0, u16::from_be_bytes);
+        if let Err(error) = write_private(&file, id.to_string().as_bytes()) {
+            log::warn!(target: "service", "this board will have another name after its next start: {error}");
+        }
+        id
+    })
+}
+
+fn write_settings(places: &Places, settings: &Settings, id: u16) -> Result<()> {
+    let folder = places.at("/run/systemd/network");
+    for (name, text) in network::networkd(settings, id) {
+        let written = std::fs::create_dir_all(&folder).and_then(|()| std::fs::write(folder.join(name), text));
+        written.context(format!("writing {name}"))?;
+    }
+    // The units of Wi-Fi and SSH start only if their file exists.
+    if let Some(text) = network::supplicant(settings) {
+        write_private(&places.run("wifi.conf"), text.as_bytes())?;
+    }
+    if !settings.ssh_keys.is_empty() {
+        write_private(&places.run("authorized_keys"), (settings.ssh_keys.join("\n") + "\n").as_bytes())?;
+    }
+    Ok(())
+}
+
+/// The files of this name that the owner has put on the boot partition, with whatever ending their editor added.
+fn requests(boot: &Path, name: &str) -> Vec<PathBuf> {
+    let endings = ["", ".txt", ".txt.txt", ".rtf", ".txt.rtf"];
+    endings.iter().map(|ending| boot.join(format!("{name}{ending}"))).filter(|path| path.exists()).collect()
+}
+
+/// The files are removed last, so that a power cut repeats the reset rather than loses it.
+fn reset(places: &Places) -> Result<()> {
+    let erase = requests(&places.boot(), "erase-everything");
+    let all = [requests(&places.boot(), "reset"), erase.clone()].concat();
+    if all.is_empty() {
+        return Ok(());
+    }
+    let before = Stage::load(places);
+    before.clone().after_reset(!erase.is_empty()).save(places)?;
+    let removed = programs::run(Command::new(places.script("with-boot")).args(["rm", "-rf", "--"]).args(all));
+    // A file that stays would erase the board at every start.
+    removed.map(drop).or_else(|error| before.save(places).and(Err(error)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::card::settings::tests::of;
+    use std::os::unix::fs::symlink;
+
+    #[test]
+    fn ssh_and_wifi_are_off_unless_they_are_asked_for() {
+        let (_dir, places) = Places::temporary();
+        write_settings(&places, &of("ssh-key = none"), id(&places)).expect("written");
+        assert_eq!(places::files(&places.run("")), Vec::<PathBuf>::new());
+        assert_eq!(places::files(&places.at("/run/systemd/network")).len(), 2);
+        assert_eq!(id(&places), id(&places));
+    }
+
+    #[test]
+    fn a_reset_file_acts_once_and_only_if_it_can_be_removed() {
+        for (file, helper, wanted) in [
+            ("reset.txt.txt", "/usr/bin/env", Stage::New { kept: true }),
+            ("erase-everything.txt", "/usr/bin/env", Stage::Leaving),
+            ("erase-everything", "/bin/false", Stage::Ready),
+            ("reset-later.txt", "/usr/bin/env", Stage::Ready),
+        ] {
+            let (_dir, places) = Places::temporary();
+            std::fs::create_dir_all(places.script("")).expect("a folder");
+            symlink(helper, places.script("with-boot")).expect("a link");
+            Stage::Ready.save(&places).expect("saved");
+            std::fs::write(places.boot().join(file), "").expect("a file");
+            assert_eq!(reset(&places).is_err(), helper == "/bin/false");
+            assert_eq!(Stage::load(&places), wanted, "{file}");
+            assert_eq!(places.boot().join(file).exists(), wanted == Stage::Ready, "{file}");
+        }
+    }
+}

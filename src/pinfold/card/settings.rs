@@ -1,0 +1,236 @@
+//! pinfold.txt on the boot partition, as Notepad or TextEdit saves it.
+//!
+//! A mistake costs only its own line, and becomes a sentence for the owner. These sentences are shown to anyone who opens the
+//! set-up page, so they never quote a value: it might be a password on the wrong line.
+
+use data_encoding::BASE64;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::input::{nearest::nearest, text};
+use pinfold_config::Invite;
+use pinfold_net::lan;
+use std::io::Read as _;
+use std::net::Ipv4Addr;
+use std::path::Path;
+
+const FILE: &str = "pinfold.txt";
+/// What Windows makes of that name when it hides extensions.
+const MISNAMED: &str = "pinfold.txt.txt";
+const MAX_FILE: u64 = 64 << 10;
+/// Most mistakes that are listed.
+const MAX_PROBLEMS: usize = 10;
+const KEYS: [&str; 9] =
+    ["name", "wifi", "wifi-password", "country", "address", "router", "dns", "ssh-key", "token"];
+/// TextEdit turns straight quotes into curly ones.
+const QUOTES: [(char, char); 5] = [('"', '"'), ('\'', '\''), ('“', '”'), ('‘', '’'), ('„', '“')];
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Settings {
+    pub name: Option<String>,
+    pub wifi: Option<String>,
+    pub wifi_password: Option<String>,
+    pub country: Option<String>,
+    /// With its prefix length.
+    pub address: Option<(Ipv4Addr, u8)>,
+    pub router: Option<Ipv4Addr>,
+    pub dns: Vec<Ipv4Addr>,
+    pub ssh_keys: Vec<String>,
+    pub token: Option<String>,
+    pub problems: Vec<String>,
+}
+
+impl Settings {
+    pub fn read(boot: &Path) -> Settings {
+        let mut settings = Settings::default();
+        if boot.join(MISNAMED).exists() {
+            settings
+                .problems
+                .push(format!("{MISNAMED} has one .txt too many: it was read anyway, after {FILE}"));
+        }
+        if ["pinfold.rtf", "pinfold.txt.rtf"].iter().any(|name| boot.join(name).exists()) {
+            settings
+                .problems
+                .push(format!("a file ending in .rtf is not read: save it as plain text, named {FILE}"));
+        }
+        for name in [FILE, MISNAMED].into_iter().filter(|name| boot.join(name).exists()) {
+            match load(&boot.join(name)) {
+                Ok(text) => settings.take(name, &text),
+                Err(error) => settings.problems.push(format!("{name} was not used: {error}")),
+            }
+        }
+        settings.cross_check();
+        settings.problems.truncate(MAX_PROBLEMS);
+        settings
+    }
+
+    fn take(&mut self, file: &str, text: &str) {
+        for (line, number) in text.lines().map(str::trim).zip(1..) {
+            if line.is_empty() || line.starts_with(['#', ';']) {
+                continue;
+            }
+            if let Err(error) = self.set(line) {
+                self.problems.push(format!("{file}, line {number}: {error}"));
+            }
+        }
+    }
+
+    fn set(&mut self, line: &str) -> Result<()> {
+        let (key, value) = line.split_once(['=', ':']).ok_or_else(|| {
+            Error::invalid("this is not a setting: write it like name = attic, or put # in front")
+        })?;
+        let key = key.trim().to_lowercase().replace(['_', ' '], "-").replace("wi-fi", "wifi");
+        let value = unquoted(value.trim());
+        match key.as_str() {
+            key if KEYS.contains(&key) && value.is_empty() => {}
+            "name" => self.name = Some(name(value)?),
+            "wifi" if value.len() > 32 => {
+                return Err(Error::invalid(
+                    "the name of a Wi-Fi network has at most 32 bytes: check its spelling",
+                ))
+            }
+            "wifi" => self.wifi = Some(value.into()),
+            "wifi-password" => self.wifi_password = Some(wifi_password(value)?),
+            "country" => self.country = Some(country(value)?),
+            "address" => self.address = Some(address(value)?),
+            "router" => self.router = Some(ip(value)?),
+            "dns" => {
+                let servers = value.split([',', ' ']).filter(|word| !word.is_empty());
+                self.dns = servers.map(ip).collect::<Result<_>>()?;
+            }
+            "ssh-key" => self.ssh_keys.push(ssh_key(value)?),
+            "token" => self.token = Some(token(value)?),
+            unknown => {
+                return Err(Error::invalid(match nearest(unknown, KEYS.into_iter()) {
+                    Some(meant) => format!("there is no such setting: did you mean {meant}?"),
+                    None => format!("there is no such setting: use one of {}", KEYS.join(", ")),
+                }))
+            }
+        }
+        Ok(())
+    }
+
+    fn cross_check(&mut self) {
+        let mut problem = |text: &str| self.problems.push(format!("{FILE}: {text}"));
+        if self.wifi_password.is_some() && self.wifi.is_none() {
+            problem("there is a wifi-password but no network: add a line wifi = NAME, without # in front");
+        }
+        if self.wifi.is_some() && self.country.is_none() {
+            problem("without a country, Wi-Fi cannot use all channels: add a line like country = GB");
+        }
+        let Some(router) = self.router else { return };
+        match self.address {
+            None => {
+                problem("router is only used with a fixed address: add a line like address = 192.168.1.20")
+            }
+            Some((own, prefix))
+                if (own.to_bits() ^ router.to_bits()) >> (32 - prefix) != 0 || own == router =>
+            {
+                problem(
+                    "router must be another address in the same network as address: correct one of the two",
+                );
+                self.router = None;
+            }
+            Some(_) => {}
+        }
+    }
+}
+
+fn load(path: &Path) -> Result<String> {
+    let mut bytes = Vec::new();
+    let read = std::fs::File::open(path).and_then(|file| file.take(MAX_FILE + 1).read_to_end(&mut bytes));
+    if read.context("reading it")? as u64 > MAX_FILE {
+        return Err(Error::too_large("it is larger than 64 KiB: keep only the settings in it"));
+    }
+    if bytes.starts_with(b"{\\rtf") {
+        return Err(Error::invalid(
+            "it is rich text: in TextEdit, choose Format > Make Plain Text and save it again",
+        ));
+    }
+    text::whole(bytes)
+}
+
+fn unquoted(value: &str) -> &str {
+    QUOTES.iter().find_map(|(open, close)| value.strip_prefix(*open)?.strip_suffix(*close)).unwrap_or(value)
+}
+
+fn name(value: &str) -> Result<String> {
+    let name = value.to_lowercase().replace(' ', "-");
+    let name = name.strip_suffix(".local").unwrap_or(&name);
+    match lan::label(name) == name && name != "localhost" {
+        true => Ok(name.into()),
+        false => {
+            Err(Error::invalid("a name has up to 50 of the letters a to z, digits and dashes, like attic-2"))
+        }
+    }
+}
+
+fn wifi_password(value: &str) -> Result<String> {
+    let is_key = value.len() == 64 && value.bytes().all(|byte| byte.is_ascii_hexdigit());
+    match is_key || (8..=63).contains(&value.len()) {
+        true => Ok(value.into()),
+        false => Err(Error::invalid("a Wi-Fi password has 8 to 63 characters: check that it is complete")),
+    }
+}
+
+fn country(value: &str) -> Result<String> {
+    match value.to_ascii_uppercase() {
+        code if code == "UK" => Ok("GB".into()),
+        code if code.len() == 2 && code.bytes().all(|byte| byte.is_ascii_uppercase()) => Ok(code),
+        _ => Err(Error::invalid("a country is written with two letters, like US, GB or DE")),
+    }
+}
+
+fn ip(value: &str) -> Result<Ipv4Addr> {
+    let is_host = |ip: &Ipv4Addr| !ip.is_loopback() && (1..224).contains(&ip.octets()[0]);
+    let ip = value.trim().parse().ok().filter(is_host);
+    ip.ok_or_else(|| Error::invalid("this is not an address on a network: write it like 192.168.1.20"))
+}
+
+fn address(value: &str) -> Result<(Ipv4Addr, u8)> {
+    let (host, prefix) = value.split_once('/').unwrap_or((value, "24"));
+    let prefix = prefix.trim().parse().ok().filter(|prefix| (8..=30).contains(prefix));
+    let prefix: u8 = prefix
+        .ok_or_else(|| Error::invalid("the number after the slash must be from 8 to 30, usually 24"))?;
+    let (host, mask) = (ip(host)?, u32::MAX >> prefix);
+    match [0, mask].contains(&(host.to_bits() & mask)) {
+        true => {
+            Err(Error::invalid("the first and last address of a network are reserved: choose one in between"))
+        }
+        false => Ok((host, prefix)),
+    }
+}
+
+/// A public key is a series of fields with their lengths, the first of which repeats its type.
+fn ssh_key(value: &str) -> Result<String> {
+    let mut words = value.split_whitespace();
+    let (kind, key) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    let bytes = BASE64.decode(key.as_bytes()).unwrap_or_default();
+    let (mut rest, mut fields) = (bytes.as_slice(), Vec::new());
+    while let Some((field, after)) = rest
+        .split_first_chunk()
+        .and_then(|(length, rest)| rest.split_at_checked(u32::from_be_bytes(*length) as usize))
+    {
+        fields.push(field);
+        rest = after;
+    }
+    match rest.is_empty() && fields.len() > 1 && fields[0] == kind.as_bytes() {
+        true => Ok(format!("{kind} {key}")),
+        false => {
+            Err(Error::invalid("this is not a whole public SSH key: paste the one line of your .pub file"))
+        }
+    }
+}
+
+/// The token in what was pasted, which may be the whole command that an invitation shows.
+pub fn token(pasted: &str) -> Result<String> {
+    let pasted = pasted.trim();
+    if pasted.ends_with(" --witness") {
+        return Err(Error::invalid(
+            "a card cannot be a witness: make an invitation for a board that keeps files",
+        ));
+    }
+    let token = pasted.strip_prefix("echo ").unwrap_or(pasted).split('|').next().unwrap_or_default();
+    Invite::parse(token)?.to_token()
+}
+
+#[cfg(test)]
+pub mod tests;

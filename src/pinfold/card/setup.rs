@@ -1,0 +1,209 @@
+//! From the first start to a running peer, and back.
+
+use crate::card::board::Board;
+use crate::card::places::{self, Places};
+use crate::card::stage::Stage;
+use crate::card::{disks, peer, programs, updates};
+use hyper::Method;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::login::{self, fold};
+use pinfold_base::input::percent;
+use pinfold_base::types::{ConsensusHealth, Id, UserInfo};
+use serde_json::{json, Value};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How often a join that nobody watches is tried, at two minutes each: after a power cut, the other boards start too.
+const UNATTENDED_ATTEMPTS: usize = 5;
+const LOOK: Duration = Duration::from_secs(2);
+const JOINING: &str = "Joining the cluster";
+const ERASING: &str = "Erasing everything";
+
+/// Goes on with what a power cut interrupted, or what pinfold.txt asks for.
+pub fn resume(board: &Arc<Board>) -> Result<()> {
+    if board.places.storage_failure().is_some() {
+        return Ok(());
+    }
+    match (Stage::load(&board.places), board.settings.token.clone()) {
+        (Stage::Ready, _) => board.begin("Starting", tidy),
+        (Stage::Leaving | Stage::Erasing, _) => board.begin(ERASING, erase),
+        (Stage::Joining { token, .. }, _) | (Stage::New { kept: false }, Some(token)) => {
+            board.begin(JOINING, move |board| join(board, token, UNATTENDED_ATTEMPTS))
+        }
+        // After a reset, a token in pinfold.txt is a leftover that would undo it.
+        (Stage::New { .. }, _) => Ok(()),
+    }
+}
+
+/// Gives the peer the name in pinfold.txt, and finishes a move to a disk.
+fn tidy(board: &Board) -> Result<Option<String>> {
+    let places = &board.places;
+    if peer::setting(places, "cluster.peername").is_some_and(|name| name != board.name) {
+        peer::set(places, "cluster.peername", &board.name)?;
+        peer::stop(places)?;
+    }
+    disks::finish_move(places).and(peer::start(places)).map(|()| None)
+}
+
+/// Begins a job that only a board which is not set up may do.
+fn begin_once(
+    board: &Arc<Board>,
+    text: &str,
+    now: Option<i64>,
+    work: impl FnOnce(&Board) -> Result<Option<String>> + Send + 'static,
+) -> Result<()> {
+    must_be_new(&board.places)?;
+    board.begin(text, move |board| {
+        // Another job may have ended since the first look.
+        must_be_new(&board.places)?;
+        now.map_or(Ok(()), |now| board.set_clock(now))?;
+        work(board)
+    })
+}
+
+pub fn must_be_new(places: &Places) -> Result<()> {
+    match Stage::load(places) {
+        Stage::New { .. } | Stage::Joining { .. } => {
+            places.storage_failure().map(Error::full).map_or(Ok(()), Err)
+        }
+        Stage::Leaving | Stage::Erasing => {
+            Err(Error::conflict("this board is being erased: wait until that is done"))
+        }
+        Stage::Ready => {
+            Err(Error::forbidden("this board is already set up: sign in on its page, or reset it"))
+        }
+    }
+}
+
+/// `now` is the time by the clock of whoever asks: certificates made in 1970 would be of no use.
+pub fn begin_cluster(board: &Arc<Board>, name: &str, password: &str, now: Option<i64>) -> Result<()> {
+    must_be_new(&board.places)?;
+    let (name, password) = (login::name(name)?, login::password(password)?);
+    begin_once(board, "Starting pinfold", now, move |board| {
+        open(board, |places| set_user(places, &name, &password).map(|()| name))
+    })
+}
+
+pub fn begin_join(board: &Arc<Board>, token: String, now: Option<i64>) -> Result<()> {
+    begin_once(board, JOINING, now, move |board| join(board, token, 1))
+}
+
+/// Erases what a reset has kept.
+pub fn begin_erasing(board: &Arc<Board>) -> Result<()> {
+    begin_once(board, ERASING, None, |board| reset(board, true))
+}
+
+/// Starts the peer, and opens its page once `admit` has named a user. If that fails, the peer is stopped again, unless a
+/// cluster may be counting on its vote.
+fn open(board: &Board, admit: impl FnOnce(&Places) -> Result<String>) -> Result<Option<String>> {
+    let places = &board.places;
+    let opened = peer::start(places).and_then(|()| admit(places)).and_then(|user| {
+        board.tell("Opening the page");
+        programs::run(peer::command(places).arg("open").arg(format!("--user={user}")))?;
+        Stage::Ready.save(places)
+    });
+    if opened.is_err() && matches!(Stage::load(places), Stage::New { .. }) {
+        peer::stop(places)?;
+    }
+    opened.map(|()| None)
+}
+
+fn is_alone(places: &Places) -> Result<bool> {
+    Ok(peer::get::<ConsensusHealth>(places, "/health/consensus")?.members.len() < 2)
+}
+
+/// After a reset the user may exist, with a forgotten password.
+fn set_user(places: &Places, name: &str, password: &str) -> Result<()> {
+    // Anyone may open this page, and only a reset lets them into a cluster that exists.
+    if !Stage::load(places).has_kept_files() && !is_alone(places)? {
+        return Err(Error::conflict("this board has already joined a cluster: restart it to finish that"));
+    }
+    let users: Vec<UserInfo> = peer::get(places, "/users")?;
+    let (method, path, body) = match users.iter().any(|user| fold(&user.name) == fold(name)) {
+        true => {
+            let path = format!("/users/{}", percent::encode(name.as_bytes()));
+            (Method::PATCH, path, json!({ "password": password, "read_only": false }))
+        }
+        false => (Method::POST, "/users".into(), json!({ "name": name, "password": password })),
+    };
+    peer::ask::<Value>(places, method, &path, &body).map(drop)
+}
+
+fn join(board: &Board, token: String, attempts: usize) -> Result<Option<String>> {
+    let before = Stage::load(&board.places);
+    let kept = before.has_kept_files();
+    Stage::Joining { token: token.clone(), kept }.save(&board.places)?;
+    let is_passing = |error: &Error| matches!(error.kind(), Kind::Unavailable | Kind::Timeout);
+    open(board, |places| {
+        let attempt = || programs::feed(peer::command(places).args(["join", "-"]), token.as_bytes());
+        let mut joined = attempt();
+        for _ in 1..attempts {
+            let Some(error) = joined.as_ref().err().filter(|error| is_passing(error)) else { break };
+            board.tell(&format!("{JOINING}; so far: {error}"));
+            joined = attempt();
+        }
+        let Err(error) = joined else { return any_user(board) };
+        if is_passing(&error) { before } else { Stage::New { kept } }.save(places)?;
+        Err(match error.kind() == Kind::Conflict && kept {
+            true => Error::conflict(
+                "this board still has the files of another cluster: erase them first, or go on using them",
+            ),
+            false => error,
+        })
+    })
+}
+
+/// Waits until the cluster has a user. This page must not create the first one: anyone may open it.
+fn any_user(board: &Board) -> Result<String> {
+    loop {
+        if let Some(user) = peer::get::<Vec<UserInfo>>(&board.places, "/users")?.pop() {
+            return Ok(user.name);
+        }
+        board.tell(
+            "Joined, and waiting for a user who can sign in: run sudo pinfold user add NAME on another board",
+        );
+        std::thread::sleep(LOOK);
+    }
+}
+
+pub fn reset(board: &Board, erase_files: bool) -> Result<Option<String>> {
+    Stage::load(&board.places).after_reset(erase_files).save(&board.places)?;
+    board.say_farewell(if erase_files { ERASING } else { "Resetting" });
+    match erase_files {
+        true => erase(board),
+        false => peer::stop(&board.places).map(|()| None),
+    }
+}
+
+fn erase(board: &Board) -> Result<Option<String>> {
+    let places = &board.places;
+    let mut said = None;
+    if Stage::load(places) == Stage::Leaving {
+        said = leave(places).err().map(|error| {
+            format!("Everything is erased, but this board could not leave its cluster ({error}): remove it on another board's page.")
+        });
+        Stage::Erasing.save(places)?;
+    }
+    peer::stop(places)?;
+    let others = [places.at(disks::CONTENT)].into_iter().chain(updates::owners_files(places));
+    places::files(places.peer().path())
+        .into_iter()
+        .chain(others)
+        .try_for_each(|path| places::remove(&path))?;
+    rustix::fs::sync();
+    Stage::New { kept: false }.save(places)?;
+    Ok(said)
+}
+
+/// A voter that just vanished could cost the others their majority.
+fn leave(places: &Places) -> Result<()> {
+    if !places.peer().service_json().exists() {
+        return Ok(());
+    }
+    peer::start(places)?;
+    if is_alone(places)? {
+        return Ok(());
+    }
+    let own: Id = peer::get(places, "/id")?;
+    peer::ask::<Value>(places, Method::DELETE, &format!("/peers/{}", own.id), &Value::Null).map(drop)
+}

@@ -1,0 +1,195 @@
+//! Port 80. A new board shows its set-up page here, to anyone on its network; after that, it leads to the peer's page.
+
+use crate::card::board::{Board, Job, JobState};
+use crate::card::stage::Stage;
+use crate::card::{network, peer, qr, settings, setup, web};
+use async_trait::async_trait;
+use hyper::header::{HeaderValue, CACHE_CONTROL, HOST, LOCATION};
+use hyper::{Method, StatusCode};
+use pinfold_api::http::browsers::{is_from_own_page, is_local, without_port};
+use pinfold_api::http::{Remote, Request, Response, Service};
+use pinfold_api::page::{self, HTML, SCRIPT};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::Certificates;
+use pinfold_cluster::accounts::authority::is_private;
+use serde::{Deserialize, Serialize};
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+
+pub const PORT: u16 = 80;
+
+pub struct Welcome {
+    board: Arc<Board>,
+    /// One picture at a time is held and read.
+    reading: smol::lock::Mutex<()>,
+}
+
+/// What anyone may know. Boards of other releases read it too.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct State {
+    pub name: String,
+    pub set_up: bool,
+    /// Files from before a reset are on the board.
+    kept: bool,
+    /// There is no data partition, so it cannot be set up.
+    unusable: bool,
+    pub job: Option<Job>,
+    problems: Vec<String>,
+    /// The peer's page, once it answers, and the fingerprint of its certificate.
+    page: Option<String>,
+    fingerprint: Option<String>,
+}
+
+impl State {
+    pub fn is_waiting(&self) -> bool {
+        !self.set_up && !self.unusable && self.job.as_ref().is_none_or(|job| job.state != JobState::Running)
+    }
+
+    /// `host` is the name or address under which it was asked for. It blocks.
+    fn of(board: &Board, host: &str) -> State {
+        let (places, name) = (&board.places, board.name.clone());
+        let stage = Stage::load(places);
+        if stage != Stage::Ready {
+            let (kept, unusable) = (stage.has_kept_files(), places.storage_failure().is_some());
+            return State {
+                name,
+                kept,
+                unusable,
+                job: board.job(),
+                problems: board.problems(),
+                ..State::default()
+            };
+        }
+        // pinfold.local may be another board tomorrow, and is not in this one's certificate.
+        let is_shared = host.parse::<Ipv4Addr>().is_err() && host.split('.').next() != Some(&name);
+        let host = if is_shared { format!("{name}.local") } else { host.into() };
+        let page = peer::answers(places).then(|| format!("https://{host}:{}/", peer::PAGE_PORT));
+        let certificates = page.as_ref().and_then(|_| peer::get::<Certificates>(places, "/certificate").ok());
+        State {
+            name,
+            set_up: true,
+            page,
+            fingerprint: certificates.map(|both| both.board),
+            ..State::default()
+        }
+    }
+}
+
+#[derive(Deserialize)]
+struct Start {
+    name: String,
+    password: String,
+    now: Option<i64>,
+}
+
+#[derive(Deserialize)]
+struct Join {
+    token: String,
+    now: Option<i64>,
+}
+
+/// The name under which the board is asked, if the request comes from its own network and from no foreign web page.
+fn admit(request: &Request) -> Result<String> {
+    let remote = request.extensions().get::<Remote>().and_then(|remote| remote.0).map(|at| at.ip());
+    if !remote.is_some_and(|ip| is_private(ip) || matches!(ip, IpAddr::V4(ip) if network::is_on_link(ip))) {
+        return Err(Error::forbidden(
+            "this page is only for the board's own network: open it from a device there",
+        ));
+    }
+    let host = request.headers().get(HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+    let host = without_port(host).trim_end_matches('.').to_ascii_lowercase();
+    let is_name = host.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-".contains(&byte));
+    if !is_name || !is_local(&host) {
+        return Err(Error::forbidden("a foreign web page could have pointed this name here: open http://pinfold.local, or the board's address"));
+    }
+    if !is_reading(request) && !is_from_own_page(request.headers()) {
+        return Err(Error::forbidden(
+            "another web page may not set up this board: open http://pinfold.local",
+        ));
+    }
+    Ok(host)
+}
+
+fn is_reading(request: &Request) -> bool {
+    [Method::GET, Method::HEAD].contains(request.method())
+}
+
+impl Welcome {
+    pub fn new(board: Arc<Board>) -> Welcome {
+        Welcome { board, reading: smol::lock::Mutex::new(()) }
+    }
+
+    async fn read(&self, path: &str, host: String) -> Result<Response> {
+        let board = self.board.clone();
+        let state = runtime::unblock(move || State::of(&board, &host));
+        match path {
+            "/" => match state.await.page.and_then(|page| HeaderValue::try_from(page).ok()) {
+                Some(page) => {
+                    let mut response = web::without_body(StatusCode::FOUND);
+                    response
+                        .headers_mut()
+                        .extend([(LOCATION, page), (CACHE_CONTROL, HeaderValue::from_static("no-store"))]);
+                    Ok(response)
+                }
+                None => Ok(page::served(HTML, include_str!("page/setup.html"))),
+            },
+            "/state" => web::answer(&state.await),
+            "/setup.js" => Ok(page::served(SCRIPT, include_str!("page/setup.js"))),
+            _ => page::part(path.trim_start_matches('/')),
+        }
+    }
+
+    async fn change(&self, request: Request) -> Result<Response> {
+        let board = &self.board;
+        setup::must_be_new(&board.places)?;
+        match (request.method().as_str(), request.uri().path()) {
+            ("POST", "/start") => {
+                let Start { name, password, now } = web::form(request).await?;
+                setup::begin_cluster(board, &name, &password, now)?;
+            }
+            ("POST", "/join") => {
+                let Join { token, now } = web::form(request).await?;
+                setup::begin_join(board, settings::token(&token)?, now)?;
+            }
+            ("POST", "/erase") => setup::begin_erasing(board)?,
+            ("POST", "/qr") => {
+                let _alone = self.reading.lock().await;
+                let picture = request.into_body().collect(qr::MAX_PICTURE).await?;
+                return web::answer(&settings::token(
+                    &runtime::unblock(move || qr::read_apart(&picture)).await?,
+                )?);
+            }
+            _ => return Err(Error::not_found("not found")),
+        }
+        Ok(web::without_body(StatusCode::ACCEPTED))
+    }
+}
+
+#[async_trait]
+impl Service for Welcome {
+    fn name(&self) -> &'static str {
+        "set-up page"
+    }
+
+    fn access_log(&self) -> &'static str {
+        "restapilog"
+    }
+
+    async fn call(&self, request: Request) -> Response {
+        let answer = match admit(&request) {
+            Ok(host) if is_reading(&request) => self.read(request.into_parts().0.uri.path(), host).await,
+            Ok(_) => self.change(request).await,
+            Err(refusal) => Err(refusal),
+        };
+        answer.unwrap_or_else(|error| web::failure(&error))
+    }
+
+    fn failure(&self, error: &Error) -> Response {
+        web::failure(error)
+    }
+}
+
+#[cfg(test)]
+mod tests;

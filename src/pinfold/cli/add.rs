@@ -1,0 +1,309 @@
+//! `add`: files, folders and URLs to the cluster.
+//!
+//! Results are printed while the rest is still on its way. The exit code is 0 only when the server said
+//! so at the very end: an error in the trailer counts even after a hundred "added" lines.
+
+use super::client::Query;
+use super::ctl::Ctl;
+use super::failure::{Failure, Outcome};
+use super::files::tell_renamed;
+use super::look::Look;
+use super::output::Encoding;
+use super::pinning::PinWords;
+use super::progress::{Progress, Unit};
+use super::upload::{self, Notes, Rules, Source};
+use super::wait::{self, Waiting};
+use super::{commands, text};
+use hyper::Method;
+use pinfold_base::advice::{here, quoted};
+use pinfold_base::input::path::TreePath;
+use pinfold_base::input::raw;
+use pinfold_base::input::value::duration;
+use pinfold_base::types::{AddedOutput, PinJson, Shortfall};
+use pinfold_tracker::Status;
+use serde_json::Value;
+use std::ffi::OsStr;
+use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
+use std::path::Path;
+
+/// Answers of `--no-stream` longer than this are refused (16 million files).
+const MAX_COLLECTED: u64 = 256 << 20;
+/// What ipfs-cluster-ctl sends as the size of a shard; it shows in the pin.
+const SHARD_SIZE: u64 = 100 << 20;
+
+/// Runs `add`.
+pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
+    let rules = Rules {
+        folders: args.recursive || ctl.own,
+        hidden: args.hidden,
+        nocopy: args.nocopy,
+        skip: args.skip_unreadable,
+        follow: ctl.own,
+        attributes: ctl.own,
+        dereference: args.dereference_symlinks,
+    };
+    let wait = ctl.waiting(true, args.wait, args.wait_limit, args.wait_timeout.as_deref());
+    let waiting = Waiting { wait: wait.wait && !args.no_pin, ..wait };
+    let limit = wait::timeout(&waiting)?;
+    let allocations = ctl.boards(args.allocations.as_deref())?;
+    let query = query(args, ctl.own, allocations.as_deref())?;
+    let sources = args.paths.iter().map(|word| Source::of(word, rules)).collect::<Outcome<Vec<_>>>()?;
+
+    let look = Look::at(&sources, rules, if ctl.own { " (--skip-unreadable adds the rest)" } else { "" })?;
+    let hidden = look.hidden_left_out();
+    if !look.skipped.is_empty() {
+        tell(&format!("skipped:{}", look.named()));
+    }
+    let mut progress = Progress::start("adding", Unit::Bytes, look.bytes);
+    let notes = Notes::default();
+    let upload = upload::start(sources, rules, look, notes.clone(), progress.counter())?;
+    let mut answer = ctl.client.upload(&query.on("/add"), upload)?;
+
+    let mut last = None;
+    let mut merged = None;
+    if args.no_stream {
+        let whole = answer.read_whole(MAX_COLLECTED)?;
+        progress = Progress::none();
+        let value: Value = serde_json::from_slice(&whole).map_err(odd)?;
+        let items: Vec<AddedOutput> =
+            serde_json::from_value::<Option<_>>(value.clone()).map_err(odd)?.unwrap_or_default();
+        if ctl.out.encoding == Encoding::Json {
+            ctl.out.json(&value)?;
+        }
+        for item in items {
+            show(ctl, args, &item, None)?;
+            merged = item.path.or(merged);
+            last = item.cid.or(last);
+        }
+    } else {
+        while let Some(line) = answer.next_line()? {
+            let value: Value = serde_json::from_slice(&line).map_err(odd)?;
+            let item: AddedOutput = serde_json::from_value(value.clone()).map_err(odd)?;
+            if item.cid.is_none() {
+                continue;
+            }
+            progress.print(|| {
+                show(ctl, args, &item, Some(&value))?;
+                if answer.has_line() {
+                    Ok(())
+                } else {
+                    ctl.out.flush()
+                }
+            })?;
+            merged = item.path;
+            last = item.cid;
+        }
+    }
+    drop(progress);
+    if args.quieter && ctl.out.encoding == Encoding::Text {
+        if let Some(cid) = &last {
+            ctl.out.text(&format!("{}\n", text::plain(cid)))?;
+        }
+    }
+    ctl.out.flush()?;
+    notes.take().iter().for_each(|note| tell(note));
+    if let Some(hidden) = hidden {
+        tell(&hidden);
+    }
+    if let Some(cid) = last.as_deref().filter(|_| args.merge) {
+        tell_lifetime(ctl, cid, merged.as_deref());
+    }
+    let Some(cid) = last.filter(|_| !args.no_pin && (waiting.wait || args.expire_in.is_some())) else {
+        return Ok(());
+    };
+    let pin = match ctl.client.ask::<PinJson>(&Method::GET, &format!("/allocations/{cid}")) {
+        Ok((pin, _)) => pin,
+        // The files of a merged folder may have pins of their own by now.
+        Err(Failure::Api(refusal)) if args.merge && refusal.code == 404 => return Ok(()),
+        Err(failure) if waiting.wait => return Err(failure),
+        // Everything is done; only the word about the expiry is missing.
+        Err(_) => return Ok(()),
+    };
+    if let Some(longer) = args.expire_in.as_deref().and_then(|asked| stays_longer(&pin, asked)) {
+        tell(&longer);
+    }
+    if waiting.wait {
+        wait::until(ctl.client, &pin, Status::Pinned, &waiting, limit)?;
+    }
+    Ok(())
+}
+
+/// Says so if the CID of an upload is not that of the folder it was merged into, and so is not kept.
+fn tell_lifetime(ctl: &Ctl<'_>, cid: &str, path: Option<&str>) {
+    let Some(Ok((folder, _))) = path.and_then(|path| TreePath::parse(path).ok()).map(|path| ctl.stat(&path))
+    else {
+        return;
+    };
+    if folder.info.cid != cid {
+        tell(&here(format!(
+            "{cid} is only what was uploaded, and may be gone after the next garbage collection; `pinfold ls --cid {}` gives the \
+             CID of the merged folder",
+            quoted(Path::new(&folder.path))
+        )));
+    }
+}
+
+/// Tells what is no result.
+fn tell(text: &str) {
+    // That it cannot be told is no reason to call the upload failed.
+    let _ =
+        writeln!(std::io::stderr(), "{}", text.split('\n').map(text::plain).collect::<Vec<_>>().join("\n"));
+}
+
+/// What to say when a pin was there and ends later than this upload asked for.
+fn stays_longer(pin: &PinJson, asked: &str) -> Option<String> {
+    let wait = duration(asked).ok().filter(|wait| !wait.is_zero())?;
+    let until = match pin.expire_at {
+        never if never.is_zero() => "without end".to_owned(),
+        // The time runs from the beginning of the upload, and the pin was made at its end.
+        later if later > pin.timestamp.plus(wait) => format!("until {later}"),
+        _ => return None,
+    };
+    let cid = text::plain(&pin.cid);
+    Some(format!(
+        "{cid} was already pinned and stays pinned {until}; to shorten that, run `pin add --expire-in {asked} {cid}`"
+    ))
+}
+
+fn odd(error: serde_json::Error) -> Failure {
+    Failure::Transport(format!("unexpected answer to POST /add: {error}"))
+}
+
+/// Prints one result; in JSON `value` as it came.
+fn show(ctl: &mut Ctl<'_>, args: &commands::Add, item: &AddedOutput, value: Option<&Value>) -> Outcome {
+    if let Some(Shortfall { boards, wanted }) = item.shortfall {
+        tell(&here(format!(
+            "warning: only {boards} of {wanted} boards could take \"{}\"; `pinfold overview` says why",
+            item.name
+        )));
+    }
+    if let Some(path) = item.path.as_ref().filter(|_| args.replace.is_none()) {
+        let usual = || usual_name(&args.paths).filter(|_| wraps(args) || args.paths.len() == 1);
+        let name = args
+            .name
+            .clone()
+            .filter(|name| !name.is_empty())
+            .or_else(usual)
+            .unwrap_or_else(|| item.name.clone());
+        tell_renamed(
+            &TreePath::parse(&name).unwrap_or_default(),
+            &raw::shown(path),
+            "see --replace and --merge",
+        );
+    }
+    match (ctl.out.encoding, value) {
+        (Encoding::Json, Some(value)) => ctl.out.json(value),
+        (Encoding::Json, None) => Ok(()),
+        (Encoding::Text, _) if args.quieter => Ok(()),
+        (Encoding::Text, _) => {
+            let cid = text::plain(item.cid.as_deref().unwrap_or_default());
+            if args.quiet {
+                ctl.out.text(&format!("{cid}\n"))
+            } else {
+                ctl.out.text(&format!("added {cid} {}\n", text::plain(&item.name)))
+            }
+        }
+    }
+}
+
+/// Several things go into a named folder one by one; elsewhere they need a folder around them to have one name.
+fn wraps(args: &commands::Add) -> bool {
+    let is_loose = args.into.is_some() && args.name.is_none() && args.replace.is_none();
+    args.wrap_with_directory || args.paths.len() > 1 && !is_loose
+}
+
+/// What something is called that gets no name: the first of its files or folders.
+fn usual_name(paths: &[String]) -> Option<String> {
+    let first = raw::bytes(paths.first()?);
+    let path = Path::new(OsStr::from_bytes(&first));
+    let name = match path.file_name() {
+        Some(name) => name.to_owned(),
+        // `.` is the folder that one is in.
+        None => std::fs::canonicalize(path).ok()?.file_name()?.to_owned(),
+    };
+    let name = raw::shown(&raw::text(name.as_bytes()));
+    Some(match paths.len() - 1 {
+        0 => name,
+        more => format!("{name} and {more} more"),
+    })
+}
+
+fn query(args: &commands::Add, own: bool, allocations: Option<&str>) -> Outcome<Query> {
+    let wrap = wraps(args);
+    let format = args.format.as_deref().unwrap_or("unixfs");
+    if format == "car" && wrap {
+        return Err(Failure::argument(
+            "adding",
+            "a CAR file cannot be wrapped in a folder; omit -w and add one file",
+        ));
+    }
+    // What is not said is the IPFS node's to decide; ipfs-cluster-ctl always says it.
+    let (says_hash, says_version) = (!own || args.hash.is_some(), !own || args.cid_version.is_some());
+    let hash = args.hash.as_deref().unwrap_or("sha2-256");
+    let cid_version = args.cid_version.unwrap_or(u8::from(hash != "sha2-256"));
+    let raw_leaves = args.raw_leaves || cid_version > 0 || args.nocopy;
+    let mut query = Query::default();
+    let words = PinWords { allocations, ..PinWords::from(args) };
+    words.put(&mut query)?;
+    query.add("shard-size", &SHARD_SIZE.to_string());
+    query.add("format", format);
+    query.option("layout", args.layout.as_deref());
+    query.option("chunker", args.chunker.as_deref());
+    if says_hash {
+        query.add("hash", hash);
+    }
+    if says_hash || says_version {
+        query.add("cid-version", &cid_version.to_string());
+    }
+    if says_hash || says_version || raw_leaves {
+        query.add("raw-leaves", if raw_leaves { "true" } else { "false" });
+    }
+    query.switch("hidden", args.hidden);
+    query.switch("wrap-with-directory", wrap);
+    query.switch("recursive", true);
+    query.switch("local", args.local);
+    query.switch("no-pin", args.no_pin);
+    query.switch("nocopy", args.nocopy);
+    query.add("stream-channels", if args.no_stream { "false" } else { "true" });
+    if let Some(name) = &args.replace {
+        // Who wants another name for the pin, or an end, does not want to replace.
+        if name.is_empty() || args.name.is_some() || args.expire_in.is_some() || args.no_pin {
+            return Err(Failure::argument(
+                "adding",
+                "--replace needs an existing name, and cannot be combined with --name, --expire-in or --no-pin",
+            ));
+        }
+        query.add("replace", name);
+    }
+    if own {
+        query.option(
+            "name-if-none",
+            usual_name(&args.paths)
+                .filter(|_| args.name.is_none() && args.replace.is_none() && (wrap || args.paths.len() == 1)),
+        );
+        query.switch("tree", true);
+        query.option("into", args.into.as_ref().map(|folder| format!("/{folder}")));
+        query.switch("merge", args.merge);
+        words.keep_the_rest(&mut query);
+    }
+    Ok(query)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn flags_imply_one_another() {
+        let text = |args: &commands::Add| query(args, false, None).expect("query").on("");
+        let base = commands::Add { paths: vec!["a".into()], ..commands::Add::default() };
+        assert!(text(&base).contains("cid-version=0&raw-leaves=false"));
+        assert!(text(&commands::Add { hash: Some("sha3-512".into()), ..base.clone() })
+            .contains("cid-version=1&raw-leaves=true"));
+        assert!(text(&commands::Add { paths: vec!["a".into(), "b".into()], ..base.clone() })
+            .contains("wrap-with-directory=true"));
+        let car = commands::Add { format: Some("car".into()), wrap_with_directory: true, ..base };
+        assert!(query(&car, false, None).is_err());
+    }
+}

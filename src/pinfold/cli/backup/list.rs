@@ -1,0 +1,146 @@
+//! The pin list of a backup: read in order, or looked up by CID with 16 bytes of memory for each pin.
+
+use crate::cli::text::plain;
+use cid::Cid;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_state::PinMode;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+use std::fs::File;
+use std::hash::{BuildHasher as _, RandomState};
+use std::io::{self, BufRead as _, BufReader, Read};
+use std::os::unix::fs::FileExt as _;
+use std::sync::LazyLock;
+
+/// No line of a list is longer.
+const MAX_LINE: u64 = 4 << 20;
+
+/// Stands for a CID in sets and maps. It is keyed, so nobody can construct two CIDs that are taken for one.
+pub fn key(cid: &Cid) -> u64 {
+    static KEYS: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    KEYS.hash_one(cid)
+}
+
+/// What a line says about the content that its pin keeps.
+pub struct Listed {
+    pub cid: Cid,
+    pub mode: PinMode,
+    name: String,
+    /// From 1.
+    pub number: u64,
+    offset: u64,
+    has_tree: bool,
+}
+
+impl Listed {
+    /// Its CID and its name.
+    pub fn label(&self) -> String {
+        format!("{} {}", self.cid, plain(&self.name)).trim_end().to_owned()
+    }
+
+    fn parse(text: &[u8], number: u64, offset: u64) -> Result<Listed> {
+        #[derive(Deserialize)]
+        struct Line {
+            cid: String,
+            #[serde(default)]
+            name: String,
+            max_depth: Option<i32>,
+            tree: Option<serde::de::IgnoredAny>,
+        }
+        let invalid = |why: &dyn std::fmt::Display| {
+            Error::invalid(format!("line {number} of the pin list is invalid ({why}): use another list"))
+        };
+        let line: Line = serde_json::from_slice(text).map_err(|error| invalid(&error))?;
+        Ok(Listed {
+            cid: line.cid.parse().map_err(|error| invalid(&error))?,
+            mode: if line.max_depth == Some(0) { PinMode::Direct } else { PinMode::Recursive },
+            name: line.name,
+            number,
+            offset,
+            has_tree: line.tree.is_some(),
+        })
+    }
+}
+
+/// Reads a file from an offset, whatever else reads it meanwhile.
+struct At<'a>(&'a File, u64);
+
+impl Read for At<'_> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.0.read_at(buffer, self.1)?;
+        self.1 += read as u64;
+        Ok(read)
+    }
+}
+
+fn read_line(from: &mut BufReader<At<'_>>) -> Result<Vec<u8>> {
+    let mut line = Vec::new();
+    from.take(MAX_LINE).read_until(b'\n', &mut line).context("reading a list of pins")?;
+    Ok(line)
+}
+
+/// The pins of a list, each once.
+pub fn pins(list: &File) -> impl Iterator<Item = Result<Listed>> + '_ {
+    let mut reader = BufReader::new(At(list, 0));
+    let mut number = 0;
+    let mut offset = 0;
+    let mut last = None;
+    let mut next = move || loop {
+        let line = read_line(&mut reader)?;
+        if line.is_empty() {
+            return Ok(None);
+        }
+        number += 1;
+        let pin = Listed::parse(&line, number, offset)?;
+        offset += line.len() as u64;
+        // The last pin is repeated if the tree needs more lines.
+        if last.replace(pin.cid) != Some(pin.cid) {
+            return Ok(Some(pin));
+        }
+    };
+    std::iter::from_fn(move || next().transpose())
+}
+
+pub struct List {
+    pub file: File,
+    pub has_tree: bool,
+    /// The key of each pin, and its offset with the lowest bit set if it is direct. Sorted.
+    index: Vec<(u64, u64)>,
+}
+
+impl List {
+    pub fn read(file: File) -> Result<List> {
+        let mut index = Vec::new();
+        let mut has_tree = false;
+        for pin in pins(&file) {
+            let pin = pin?;
+            has_tree |= pin.has_tree;
+            index.push((key(&pin.cid), pin.offset << 1 | u64::from(pin.mode == PinMode::Direct)));
+        }
+        index.sort_unstable();
+        Ok(List { file, has_tree, index })
+    }
+
+    pub fn count(&self) -> u64 {
+        self.index.len() as u64
+    }
+
+    fn find(&self, cid: &Cid) -> Option<u64> {
+        self.index.binary_search_by_key(&key(cid), |(key, _)| *key).ok().map(|at| self.index[at].1)
+    }
+
+    /// How the list pins a CID, if it does.
+    pub fn mode(&self, cid: &Cid) -> Option<PinMode> {
+        self.find(cid).map(|found| if found & 1 == 1 { PinMode::Direct } else { PinMode::Recursive })
+    }
+
+    /// The line of a pin, without the part of the file tree that it carries.
+    pub fn line(&self, cid: &Cid) -> Result<Vec<u8>> {
+        let found = self.find(cid).ok_or_else(|| Error::not_found(format!("{cid} is not in the list")))?;
+        let line = read_line(&mut BufReader::with_capacity(1 << 10, At(&self.file, found >> 1)))?;
+        let mut fields: Map<String, Value> = serde_json::from_slice(&line)
+            .map_err(|_| Error::conflict("the pin list changed while it was read: try again"))?;
+        fields.remove("tree");
+        Ok(Value::Object(fields).to_string().into_bytes())
+    }
+}

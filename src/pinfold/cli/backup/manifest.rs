@@ -1,0 +1,130 @@
+//! The files of one backup, and the manifest that describes them.
+//!
+//! ```text
+//! pinset-000042.ndjson              the pins and the file tree, as `state export` writes them
+//! manifest-000042.json              when it was taken, checksums, links, public marks, and what was left out
+//! manifest-000042.entries.ndjson    parts of the tree for which the list has no place, if there are any
+//! manifest-000042.secrets.json      users, tokens, keys and the addresses of links, if they were saved
+//! ```
+//!
+//! The list is written last and removed first, so a backup exists exactly while its list does. Releases before 0.12 wrote
+//! nothing but the list.
+
+use data_encoding::HEXLOWER;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_cluster::backup::{check_format, LeftOut, Snapshot};
+use pinfold_state::transfer::Shelf;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Read, Seek as _};
+
+const PREFIX: &str = "manifest-";
+/// Largest manifest, and largest file of secrets.
+const MAX_JSON: u64 = 32 << 20;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Part {
+    Manifest,
+    Entries,
+    Secrets,
+    List,
+}
+
+impl Part {
+    pub const ALL: [Part; 4] = [Part::Manifest, Part::Entries, Part::Secrets, Part::List];
+
+    pub fn name(self, number: u64) -> String {
+        match self {
+            Part::Manifest => format!("{PREFIX}{number:06}.json"),
+            Part::Entries => format!("{PREFIX}{number:06}.entries.ndjson"),
+            Part::Secrets => format!("{PREFIX}{number:06}.secrets.json"),
+            Part::List => Shelf::name_of(number),
+        }
+    }
+
+    /// The part and the number of the backup that a file's name stands for.
+    pub fn of(name: &str) -> Option<(Part, u64)> {
+        if let Some(number) = Shelf::number_of(name) {
+            return Some((Part::List, number));
+        }
+        let number = name.strip_prefix(PREFIX)?.split_once('.')?.0.parse().ok()?;
+        Part::ALL.into_iter().find(|part| part.name(number) == name).map(|part| (part, number))
+    }
+}
+
+/// Whether the content of the pins was saved too.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Content {
+    None,
+    Unfinished,
+    Saved,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct Manifest {
+    #[serde(flatten)]
+    pub snapshot: Snapshot,
+    pub pins: u64,
+    /// Of the other files of this backup.
+    pub sha256: BTreeMap<Part, String>,
+    pub content: Content,
+    /// Pins whose content no board could give.
+    pub unavailable: u64,
+    /// It was written as a stream, in which nothing but its own files comes before the archives.
+    pub streamed: bool,
+}
+
+impl Manifest {
+    pub fn read(file: &File) -> Result<Manifest> {
+        #[derive(Deserialize)]
+        struct Versioned {
+            format: u32,
+        }
+        check_format(read_json::<Versioned>(file)?.format)?;
+        read_json(file)
+    }
+
+    pub fn left_out(&self) -> Vec<LeftOut> {
+        let content = match (self.content, self.unavailable) {
+            (Content::None, _) => Some("the content of files and pins, which --content saves".to_owned()),
+            (Content::Unfinished, _) => Some("some of the content: the backup was interrupted".to_owned()),
+            (Content::Saved, 0) => None,
+            (Content::Saved, pins) => Some(format!("the content of {pins} pins, which no board could give")),
+        };
+        let content = content.map(|text| LeftOut::new("content", text));
+        content.into_iter().chain(self.snapshot.left_out.iter().cloned()).collect()
+    }
+}
+
+pub fn to_json(value: &impl Serialize) -> Result<Vec<u8>> {
+    let mut text = serde_json::to_vec_pretty(value).map_err(|error| Error::internal(error.to_string()))?;
+    text.push(b'\n');
+    Ok(text)
+}
+
+pub fn read_json<T: DeserializeOwned>(mut file: &File) -> Result<T> {
+    let mut text = Vec::new();
+    file.rewind().and_then(|()| file.take(MAX_JSON).read_to_end(&mut text)).context("reading it")?;
+    // The parser's own message might quote a secret.
+    serde_json::from_slice(&text)
+        .map_err(|error| Error::corrupt(format!("invalid JSON in line {}", error.line())))
+}
+
+/// Reads a file from its start, and rewinds it.
+pub fn sha256(mut file: &File) -> io::Result<String> {
+    file.rewind()?;
+    let mut reader = BufReader::new(file);
+    let mut hash = Sha256::new();
+    while let piece @ [_, ..] = reader.fill_buf()? {
+        hash.update(piece);
+        let length = piece.len();
+        reader.consume(length);
+    }
+    file.rewind()?;
+    Ok(HEXLOWER.encode(&hash.finalize()))
+}

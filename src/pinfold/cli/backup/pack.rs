@@ -1,0 +1,139 @@
+//! Packs: CAR archives with many small pins, so that each does not cost a file and a flush.
+//!
+//! A pack's roots are its pins. Its first block is an index in JSON, which `ipfs dag import` takes for one more block that
+//! nothing pins. Then come the blocks of each pin, in the order of the index. Pins share no blocks, so damage to one spares
+//! the others.
+
+use bytes::Bytes;
+use cid::Cid;
+use data_encoding::HEXLOWER;
+use futures::{stream, Stream};
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::runtime;
+use pinfold_cluster::backup::{check_format, FORMAT, MAX_PINS};
+use pinfold_ipfs::car;
+use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
+use pinfold_state::tree::StoredCid;
+use pinfold_state::PinMode;
+use serde::{Deserialize, Serialize};
+use std::io::Read;
+
+const PREFIX: &str = "pack-";
+const SUFFIX: &str = ".car";
+/// Largest archive that goes into a pack.
+pub const SMALL: usize = 1 << 20;
+/// A pack takes no further pin once it has this many bytes.
+const FULL: usize = 8 << 20;
+/// Most bytes of a pack that are read.
+const MAX_BYTES: u64 = 2 * FULL as u64;
+/// Bytes of an archive that are read at once.
+const PIECE: u64 = 64 << 10;
+
+#[derive(Serialize, Deserialize)]
+struct Index {
+    format: u32,
+    pins: Vec<Indexed>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Indexed {
+    cid: StoredCid,
+    direct: bool,
+    bytes: usize,
+}
+
+impl Indexed {
+    fn mode(&self) -> PinMode {
+        if self.direct {
+            PinMode::Direct
+        } else {
+            PinMode::Recursive
+        }
+    }
+}
+
+pub struct Packed {
+    pub cid: Cid,
+    pub mode: PinMode,
+    /// Its archive without the header.
+    pub blocks: Bytes,
+}
+
+impl Packed {
+    /// As an archive of its own.
+    pub fn archive(&self) -> Vec<u8> {
+        [&car::header(&[self.cid])[..], &self.blocks].concat()
+    }
+}
+
+#[derive(Default)]
+pub struct Pack {
+    pub pins: Vec<Packed>,
+}
+
+pub fn is_pack(name: &str) -> bool {
+    let id = name.strip_prefix(PREFIX).and_then(|rest| rest.strip_suffix(SUFFIX));
+    id.is_some_and(|id| HEXLOWER.decode(id.as_bytes()).is_ok_and(|id| id.len() == 16))
+}
+
+/// What a reader has, for [`car::Reader`]. Polling it blocks.
+pub fn pieces(mut from: impl Read) -> impl Stream<Item = Result<Bytes>> + Unpin {
+    stream::iter(std::iter::from_fn(move || {
+        let mut piece = Vec::new();
+        let read = from.by_ref().take(PIECE).read_to_end(&mut piece).context("reading it");
+        read.map(|length| (length > 0).then(|| piece.into())).transpose()
+    }))
+}
+
+/// The index, and where the blocks of the first pin begin.
+fn read_index(from: impl Read) -> Result<(Index, usize)> {
+    runtime::block_on(async {
+        let mut reader = car::Reader::open(pieces(from)).await?;
+        let block = reader.next().await?.ok_or_else(|| Error::corrupt("it has no index"))?;
+        let index: Index =
+            serde_json::from_slice(&block.data).map_err(|_| Error::corrupt("it has no index"))?;
+        check_format(index.format)?;
+        let heads = car::header(reader.roots()).len() + car::section_head(&block.cid, block.data.len()).len();
+        Ok((index, heads + block.data.len()))
+    })
+}
+
+/// The pins of a pack, without reading their blocks.
+pub fn contents(from: impl Read) -> Result<Vec<(Cid, PinMode)>> {
+    Ok(read_index(from)?.0.pins.iter().map(|pin| (pin.cid.0, pin.mode())).collect())
+}
+
+impl Pack {
+    /// Checks the index alone. Of a pack that was cut off, the last pins lack blocks.
+    pub fn read(from: impl Read) -> Result<Pack> {
+        let mut bytes = Vec::new();
+        from.take(MAX_BYTES).read_to_end(&mut bytes).context("reading it")?;
+        let (index, start) = read_index(&bytes[..])?;
+        let mut rest = Bytes::from(bytes);
+        let mut take = |length: usize| rest.split_to(length.min(rest.len()));
+        take(start);
+        let pins =
+            index.pins.iter().map(|pin| Packed { cid: pin.cid.0, mode: pin.mode(), blocks: take(pin.bytes) });
+        Ok(Pack { pins: pins.collect() })
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.pins.len() >= MAX_PINS || self.pins.iter().map(|pin| pin.blocks.len()).sum::<usize>() >= FULL
+    }
+
+    /// Its file name, which follows from its pins, and its bytes.
+    pub fn encode(&self) -> Result<(String, Vec<u8>)> {
+        let indexed = |pin: &Packed| Indexed {
+            cid: StoredCid(pin.cid),
+            direct: pin.mode == PinMode::Direct,
+            bytes: pin.blocks.len(),
+        };
+        let index = Index { format: FORMAT, pins: self.pins.iter().map(indexed).collect() };
+        let index = serde_json::to_vec(&index).map_err(|error| Error::internal(error.to_string()))?;
+        let id = cid_of(1, RAW, &index);
+        let roots: Vec<Cid> = self.pins.iter().map(|pin| pin.cid).collect();
+        let mut bytes = [car::header(&roots), car::section_head(&id, index.len()), index].concat();
+        self.pins.iter().for_each(|pin| bytes.extend_from_slice(&pin.blocks));
+        Ok((format!("{PREFIX}{}{SUFFIX}", HEXLOWER.encode(&id.hash().digest()[..16])), bytes))
+    }
+}

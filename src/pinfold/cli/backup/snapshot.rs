@@ -1,0 +1,158 @@
+//! Fetches a snapshot from the peer into temporary files, so that the peer need not hold it while content is copied.
+
+use super::manifest::{sha256, to_json, Content, Manifest, Part};
+use super::Room;
+use crate::cli::client::stream::Answer;
+use crate::cli::client::Client;
+use crate::cli::failure::{Failure, Outcome};
+use hyper::Method;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::types::Version;
+use pinfold_cluster::backup::{check_format, Extra, Head, LeftOut, Secrets, Sharing, Snapshot, FORMAT};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, BufWriter, Write as _};
+use std::path::Path;
+
+const ON_A_BOARD: &str = "secrets are saved only on a board, by the owner of its folder or with sudo";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum WithSecrets {
+    No,
+    IfAllowed,
+    Required,
+}
+
+/// A snapshot that the peer has begun to send.
+pub struct Arriving {
+    head: Head,
+    answer: Answer,
+}
+
+pub struct Fetched {
+    pub manifest: Manifest,
+    pub secrets: Option<Secrets>,
+    /// All parts but the manifest, each rewound.
+    pub files: BTreeMap<Part, File>,
+}
+
+/// What must be in a line for it to be a pin.
+#[derive(Deserialize)]
+struct Line {
+    cid: String,
+}
+
+pub fn ask(client: &Client, secrets: WithSecrets) -> Outcome<Arriving> {
+    let mut opened = None;
+    if secrets != WithSecrets::No && client.is_this_machine() {
+        opened = match client.open(&Method::GET, "/backup/secrets") {
+            Err(Failure::Api(refusal)) if [403, 404].contains(&refusal.code) => None,
+            answer => Some(answer?),
+        };
+    }
+    let mut answer = match opened.map_or_else(|| client.open(&Method::GET, "/backup"), Ok) {
+        Err(Failure::Api(refusal)) if refusal.code == 404 && secrets != WithSecrets::Required => {
+            return ask_older(client)
+        }
+        answer => answer?,
+    };
+    let line = answer.next_line()?.unwrap_or_default();
+    let mut head: Head = serde_json::from_slice(&line)
+        .map_err(|_| Failure::Transport("unexpected answer to GET /backup".to_owned()))?;
+    check_format(head.snapshot.format)?;
+    if head.secrets.is_none() && secrets == WithSecrets::Required {
+        return Err(Error::forbidden(format!("{ON_A_BOARD}: run it there, or without --secrets")).into());
+    }
+    for left_out in head.snapshot.left_out.iter_mut().filter(|left_out| left_out.what == "secrets") {
+        let why = if secrets == WithSecrets::No { "on a board, --secrets saves them" } else { ON_A_BOARD };
+        left_out.text = format!("{}: {why}", left_out.text);
+    }
+    Ok(Arriving { head, answer })
+}
+
+/// A board before 0.12 has nothing but its list to give.
+fn ask_older(client: &Client) -> Outcome<Arriving> {
+    let release = client.ask::<Version>(&Method::GET, "/version")?.0.version;
+    let text =
+        format!("everything but the pins and the file tree, because the board runs {release}: upgrade it");
+    let snapshot = Snapshot {
+        format: FORMAT,
+        release,
+        cluster: String::new(),
+        applied: 0,
+        taken: Timestamp::now().trunc(),
+        left_out: vec![LeftOut::new("older_board", text)],
+        sharing: Sharing::default(),
+    };
+    let answer = client.open(&Method::GET, "/allocations?tree=true")?;
+    Ok(Arriving { head: Head { snapshot, secrets: None }, answer })
+}
+
+impl Arriving {
+    /// Reads the rest into files without a name in `dir`.
+    pub fn fetch(mut self, dir: &Path) -> Outcome<Fetched> {
+        let mut spool = Spool { dir, room: Room::on(dir), files: BTreeMap::new() };
+        spool.write(Part::List, &[])?;
+        let mut pins = 0;
+        let mut last = String::new();
+        while let Some(line) = self.answer.next_line()? {
+            if Extra::is_line(&line) {
+                spool.write(Part::Entries, &[&line, b"\n"])?;
+                continue;
+            }
+            let Line { cid } = serde_json::from_slice(&line)
+                .map_err(|e| Error::unavailable(format!("invalid line in the peer's pin list: {e}")))?;
+            spool.write(Part::List, &[&line, b"\n"])?;
+            // The last pin is repeated if the tree needs more lines.
+            pins += u64::from(cid != last);
+            last = cid;
+        }
+        let Head { snapshot, secrets } = self.head;
+        if let Some(secrets) = &secrets {
+            spool.write(Part::Secrets, &[&to_json(secrets)?])?;
+        }
+        let mut manifest = Manifest {
+            snapshot,
+            pins,
+            sha256: BTreeMap::new(),
+            content: Content::None,
+            unavailable: 0,
+            streamed: false,
+        };
+        let mut files = BTreeMap::new();
+        for (part, file) in spool.files {
+            let file = file.into_inner().map_err(io::IntoInnerError::into_error).context(writing(dir))?;
+            manifest.sha256.insert(part, sha256(&file).context(writing(dir))?);
+            files.insert(part, file);
+        }
+        Ok(Fetched { manifest, secrets, files })
+    }
+}
+
+fn writing(dir: &Path) -> String {
+    format!("writing a backup to {}", dir.display())
+}
+
+struct Spool<'a> {
+    dir: &'a Path,
+    room: Room<'a>,
+    files: BTreeMap<Part, BufWriter<File>>,
+}
+
+impl Spool<'_> {
+    fn write(&mut self, part: Part, pieces: &[&[u8]]) -> Result<()> {
+        let failed = |error: io::Error| Error::from_io(writing(self.dir), &error);
+        let mut file = match self.files.remove(&part) {
+            Some(file) => file,
+            None => BufWriter::new(tempfile::tempfile_in(self.dir).map_err(failed)?),
+        };
+        for piece in pieces {
+            self.room.take(piece.len())?;
+            file.write_all(piece).map_err(failed)?;
+        }
+        self.files.insert(part, file);
+        Ok(())
+    }
+}

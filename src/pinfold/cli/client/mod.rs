@@ -1,0 +1,385 @@
+//! The HTTP client of the command line.
+//!
+//! [`Client::call`] has one JSON answer, [`Client::open`] one that comes in pieces (listings, uploads, downloads); both go by
+//! `stream.rs`. Content of other web servers, which redirect and stand behind proxies, comes by [`pinfold_base::web`].
+//!
+//! Several API addresses are tried in order, and only the next one when one cannot be reached: an
+//! answer, even an error, is an answer. Everything that waits ends: at `--timeout`, or at the limits below.
+//!
+//! Where the address comes from the folder of a peer, who answers must be that peer: with its daemon off, another
+//! cluster may have taken the port, and would get what was meant for this one.
+
+pub mod hosts;
+pub mod stream;
+
+use super::face::Face;
+use super::failure::{Failure, Outcome};
+use super::globals::Globals;
+use hyper::Method;
+use pinfold_api::http::endpoint::{Address, Endpoint};
+use pinfold_base::input::percent;
+use pinfold_base::tls;
+use pinfold_base::types::ErrorBody;
+use pinfold_config::{Env, Folder, SERVICE_FOLDER};
+use serde_json::Value;
+use std::path::PathBuf;
+use std::sync::OnceLock;
+use std::time::Duration;
+
+/// Longest wait for a connection to one address.
+pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longest silence while an answer is awaited or comes in. Garbage collection on a large node is the
+/// slowest answer there is, and its own limit is a day.
+pub(crate) const SILENCE: Duration = Duration::from_secs(24 * 3600);
+/// Largest answer that is not streamed: the result of garbage collection lists every removed block.
+pub(crate) const MAX_ANSWER: u64 = 256 << 20;
+/// Longest address of a request, without the peer's own, bytes: with that it has 64 KiB at most.
+const MAX_ADDRESS: usize = 65_000;
+
+/// Why HTTPS is spoken where the address does not say it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Https {
+    Not,
+    /// `--https`.
+    Asked,
+    /// Credentials must not travel in the clear.
+    Implied,
+}
+
+pub struct Client {
+    endpoints: Vec<Endpoint>,
+    authorization: Option<String>,
+    timeout: Option<Duration>,
+    verify: bool,
+    https: Https,
+    debug: bool,
+    /// The folder that the addresses come from, and whose it is.
+    owner: Option<(PathBuf, String)>,
+    /// The owner has answered.
+    met: OnceLock<()>,
+}
+
+impl Client {
+    /// Finds out where the API is and how to log in.
+    pub fn new(face: Face, globals: &Globals, env: &Env) -> Outcome<Client> {
+        let mut verify = !globals.no_check_certificate;
+        let mut authorization = None;
+        let mut endpoints = None;
+        let mut owner = None;
+        // pinfold's own folder is looked at even when nobody names it: `up` may have chosen other ports.
+        let folder = globals.config.as_ref().map(PathBuf::from).or_else(|| {
+            // For root that is also the folder of the packaged service; others cannot look into it.
+            let known = [Face::Pinfold.default_folder(), PathBuf::from(SERVICE_FOLDER)];
+            let asked = face == Face::Pinfold && globals.host.is_none();
+            known.into_iter().find(|folder| asked && folder.join("service.json").is_file())
+        });
+        if let Some(folder) = folder {
+            match hosts::from_folder(&Folder::new(&folder), env) {
+                Ok((api, peer)) => {
+                    // The daemon's certificate names the board, not 127.0.0.1; and nobody is in between.
+                    verify &= !api.endpoints.iter().all(Endpoint::is_this_machine);
+                    authorization = api.authorization;
+                    // Who says how to come in means the door for everybody.
+                    let said = globals.basic_auth.is_some() || globals.https || globals.force_http;
+                    let socket = api.socket.filter(|_| !said);
+                    endpoints = Some(socket.into_iter().chain(api.endpoints).collect());
+                    owner = peer.filter(|_| globals.host.is_none()).map(|peer| (folder, peer));
+                }
+                // With --host the folder was only asked for credentials.
+                Err(_) if globals.host.is_some() => {}
+                Err(e) => return Err(Failure::argument("finding the API", e)),
+            }
+        }
+        let mut https = if globals.https { Https::Asked } else { Https::Not };
+        if let Some(text) = &globals.basic_auth {
+            let (user, password) = text.split_once(':').unwrap_or((text, ""));
+            let pair = data_encoding::BASE64.encode(format!("{user}:{password}").as_bytes());
+            authorization = Some(format!("Basic {pair}"));
+            if globals.force_http {
+                eprintln!("WARNING: sending credentials without encryption (--force-http)");
+            } else if endpoints.is_none() || globals.host.is_some() {
+                https = if globals.https { Https::Asked } else { Https::Implied };
+            }
+        }
+        if globals.host.is_some() || endpoints.is_none() {
+            let text = globals.host.as_deref().unwrap_or(hosts::DEFAULT_HOST);
+            let parsed = hosts::parse_hosts(text, https != Https::Not)
+                .map_err(|e| Failure::argument("parsing host multiaddress", e))?;
+            if globals.host.is_some() {
+                verify = !globals.no_check_certificate;
+            }
+            endpoints = Some(parsed);
+        }
+        let endpoints = endpoints.unwrap_or_default();
+        if endpoints.is_empty() {
+            return Err(Failure::argument("parsing host multiaddress", "--host contains no address"));
+        }
+        let private = endpoints.iter().all(|endpoint| endpoint.https || endpoint.is_this_machine());
+        let asked = globals.basic_auth.is_some() || globals.force_http;
+        if globals.host.is_some() && !private && !asked && authorization.take().is_some() {
+            eprintln!(
+                "WARNING: not sending the folder's password to {} without encryption: use --https, or --force-http \
+                 to send it anyway",
+                globals.host.as_deref().unwrap_or_default()
+            );
+        }
+        Ok(Client {
+            endpoints,
+            authorization,
+            timeout: globals.timeout.filter(|t| *t > 0).map(Duration::from_secs),
+            verify,
+            https,
+            debug: globals.debug,
+            owner,
+            met: OnceLock::new(),
+        })
+    }
+
+    /// The address of a page, for a browser.
+    pub fn address(&self, path: &str) -> String {
+        let browsed = |endpoint: &&Endpoint| matches!(endpoint.place, Address::Tcp(..));
+        self.endpoints.iter().find(browsed).map_or_else(|| path.to_owned(), |endpoint| endpoint.url(path))
+    }
+
+    /// Whether all that is known of the API are addresses of this machine.
+    pub fn is_this_machine(&self) -> bool {
+        self.endpoints.iter().all(Endpoint::is_this_machine)
+    }
+
+    /// One request, one answer; `None` when it has no body.
+    pub fn call(&self, method: &Method, path: &str) -> Outcome<Option<Value>> {
+        fits(path)?;
+        self.first(|endpoint| self.call_one(endpoint, method, path))
+    }
+
+    /// As [`Client::call`], for answers that always have a body.
+    pub fn ask<T: serde::de::DeserializeOwned>(&self, method: &Method, path: &str) -> Outcome<(T, Value)> {
+        let value = self.call(method, path)?.unwrap_or(Value::Null);
+        let typed = serde_json::from_value(value.clone())
+            .map_err(|e| Failure::Transport(format!("unexpected answer to {method} {path}: {e}")))?;
+        Ok((typed, value))
+    }
+
+    fn call_one(&self, endpoint: &Endpoint, method: &Method, path: &str) -> Outcome<Option<Value>> {
+        let mut answer = stream::open(self, endpoint, method, path, None)?;
+        let body = answer.read_whole(MAX_ANSWER)?;
+        self.trace(&String::from_utf8_lossy(&body));
+        parse(method, path, &body)
+    }
+
+    /// A request whose answer comes in pieces.
+    pub fn open(&self, method: &Method, path: &str) -> Outcome<stream::Answer> {
+        fits(path)?;
+        self.first(|endpoint| stream::open(self, endpoint, method, path, None))
+    }
+
+    /// An upload: `upload` is made once, when a connection stands.
+    pub fn upload(&self, path: &str, upload: stream::Upload) -> Outcome<stream::Answer> {
+        self.send(&Method::POST, path, upload)
+    }
+
+    /// As [`Client::call`], with a body.
+    pub fn call_with(&self, method: &Method, path: &str, body: &Value) -> Outcome<Option<Value>> {
+        let (sender, pieces) = async_channel::bounded(1);
+        let _ = sender.try_send(Ok(body.to_string().into()));
+        drop(sender);
+        let mut answer =
+            self.send(method, path, stream::Upload { content_type: "application/json".into(), pieces })?;
+        parse(method, path, &answer.read_whole(MAX_ANSWER)?)
+    }
+
+    fn send(&self, method: &Method, path: &str, upload: stream::Upload) -> Outcome<stream::Answer> {
+        fits(path)?;
+        // Only connecting may be repeated elsewhere: an upload that began is not sent twice.
+        let endpoint = self.first(|e| stream::reach(self, e).map(|()| e))?;
+        stream::open(self, endpoint, method, path, Some(upload))
+    }
+
+    fn first<'c, T>(&'c self, mut ask: impl FnMut(&'c Endpoint) -> Outcome<T>) -> Outcome<T> {
+        let mut last = None;
+        for endpoint in &self.endpoints {
+            match self.meet(endpoint).and_then(|()| ask(endpoint)) {
+                Err(error @ Failure::Transport(_)) => last = Some(error),
+                answer => return answer,
+            }
+        }
+        Err(last.expect("a client has at least one address"))
+    }
+
+    /// Makes sure that who answers is the peer whose folder names the address. What it is asked first needs no
+    /// credentials, so that no stranger gets them.
+    fn meet(&self, endpoint: &Endpoint) -> Outcome {
+        let (Some((folder, peer)), Address::Tcp(..)) = (&self.owner, &endpoint.place) else { return Ok(()) };
+        if self.met.get().is_some() {
+            return Ok(());
+        }
+        let there = match stream::who(self, endpoint)? {
+            Some(id) => id,
+            // An older pinfold, or ipfs-cluster.
+            None => match self.call_one(endpoint, &Method::GET, "/id") {
+                Ok(id) => id.and_then(|id| Some(id.get("id")?.as_str()?.to_owned())).unwrap_or_default(),
+                // Whatever it is, it will say that to the request itself, too.
+                Err(Failure::Api(_)) => return Ok(()),
+                Err(failure) => return Err(failure),
+            },
+        };
+        if there.is_empty() || there == *peer {
+            let _ = self.met.set(());
+            return Ok(());
+        }
+        let (folder, place) = (folder.display(), endpoint.label());
+        let there = super::text::plain(&there);
+        Err(Failure::argument(
+            "finding the API",
+            format!(
+                "the peer of {folder} ({peer}) should answer at {place}, but another one does: {there}. Is the \
+                 daemon of {folder} running? To talk to the other one, name its folder with -c or its API with \
+                 --host"
+            ),
+        ))
+    }
+
+    fn trace(&self, text: &str) {
+        if self.debug {
+            eprintln!("{}", super::text::plain(text.trim_end()));
+        }
+    }
+}
+
+fn parse(method: &Method, path: &str, body: &[u8]) -> Outcome<Option<Value>> {
+    if body.iter().all(u8::is_ascii_whitespace) {
+        return Ok(None);
+    }
+    serde_json::from_slice(body).map(Some).map_err(|e| {
+        Failure::Transport(format!(
+            "the answer to {method} {path} is not JSON ({e}); is this the API of a cluster peer?"
+        ))
+    })
+}
+
+/// The error that an answer of status 400 and more carries.
+fn api_error(status: u16, body: &[u8]) -> Failure {
+    if let Ok(error) = serde_json::from_slice::<ErrorBody>(body) {
+        return Failure::Api(ErrorBody {
+            code: error.code,
+            message: super::text::plain(&error.message).into_owned(),
+        });
+    }
+    let text = String::from_utf8_lossy(body);
+    let message = match text.trim() {
+        "" => hyper::StatusCode::from_u16(status)
+            .ok()
+            .and_then(|s| s.canonical_reason())
+            .unwrap_or("no reason given")
+            .to_string(),
+        // What Go's servers say, ipfs-cluster's among them.
+        text if text.contains("HTTP request to an HTTPS server") => {
+            format!("{} (use --https)", super::text::plain(text))
+        }
+        text => super::text::plain(text).into_owned(),
+    };
+    Failure::Api(ErrorBody { code: status, message })
+}
+
+/// Names, metadata and everything else that an option says travel in the address of a request.
+fn fits(path: &str) -> Outcome {
+    if path.len() <= MAX_ADDRESS {
+        return Ok(());
+    }
+    let text = format!(
+        "the request needs {} bytes, counting everything but letters and digits three times, and the limit is \
+         {MAX_ADDRESS}: shorten the name or the metadata",
+        path.len()
+    );
+    Err(Failure::argument("asking the API", text))
+}
+
+impl Client {
+    /// Adds the likely cause to errors whose own words do not say it.
+    fn hint(&self, endpoint: &Endpoint, text: &str) -> String {
+        let answered = text.contains("InvalidContentType") || text.contains("corrupt message");
+        if answered || text.contains("handshake eof") {
+            let what = match answered {
+                true => "the server gave an HTTP response to an HTTPS client",
+                false => "the server closed the connection and probably speaks plain HTTP",
+            };
+            let fix = match self.https {
+                Https::Asked => "omit --https",
+                Https::Implied => {
+                    "credentials turn on HTTPS; --force-http sends them unencrypted, readable by anyone on the \
+                     network path"
+                }
+                Https::Not => "write the address without https",
+            };
+            return format!("{what}; {fix}");
+        }
+        if !endpoint.https && text.contains("invalid HTTP version") {
+            return "the server does not speak plain HTTP; use --https for an API with a certificate".into();
+        }
+        if text.contains("UnknownIssuer") || text.contains("certificate") {
+            return format!("{text}; --no-check-certificate accepts any certificate");
+        }
+        text.to_string()
+    }
+}
+
+fn refused(method: &Method, url: &str) -> String {
+    format!("{method} {url}: connection refused; is a peer running there? (--host or -c names another)")
+}
+
+/// A query string, built pair by pair.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Query(String);
+
+impl Query {
+    pub fn add(&mut self, key: &str, value: &str) {
+        self.0.push(if self.0.is_empty() { '?' } else { '&' });
+        self.0.push_str(&percent::encode(key.as_bytes()));
+        self.0.push('=');
+        self.0.push_str(&percent::encode(&pinfold_base::input::raw::bytes(value)));
+    }
+
+    /// Adds `key=true` if `on`.
+    pub fn switch(&mut self, key: &str, on: bool) {
+        if on {
+            self.add(key, "true");
+        }
+    }
+
+    /// Adds a pair if there is a value.
+    pub fn option(&mut self, key: &str, value: Option<impl ToString>) {
+        if let Some(value) = value {
+            self.add(key, &value.to_string());
+        }
+    }
+
+    /// `path?key=value&…`.
+    pub fn on(&self, path: &str) -> String {
+        format!("{path}{}", self.0)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn queries_are_escaped() {
+        let mut q = Query::default();
+        assert_eq!(q.on("/pins"), "/pins");
+        q.add("name", "a b&c=ü");
+        q.switch("local", true);
+        q.switch("no", false);
+        q.option("rmin", Some(-1));
+        q.option("rmax", None::<i32>);
+        assert_eq!(q.on("/pins"), "/pins?name=a%20b%26c%3D%C3%BC&local=true&rmin=-1");
+    }
+
+    #[test]
+    fn errors_of_the_api_keep_their_code_and_message() {
+        let body = |code, message: &str| Failure::Api(ErrorBody { code, message: message.into() });
+        assert_eq!(api_error(404, b"{\"code\":404,\"message\":\"no\"}\n"), body(404, "no"));
+        assert_eq!(api_error(405, b""), body(405, "Method Not Allowed"));
+        assert_eq!(api_error(502, b"<html>\x1b[1m"), body(502, "<html>\\u{1b}[1m"));
+    }
+}

@@ -1,0 +1,195 @@
+//! `config check`, `config set`, `config upgrade`, `config keys`: what stands in service.json, and what could.
+//!
+//! Results go to standard output, one line per key, so that they can be searched and compared; warnings and
+//! mistakes go to standard error, as the daemon logs them. A secret is in none of them.
+
+use super::commands::ConfigSet;
+use super::failure::{Failure, Outcome};
+use super::output::Encoding;
+use crate::daemon::{check_files, check_start};
+use pinfold_base::advice::here;
+use pinfold_base::error::{Context, Error};
+use pinfold_base::input::text;
+use pinfold_config::edit::{self, Assignments, Edit};
+use pinfold_config::{self as config, Change, Config, Env, Folder, Key, Upgrade, MAX_FILE_BYTES};
+use serde_json::{json, Value};
+use std::io::{Read, Write};
+use std::path::Path;
+
+/// `config check`: reads the configuration as the daemon would, variables included.
+pub fn check(folder: &Folder, encoding: Encoding) -> Outcome {
+    let (config, warnings, changes) = Config::inspect(folder, &Env::process())?;
+    let mut out = encoding.text_out();
+    list(&mut out, &changes)?;
+    warn(&warnings)?;
+    config.check_exposure(false)?;
+    check_start(&config, folder)?;
+    let old = if changes.is_empty() { "" } else { "; `pinfold config upgrade` writes today's file" };
+    let old = here(old);
+    writeln!(out, "{} is valid: {} warnings{old}", folder.service_json().display(), warnings.len())?;
+    encoding.print_json(&json!({
+        "file": folder.service_json().to_string_lossy(),
+        "changes": changes.iter().map(change_json).collect::<Vec<_>>(),
+        "warnings": warnings,
+    }))
+}
+
+/// `config set`.
+pub fn set(folder: &Folder, args: &ConfigSet, encoding: Encoding) -> Outcome {
+    let mut given = Assignments::default();
+    for word in &args.words {
+        given.word(word)?;
+    }
+    if args.stdin {
+        given.read(&standard_input()?)?;
+    } else if given.is_empty() {
+        return Err(Failure::Usage("name what to set, as KEY=VALUE, or use --stdin".into()));
+    }
+    let managed = args.managed.as_ref().map(Path::new);
+    let lock = if args.dry_run { None } else { Some(edit::lock(folder)?) };
+    let plan = Edit::plan(folder, &given, managed, &Env::process())?;
+    warn(&plan.warnings)?;
+    if let Err(error) = check_files(&plan.after, folder) {
+        let known =
+            Config::load(folder, &Env::process()).and_then(|(config, _)| check_files(&config, folder));
+        if known.err().as_ref() != Some(&error) {
+            return Err(error.context(format!("{} was not changed", folder.service_json().display())).into());
+        }
+        warn(&[error.to_string()])?;
+    }
+    let path = folder.service_json();
+    let mut out = encoding.text_out();
+    for change in &plan.changes {
+        let said = |value: &Option<String>| value.clone().unwrap_or_else(|| "(nothing)".into());
+        writeln!(out, "{}: {} -> {}", change.key, said(&change.before), said(&change.after))?;
+    }
+    let count = plan.changes.len();
+    let changes = plan.changes.iter();
+    let changes =
+        changes.map(|change| json!({ "key": change.key, "before": change.before, "after": change.after }));
+    let result = json!({
+        "file": path.to_string_lossy(),
+        "changed": !args.dry_run && count > 0,
+        "changes": changes.collect::<Vec<_>>(),
+    });
+    if args.dry_run {
+        writeln!(out, "nothing was written: {count} keys of {} would change", path.display())?;
+        return encoding.print_json(&result);
+    }
+    plan.apply(folder, managed)?;
+    drop(lock);
+    if count == 0 {
+        writeln!(out, "nothing to do: {} already has these values", path.display())?;
+    } else {
+        writeln!(
+            out,
+            "{}: {count} keys changed; a running peer reads them at its next start",
+            path.display()
+        )?;
+    }
+    encoding.print_json(&result)
+}
+
+/// All of standard input, up to what a configuration may have.
+fn standard_input() -> Outcome<String> {
+    let mut bytes = Vec::new();
+    let doing = "reading settings from standard input";
+    std::io::stdin().lock().take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes).context(doing)?;
+    if bytes.len() as u64 > MAX_FILE_BYTES {
+        let error =
+            format!("standard input has more than {MAX_FILE_BYTES} bytes, too many for a configuration");
+        return Err(Failure::Local(Error::too_large(error)));
+    }
+    Ok(text::whole(bytes).context(doing)?)
+}
+
+/// `config upgrade`.
+pub fn upgrade(folder: &Folder, dry_run: bool, encoding: Encoding) -> Outcome {
+    // Reading needs no lock; what is written must be what was read under it.
+    let lock = if dry_run || !folder.path().is_dir() { None } else { Some(folder.lock("config upgrade")?) };
+    let plan = Upgrade::plan(folder)?;
+    let path = folder.service_json();
+    let mut out = encoding.text_out();
+    warn(&plan.warnings)?;
+    let mut result = json!({
+        "file": path.to_string_lossy(),
+        "changed": plan.is_needed() && !dry_run,
+        "changes": plan.changes.iter().map(change_json).collect::<Vec<_>>(),
+    });
+    if !plan.is_needed() {
+        writeln!(out, "nothing to do: {} is up to date", path.display())?;
+        return encoding.print_json(&result);
+    }
+    list(&mut out, &plan.changes)?;
+    let count = |kind: fn(&Change) -> bool| plan.changes.iter().filter(|change| kind(change)).count();
+    let (moved, dropped, added) = (
+        count(|c| matches!(c, Change::Moved { .. })),
+        count(|c| matches!(c, Change::Dropped { .. })),
+        count(|c| matches!(c, Change::Added { .. })),
+    );
+    if dry_run {
+        writeln!(out, "nothing was written: would move {moved} keys, drop {dropped} and add {added}")?;
+        return encoding.print_json(&result);
+    }
+    let written = plan.apply(folder)?;
+    drop(lock);
+    writeln!(out, "{}: {moved} keys moved, {dropped} dropped, {added} added", path.display())?;
+    if let Some(identity) = written.identity {
+        writeln!(out, "the identity is now in {}", identity.display())?;
+    }
+    writeln!(out, "the old file is {}", written.backup.display())?;
+    result["backup"] = written.backup.to_string_lossy().into();
+    encoding.print_json(&result)
+}
+
+fn change_json(change: &Change) -> Value {
+    match change {
+        Change::Moved { from, to } => json!({ "change": "moved", "key": from, "to": to }),
+        Change::Dropped { key, why } => json!({ "change": "dropped", "key": key, "reason": why }),
+        Change::Added { key, value } => json!({ "change": "added", "key": key, "value": value }),
+    }
+}
+
+fn list(out: &mut impl Write, changes: &[Change]) -> Outcome {
+    for change in changes {
+        match change {
+            Change::Moved { from, to } => writeln!(out, "moved    {from} -> {to}")?,
+            Change::Dropped { key, why } => writeln!(out, "dropped  {key}: {why}")?,
+            Change::Added { key, value } => writeln!(out, "added    {key} = {value}")?,
+        }
+    }
+    Ok(())
+}
+
+fn warn(warnings: &[String]) -> Outcome {
+    let mut err = std::io::stderr().lock();
+    for warning in warnings {
+        writeln!(err, "WARNING: {warning}")?;
+    }
+    Ok(())
+}
+
+/// `config keys`.
+pub fn explain(prefix: Option<&str>, markdown: bool, encoding: Encoding) -> Outcome {
+    let prefix = prefix.unwrap_or_default();
+    let keys: Vec<&Key> = config::keys().iter().filter(|key| key.path.starts_with(prefix)).collect();
+    if keys.is_empty() {
+        let error = format!("no key starts with \"{prefix}\"; `pinfold config keys` lists them all");
+        return Err(Failure::Local(Error::not_found(error)));
+    }
+    let text = if markdown { config::manual::page(&keys) } else { config::manual::plain(&keys) };
+    encoding.text_out().write_all(text.as_bytes())?;
+    encoding.print_json(&keys.into_iter().map(key_json).collect())
+}
+
+fn key_json(key: &Key) -> Value {
+    json!({
+        "key": key.path,
+        "meaning": key.meaning,
+        "type": key.kind,
+        "unit": key.unit,
+        "default": key.default,
+        "variable": key.env,
+        "no_effect": key.no_effect,
+    })
+}

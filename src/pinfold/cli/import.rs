@@ -1,0 +1,209 @@
+//! `pin import`: a list of pins from a file or from standard input, in one request.
+//!
+//! A thread of its own reads and hands pieces to the connection, which takes them as fast as the cluster commits: memory
+//! does not grow with the list. What the lines say is the peer's to judge; refused lines are printed with their numbers,
+//! and make the exit code 1 although the others are done.
+
+use super::client::stream::{Upload, UPLOAD_PIECES};
+use super::client::Query;
+use super::commands;
+use super::ctl::Ctl;
+use super::failure::{Failure, Outcome};
+use super::output::Encoding;
+use super::pinning::PinWords;
+use super::progress::{Counter, Progress, Unit};
+use super::text::{pin as pin_text, plain};
+use bytes::Bytes;
+use pinfold_cluster::{Imported, Planned};
+use pinfold_state::tree::transfer::end_of_pins;
+use std::fs::File;
+use std::io::{self, BufReader, Read, Seek as _, Write as _};
+
+/// Bytes in one piece of the body.
+const PIECE: usize = 64 << 10;
+/// Standard input, as a file name.
+const STDIN: &str = "-";
+
+/// Runs `pin import`.
+///
+/// # Errors
+/// As every command; [`Failure::Found`] when lines were refused, after they were printed.
+pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
+    let (mut query, words) = (Query::default(), PinWords::from(args));
+    words.put(&mut query)?;
+    let has_options = query != Query::default();
+    if ctl.own {
+        words.keep_the_rest(&mut query);
+    }
+    let failed = |e: io::Error| Failure::argument(format!("reading {}", args.file), e);
+    let (source, total): (Box<dyn Read + Send>, u64) = match args.file.as_str() {
+        STDIN => (Box::new(io::stdin()), 0),
+        path => {
+            let file = File::open(path).map_err(failed)?;
+            let about = file.metadata().map_err(failed)?;
+            if about.is_dir() {
+                return Err(failed(io::Error::from(io::ErrorKind::IsADirectory)));
+            }
+            if about.is_file() && !args.dry_run {
+                return send_file(ctl, &query, file, path, has_options);
+            }
+            (Box::new(file), about.len())
+        }
+    };
+    send(ctl, &query, List { source, name: &args.file, total }, args.dry_run)
+}
+
+/// Sends the pins in a file, and then its file tree. A list without one may have names with versions, which become files unless
+/// options have made other pins of them.
+fn send_file(ctl: &mut Ctl<'_>, query: &Query, mut file: File, name: &str, has_options: bool) -> Outcome {
+    let failed = |e: io::Error| Failure::argument(format!("reading {name}"), e);
+    let end = end_of_pins(BufReader::new(&file)).map_err(failed)?;
+    let total = end.unwrap_or(file.metadata().map_err(failed)?.len());
+    file.rewind().map_err(failed)?;
+    let source = Box::new(file.try_clone().map_err(failed)?.take(end.unwrap_or(u64::MAX)));
+    let pinned = send(ctl, query, List { source, name, total }, false);
+    if !matches!(pinned, Ok(()) | Err(Failure::Found)) {
+        return pinned;
+    }
+    if end.is_some() {
+        let done = send_tree(ctl, "/tree", file, name)?;
+        let (restored, skipped) = (&done["restored"], &done["skipped"]);
+        writeln!(io::stderr(), "files and folders: {restored} restored, {skipped} without their pin")?;
+    } else if !has_options && has_versions(&mut file).map_err(failed)? {
+        match send_tree(ctl, "/tree?convert=true&versions=true", file, name) {
+            Ok(done) => writeln!(io::stderr(), "files and folders: {} made from versions", done["restored"])?,
+            // The pins are there, which is what was asked for.
+            Err(Failure::Api(refusal)) => {
+                writeln!(io::stderr(), "versions did not become files: {}", plain(&refusal.message))?
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    pinned
+}
+
+fn send_tree(ctl: &Ctl<'_>, path: &str, mut file: File, name: &str) -> Outcome<serde_json::Value> {
+    file.rewind().map_err(|e| Failure::argument(format!("reading {name}"), e))?;
+    let upload = read(Box::new(file), name, Progress::none().counter())?;
+    let answer = ctl.client.upload(path, upload)?.read_whole(PIECE as u64)?;
+    serde_json::from_slice(&answer)
+        .map_err(|e| Failure::Transport(format!("unexpected answer to POST /tree: {e}")))
+}
+
+/// Whether a list has the field that marks an older version of a name.
+fn has_versions(file: &mut File) -> io::Result<bool> {
+    const FIELD: &[u8] = b"\"replaced\":";
+    file.rewind()?;
+    let mut window = Vec::new();
+    while Read::take(&*file, PIECE as u64).read_to_end(&mut window)? > 0 {
+        if memchr::memmem::find(&window, FIELD).is_some() {
+            return Ok(true);
+        }
+        window.drain(..window.len().saturating_sub(FIELD.len()));
+    }
+    Ok(false)
+}
+
+/// A list of pins on its way.
+struct List<'a> {
+    source: Box<dyn Read + Send>,
+    /// What messages call it.
+    name: &'a str,
+    /// Its bytes; 0 where that is not known.
+    total: u64,
+}
+
+/// Sends a list and prints what came of it, or would come of it.
+fn send(ctl: &mut Ctl<'_>, query: &Query, list: List<'_>, dry_run: bool) -> Outcome {
+    let (path, doing) = if dry_run { ("/pins/dry-run", "reading") } else { ("/pins", "importing") };
+    let progress = Progress::start(doing, Unit::Bytes, list.total);
+    let mut answer = ctl.client.upload(&query.on(path), read(list.source, list.name, progress.counter())?)?;
+    let mut refused = None;
+    while let Some(line) = answer.next_line()? {
+        let odd = |e| Failure::Transport(format!("unexpected answer to POST {path}: {e}"));
+        let item: Planned = serde_json::from_slice(&line).map_err(odd)?;
+        if let Planned::Sum(sum) = &item {
+            refused = Some(sum.refused);
+        }
+        progress.print(|| match (ctl.out.encoding, item) {
+            (Encoding::Json, _) => ctl.out.json(&serde_json::from_slice(&line).map_err(odd)?),
+            (Encoding::Text, Planned::Pin(pin)) => ctl.out.text(&pin_text(&pin)),
+            (Encoding::Text, Planned::Sum(sum)) => {
+                let note = if dry_run { "a dry run: nothing was pinned\n" } else { "" };
+                ctl.out.text(&(text(&sum) + note))
+            }
+        })?;
+    }
+    ctl.out.flush()?;
+    match refused {
+        Some(0) => Ok(()),
+        Some(_) => Err(Failure::Found),
+        None => Err(Failure::Transport(format!("the answer to POST {path} ended without a result"))),
+    }
+}
+
+/// Starts reading; the body comes out of what is returned.
+pub(super) fn read(mut source: Box<dyn Read + Send>, name: &str, counter: Counter) -> Outcome<Upload> {
+    let (sender, pieces) = async_channel::bounded(UPLOAD_PIECES);
+    let name = name.to_owned();
+    let work = move || loop {
+        let mut piece = vec![0; PIECE];
+        let next = match source.read(&mut piece) {
+            Ok(0) => return,
+            Ok(read) => {
+                counter.add(read as u64);
+                piece.truncate(read);
+                Ok(Bytes::from(piece))
+            }
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+            Err(error) => Err(io::Error::other(format!("{name}: {error}"))),
+        };
+        let over = next.is_err();
+        // Nobody listening any more means that the answer came first.
+        if sender.send_blocking(next).is_err() || over {
+            return;
+        }
+    };
+    std::thread::Builder::new()
+        .name("import".into())
+        .spawn(work)
+        .map_err(|e| Failure::argument("importing", format!("no thread: {e}")))?;
+    Ok(Upload { content_type: "application/x-ndjson".to_owned(), pieces })
+}
+
+pub(super) fn text(done: &Imported) -> String {
+    let mut words = String::new();
+    for note in &done.notes {
+        words.push_str(&format!("line {}: {}\n", note.line, plain(&note.text)));
+    }
+    for refused in &done.errors {
+        words.push_str(&format!("line {}: {}\n", refused.line, plain(&refused.error)));
+    }
+    let more = done.refused.saturating_sub(done.errors.len() as u64);
+    if more > 0 {
+        words.push_str(&format!("and {more} more\n"));
+    }
+    words.push_str(&format!(
+        "{} added, {} changed, {} already there, {} rejected\n",
+        done.added, done.changed, done.unchanged, done.refused
+    ));
+    words
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pinfold_cluster::Refused;
+
+    #[test]
+    fn the_words_of_an_import() {
+        let mut done = Imported { lines: 9, added: 5, changed: 1, unchanged: 1, ..Imported::default() };
+        assert_eq!(text(&done), "5 added, 1 changed, 1 already there, 0 rejected\n");
+        done.refused = 2;
+        done.errors = vec![Refused { line: 3, error: "no\x1b[1m CID".into() }];
+        assert_eq!(
+            text(&done),
+            "line 3: no\\u{1b}[1m CID\nand 1 more\n5 added, 1 changed, 1 already there, 2 rejected\n"
+        );
+    }
+}

@@ -1,0 +1,276 @@
+//! The commands that work on a folder of this machine: `init`, `daemon`, `up`, `join`, `invite`, `state`,
+//! `config`.
+//!
+//! This module asks the person and hands over; making configurations, running peers and moving state
+//! are the work of `config` and `daemon`.
+
+use super::commands::{self, Parsed};
+use super::face::Face;
+use super::failure::{Failure, Outcome};
+use super::globals::Globals;
+use super::output::Encoding;
+use super::public;
+use super::questions::{ask, must_agree, token, yes};
+use super::{doctor, manual, migrate, open, secrets, service, state};
+use crate::daemon::{self, DaemonOptions, FreshOptions, Join, RunMode};
+use hyper::Method;
+use libp2p::Multiaddr;
+use pinfold_api::own::OwnApi;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::percent;
+use pinfold_cluster::notices;
+use pinfold_config::init::{self, InitOptions, Ports};
+use pinfold_config::{self as config, Config, Env, Folder, NotificationsSection, Secret, SwarmKey};
+use pinfold_ipfs::removable;
+use serde_json::json;
+use std::io::Write;
+use std::path::Path;
+use std::time::Duration;
+
+/// For an alert that takes every way there is.
+const ALERT_LIMIT: Duration = Duration::from_secs(180);
+
+/// Runs a local command.
+pub fn run(face: Face, globals: &Globals, command: Parsed, encoding: Encoding) -> Outcome {
+    match &command {
+        Parsed::Version(_) => {
+            writeln!(encoding.text_out(), "{}", pinfold_base::VERSION)?;
+            return encoding.print_json(&json!({ "version": pinfold_base::VERSION }));
+        }
+        Parsed::HashPassword(_) => return secrets::hash_password(encoding),
+        Parsed::Completion(args) => return manual::completion(&args.shell, args.name.as_deref()),
+        Parsed::Man(args) => return manual::man(args.what.as_deref()),
+        _ => {}
+    }
+    pinfold_base::log::init(&levels(globals)).map_err(|e| Failure::Usage(e.to_string()))?;
+    let home = if face == Face::Pinfold { config::Face::Pinfold } else { config::Face::IpfsCluster };
+    let folder = Folder::find(globals.config.as_ref().map(Path::new), home)?;
+    face.reader(folder.path()).listens();
+    if let Some(done) = service::on_behalf(&folder, &command, encoding) {
+        return done;
+    }
+    match command {
+        Parsed::Init(args) => init(face, &folder, &args, globals.force, encoding),
+        Parsed::Daemon(args) => {
+            let bootstrap = addresses("--bootstrap", args.bootstrap.as_deref())?;
+            let options = DaemonOptions {
+                bootstrap,
+                must_answer: face == Face::Service,
+                leave: args.leave,
+                upgrade: args.upgrade,
+                insecure_no_secret: args.insecure_no_secret,
+                ..DaemonOptions::new(folder, RunMode::Daemon)
+            };
+            daemon(args.stats, options)
+        }
+        Parsed::Up(args) => {
+            let mut fresh = fresh(args.ipfs.as_deref(), args.swarm_key.as_deref(), args.witness)?;
+            fresh.loopback = args.loopback;
+            fresh.public = public::scope(args.public.as_deref())?;
+            let options = DaemonOptions {
+                leave: args.leave,
+                upgrade: args.upgrade,
+                insecure_no_secret: args.insecure_no_secret,
+                fresh,
+                ..DaemonOptions::new(folder, RunMode::Up)
+            };
+            daemon(args.stats, options)
+        }
+        Parsed::Join(args) => {
+            let token = token(args.token.as_deref())?;
+            let fresh = fresh(args.ipfs.as_deref(), args.swarm_key.as_deref(), args.witness)?;
+            let mode = RunMode::Join(Join { token, once: args.once, force: args.force });
+            let options = DaemonOptions { leave: args.leave, fresh, ..DaemonOptions::new(folder, mode) };
+            daemon(args.stats, options)
+        }
+        Parsed::Invite(args) => super::invite::run(&folder, &args, encoding),
+        Parsed::Open(args) => open::open(&folder, &args, encoding),
+        Parsed::Public(args) => public::public(&folder, &args, encoding),
+        Parsed::Private(args) => public::private(&folder, args.what.as_deref(), encoding),
+        Parsed::Close(_) => open::close(&folder, encoding),
+        Parsed::SwarmKey(args) => swarm_key(&folder, &args, encoding),
+        Parsed::Notify(args) if args.deliver => {
+            Ok(notices::deliver(std::io::stdin().lock(), std::io::stdout().lock())?)
+        }
+        Parsed::Notify(args) => notify(&folder, args.message, encoding),
+        Parsed::Doctor(_) => doctor::run(&folder, encoding),
+        Parsed::StateExport(args) => state::export(&folder, args.file.as_deref()),
+        Parsed::StateImport(args) => state::import(&folder, &args, globals.force, encoding),
+        Parsed::StateCleanup(args) => {
+            let question = "The peer state will be removed.  Existing pins may be lost. Continue? [y/n]:";
+            let agreed = args.force || globals.force || must_agree(question)?;
+            if agreed {
+                daemon::state_cleanup(&folder)?;
+            }
+            encoding.print_json(&json!({ "changed": agreed }))
+        }
+        Parsed::ConfigUpgrade(args) if args.users => migrate::run(&folder, args.dry_run, encoding),
+        Parsed::ConfigUpgrade(args) => {
+            super::config::upgrade(&folder, args.dry_run, encoding).and(migrate::offer(&folder))
+        }
+        Parsed::ConfigCheck(_) => super::config::check(&folder, encoding),
+        Parsed::ConfigSet(args) => super::config::set(&folder, &args, encoding),
+        Parsed::ConfigKeys(args) => super::config::explain(args.prefix.as_deref(), args.markdown, encoding),
+        Parsed::StateUpgrade(args) => match &args.turn {
+            Some(limit) => state::await_turn(&folder, limit, encoding),
+            None => state::upgrade(&folder, args.force || args.yes || globals.force, encoding),
+        },
+        Parsed::StateCheck(args) => super::check::run(&folder, &args, encoding),
+        Parsed::StateRecover(args) => super::recover::run(&folder, &args, encoding),
+        other => Err(Failure::Usage(format!("{other:?} is not a command for this machine"))),
+    }
+}
+
+/// By the running peer, whose alerts may take another way than those of a person's command: a service may start no program.
+fn notify(folder: &Folder, message: Option<String>, encoding: Encoding) -> Outcome {
+    let message = message.unwrap_or_default();
+    let (config, _) = Config::load(folder, &Env::process())?;
+    let path = format!("/alerts/test?message={}", percent::encode(message.as_bytes()));
+    let is_wanted = config.notifications.as_ref().is_some_and(NotificationsSection::reaches_somebody);
+    let asked = OwnApi::of(folder, &config, ALERT_LIMIT).and_then(|api| api.send(&Method::POST, &path));
+    match asked {
+        Err(error) if is_wanted && error.kind() == Kind::Conflict && error.message() != "not found" => {
+            return Err(Error::unavailable(error.message()).into());
+        }
+        Ok(_) => {}
+        // It does not run, or it is an older one.
+        Err(_) => notices::try_out(folder, message)?,
+    }
+    writeln!(encoding.text_out(), "sent")?;
+    encoding.print_json(&json!({ "sent": true }))
+}
+
+/// The log levels that were asked for.
+fn levels(globals: &Globals) -> String {
+    match (&globals.loglevel, globals.debug) {
+        (_, true) => "debug".into(),
+        (Some(levels), false) => levels.clone(),
+        (None, false) => String::new(),
+    }
+}
+
+fn daemon(stats: bool, options: DaemonOptions) -> Outcome {
+    if stats {
+        // The variable is how everything else overrides the file; no thread runs yet that could read it.
+        std::env::set_var("CLUSTER_METRICS_ENABLESTATS", "true");
+    }
+    Ok(daemon::run(options)?)
+}
+
+/// Whether `--ipfs` asks for Kubo; `None` when it is not there.
+fn asks_for_kubo(ipfs: Option<&str>) -> Outcome<Option<bool>> {
+    match ipfs {
+        None => Ok(None),
+        Some("embedded") => Ok(Some(false)),
+        Some("kubo") => Ok(Some(true)),
+        Some(other) => {
+            let error = format!("\"{other}\" must be embedded or kubo");
+            Err(Failure::argument("choosing the IPFS node", error))
+        }
+    }
+}
+
+fn read_swarm_key(file: Option<&str>) -> Result<Option<SwarmKey>> {
+    file.map(|file| SwarmKey::read(Path::new(file), "--swarm-key")).transpose()
+}
+
+/// What `up` and `join` make of a fresh folder.
+fn fresh(ipfs: Option<&str>, swarm_key: Option<&str>, witness: bool) -> Outcome<FreshOptions> {
+    let kubo = asks_for_kubo(ipfs)?.unwrap_or(false);
+    Ok(FreshOptions { kubo, swarm_key: read_swarm_key(swarm_key)?, witness, ..FreshOptions::default() })
+}
+
+fn init(face: Face, folder: &Folder, args: &commands::Init, force: bool, encoding: Encoding) -> Outcome {
+    let consensus =
+        args.consensus.as_deref().unwrap_or("raft").parse().map_err(|_| {
+            Failure::argument("choosing consensus", "flag value must be set to 'raft' or 'crdt'")
+        })?;
+    if let Some(url) = &args.source {
+        return Err(Failure::Local(Error::invalid(format!(
+            "reading a configuration from a web server ({url}) is not supported; download it as {}",
+            folder.service_json().display()
+        ))));
+    }
+    removable::check_mounted(folder.path())?;
+    let kubo = asks_for_kubo(args.ipfs.as_deref())?;
+    let embedded = kubo.map_or(face == Face::Pinfold, |kubo| !kubo);
+    let peers = addresses("--peers", args.peers.as_deref())?;
+    // A running daemon keeps its folder.
+    let _lock = if init::is_fresh(folder) { None } else { Some(folder.lock("init")?) };
+    let question = "The configuration file will be overwritten. Continue? [y/n]:";
+    // Scripts for ipfs-cluster-service know that it ends with 0.
+    let agrees = if face == Face::Pinfold { must_agree } else { yes };
+    if init::would_overwrite(folder).is_some() && !args.force && !force && !agrees(question)? {
+        return encoding.print_json(&json!({ "changed": false }));
+    }
+    let secret = if args.custom_secret {
+        let text = ask("Enter cluster secret (32-byte hex string): ")?.unwrap_or_default();
+        Some(Secret::from_hex(&text)?)
+    } else {
+        None
+    };
+    let options = InitOptions {
+        consensus,
+        secret,
+        peers,
+        force: true,
+        ports: if args.randomports { Ports::Random } else { Ports::Default },
+        embedded,
+        peername: None,
+        swarm_key: read_swarm_key(args.swarm_key.as_deref())?,
+        witness: args.witness,
+        loopback: args.loopback,
+        public: public::scope(args.public.as_deref())?,
+        bootstrap: Vec::new(),
+    };
+    let report = init::init(folder, &options, &Env::process())?;
+    let mut err = std::io::stderr();
+    for warning in &report.warnings {
+        writeln!(err, "WARNING: {warning}")?;
+    }
+    for place in daemon::remote(&report.config, folder) {
+        writeln!(err, "WARNING: {place}: {}", place.fix())?;
+    }
+    for message in &report.messages {
+        writeln!(err, "{message}")?;
+    }
+    encoding.print_json(&json!({
+        "changed": true,
+        "folder": folder.path().to_string_lossy(),
+        "peer_id": report.peer_id.to_string(),
+    }))
+}
+
+fn swarm_key(folder: &Folder, args: &commands::SwarmKey, encoding: Encoding) -> Outcome {
+    let key = if args.show {
+        let (config, _) = Config::load(folder, &Env::process())?;
+        SwarmKey::of_node(&config, folder)?.ok_or_else(|| {
+            Error::not_found(
+                "this peer's IPFS node has no private network: ipfs_connector.embedded.network is \"public\", or \
+                 there is no cluster.secret",
+            )
+        })?
+    } else {
+        SwarmKey::generate()?
+    };
+    if let Some(file) = &args.file {
+        key.write_new(Path::new(file))?;
+        return encoding.print_json(&json!({ "file": file }));
+    }
+    write!(encoding.text_out(), "{}", key.to_text())?;
+    encoding.print_json(&json!({ "key": key.to_text() }))
+}
+
+/// A comma list of addresses.
+fn addresses(flag: &str, list: Option<&str>) -> Result<Vec<Multiaddr>> {
+    let words = list.unwrap_or_default().split(',').map(str::trim).filter(|w| !w.is_empty());
+    words
+        .map(|word| {
+            word.parse().map_err(|e| {
+                Error::invalid(format!(
+                    "{flag}: \"{word}\" is not an address like /ip4/192.168.1.2/tcp/9096/p2p/<peer ID>: {e}"
+                ))
+            })
+        })
+        .collect()
+}

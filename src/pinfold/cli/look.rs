@@ -1,0 +1,243 @@
+//! The look at what is to be added, before anything is sent.
+//!
+//! An upload that breaks off in its middle has cost its time and added nothing. So every path is walked and opened
+//! first, and what could not be added is told by name: what may not be read, what is no file (reading a pipe might never
+//! end), a link that leads to itself, what a peer would refuse. Whether the rest is added all the same is the person's
+//! to say (`--skip-unreadable`). Only the names of what is left out are kept: memory does not grow with what is added.
+
+use super::failure::{Failure, Outcome};
+use super::text::plain;
+use super::upload::{Rules, Source};
+use pinfold_base::input::upload::MAX_PATH;
+use pinfold_cluster::{MAX_ENTRIES, MAX_FOLDERS};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ffi::OsString;
+use std::fs::{self, File, OpenOptions};
+use std::io;
+use std::os::unix::ffi::{OsStrExt, OsStringExt};
+use std::os::unix::fs::{FileTypeExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+/// So many things are named; the others are counted.
+pub const MAX_NAMED: usize = 20;
+/// More that cannot be read than this is the wrong folder, or the wrong user.
+const MAX_SKIPPED: usize = 10_000;
+
+/// What is at a path, opened as far as it takes to know that it can be read.
+pub enum Item {
+    File(File),
+    /// A folder, with the names in it, sorted.
+    Folder(Vec<OsString>),
+    /// A symbolic link, with its target.
+    Link(Vec<u8>),
+}
+
+impl Item {
+    /// Opens what is at `path` or, if `follows`, what a link there leads to.
+    pub fn open(path: &Path, follows: bool) -> io::Result<Item> {
+        let kind = if follows { fs::metadata(path) } else { fs::symlink_metadata(path) }?.file_type();
+        if kind.is_symlink() {
+            // One that leads nowhere may mean something elsewhere; one that leads to itself never does.
+            let astray = fs::metadata(path).err().and_then(|e| e.raw_os_error());
+            if astray == Some(rustix::io::Errno::LOOP.raw_os_error()) {
+                return Err(io::Error::other("a symbolic link that points to itself"));
+            }
+            return Ok(Item::Link(fs::read_link(path)?.into_os_string().into_vec()));
+        }
+        if kind.is_dir() {
+            let names = fs::read_dir(path)?.map(|entry| entry.map(|e| e.file_name()));
+            let mut names = names.collect::<io::Result<Vec<_>>>()?;
+            names.sort_unstable();
+            return Ok(Item::Folder(names));
+        }
+        if !kind.is_file() {
+            return Err(no_file(kind));
+        }
+        // It may have become a pipe since, and opening one waits for somebody who writes.
+        let mut flags = rustix::fs::OFlags::NONBLOCK;
+        flags.set(rustix::fs::OFlags::NOFOLLOW, !follows);
+        let file = OpenOptions::new().read(true).custom_flags(flags.bits() as i32).open(path)?;
+        match file.metadata()?.file_type() {
+            kind if kind.is_file() => Ok(Item::File(file)),
+            kind => Err(no_file(kind)),
+        }
+    }
+}
+
+fn no_file(kind: fs::FileType) -> io::Error {
+    let what = if kind.is_fifo() {
+        "a pipe"
+    } else if kind.is_socket() {
+        "a socket"
+    } else if kind.is_char_device() || kind.is_block_device() {
+        "a device"
+    } else {
+        "something else"
+    };
+    io::Error::other(format!("neither a file nor a folder nor a symbolic link, but {what}"))
+}
+
+#[derive(Debug, Default)]
+pub struct Look {
+    /// Bytes of all files.
+    pub bytes: u64,
+    /// Hidden files and folders that are left out.
+    pub hidden: (u64, u64),
+    /// What cannot be added, with the reason.
+    pub skipped: BTreeMap<PathBuf, String>,
+    entries: usize,
+}
+
+impl Look {
+    /// Looks at everything below `sources`.
+    ///
+    /// # Errors
+    /// A name that stands twice, an argument that cannot be added, too much of anything; and, unless the rules say to
+    /// leave it out, whatever else cannot be added. `hint` says how to have the rest.
+    pub fn at(sources: &[Source], rules: Rules, hint: &str) -> Outcome<Look> {
+        names(sources)?;
+        let mut look = Look::default();
+        for source in sources {
+            if let Source::Path(path, name) = source {
+                look.below(path, name, 1, rules)?;
+                if let Some(why) = look.skipped.get(path).filter(|_| !rules.skip) {
+                    return Err(refused(format!("{}: {why}", shown(path))));
+                }
+            }
+        }
+        let is_skipped =
+            |source: &Source| matches!(source, Source::Path(path, _) if look.skipped.contains_key(path));
+        if sources.iter().all(is_skipped) {
+            return Err(refused(format!("nothing of it can be added:{}", look.named())));
+        }
+        if look.skipped.is_empty() || rules.skip {
+            return Ok(look);
+        }
+        Err(refused(format!("nothing was sent, because some of it cannot be added{hint}:{}", look.named())))
+    }
+
+    fn below(&mut self, path: &Path, name: &[u8], depth: usize, rules: Rules) -> Outcome {
+        self.entries += 1;
+        if self.entries > MAX_ENTRIES {
+            return Err(refused(format!(
+                "more than {MAX_ENTRIES} files and folders, the most that one upload may have; add them in parts"
+            )));
+        }
+        let found = Item::open(path, rules.follows(name)).and_then(|item| fits(item, name, depth));
+        match found {
+            Ok(Item::File(file)) => self.bytes += file.metadata().map_or(0, |m| m.len()),
+            Ok(Item::Link(_)) => {}
+            Ok(Item::Folder(names)) => {
+                for entry in names {
+                    let inner = path.join(&entry);
+                    if !rules.hidden && entry.as_bytes().starts_with(b".") {
+                        match fs::symlink_metadata(&inner).is_ok_and(|m| m.is_dir()) {
+                            true => self.hidden.1 += 1,
+                            false => self.hidden.0 += 1,
+                        }
+                        continue;
+                    }
+                    self.below(&inner, &[name, b"/", entry.as_bytes()].concat(), depth + 1, rules)?;
+                }
+            }
+            Err(error) => {
+                self.skipped.insert(path.to_owned(), why(&error));
+                if self.skipped.len() > MAX_SKIPPED {
+                    return Err(refused(format!(
+                        "more than {MAX_SKIPPED} entries cannot be added: is this the right folder, and the right \
+                         user?{}",
+                        self.named()
+                    )));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// What cannot be added, a line each, as far as a person would read.
+    pub fn named(&self) -> String {
+        let line = |(path, why): (&PathBuf, &String)| format!("\n    {}: {why}", shown(path));
+        let lines: String = self.skipped.iter().take(MAX_NAMED).map(line).collect();
+        match self.skipped.len().saturating_sub(MAX_NAMED) {
+            0 => lines,
+            more => format!("{lines}\n    and {more} more"),
+        }
+    }
+
+    /// The sentence about hidden files; `None` when none was left out.
+    pub fn hidden_left_out(&self) -> Option<String> {
+        let some = |n: u64, what: &str| {
+            (n > 0).then(|| format!("{n} hidden {what}{}", if n == 1 { "" } else { "s" }))
+        };
+        let parts: Vec<_> =
+            some(self.hidden.0, "file").into_iter().chain(some(self.hidden.1, "folder")).collect();
+        (!parts.is_empty()).then(|| format!("{} skipped (-H includes them)", parts.join(" and ")))
+    }
+}
+
+/// A path for a person; its name may hold anything.
+pub fn shown(path: &Path) -> String {
+    plain(&path.to_string_lossy()).into_owned()
+}
+
+/// Why something cannot be read, without the number that the system has for it.
+pub fn why(error: &io::Error) -> String {
+    let text = error.to_string();
+    text.split(" (os error ").next().unwrap_or(&text).to_owned()
+}
+
+/// What a peer takes: it would say so in the middle of the upload.
+fn fits(item: Item, name: &[u8], depth: usize) -> io::Result<Item> {
+    let odd = |why: String| Err(io::Error::other(why));
+    if name.len() > MAX_PATH {
+        return odd(format!("its path within the upload is longer than {MAX_PATH} bytes"));
+    }
+    match &item {
+        Item::Folder(_) if depth > MAX_FOLDERS => {
+            odd(format!("folders are nested more than {MAX_FOLDERS} levels deep"))
+        }
+        _ => Ok(item),
+    }
+}
+
+/// Everything goes into one folder, where a name stands once.
+fn names(sources: &[Source]) -> Outcome {
+    let mut seen = BTreeSet::new();
+    for source in sources {
+        let name = source.name();
+        if !seen.insert(name) {
+            let all: Vec<_> = sources.iter().filter(|s| s.name() == name).map(Source::word).collect();
+            let name = String::from_utf8_lossy(name);
+            return Err(Failure::argument(
+                "adding",
+                format!(
+                    "the name \"{name}\" appears twice, and one file would replace the other ({}); rename one, or \
+                     add them separately",
+                    all.join(", ")
+                ),
+            ));
+        }
+    }
+    Ok(())
+}
+
+/// Told where errors of an upload are told: whoever reads them there need not know that nothing was sent.
+fn refused(text: String) -> Failure {
+    Failure::Transport(text)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_is_hidden_is_counted_in_words() {
+        let said = |files, folders| Look { hidden: (files, folders), ..Look::default() }.hidden_left_out();
+        assert_eq!(said(0, 0), None);
+        assert_eq!(said(1, 0).as_deref(), Some("1 hidden file skipped (-H includes them)"));
+        assert_eq!(
+            said(2, 1).as_deref(),
+            Some("2 hidden files and 1 hidden folder skipped (-H includes them)")
+        );
+    }
+}

@@ -1,0 +1,200 @@
+//! `open` and `close`: letting other boards and people reach this one, and shutting people out again.
+
+use super::commands::Open;
+use super::failure::{Failure, Outcome};
+use super::output::Encoding;
+use super::questions::{ask, is_attended, yes};
+use super::secrets::new_password;
+use crate::daemon;
+use hyper::Method;
+use pinfold_api::own::OwnApi;
+use pinfold_base::advice::here;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::input::login::{self, fold};
+use pinfold_base::types::{Certificates, OpenDoor, UserInfo};
+use pinfold_config::{edit, reach, Admits, Config, Env, Folder, DOORS};
+use qrcodegen::{QrCode, QrCodeEcc};
+use serde_json::json;
+use std::io::{stderr, stdout, IsTerminal as _, Write as _};
+use std::time::Duration;
+
+/// How long the daemon may take to answer: it hashes a password and asks the cluster.
+const ANSWER: Duration = Duration::from_secs(120);
+/// Light modules around a QR code.
+const MARGIN: i32 = 2;
+
+/// The configuration as the daemon reads it.
+fn effective(folder: &Folder) -> Result<Config> {
+    Ok(Config::load(folder, &Env::process())?.0)
+}
+
+/// The running peer of this folder.
+pub(super) fn peer(folder: &Folder) -> Result<OwnApi> {
+    OwnApi::by_socket(folder, &effective(folder)?, ANSWER)
+}
+
+/// Changes service.json, without letting environment variables become part of it.
+pub(super) fn rewrite<T>(folder: &Folder, change: impl FnOnce(&mut Config) -> T) -> Result<T> {
+    let _lock = edit::lock(folder)?;
+    let (before, _) = Config::load(folder, &Env::empty())?;
+    let mut after = before.clone();
+    let result = change(&mut after);
+    if after != before {
+        after.save(folder)?;
+    }
+    Ok(result)
+}
+
+/// Makes the peer's HTTP APIs follow service.json. Those that other machines can reach.
+pub(super) fn reload(peer: &OwnApi) -> Result<Vec<OpenDoor>> {
+    peer.typed(&Method::POST, "/doors")
+}
+
+pub(super) fn open(folder: &Folder, args: &Open, encoding: Encoding) -> Outcome {
+    if args.password_stdin && args.user.is_none() {
+        return Err(Failure::Usage("--password-stdin needs --user NAME".into()));
+    }
+    if args.user.is_none() && !wants_page(folder)? {
+        let changes = daemon::open(folder)?;
+        if changes.is_empty() {
+            writeln!(stderr(), "other machines can already reach this peer")?;
+        }
+        return print_changes(&changes, encoding);
+    }
+    let peer = peer(folder)?;
+    need_user(&peer, args)?;
+    let has_secret = !effective(folder)?.cluster.secret.is_none();
+    if has_secret && !daemon::open(folder)?.is_empty() {
+        writeln!(stderr(), "Other boards can reach this one from its next start on.")?;
+    }
+    let before = rewrite(folder, |config| {
+        let before = config.clone();
+        reach::open_to_users(config);
+        before
+    })?;
+    // With a port that is taken in the file, the peer would not start again.
+    let doors = reload(&peer).or_else(|error| rewrite(folder, |config| *config = before).and(Err(error)))?;
+    let is_issued = effective(folder)?.restapi.is_some_and(|api| !api.tls());
+    let certificates = is_issued.then(|| peer.typed(&Method::GET, "/certificate")).transpose();
+    show(&doors, certificates.context("the page is open, but has no certificate yet")?, encoding)
+}
+
+fn print_changes(changes: &[String], encoding: Encoding) -> Outcome {
+    changes.iter().try_for_each(|change| writeln!(encoding.text_out(), "{change}"))?;
+    encoding.print_json(&json!({ "changes": changes }))
+}
+
+/// Asks a person, unless the page is open already: then they want to see its address.
+fn wants_page(folder: &Folder) -> Result<bool> {
+    let config = effective(folder)?;
+    match config.restapi.filter(|_| is_attended() && !config.consensus.witness) {
+        None => Ok(false),
+        Some(api) if api.open_to_users => Ok(peer(folder).is_ok()),
+        Some(_) => {
+            yes("Also open the web page to phones and laptops on your network, with a password? [y/n]:")
+        }
+    }
+}
+
+/// Adds the user that was asked for, or the cluster's first one.
+fn need_user(peer: &OwnApi, args: &Open) -> Outcome {
+    let users: Vec<UserInfo> = peer.typed(&Method::GET, "/users").map_err(|error| match error.message() {
+        "not found" => Error::version("the running peer is an older pinfold: restart it first"),
+        _ => error,
+    })?;
+    let name = match &args.user {
+        Some(name) => login::name(name)?,
+        None if users.is_empty() => login::name(&ask("User name: ")?.unwrap_or_default())?,
+        None => return Ok(()),
+    };
+    if users.iter().any(|user| fold(&user.name) == fold(&name)) {
+        let how = here("`pinfold user password` changes it");
+        return Ok(writeln!(stderr(), "The user {name} already exists and keeps their password; {how}.")?);
+    }
+    peer.post("/users", &json!({ "name": name, "password": new_password(args.password_stdin)? }))?;
+    Ok(())
+}
+
+fn show(doors: &[OpenDoor], certificates: Option<Certificates>, encoding: Encoding) -> Outcome {
+    let page = doors.iter().find(|door| door.is_page()).ok_or_else(|| overridden("api.restapi"))?;
+    if encoding == Encoding::Json {
+        return encoding
+            .print_json(&json!({ "page": page.urls(), "listeners": doors, "certificates": certificates }));
+    }
+    let mut out = stdout().lock();
+    match page.urls().as_slice() {
+        [] => writeln!(out, "The page is open, but this board has no network address yet.")?,
+        all @ [first, ..] => {
+            writeln!(out, "Open this on your phone or laptop, and sign in:\n\n    {}\n", all.join("\n or "))?;
+            writeln!(out, "{}", qr_code(first, out.is_terminal()))?;
+        }
+    }
+    if let Some(Certificates { board, authority }) = certificates {
+        writeln!(
+            out,
+            "The browser will warn about the certificate. Go on if its SHA-256 fingerprint is\n    {board}"
+        )?;
+        writeln!(out, "To stop the warning, install the cluster's authority from the page. Its fingerprint is\n    {authority}\n")?;
+    }
+    for known in DOORS.iter().filter(|known| known.for_people && known.section != page.section) {
+        let url = doors.iter().filter(|door| door.section == known.section).flat_map(OpenDoor::urls).next();
+        writeln!(out, "{}: {}", known.name, url.as_deref().unwrap_or("off"))?;
+    }
+    Ok(writeln!(
+        out,
+        "{}",
+        here("`pinfold user add NAME` lets more people in; `pinfold close` closes all this again.")
+    )?)
+}
+
+/// Two rows of modules in each line. Light ones are drawn, in white on black whatever the terminal's own colours are.
+fn qr_code(text: &str, coloured: bool) -> String {
+    let Ok(code) = QrCode::encode_text(text, QrCodeEcc::Low) else { return String::new() };
+    let (begin, end) = if coloured { ("\x1b[97;40m", "\x1b[0m") } else { ("", "") };
+    let side = -MARGIN..code.size() + MARGIN;
+    let line = |y| {
+        let cells = side.clone().map(|x| match (code.get_module(x, y), code.get_module(x, y + 1)) {
+            (false, false) => '█',
+            (false, true) => '▀',
+            (true, false) => '▄',
+            (true, true) => ' ',
+        });
+        format!("    {begin}{}{end}\n", cells.collect::<String>())
+    };
+    side.clone().step_by(2).map(line).collect()
+}
+
+fn overridden(section: &str) -> Error {
+    Error::conflict(format!(
+        "an environment variable of the peer sets the address of {section}: remove it, and restart the peer"
+    ))
+}
+
+pub(super) fn close(folder: &Folder, encoding: Encoding) -> Outcome {
+    let config = effective(folder)?;
+    // Without its login such a door would keep the peer from starting.
+    let fixed = config.http_doors().find(|http| {
+        http.door.admits == Admits::Users
+            && http.listen.iter().any(reach::is_beyond)
+            && config.variable(&http.door.path()).is_some()
+    });
+    if let Some(http) = fixed {
+        return Err(overridden(http.door.section).into());
+    }
+    let changes = rewrite(folder, reach::close_to_users)?;
+    print_changes(&changes, encoding)?;
+    let Ok(peer) = peer(folder) else {
+        return Ok(writeln!(
+            stderr(),
+            "The page and the APIs will be closed to other machines from the peer's next start on."
+        )?);
+    };
+    let open = reload(&peer).context("the running peer is still open")?;
+    let admits_users = |open: &&OpenDoor| {
+        DOORS.iter().any(|door| door.section == open.section && door.admits == Admits::Users)
+    };
+    if let Some(door) = open.iter().find(admits_users) {
+        return Err(overridden(&door.section).into());
+    }
+    Ok(writeln!(stderr(), "The page and the APIs are closed to other machines.")?)
+}

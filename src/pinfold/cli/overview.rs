@@ -1,0 +1,163 @@
+//! `overview`: the boards, what they keep, and what wants attention, on one screen.
+//!
+//! It says less than `doctor`, in the order in which it matters, and for everything that wants attention the command that helps.
+
+use super::ctl::Ctl;
+use super::failure::Outcome;
+use super::humanize::bytes;
+use super::output::Encoding;
+use super::text::plain;
+use hyper::Method;
+use pinfold_base::advice::{answer, own};
+use pinfold_base::types::MemberHealth;
+use pinfold_cluster::{things, Attention, Overview, ScrubStatus, StoreOf};
+
+/// `overview`
+pub fn run(ctl: &mut Ctl<'_>) -> Outcome {
+    let (all, value) = ctl.client.ask::<Overview>(&Method::GET, "/overview")?;
+    match ctl.out.encoding {
+        Encoding::Json => ctl.out.json(&value),
+        Encoding::Text => ctl.out.text(&text(&all)),
+    }
+}
+
+fn text(all: &Overview) -> String {
+    let Overview { leader, boards, content, attention, .. } = all;
+    let room = |member: &MemberHealth| match content.stores.iter().find(|store| store.peer == member.peer) {
+        _ if member.role == "witness" => "votes only".to_owned(),
+        Some(StoreOf { used, limit, error, .. }) if error.is_empty() && *limit > 0 => {
+            format!("{} of {} free", bytes(limit.saturating_sub(*used)), bytes(*limit))
+        }
+        Some(StoreOf { used, error, .. }) if error.is_empty() => format!("{} used", bytes(*used)),
+        _ => "?".to_owned(),
+    };
+    let state = |member: &MemberHealth| match (member.connected, member.silent_since) {
+        (true, _) => {
+            let leads = leader.as_deref() == Some(&member.peer);
+            let verifying =
+                member.verifying.map(|count| format!(", verifying {count} pin(s)")).unwrap_or_default();
+            let more =
+                [(leads, ", leads"), (member.drained, ", takes no new files"), (true, verifying.as_str())];
+            more.iter().filter(|(is, _)| *is).fold("up".to_owned(), |words, (_, word)| words + word)
+        }
+        (false, Some(since)) => format!("silent since {}", since.plain()),
+        (false, None) => "silent".to_owned(),
+    };
+    let rows: Vec<[String; 4]> = boards
+        .iter()
+        .map(|member| {
+            [
+                plain(member.label()).into_owned(),
+                state(member),
+                room(member),
+                plain(&member.version).into_owned(),
+            ]
+        })
+        .collect();
+    let width = |column: usize| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
+    let widths = [width(0), width(1), width(2)];
+    let mut out = String::new();
+    for [name, state, room, version] in &rows {
+        let line = format!("{name:<0$}  {state:<1$}  {room:<2$}  {version}", widths[0], widths[1], widths[2]);
+        out.push_str(line.trim_end());
+        out.push('\n');
+    }
+    for (member, public) in boards
+        .iter()
+        .filter_map(|member| Some((member, member.public.as_ref().filter(|_| member.connected)?)))
+    {
+        out.push_str(&format!("{} is {}\n", plain(member.label()), plain(&public.to_string())));
+    }
+    let has_news = |scrub: &ScrubStatus| {
+        scrub.running || scrub.finished.is_some() || scrub.repaired + scrub.unrepaired > 0
+    };
+    if content.scrubs.iter().any(|board| has_news(&board.status)) {
+        out.push('\n');
+        out.extend(content.scrubs.iter().map(super::scrub::line));
+    }
+    let short = content.lost.count + content.awaited.count + content.short.count + content.copying.count;
+    let kept = things(content.pins);
+    out.push_str(&match (content.pins, short) {
+        (0, _) => format!("\nNothing is kept yet: {}\n", own("add FILE")),
+        (_, 0) => format!("\n{kept}, each with all its copies: {}\n", own("ls")),
+        _ => format!("\n{kept}, {short} of them still missing copies: {}\n", own("ls")),
+    });
+    if !attention.is_empty() {
+        out.push_str("\nWhat wants attention:\n");
+        for Attention { what, command, .. } in attention {
+            out.push_str(&format!("  {}\n    {}\n", plain(what), plain(&answer(command))));
+        }
+    }
+    out
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pinfold_base::clock::Timestamp;
+    use pinfold_base::types::ConsensusHealth;
+    use pinfold_cluster::{ContentHealth, Group};
+
+    fn member(name: &str, connected: bool) -> MemberHealth {
+        MemberHealth {
+            peer: format!("id-{name}"),
+            peername: name.into(),
+            raft_id: String::new(),
+            role: "voter".into(),
+            votes: true,
+            connected,
+            silent_since: (!connected).then(|| Timestamp::from_secs(1_700_000_000)),
+            version: "0.7.0".into(),
+            certificate_ends: None,
+            undelivered: String::new(),
+            failed_logins: None,
+            public: None,
+            drained: name == "shed",
+            verifying: None,
+        }
+    }
+
+    #[test]
+    fn what_wants_attention_comes_with_its_command() {
+        let health = ConsensusHealth {
+            cluster_id: String::new(),
+            leader: Some("id-cellar".into()),
+            term: 1,
+            committed: 1,
+            applied: 1,
+            cluster_version: 1,
+            witness_has_key: false,
+            members: vec![member("cellar", true), member("attic", false), member("shed", true)],
+        };
+        let store = |name: &str, used| StoreOf {
+            peer: format!("id-{name}"),
+            peername: name.into(),
+            used,
+            limit: 10_000_000_000,
+            error: String::new(),
+        };
+        let content = ContentHealth {
+            pins: 7,
+            short: Group { count: 1, example: "bafkqaaa".into() },
+            stores: vec![store("cellar", 9_500_000_000), store("shed", 0)],
+            ..ContentHealth::default()
+        };
+        let said = text(&Overview::of(health.clone(), content));
+        let wanted = "\
+            cellar  up, leads                         500 MB of 10 GB free  0.7.0\n\
+            attic   silent since 2023-11-14 22:13:20  ?                     0.7.0\n\
+            shed    up, takes no new files            10 GB of 10 GB free   0.7.0\n\
+            \n7 things, 1 of them still missing copies: pinfold ls\n\
+            \nWhat wants attention:\n";
+        assert!(said.starts_with(wanted), "{said}");
+        for command in ["peers rm attic", "ls --at-risk", "pinfold ls"] {
+            assert!(said.contains(command), "{said}");
+        }
+        let mut twins = health.clone();
+        twins.members[2].peername = "attic".into();
+        let said = text(&Overview::of(twins, ContentHealth::default()));
+        assert!(said.contains("attic (id-attic) is silent") && said.contains("peers rm id-attic"), "{said}");
+        let alone = ConsensusHealth { members: vec![member("cellar", true)], ..health };
+        assert_eq!(Overview::of(alone, ContentHealth::default()).attention[0].command, "pinfold invite");
+    }
+}

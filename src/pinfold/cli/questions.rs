@@ -1,0 +1,77 @@
+//! What a person is asked: a line, a yes or no, a token.
+
+use super::failure::Outcome;
+use super::secrets;
+use pinfold_base::error::{Context, Error, Result};
+use pinfold_base::input::text;
+use pinfold_config::Invite;
+use std::io::{BufRead, IsTerminal, Read, Write};
+
+/// How often a question is asked before no answer counts as "no".
+const ATTEMPTS: usize = 3;
+/// Most bytes that are read where a token should be: more than any has.
+const MAX_TOKEN_INPUT: u64 = 64 << 10;
+
+/// The token that was typed, or the one on standard input, where a person is asked for it. One that lost its end is told
+/// before a folder is made for it.
+pub(super) fn token(word: Option<&str>) -> Outcome<String> {
+    let token = match word.filter(|word| *word != "-") {
+        Some(word) => word.to_owned(),
+        None if std::io::stdin().is_terminal() => secrets::line("Token", MAX_TOKEN_INPUT as usize)?,
+        None => {
+            let (mut bytes, doing) = (Vec::new(), "reading the token from standard input");
+            std::io::stdin().lock().take(MAX_TOKEN_INPUT).read_to_end(&mut bytes).context(doing)?;
+            text::whole(bytes).context(doing)?
+        }
+    };
+    Invite::parse(&token)?;
+    Ok(token)
+}
+
+/// Whether a person sees questions and can answer them.
+pub(super) fn is_attended() -> bool {
+    std::io::stdin().is_terminal() && std::io::stdout().is_terminal()
+}
+
+/// Asks for one line; `None` at the end of the input.
+pub(super) fn ask(question: &str) -> Result<Option<String>> {
+    let mut out = std::io::stdout();
+    write!(out, "{question}").and_then(|()| out.flush()).context("asking")?;
+    let mut line = String::new();
+    let read = std::io::stdin()
+        .lock()
+        .read_line(&mut line)
+        .map_err(|e| Error::from_io("reading the answer from standard input", &e))?;
+    Ok((read > 0).then(|| line.trim().to_string()))
+}
+
+/// A yes-or-no question; anything but a yes is a no in the end.
+pub(super) fn yes(question: &str) -> Result<bool> {
+    Ok(answer(question)?.unwrap_or(false))
+}
+
+/// The same before a command that a script takes for done when it ends well.
+///
+/// # Errors
+/// Nobody can answer.
+pub(super) fn must_agree(question: &str) -> Result<bool> {
+    answer(question)?.ok_or_else(|| {
+        Error::invalid("no terminal to ask on, so nothing was done: in a script, confirm with --force (-f)")
+    })
+}
+
+/// `None` when there is nobody to answer.
+fn answer(question: &str) -> Result<Option<bool>> {
+    for _ in 0..ATTEMPTS {
+        match ask(&format!("{question} "))?.map(|a| a.to_lowercase()).as_deref() {
+            Some("y" | "yes") => return Ok(Some(true)),
+            Some("n" | "no") => return Ok(Some(false)),
+            None => {
+                let _ = writeln!(std::io::stdout());
+                return Ok(None);
+            }
+            Some(_) => {}
+        }
+    }
+    Ok(Some(false))
+}

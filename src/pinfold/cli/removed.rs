@@ -1,0 +1,137 @@
+//! `removed` and `rewind`: the ways back.
+
+use super::client::Query;
+use super::ctl::Ctl;
+use super::failure::{Failure, Outcome};
+use super::files::{shown, tree_path};
+use super::{commands, humanize};
+use hyper::Method;
+use pinfold_base::advice::here;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::input::path::TreePath;
+use pinfold_base::input::value::duration;
+use pinfold_base::types::{RemovedFile, RemovedPage, Rewound, Unpinned};
+use serde_json::Value;
+
+/// What is listed unless --limit says otherwise.
+const USUAL: usize = 50;
+
+/// What an unpin has done to files, in lines for people.
+pub(super) fn unpinned(went: &Unpinned) -> String {
+    let mut lines = String::new();
+    for path in &went.files {
+        let undo = here("`pinfold removed --restore` brings it back until the next garbage collection");
+        lines += &format!("unpinned \"{}\"; {undo}\n", shown(path));
+    }
+    for path in &went.removed {
+        let free = here("`pinfold removed --forget` and then `pinfold ipfs gc` free its space");
+        lines += &format!("\"{}\" is in Removed, because an earlier release made it; {free}\n", shown(path));
+    }
+    if went.still_kept && went.removed.is_empty() {
+        lines += &here("the content stays, because files need it; `pinfold rm` removes files\n");
+    }
+    lines
+}
+
+impl Ctl<'_> {
+    pub(super) fn removed(&mut self, args: &commands::Removed) -> Outcome {
+        match (&args.restore, &args.forget, args.empty) {
+            (None, None, false) => self.list_removed(args),
+            (Some(word), None, false) => {
+                let answer =
+                    self.client.call(&Method::POST, &self.removed_address(word)?)?.unwrap_or_default();
+                self.print(
+                    &answer,
+                    &format!("restored {}\n", shown(answer["path"].as_str().unwrap_or_default())),
+                )
+            }
+            (None, Some(word), false) => {
+                self.client.call(&Method::DELETE, &self.removed_address(word)?).map(drop)
+            }
+            (None, None, true) if args.search.is_none() => {
+                self.client.call(&Method::POST, "/removed/empty").map(drop)
+            }
+            _ => Err(Failure::Usage("--restore, --forget and --empty each stand alone".into())),
+        }
+    }
+
+    fn removed_page(&self, search: Option<&str>, limit: usize) -> Outcome<(RemovedPage, Value)> {
+        let mut query = Query::default();
+        query.option("search", search);
+        query.add("limit", &limit.min(u32::MAX as usize).to_string());
+        self.client.ask(&Method::GET, &query.on("/removed"))
+    }
+
+    /// By an id, or by the path that it had; of several, the one removed last.
+    fn removed_address(&self, word: &str) -> Outcome<String> {
+        let wanted = tree_path(word)?;
+        let is_it = |one: &RemovedFile| {
+            TreePath::parse(&one.path).is_ok_and(|path| path.is_within(&wanted) && wanted.is_within(&path))
+        };
+        let named =
+            self.removed_page(Some(&wanted.to_string()), usize::MAX)?.0.results.into_iter().find(is_it);
+        let id = u64::from_str_radix(named.as_ref().map_or(word, |one| &one.id), 16).map_err(|_| {
+            Failure::argument(
+                format!("finding \"{}\"", shown(word)),
+                "nothing was removed under this path; `removed` lists what was",
+            )
+        })?;
+        Ok(format!("/removed/{id:016x}"))
+    }
+
+    fn list_removed(&mut self, args: &commands::Removed) -> Outcome {
+        let limit = Some(args.limit.unwrap_or(USUAL)).filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+        let (page, value) = self.removed_page(args.search.as_deref(), limit)?;
+        let line = |one: &RemovedFile| {
+            let (how, slash) = (
+                if one.unpinned {
+                    "unpinned"
+                } else if one.replaced {
+                    "replaced"
+                } else {
+                    "removed "
+                },
+                if one.kind == "directory" { "/" } else { "" },
+            );
+            format!(
+                "{}  {how} {}  {:>8}  {}{slash}\n",
+                shown(&one.id),
+                one.removed.plain(),
+                humanize::bytes(one.size),
+                shown(&one.path)
+            )
+        };
+        let total = format!(
+            "{} of {} shown; {} in all\n",
+            page.results.len(),
+            page.count,
+            humanize::bytes(page.size)
+        );
+        self.print(&value, &page.results.iter().map(line).chain([total]).collect::<String>())
+    }
+
+    pub(super) fn rewind(&mut self, words: &[String]) -> Outcome {
+        let (path, when) = (tree_path(&words[0])?, &words[1]);
+        let ago = |span: std::time::Duration| {
+            Timestamp::from_secs(Timestamp::now().secs.saturating_sub_unsigned(span.as_secs()))
+        };
+        let mut forms = ["", "Z", ":00Z", "T00:00:00Z"]
+            .iter()
+            .map(|rest| format!("{}{rest}", when.replacen(' ', "T", 1)));
+        let to = forms.find_map(|text| Timestamp::parse(&text).ok()).or_else(|| duration(when).ok().map(ago));
+        let to = to.ok_or_else(|| {
+            Failure::argument(
+                "parsing the time",
+                "write it like 2026-12-24, \"2026-12-24 18:30\" (UTC), or 3d for three days ago",
+            )
+        })?;
+        let mut query = Query::default();
+        query.add("to", &to.to_string());
+        let (Rewound { restored, removed }, value) =
+            self.client.ask(&Method::POST, &query.on(&format!("/rewind{}", path.escaped())))?;
+        self.print(
+            &value,
+            &format!("back at {} UTC: {restored} restored, {removed} moved to Removed\n", to.plain()),
+        )
+    }
+}

@@ -1,0 +1,104 @@
+//! Restores users, tokens, keys, links and public marks, where that is allowed.
+
+use super::{post_file, Report};
+use crate::cli::backup::reading::Saved;
+use crate::cli::client::Client;
+use crate::cli::commands;
+use crate::cli::failure::{Failure, Outcome};
+use hyper::Method;
+use pinfold_base::error::Error;
+use pinfold_cluster::backup::{AccountsReport, SavedAccounts, Sharing};
+
+const ROUTE: &str = "/restore/accounts";
+const ON_A_BOARD: &str = "run `restore` on a board, as the owner of its folder or with sudo";
+const HAS_USERS: &str =
+    "the cluster has users, so add --accounts to restore them, or --no-accounts to do without";
+
+/// What a restore may do about accounts.
+#[derive(Clone, Copy)]
+pub struct Permission {
+    /// The flags and the cluster's users allow it.
+    pub is_granted: bool,
+    /// The command has the folder's socket, without which no secret is sent.
+    is_on_board: bool,
+    is_declined: bool,
+}
+
+impl Permission {
+    pub fn find(client: &Client, args: &commands::Restore) -> Outcome<Permission> {
+        if args.accounts && args.no_accounts {
+            return Err(Failure::argument(
+                "parsing flags",
+                "--accounts and --no-accounts contradict each other: use one",
+            ));
+        }
+        let is_on_board = client.is_this_machine()
+            && unless_refused(post(client, &SavedAccounts::default(), false))?.is_some();
+        if args.accounts && !is_on_board {
+            return Err(Error::forbidden(format!(
+                "accounts are not restored over the network: {ON_A_BOARD}"
+            ))
+            .into());
+        }
+        let users = unless_refused(client.call(&Method::GET, "/users"))?.flatten();
+        let has_no_users = users.is_some_and(|users| users.as_array().is_some_and(Vec::is_empty));
+        let is_granted = args.accounts || has_no_users && !args.no_accounts;
+        Ok(Permission { is_granted, is_on_board, is_declined: args.no_accounts })
+    }
+
+    pub fn restores_links(self) -> bool {
+        self.is_granted && self.is_on_board
+    }
+
+    /// Restores what it may, and reports the rest. `unmarked` pins have not got their public marks.
+    pub fn restore(self, client: &Client, saved: &Saved, unmarked: u64, report: &mut Report) -> Outcome {
+        if self.is_declined {
+            return Ok(());
+        }
+        let accounts = SavedAccounts {
+            sharing: saved
+                .manifest
+                .as_ref()
+                .map(|manifest| manifest.snapshot.sharing.clone())
+                .unwrap_or_default(),
+            secrets: saved.secrets.clone().unwrap_or_default(),
+        };
+        let mut withheld =
+            Vec::from_iter((unmarked > 0).then(|| format!("the public marks of {unmarked} pins")));
+        let has_any = accounts.sharing != Sharing::default() || !accounts.secrets.vault.is_empty();
+        if has_any && !self.is_on_board {
+            withheld.push("users, tokens, keys, links and public marks".to_owned());
+        } else if has_any {
+            if let Some(entries) = saved.entries.as_ref().filter(|_| self.is_granted) {
+                let skipped = post_file(client, "/restore/links", entries)?["skipped"].as_u64().unwrap_or(0);
+                report
+                    .missing
+                    .extend((skipped > 0).then(|| format!("{skipped} files and folders of share links")));
+            }
+            let done = post(client, &accounts, self.is_granted)?;
+            report.notes.extend(done.notes);
+            report.accounts = done.applied;
+            let missing = if done.applied { &mut report.missing } else { &mut withheld };
+            missing.extend(done.missing);
+        }
+        if !withheld.is_empty() {
+            let fix = if self.is_on_board { HAS_USERS } else { ON_A_BOARD };
+            report.missing.push(format!("{}: {fix}", withheld.join(", ")));
+        }
+        Ok(())
+    }
+}
+
+fn unless_refused<T>(answer: Outcome<T>) -> Outcome<Option<T>> {
+    match answer {
+        Err(Failure::Api(refusal)) if refusal.code == 403 => Ok(None),
+        answer => answer.map(Some),
+    }
+}
+
+fn post(client: &Client, accounts: &SavedAccounts, apply: bool) -> Outcome<AccountsReport> {
+    let body = serde_json::to_value(accounts).map_err(|error| Error::internal(error.to_string()))?;
+    let answer = client.call_with(&Method::POST, &format!("{ROUTE}?apply={apply}"), &body)?;
+    serde_json::from_value(answer.unwrap_or_default())
+        .map_err(|e| Failure::Transport(format!("unexpected answer to POST {ROUTE}: {e}")))
+}

@@ -1,0 +1,174 @@
+//! Sends pins with their archives to `POST /restore/pins`: small ones together, each large one by itself.
+
+use crate::cli::backup::list::key;
+use crate::cli::backup::pack::SMALL;
+use crate::cli::client::{Client, Query};
+use crate::cli::failure::{Failure, Outcome};
+use crate::cli::form::Form;
+use crate::cli::pinning::PinWords;
+use crate::cli::progress::Progress;
+use crate::cli::text::plain;
+use cid::Cid;
+use pinfold_base::error::{Context as _, Kind};
+use pinfold_cluster::backup::{FailedPin, PinsReport, CONTENT_PART, MAX_PINS, PIN_PART};
+use std::collections::{HashMap, HashSet};
+use std::io::{self, Read, Write as _};
+
+/// Bytes of small pins that are sent together.
+const BATCH: usize = 8 << 20;
+/// Longest answer: a sentence for each pin.
+const MAX_ANSWER: u64 = 16 << 20;
+/// Reasons for which pins were rejected that are kept for the result. All are printed when they arrive.
+const MAX_REASONS: usize = 100;
+
+/// The options of a request; see `PinRules`.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub struct Rules {
+    pub provisional: bool,
+    pub marks: bool,
+    pub requests: bool,
+}
+
+struct Waiting {
+    cid: Cid,
+    line: Vec<u8>,
+    /// All of its archive, or the start of a large one.
+    content: Option<Vec<u8>>,
+}
+
+/// What has come of the pins so far, by their [`key`]s.
+#[derive(Default)]
+pub struct Sent {
+    /// Its content is back, and a pin keeps it.
+    pub stored: HashSet<u64>,
+    /// The same, but its own line is still to be sent.
+    pub provisional: HashSet<u64>,
+    pub damaged: HashSet<u64>,
+    /// The cluster could not take it.
+    pub rejected: HashSet<u64>,
+    pub reasons: HashMap<u64, String>,
+    pub total: PinsReport,
+}
+
+pub struct Sender<'a> {
+    client: &'a Client,
+    pub progress: Progress,
+    rules: Rules,
+    waiting: Vec<Waiting>,
+    bytes: usize,
+    pub sent: Sent,
+}
+
+impl<'a> Sender<'a> {
+    pub fn new(client: &'a Client, progress: Progress) -> Sender<'a> {
+        Sender {
+            client,
+            progress,
+            rules: Rules::default(),
+            waiting: Vec::new(),
+            bytes: 0,
+            sent: Sent::default(),
+        }
+    }
+
+    pub fn push(
+        &mut self,
+        rules: Rules,
+        cid: Cid,
+        line: Vec<u8>,
+        mut archive: Option<&mut dyn Read>,
+    ) -> Outcome {
+        let mut content = None;
+        if let Some(archive) = &mut archive {
+            Read::take(archive, SMALL as u64 + 1)
+                .read_to_end(content.insert(Vec::new()))
+                .context("reading the backup")?;
+        }
+        let size = content.as_ref().map_or(0, Vec::len);
+        if size > SMALL || rules != self.rules {
+            self.flush()?;
+        }
+        self.rules = rules;
+        self.bytes += line.len() + size;
+        self.waiting.push(Waiting { cid, line, content });
+        match archive.filter(|_| size > SMALL) {
+            Some(rest) => self.send(rest),
+            None if self.bytes >= BATCH || self.waiting.len() >= MAX_PINS => self.flush(),
+            None => Ok(()),
+        }
+    }
+
+    pub fn flush(&mut self) -> Outcome {
+        if self.waiting.is_empty() {
+            return Ok(());
+        }
+        self.send(&mut io::empty())
+    }
+
+    /// Sends what waits. `rest` continues the last archive.
+    fn send(&mut self, rest: &mut dyn Read) -> Outcome {
+        let pins = std::mem::take(&mut self.waiting);
+        self.bytes = 0;
+        let mut query = Query::default();
+        PinWords::default().keep_the_rest(&mut query);
+        query.switch("provisional", self.rules.provisional);
+        query.switch("marks", self.rules.marks);
+        query.switch("requests", self.rules.requests);
+        let (mut form, upload) = Form::start(self.progress.counter())?;
+        let client = self.client;
+        let answer = std::thread::scope(|scope| {
+            let sending = scope
+                .spawn(move || client.upload(&query.on("/restore/pins"), upload)?.read_whole(MAX_ANSWER));
+            let written = write(&mut form, &pins, rest);
+            form.end(written);
+            sending.join()
+        });
+        let answer = answer.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+        let report = serde_json::from_slice(&answer)
+            .map_err(|e| Failure::Transport(format!("unexpected answer to POST /restore/pins: {e}")))?;
+        self.record(&pins, report)
+    }
+
+    fn record(&mut self, pins: &[Waiting], report: PinsReport) -> Outcome {
+        let sent = &mut self.sent;
+        let failed: HashMap<usize, &FailedPin> =
+            report.failed.iter().map(|failed| (failed.index, failed)).collect();
+        for (index, pin) in pins.iter().enumerate() {
+            let key = key(&pin.cid);
+            let Some(FailedPin { error, .. }) = failed.get(&index) else {
+                let done = if self.rules.provisional { &mut sent.provisional } else { &mut sent.stored };
+                done.extend(pin.content.is_some().then_some(key));
+                continue;
+            };
+            self.progress
+                .print(|| writeln!(io::stderr(), "not restored: {}: {}", pin.cid, plain(error.message())))?;
+            if error.kind() == Kind::Corrupt {
+                sent.damaged.insert(key);
+                continue;
+            }
+            sent.rejected.insert(key);
+            if sent.reasons.len() < MAX_REASONS {
+                sent.reasons.insert(key, error.message().to_owned());
+            }
+        }
+        if !self.rules.provisional {
+            sent.total.added += report.added;
+            sent.total.changed += report.changed;
+            sent.total.unchanged += report.unchanged;
+            sent.total.unmarked += report.unmarked;
+        }
+        Ok(())
+    }
+}
+
+fn write(form: &mut Form, pins: &[Waiting], rest: &mut dyn Read) -> io::Result<()> {
+    for pin in pins {
+        form.part(PIN_PART.as_bytes(), "application/json", None)?;
+        form.write(&pin.line)?;
+        if let Some(content) = &pin.content {
+            form.part(CONTENT_PART.as_bytes(), "application/vnd.ipld.car", None)?;
+            form.content(&content[..])?;
+        }
+    }
+    form.content(rest)
+}

@@ -1,0 +1,77 @@
+//! Boards that run an older pinfold than this command line: what they cannot do, said in one sentence for all commands.
+//!
+//! Such a board answers an unknown route with "not found", and does the ordinary thing where it does not know an option. So
+//! options whose loss would do harm are asked about before ([`ignored`]), and everything else only after it has failed.
+
+use super::client::Client;
+use super::commands::Parsed;
+use super::failure::{Failure, Outcome};
+use hyper::{Method, StatusCode};
+use pinfold_base::types::{ErrorBody, Version};
+
+/// A release: major and minor.
+type Release = (u64, u64);
+
+/// The release from which on boards know an option of this command that older ones would ignore.
+fn ignored(command: &Parsed) -> Option<Release> {
+    match command {
+        Parsed::PeersRm(args) if args.stolen => Some((0, 5)),
+        Parsed::Add(args) if args.public => Some((0, 10)),
+        Parsed::PinAdd(args) if args.public || args.follow => Some((0, 10)),
+        Parsed::Add(args) if args.into.is_some() || args.merge => Some((0, 9)),
+        Parsed::Share(args) if args.follow => Some((0, 9)),
+        Parsed::Add(args) if args.replace.is_some() => Some((0, 7)),
+        Parsed::Backup(args) if args.content => Some((0, 7)),
+        _ => None,
+    }
+}
+
+fn release(version: &str) -> Option<Release> {
+    let mut numbers = version.split(['.', '-', '+']).map(|number| number.parse().ok());
+    Some((numbers.next()??, numbers.next()??))
+}
+
+/// What the board runs, if that is a pinfold before `release`. ipfs-cluster's versions begin with 1.
+fn older(client: &Client, than: Release) -> Option<String> {
+    let (there, _) = client.ask::<Version>(&Method::GET, "/version").ok()?;
+    release(&there.version).is_some_and(|there| there < than).then_some(there.version)
+}
+
+fn refusal(version: &str) -> Failure {
+    let message = format!(
+        "this board runs pinfold {}, which cannot do that: upgrade it (this command is of {})",
+        super::text::plain(version),
+        pinfold_base::VERSION
+    );
+    Failure::Api(ErrorBody { code: StatusCode::NOT_IMPLEMENTED.as_u16(), message })
+}
+
+/// Runs a command, unless the board is too old for it.
+pub(super) fn run(client: &Client, command: Parsed, run: impl FnOnce(Parsed) -> Outcome) -> Outcome {
+    if let Some(version) = ignored(&command).and_then(|since| older(client, since)) {
+        return Err(refusal(&version));
+    }
+    let outcome = run(command);
+    let Err(Failure::Api(error)) = &outcome else { return outcome };
+    // What is missing is named; only an unknown route says no more than this.
+    if error.code != StatusCode::NOT_FOUND.as_u16() || !error.message.to_lowercase().ends_with("not found") {
+        return outcome;
+    }
+    match release(pinfold_base::VERSION).and_then(|ours| older(client, ours)) {
+        Some(version) => Err(refusal(&version)),
+        None => outcome,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn releases_are_read_from_versions() {
+        assert_eq!(release("0.4.0"), Some((0, 4)));
+        assert_eq!(release("0.10.2-rc1"), Some((0, 10)));
+        assert_eq!(release("1.1.6+git"), Some((1, 1)));
+        assert_eq!((release(""), release("x.y")), (None, None));
+    }
+}

@@ -1,0 +1,233 @@
+//! Files and folders as a multipart body, piece by piece.
+//!
+//! A thread of its own walks the paths in the order of their names, reads, and hands pieces of bounded
+//! size to the connection: memory does not grow with what is added. What can be added was looked at before
+//! (`look.rs`); what has gone or changed since then ends the upload with an error that names it, or is left out and
+//! told, as the rules say.
+
+use super::client;
+use super::failure::{Failure, Outcome};
+use super::form::Form;
+use super::look::{self, Item, Look};
+use super::progress::Counter;
+use parking_lot::Mutex;
+use pinfold_base::input::raw;
+use pinfold_base::web;
+use std::ffi::OsStr;
+use std::fs::{self, File};
+use std::io;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// A file, folder or symbolic link, and the name it gets.
+    Path(PathBuf, Vec<u8>),
+    /// A URL, and the name it gets.
+    Url(String, Vec<u8>),
+}
+
+/// What to take and how to call it.
+#[derive(Clone, Copy, Debug)]
+pub struct Rules {
+    pub folders: bool,
+    pub hidden: bool,
+    /// Refer to URLs instead of storing their content.
+    pub nocopy: bool,
+    /// Leave out what cannot be read, and add the rest.
+    pub skip: bool,
+    /// Add what links lead to that are named themselves …
+    pub follow: bool,
+    /// … and all others, too.
+    pub dereference: bool,
+    /// Send modification times and the executable bit.
+    pub attributes: bool,
+}
+
+impl Rules {
+    /// Whether a link with this name within the upload is followed.
+    pub fn follows(self, name: &[u8]) -> bool {
+        self.dereference || self.follow && !name.contains(&b'/')
+    }
+}
+
+/// What was told while reading, for after the upload.
+#[derive(Clone, Default)]
+pub struct Notes(Arc<Mutex<Vec<String>>>);
+
+impl Notes {
+    fn add(&self, path: &Path, note: &str) {
+        let mut notes = self.0.lock();
+        // Beyond these a person stops reading, and a folder where everything changes is told often enough.
+        if notes.len() < look::MAX_NAMED {
+            notes.push(format!("{}: {note}", look::shown(path)));
+        }
+    }
+
+    pub fn take(&self) -> Vec<String> {
+        std::mem::take(&mut self.0.lock())
+    }
+}
+
+impl Source {
+    pub fn name(&self) -> &[u8] {
+        let (Source::Path(_, name) | Source::Url(_, name)) = self;
+        name
+    }
+
+    /// What was typed.
+    pub fn word(&self) -> String {
+        match self {
+            Source::Path(path, _) => path.display().to_string(),
+            Source::Url(url, _) => url.clone(),
+        }
+    }
+
+    /// Reads an argument of `add`, and checks that it is there and of a kind that can be added.
+    pub fn of(word: &str, rules: Rules) -> Outcome<Source> {
+        let odd = |why: String| Failure::argument(format!("adding {}", raw::shown(word)), why);
+        if word.starts_with("http://") || word.starts_with("https://") {
+            let path = word.split(['?', '#']).next().unwrap_or(word).trim_end_matches('/');
+            let name = path.rsplit('/').next().unwrap_or(path);
+            return Ok(Source::Url(word.to_string(), name.as_bytes().to_vec()));
+        }
+        if rules.nocopy {
+            return Err(odd("--nocopy is for URLs only".into()));
+        }
+        let path = PathBuf::from(OsStr::from_bytes(&raw::bytes(word)));
+        let kind = fs::symlink_metadata(&path).map_err(|e| odd(e.to_string()))?.file_type();
+        if kind.is_dir() && !rules.folders {
+            return Err(odd("it is a folder; use -r to add folders and everything in them".into()));
+        }
+        if !kind.is_dir() && !kind.is_file() && !kind.is_symlink() && !rules.skip {
+            return Err(odd("it is neither a file nor a folder nor a symbolic link".into()));
+        }
+        let name = match path.file_name() {
+            Some(name) => name.as_bytes().to_vec(),
+            // `.`, `..` and `/`: the folder's real name.
+            None => fs::canonicalize(&path)
+                .map_err(|e| odd(e.to_string()))?
+                .file_name()
+                .ok_or_else(|| odd("it has no name; add its contents instead".into()))?
+                .as_bytes()
+                .to_vec(),
+        };
+        Ok(Source::Path(path, name))
+    }
+}
+
+/// Starts reading. The body of the upload comes out of what is returned.
+pub fn start(
+    sources: Vec<Source>,
+    rules: Rules,
+    look: Look,
+    notes: Notes,
+    counter: Counter,
+) -> Outcome<client::stream::Upload> {
+    let (form, upload) = Form::start(counter)?;
+    std::thread::Builder::new()
+        .name("upload".into())
+        .spawn(move || {
+            let mut writer = Writer { form, rules, look, notes };
+            let written = writer.all(&sources);
+            writer.form.end(written);
+        })
+        .map_err(|e| Failure::argument("adding", format!("no thread: {e}")))?;
+    Ok(upload)
+}
+
+struct Writer {
+    form: Form,
+    rules: Rules,
+    look: Look,
+    notes: Notes,
+}
+
+fn about(path: &Path, error: &io::Error) -> io::Error {
+    io::Error::other(format!("{}: {error}", path.display()))
+}
+
+impl Writer {
+    fn all(&mut self, sources: &[Source]) -> io::Result<()> {
+        for source in sources {
+            match source {
+                Source::Path(path, name) => self.path(path, name)?,
+                Source::Url(url, name) => self.url(url, name)?,
+            }
+        }
+        Ok(())
+    }
+
+    fn path(&mut self, path: &Path, name: &[u8]) -> io::Result<()> {
+        if self.look.skipped.contains_key(path) {
+            return Ok(());
+        }
+        match Item::open(path, self.rules.follows(name)) {
+            Ok(Item::Link(target)) => {
+                self.form.part(name, "application/symlink", None)?;
+                self.form.write(&target)
+            }
+            Ok(Item::File(file)) => {
+                self.describe(&file.metadata()?);
+                self.form.part(name, "application/octet-stream", None)?;
+                self.file(path, &file).map_err(|e| about(path, &e))
+            }
+            Ok(Item::Folder(names)) => {
+                self.describe(&fs::metadata(path).map_err(|e| about(path, &e))?);
+                self.form.part(name, "application/x-directory", None)?;
+                for entry in names {
+                    if !self.rules.hidden && entry.as_bytes().starts_with(b".") {
+                        continue;
+                    }
+                    self.path(&path.join(&entry), &[name, b"/", entry.as_bytes()].concat())?;
+                }
+                Ok(())
+            }
+            // What was named itself is never left out.
+            Err(error) if self.rules.skip && name.contains(&b'/') => {
+                self.notes.add(
+                    path,
+                    &format!("skipped, because it has changed since the upload began: {}", look::why(&error)),
+                );
+                Ok(())
+            }
+            Err(error) => Err(about(path, &error)),
+        }
+    }
+
+    fn describe(&mut self, about: &fs::Metadata) {
+        if self.rules.attributes {
+            let mode = if about.is_dir() || about.mode() & 0o100 != 0 { "755" } else { "644" };
+            self.form.attributes =
+                format!("?mode={mode}&mtime={}&mtime-nsecs={}", about.mtime(), about.mtime_nsec());
+        }
+    }
+
+    /// The content of a file, as it is at this moment; one that is written to meanwhile is told.
+    fn file(&mut self, path: &Path, file: &File) -> io::Result<()> {
+        let as_it_is = || file.metadata().map(|m| (m.len(), m.modified().ok()));
+        let before = as_it_is()?;
+        self.form.content(file)?;
+        if as_it_is()? != before {
+            self.notes.add(
+                path,
+                "changed while it was being read; the copy may match neither the old nor the new version",
+            );
+        }
+        Ok(())
+    }
+
+    fn url(&mut self, url: &str, name: &[u8]) -> io::Result<()> {
+        let failed = |why: String| io::Error::other(format!("{url}: {why}"));
+        let mut answer = web::agent().get(url).call().map_err(|e| failed(e.to_string()))?;
+        if !answer.status().is_success() {
+            return Err(failed(format!("the server answers {}", answer.status())));
+        }
+        self.form.part(name, "application/octet-stream", self.rules.nocopy.then_some(url))?;
+        // The size of what others serve is theirs to choose; only the cluster's own limits apply.
+        let reader = answer.body_mut().with_config().limit(u64::MAX).reader();
+        self.form.content(reader).map_err(|e| failed(e.to_string()))
+    }
+}

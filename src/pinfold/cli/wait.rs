@@ -1,0 +1,215 @@
+//! What happens after a pin or unpin: show its status soon, or wait until it is reached.
+//!
+//! `--wait` asks for the status every second until enough peers are there. A peer in an error state ends
+//! the waiting at once, with that peer's own words; peers that hold nothing by design do not count. A board that is
+//! off is no error of the pin: it is told once, and the others are waited for. (`ipfs-cluster-ctl` ends there, too.)
+
+use super::client::Client;
+use super::failure::{Failure, Outcome};
+use super::progress::{Progress, Unit};
+use super::text;
+use hyper::Method;
+use pinfold_base::clock::format_duration;
+use pinfold_base::input::value::duration;
+use pinfold_base::types::{GlobalPinInfo, PinJson};
+use pinfold_tracker::Status;
+use serde_json::Value;
+use std::collections::BTreeSet;
+use std::time::{Duration, Instant};
+
+/// How to wait, and whether to show the status: common to `pin add`, `pin rm`, `pin update`, `add`.
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct Waiting {
+    /// Print the pin only.
+    pub no_status: bool,
+    pub wait: bool,
+    /// Peers that are enough; 0 for the pin's own need.
+    pub limit: usize,
+    /// How long; `None` for ever.
+    pub timeout: Option<String>,
+    /// Whether a peer that cannot be asked is left out, and not an error.
+    pub patient: bool,
+}
+
+/// Time between two questions while waiting.
+const INTERVAL: Duration = Duration::from_secs(1);
+/// Without `--wait`, the status is shown as it is after this long, or as soon as it is reached.
+const SOON: Duration = Duration::from_secs(1);
+/// Time between two questions within [`SOON`].
+const SOON_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The time limit of `--wait-timeout`; `None` waits for ever.
+pub fn timeout(waiting: &Waiting) -> Outcome<Option<Duration>> {
+    let Some(text) = &waiting.timeout else { return Ok(None) };
+    let limit = duration(text).map_err(|e| Failure::argument("parsing wait-timeout", e))?;
+    Ok((!limit.is_zero()).then_some(limit))
+}
+
+fn ask(client: &Client, pin: &PinJson) -> Outcome<(GlobalPinInfo, Value)> {
+    client.ask::<GlobalPinInfo>(&Method::GET, &format!("/pins/{}", pin.cid))
+}
+
+/// What a status says about the search on the public network.
+pub fn search(status: &Value) -> Option<String> {
+    Some(text::plain(status["progress"].as_str()?).into_owned())
+}
+
+/// The status a moment later.
+pub fn soon(client: &Client, pin: &PinJson, target: Status) -> Outcome<(GlobalPinInfo, Value)> {
+    let started = Instant::now();
+    loop {
+        std::thread::sleep(SOON_INTERVAL);
+        let answer = ask(client, pin)?;
+        if started.elapsed() >= SOON || matches!(reached(&answer.0, target, 0, true), Ok((_, _, true))) {
+            return Ok(answer);
+        }
+    }
+}
+
+/// Waits until `target` is reached on as many peers as needed: the limit if it is not 0, else (for pinning) the
+/// fewest copies of the pin, else all that answer.
+///
+/// # Errors
+/// When a peer is in an error state, the time is over, or the status cannot be asked for.
+pub fn until(
+    client: &Client,
+    pin: &PinJson,
+    target: Status,
+    waiting: &Waiting,
+    timeout: Option<Duration>,
+) -> Outcome<(GlobalPinInfo, Value)> {
+    let limit = match waiting.limit {
+        0 if target == Status::Pinned => usize::try_from(pin.replication_factor_min).unwrap_or(0),
+        limit => limit,
+    };
+    let started = Instant::now();
+    let doing = if target == Status::Pinned { "pinning" } else { "unpinning" };
+    let progress = Progress::start(doing, Unit::Peers, 0);
+    let mut told = BTreeSet::new();
+    loop {
+        let answer = ask(client, pin)?;
+        let (there, of, enough) = reached(&answer.0, target, limit, waiting.patient)?;
+        for (peer, on) in answer.0.peer_map.iter().filter(|(_, on)| on.status == Status::ClusterError) {
+            if told.insert(peer.clone()) {
+                let name = text::plain(if on.peername.is_empty() { peer } else { &on.peername });
+                progress.print(|| {
+                    eprintln!("not waiting for {name}, which does not answer: {}", text::plain(&on.error))
+                });
+            }
+        }
+        progress.set_label(search(&answer.1).map_or_else(|| doing.to_owned(), |search| format!("{search};")));
+        progress.set_total(of as u64);
+        progress.counter().set(there as u64);
+        if enough {
+            return Ok(answer);
+        }
+        let rest = timeout.map(|t| t.saturating_sub(started.elapsed()));
+        if rest.is_some_and(|r| r.is_zero()) {
+            return Err(Failure::Deadline(format!(
+                "{} is {target} on {there} of {of} peers after {}",
+                pin.cid,
+                format_duration(timeout.unwrap_or_default())
+            )));
+        }
+        std::thread::sleep(rest.map_or(INTERVAL, |r| r.min(INTERVAL)));
+    }
+}
+
+/// How many peers are there, of how many, and whether that is enough.
+fn reached(
+    info: &GlobalPinInfo,
+    target: Status,
+    limit: usize,
+    patient: bool,
+) -> Outcome<(usize, usize, bool)> {
+    let (mut there, mut counted, mut away) = (0, 0, 0);
+    for (peer, on) in &info.peer_map {
+        match on.status {
+            status if status == target => there += 1,
+            Status::ClusterError if patient => {
+                away += 1;
+                continue;
+            }
+            Status::Undefined | Status::ClusterError | Status::PinError | Status::UnpinError => {
+                let name = text::plain(if on.peername.is_empty() { peer } else { &on.peername });
+                return Err(Failure::argument(
+                    "waiting for pin status",
+                    format!(
+                        "error has occurred while attempting to reach status: {target} ({name}: {}{}{})",
+                        on.status,
+                        if on.error.is_empty() { "" } else { ": " },
+                        text::plain(&on.error)
+                    ),
+                ));
+            }
+            Status::Remote if target == Status::Pinned => continue,
+            _ => {}
+        }
+        counted += 1;
+    }
+    let enough = match limit.min(info.peer_map.len()) {
+        // Where nobody answers nothing is reached.
+        0 => there == counted && (counted > 0 || away == 0),
+        limit => there >= limit,
+    };
+    Ok((there, counted, enough))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pinfold_base::clock::Timestamp;
+    use pinfold_base::types::PinInfo;
+
+    fn info(states: &[Status]) -> GlobalPinInfo {
+        let on = |status| PinInfo {
+            peername: "".into(),
+            ipfs_peer_id: "".into(),
+            ipfs_peer_addresses: [].into(),
+            status,
+            timestamp: Timestamp::ZERO,
+            error: String::new(),
+            attempt_count: 0,
+            priority_pin: false,
+        };
+        GlobalPinInfo {
+            cid: String::new(),
+            name: String::new(),
+            allocations: None,
+            origins: None,
+            created: Timestamp::ZERO,
+            metadata: None,
+            peer_map: states.iter().enumerate().map(|(i, s)| (i.to_string().into(), on(*s))).collect(),
+        }
+    }
+
+    #[test]
+    fn waiting_ends_when_enough_peers_are_there() {
+        use Status::{ClusterError, PinError, Pinned, Pinning, Remote, Unpinned, Unpinning};
+        for (states, target, limit, enough) in [
+            (&[Pinned, Pinned][..], Pinned, 0, true),
+            (&[Pinned, Pinning], Pinned, 0, false),
+            (&[Pinned, Pinning], Pinned, 1, true),
+            (&[Pinned, Remote], Pinned, 0, true),
+            (&[Pinned, Remote], Pinned, 2, false),
+            (&[Pinned, Pinned], Pinned, 9, true),
+            (&[Unpinned, Unpinning], Unpinned, 0, false),
+            (&[Unpinned, Unpinned], Unpinned, 0, true),
+            (&[Unpinned, Remote], Unpinned, 0, false),
+            (&[Pinned, ClusterError, Pinned], Pinned, 0, true),
+            (&[Pinned, ClusterError, Pinning], Pinned, 0, false),
+            (&[Pinned, ClusterError, Remote], Pinned, 2, false),
+            (&[Unpinned, ClusterError], Unpinned, 0, true),
+            (&[ClusterError, ClusterError], Unpinned, 0, false),
+            (&[ClusterError, Remote], Pinned, 0, false),
+        ] {
+            let (_, _, is) = reached(&info(states), target, limit, true).expect("no error");
+            assert_eq!(is, enough, "{states:?} {target} {limit}");
+        }
+        assert!(reached(&info(&[Pinned, PinError]), Pinned, 1, true).is_err());
+        assert!(
+            reached(&info(&[Pinned, ClusterError]), Pinned, 1, false).is_err(),
+            "as ipfs-cluster-ctl has it"
+        );
+    }
+}

@@ -1,0 +1,41 @@
+//! Looks when the certificates of this peer's HTTP APIs end, so that the cluster can tell people in time.
+
+use pinfold_api::http::tls;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::runtime;
+use pinfold_base::tls::CertificateState;
+use pinfold_cluster::Cluster;
+use pinfold_config::{Config, Folder, HttpDoor};
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Between two looks: a new certificate is seen soon enough.
+const LOOK: Duration = Duration::from_secs(600);
+
+/// Watches them for as long as it runs; `None` when there are none.
+pub(super) fn watch(cluster: &Cluster, config: &Config, folder: &Folder) -> Option<smol::Task<()>> {
+    let apis = config.http_doors().filter(HttpDoor::tls);
+    let pairs =
+        apis.map(|api| [api.ssl_cert_file, api.ssl_key_file].map(|file| config.resolve(folder, file)));
+    let pairs: Vec<[PathBuf; 2]> = pairs.collect();
+    let cluster = cluster.clone();
+    (!pairs.is_empty()).then(|| {
+        runtime::spawn(async move {
+            loop {
+                let files = pairs.clone();
+                cluster.share_certificate_end(runtime::unblock(move || first_end(&files)).await);
+                runtime::sleep(LOOK).await;
+            }
+        })
+    })
+}
+
+/// When the first of them ends, if that is soon or was.
+fn first_end(pairs: &[[PathBuf; 2]]) -> Option<Timestamp> {
+    let now = Timestamp::now();
+    // A pair that cannot be read now is not served either: the old one is, and the log says so.
+    let good = pairs.iter().filter_map(|[certificate, key]| tls::inspect(certificate, key).ok());
+    let ending =
+        good.filter(|good| matches!(good.at(now), CertificateState::EndsSoon | CertificateState::Expired));
+    ending.map(|good| good.not_after).min()
+}

@@ -1,0 +1,188 @@
+//! First start: `up` and `join` make what is missing, choose free ports, and say where everything is.
+
+use super::enter::waiting_is_in_vain;
+use super::joining::Joining;
+use super::switch::{self, Destination, Switched};
+use super::{check_files, invite, keys, say, witness, FreshOptions, Join, RunMode};
+use libp2p::Multiaddr;
+use pinfold_base::error::{Error, Result};
+use pinfold_config::init::{self, InitOptions, Ports};
+use pinfold_config::{check_ports, Config, Env, Folder, Invite, Opener};
+use pinfold_state::store::recover::cluster_of;
+use pinfold_state::Invitation;
+
+/// A folder that is ready to run.
+#[derive(Default)]
+pub(super) struct Prepared {
+    /// The peers of a token.
+    pub(super) invited: Vec<Multiaddr>,
+    /// The cluster of its own that the peer is about to give up.
+    pub(super) switched: Option<Switched>,
+}
+
+impl Prepared {
+    /// The peer is a member now.
+    pub(super) fn entered(self, folder: &Folder) -> Result<()> {
+        if let Some(switched) = self.switched {
+            switched.joined();
+        }
+        match self.invited.is_empty() {
+            true => Ok(()),
+            false => switch::forget_bootstrap(folder, &self.invited),
+        }
+    }
+}
+
+/// Prepares the folder for the mode.
+pub(super) async fn prepare(
+    folder: &Folder,
+    mode: &RunMode,
+    fresh: &FreshOptions,
+    env: &Env,
+) -> Result<Prepared> {
+    if let RunMode::Join(asked) = mode {
+        return join(folder, asked, fresh, env).await;
+    }
+    if let Some((asked, options)) = Joining::read(folder)? {
+        log::info!(target: "cluster", "this peer was stopped while joining a cluster: continuing");
+        return join(folder, &asked, &FreshOptions { loopback: fresh.loopback, ..options }, env).await;
+    }
+    if *mode == RunMode::Up {
+        if init::is_fresh(folder) || init::is_unfinished(folder) {
+            create(folder, InitOptions::default(), fresh, env)?;
+        } else if fresh.witness {
+            witness::agrees(folder, &Config::load(folder, env)?.0)?;
+        } else if let Some(scope) = fresh.public {
+            pinfold_config::public::save(folder, scope)?;
+        }
+    }
+    Ok(Prepared::default())
+}
+
+/// Makes the folder that of a peer which is about to join.
+async fn join(folder: &Folder, asked: &Join, fresh: &FreshOptions, env: &Env) -> Result<Prepared> {
+    let done = make_ready(folder, asked, fresh, env).await;
+    // Nobody was there, and a fresh peer has nothing else to be: the next start tries again.
+    let later = |error: &Error| init::is_unfinished(folder) && !waiting_is_in_vain(error.kind());
+    if !done.as_ref().is_err_and(later) {
+        Joining::end(folder)?;
+    }
+    done
+}
+
+async fn make_ready(folder: &Folder, asked: &Join, fresh: &FreshOptions, env: &Env) -> Result<Prepared> {
+    let invite = Invite::parse(&asked.token)?;
+    if init::is_fresh(folder) || init::is_unfinished(folder) {
+        let to = destination(folder, &invite, None, (asked, fresh), env).await?;
+        let (secret, bootstrap) = (Some(to.secret), to.peers.clone());
+        let options = InitOptions { secret, bootstrap, ..InitOptions::default() };
+        create(folder, options, fresh, env)?;
+        return Ok(Prepared { invited: to.peers, switched: None });
+    }
+    let (config, _) = Config::load(folder, env)?;
+    let to = destination(folder, &invite, Some(&config), (asked, fresh), env).await?;
+    let same = config.cluster.secret.psk() == to.secret.psk();
+    if !same && !is_of(folder, &config, &invite) {
+        let switched = Some(switch::switch(folder, &to, fresh, asked.force, env)?);
+        return Ok(Prepared { invited: to.peers, switched });
+    }
+    if fresh.witness {
+        witness::agrees(folder, &config)?;
+    }
+    if let (false, Some(secret)) = (same, to.secret.psk()) {
+        // The cluster has changed it while this peer was off.
+        keys::save(folder, secret)?;
+    }
+    switch::open_folder(folder, &to.peers)?;
+    Ok(Prepared { invited: to.peers, switched: None })
+}
+
+/// Whether the data of a peer belongs to the cluster of this token.
+fn is_of(folder: &Folder, config: &Config, invite: &Invite) -> bool {
+    let data = config.resolve(folder, &config.consensus.data_folder);
+    invite.cluster_id != 0 && cluster_of(&data) == invite.cluster_id
+}
+
+/// Where a token leads, asking the boards that it names if need be. `known` is the configuration of a peer that is there
+/// already.
+async fn destination(
+    folder: &Folder,
+    invite: &Invite,
+    known: Option<&Config>,
+    (asked, fresh): (&Join, &FreshOptions),
+    env: &Env,
+) -> Result<Destination> {
+    let to = |secret| Destination { secret, peers: invite.peers.clone() };
+    let (id, key) = match &invite.opener {
+        Opener::Secret(secret) => return Ok(to(secret.clone())),
+        Opener::Invitation { id, key } => (*id, key),
+    };
+    let own = known.map(|config| &config.cluster.secret);
+    // A service may be started with the token that it once came with.
+    if let Some(own) = own.filter(|own| own.psk().is_some_and(|own| Invitation::key(id, &own) == *key)) {
+        return Ok(to(own.clone()));
+    }
+    let new = Config::default();
+    let name = &known.unwrap_or(&new).cluster.peername;
+    let member = known.filter(|config| is_of(folder, config, invite));
+    let witness = fresh.witness || member.is_some_and(|config| config.consensus.witness);
+    // Asking uses up the invitation, so whatever can fail on this machine must fail first.
+    match known {
+        Some(_) if member.is_some() => {}
+        Some(config) => {
+            switch::check(folder, config, asked.force, env)?;
+            check_files(config, folder)?;
+            config.check_exposure(true)?;
+            check_ports(config)?;
+        }
+        None => {
+            let given = init::new_config(&InitOptions { embedded: !fresh.kubo, ..InitOptions::default() })?
+                .with_env(env)?
+                .0;
+            given.check_exposure(true)?;
+            let given =
+                env.get("CLUSTER_SECRET").filter(|text| !text.is_empty()).and(given.cluster.secret.psk());
+            if given.is_some_and(|secret| Invitation::key(id, &secret) != *key) {
+                return Err(switch::secret_is_overridden());
+            }
+        }
+    }
+    let identity = init::identity(folder, env)?.identity;
+    Joining::of(asked, fresh).write(folder)?;
+    match (invite::come(invite, &identity, name, witness).await, member) {
+        (Err(error), Some(config)) => {
+            log::info!(target: "cluster", "{error}; this peer already belongs to that cluster and continues in it");
+            Ok(to(config.cluster.secret.clone()))
+        }
+        (secret, _) => secret.map(to),
+    }
+}
+
+/// Initialises a fresh folder with free ports and the IPFS node that was asked for.
+fn create(folder: &Folder, options: InitOptions, fresh: &FreshOptions, env: &Env) -> Result<()> {
+    let swarm_key = fresh.swarm_key.clone();
+    let (witness, loopback) = (fresh.witness, fresh.loopback);
+    let options = InitOptions {
+        embedded: !fresh.kubo,
+        swarm_key,
+        ports: Ports::Free,
+        witness,
+        loopback,
+        public: fresh.public,
+        ..options
+    };
+    let report = init::init(folder, &options, env)?;
+    for message in &report.messages {
+        say(message);
+    }
+    for change in &report.ports {
+        say(format_args!(
+            "{}: port {} is taken ({}), using {}",
+            change.key, change.from, change.why, change.to
+        ));
+    }
+    for warning in &report.warnings {
+        log::warn!(target: "config", "{warning}");
+    }
+    Ok(())
+}

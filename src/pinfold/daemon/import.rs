@@ -1,0 +1,226 @@
+//! `state import`: the pinset of a file becomes the state of a stopped peer.
+//!
+//! The new state is made beside the old one and takes its place only when the whole file was read and found good, so
+//! that a bad file, a full disk or a power cut changes nothing. The old data is rotated away, not deleted.
+//!
+//! Holders are taken over as the file names them: peers that moved with their identities hold what they held. The
+//! cluster treats a holder that is no member as one that is gone for good, and makes its copies elsewhere.
+
+use libp2p::PeerId;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Context, Error, Result};
+use pinfold_config::{Config, Env, Folder, Identity};
+use pinfold_net::split_p2p;
+use pinfold_raft::{bootstrap, Start};
+use pinfold_state::store::{self, rotate, LogBatch, LogStore, StateStore};
+use pinfold_state::tree::{transfer::Restore, Note, Op, Tree, TreeChange};
+use pinfold_state::{seed, transfer, Applied, Command, Machine, Pin, PinRequest, Pins};
+use raft::eraftpb::HardState;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{BufReader, Read, Seek as _};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+const SPOOLING: &str = "reading the file tree from a temporary file";
+/// A larger tree waits in that file, bytes.
+const IN_MEMORY: usize = 1 << 20;
+
+/// How `state import` is to treat the pins.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ImportOverrides {
+    /// Fewest copies; 0 leaves them as they are.
+    pub replication_min: i32,
+    /// Most copies; 0 leaves them as they are.
+    pub replication_max: i32,
+    /// Holders; empty leaves them as they are.
+    pub allocations: Vec<PeerId>,
+    /// Drop holders that this folder does not know; the cluster allocates the pins anew.
+    pub reallocate: bool,
+    /// Import what is good of a file in which something is not.
+    pub skip_bad: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Imported {
+    pub report: transfer::Report,
+    /// Whether it became the state. Not, when something was bad and was not to be skipped; then nothing has changed.
+    pub done: bool,
+    /// Pins in the state now: of two of the same CID in the file the later one stays.
+    pub pins: u64,
+    /// Holders that this folder does not know, and how many pins name them.
+    pub strangers: BTreeMap<PeerId, u64>,
+    /// Where the data is that was there before.
+    pub rotated: Option<PathBuf>,
+}
+
+/// Is given the pins whose expiry may be another one's, and says whether they are to stay for good.
+pub type Judge<'a> = dyn FnMut(&mut dyn Iterator<Item = Result<Pin>>) -> Result<bool> + 'a;
+
+/// Replaces the state of this peer by the pins read, all or nothing: a one-peer cluster with exactly these
+/// pins. The present data is rotated away, not deleted. `judge` is asked if ipfs-cluster seems to have copied expiries.
+///
+/// # Errors
+/// The file or the folder cannot be read or written, there is no pin in the file, or the folder is in use; nothing has
+/// changed then.
+pub fn state_import(
+    folder: &Folder,
+    input: &mut dyn Read,
+    overrides: &ImportOverrides,
+    judge: &mut Judge<'_>,
+) -> Result<Imported> {
+    let _lock = folder.lock("state import")?;
+    let (config, _) = Config::load(folder, &Env::process())?;
+    let (identity, _) = Identity::load(folder, Some(&config), &Env::process())?;
+    let known = known_peers(folder, &identity);
+    let set = |n: i32| (n != 0).then_some(n);
+    let options = transfer::ImportOptions {
+        replication_min: set(overrides.replication_min),
+        replication_max: set(overrides.replication_max),
+        allocations: (!overrides.allocations.is_empty()).then(|| overrides.allocations.clone()),
+        default_replication: (config.cluster.replication_factor_min, config.cluster.replication_factor_max),
+        keep_holders: (overrides.reallocate && overrides.allocations.is_empty()).then(|| known.clone()),
+        keep_going: true,
+    };
+    let data = config.resolve(folder, &config.consensus.data_folder);
+    let fresh = data.with_extension("importing");
+    if fresh.exists() {
+        std::fs::remove_dir_all(&fresh)
+            .context(format!("cannot remove the unfinished import {}", fresh.display()))?;
+    }
+    let mut pins = transfer::import(input, options);
+    // The tree comes first in an export, but needs the pins.
+    pins.tree = Some(tempfile::spooled_tempfile_in(IN_MEMORY, folder.path()));
+    let mut has_versions = false;
+    let noted = pins.by_ref().inspect(|pin| {
+        has_versions |= pin.as_ref().is_ok_and(|pin| pin.requests.iter().any(PinRequest::is_replaced));
+    });
+    let founded = found_with(&fresh, &identity, &config.cluster.peername, noted);
+    let (tree, report) = (pins.tree.take(), pins.into_report());
+    let good = report.fault_count == 0 || overrides.skip_bad;
+    let done = founded.and_then(|pins| {
+        if good && report.pins == 0 && !report.is_empty_list {
+            return Err(nothing_in(&report));
+        }
+        if good && report.leaks.has_expiries() {
+            judge_expiries(&fresh, &report.leaks, judge)?;
+        }
+        if let Some(records) = tree.filter(|_| good) {
+            restore_tree(&fresh, records, has_versions)?;
+        }
+        Ok((good, pins))
+    });
+    if !matches!(done, Ok((true, _))) {
+        // Nothing has changed but for this scratch folder; a leftover is removed by the next import too.
+        let _ = std::fs::remove_dir_all(&fresh);
+    }
+    let (done, pins) = done?;
+    let strangers =
+        report.holders.clone().into_iter().filter(|(holder, _)| !known.contains(holder)).collect();
+    if done {
+        super::enter::forget_removal(folder);
+    }
+    let rotated = if done { replace(&data, &fresh, config.consensus.backups_rotate as usize)? } else { None };
+    Ok(Imported { report, done, pins, strangers, rotated })
+}
+
+/// Why a file without pins replaces nothing.
+fn nothing_in(report: &transfer::Report) -> Error {
+    Error::invalid(match report.faults.first() {
+        Some(first) => format!("there is no pin in the input, so nothing was imported; {first}"),
+        None => "the input is empty, as a failed export leaves it, so nothing was imported; to import a pinset without \
+                 pins, write []"
+            .to_owned(),
+    })
+}
+
+/// Drops the expiries that may be copies, if that is wanted.
+fn judge_expiries(data: &Path, leaks: &transfer::Leaks, judge: &mut Judge<'_>) -> Result<()> {
+    let (_, state) = store::open(data)?;
+    let state: Arc<dyn StateStore> = Arc::new(state);
+    let pins = Pins::new(state.clone());
+    let mut doubtful = pins.iter().filter(|pin| pin.as_ref().map_or(true, |pin| leaks.is_copied_expiry(pin)));
+    if !judge(&mut doubtful)? {
+        return Ok(());
+    }
+    let for_good = pins.iter().map(|pin| {
+        let pin = pin?;
+        let expire_at = if leaks.is_copied_expiry(&pin) { Timestamp::ZERO } else { pin.expire_at };
+        Ok(Pin { expire_at, ..pin })
+    });
+    let machine = Machine::open(state.clone())?;
+    let (members, conf_state, at) = (machine.members(), machine.conf_state(), machine.applied());
+    seed(&*state, for_good, &members, &conf_state, machine.cluster_version(), at).map(drop)
+}
+
+/// Builds the file tree from its records, and lets the log begin after that. A list without a tree in which names have versions
+/// is from 0.7, and the peer converts its named pins once it runs.
+fn restore_tree(data: &Path, mut records: tempfile::SpooledTempFile, has_versions: bool) -> Result<()> {
+    let has_tree = records.stream_position().context(SPOOLING)? > 0;
+    if !has_tree && !has_versions {
+        return Ok(());
+    }
+    records.rewind().context(SPOOLING)?;
+    let (mut log, state) = store::open(data)?;
+    let state: Arc<dyn StateStore> = Arc::new(state);
+    let (mut machine, mut restore) = (Machine::open(state.clone())?, Restore::new(Tree(state.clone())));
+    let mut apply = |ops| {
+        let (command, last) =
+            (Command::Tree(TreeChange { at: Timestamp::now().unix_nanos(), ops }), machine.applied());
+        command.check()?;
+        machine.apply(Applied { index: last.index + 1, ..last }, Some(command))?.0?;
+        state.flush()
+    };
+    for record in serde_json::Deserializer::from_reader(BufReader::new(records)).into_iter() {
+        restore.take(record.map_err(std::io::Error::from).context(SPOOLING)?)?.map(&mut apply).transpose()?;
+    }
+    let mut rest = restore.rest();
+    rest.extend((!has_tree).then_some(Op::Note { note: Note::Upgrade, from: None, to: Some(Vec::new()) }));
+    begin_after(&mut log, apply(rest)?)
+}
+
+fn begin_after(log: &mut store::LmdbLog, at: Applied) -> Result<()> {
+    let hard_state = HardState { term: at.term, commit: at.index, ..HardState::default() };
+    log.append(LogBatch { entries: Vec::new(), hard_state: Some(hard_state), reset_to: Some(at) })
+}
+
+/// Puts the new data in place of the old.
+fn replace(data: &Path, fresh: &Path, keep: usize) -> Result<Option<PathBuf>> {
+    let rotated = if data.exists() { rotate::rotate(data, keep)? } else { None };
+    std::fs::rename(fresh, data).context(format!("cannot move the imported state to {}", data.display()))?;
+    // Without this a power cut could leave neither name, and a peer that thinks it is new.
+    pinfold_base::durable::sync_folder(data.parent().unwrap_or(data))?;
+    Ok(rotated)
+}
+
+/// This peer, and those whose addresses it has kept: the members that are to come back.
+fn known_peers(folder: &Folder, identity: &Identity) -> BTreeSet<PeerId> {
+    let kept = folder.read_peerstore().map(|(addresses, _)| addresses).unwrap_or_default();
+    let kept = kept.iter().filter_map(|address| split_p2p(address).ok()).map(|(peer, _)| peer);
+    kept.chain([identity.peer_id()]).collect()
+}
+
+/// A data directory of a one-peer cluster whose state is exactly these pins, as a snapshot would have left it:
+/// whoever joins later gets them by snapshot. How many pins there are.
+fn found_with(
+    data: &Path,
+    identity: &Identity,
+    name: &str,
+    pins: impl Iterator<Item = Result<Pin>>,
+) -> Result<u64> {
+    let (mut log, state) = store::open(data)?;
+    let state: Arc<dyn StateStore> = Arc::new(state);
+    bootstrap::prepare(
+        &Start::Found,
+        identity.peer_id(),
+        name,
+        pinfold_base::random::id()?,
+        &mut log,
+        &state,
+    )?;
+    let machine = Machine::open(state.clone())?;
+    let mut at = machine.applied();
+    at.index += 1;
+    seed(&*state, pins, &machine.members(), &machine.conf_state(), machine.cluster_version(), at)?;
+    begin_after(&mut log, at)?;
+    Ok(state.count(store::Table::Pins))
+}

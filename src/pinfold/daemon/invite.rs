@@ -1,0 +1,199 @@
+//! Both ends of an invitation: the token that lets a board in, and what the board that has it asks for.
+//!
+//! The running peer keeps the invitations ([`Cluster::invite`](pinfold_cluster::Cluster::invite)); the token is put together
+//! here, with the secret of service.json, which no API gives away. While a member runs a release that knows no invitations
+//! the token has to carry that secret itself, as theirs does.
+
+use super::enter::{Attempts, JOIN_LIMIT};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use hyper::Method;
+use pinfold_api::own;
+use pinfold_base::advice::command;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::value::duration;
+use pinfold_base::runtime;
+use pinfold_base::types::{self, ConsensusHealth, Id};
+use pinfold_cluster::{Introduction, Welcome};
+use pinfold_config::{reach, Config, Env, Folder, Identity, Invite, Opener, Secret, MAX_INVITE_PEERS};
+use pinfold_net::guest;
+use pinfold_state::{version, Invitation};
+use std::time::{Duration, Instant};
+
+/// How long the running daemon may take to answer: it asks the cluster.
+const ASK_DAEMON: Duration = Duration::from_secs(60);
+/// The head start of each address of a token over the next one.
+const STAGGER: Duration = Duration::from_millis(100);
+/// How long the other boards get to answer after one has refused: it may not have heard of the invitation yet.
+const SECOND_OPINION: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Wanted {
+    /// For so many boards; one, unless it is said.
+    pub boards: Option<u32>,
+    /// Open for so long; a day, unless it is said.
+    pub life: Option<String>,
+    /// For witnesses only.
+    pub witness: bool,
+}
+
+/// A token, and what its owner should know of it.
+pub struct Invited {
+    pub token: String,
+    /// How long and for whom it is good.
+    pub notice: String,
+}
+
+/// The configuration of the peer that runs in this folder.
+fn running(folder: &Folder) -> Result<(Config, Id)> {
+    let (config, _) = Config::load(folder, &Env::process())?;
+    let id: Id = own::ask(folder, &config, "/id", ASK_DAEMON)?;
+    let me = Identity::load(folder, Some(&config), &Env::process())?.0.peer_id().to_string();
+    if id.id != me {
+        // A token with our secret and somebody else's addresses would lead to neither.
+        return Err(Error::unavailable(format!(
+            "another peer answers where the peer of {} ({me}) should: {}; start the daemon of this folder first",
+            folder.path().display(),
+            id.id
+        )));
+    }
+    Ok((config, id))
+}
+
+/// Makes a token with which other boards can join the running peer of this folder.
+pub fn invite(folder: &Folder, wanted: &Wanted) -> Result<Invited> {
+    let (config, id) = running(folder)?;
+    let own = id.addresses.unwrap_or_default();
+    let others = id.cluster_peers_addresses.unwrap_or_default();
+    let peers = own.iter().chain(&others).filter_map(|a| a.parse().ok()).take(MAX_INVITE_PEERS).collect();
+    let health = own::ask::<ConsensusHealth>(folder, &config, "/health/consensus", ASK_DAEMON);
+    // A daemon from before an upgrade runs until it is started anew.
+    let speaks = health.map_or(version::FIRST, |health| health.cluster_version);
+    let secret = config.cluster.secret.psk();
+    let (opener, cluster_id, notice) = match secret.filter(|_| speaks >= version::TRUST) {
+        Some(secret) => open(folder, &config, wanted, &secret)?,
+        None if *wanted != Wanted::default() => {
+            return Err(Error::version(format!(
+                "invitations with limits need a cluster.secret, and pinfold {} on every board; this cluster speaks \
+                 version {speaks}. Without options, the token contains the secret itself",
+                version::first_release(version::TRUST)
+            )))
+        }
+        None => {
+            let notice = match secret {
+                None => "this cluster has no secret: anyone who can reach one of its boards can join, with or \
+                    without a token",
+                Some(_) => {
+                    "this token contains the cluster's secret itself, because a board runs a pinfold without \
+                     invitations (or was just upgraded): anyone who has it can join until the secret is changed"
+                }
+            };
+            (Opener::Secret(config.cluster.secret.clone()), 0, notice.to_owned())
+        }
+    };
+    let token = Invite { opener, cluster_id, cluster_name: id.peername, peers }.to_token()?;
+    Ok(Invited { token, notice })
+}
+
+/// Opens an invitation. Its key, the cluster that it is for, and what to say of it.
+fn open(
+    folder: &Folder,
+    config: &Config,
+    wanted: &Wanted,
+    secret: &[u8; 32],
+) -> Result<(Opener, u64, String)> {
+    let mut query = format!("/invitations?boards={}&witness={}", wanted.boards.unwrap_or(1), wanted.witness);
+    if let Some(life) = &wanted.life {
+        // As a number of seconds: what a person wrote may have blanks in it.
+        query.push_str(&format!("&for={}s", duration(life)?.as_secs()));
+    }
+    let made: types::Invitation = own::tell(folder, config, Method::POST, &query, ASK_DAEMON)?;
+    let number = |text: &str| {
+        let odd =
+            |_| Error::corrupt(format!("the daemon created an invitation with the invalid id \"{text}\""));
+        u64::from_str_radix(text, 16).map_err(odd)
+    };
+    let (id, cluster_id) = (number(&made.id)?, number(&made.cluster)?);
+    let key = Invitation::key(id, secret);
+    if Invitation::check(&key) != made.check {
+        return Err(Error::conflict(format!(
+            "the cluster has changed its secret, but {} (or the variable CLUSTER_SECRET) has an old one: invite from \
+             another board, or enter the new secret there",
+            folder.service_json().display()
+        )));
+    }
+    let who = match (made.boards, made.witness) {
+        (1, true) => "one witness".to_owned(),
+        (1, false) => "one board".to_owned(),
+        (many, true) => format!("{many} witnesses"),
+        (many, false) => format!("{many} boards"),
+    };
+    let notice = format!(
+        "valid for {who} until {}; `{}` revokes it",
+        made.until.plain(),
+        command(folder.path(), &format!("invite rm {}", made.id))
+    );
+    Ok((Opener::Invitation { id, key }, cluster_id, notice))
+}
+
+/// The invitations of the cluster of this folder's running peer.
+pub fn invitations(folder: &Folder) -> Result<Vec<types::Invitation>> {
+    let (config, _) = running(folder)?;
+    own::ask(folder, &config, "/invitations", ASK_DAEMON)
+}
+
+/// Lets nobody else come with an invitation.
+pub fn withdraw(folder: &Folder, id: &str) -> Result<()> {
+    let id = u64::from_str_radix(id.trim(), 16).map_err(|_| {
+        let list = command(folder.path(), "invite ls");
+        Error::invalid(format!("\"{id}\" is not an invitation id; `{list}` lists them"))
+    })?;
+    let (config, _) = running(folder)?;
+    let path = format!("/invitations/{id:016x}");
+    own::tell::<serde_json::Value>(folder, &config, Method::DELETE, &path, ASK_DAEMON).map(drop)
+}
+
+/// Asks the boards of an invitation to be let in, until one has an answer. The secret of their cluster.
+pub(super) async fn come(invite: &Invite, identity: &Identity, name: &str, witness: bool) -> Result<Secret> {
+    let Opener::Invitation { key, .. } = &invite.opener else {
+        return Err(Error::internal("a token that has the secret needs nobody to ask"));
+    };
+    let introduction = Introduction { release: pinfold_base::VERSION.into(), name: name.into(), witness };
+    let words = postcard::to_stdvec(&introduction).map_err(|e| Error::internal(e.to_string()))?;
+    let mut attempts = Attempts::begin();
+    // Unless the whole cluster runs on this machine, whatever answers on loopback is not part of it.
+    let all_local = invite.peers.iter().all(reach::is_local);
+    loop {
+        let asked = invite.peers.iter().zip(0..).map(|(address, place)| {
+            let words = &words;
+            async move {
+                runtime::sleep(STAGGER * place).await;
+                let answer = guest::ask(address, identity.keypair(), key, words).await;
+                (all_local || !reach::is_local(address), answer.and_then(|bytes| welcome(&bytes)))
+            }
+        });
+        let mut asked: FuturesUnordered<_> = asked.collect();
+        let (mut failures, mut refusal) = (Vec::new(), None::<(Error, Instant)>);
+        loop {
+            let given_up = async {
+                let Some((error, at)) = &refusal else { return std::future::pending().await };
+                runtime::sleep(SECOND_OPINION.saturating_sub(at.elapsed())).await;
+                Err(error.clone().context("could not join"))
+            };
+            match smol::future::or(async { Ok(asked.next().await) }, given_up).await? {
+                Some((_, Ok(welcome))) => return Ok(Secret::new(welcome.secret)),
+                Some((true, Err(error))) if error.kind() == Kind::Forbidden => {
+                    refusal.get_or_insert((error, Instant::now()));
+                }
+                Some((_, Err(error))) => failures.push(error),
+                None => break,
+            }
+        }
+        // One board's refusal speaks for the cluster: those that are off would say the same.
+        attempts.again(&refusal.map_or(failures, |(error, _)| vec![error]), JOIN_LIMIT).await?;
+    }
+}
+
+fn welcome(answer: &[u8]) -> Result<Welcome> {
+    postcard::from_bytes(answer)
+        .map_err(|e| Error::corrupt(format!("the answer to an invited board is invalid: {e}")))?
+}

@@ -1,0 +1,91 @@
+//! A joining that was begun with an invitation and is not done yet.
+//!
+//! Until a board of the cluster answers, a fresh peer does not have the secret with which it could go on by itself. So what
+//! it was asked to do stands in a file of its folder: pulled out in the middle, it goes on joining at its next start, and
+//! founds no second cluster beside the one that it was told of.
+
+use super::{FreshOptions, Join};
+use pinfold_base::durable::write_private;
+use pinfold_base::error::{Context, Error, Result};
+use pinfold_config::{Folder, SwarmKey};
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+
+/// Where it stands in the folder.
+const FILE: &str = "joining.json";
+
+#[derive(Serialize, Deserialize)]
+pub(super) struct Joining {
+    token: String,
+    force: bool,
+    witness: bool,
+    kubo: bool,
+    swarm_key: Option<String>,
+}
+
+fn path(folder: &Folder) -> PathBuf {
+    folder.path().join(FILE)
+}
+
+impl Joining {
+    pub(super) fn of(join: &Join, fresh: &FreshOptions) -> Joining {
+        let swarm_key = fresh.swarm_key.as_ref().map(SwarmKey::to_text);
+        let (token, force) = (join.token.clone(), join.force);
+        Joining { token, force, witness: fresh.witness, kubo: fresh.kubo, swarm_key }
+    }
+
+    /// What is to be gone on with; `None` when there is nothing.
+    pub(super) fn read(folder: &Folder) -> Result<Option<(Join, FreshOptions)>> {
+        let (path, doing) = (path(folder), || format!("reading {}", path(folder).display()));
+        let text = match std::fs::read(&path) {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
+            text => text.context(doing())?,
+        };
+        let joining: Joining = serde_json::from_slice(&text).map_err(|error| {
+            Error::corrupt(format!("{} is damaged ({error}): remove it, and join again", path.display()))
+        })?;
+        let swarm_key = joining.swarm_key.and_then(|text| SwarmKey::parse(text.as_bytes()));
+        let join = Join { token: joining.token, once: false, force: joining.force };
+        let (kubo, witness) = (joining.kubo, joining.witness);
+        Ok(Some((join, FreshOptions { kubo, swarm_key, witness, ..FreshOptions::default() })))
+    }
+
+    pub(super) fn write(&self, folder: &Folder) -> Result<()> {
+        let text = serde_json::to_vec_pretty(self).map_err(|e| Error::internal(e.to_string()))?;
+        write_private(&path(folder), &text)
+    }
+
+    /// It is done, or will never be.
+    pub(super) fn end(folder: &Folder) -> Result<()> {
+        match std::fs::remove_file(path(folder)) {
+            Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                Err(Error::from_io(format!("removing {}", path(folder).display()), &error))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_was_asked_for_comes_back_until_it_is_done() {
+        let dir = tempfile::tempdir().expect("folder");
+        let folder = Folder::new(dir.path());
+        assert!(Joining::read(&folder).expect("nothing").is_none());
+        let join = Join { token: "pinfold1:x".into(), once: true, force: true };
+        let key = SwarmKey::generate().expect("key");
+        let fresh = FreshOptions { witness: true, swarm_key: Some(key.clone()), ..FreshOptions::default() };
+        Joining::of(&join, &fresh).write(&folder).expect("written");
+        let (again, options) = Joining::read(&folder).expect("read").expect("there");
+        // Who goes on with it is no command that ends when it is done.
+        assert_eq!(again, Join { once: false, ..join });
+        assert!(options.witness && !options.kubo && options.swarm_key.map(|k| k.psk()) == Some(key.psk()));
+        std::fs::write(path(&folder), "{").expect("damaged");
+        assert!(Joining::read(&folder).expect_err("damaged").message().contains("joining.json"));
+        Joining::end(&folder).expect("removed");
+        Joining::end(&folder).expect("nothing to remove");
+    }
+}

@@ -1,0 +1,287 @@
+//! Which secret opens this peer, once the cluster has changed its own.
+//!
+//! The configuration says with which secret a peer begins. A cluster that changes it replicates the new one, and every
+//! peer goes over to it while it runs; service.json follows, for the next start and for whoever reads it. Whoever writes
+//! a secret into the file that the cluster never had means that one, as ever.
+
+use pinfold_base::error::Result;
+use pinfold_base::runtime::{self, Backoff};
+use pinfold_cluster::{content_key as by_call, Cluster};
+use pinfold_config::edit::{self, Assignments, Edit};
+use pinfold_config::{Config, ContentKeys, Env, Folder, IpfsSection, Network, Secret, SwarmKey};
+use pinfold_net::rpc::Rpc;
+use pinfold_net::{Host, Key, Keyring, Keys, Pass};
+use pinfold_raft::WeakConsensus;
+use pinfold_state::store::StateStore;
+use pinfold_state::{content_key, content_mark, invitations, secrets, Event, Invitation, Member};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Between two questions for a key, at first and later.
+const ASK_AGAIN: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(60));
+
+/// Limit of one attempt to catch up with the cluster.
+const CATCH_UP: Duration = Duration::from_secs(30);
+
+/// The keys of the cluster's network, for a peer whose configuration has this secret.
+fn ring(own: Option<Key>, state: &dyn StateStore) -> Result<Keyring> {
+    let Some(own) = own else { return Ok(Keyring::default()) };
+    let known = secrets(state)?.filter(|known| known.present == own || known.former.contains(&own));
+    let (present, former) = known.map_or((own, Vec::new()), |known| (known.present, known.former));
+    let mut others: Vec<(Key, Pass)> = former.into_iter().map(|key| (key, Pass::Members)).collect();
+    // Those that have ended, too: who comes with one is told why it is of no use, or has lost its answer.
+    let invited = invitations(state)?.into_iter();
+    others.extend(invited.map(|known| (Invitation::key(known.id, &present), Pass::Guest(known.id))));
+    Ok(Keyring { present: Some(present), others })
+}
+
+/// The keys of the embedded nodes' private network, and the mark of the one that this peer has yet to learn.
+fn of_content(ring: &Keyring, own: &ContentKeys, state: &dyn StateStore) -> Result<(Keyring, Option<Key>)> {
+    let derived = |key: &Key| SwarmKey::derived(key).psk();
+    let former = ring.others.iter().filter(|(_, pass)| *pass == Pass::Members);
+    let mut others: Vec<(Key, Pass)> = former.map(|(key, pass)| (derived(key), *pass)).collect();
+    let (follows, known, mark) = (ring.present.as_ref().map(derived), own.read()?, content_key(state)?);
+    let key = mark.and_then(|mark| known.find(|key| content_mark(key) == mark));
+    if let Err(error) = own.go_by(key) {
+        // The node goes by it all the same; only `swarm-key --show` and a start without the others read it there.
+        log::warn!(target: "cluster", "cannot record the content key: {error}");
+    }
+    let all = known.present.into_iter().chain(known.others).filter(|there| Some(*there) != key);
+    others.extend(all.map(|key| (key, Pass::Members)));
+    if key.is_some() {
+        // Members that have yet to learn the key come with this one.
+        others.extend(follows.map(|key| (key, Pass::Members)));
+    }
+    Ok((Keyring { present: key.or(follows), others }, mark.filter(|_| key.is_none())))
+}
+
+/// Puts the secret in force into the configuration, and gives all keys.
+pub(super) fn at_start(config: &mut Config, state: &dyn StateStore) -> Result<Keyring> {
+    let ring = ring(config.cluster.secret.psk(), state)?;
+    if let Some(present) = ring.present {
+        config.cluster.secret = Secret::new(present);
+    }
+    Ok(ring)
+}
+
+/// The keys of the embedded node at its start, and whether they follow the cluster's: a network with a key file of its own,
+/// and the public one, do not.
+pub(super) fn of_node(
+    config: &Config,
+    folder: &Folder,
+    ring: &Keyring,
+    state: &dyn StateStore,
+) -> Result<(Keys, bool)> {
+    // A witness has no node, and may have no key for one.
+    let (IpfsSection::Embedded(node), false) = (&config.ipfs, config.consensus.witness) else {
+        return Ok((Keys::default(), false));
+    };
+    match node.network == Network::Private && node.swarm_key_file.is_empty() {
+        true => Ok((Keys::unconfirmed(of_content(ring, &ContentKeys::of(folder), state)?.0), true)),
+        false => {
+            let keys = Keys::from(SwarmKey::of_node(config, folder)?.map(|key| key.psk()));
+            keys.restrict(node.public != pinfold_base::types::Scope::Off);
+            Ok((keys, false))
+        }
+    }
+}
+
+/// What a running peer goes over to another secret with.
+pub(super) struct Keeper {
+    pub folder: Folder,
+    pub host: Host,
+    /// The keys of the embedded node, where they are the cluster's business, and where this peer keeps them.
+    pub content: Option<(Keys, ContentKeys)>,
+    pub state: Arc<dyn StateStore>,
+    pub rpc: Rpc,
+}
+
+impl Keeper {
+    /// Follows the replicated state, until consensus ends.
+    pub(super) async fn run(self, cluster: Cluster) {
+        let events = cluster.consensus().member_events();
+        if let Some((content, _)) = &self.content {
+            content.set_porter(cluster.content_door());
+        }
+        let consensus = cluster.consensus().downgrade();
+        drop(cluster);
+        let mut backoff = Backoff::new(ASK_AGAIN.0, ASK_AGAIN.1);
+        let mut caught_up = false;
+        loop {
+            let renewed = self.renew().await;
+            if caught_up && renewed.is_ok() {
+                self.confirm().await;
+            }
+            let missing = renewed.unwrap_or_else(|error| {
+                log::error!(target: "cluster", "this peer does not know the cluster's keys: {error}");
+                None
+            });
+            if let Some(mark) = missing {
+                let Some(members) = consensus.upgrade().map(|consensus| consensus.members()) else { return };
+                match self.learn(&members, mark).await {
+                    Ok(()) => continue,
+                    Err(error) => log::warn!(
+                        target: "cluster",
+                        "this peer does not have the content key yet and will ask again in {} s: {error}",
+                        backoff.pause().as_secs()
+                    ),
+                }
+            }
+            let again = async {
+                match missing {
+                    Some(_) => runtime::sleep(backoff.pause()).await,
+                    None => futures::future::pending().await,
+                }
+                true
+            };
+            let change = async {
+                loop {
+                    match events.recv().await {
+                        Ok(Event::TrustChanged | Event::Replaced) => return true,
+                        Ok(_) => {}
+                        Err(_) => return false,
+                    }
+                }
+            };
+            let catching_up = async {
+                if caught_up {
+                    futures::future::pending::<()>().await;
+                }
+                caught_up = catch_up(&consensus).await;
+                caught_up
+            };
+            if !smol::future::or(change, smol::future::or(catching_up, again)).await {
+                return;
+            }
+            backoff.note(missing.is_none());
+        }
+    }
+
+    async fn confirm(&self) {
+        if let Some((content, _)) = &self.content {
+            content.confirm().await;
+        }
+        self.host.keys().confirm().await;
+    }
+
+    async fn learn(&self, members: &[Member], mark: Key) -> Result<()> {
+        let Some((_, own)) = self.content.clone() else { return Ok(()) };
+        let key = by_call::ask(&self.rpc, members, mark).await?;
+        runtime::unblock(move || own.keep(key)).await
+    }
+
+    /// Goes over to the keys in force. The mark of one that this peer does not have.
+    async fn renew(&self) -> Result<Option<Key>> {
+        let before = self.host.keys().ring().present;
+        let ring = ring(before, &*self.state)?;
+        let present = ring.present;
+        self.host.keys().change(ring.clone());
+        if let Some(present) = present.filter(|_| present != before) {
+            log::info!(target: "cluster", "cluster secret changed; now using the new one");
+            self.write_down(present).await;
+        }
+        let Some((content, own)) = self.content.clone() else { return Ok(None) };
+        let state = self.state.clone();
+        let (keys, missing) = runtime::unblock(move || of_content(&ring, &own, &*state)).await?;
+        content.change(keys);
+        Ok(missing)
+    }
+
+    /// A file that cannot be written keeps a secret that only this peer's data explains; the next start goes by that.
+    async fn write_down(&self, present: Key) {
+        let (folder, state) = (self.folder.clone(), self.state.clone());
+        // The state goes first. After a power cut, a secret that it does not know would pass for the owner's own, and this
+        // peer would refuse the members that still have the old one.
+        let write = move || state.flush().and_then(|_| save(&folder, present));
+        if let Err(error) = runtime::unblock(write).await {
+            log::warn!(
+                target: "cluster",
+                "cannot write the cluster's new secret to {}: {error}",
+                self.folder.service_json().display()
+            );
+        }
+    }
+}
+
+/// Waits until a majority has brought this peer up to date; false if consensus ends first.
+async fn catch_up(consensus: &WeakConsensus) -> bool {
+    while let Some(consensus) = consensus.upgrade() {
+        if consensus.wait_ready(CATCH_UP).await.is_ok() {
+            return true;
+        }
+        runtime::sleep(ASK_AGAIN.0).await;
+    }
+    false
+}
+
+/// Writes the secret into service.json and leaves all else there as it is.
+pub(super) fn save(folder: &Folder, present: Key) -> Result<()> {
+    let mut given = Assignments::default();
+    given.read(&format!("cluster.secret={}", Secret::new(present).expose_hex()))?;
+    let _lock = edit::lock(folder)?;
+    Edit::plan(folder, &given, None, &Env::empty())?.apply(folder, None)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pinfold_config::init::{self, InitOptions};
+    use pinfold_state::store::memory::MemoryState;
+    use pinfold_state::{Applied, Command, Machine, Trust};
+
+    fn state_after(changes: Vec<Trust>) -> Arc<dyn StateStore> {
+        let state: Arc<dyn StateStore> = Arc::new(MemoryState::new());
+        let mut machine = Machine::open(state.clone()).expect("machine");
+        for (n, change) in changes.into_iter().enumerate() {
+            let at = Applied { index: n as u64 + 1, term: 1 };
+            machine.apply(at, Some(Command::Trust(change))).expect("the disk works").0.expect("applied");
+        }
+        state
+    }
+
+    #[test]
+    fn the_cluster_s_secret_replaces_the_one_that_it_was_and_no_other() {
+        let change = |from: u8, to: u8| Trust::ChangeSecret { from: [from; 32], to: [to; 32] };
+        let state = state_after(vec![change(1, 2), change(2, 3)]);
+        let dir = tempfile::tempdir().expect("folder");
+        let own_keys = ContentKeys::of(&Folder::new(dir.path()));
+        for (own, present, former) in [(1, 3, 2), (2, 3, 2), (3, 3, 2), (9, 9, 0)] {
+            let ring = ring(Some([own; 32]), &*state).expect("keys");
+            assert_eq!((ring.present, ring.others.len()), (Some([present; 32]), former), "{own}");
+            let (content, missing) = of_content(&ring, &own_keys, &*state).expect("keys");
+            assert_eq!(content.present, Some(SwarmKey::derived(&[present; 32]).psk()));
+            assert_eq!((content.others.len(), missing), (former, None));
+        }
+        assert_eq!(ring(None, &*state).expect("open"), Keyring::default());
+    }
+
+    #[test]
+    fn content_goes_by_the_key_that_the_cluster_agreed_on_once_it_is_here() {
+        let state = state_after(vec![Trust::ContentKey(content_mark(&[5; 32]))]);
+        let dir = tempfile::tempdir().expect("folder");
+        let own = ContentKeys::of(&Folder::new(dir.path()));
+        let (secret, follows) =
+            (Keyring { present: Some([1; 32]), others: Vec::new() }, SwarmKey::derived(&[1; 32]));
+        own.keep([4; 32]).expect("one that nobody agreed on");
+        let (before, missing) = of_content(&secret, &own, &*state).expect("keys");
+        assert_eq!((before.present, missing), (Some(follows.psk()), Some(content_mark(&[5; 32]))));
+        own.keep([5; 32]).expect("learned");
+        let (after, missing) = of_content(&secret, &own, &*state).expect("keys");
+        assert_eq!((after.present, missing), (Some([5; 32]), None));
+        assert_eq!(after.others, [([4; 32], Pass::Members), (follows.psk(), Pass::Members)]);
+        assert_eq!(own.read().expect("there").present, Some([5; 32]), "for whoever reads the file");
+    }
+
+    #[test]
+    fn the_file_keeps_everything_but_the_secret() {
+        let dir = tempfile::tempdir().expect("folder");
+        let folder = Folder::new(dir.path().join("peer"));
+        init::init(&folder, &InitOptions::default(), &Env::empty()).expect("init");
+        let before = Config::load(&folder, &Env::empty()).expect("config").0;
+        save(&folder, [7; 32]).expect("written");
+        let mut after = Config::load(&folder, &Env::empty()).expect("config").0;
+        assert_eq!(after.cluster.secret.psk(), Some([7; 32]));
+        after.cluster.secret = before.cluster.secret.clone();
+        assert_eq!((after.cluster, after.restapi, after.ipfs), (before.cluster, before.restapi, before.ipfs));
+    }
+}

@@ -1,0 +1,80 @@
+//! The files that a peer needs besides service.json, before it needs them.
+
+use super::legacy;
+use pinfold_api::http::tls;
+use pinfold_base::durable::folder_of;
+use pinfold_base::error::{Error, Result};
+use pinfold_config::{Config, Env, Folder, HttpDoor, Identity, IpfsSection, SwarmKey};
+
+/// Reads the certificate and its key, that of the private network, and the identity, if there is one yet, and looks for the
+/// folders of the access logs.
+pub fn check_files(config: &Config, folder: &Folder) -> Result<()> {
+    for api in config.http_doors().filter(HttpDoor::tls) {
+        let [certificate, key] =
+            [api.ssl_cert_file, api.ssl_key_file].map(|name| config.resolve(folder, name));
+        tls::check(&certificate, &key)?;
+    }
+    if matches!(config.ipfs, IpfsSection::Embedded(_)) && !config.consensus.witness {
+        SwarmKey::of_node(config, folder)?;
+    }
+    if folder.identity_json().exists() {
+        Identity::load(folder, Some(config), &Env::process())?;
+    }
+    check_access_logs(config, folder)
+}
+
+/// Whether the access logs that the configuration names can be made.
+pub fn check_access_logs(config: &Config, folder: &Folder) -> Result<()> {
+    for (key, name) in config.access_logs() {
+        let Some(path) = folder.file(name) else { continue };
+        if !folder_of(&path).is_dir() {
+            return Err(Error::not_found(format!(
+                "{key} is {}, and its folder does not exist: make the folder, or name another file",
+                path.display()
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Looks for everything that would stop the peer of this folder at its start, as far as files tell.
+pub fn check_start(config: &Config, folder: &Folder) -> Result<()> {
+    check_files(config, folder)?;
+    if !folder.identity_json().exists() && config.old_identity.is_none() {
+        Identity::load(folder, None, &Env::process())?;
+    }
+    check_old_data(config, folder)
+}
+
+/// Refuses a folder with pins of ipfs-cluster that were not taken over.
+pub fn check_old_data(config: &Config, folder: &Folder) -> Result<()> {
+    legacy::refuse(folder, &config.resolve(folder, &config.consensus.data_folder))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pinfold_config::init::{init, InitOptions};
+
+    #[test]
+    fn what_would_stop_a_start_is_found_before_it() {
+        let dir = tempfile::tempdir().expect("folder");
+        let folder = Folder::new(dir.path());
+        init(&folder, &InitOptions::default(), &Env::empty()).expect("init");
+        let (mut config, _) = Config::load(&folder, &Env::empty()).expect("a configuration");
+        check_start(&config, &folder).expect("nothing is wrong");
+        let refused = |config: &Config, words: &str| {
+            let error = check_start(config, &folder).expect_err(words).to_string();
+            assert!(error.contains(words), "{error}");
+        };
+        config.restapi.as_mut().expect("an API").http_log_file = "logs/access.log".into();
+        refused(&config, "api.restapi.http_log_file is ");
+        std::fs::create_dir(dir.path().join("logs")).expect("folder");
+        check_start(&config, &folder).expect("the folder is there");
+        std::fs::create_dir(dir.path().join("pebble")).expect("folder");
+        std::fs::write(dir.path().join("pebble/MANIFEST-000001"), "x").expect("file");
+        refused(&config, "contains the pins of ipfs-cluster");
+        std::fs::remove_file(folder.identity_json()).expect("removed");
+        refused(&config, "create an identity with init");
+    }
+}

@@ -1,0 +1,64 @@
+//! Commands on a folder: opening a peer to other machines, and `state export | cleanup` of a
+//! stopped one (they take the lock, so a running daemon refuses them).
+
+use super::{enter, legacy, upgrade};
+use pinfold_base::error::Result;
+use pinfold_config::{self as config, reach, Config, Env, Folder};
+use pinfold_raft::recover;
+use pinfold_state::store::{self, LogStore as _, StateStore};
+use pinfold_state::{transfer, Machine, Pins};
+use std::io::Write;
+use std::path::Path;
+use std::sync::Arc;
+
+/// Lets other machines reach the peer of this folder, from its next start on. What was changed, line by line.
+pub fn open(folder: &Folder) -> Result<Vec<String>> {
+    // A secret from a variable counts; what the variables say must not become part of the file.
+    let secret = Config::load(folder, &Env::process())?.0.cluster.secret;
+    let (mut config, _) = Config::load(folder, &Env::empty())?;
+    let own = std::mem::replace(&mut config.cluster.secret, secret);
+    let changes = reach::open(&mut config)?;
+    config.cluster.secret = own;
+    if !changes.is_empty() {
+        config.save(folder)?;
+    }
+    Ok(changes)
+}
+
+/// Opens the state of a stopped peer.
+fn stopped(folder: &Folder, what: &str) -> Result<(Config, config::FolderLock)> {
+    let lock = folder.lock(what)?;
+    let (config, _) = Config::load(folder, &Env::process())?;
+    Ok((config, lock))
+}
+
+/// Writes every pin, one JSON object per line. Returns how many.
+pub fn state_export(folder: &Folder, out: &mut dyn Write) -> Result<u64> {
+    let (config, _lock) = stopped(folder, "state export")?;
+    let data = config.resolve(folder, &config.consensus.data_folder);
+    legacy::refuse(folder, &data)?;
+    if !data.exists() {
+        return Ok(0);
+    }
+    let state = replayed(&data).map_err(|error| upgrade::explain(error, folder, &data))?;
+    transfer::export(&Pins::new(state), out)
+}
+
+/// The state with every committed entry applied: after a kill the state environment lags the log. Nothing is
+/// written: what is replayed stays in the overlay.
+pub(super) fn replayed(data: &Path) -> Result<Arc<dyn StateStore>> {
+    let (log, state) = store::open(data)?;
+    let state: Arc<dyn StateStore> = Arc::new(state);
+    let own = log.incarnation().raft_id;
+    recover::replay(&log, &mut Machine::open(state.clone())?, own)?;
+    Ok(state)
+}
+
+/// Rotates the state of this peer away: the next start founds or joins anew.
+pub fn state_cleanup(folder: &Folder) -> Result<()> {
+    let (config, _lock) = stopped(folder, "state cleanup")?;
+    let data = config.resolve(folder, &config.consensus.data_folder);
+    legacy::clean_up(folder, &data, config.consensus.backups_rotate as usize)?;
+    enter::forget_removal(folder);
+    Ok(())
+}

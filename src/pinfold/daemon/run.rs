@@ -1,0 +1,555 @@
+//! `daemon`, `up`, `join`: start, wait, stop.
+
+#[cfg(any(test, feature = "testing"))]
+#[path = "../../../tests/fuzz/targets/whole_peer.rs"]
+pub(crate) mod fuzz;
+
+use super::enter::{self, Entered, Entry};
+use super::signals::Stop;
+use super::upgrade::{self, Upgraded};
+use super::{
+    build, certificates, footprint, fresh, keys, legacy, name, nearby, notify, place, process, pulse, reach,
+    say, scrub, DaemonOptions, RunMode, STOP_LIMIT,
+};
+use libp2p::multiaddr::Protocol;
+use libp2p::PeerId;
+use pinfold_api::{human, Doors};
+use pinfold_base::advice::here;
+use pinfold_base::error::{Context, Error, Kind, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::OpenDoor;
+use pinfold_base::types::Scope;
+use pinfold_cluster::accounts::Accounts;
+use pinfold_cluster::founding::Desk;
+use pinfold_cluster::notices;
+use pinfold_cluster::{Cluster, Door, Parts};
+use pinfold_config::{self as config, init, Config, Env, Folder, FolderLock, Identity, IpfsSection};
+use pinfold_ipfs::removable::{check_mounted, mounts::in_memory};
+use pinfold_ipfs::Ipfs;
+use pinfold_net::rpc::{Membership, Rpc};
+use pinfold_net::{Host, Keys};
+use pinfold_raft::wire_rpc::RpcWire;
+use pinfold_raft::{Consensus, Start};
+use pinfold_state::store::{self, rotate, LogStore, StateStore, Table};
+use pinfold_state::{transfer, Pins};
+use pinfold_tracker::Tracker;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
+
+/// Limit of the hand-over of leadership in a clean stop.
+const HAND_OVER_LIMIT: Duration = Duration::from_millis(1_500);
+/// Limit of leaving the cluster in a stop that leaves, moving the content included: a third of what systemd grants.
+const LEAVE_LIMIT: Duration = Duration::from_secs(30);
+
+/// How long a person waits for whoever works on the folder: a peer that was just told to stop needs as long.
+const LOCK_PATIENCE: Duration = Duration::from_secs(5);
+/// How long a daemon that systemd started does, before it ends to be started again: `state export` of many pins, a
+/// process that was killed and hangs in its disk.
+const LOCK_UNATTENDED: Duration = Duration::from_secs(600);
+/// Between two looks at whether the folder is free.
+const LOCK_AGAIN: Duration = Duration::from_millis(200);
+/// More time is asked for, for so long at most: while data is upgraded (a large one, on a slow card)...
+const UPGRADE_LIMIT: Duration = Duration::from_secs(6 * 3_600);
+/// ...while it is opened and its pages are checked...
+const OPEN_LIMIT: Duration = Duration::from_secs(3_600);
+/// ...while the cluster is looked for and caught up with, which have limits of their own...
+const ENTER_LIMIT: Duration = Duration::from_secs(600);
+/// ...and while the pins are exported at the end.
+const EXPORT_LIMIT: Duration = Duration::from_secs(3_600);
+
+/// Why a running daemon stops.
+enum Ending {
+    Signal(String),
+    Removed,
+    /// The cluster was recovered without this peer, under this id, and has all that this peer knows.
+    Superseded(u64),
+    Failed(Error),
+}
+
+/// Runs a peer until it is told to stop.
+pub fn run(options: DaemonOptions) -> Result<()> {
+    // Before anything else: a signal during a slow start must be a clean stop too.
+    let mut stop = Stop::catch()?;
+    process::raise_limit();
+    process::keep_memory_private();
+    runtime::block_on(async move {
+        // Boxed: everything of a peer passes through this future, too much for a stack frame.
+        let started = Box::pin(start(&options));
+        let peer = smol::future::or(async { Some(started.await) }, async {
+            let signal = stop.wait().await;
+            log::info!(target: "service", "stopped by {signal} while starting");
+            None
+        });
+        let Some(peer) = peer.await else { return Ok(()) };
+        let mut peer = peer?;
+        let ending = match &options.mode {
+            // To leave at this stop would undo what it was started for.
+            RunMode::Join(join) if join.once => {
+                peer.config.cluster.leave_on_shutdown = false;
+                Ending::Signal("it has joined".into())
+            }
+            _ => peer.wait(&mut stop).await,
+        };
+        notify::notify("STOPPING=1");
+        peer.pulse.clear();
+        let insist = runtime::spawn(stop.insist());
+        let result = Box::pin(peer.stop(&ending, options.leave)).await;
+        insist.cancel().await;
+        result
+    })
+}
+
+struct Peer {
+    folder: Folder,
+    config: Config,
+    host: Host,
+    consensus: Consensus,
+    state: Arc<dyn StateStore>,
+    ipfs: Arc<dyn Ipfs>,
+    tracker: Tracker,
+    cluster: Cluster,
+    doors: Arc<Doors>,
+    damage: scrub::Damage,
+    mounted: place::Mounted,
+    _lock: FolderLock,
+    /// Tell systemd that the peer lives and how it is, and people what is wrong.
+    pulse: Vec<smol::Task<()>>,
+}
+
+/// Members as the calls see them. Calls are served before consensus runs (it needs them), so it is filled later.
+#[derive(Default)]
+struct Members {
+    consensus: OnceLock<Consensus>,
+    /// Every call is registered.
+    complete: AtomicBool,
+}
+
+impl Membership for Members {
+    fn is_member(&self, peer: &PeerId) -> bool {
+        self.consensus.get().is_some_and(|c| c.is_member(peer))
+    }
+
+    fn is_witness(&self, peer: &PeerId) -> bool {
+        self.consensus.get().is_some_and(|c| c.is_witness(peer))
+    }
+
+    fn is_starting(&self) -> bool {
+        !self.complete.load(Ordering::Acquire)
+    }
+}
+
+async fn start(options: &DaemonOptions) -> Result<Peer> {
+    let (folder, env) = (options.folder.clone(), Env::process());
+    check_mounted(folder.path())?;
+    if options.mode == RunMode::Daemon && init::is_fresh(&folder) {
+        return Err(Error::invalid(here(format!(
+            "error loading configurations: {} does not exist; run `pinfold init` (or `pinfold up`, which does it by itself) first",
+            folder.service_json().display()
+        ))));
+    }
+    folder.create()?;
+    let what = match options.mode {
+        RunMode::Daemon => "daemon",
+        RunMode::Up => "up",
+        RunMode::Join(_) => "join",
+    };
+    let lock = lock(&folder, what).await?;
+    let mounted = place::Mounted::of(&folder);
+    let secret_is_new = options.mode == RunMode::Up && nearby::secret_is_new(&folder, &env);
+    let prepared = fresh::prepare(&folder, &options.mode, &options.fresh, &env).await?;
+    let (mut config, warnings) = Config::load(&folder, &env)?;
+    for warning in warnings {
+        log::warn!(target: "config", "{}", here(warning));
+    }
+    let folder = folder.with_peerstore(&config.cluster.peerstore_file);
+    config.check_exposure(options.insecure_no_secret).context(folder.service_json().display())?;
+    let (identity, notice) = Identity::load(&folder, Some(&config), &env)?;
+    if let Some(notice) = notice {
+        log::info!(target: "config", "{notice}");
+    }
+
+    let data = config.resolve(&folder, &config.consensus.data_folder);
+    check_mounted(&data)?;
+    place::check(&config, &folder)?;
+    let joins =
+        !options.bootstrap.is_empty() || !prepared.invited.is_empty() || !config.cluster.bootstrap.is_empty();
+    if let Some(kind) = in_memory(&data).or_else(|| in_memory(folder.path())) {
+        log::warn!(
+            target: "service",
+            "{} is in memory ({kind}): everything acknowledged here is lost when the power goes, including this peer",
+            folder.path().display()
+        );
+    }
+    legacy::before_start(&folder, &data, config.consensus.backups_rotate as usize, joins)?;
+    if options.upgrade {
+        let data = data.clone();
+        let _stage = notify::Stage::begin("upgrading the data", UPGRADE_LIMIT);
+        let done = runtime::unblock(move || upgrade::upgrade(&data, &mut |_| Ok(true))).await?;
+        if let Upgraded::Done(plan) = done {
+            log::info!(target: "service", "{plan}");
+        }
+    }
+    let stage = notify::Stage::begin("opening the data and checking it", OPEN_LIMIT);
+    let opened = {
+        let data = data.clone();
+        runtime::unblock(move || {
+            let (log, state) = store::open(&data)?;
+            let state: Arc<dyn StateStore> = Arc::new(state);
+            scrub::before_start(&state)?;
+            Ok((log, state))
+        })
+        .await
+    };
+    let (log, state) = match opened {
+        Ok(opened) => opened,
+        Err(error) => {
+            let folder = folder.clone();
+            return Err(runtime::unblock(move || upgrade::explain(error, &folder, &data)).await);
+        }
+    };
+
+    drop(stage);
+    let stage = notify::Stage::begin("looking for the cluster", ENTER_LIMIT);
+    let ring = keys::at_start(&mut config, &*state)?;
+    let (content, follows) = keys::of_node(&config, &folder, &ring, &*state)?;
+    let host = Host::start(build::host(&config, &identity, Keys::unconfirmed(ring))).await?;
+    let members = Arc::new(Members::default());
+    let rpc = Rpc::start(host.clone(), members.clone())?;
+    let desk = Desk::open(&rpc, &data);
+    let around = nearby::Nearby::listen(&host, &desk);
+    let mut bootstrap = options.bootstrap.clone();
+    bootstrap.extend(prepared.invited.iter().cloned());
+    let known = reach::known_addresses(&folder, &config, &bootstrap);
+    known.iter().for_each(|(peer, addresses)| host.set_addresses(*peer, addresses.clone()));
+    let ipfs = build::ipfs(&config, &folder, &content).await.context("ipfs_connector")?;
+
+    let entry = Entry {
+        folder: &folder,
+        config: &config,
+        identity: &identity,
+        data: &data,
+        incarnation: log.incarnation(),
+        state: state.clone(),
+        rpc: &rpc,
+        desk: &desk,
+        told: &bootstrap,
+        must_answer: options.must_answer && !notify::is_heard(),
+        around: (!config.cluster.mdns_interval.is_zero() && !secret_is_new).then_some(&around),
+    };
+    let Entered { start: begin, chosen, name } = entry.decide().await?;
+    name::settle(&mut config, &folder, name)?;
+    prepared.entered(&folder)?;
+    let joined = matches!(begin, Start::Join { .. });
+    let wire = RpcWire::new(rpc.clone());
+    let consensus = Consensus::start(
+        build::consensus(&config, &identity),
+        begin,
+        Box::new(log),
+        state.clone(),
+        wire.clone(),
+    )?;
+    wire.serve(&consensus);
+    let _ = members.consensus.set(consensus.clone());
+    desk.is_member(&consensus, chosen).await;
+    host.keys().set_porter(Arc::new(Door::new(identity.peer_id(), &consensus, state.clone())));
+
+    let (me, how, cluster) = (identity.peer_id(), config.pin_tracker.clone(), config.cluster.clone());
+    let tracker = match config.consensus.witness {
+        true => Tracker::idle(me, how, cluster, ipfs.clone(), state.clone()),
+        false => Tracker::start(me, how, cluster, ipfs.clone(), state.clone(), consensus.events()),
+    };
+    let cluster = Cluster::start(Parts {
+        me: identity.peer_id(),
+        name: config.cluster.peername.clone(),
+        rpc: rpc.clone(),
+        consensus: consensus.clone(),
+        state: state.clone(),
+        accounts: Arc::new(Accounts::open(folder.path(), state.clone())?),
+        tracker: tracker.clone(),
+        ipfs: ipfs.clone(),
+        settings: build::settings(&config, &folder),
+    });
+    members.complete.store(true, Ordering::Release);
+    runtime::spawn(reach::listen_to_discovery(host.clone(), consensus.clone())).detach();
+    runtime::spawn(around.tell(consensus.downgrade())).detach();
+    runtime::spawn(reach::knock(host.clone(), desk, consensus.downgrade(), known)).detach();
+    let keeper = keys::Keeper {
+        folder: folder.clone(),
+        host: host.clone(),
+        content: follows.then(|| (content, cluster.content_keys())),
+        state: state.clone(),
+        rpc: rpc.clone(),
+    };
+    runtime::spawn(keeper.run(cluster.clone())).detach();
+    let keep = reach::keep_peerstore(folder.clone(), identity.peer_id(), consensus.downgrade());
+    runtime::spawn(keep).detach();
+    let damage = scrub::Damage::default();
+    runtime::spawn(footprint::keep_small()).detach();
+    runtime::spawn(scrub::watch(state.clone(), consensus.downgrade(), damage.clone())).detach();
+    let place = folder.clone();
+    let test_alert = Arc::new(move |message| notices::try_out(&place, message));
+    let doors = Doors::open(&config, &folder, &cluster, &ipfs, test_alert).await?;
+    // A peer of a cluster without a majority serves reads and waits; only a joiner must be let in first.
+    let patience = config.consensus.wait_for_leader_timeout;
+    // Many may join at once, and each is sent the whole state.
+    let patience = if joined { patience.max(enter::JOIN_LIMIT) } else { patience };
+    drop(stage);
+    let stage = notify::Stage::begin("catching up with the cluster", patience + ENTER_LIMIT);
+    let waited = consensus.wait_ready(patience).await;
+    drop(stage);
+    match waited {
+        Ok(()) => {}
+        Err(error) if joined => return Err(error.context("joined, but could not catch up")),
+        // The others went on without it while it was off: it ends, and says so instead of being ready.
+        Err(_) if consensus.status().removed => {}
+        Err(error) => {
+            log::warn!(target: "cluster", "no leader yet, so reads work and writes will wait: {error}")
+        }
+    }
+    let gone = damage.clone();
+    let watch = mounted.clone().watch(move |error| gone.set(error));
+    let gone = damage.clone();
+    let disk = pulse::Disk::of(&data.join("log").join("data.mdb"))?;
+    let watchdog = pulse::feed(consensus.clone(), state.clone(), disk, move |error| gone.set(error));
+    let how = config.notifications.clone().unwrap_or_default();
+    let telling = runtime::spawn(notices::watch(cluster.clone(), how, folder.path().join(notices::FILE)));
+    let certificates = certificates::watch(&cluster, &config, &folder);
+    let mut peer = Peer {
+        folder,
+        config,
+        host,
+        consensus,
+        state,
+        ipfs,
+        tracker,
+        cluster,
+        doors,
+        damage,
+        mounted,
+        _lock: lock,
+        pulse: watchdog.into_iter().chain([runtime::spawn(watch), telling]).chain(certificates).collect(),
+    };
+    if !peer.consensus.status().removed {
+        let holds = matches!(peer.config.ipfs, IpfsSection::Embedded(_)) && !peer.config.consensus.witness;
+        let stat = if holds { peer.ipfs.repo_stat().await.ok() } else { None };
+        peer.announce(&identity, stat.map(|stat| stat.storage_max.saturating_sub(stat.repo_size)));
+        peer.pulse.extend(pulse::show(me, peer.cluster.clone(), peer.state.clone()));
+    }
+    Ok(peer)
+}
+
+/// Takes the folder, waiting for whoever has it: a limited time for a person, and as long as it takes under systemd, where
+/// nobody is there to try again.
+async fn lock(folder: &Folder, what: &str) -> Result<FolderLock> {
+    match notify::is_heard() {
+        true => lock_within(folder, what, LOCK_UNATTENDED).await.map_err(|error| match error.kind() {
+            // With an exit after which systemd starts it again.
+            Kind::Conflict => Error::unavailable(error.message()),
+            _ => error,
+        }),
+        false => lock_within(folder, what, LOCK_PATIENCE).await,
+    }
+}
+
+async fn lock_within(folder: &Folder, what: &str, patience: Duration) -> Result<FolderLock> {
+    let until = Instant::now() + patience;
+    let mut stage = None;
+    loop {
+        match folder.lock(what) {
+            Err(error) if error.kind() == Kind::Conflict && Instant::now() < until => {
+                stage.get_or_insert_with(|| {
+                    log::warn!(target: "service", "waiting, for {} s at most: {error}", patience.as_secs());
+                    notify::Stage::begin(&format!("waiting: {error}"), patience)
+                });
+                runtime::sleep(LOCK_AGAIN).await;
+            }
+            done => return done,
+        }
+    }
+}
+
+impl Peer {
+    /// Says that it is ready and where everything is.
+    fn announce(&self, identity: &Identity, room: Option<u64>) {
+        let members = self.consensus.members();
+        let me = identity.peer_id();
+        log::info!(target: "cluster", "IPFS Cluster v{} listening on:", pinfold_base::VERSION);
+        for address in self.host.addresses() {
+            log::info!(target: "cluster", "        {}", address.with(Protocol::P2p(me)));
+        }
+        log::info!(target: "cluster", "Cluster Peers (without including ourselves):");
+        let others: Vec<_> = members.iter().filter(|m| m.peer_id != me).collect();
+        if others.is_empty() {
+            log::info!(target: "cluster", "    - No other peers");
+        }
+        for member in &others {
+            log::info!(target: "cluster", "    - {} ({})", member.peer_id, member.name);
+        }
+        log::info!(target: "cluster", "** IPFS Cluster is READY **");
+        notify::notify(&format!("READY=1\nSTATUS={}", pulse::line(me, &self.cluster, &self.state)));
+        say(format_args!(
+            "pinfold {} is ready: peer {} ({me}), {} member(s)",
+            pinfold_base::VERSION,
+            pinfold_base::log::plain(&self.config.cluster.peername),
+            members.len()
+        ));
+        say(format_args!("  folder  {}", self.folder.path().display()));
+        if self.config.consensus.witness {
+            say("  role    witness: it votes and holds no content");
+        }
+        for http in self.config.http_doors() {
+            let scheme = http.scheme();
+            let addresses = self.doors.with_server(http.door.section, |server| match http.api {
+                // Clients of IPFS are told so where it is.
+                config::Api::Proxy(_) => server.multiaddrs(),
+                _ => server.local_addrs().iter().map(|at| format!("{scheme}://{at}")).collect(),
+            });
+            for address in addresses.into_iter().flatten() {
+                let purpose = http.door.purpose.replace("ADDRESS", &address);
+                say(format_args!("  {:<7} {address} ({purpose})", http.door.name));
+            }
+        }
+        let page = self.doors.reachable().into_iter().find(OpenDoor::is_page);
+        if let Some(url) = page.iter().flat_map(OpenDoor::urls).next() {
+            say(format_args!("  page    {url} (from other devices)"));
+        }
+        for address in self.host.addresses() {
+            say(format_args!("  cluster {}", address.with(Protocol::P2p(me))));
+        }
+        if let Some(room) = room {
+            say(format_args!("  content may use {} more of this board's disk", human::bytes(room)));
+        }
+        if room.is_some() {
+            match self.cluster.public_status().board.scope {
+                Scope::Off => say(here("  network private; `pinfold public` joins the public IPFS network")),
+                _ => {
+                    say(here("  network public; `pinfold public` shows whether others can reach this board"))
+                }
+            }
+        }
+        let next = match (members.len(), self.state.count(Table::Pins)) {
+            (1, 0) => "`pinfold add FILE` keeps a file, `pinfold invite` adds another board",
+            (2, _) => {
+                "with two boards, nothing can be added while one is off; a third helps, even one that only votes: \
+                 `pinfold invite --witness`"
+            }
+            _ => return,
+        };
+        say(format_args!("  next    {}", here(next)));
+    }
+
+    async fn wait(&self, stop: &mut Stop) -> Ending {
+        let watch = async {
+            loop {
+                let changed = self.consensus.next_change();
+                let status = self.consensus.status();
+                if let Some(error) = status.failed {
+                    return Ending::Failed(error);
+                }
+                if let Some(news) = status.superseded.filter(|news| news.covered) {
+                    return Ending::Superseded(news.into);
+                }
+                if status.removed {
+                    return Ending::Removed;
+                }
+                changed.await;
+            }
+        };
+        let watch = smol::future::or(watch, async { Ending::Failed(self.damage.found().await) });
+        smol::future::or(async { Ending::Signal(stop.wait().await) }, watch).await
+    }
+
+    async fn stop(self, ending: &Ending, leave: bool) -> Result<()> {
+        match ending {
+            Ending::Signal(signal) => log::info!(target: "service", "stopping: {signal}"),
+            Ending::Removed => {
+                log::warn!(target: "service", "this peer was removed from the cluster: stopping")
+            }
+            Ending::Superseded(into) => {
+                log::warn!(target: "service", "the cluster was recovered without this peer, as {into:016x}: stopping")
+            }
+            Ending::Failed(reason) => log::error!(target: "service", "stopping: {reason}"),
+        }
+        let alive = matches!(ending, Ending::Signal(_));
+        let mut left = matches!(ending, Ending::Removed | Ending::Superseded(_));
+        let stage = notify::Stage::begin("stopping: leaving or handing over", LEAVE_LIMIT + STOP_LIMIT * 2);
+        if alive && (leave || self.config.cluster.leave_on_shutdown) {
+            match Box::pin(runtime::timeout(LEAVE_LIMIT, "leaving the cluster", self.cluster.leave())).await {
+                Ok(gone) => left = gone,
+                Err(error) => log::warn!(target: "service", "could not leave the cluster: {error}"),
+            }
+        }
+        // They would keep their connections for ever.
+        self.cluster.end_followers();
+        let addresses = reach::member_addresses(self.host.peer_id(), &self.consensus);
+        let steps = async {
+            self.doors.close().await;
+            if alive && !left {
+                if let Err(error) = self.consensus.hand_over(HAND_OVER_LIMIT).await {
+                    log::debug!(target: "service", "could not hand over leadership: {error}");
+                }
+            }
+            self.tracker.stop().await;
+            self.cluster.stop().await;
+            self.cluster.save_scrub().await;
+            self.consensus.stop().await;
+            self.ipfs.close().await;
+            self.host.close().await;
+            Ok(())
+        };
+        if let Err(error) = runtime::timeout(STOP_LIMIT, "a clean stop", steps).await {
+            log::warn!(target: "service", "{error}; committed changes are safe");
+        }
+        if matches!(ending, Ending::Removed) {
+            enter::note_removal(&self.folder, self.consensus.status().cluster_id);
+        } else if !self.consensus.members().is_empty() && self.mounted.is_there() {
+            if let Err(error) = self.folder.write_peerstore(&addresses) {
+                log::warn!(target: "service", "{error}");
+            }
+        }
+        drop(stage);
+        let _stage = notify::Stage::begin("stopping: exporting the pin list", EXPORT_LIMIT);
+        self.put_away(ending, left).await
+    }
+
+    /// After everything is closed: the export, or the rotation of what is no longer a member's.
+    async fn put_away(self, ending: &Ending, left: bool) -> Result<()> {
+        if let Ending::Failed(error) = ending {
+            // With its kind, by which systemd knows whether starting again can help.
+            return Err(error.clone());
+        }
+        let backups = self.folder.path().join("backups");
+        let data = self.config.resolve(&self.folder, &self.config.consensus.data_folder);
+        let keep = self.config.consensus.backups_rotate as usize;
+        // Nobody asked for the removal of this data: at least one copy of it is kept.
+        let keep = if matches!(ending, Ending::Superseded(_)) { keep.max(1) } else { keep };
+        let state = self.state.clone();
+        // Handlers of calls still hold the environments, which is no harm: nothing writes any more, and moving their
+        // folder aside leaves what is open in it alone.
+        let Peer { _lock: lock, .. } = self;
+        let result: Result<()> = runtime::unblock(move || {
+            transfer::backup(&Pins::new(state), &backups)?;
+            if left {
+                rotate::rotate(&data, keep)?;
+            }
+            Ok(())
+        })
+        .await;
+        drop(lock);
+        result.context("could not store the pin list")?;
+        match ending {
+            Ending::Removed => Err(Error::conflict(
+                here("this peer was removed from the cluster; its data was moved aside, and `pinfold join TOKEN` or \
+                    `daemon --bootstrap ADDRESS` lets it back in"),
+            )),
+            // The peerstore stays: it is the way into the recovered cluster. Not a conflict: systemd starts it again.
+            Ending::Superseded(into) => Err(Error::unavailable(format!(
+                "the cluster lost its majority and was recovered without this peer, as {into:016x}, which includes \
+                 everything this peer knew. Its data was moved aside (raft.old.0): start it again, and it joins as \
+                 a new member with its content"
+            ))),
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,290 @@
+//! From a cluster of one's own into another one: `join TOKEN` in the folder of a peer that has been running alone.
+//!
+//! Every packaged board begins with a cluster of one peer, so that it works at once. When its owner then lets it join
+//! the others, that first cluster is in the way, and is given up: by itself when it holds nothing, with `--force` when
+//! it holds pins, and never when it has other members, who would lose a vote without a word.
+//!
+//! Given up is not deleted: the data is rotated to `raft.old.0`, the content of the IPFS node stays where it is. Until
+//! the others have let the peer in everything can be taken back, and is ([`Switched`]'s drop). A power cut in the middle
+//! leaves either the old configuration without data (of a cluster that held nothing) or the new one, which knows whom to
+//! join: never one that founds a second cluster with the others' secret.
+
+use super::{legacy, offline, FreshOptions};
+use libp2p::Multiaddr;
+use pinfold_base::advice::{elsewhere, here};
+use pinfold_base::durable::{self, write_private};
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_config::init::{self, SWARM_KEY};
+use pinfold_config::{reach, Config, Env, Folder, IpfsSection, Secret};
+use pinfold_state::store::rotate;
+use pinfold_state::{Machine, Pins};
+use std::path::{Path, PathBuf};
+
+/// The cluster of a token.
+pub(super) struct Destination {
+    pub(super) secret: Secret,
+    pub(super) peers: Vec<Multiaddr>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Own {
+    /// No data, or data that belongs to no cluster yet.
+    Nothing,
+    /// A cluster of this many members with this many pins.
+    Cluster { members: usize, pins: u64 },
+}
+
+/// A folder that has been made ready for another cluster. What was there before comes back on drop, unless the peer
+/// [has joined](Switched::joined).
+pub(super) struct Switched {
+    folder: Folder,
+    service: Vec<u8>,
+    data: PathBuf,
+    rotated: Option<PathBuf>,
+    joined: bool,
+}
+
+/// Whether the peer of this folder may give up its cluster for another one. Changes nothing.
+pub(super) fn check(folder: &Folder, config: &Config, force: bool, env: &Env) -> Result<()> {
+    may_go(folder, own(folder, &config.resolve(folder, &config.consensus.data_folder))?, force)?;
+    env.get("CLUSTER_SECRET").map_or(Ok(()), |_| Err(secret_is_overridden()))
+}
+
+pub(super) fn secret_is_overridden() -> Error {
+    Error::conflict(
+        "the variable CLUSTER_SECRET sets a different secret than the token and would override it: unset it, then join",
+    )
+}
+
+/// Makes the folder of a peer with another secret ready to join the cluster of a token.
+///
+/// # Errors
+/// [`pinfold_base::Kind::Conflict`] that says what the present cluster holds and how to give it up.
+pub(super) fn switch(
+    folder: &Folder,
+    to: &Destination,
+    fresh: &FreshOptions,
+    force: bool,
+    env: &Env,
+) -> Result<Switched> {
+    let (config, _) = Config::load(folder, env)?;
+    let data = config.resolve(folder, &config.consensus.data_folder);
+    check(folder, &config, force, env)?;
+    let service = std::fs::read(folder.service_json())
+        .context(format!("reading {}", folder.service_json().display()))?;
+    let rotated = rotate::rotate(&data, (config.consensus.backups_rotate as usize).max(1))?;
+    let switched = Switched { folder: folder.clone(), service, data, rotated, joined: false };
+    // Without the variables: they must not become part of the file.
+    let (mut config, _) = Config::load(folder, &Env::empty())?;
+    config.cluster.secret = to.secret.clone();
+    config.cluster.bootstrap.clone_from(&to.peers);
+    config.consensus.witness = fresh.witness;
+    if fresh.kubo {
+        config.ipfs = IpfsSection::default();
+    }
+    if let (Some(key), IpfsSection::Embedded(node)) = (&fresh.swarm_key, &mut config.ipfs) {
+        write_private(&folder.path().join(SWARM_KEY), key.to_text().as_bytes())?;
+        node.swarm_key_file = SWARM_KEY.into();
+    }
+    open_for(&to.peers, &mut config)?;
+    config.save(folder)?;
+    if let Some(rotated) = &switched.rotated {
+        log::info!(
+            target: "service",
+            "this peer leaves its own cluster for that of the token; its data is kept in {}",
+            rotated.display()
+        );
+    }
+    Ok(switched)
+}
+
+/// A peer that listens to its own machine only cannot be a member beside others elsewhere: it is opened. Whether
+/// anything was changed.
+fn open_for(peers: &[Multiaddr], config: &mut Config) -> Result<bool> {
+    if peers.iter().all(reach::is_local) {
+        return Ok(false);
+    }
+    let changes = reach::open(config)?;
+    changes.iter().for_each(super::say);
+    Ok(!changes.is_empty())
+}
+
+/// The same for a folder that has the token's secret already.
+pub(super) fn open_folder(folder: &Folder, peers: &[Multiaddr]) -> Result<()> {
+    let (mut config, _) = Config::load(folder, &Env::empty())?;
+    match reach::is_closed(&config) && open_for(peers, &mut config)? {
+        true => config.save(folder),
+        false => Ok(()),
+    }
+}
+
+/// What the peer has, with every committed entry counted. The folder's lock is held.
+fn own(folder: &Folder, data: &Path) -> Result<Own> {
+    legacy::refuse(folder, data)?;
+    if !data.exists() {
+        return Ok(Own::Nothing);
+    }
+    let state = offline::replayed(data).map_err(|error| error.context("checking this peer's own cluster"))?;
+    let members = Machine::open(state.clone())?.members().len();
+    Ok(match members {
+        0 => Own::Nothing,
+        members => Own::Cluster { members, pins: Pins::new(state).count() },
+    })
+}
+
+fn may_go(folder: &Folder, own: Own, force: bool) -> Result<()> {
+    let at = folder.path().display();
+    let pins = match own {
+        Own::Nothing | Own::Cluster { members: 1, pins: 0 } => return Ok(()),
+        Own::Cluster { members, .. } if members > 1 => {
+            return Err(Error::conflict(elsewhere(format!(
+                "{at} is a member of another cluster, with {} other(s): remove it there first, with `pinfold peers \
+                 rm` and its id, then join",
+                members - 1
+            ))))
+        }
+        _ if force => return Ok(()),
+        Own::Cluster { pins, .. } => pins,
+    };
+    Err(Error::conflict(here(format!(
+        "{at} belongs to another cluster: its own, which has {pins} pin(s). Join in a fresh folder (-c FOLDER), or give \
+         that cluster up with `join TOKEN --force`: its data is moved aside, and you can save its pins first with \
+         `pinfold state export`"
+    ))))
+}
+
+impl Switched {
+    /// The others have let this peer in: there is no way back any more.
+    pub(super) fn joined(mut self) {
+        self.joined = true;
+    }
+
+    fn take_back(&self) -> Result<()> {
+        write_private(&self.folder.service_json(), &self.service)?;
+        let Some(rotated) = &self.rotated else { return Ok(()) };
+        let doing = || format!("putting {} back", self.data.display());
+        if self.data.exists() {
+            // Made in this very attempt: it was moved away at its begin.
+            std::fs::remove_dir_all(&self.data).context(doing())?;
+        }
+        std::fs::rename(rotated, &self.data).context(doing())?;
+        durable::sync_folder(durable::folder_of(&self.data))
+    }
+}
+
+impl Drop for Switched {
+    fn drop(&mut self) {
+        if self.joined {
+            return;
+        }
+        match self.take_back() {
+            Ok(()) => log::info!(target: "service", "its own cluster is unchanged"),
+            Err(error) => log::error!(
+                target: "service",
+                "{error}: the data of this peer's own cluster is in {}",
+                self.rotated.as_deref().unwrap_or(&self.data).display()
+            ),
+        }
+    }
+}
+
+/// After the joining: whom the peer joined through is in its data now, and the file need not say it.
+pub(super) fn forget_bootstrap(folder: &Folder, invited: &[Multiaddr]) -> Result<()> {
+    if init::is_fresh(folder) {
+        return Ok(());
+    }
+    let (mut config, _) = Config::load(folder, &Env::empty())?;
+    let before = config.cluster.bootstrap.len();
+    config.cluster.bootstrap.retain(|peer| !invited.contains(peer));
+    match config.cluster.bootstrap.len() == before {
+        true => Ok(()),
+        false => config.save(folder),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pinfold_config::init::InitOptions;
+
+    fn peer() -> (tempfile::TempDir, Folder) {
+        let dir = tempfile::tempdir().expect("temp dir");
+        let folder = Folder::new(dir.path().join("peer"));
+        let options = InitOptions { embedded: true, loopback: true, ..InitOptions::default() };
+        init::init(&folder, &options, &Env::empty()).expect("init");
+        (dir, folder)
+    }
+
+    fn destination(address: &str) -> Destination {
+        let peer = libp2p::PeerId::random();
+        Destination {
+            secret: Secret::random().expect("secret"),
+            peers: vec![format!("{address}/p2p/{peer}").parse().expect("address")],
+        }
+    }
+
+    fn config(folder: &Folder) -> Config {
+        Config::load(folder, &Env::empty()).expect("config").0
+    }
+
+    #[test]
+    fn what_may_be_given_up() {
+        let folder = Folder::new("/peer");
+        let refused = |own, force| may_go(&folder, own, force).expect_err("refused").message().to_owned();
+        may_go(&folder, Own::Cluster { members: 1, pins: 0 }, false).expect("an empty one");
+        assert!(refused(Own::Cluster { members: 1, pins: 3 }, false).contains("3 pin(s)"));
+        may_go(&folder, Own::Cluster { members: 1, pins: 3 }, true).expect("told so");
+        may_go(&folder, Own::Nothing, false).expect("it never ran");
+        for force in [false, true] {
+            assert!(refused(Own::Cluster { members: 2, pins: 0 }, force).contains("peers rm"));
+        }
+    }
+
+    #[test]
+    fn a_failed_attempt_changes_nothing_and_a_good_one_is_kept() {
+        let (_dir, folder) = peer();
+        let data = folder.path().join("raft");
+        std::fs::create_dir(&data).expect("data");
+        std::fs::write(data.join("mark"), "own").expect("data");
+        let before = std::fs::read(folder.service_json()).expect("file");
+        let service = before.clone();
+        let attempt = |joined| {
+            let rotated = rotate::rotate(&data, 1).expect("rotate");
+            std::fs::create_dir(&data).expect("of the attempt");
+            write_private(&folder.service_json(), b"{}").expect("write");
+            Switched { folder: folder.clone(), service: service.clone(), data: data.clone(), rotated, joined }
+        };
+        drop(attempt(false));
+        assert_eq!(std::fs::read(folder.service_json()).expect("file"), before);
+        assert_eq!(std::fs::read_to_string(data.join("mark")).expect("back"), "own");
+        attempt(false).joined();
+        assert!(!data.join("mark").exists() && folder.path().join("raft.old.0/mark").exists());
+    }
+
+    #[test]
+    fn the_new_configuration_knows_whom_to_join_and_is_opened_only_for_others_elsewhere() {
+        for (address, closed) in [("/ip4/127.0.0.1/tcp/1", true), ("/ip4/192.168.1.2/tcp/9096", false)] {
+            let (_dir, folder) = peer();
+            let to = destination(address);
+            let fresh = FreshOptions { witness: true, ..FreshOptions::default() };
+            let switched = switch(&folder, &to, &fresh, true, &Env::empty()).expect("switch");
+            let config = config(&folder);
+            assert_eq!(config.cluster.secret.psk(), to.secret.psk());
+            assert_eq!(config.cluster.bootstrap, to.peers);
+            assert!(config.consensus.witness);
+            assert_eq!(reach::is_closed(&config), closed, "{address}");
+            switched.joined();
+            forget_bootstrap(&folder, &to.peers).expect("forget");
+            assert!(self::config(&folder).cluster.bootstrap.is_empty());
+        }
+    }
+
+    #[test]
+    fn a_secret_in_a_variable_is_not_passed_over() {
+        let (_dir, folder) = peer();
+        let env = Env::from_pairs([("CLUSTER_SECRET", "ab".repeat(32))]);
+        let fresh = FreshOptions::default();
+        let refused = switch(&folder, &destination("/ip4/127.0.0.1/tcp/1"), &fresh, true, &env);
+        assert!(refused.err().expect("refused").message().contains("CLUSTER_SECRET"));
+    }
+}

@@ -1,0 +1,176 @@
+//! `state upgrade --turn`: when a running peer may be stopped for the upgrade of its data.
+//!
+//! An upgrade of the data takes a board out for as long as it lasts, minutes on a slow card, and packages reach all boards
+//! in one evening. So a package lets the old program go on until it is this board's turn: the voters that are here
+//! without it are a majority, and these seconds are its own. The boards have the seconds in the order of their peer ids,
+//! which keeps apart those that ask at the same time, without a word between them. Clocks that differ cost that, and then
+//! writes wait until one of the two is back: nothing is lost by it.
+
+use pinfold_api::own;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::types::{ConsensusHealth, MemberHealth};
+use pinfold_config::{Config, Env, Folder, Identity};
+use pinfold_state::store::lmdb::inspect;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+/// How long the running daemon may take to say who is here.
+const ASK_DAEMON: Duration = Duration::from_secs(10);
+/// Between two questions.
+const AGAIN: Duration = Duration::from_millis(500);
+/// The seconds that one board has.
+const SLOT: u64 = 10;
+/// In which of them it may begin: in the others it is seen to be gone before the next one's begin.
+const BEGIN: u64 = 4;
+
+/// Why a board may go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Turn {
+    /// The data has the present format, or there is none: a restart takes a moment.
+    NothingToUpgrade,
+    /// Nobody would miss it: no daemon answers for this folder.
+    NotRunning,
+    /// The others can do without it.
+    Now,
+}
+
+/// Waits until this peer may be stopped, for `limit` at most. `tell` hears why it waits, once for each reason.
+///
+/// # Errors
+/// [`pinfold_base::Kind::Unavailable`] after the limit, with who is missing; or the configuration cannot be read.
+pub fn await_turn(folder: &Folder, limit: Duration, tell: &mut dyn FnMut(&str)) -> Result<Turn> {
+    let (config, _) = Config::load(folder, &Env::process())?;
+    if !inspect::is_older(&config.resolve(folder, &config.consensus.data_folder))? {
+        return Ok(Turn::NothingToUpgrade);
+    }
+    let (identity, _) = Identity::load(folder, Some(&config), &Env::process())?;
+    let (us, until, mut told) = (identity.peer_id().to_string(), Instant::now() + limit, String::new());
+    loop {
+        let Ok(health) = own::ask::<ConsensusHealth>(folder, &config, "/health/consensus", ASK_DAEMON) else {
+            return Ok(Turn::NotRunning);
+        };
+        let Some(why) = reason_to_stay(&health, &us) else { return Ok(Turn::Now) };
+        if Instant::now() >= until {
+            return Err(Error::unavailable(format!("the others need this peer: {why}")));
+        }
+        if told != why {
+            tell(&why);
+            told = why;
+        }
+        std::thread::sleep(AGAIN);
+    }
+}
+
+/// Why the peer `us` must not stop at this moment; `None` if it is its turn.
+pub fn reason_to_stay(health: &ConsensusHealth, us: &str) -> Option<String> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let is_turn = is_ours(health, us, now);
+    missing(health, us).or_else(|| (!is_turn).then(|| "another board may be about to start".to_owned()))
+}
+
+/// The peer ids of the voters, in order.
+fn voters(health: &ConsensusHealth) -> Vec<&str> {
+    // A peer of 0.1 tells the role alone.
+    let votes = health.members.iter().filter(|member| member.votes || member.role == "voter");
+    let mut ids: Vec<&str> = votes.map(|member| member.peer.as_str()).collect();
+    ids.sort_unstable();
+    ids
+}
+
+/// Who is missing for the others to do without this peer. Where they never can, as one of two, all must be here.
+fn missing(health: &ConsensusHealth, us: &str) -> Option<String> {
+    let voters = voters(health);
+    if !voters.contains(&us) || voters.len() == 1 {
+        return None;
+    }
+    let away: Vec<&str> = health
+        .members
+        .iter()
+        .filter(|member| !member.connected && voters.contains(&member.peer.as_str()))
+        .map(MemberHealth::label)
+        .collect();
+    let left = voters.len() - away.len() - 1;
+    if !away.is_empty() && left <= voters.len() / 2 {
+        return Some(format!("not here: {}", away.join(", ")));
+    }
+    health.leader.is_none().then(|| "the cluster has no leader".to_owned())
+}
+
+/// Whether these are the seconds in which this peer may begin.
+fn is_ours(health: &ConsensusHealth, us: &str, now: u64) -> bool {
+    let voters = voters(health);
+    let Some(place) = voters.iter().position(|id| *id == us) else { return true };
+    voters.len() == 1 || now / SLOT % voters.len() as u64 == place as u64 && now % SLOT < BEGIN
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pinfold_base::types::MemberHealth;
+
+    /// A cluster of voters `a`, `b`, …, of which some are away.
+    fn cluster(count: usize, away: &[&str]) -> ConsensusHealth {
+        let names = ["a", "b", "c", "d", "e"];
+        let member = |name: &&str| MemberHealth {
+            peer: (*name).into(),
+            peername: format!("board {name}"),
+            raft_id: String::new(),
+            role: "voter".into(),
+            votes: true,
+            connected: !away.contains(name),
+            silent_since: None,
+            version: String::new(),
+            certificate_ends: None,
+            undelivered: String::new(),
+            failed_logins: None,
+            public: None,
+            drained: false,
+            verifying: None,
+        };
+        ConsensusHealth {
+            cluster_id: String::new(),
+            leader: Some("a".into()),
+            term: 1,
+            committed: 1,
+            applied: 1,
+            cluster_version: 1,
+            witness_has_key: false,
+            members: names[..count].iter().map(member).collect(),
+        }
+    }
+
+    #[test]
+    fn a_board_goes_when_those_that_are_left_are_a_majority() {
+        assert_eq!(missing(&cluster(1, &[]), "a"), None);
+        assert_eq!(missing(&cluster(3, &[]), "a"), None);
+        assert_eq!(missing(&cluster(3, &["c"]), "a").as_deref(), Some("not here: board c"));
+        assert_eq!(missing(&cluster(5, &["c"]), "a"), None, "three of five are left");
+        assert_eq!(missing(&cluster(5, &["c", "d"]), "a").as_deref(), Some("not here: board c, board d"));
+        // Of two, neither can be spared: it goes while the other one is well.
+        assert_eq!(missing(&cluster(2, &[]), "a"), None);
+        assert_eq!(missing(&cluster(2, &["b"]), "a").as_deref(), Some("not here: board b"));
+        assert_eq!(missing(&cluster(3, &["b", "c"]), "learner"), None, "it has no vote that could be missed");
+        let leaderless = ConsensusHealth { leader: None, ..cluster(3, &[]) };
+        assert_eq!(missing(&leaderless, "a").as_deref(), Some("the cluster has no leader"));
+    }
+
+    /// Whatever second boards ask in: between the beginnings of two there is time to see that the first is gone.
+    #[test]
+    fn two_boards_never_begin_at_the_same_time() {
+        for count in 2..=5 {
+            let health = cluster(count, &[]);
+            let mut began: Option<(u64, &str)> = None;
+            for now in 1_000..1_000 + 3 * SLOT * count as u64 {
+                let may: Vec<&str> =
+                    voters(&health).into_iter().filter(|us| is_ours(&health, us, now)).collect();
+                assert!(may.len() <= 1, "{may:?} at {now}");
+                let Some(us) = may.first().copied() else { continue };
+                if let Some((before, other)) = began.filter(|(_, other)| *other != us) {
+                    assert!(now - before > SLOT - BEGIN, "{other} at {before}, {us} at {now}");
+                }
+                began = Some((now, us));
+            }
+            assert!(began.is_some());
+        }
+        assert!((0..SLOT).all(|now| is_ours(&cluster(1, &[]), "a", now)), "alone it need not wait");
+    }
+}

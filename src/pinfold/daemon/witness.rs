@@ -1,0 +1,100 @@
+//! Being a witness, as a matter of this peer's own configuration (`consensus.raft.witness`).
+//!
+//! The key alone decides what this process does: with it, no IPFS node is opened and no content is fetched. That the
+//! others know is a row of the replicated state, which the peer writes once it runs (`Consensus::update_self`). Between
+//! the two there must be no moment in which content is lost, so a peer that still holds copies does not start as a
+//! witness; and none in which a cluster is asked what it has no word for, so it does not start as one in a cluster that
+//! speaks an older version.
+
+use futures::StreamExt;
+use libp2p::PeerId;
+use pinfold_base::advice::{elsewhere, here};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_config::{Config, Folder};
+use pinfold_state::store::StateStore;
+use pinfold_state::{came_as_witness, invitations, version, Machine, Pins};
+use std::sync::Arc;
+
+/// Whether a folder that is there already is a witness's, when the command line says that it is to be one.
+pub(super) fn agrees(folder: &Folder, config: &Config) -> Result<()> {
+    if config.consensus.witness {
+        return Ok(());
+    }
+    Err(Error::conflict(here(format!(
+        "{} makes this peer one that holds content, but --witness is only for a new folder: stop the peer (after \
+         `pinfold drain`, if it has content) and set \"witness\": true in consensus.raft of that file",
+        folder.service_json().display()
+    ))))
+}
+
+/// Whether a member may go on as a witness.
+///
+/// # Errors
+/// It holds copies; the cluster does not know witnesses yet; or what the disk says.
+pub(super) async fn may_go_on(state: &Arc<dyn StateStore>, me: PeerId) -> Result<()> {
+    let store = state.clone();
+    let machine = runtime::unblock(move || Machine::open(store)).await?;
+    let members = machine.members();
+    let known = members.iter().find(|m| m.peer_id == me);
+    if known.is_some_and(|m| m.witness) {
+        return Ok(());
+    }
+    let speaks = machine.cluster_version();
+    if speaks < version::WITNESS {
+        return Err(Error::version(here(format!(
+            "consensus.raft.witness is true, but the cluster speaks version {speaks} and a witness needs version {}: \
+             set it to false until every peer runs pinfold {} (see `pinfold peers ls -e json`)",
+            version::WITNESS,
+            version::first_release(version::WITNESS)
+        ))));
+    }
+    let mut pins = Pins::new(state.clone()).stream();
+    let (mut named, mut everywhere) = (0u64, 0u64);
+    while let Some(pin) = pins.next().await {
+        let pin = pin?;
+        named += u64::from(pin.allocations.contains(&me));
+        everywhere += u64::from(pin.is_everywhere());
+    }
+    if named > 0 {
+        return Err(Error::conflict(here(format!(
+            "consensus.raft.witness is true, but {named} pins have a copy here: set it to false, start this peer, move its \
+             copies to others (`pinfold drain {me}`), and then make it a witness"
+        ))));
+    }
+    let holders = members.iter().filter(|m| m.peer_id != me && !m.witness).count();
+    if holders == 0 {
+        return Err(Error::conflict(format!(
+            "consensus.raft.witness is true, but no other peer of this cluster holds content ({everywhere} pins \
+             exist only here): set it to false, or let another peer join first"
+        )));
+    }
+    Ok(())
+}
+
+/// Whether a member may go on as one that holds content.
+///
+/// # Errors
+/// It was invited as a witness; or what the disk says.
+pub(super) async fn may_hold_content(state: &Arc<dyn StateStore>, me: PeerId) -> Result<()> {
+    let store = state.clone();
+    let is_bound = runtime::unblock(move || {
+        let came = came_as_witness(&invitations(&*store)?, &me);
+        Ok::<_, Error>(came && Machine::open(store)?.members().iter().any(|m| m.peer_id == me && m.witness))
+    });
+    if is_bound.await? {
+        return Err(Error::conflict(here(format!(
+            "consensus.raft.witness is false, but this board was invited as a witness, which gets no content key: \
+             set it to true, or remove the board (`pinfold peers rm {me}`) and invite it again"
+        ))));
+    }
+    Ok(())
+}
+
+/// What a witness is refused that would found a cluster of its own.
+pub(super) fn not_alone() -> Error {
+    Error::conflict(elsewhere(
+        "a witness holds no content and cannot found a cluster: start a peer that holds content first, \
+            then join it with `pinfold join TOKEN --witness`",
+    ))
+}

@@ -1,0 +1,228 @@
+//! What the cluster is there for: whether everything that is pinned has its copies, and whether there is room for more.
+
+use super::Finding;
+use pinfold_api::own::OwnApi;
+use pinfold_base::advice::command;
+use pinfold_base::types::ConnectGraph;
+use pinfold_cluster::{BoardScrub, ContentHealth, Group, StoreOf};
+use pinfold_config::{Config, Folder, IpfsSection, Network};
+use std::time::Duration;
+
+/// How long the daemon may take to look at all pins and ask all members.
+const ANSWER: Duration = Duration::from_secs(40);
+/// A store with less room than for the largest block …
+const FULL: u64 = 2 << 20;
+/// … or less than this part of its limit takes hardly anything more.
+const FULL_PART: u64 = 100;
+/// A store with less than this part left will be full soon.
+const NEARLY_FULL_PART: u64 = 10;
+
+/// Asks the running daemon.
+pub(super) fn look(folder: &Folder, config: &Config, findings: &mut Vec<Finding>) {
+    // An older daemon has no such route.
+    let Ok(api) = OwnApi::of(folder, config, ANSWER) else { return };
+    let Ok(answer) = api.get("/health/content") else { return };
+    let Ok(health) = serde_json::from_value::<ContentHealth>(answer) else { return };
+    let at = command(folder.path(), "");
+    let at = at.trim_end();
+    let private = matches!(&config.ipfs, IpfsSection::Embedded(node) if node.network == Network::Private);
+    findings.extend(pins(&health, at, config.cluster.disable_repinning, private));
+    if [&health.lost, &health.awaited, &health.short, &health.copying].iter().any(|group| group.count > 0) {
+        let graph = api.get("/health/graph").ok().and_then(|graph| serde_json::from_value(graph).ok());
+        findings.extend(graph.as_ref().and_then(apart));
+    }
+    findings.extend(health.scrubs.iter().filter_map(|board| disk(board, at)));
+    findings.extend(health.stores.iter().filter_map(|store| room(store, at, &config.ipfs)));
+}
+
+/// Two boards whose IPFS nodes do not see each other.
+fn apart(graph: &ConnectGraph) -> Option<Finding> {
+    let sees = |one: &str, other: &str| {
+        graph.ipfs_links.get(one).is_some_and(|seen| seen.iter().any(|id| id == other))
+    };
+    let nodes: Vec<_> = graph.cluster_to_ipfs.iter().collect();
+    let mut pairs =
+        nodes.iter().enumerate().flat_map(|(n, one)| nodes[n + 1..].iter().map(move |other| (one, other)));
+    let (one, other) = pairs.find(|((_, a), (_, b))| a != b && !sees(a, b) && !sees(b, a))?;
+    let name = |peer: &String| graph.id_to_peername.get(peer).unwrap_or(peer).clone();
+    Some(Finding::warn(
+        "ipfs",
+        format!(
+            "the IPFS nodes of {} and {} do not see each other: content that one of them has does not reach the other",
+            name(one.0),
+            name(other.0)
+        ),
+        "let each reach the other's IPFS port; an embedded node and a Kubo need the same private network (pinfold swarm-key)",
+    ))
+}
+
+fn pins(health: &ContentHealth, at: &str, disable_repinning: bool, private: bool) -> Vec<Finding> {
+    let said = |group: &Group, one: &str, many: &str| match group.count {
+        1 => format!("{} {one}", group.example),
+        n => format!("{n} pins {many}, for example {}", group.example),
+    };
+    // Who has just moved from Kubo looks for the content there, and the embedded node cannot.
+    let kubo = match private {
+        true => format!(
+            "; to copy it from a Kubo of yours: ipfs dag export CID > pin.car && {at} add --no-pin --format car pin.car"
+        ),
+        false => String::new(),
+    };
+    let mut findings = Vec::new();
+    if health.lost.count > 0 {
+        let others = match disable_repinning {
+            true => format!(
+                " (other boards take it over only after `{at} config set cluster.disable_repinning=false` on every board, and a restart)"
+            ),
+            false => String::new(),
+        };
+        findings.push(Finding::fail(
+            "content",
+            said(&health.lost, "is on no reachable board", "are on no reachable board"),
+            format!(
+                "start the board that has it, or add the same files again{others}{kubo}    (the files: {at} ls --lost)"
+            ),
+        ));
+    }
+    if health.awaited.count > 0 {
+        findings.push(Finding::warn(
+            "content",
+            said(&health.awaited, "is not on any board yet and being searched for", "are not on any board yet and being searched \
+                for"),
+            format!(
+                "nothing, if it was pinned a moment ago; otherwise add the same files again, or start a node that has them{kubo}    (how far it is: {at} status --filter pinning,queued)"
+            ),
+        ));
+    }
+    if health.short.count > 0 {
+        let fix = match disable_repinning {
+            true => format!(
+                "start the boards that are off, or let others make copies: run {at} config set cluster.disable_repinning=false on every board, and restart them"
+            ),
+            false => format!(
+                "start the boards that are off, or add one; retry failed pins with: {at} recover    (the files: {at} ls --at-risk)"
+            ),
+        };
+        findings.push(Finding::warn(
+            "content",
+            said(&health.short, "has too few copies", "have too few copies"),
+            fix,
+        ));
+    }
+    if health.copying.count > 0 {
+        findings.push(Finding::ok("content", said(&health.copying, "is being copied", "are being copied")));
+    }
+    if findings.is_empty() {
+        let looked = if health.complete { "all" } else { "as far as time allowed," };
+        findings.push(Finding::ok("content", format!("{looked} {} pins have their copies", health.pins)));
+    }
+    findings
+}
+
+/// A disk that keeps damaging blocks, or has blocks that are not repaired yet.
+fn disk(board: &BoardScrub, at: &str) -> Option<Finding> {
+    let BoardScrub { peername, status, .. } = board;
+    if status.failing {
+        return Some(Finding::fail(
+            "content",
+            format!("{peername} keeps finding damaged blocks, {} so far", status.damaged),
+            format!("replace its card or disk: add a board with a new one ({at} invite), then run {at} peers rm for this one"),
+        ));
+    }
+    (status.unrepaired > 0).then(|| {
+        Finding::warn(
+            "content",
+            format!("{peername} has damaged blocks that it could not fetch again yet: {}", status.unrepaired),
+            format!("start the boards that are off, or add the same files again    (the files: {at} ls --lost --at-risk)"),
+        )
+    })
+}
+
+/// A store that is full, or soon will be.
+fn room(store: &StoreOf, at: &str, ipfs: &IpfsSection) -> Option<Finding> {
+    let left = store.limit.saturating_sub(store.used);
+    if store.limit == 0 || left >= (store.limit / NEARLY_FULL_PART).max(FULL) {
+        return None;
+    }
+    let key = match ipfs {
+        IpfsSection::Embedded(_) => "ipfs_connector.embedded.storage_max",
+        IpfsSection::Http(_) => "Datastore.StorageMax of its IPFS daemon",
+    };
+    let mb = |bytes: u64| format!("{:.1} MB", bytes as f64 / 1e6);
+    let (used, limit) = (mb(store.used), mb(store.limit));
+    let fix = format!(
+        "remove files ({at} rm PATH), then run {at} removed --empty and {at} ipfs gc; or keep large folders on fewer \
+         boards than there are ({at} copies FOLDER N, then {at} rebalance); or give that board a larger disk, or raise \
+         {key} there"
+    );
+    Some(if left < (store.limit / FULL_PART).max(FULL) {
+        Finding::fail("content", format!("the store of {} is full: {used} of {limit}", store.peername), fix)
+    } else {
+        Finding::warn(
+            "content",
+            format!("the store of {} is nearly full: {used} of {limit}", store.peername),
+            fix,
+        )
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::Level;
+    use pinfold_config::EmbeddedSection;
+
+    #[test]
+    fn a_store_is_full_before_its_last_byte() {
+        let level = |used: u64, limit: u64| {
+            let store = StoreOf { used: used << 20, limit: limit << 20, ..StoreOf::default() };
+            room(&store, "pinfold", &IpfsSection::Embedded(EmbeddedSection::default())).map(|f| f.level)
+        };
+        assert_eq!(level(90, 100), None);
+        assert_eq!(level(91, 100), Some(Level::Warn));
+        assert_eq!(level(49, 50), Some(Level::Fail), "no room for a block");
+        assert_eq!(level(995, 1_000), Some(Level::Fail));
+        assert_eq!(level(2_000, 1_000), Some(Level::Fail), "the limit was lowered");
+        assert_eq!(level(5, 0), None, "no limit");
+    }
+
+    #[test]
+    fn pins_without_a_copy_are_told_with_what_helps() {
+        let group = |count| Group { count, example: "bafy".into() };
+        let mut health = ContentHealth { pins: 9, complete: true, ..ContentHealth::default() };
+        let all = pins(&health, "pinfold", false, true);
+        assert_eq!(
+            (all.len(), all[0].level, all[0].what.as_str()),
+            (1, Level::Ok, "all 9 pins have their copies")
+        );
+        (health.lost, health.short) = (group(1), group(3));
+        let all = pins(&health, "pinfold", true, true);
+        assert_eq!(all[0].level, Level::Fail);
+        assert!(
+            all[0].what == "bafy is on no reachable board" && !all[0].fix.contains("pin rm"),
+            "{}",
+            all[0].fix
+        );
+        assert!(all[1].what.starts_with("3 pins have too few copies"), "{}", all[1].what);
+        assert!(all[1].fix.contains("cluster.disable_repinning=false"), "{}", all[1].fix);
+    }
+
+    #[test]
+    fn nodes_that_do_not_see_each_other_are_told_by_the_names_of_their_boards() {
+        let graph = |links: &[(&str, &str)]| {
+            let mut graph = ConnectGraph::default();
+            for board in ["a", "b", "c"] {
+                graph.cluster_to_ipfs.insert(format!("peer-{board}"), board.to_owned());
+                graph.id_to_peername.insert(format!("peer-{board}"), format!("board {board}"));
+            }
+            for (one, other) in links {
+                graph.ipfs_links.entry((*one).to_owned()).or_default().push((*other).to_owned());
+            }
+            graph
+        };
+        // It is enough that one of two says so.
+        assert_eq!(apart(&graph(&[("a", "b"), ("a", "c"), ("c", "b")])), None);
+        let found = apart(&graph(&[("a", "b"), ("a", "c")])).expect("two of them");
+        assert!(found.what.contains("board b and board c do not see each other"), "{}", found.what);
+    }
+}

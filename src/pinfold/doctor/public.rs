@@ -1,0 +1,38 @@
+//! A public board: whether others can reach it, and whether it serves what its owner expects.
+
+use super::Finding;
+use hyper::Method;
+use pinfold_api::own::OwnApi;
+use pinfold_base::advice::own;
+use pinfold_base::types::{PublicStatus, Scope};
+use pinfold_config::{Config, IpfsSection};
+
+pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
+    let status = api.typed::<PublicStatus>(&Method::GET, "/public").ok();
+    let Some(PublicStatus { board, testing, sent_today, daily_upload, .. }) =
+        status.filter(|status| status.board.scope != Scope::Off)
+    else {
+        return;
+    };
+    findings.push(match testing || !board.addresses.is_empty() {
+        true => Finding::ok("network", board.to_string()),
+        false => Finding::warn("network", board.to_string(), ""),
+    });
+    if board.scope == Scope::Marked
+        && matches!(&config.ipfs, IpfsSection::Embedded(node) if node.public == Scope::All)
+    {
+        findings.push(Finding::warn(
+            "network",
+            "this board is set to share all content, but its cluster is not",
+            own("public --all"),
+        ));
+    }
+    if daily_upload > 0 && sent_today >= daily_upload {
+        let fix = own("config set ipfs_connector.embedded.daily_upload=SIZE");
+        findings.push(Finding::warn(
+            "network",
+            "today's upload limit is used up, so strangers are served nothing",
+            fix,
+        ));
+    }
+}

@@ -1,0 +1,26 @@
+//! The executable: parse, dispatch, exit code. Everything else is in the library.
+
+use std::process::ExitCode;
+
+/// See docs/decisions/0017-allocator.md.
+#[cfg(all(target_env = "musl", target_pointer_width = "64"))]
+#[global_allocator]
+static ALLOCATOR: pinfold_base::runtime::Cached<dlmalloc::GlobalDlmalloc> =
+    pinfold_base::runtime::Cached(dlmalloc::GlobalDlmalloc);
+
+#[cfg(all(target_env = "musl", target_pointer_width = "32"))]
+#[global_allocator]
+static ALLOCATOR: pinfold_base::runtime::Cached<std::alloc::System> =
+    pinfold_base::runtime::Cached(std::alloc::System);
+
+fn main() -> ExitCode {
+    pinfold_base::log::abort_on_panic();
+    if pinfold::card::is_invoked() {
+        return ExitCode::from(pinfold::card::main());
+    }
+    let code = match pinfold::cli::understand(std::env::args_os()) {
+        Err(code) => code,
+        Ok(invocation) => invocation.run(),
+    };
+    ExitCode::from(code)
+}

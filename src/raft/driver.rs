@@ -1,0 +1,643 @@
+//! The driver: raft-rs, the log, the state machine and the waiters, moved by inputs and nothing else.
+//!
+//! A [`Driver`] has no clock, no thread, no socket and no randomness but its seed. It is fed [`Input`]s (a tick, a
+//! frame, a proposal …), then [`Driver::turn`] does everything that follows from them and hands what must leave
+//! to the [`Outlet`]. `pump.rs` drives it in the daemon, `pinfold_sim` in the simulator: the same code.
+//!
+//! The order of a turn is the heart of the matter (see [`Driver::turn`]): a leader's messages leave before its
+//! own disk is asked, because the followers' disks may work at the same time; a follower's answers leave only
+//! when what they promise is durable; commands are applied after all messages have left; and the state is
+//! flushed rarely, by somebody else, because the log can rebuild it. That this peer is there promises nothing, and is
+//! said for the driver while it waits for the disk (see [`super::presence`]).
+//!
+//! Its parts: this file turns and ticks; `messages` hears and speaks, `strangers` says whom it hears, `commands` proposes
+//! and applies, `members` plans changes of membership, `office` is what a leader owes the others, `candidacy` what follows
+//! from its death, `calm` whether it may rest.
+//!
+//! Any error that comes out of here is the end of this peer's consensus. It must never be caught and
+//! continued: the memory's idea of the disk is no longer sure.
+
+mod bugs;
+mod calm;
+mod candidacy;
+mod commands;
+mod members;
+mod messages;
+mod office;
+mod strangers;
+mod superseded;
+
+pub use calm::Calm;
+pub use office::NEWS_WAIT;
+pub use superseded::Superseded;
+
+use super::journal::Journal;
+use super::message::{Body, Frame};
+use super::presence::{Presence, Whom};
+use super::proposals::{id_of, Admission, Committed, ProposalId, Proposals, Reply};
+use super::reads::Reads;
+use super::snapshot::{ConfHistory, Fetched, Incoming, SnapshotRequest};
+use super::storage::{Disk, Failure};
+use super::waiter::Waiter;
+use super::{settings::RaftSettings, Status};
+use candidacy::Candidacy;
+use libp2p::PeerId;
+use office::Office;
+use parking_lot::Mutex;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::planted::{self, Bug};
+use pinfold_state::store::{LogBatch, StateStore};
+use pinfold_state::{Applied, Command, Event, Machine, Member, Outcome, RaftId};
+use raft::eraftpb::{ConfState, Entry, EntryType};
+use raft::{ProgressState, RawNode, StateRole};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use strangers::Strangers;
+
+/// Entries applied since the last flush of the state that ask for the next one.
+pub const FLUSH_ENTRIES: u64 = 10_000;
+/// The same for changed pins, of which one entry may bring many: well below what the store holds unflushed, for there a
+/// write waits for the disk, and with it all that the driver does.
+pub const FLUSH_PINS: usize = 20_000;
+/// Bytes of commands that go to raft-rs as one proposal; the rest of a turn's commands follow at once.
+const MAX_PROPOSE_BYTES: usize = 1 << 20;
+const MAX_APPLIED_WAITERS: usize = 8_192;
+/// Times [`RaftSettings::snapshot_threshold`]: a log with so many superfluous entries is not left until the next look.
+const FLOOD: u64 = 4;
+/// Log entries that an offered snapshot may keep from being truncated.
+const MAX_HELD_FOR_SNAPSHOT: u64 = 200_000;
+
+pub enum Input {
+    Tick,
+    /// A frame from another peer, whose identity the network has proven.
+    Frame(PeerId, Frame),
+    /// A frame to this Raft id could not be delivered.
+    Unreachable(RaftId),
+    /// The last connection to this peer is gone: a hint, nothing depends on it.
+    Lost(PeerId),
+    /// Commit this encoded command; only a leader does.
+    Propose {
+        /// The proposal's id: the same for each retry.
+        id: u64,
+        /// It is in no log at or below this index; `None` when its proposer does not say.
+        since: Option<u64>,
+        /// The encoded command.
+        data: Vec<u8>,
+        reply: Reply<Committed>,
+    },
+    /// Tell followers of commits that they have not heard of yet.
+    TellCommits,
+    /// Tell when this index is applied here.
+    WaitApplied(u64, Reply<()>),
+    /// What came of a proposal, here, where it was applied.
+    Recall(ProposalId, Reply<Outcome>),
+    /// Tell when reads here are as fresh as now.
+    Read(Reply<()>),
+    /// Make this peer a member; only a leader does. Answers the cluster id.
+    AddMember(Box<Member>, Reply<u64>),
+    /// Remove this peer; only a leader does. Answers the cluster id.
+    RemoveMember(PeerId, Reply<u64>),
+    /// Let another voter lead.
+    HandOver(Reply<()>),
+    SnapshotFetched(Box<Fetched>),
+    /// The content of a snapshot could not be had.
+    SnapshotFailed(Error),
+    /// A peer began to fetch a snapshot from us.
+    SnapshotStarted(RaftId),
+    /// The stream of a snapshot to a peer ended, well or not.
+    SnapshotEnded(RaftId, bool),
+    /// The state was flushed up to here.
+    Flushed(Result<Applied>),
+}
+
+/// Where the driver's work goes. None of these may block.
+pub trait Outlet {
+    /// Sends a frame; it may be lost.
+    fn send(&mut self, to: &Member, raft_id: RaftId, frame: Vec<u8>);
+    /// Fetches a snapshot's content; [`Input::SnapshotFetched`] or [`Input::SnapshotFailed`] must follow.
+    fn fetch_snapshot(&mut self, from: Member, request: SnapshotRequest);
+    /// Flushes the state; [`Input::Flushed`] must follow.
+    fn flush(&mut self);
+    /// The driver has come a step further, and sets to work that may take a while. Until the next step this may be said
+    /// for it.
+    fn step(&mut self, presence: Presence);
+    /// The driver is about to wait for the disk; what it has sent so far should not.
+    fn before_write(&mut self) {}
+    /// Shows the members as they are from now on. Comes before the events and answers that follow from it, so that
+    /// whoever is told of a change finds it done.
+    fn show_members(&mut self, members: &BTreeMap<RaftId, Member>);
+    /// Tells what applying changed, in log order.
+    fn emit(&mut self, events: Vec<Event>);
+}
+
+pub struct Driver {
+    settings: RaftSettings,
+    node: RawNode<Disk>,
+    state: Arc<dyn StateStore>,
+    machine: Machine,
+    history: Arc<Mutex<ConfHistory>>,
+    journal: Arc<Journal>,
+    members: BTreeMap<RaftId, Member>,
+    strangers: Strangers,
+    now: u64,
+    batch: Vec<(u64, Vec<u8>)>,
+    proposals: Proposals,
+    reads: Reads,
+    applied_waiters: BTreeMap<u64, Vec<Reply<()>>>,
+    incoming: Option<Incoming>,
+    fetched: Option<Box<Fetched>>,
+    role: (u64, StateRole),
+    rolls: u64,
+    own_ids: u64,
+    removed: bool,
+    /// What this peer was told of a recovery of its cluster without it.
+    superseded: Option<Superseded>,
+    heard: u64,
+    /// There while this peer leads.
+    office: Option<Office>,
+    candidacy: Option<Candidacy>,
+    looked: u64,
+    applied: Applied,
+    durable: Applied,
+    changed_pins: usize,
+    dirty_since: u64,
+    applied_at: u64,
+    flushing: bool,
+    /// No flush of the state before this tick: the disk was full.
+    flush_after: u64,
+}
+
+impl Driver {
+    /// Starts raft-rs on the disk as `bootstrap` left it.
+    pub fn open(
+        settings: RaftSettings,
+        log: Box<dyn pinfold_state::store::LogStore>,
+        state: Arc<dyn StateStore>,
+        failure: Failure,
+    ) -> Result<Driver> {
+        let machine = Machine::open(state.clone())?;
+        let applied = state.applied();
+        let conf = sorted(&machine.conf_state());
+        let mut proposals = Proposals::default();
+        remember_tail(&*log, applied.index, &mut proposals)?;
+        let disk = Disk::new(log, applied, conf.clone(), failure);
+        let node = RawNode::new(&settings.raft(applied.index), disk, &super::settings::logger())
+            .map_err(|e| Error::corrupt(format!("Raft cannot start on this data directory: {e}")))?;
+        let history = Arc::new(Mutex::new(ConfHistory::default()));
+        let mut driver = Driver {
+            reads: Reads::new(settings.raft_id, settings.mix(1), settings.read_ticks),
+            own_ids: settings.mix(2),
+            role: (node.raft.term, node.raft.state),
+            durable: state.durable(),
+            settings,
+            node,
+            state,
+            machine,
+            history,
+            journal: Arc::new(Journal::new(applied.index)),
+            members: BTreeMap::new(),
+            strangers: Strangers::default(),
+            now: 0,
+            batch: Vec::new(),
+            proposals,
+            applied_waiters: BTreeMap::new(),
+            incoming: None,
+            fetched: None,
+            rolls: 0,
+            removed: false,
+            superseded: None,
+            heard: 0,
+            office: None,
+            candidacy: None,
+            looked: 0,
+            applied,
+            changed_pins: 0,
+            dirty_since: 0,
+            applied_at: 0,
+            flushing: false,
+            flush_after: 0,
+        };
+        driver.note_conf(applied.index, &conf);
+        driver.note_members();
+        driver.roll();
+        if conf.voters == [driver.settings.raft_id] {
+            // Alone there is nobody to wait for.
+            driver
+                .node
+                .campaign()
+                .map_err(|e| Error::internal(format!("Raft refuses to start an election: {e}")))?;
+        }
+        Ok(driver)
+    }
+
+    /// Does what the inputs so far ask for. **The Ready loop.** Whether there is more of it: who has much to apply comes
+    /// back for the rest, so that a long log does not keep it from all else.
+    ///
+    /// # Errors
+    /// This peer's consensus is over.
+    pub fn turn(&mut self, out: &mut dyn Outlet) -> Result<bool> {
+        self.take_office();
+        self.propose_commands();
+        self.propose_membership();
+        if let Some(name) = self.reads.ask(self.now) {
+            self.planted_in_reads(&name);
+            self.node.read_index(name);
+        }
+        self.planted_in_commits();
+        let mut left = self.settings.turn_bytes;
+        while left > 0 && self.has_ready()? {
+            out.step(self.presence());
+            let mut ready = self.node.ready();
+            self.keep_changes(ready.committed_entries())?;
+            // 1. A leader's messages leave first: its followers' disks work while ours does.
+            self.send(ready.take_messages(), out);
+            self.planted_in_answers(&mut ready, out);
+            // 2. What was received or proposed becomes durable, in one commit. A snapshot's content is installed
+            //    before the log forgets what it replaces. A commit index alone is not worth a flush.
+            let mut batch = LogBatch { entries: ready.take_entries(), ..LogBatch::default() };
+            if !ready.snapshot().is_empty() {
+                batch.reset_to = Some(self.install(ready.snapshot(), out)?);
+            }
+            if ready.must_sync() {
+                batch.hard_state = Some(ready.hs().cloned().unwrap_or_else(|| self.node.raft.hard_state()));
+                self.proposals.logged(&batch.entries);
+                out.before_write();
+                let late = self.planted_in_log(&mut batch)?;
+                self.node.raft.mut_store().append(batch)?;
+                self.planted_after_log(late, &mut ready, out)?;
+            }
+            // 3. Votes and acknowledgements leave only now: what they promise is kept.
+            self.send(ready.take_persisted_messages(), out);
+            for read in ready.take_read_states() {
+                self.reads.confirm(&read.request_ctx, read.index);
+            }
+            // 4. Our own copy counts for the majority now, which may commit more and send more.
+            let mut committed = ready.take_committed_entries();
+            let mut light = self.node.advance_append(ready);
+            self.keep_changes(light.committed_entries())?;
+            self.send(light.take_messages(), out);
+            committed.append(&mut light.take_committed_entries());
+            // 5. Apply, answer, and tell raft-rs.
+            left = left.saturating_sub(committed.iter().map(|entry| entry.data.len()).sum());
+            self.apply(committed, out)?;
+            self.node.advance_apply();
+            self.step_down_if_removed();
+        }
+        self.fetched = None;
+        self.settle(out);
+        self.has_ready()
+    }
+
+    /// What may be said of this peer while it works.
+    fn presence(&self) -> Presence {
+        let raft = &self.node.raft;
+        let whom = match raft.state {
+            StateRole::Leader => Whom::Everybody,
+            StateRole::Follower if raft.leader_id != raft::INVALID_ID => Whom::Leader(raft.leader_id),
+            _ => Whom::Nobody,
+        };
+        let commit = if planted::is(Bug::PresenceTellsCommit) { raft.raft_log.committed } else { 0 };
+        Presence { term: raft.term, whom, commit }
+    }
+
+    /// Whether raft-rs has something to do, and the log could be read for it.
+    fn has_ready(&self) -> Result<bool> {
+        self.node.raft.store().sound()?;
+        Ok(self.node.has_ready())
+    }
+
+    /// Takes one input. Nothing leaves before the next [`Driver::turn`], but for refusals.
+    ///
+    /// # Errors
+    /// This peer's consensus is over.
+    pub fn input(&mut self, input: Input, out: &mut dyn Outlet) -> Result<()> {
+        self.take_office();
+        match input {
+            Input::Tick => return self.tick(out),
+            Input::Frame(sender, frame) => return self.receive(sender, frame, out),
+            Input::Unreachable(id) => {
+                self.node.report_unreachable(id);
+                let verdict = self.office.as_mut().and_then(|office| office.outgoing.unreachable(id));
+                self.report_snapshot(id, verdict);
+            }
+            Input::Lost(peer) => self.lost(&peer),
+            Input::Propose { id, since, data, reply } => {
+                if !self.leads() {
+                    let _ = reply.try_send(Err(self.not_leader()));
+                } else {
+                    let deadline = self.now + self.settings.commit_ticks;
+                    let sure = || Command::decode(&data).is_ok_and(|command| command.is_never_refused());
+                    if self.proposals.admit(id, since, reply, deadline, sure) == Admission::New {
+                        self.batch.push((id, data));
+                    }
+                }
+            }
+            Input::TellCommits => {
+                if self.owes_news() {
+                    self.node.raft.bcast_append();
+                    // Also where nobody is there to be told.
+                    let committed = self.node.raft.raft_log.committed;
+                    self.office.iter_mut().for_each(|office| office.says(committed));
+                }
+            }
+            Input::WaitApplied(index, reply) => self.wait_applied(index, reply),
+            Input::Recall(id, reply) => drop(reply.try_send(self.proposals.recall(id))),
+            Input::Read(reply) => self.reads.add(reply, self.now + self.settings.commit_ticks),
+            Input::AddMember(member, reply) => self.add_member(*member, reply),
+            Input::RemoveMember(peer, reply) => self.remove_member(&peer, reply),
+            Input::HandOver(reply) => {
+                let deadline = self.now + 2 * self.settings.election_ticks as u64;
+                match &mut self.office {
+                    Some(office) => {
+                        office.handing_over.push(Waiter::new(reply, deadline));
+                        self.hand_over();
+                    }
+                    None => drop(reply.try_send(Ok(()))),
+                }
+            }
+            Input::SnapshotFetched(fetched) => self.offer_to_raft(fetched)?,
+            Input::SnapshotFailed(error) => {
+                log::warn!(target: super::LOG, "no snapshot: {error}");
+                self.incoming = None;
+            }
+            Input::SnapshotStarted(id) => {
+                let now = self.now;
+                self.office.iter_mut().for_each(|office| office.outgoing.started(id, now));
+            }
+            Input::SnapshotEnded(id, good) => {
+                let now = self.now;
+                let verdict = self.office.as_mut().and_then(|office| office.outgoing.ended(id, good, now));
+                self.report_snapshot(id, verdict);
+            }
+            Input::Flushed(result) => {
+                self.flushing = false;
+                match result {
+                    Ok(durable) => self.durable = self.durable.max(durable),
+                    // The log has it all, and removing pins may make room: a full disk ends no peer by this.
+                    Err(error) if error.kind() == Kind::Full => {
+                        log::warn!(target: super::LOG, "{error}; trying again");
+                        self.flush_after = self.now + self.settings.flush_ticks;
+                    }
+                    Err(error) => return Err(error),
+                }
+                if self.superfluous() >= self.settings.snapshot_threshold.saturating_mul(FLOOD) {
+                    self.truncate()?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// How many ticks may pass before anything is due here. Under a leader that is heard nothing is more exact than a
+    /// heartbeat; elections are.
+    pub fn quiet_ticks(&self) -> u32 {
+        let (raft, heartbeat) = (&self.node.raft, self.settings.heartbeat_ticks);
+        let quiet = match raft.state {
+            StateRole::Leader => heartbeat.saturating_sub(raft.heartbeat_elapsed()),
+            StateRole::Follower if self.now - self.heard < 2 * heartbeat as u64 => heartbeat,
+            _ => 1,
+        };
+        u32::try_from(quiet).unwrap_or(1).max(1)
+    }
+
+    /// What Raft thinks now.
+    pub fn status(&self) -> Status {
+        let leader = self.node.raft.leader_id;
+        Status {
+            raft_id: self.settings.raft_id,
+            cluster_id: self.settings.cluster_id,
+            term: self.node.raft.term,
+            leader: (leader != raft::INVALID_ID).then_some(leader),
+            committed: self.node.raft.raft_log.committed,
+            applied: self.applied.index,
+            cluster_version: self.machine.cluster_version(),
+            removed: self.is_removed(),
+            superseded: self.superseded,
+            failed: None,
+        }
+    }
+
+    pub fn members(&self) -> &BTreeMap<RaftId, Member> {
+        &self.members
+    }
+
+    /// Which configuration held at which mark, for those who read snapshots.
+    pub fn history(&self) -> Arc<Mutex<ConfHistory>> {
+        self.history.clone()
+    }
+
+    /// The last changes of pins.
+    pub fn journal(&self) -> Arc<Journal> {
+        self.journal.clone()
+    }
+
+    pub fn machine(&self) -> &Machine {
+        &self.machine
+    }
+
+    /// The log and its bounds, to be read: first and last index present.
+    pub fn log_bounds(&self) -> (u64, u64) {
+        let log = self.node.raft.store().log();
+        (log.first_index(), log.last_index())
+    }
+
+    /// Whether this peer leads.
+    pub fn leads(&self) -> bool {
+        self.node.raft.state == StateRole::Leader
+    }
+
+    /// Answers everyone who waits: this peer stops.
+    pub fn abandon(&mut self, error: &Error) {
+        self.proposals.abandon(error);
+        if let Some(office) = self.office.take() {
+            office.resign(error);
+        }
+        for reply in std::mem::take(&mut self.applied_waiters).into_values().flatten() {
+            let _ = reply.try_send(Err(error.clone()));
+        }
+    }
+
+    /// Whether this peer has no part in the cluster any more. That it has applied its own removal is not enough: it may
+    /// be the only one that knows it is committed, and the others need its vote, and what it has, until one of them does
+    /// too. Until then it does all that a member does but stand as a candidate; and asks.
+    fn is_removed(&self) -> bool {
+        self.removed || self.superseded.is_some_and(|news| news.covered)
+    }
+
+    /// Ticks of silence after which this peer asks whether it was removed.
+    fn asks_after(&self) -> u64 {
+        match self.machine.is_removed(self.settings.raft_id) {
+            true => self.settings.heartbeat_ticks as u64,
+            false => self.settings.ask_ticks,
+        }
+    }
+
+    fn not_leader(&self) -> Error {
+        Error::not_leader("this peer is not the leader of the cluster")
+    }
+
+    // --- time -------------------------------------------------------------------------------------------------
+
+    fn tick(&mut self, out: &mut dyn Outlet) -> Result<()> {
+        self.now += 1;
+        let removed = self.is_removed();
+        if !removed {
+            self.node.tick();
+            self.stand();
+        }
+        self.proposals.expire(self.now);
+        self.reads.expire(self.now);
+        self.applied_waiters.retain(|_, replies| {
+            replies.retain(|r| !r.is_closed());
+            !replies.is_empty()
+        });
+        let now = self.now;
+        if let Some(office) = &mut self.office {
+            office.queue.expire(now);
+            let late = "no other voter took over leadership in time: none is connected and caught up";
+            office.handing_over.retain_mut(|waiter| waiter.goes_on(now, late));
+        }
+        if now - self.looked >= self.settings.look_ticks {
+            self.looked = now;
+            if self.superfluous() >= self.settings.snapshot_threshold.max(1) {
+                self.truncate()?;
+            }
+        }
+        if self.leads() {
+            self.heard = now;
+            self.keep_office();
+            self.repeat_commits();
+            self.hand_over();
+            self.promote();
+            self.yield_office();
+            let (start, install) = (self.settings.start_ticks, self.settings.install_ticks);
+            let progress = self.node.raft.prs();
+            let waits = |id| {
+                progress.get(id).filter(|p| p.state == ProgressState::Snapshot).map(|p| p.committed_index)
+            };
+            let office = self.office.as_mut();
+            let overdue = office.map(|office| office.outgoing.overdue(now, start, install, waits));
+            for (id, verdict) in overdue.into_iter().flatten() {
+                self.report_snapshot(id, Some(verdict));
+            }
+        } else if !removed && now - self.heard >= self.asks_after() {
+            // Nobody calls a removed peer any more. Ask, before holding elections for ever.
+            self.heard = now;
+            for (id, member) in &self.members {
+                if *id != self.settings.raft_id {
+                    self.notice(member, *id, &Body::AmIRemoved, out);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives raft-rs an election timeout that follows from the seed. raft-rs draws its own whenever it changes
+    /// roles, from a source that cannot be repeated; this replaces it each time, so that a simulated run can.
+    fn roll(&mut self) {
+        let role = (self.node.raft.term, self.node.raft.state);
+        if role != self.role {
+            self.role = role;
+            self.rolls += 1;
+            if let Some(office) = &mut self.office {
+                office.renew(self.now);
+            }
+        }
+        self.take_office();
+        let base = self.settings.election_ticks;
+        let timeout = base + (self.settings.mix(1_000 + self.rolls) % base as u64) as usize;
+        if self.node.raft.randomized_election_timeout() != timeout {
+            self.node.raft.set_randomized_election_timeout(timeout);
+        }
+    }
+
+    /// Begins to lead, when Raft says so.
+    fn take_office(&mut self) {
+        if self.leads() && self.office.is_none() {
+            self.office = Some(Office::taken_at(self.now));
+        }
+    }
+
+    /// What is due after the messages and the disk.
+    fn settle(&mut self, out: &mut dyn Outlet) {
+        let led = self.role.1 == StateRole::Leader;
+        self.roll();
+        if !self.leads() {
+            // Entries of ours may still be committed by the next leader; the proposers ask it, by the same ids.
+            let error = Error::not_leader("this peer lost leadership before the change was committed");
+            if led {
+                self.proposals.abandon(&error);
+            }
+            if let Some(office) = self.office.take() {
+                office.resign(&error);
+            }
+        }
+        self.note_commit();
+        self.reads.applied(self.applied.index);
+        if self.applied.index > self.durable.index && !self.flushing && self.now >= self.flush_after {
+            let much =
+                self.applied.index - self.durable.index >= FLUSH_ENTRIES || self.changed_pins >= FLUSH_PINS;
+            let long = self.now - self.dirty_since >= self.settings.flush_ticks;
+            let idle = self.now - self.applied_at >= self.settings.idle_ticks;
+            if much || long || idle {
+                self.flushing = true;
+                self.changed_pins = 0;
+                self.dirty_since = self.now;
+                out.flush();
+                if planted::is(Bug::FlushCountedEarly) {
+                    self.durable = self.applied;
+                }
+            }
+        }
+    }
+}
+
+/// The configuration with its lists in order: raft-rs gives them in the order of a hash table, and equal
+/// configurations must be equal bytes in the replicated state.
+pub(super) fn sorted(conf: &ConfState) -> ConfState {
+    let mut conf = conf.clone();
+    if planted::is(Bug::HashOrder) {
+        return conf;
+    }
+    for list in [&mut conf.voters, &mut conf.learners, &mut conf.voters_outgoing, &mut conf.learners_next] {
+        list.sort_unstable();
+    }
+    conf
+}
+
+/// Fills the memory of proposal ids from the log, so that a retry that spans our restart is recognised.
+fn remember_tail(
+    log: &dyn pinfold_state::store::LogStore,
+    applied: u64,
+    proposals: &mut Proposals,
+) -> Result<()> {
+    /// Entries that are looked through at start, and all that are not applied: a few milliseconds.
+    const TAIL: u64 = 2_048;
+    let last = log.last_index();
+    let mut next = log.first_index().max(last.saturating_sub(TAIL).min(applied) + 1);
+    proposals.known_from(next);
+    while next <= last {
+        let entries = match log.entries(next, last + 1, super::storage::MAX_READ_BYTES) {
+            // What a damaged entry did is in the state; only its id is not known.
+            Err(error) if error.kind() == Kind::Corrupt && next <= applied => {
+                next += 1;
+                proposals.known_from(next);
+                continue;
+            }
+            entries => entries?,
+        };
+        let Some(end) = entries.last().map(|e| e.index) else {
+            return Err(Error::new(Kind::Corrupt, format!("entry {next} is missing from the Raft log")));
+        };
+        let normal = |e: &&Entry| e.get_entry_type() == EntryType::EntryNormal;
+        for entry in entries.iter().filter(normal).filter(|e| e.index <= applied) {
+            if let Some(id) = id_of(&entry.context) {
+                proposals.remember_old(id, entry.index);
+            }
+        }
+        let unapplied: Vec<Entry> = entries.into_iter().filter(|e| e.index > applied).collect();
+        proposals.logged(&unapplied);
+        next = end + 1;
+    }
+    Ok(())
+}

@@ -1,0 +1,62 @@
+//! What the pump asks before it lets a driver [rest](crate::rest). Nothing here changes the driver.
+
+use super::{Driver, Outlet};
+use crate::message::{Body, Frame};
+use libp2p::PeerId;
+use pinfold_state::{version, RaftId, Role};
+use raft::StateRole;
+use std::time::Duration;
+
+/// A cluster with nothing to do, as its leader sees it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Calm {
+    pub term: u64,
+    /// The end of the log.
+    pub last: u64,
+    /// Who answered the previous heartbeat.
+    pub answering: Vec<RaftId>,
+}
+
+impl Driver {
+    /// Whether the latest tick was a leader's time for a heartbeat.
+    pub fn has_just_beaten(&self) -> bool {
+        self.leads() && self.node.raft.heartbeat_elapsed() == 0
+    }
+
+    /// `None` unless this peer leads, a majority answers, all who answer have the whole log, nothing waits for a tick,
+    /// and every member knows what a rest is.
+    pub fn calm(&self) -> Option<Calm> {
+        let (raft, office) = (&self.node.raft, self.office.as_ref()?);
+        let (us, last) = (self.settings.raft_id, raft.raft_log.last_index());
+        let answers = |id: &RaftId| office.has_heard(*id, self.now, self.settings.heartbeat_ticks as u64 + 1);
+        let answering: Vec<RaftId> = self.members.keys().copied().filter(answers).collect();
+        let voters = || self.members.values().filter(|member| member.role == Role::Voter);
+        let present = voters().filter(|voter| voter.raft_id == us || answering.contains(&voter.raft_id));
+        let is_calm = present.count() > voters().count() / 2
+            && answering.iter().all(|id| raft.prs().get(*id).is_some_and(|peer| peer.matched == last))
+            && self.durable.index == last
+            && self.superfluous() < self.settings.snapshot_threshold.max(1)
+            && !office.queue.is_busy()
+            && office.handing_over.is_empty()
+            && office.outgoing.lowest().is_none()
+            && self.members.values().all(|member| version::rests(&member.version));
+        is_calm.then_some(Calm { term: raft.term, last, answering })
+    }
+
+    /// Tells the followers that the next heartbeat comes so much later.
+    pub fn announce_rest(&self, length: Duration, out: &mut dyn Outlet) {
+        let rest = Body::Rest { term: self.node.raft.term, length };
+        for (id, member) in self.members.iter().filter(|(id, _)| **id != self.settings.raft_id) {
+            self.notice(member, *id, &rest, out);
+        }
+    }
+
+    /// The rest that this frame announces, if it comes from the leader that this peer follows.
+    pub fn announced_rest(&self, sender: &PeerId, frame: &Frame) -> Option<Duration> {
+        let (raft, &Body::Rest { term, length }) = (&self.node.raft, &frame.body) else { return None };
+        let is_ours = frame.cluster_id == self.settings.cluster_id && frame.to == self.settings.raft_id;
+        let is_leader = (raft.state, raft.term, raft.leader_id) == (StateRole::Follower, term, frame.from)
+            && self.members.get(&frame.from).is_some_and(|leader| leader.peer_id == *sender);
+        (is_ours && is_leader).then_some(length)
+    }
+}

@@ -1,0 +1,243 @@
+//! Membership and leadership, as the leader carries them out. The rules are in [`membership`].
+
+use super::Driver;
+use crate::membership::{self, Reach, Removal, Step};
+use crate::proposals::Reply;
+use crate::waiter::Waiter;
+use libp2p::PeerId;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::planted::{self, Bug};
+use pinfold_state::store::LogBatch;
+use pinfold_state::{Member, MemberChange, Role};
+use raft::eraftpb::{Entry, EntryType};
+use raft::ProgressState;
+
+/// Election timeouts that a witness goes on leading when the peer it chose did not take over. Such a transfer ends after
+/// one, and until then nothing new is proposed.
+const YIELD_AGAIN: u64 = 5;
+
+impl Driver {
+    pub(super) fn add_member(&mut self, member: Member, reply: Reply<u64>) {
+        if !self.leads() {
+            let _ = reply.try_send(Err(self.not_leader()));
+            return;
+        }
+        let members: Vec<Member> = self.members.values().cloned().collect();
+        let removed = self.machine.is_removed(member.raft_id);
+        match membership::plan_add(&members, removed, self.settings.raft_id, member) {
+            Ok(steps) if steps.is_empty() => {
+                let _ = reply.try_send(Ok(self.settings.cluster_id));
+            }
+            Ok(steps) => self.enqueue(steps, reply),
+            Err(error) => {
+                let _ = reply.try_send(Err(error));
+            }
+        }
+    }
+
+    pub(super) fn remove_member(&mut self, peer: &PeerId, reply: Reply<u64>) {
+        let members: Vec<Member> = self.members.values().cloned().collect();
+        if !self.leads() {
+            let _ = reply.try_send(Err(self.not_leader()));
+            return;
+        }
+        let answer = match membership::plan_remove(&members, self.settings.raft_id, peer) {
+            Ok(Removal::Change(change)) => return self.enqueue(vec![change], reply),
+            Ok(Removal::HandOverFirst) => {
+                self.transfer();
+                Error::not_leader("the leader hands over leadership before it is removed")
+            }
+            Ok(Removal::PromoteFirst) => {
+                self.office.iter_mut().for_each(|office| office.leaving = true);
+                Error::not_leader("the leader waits for another member to be promoted before it is removed")
+            }
+            Err(error) => error,
+        };
+        let _ = reply.try_send(Err(answer));
+    }
+
+    pub(super) fn enqueue(&mut self, steps: Vec<MemberChange>, reply: Reply<u64>) {
+        let not_leader = self.not_leader();
+        let Some(office) = &mut self.office else {
+            let _ = reply.try_send(Err(not_leader));
+            return;
+        };
+        if !office.queue.has_room() {
+            let _ = reply.try_send(Err(Error::unavailable(format!(
+                "{} membership changes are already waiting: try again later",
+                membership::MAX_QUEUED
+            ))));
+            return;
+        }
+        let (deadline, last) = (self.now + self.settings.commit_ticks, steps.len() - 1);
+        for (n, change) in steps.into_iter().enumerate() {
+            let waiter = match n == last {
+                true => Waiter::new(reply.clone(), deadline),
+                false => Waiter::nobody(deadline),
+            };
+            office.queue.push(Step { change, waiter });
+        }
+    }
+
+    pub(super) fn propose_membership(&mut self) {
+        if !self.leads() || self.node.raft.has_pending_conf() || self.node.raft.lead_transferee.is_some() {
+            return;
+        }
+        while let Some(mut step) = self.office.as_mut().and_then(|office| office.queue.pop()) {
+            // What was asked twice, or has come true by another way, is done.
+            let done = match &step.change {
+                MemberChange::Put(m) => self.members.contains_key(&m.raft_id),
+                MemberChange::Remove(id) => !self.members.contains_key(id),
+                MemberChange::SetRole(id, role) => self.members.get(id).is_none_or(|m| m.role == *role),
+            };
+            if done {
+                step.waiter.answer(&Ok(self.settings.cluster_id));
+                continue;
+            }
+            let Some(mut step) = self.after_its_past(step) else { continue };
+            if let MemberChange::Put(new) = &mut step.change {
+                // Here, where one change waits for the other: of two boards that come at the same moment, the second one's
+                // name goes by that of the first.
+                let others: Vec<&str> = self.members.values().map(|m| m.name.as_str()).collect();
+                new.name = membership::free_name(std::mem::take(&mut new.name), &others);
+            }
+            self.own_ids = self.own_ids.wrapping_add(1);
+            let context = membership::encode_change(self.own_ids, &step.change);
+            match self.node.propose_conf_change(context, membership::conf_change(&step.change)) {
+                Ok(()) => {
+                    if let Some(office) = &mut self.office {
+                        office.queue.started(self.own_ids, step);
+                    }
+                }
+                Err(error) => step.waiter.answer(&Err(Error::unavailable(format!(
+                    "cannot propose the membership change now ({error}): try again later"
+                )))),
+            }
+            return;
+        }
+    }
+
+    /// The next step towards this one. The plan was made when it was asked for, and since then the same peer may have
+    /// come under yet another Raft id: that goes first, or it would stay a member that never answers.
+    fn after_its_past(&mut self, mut step: Step) -> Option<Step> {
+        let MemberChange::Put(new) = &step.change else { return Some(step) };
+        let Some(old) = self.members.values().find(|m| m.peer_id == new.peer_id) else { return Some(step) };
+        if old.raft_id == self.settings.raft_id {
+            let copied = Error::conflict(format!(
+                "peer {} is the leader of this cluster and running: another peer is using a copy of its identity",
+                new.peer_id
+            ));
+            step.waiter.answer(&Err(copied));
+            return None;
+        }
+        if planted::is(Bug::OldIdStays) {
+            return Some(step);
+        }
+        let waiter = Waiter::nobody(step.waiter.deadline());
+        let first = Step { change: MemberChange::Remove(old.raft_id), waiter };
+        if let Some(office) = &mut self.office {
+            office.queue.put_back(step);
+        }
+        Some(first)
+    }
+
+    /// Makes it durable that a change of members is committed, before anybody is told. raft-rs goes by the members as
+    /// applied, and a peer that hears of its removal may be gone for good: of two voters, the other would forget with
+    /// a power cut that it needs that vote no longer, and wait for it for ever.
+    pub(super) fn keep_changes(&mut self, committed: &[Entry]) -> Result<()> {
+        let Some(last) = committed
+            .last()
+            .filter(|_| committed.iter().any(|entry| entry.get_entry_type() != EntryType::EntryNormal))
+        else {
+            return Ok(());
+        };
+        // Not what raft-rs takes for committed: the log on the disk may not have that yet.
+        let mut hard_state = self.node.raft.hard_state();
+        hard_state.commit = last.index;
+        self.node.raft.mut_store().append(LogBatch { hard_state: Some(hard_state), ..LogBatch::default() })
+    }
+
+    pub(super) fn reach(&self) -> Vec<Reach> {
+        let (us, now, election) = (self.settings.raft_id, self.now, self.settings.election_ticks as u64);
+        let answers = |id| self.office.as_ref().is_some_and(|office| office.has_heard(id, now, election));
+        let prs = self.node.raft.prs();
+        let mut reach: Vec<Reach> = prs
+            .iter()
+            .map(|(id, p)| Reach {
+                raft_id: *id,
+                voter: self.members.get(id).is_some_and(|m| m.role == Role::Voter),
+                witness: self.members.get(id).is_some_and(|m| m.witness),
+                matched: p.matched,
+                active: *id == us || answers(*id),
+                streaming: p.state != ProgressState::Snapshot,
+            })
+            .collect();
+        reach.sort_by_key(|r| r.raft_id);
+        reach
+    }
+
+    pub(super) fn promote(&mut self) {
+        let Some(office) = self.office.as_ref().filter(|office| !office.queue.is_busy()) else { return };
+        if self.node.raft.has_pending_conf() {
+            return;
+        }
+        let limit = self.settings.max_voters.max(if office.leaving { 2 } else { 1 });
+        let last = self.node.raft.raft_log.last_index();
+        if let Some(id) = membership::next_promotion(&self.reach(), last, limit) {
+            let waiter = Waiter::nobody(self.now + self.settings.commit_ticks);
+            if let Some(office) = &mut self.office {
+                office.queue.push(Step { change: MemberChange::SetRole(id, Role::Voter), waiter });
+            }
+        }
+    }
+
+    pub(super) fn hand_over(&mut self) {
+        if self.office.as_ref().is_some_and(|office| !office.handing_over.is_empty()) {
+            self.transfer();
+        }
+    }
+
+    /// A witness that leads gives its office to a voter that holds content, as soon as one has caught up. One that does not
+    /// take it (its messages are lost, it is stopped) is asked again only after a while, so that writes are not kept waiting.
+    pub(super) fn yield_office(&mut self) {
+        let (us, now) = (self.settings.raft_id, self.now);
+        let pause = YIELD_AGAIN * self.settings.election_ticks as u64;
+        let asked = self.office.as_ref().and_then(|office| office.yielded);
+        if !self.members.get(&us).is_some_and(|m| m.witness) || asked.is_some_and(|at| now - at < pause) {
+            return;
+        }
+        if !self.may_transfer() || self.node.raft.has_pending_conf() {
+            return;
+        }
+        let last = self.node.raft.raft_log.last_index();
+        if let Some(next) = membership::instead_of_witness(&self.reach(), us, last) {
+            log::info!(target: crate::LOG, "this peer is a witness: handing leadership to a peer that \
+                holds content");
+            self.office.iter_mut().for_each(|office| office.yielded = Some(now));
+            self.node.transfer_leader(next);
+        }
+    }
+
+    /// A leader that has just stepped down keeps its office until the end of the turn. Asked then, raft-rs would send the
+    /// transfer to the next leader, in a message that peers do not take.
+    fn may_transfer(&self) -> bool {
+        self.leads() && self.node.raft.lead_transferee.is_none()
+    }
+
+    pub(super) fn transfer(&mut self) {
+        if self.may_transfer() {
+            if let Some(next) = membership::best_successor(&self.reach(), self.settings.raft_id) {
+                self.node.transfer_leader(next);
+            }
+        }
+    }
+
+    /// raft-rs leaves a leader in office that applied its own removal, and panics when it then counts votes.
+    pub(super) fn step_down_if_removed(&mut self) {
+        let id = self.settings.raft_id;
+        if self.leads() && self.node.raft.prs().get(id).is_none() {
+            let term = self.node.raft.term;
+            self.node.raft.become_follower(term, raft::INVALID_ID);
+        }
+    }
+}

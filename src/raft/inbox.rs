@@ -1,0 +1,127 @@
+//! What waits for the pump, in the order of arrival.
+
+use super::driver::Input;
+use parking_lot::Mutex;
+use std::future::poll_fn;
+use std::task::{Poll, Waker};
+
+/// Letters that may wait; beyond that, proposals are refused and frames are dropped.
+pub const CAPACITY: usize = 4_096;
+
+pub(super) enum Mail {
+    Input(Input),
+    /// A peer has connected.
+    Connected,
+    /// Flush and end; the channel is closed when done.
+    Stop(async_channel::Sender<()>),
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Refusal {
+    Full,
+    Closed,
+}
+
+#[derive(Default)]
+pub(super) struct Inbox(Mutex<Letters>);
+
+#[derive(Default)]
+struct Letters {
+    waiting: Vec<Mail>,
+    closed: bool,
+    pump: Option<Waker>,
+}
+
+impl Inbox {
+    pub(super) fn offer(&self, input: Input) -> Result<(), Refusal> {
+        self.put(Mail::Input(input), CAPACITY)
+    }
+
+    /// For what must not get lost, such as the result of a flush: nobody would ask for it again. There are few of these.
+    pub(super) fn deliver(&self, mail: Mail) {
+        // A pump that has stopped needs nothing.
+        let _ = self.put(mail, usize::MAX);
+    }
+
+    /// A hint that is dropped when the pump is busy anyway.
+    pub(super) fn hint(&self, mail: Mail) {
+        let _ = self.put(mail, CAPACITY);
+    }
+
+    fn put(&self, mail: Mail, capacity: usize) -> Result<(), Refusal> {
+        let mut letters = self.0.lock();
+        if letters.closed {
+            return Err(Refusal::Closed);
+        }
+        if letters.waiting.len() >= capacity {
+            return Err(Refusal::Full);
+        }
+        letters.waiting.push(mail);
+        let pump = letters.pump.take();
+        drop(letters);
+        pump.into_iter().for_each(Waker::wake);
+        Ok(())
+    }
+
+    /// Waits until there is mail, or the inbox is closed.
+    pub(super) async fn filled(&self) {
+        poll_fn(|cx| {
+            let mut letters = self.0.lock();
+            if letters.closed || !letters.waiting.is_empty() {
+                return Poll::Ready(());
+            }
+            letters.pump = Some(cx.waker().clone());
+            Poll::Pending
+        })
+        .await;
+    }
+
+    /// All that waits; `None` once the inbox is closed.
+    pub(super) fn take(&self) -> Option<Vec<Mail>> {
+        let mut letters = self.0.lock();
+        (!letters.closed).then(|| std::mem::take(&mut letters.waiting))
+    }
+
+    /// Drops what waits, which closes the channels that its senders listen on.
+    pub(super) fn close(&self) {
+        let letters = std::mem::replace(&mut *self.0.lock(), Letters { closed: true, ..Letters::default() });
+        letters.pump.into_iter().for_each(Waker::wake);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pinfold_base::runtime::{block_on, spawn};
+    use std::sync::Arc;
+
+    #[test]
+    fn a_result_gets_into_an_inbox_that_is_full() {
+        let inbox = Inbox::default();
+        while inbox.offer(Input::Unreachable(1)).is_ok() {}
+        assert_eq!(inbox.offer(Input::Unreachable(1)), Err(Refusal::Full));
+        inbox.deliver(Mail::Input(Input::SnapshotStarted(7)));
+        let all = inbox.take().expect("open");
+        assert_eq!(all.len(), CAPACITY + 1);
+        assert!(matches!(all.last(), Some(Mail::Input(Input::SnapshotStarted(7)))));
+    }
+
+    #[test]
+    fn mail_and_closing_wake_the_pump() {
+        let inbox = Arc::new(Inbox::default());
+        let pump = || {
+            let inbox = inbox.clone();
+            spawn(async move {
+                inbox.filled().await;
+                inbox.take().map(|all| all.len())
+            })
+        };
+        let waiting = pump();
+        inbox.hint(Mail::Connected);
+        assert_eq!(block_on(waiting), Some(1));
+        let waiting = pump();
+        inbox.close();
+        assert_eq!(block_on(waiting), None);
+        assert_eq!(inbox.offer(Input::Tick), Err(Refusal::Closed));
+    }
+}

@@ -1,0 +1,313 @@
+//! The pump: the task that feeds the driver and lets it turn, and the one that speaks for it meanwhile.
+//!
+//! It waits for the first input or the next tick, takes everything that has arrived since, and only then turns
+//! the driver once. That *is* the group commit: while one batch is being flushed, the next one gathers.
+//!
+//! The driver turns on whichever thread of the event loop has received its input, and that thread waits for the log's
+//! flush while the others carry on. Flushing the state, streams and dials happen elsewhere and come back as mail.
+//!
+//! When the driver fails (an error, or one of raft-rs's panics in a build that unwinds) the task ends: the
+//! status says why, every waiter is answered, and the daemon is expected to end too.
+
+use super::driver::{Driver, Input, Outlet, NEWS_WAIT};
+use super::inbox::{Inbox, Mail};
+use super::presence::{Presence, Watch};
+use super::rest::{self, Idleness};
+use super::settings::RaftSettings;
+use super::snapshot::{self, SnapshotRequest};
+use super::storage::Failure;
+use super::{Inner, Shared};
+use futures::FutureExt as _;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::{self, Timer};
+use pinfold_state::store::StateStore;
+use pinfold_state::{Event, Member, RaftId};
+use std::collections::BTreeMap;
+use std::panic::AssertUnwindSafe;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::{Duration, Instant};
+
+pub(super) struct Pump {
+    driver: Driver,
+    inbox: Arc<Inbox>,
+    pipes: Pipes,
+    tick: Duration,
+    heartbeat: Duration,
+    next_tick: Instant,
+    /// Whether the driver has more to do without any input.
+    more: bool,
+    idleness: Idleness,
+    /// The rest that is under way: who announced it, and when the heartbeat after it is overdue.
+    rest: Option<(RaftId, Instant)>,
+}
+
+/// Closed when the state is flushed, for whoever asked the pump to stop.
+type Stopped = async_channel::Sender<()>;
+
+impl Pump {
+    pub(super) fn new(driver: Driver, settings: &RaftSettings, inner: &Arc<Inner>) -> Pump {
+        let (shared, state) = (inner.shared.clone(), inner.state.clone());
+        Pump {
+            driver,
+            inbox: inner.inbox.clone(),
+            pipes: Pipes { inner: Arc::downgrade(inner), shared, state },
+            tick: settings.tick,
+            heartbeat: settings.heartbeat(),
+            next_tick: Instant::now() + settings.tick,
+            more: true,
+            idleness: Idleness::new(settings),
+            rest: None,
+        }
+    }
+
+    /// Runs until it is stopped, fails, or nobody holds a handle any more.
+    pub(super) async fn run(mut self, failure: Failure) {
+        let ended = AssertUnwindSafe(self.pump()).catch_unwind().await;
+        let Pump { mut driver, inbox, pipes: Pipes { shared, state, .. }, .. } = self;
+        let kept = failure.lock().take();
+        let ended = match (ended, kept) {
+            (Ok(Err(error)), _) | (Err(_), Some(error)) => Err(error),
+            (Err(panic), None) => {
+                Err(Error::internal(format!("Raft reached an impossible state: {}", words(&*panic))))
+            }
+            (Ok(Ok(stopped)), _) => Ok(stopped),
+        };
+        // Nobody speaks for a driver that does not come back.
+        shared.step(Presence::default());
+        shared.set_resting(false);
+        runtime::unblock(move || {
+            let (error, stopped) = match ended {
+                Ok(stopped) => match state.flush() {
+                    Ok(_) => {
+                        (Error::unavailable("consensus was stopped: this peer is shutting down"), stopped)
+                    }
+                    Err(error) => (failed(&shared, &error), stopped),
+                },
+                Err(error) => (failed(&shared, &error), None),
+            };
+            shared.end(&error);
+            // After a panic the driver's tables may be half-changed, but they are only read here, to answer.
+            driver.abandon(&error);
+            drop((driver, state));
+            // Whoever is still in the inbox gets a closed channel, which reads as the error above.
+            inbox.close();
+            drop(stopped);
+        })
+        .await;
+    }
+
+    async fn pump(&mut self) -> Result<Option<Stopped>> {
+        // A lone voter commits its first entry in this turn. A read that came before it would be dropped by raft-rs, and
+        // repeated only some ticks later.
+        runtime::in_place(|| self.work(1, Vec::new()))?;
+        loop {
+            // On an idle board several ticks pass at once.
+            let ticks = if self.more { 1 } else { self.driver.quiet_ticks() };
+            let owes_news = !self.more && self.driver.owes_news();
+            self.wait(ticks, owes_news).await;
+            let Some(mut mail) = self.inbox.take() else { return Ok(None) };
+            if owes_news && mail.is_empty() {
+                mail.push(Mail::Input(Input::TellCommits));
+            }
+            if let Some(stopped) = runtime::in_place(|| self.work(ticks, mail))? {
+                return Ok(Some(stopped));
+            }
+        }
+    }
+
+    /// Waits for mail, at most until so many ticks are due.
+    async fn wait(&mut self, ticks: u32, owes_news: bool) {
+        if self.more {
+            return smol::future::yield_now().await;
+        }
+        let mut until = self.next_tick + self.tick * (ticks - 1);
+        if owes_news {
+            until = until.min(Instant::now() + NEWS_WAIT);
+        } else if let Some((_, overdue)) = self.rest.filter(|_| !self.driver.leads()) {
+            // The leader's heartbeat wakes us anyway.
+            until = until.max(overdue);
+        }
+        let waiting = &self.pipes.shared.waiting;
+        waiting.store(ticks > 1, Ordering::Relaxed);
+        // Even with mail at hand, the tasks that the last turn has woken go first.
+        smol::future::yield_now().await;
+        smol::future::or(self.inbox.filled(), Timer::exactly(until)).await;
+        waiting.store(false, Ordering::Relaxed);
+    }
+
+    /// Feeds the driver, with at most so many ticks, and turns it.
+    fn work(&mut self, ticks: u32, mail: Vec<Mail>) -> Result<Option<Stopped>> {
+        let first_tick = self.next_tick;
+        // The time that it slept through was before whatever woke it.
+        for _ in 1..ticks {
+            if Instant::now() >= self.next_tick {
+                self.pass_tick()?;
+            }
+        }
+        let (status, mut announced) = (self.driver.status(), None);
+        for letter in mail {
+            match letter {
+                Mail::Input(input) => {
+                    if rest::ends_rest(&input, status.raft_id, status.leader) {
+                        announced = None;
+                        self.end_rest();
+                    } else if let Input::Frame(sender, frame) = &input {
+                        announced = self.driver.announced_rest(sender, frame).or(announced);
+                    }
+                    self.driver.input(input, &mut self.pipes)?;
+                }
+                // A member that is back should not have to wait for its first heartbeat.
+                Mail::Connected if self.driver.leads() => self.end_rest(),
+                Mail::Connected => (),
+                Mail::Stop(stopped) => return self.driver.turn(&mut self.pipes).map(|_| Some(stopped)),
+            }
+        }
+        let now = Instant::now();
+        if now >= self.next_tick {
+            self.pass_tick()?;
+            // A pump that slept too long (a paused machine, a slow disk) does not make up for lost ticks:
+            // a burst of them would look like a leader's silence.
+            self.next_tick = self.next_tick.max(now);
+        }
+        self.more = self.driver.turn(&mut self.pipes)?;
+        self.pipes.shared.publish(&self.driver);
+        if self.next_tick > first_tick && self.driver.has_just_beaten() {
+            announced = self.idleness.heartbeat(self.driver.calm());
+            match announced {
+                Some(length) => self.driver.announce_rest(length, &mut self.pipes),
+                None => self.set_rest(None),
+            }
+        }
+        self.note_rest(announced.zip(status.leader), now);
+        Ok(None)
+    }
+
+    fn pass_tick(&mut self) -> Result<()> {
+        self.driver.input(Input::Tick, &mut self.pipes)?;
+        self.next_tick += self.tick;
+        self.pipes.shared.ticks.fetch_add(1, Ordering::Relaxed);
+        self.pipes.shared.remind();
+        Ok(())
+    }
+
+    /// Begins the rest that this leader has just announced, and ends one that is over or whose leader is gone.
+    fn note_rest(&mut self, announced: Option<(Duration, RaftId)>, now: Instant) {
+        if let Some((length, leader)) = announced {
+            let end = now + length.min(rest::LONGEST);
+            self.next_tick = end + self.tick;
+            self.set_rest(Some((leader, end + 2 * self.heartbeat)));
+        }
+        let is_over = |(leader, overdue)| now >= overdue || Some(leader) != self.driver.status().leader;
+        if self.rest.is_some_and(is_over) {
+            self.end_rest();
+        }
+    }
+
+    fn end_rest(&mut self) {
+        self.idleness.end();
+        if self.rest.is_some() {
+            self.next_tick = self.next_tick.min(Instant::now() + self.tick);
+            self.set_rest(None);
+        }
+    }
+
+    fn set_rest(&mut self, rest: Option<(RaftId, Instant)>) {
+        self.rest = rest;
+        self.pipes.shared.set_resting(rest.is_some());
+    }
+}
+
+fn failed(shared: &Shared, error: &Error) -> Error {
+    log::error!(target: super::LOG, "consensus stopped on this peer: {error}");
+    shared.fail(error);
+    error.clone().context("consensus stopped on this peer")
+}
+
+fn words(panic: &(dyn std::any::Any + Send)) -> String {
+    let text =
+        panic.downcast_ref::<String>().map(String::as_str).or_else(|| panic.downcast_ref::<&str>().copied());
+    text.unwrap_or("no words").to_owned()
+}
+
+/// Speaks for the driver while it has no time for its ticks; see [`super::presence`].
+pub(super) async fn speak(inner: Weak<Inner>, shared: Arc<Shared>, heartbeat: Duration, mut watch: Watch) {
+    loop {
+        shared.until_rest_is_over().await;
+        runtime::sleep(heartbeat).await;
+        let Some(inner) = inner.upgrade().filter(|_| shared.ended().is_none()) else { return };
+        let late = watch.look(shared.ticks.load(Ordering::Relaxed));
+        if late && !shared.waiting.load(Ordering::Relaxed) {
+            let members = shared.members();
+            shared.presence().say((inner.cluster_id, inner.raft_id), members.iter(), |to, frame| {
+                inner.wire.send(to, to.raft_id, frame);
+            });
+        }
+    }
+}
+
+/// The driver's outlet in the daemon.
+struct Pipes {
+    inner: Weak<Inner>,
+    shared: Arc<Shared>,
+    state: Arc<dyn StateStore>,
+}
+
+impl Outlet for Pipes {
+    fn send(&mut self, to: &Member, raft_id: RaftId, frame: Vec<u8>) {
+        if let Some(inner) = self.inner.upgrade() {
+            inner.wire.send(to, raft_id, frame);
+        }
+    }
+
+    fn fetch_snapshot(&mut self, from: Member, request: SnapshotRequest) {
+        let (inner, state) = (self.inner.clone(), self.state.clone());
+        runtime::spawn(async move {
+            let Some(wire) = inner.upgrade().map(|i| i.wire.clone()) else { return };
+            let at_least = request.at_least;
+            let fetched = async {
+                let opened = wire.fetch_snapshot(&from, request);
+                let stream = runtime::timeout(snapshot::OPEN, "the snapshot from the leader", opened).await?;
+                snapshot::receive(stream, state, at_least).await
+            };
+            let input = match fetched.await {
+                Ok(fetched) => Input::SnapshotFetched(Box::new(fetched)),
+                Err(error) => Input::SnapshotFailed(error),
+            };
+            report(&inner, input);
+        })
+        .detach();
+    }
+
+    fn flush(&mut self) {
+        let (inner, state) = (self.inner.clone(), self.state.clone());
+        runtime::spawn(async move {
+            let result = runtime::unblock(move || state.flush()).await;
+            report(&inner, Input::Flushed(result));
+        })
+        .detach();
+    }
+
+    fn step(&mut self, presence: Presence) {
+        self.shared.step(presence);
+    }
+
+    fn before_write(&mut self) {
+        runtime::share_queue();
+    }
+
+    fn show_members(&mut self, members: &BTreeMap<RaftId, Member>) {
+        self.shared.show_members(members);
+    }
+
+    fn emit(&mut self, events: Vec<Event>) {
+        self.shared.emit(events);
+    }
+}
+
+/// Gives the driver the result of what it has asked for, while there is one.
+fn report(inner: &Weak<Inner>, result: Input) {
+    if let Some(inner) = inner.upgrade() {
+        inner.deliver(result);
+    }
+}

@@ -1,0 +1,205 @@
+//! What the pump shows to everyone else: status, members, and the stream of events.
+//!
+//! Written by the pump alone, the status after each turn, the members as soon as they change; read by
+//! anybody without waiting for it.
+
+use super::driver::Driver;
+use super::journal::Journal;
+use super::presence::Presence;
+use super::snapshot::ConfHistory;
+use super::Status;
+use parking_lot::Mutex;
+use pinfold_base::error::Error;
+use pinfold_base::runtime::Bell;
+use pinfold_state::{Event, Member, RaftId};
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::Arc;
+
+/// Events that one subscriber may be behind; beyond, [`Event::Replaced`] stands for all.
+pub const EVENTS: usize = 4_096;
+
+struct Subscriber {
+    events: async_channel::Sender<Event>,
+    /// It missed events and must be told so as soon as there is room.
+    lost: bool,
+    /// Whether it wants to hear of single pins, too.
+    pins: bool,
+}
+
+impl Subscriber {
+    /// Whether it is still there.
+    fn tell(&mut self, events: &[Event]) -> bool {
+        if self.lost && !self.offer(Event::Replaced) {
+            return !self.events.is_closed();
+        }
+        self.lost = false;
+        for event in events.iter().filter(|event| self.pins || !event.is_of_content()) {
+            if !self.offer(event.clone()) {
+                self.lost = true;
+                break;
+            }
+        }
+        !self.events.is_closed()
+    }
+
+    fn offer(&self, event: Event) -> bool {
+        self.events.try_send(event).is_ok()
+    }
+}
+
+pub(super) struct Shared {
+    status: Mutex<Status>,
+    members: Mutex<Arc<Vec<Member>>>,
+    watchers: Mutex<Vec<async_channel::Sender<()>>>,
+    subscribers: Mutex<Vec<Subscriber>>,
+    ended: Mutex<Option<Error>>,
+    pub(super) history: Arc<Mutex<ConfHistory>>,
+    pub(super) journal: Arc<Journal>,
+    /// What may be said of the driver while it works.
+    presence: Mutex<Presence>,
+    /// Steps of the driver so far: it stands still when the driver does.
+    pub(super) beats: AtomicU64,
+    pub(super) ticks: AtomicU64,
+    /// Whether it lets some pass, as nothing is due.
+    pub(super) waiting: AtomicBool,
+    /// Whether it [rests](super::rest).
+    resting: AtomicBool,
+    rest_is_over: Bell,
+}
+
+impl Shared {
+    pub(super) fn new(driver: &Driver) -> Self {
+        Shared {
+            status: Mutex::new(driver.status()),
+            members: Mutex::new(Arc::new(by_peer(driver.members()))),
+            watchers: Mutex::default(),
+            subscribers: Mutex::default(),
+            ended: Mutex::default(),
+            history: driver.history(),
+            journal: driver.journal(),
+            presence: Mutex::default(),
+            beats: AtomicU64::new(0),
+            ticks: AtomicU64::new(0),
+            waiting: AtomicBool::new(false),
+            resting: AtomicBool::new(false),
+            rest_is_over: Bell::default(),
+        }
+    }
+
+    pub(super) fn status(&self) -> Status {
+        self.status.lock().clone()
+    }
+
+    pub(super) fn members(&self) -> Arc<Vec<Member>> {
+        self.members.lock().clone()
+    }
+
+    /// Why nothing is answered any more, if so.
+    pub(super) fn ended(&self) -> Option<Error> {
+        self.ended.lock().clone()
+    }
+
+    /// A channel that is closed at the next change of leader, membership or end.
+    pub(super) fn watch(&self) -> async_channel::Receiver<()> {
+        let (sender, receiver) = async_channel::bounded(1);
+        let mut watchers = self.watchers.lock();
+        // Not on every call: each proposal under way has one here.
+        if watchers.len() == watchers.capacity() {
+            watchers.retain(|w| !w.is_closed());
+        }
+        watchers.push(sender);
+        receiver
+    }
+
+    /// Shows the driver's present; wakes watchers when something they wait for changed.
+    pub(super) fn publish(&self, driver: &Driver) {
+        self.beats.fetch_add(1, Ordering::Relaxed);
+        let new = driver.status();
+        let mut status = self.status.lock();
+        if *status == new {
+            return;
+        }
+        let news = |of: &Status| (of.leader, of.term, of.removed, of.superseded);
+        let woken = news(&status) != news(&new);
+        *status = new;
+        drop(status);
+        if woken {
+            self.watchers.lock().clear();
+        }
+    }
+
+    /// The driver comes on in the middle of a turn.
+    pub(super) fn step(&self, presence: Presence) {
+        *self.presence.lock() = presence;
+        self.beats.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(super) fn set_resting(&self, resting: bool) {
+        if self.resting.swap(resting, Ordering::Relaxed) && !resting {
+            self.rest_is_over.ring();
+        }
+    }
+
+    /// For one task only.
+    pub(super) async fn until_rest_is_over(&self) {
+        while self.resting.load(Ordering::Relaxed) {
+            self.rest_is_over.wait().await;
+        }
+    }
+
+    pub(super) fn presence(&self) -> Presence {
+        *self.presence.lock()
+    }
+
+    /// Shows the members, in the middle of a turn: the events and answers that follow must find them.
+    pub(super) fn show_members(&self, now: &BTreeMap<RaftId, Member>) {
+        let changed = {
+            let mut members = self.members.lock();
+            let changed =
+                members.len() != now.len() || members.iter().any(|m| now.get(&m.raft_id) != Some(m));
+            if changed {
+                *members = Arc::new(by_peer(now));
+            }
+            changed
+        };
+        if changed {
+            self.watchers.lock().clear();
+        }
+    }
+
+    pub(super) fn fail(&self, error: &Error) {
+        self.status.lock().failed = Some(error.clone());
+    }
+
+    pub(super) fn end(&self, error: &Error) {
+        *self.ended.lock() = Some(error.clone());
+        self.status.lock().leader = None;
+        self.watchers.lock().clear();
+        self.subscribers.lock().clear();
+    }
+
+    /// A new subscriber; without `pins` one that only hears of the members and of a replaced state.
+    pub(super) fn subscribe(&self, pins: bool) -> async_channel::Receiver<Event> {
+        let (events, receiver) = async_channel::bounded(EVENTS);
+        if self.ended().is_none() {
+            self.subscribers.lock().push(Subscriber { events, lost: false, pins });
+        }
+        receiver
+    }
+
+    pub(super) fn emit(&self, events: Vec<Event>) {
+        self.subscribers.lock().retain_mut(|s| s.tell(&events));
+    }
+
+    /// Tells those that lost events and have room now.
+    pub(super) fn remind(&self) {
+        self.subscribers.lock().retain_mut(|s| s.tell(&[]));
+    }
+}
+
+fn by_peer(members: &BTreeMap<RaftId, Member>) -> Vec<Member> {
+    let mut members: Vec<Member> = members.values().cloned().collect();
+    members.sort_by_key(|m| m.peer_id);
+    members
+}

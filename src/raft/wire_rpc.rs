@@ -1,0 +1,532 @@
+//! The wire that ships: Raft frames and calls over the cluster's RPC.
+//!
+//! To each peer that is spoken to there is one *link*: a bounded queue and a task that keeps one long-lived
+//! stream open and writes frames to it. A full queue or a broken stream loses frames, and Raft is told that the
+//! peer was unreachable; it repeats what matters. A peer that cannot be reached is tried again with a growing
+//! pause, in which its frames are dropped at once: stale Raft messages are worth nothing.
+//!
+//! The method that carries frames is open to whoever knows the cluster's secret, and consensus itself decides
+//! whom to hear: a joiner must hear a leader that it does not know yet, and a removed peer must be able to
+//! ask and be told. All other methods are for members.
+
+use super::forward::{self, Forward};
+use super::snapshot::{Chunk, ChunkStream, SnapshotRequest, IDLE, OPEN};
+use super::wire::{MemberRequest, ProposeAnswer, ProposeRequest, ProposeSince, Wire};
+use super::{Consensus, WeakConsensus};
+use async_trait::async_trait;
+use bytes::Bytes;
+use libp2p::PeerId;
+use parking_lot::Mutex;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime::{self, Backoff};
+use pinfold_net::rpc::{Call, Each, Freely, Items, Method, Out, Rpc};
+use pinfold_net::{Host, HostEvent};
+use pinfold_state::{Member, RaftId};
+use std::collections::HashMap;
+use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant};
+
+/// Frames that wait for one peer; more are dropped.
+const QUEUE: usize = 256;
+/// Peers to which there are links at one time.
+const MAX_LINKS: usize = 256;
+/// A link that carried nothing for this long is closed.
+const LINK_IDLE: Duration = Duration::from_secs(60);
+/// The longest that opening a stream may take.
+const DIAL: Duration = Duration::from_secs(5);
+/// The longest that writing one frame may take.
+const WRITE: Duration = Duration::from_secs(10);
+/// The first pause after a failure …
+const MIN_PAUSE: Duration = Duration::from_millis(50);
+/// … which doubles up to this: a peer that comes back is heard within a second.
+const MAX_PAUSE: Duration = Duration::from_secs(1);
+
+/// How often a stream of frames is noted as a sign of life of its sender.
+const NOTE: Duration = Duration::from_secs(1);
+
+/// The long-lived streams of Raft frames.
+const RAFT: Method<Freely, Freely> = Method::open("raft", DIAL).silent_for(WRITE);
+/// A member asks the leader to commit commands, of the first cluster versions. Who asks says how long it may take.
+const PROPOSE: Method<Vec<ProposeRequest>, Vec<Result<ProposeAnswer>>> =
+    Method::of_members("raft.propose", LINK_IDLE);
+/// The same, of those that say since when they may be in a log.
+const PROPOSE_SINCE: Method<Vec<ProposeSince>, Vec<Result<ProposeAnswer>>> =
+    Method::of_members("raft.propose.since", LINK_IDLE);
+/// A member asks the leader for a membership change. Who asks says how long it may take.
+const MEMBER: Method<MemberRequest, u64> = Method::of_members("raft.member", LINK_IDLE);
+/// A member fetches the whole state.
+const SNAPSHOT: Method<SnapshotRequest, Each<Chunk>> =
+    Method::of_members("raft.snapshot", OPEN).silent_for(IDLE);
+
+struct Letter {
+    raft_id: RaftId,
+    frame: Vec<u8>,
+}
+
+type Links = Arc<Mutex<HashMap<PeerId, async_channel::Sender<Letter>>>>;
+
+pub struct RpcWire {
+    rpc: Rpc,
+    links: Links,
+    forward: Forward<ProposeRequest>,
+    forward_since: Forward<ProposeSince>,
+    consensus: Arc<OnceLock<WeakConsensus>>,
+}
+
+impl RpcWire {
+    /// A wire over these calls. Consensus is started with it, then [`RpcWire::serve`] lets frames in.
+    pub fn new(rpc: Rpc) -> Arc<RpcWire> {
+        Arc::new(RpcWire {
+            rpc,
+            links: Links::default(),
+            forward: Forward::new(PROPOSE),
+            forward_since: Forward::new(PROPOSE_SINCE),
+            consensus: Arc::default(),
+        })
+    }
+
+    /// Registers the methods that other peers call. Once.
+    pub fn serve(&self, consensus: &Consensus) {
+        let weak = consensus.downgrade();
+        let _ = self.consensus.set(weak.clone());
+        self.rpc
+            .answers((weak.clone(), self.rpc.host().clone()))
+            .freely(&RAFT, |(consensus, host), call| Box::pin(take_frames(consensus, host, call)));
+        let calls = self.rpc.answers(weak.clone());
+        calls.one(&PROPOSE, |consensus, caller, requests| {
+            Box::pin(propose_all(consensus, caller, requests.into_iter().map(|request| (None, request))))
+        });
+        calls.one(&PROPOSE_SINCE, |consensus, caller, requests| {
+            let requests = requests.into_iter().map(|dated| (Some(dated.since), dated.request));
+            Box::pin(propose_all(consensus, caller, requests))
+        });
+        calls.one(&MEMBER, |consensus, caller, request| {
+            Box::pin(async move { running(consensus)?.handle_members(caller, request).await })
+        });
+        calls.each(&SNAPSHOT, |consensus, request, out| Box::pin(give_snapshot(consensus, request, out)));
+        runtime::spawn(tell_connections(self.rpc.host().events(), weak)).detach();
+    }
+
+    /// Tells the host where a member can be dialled, unless it knows better.
+    fn introduce(&self, member: &Member) {
+        let host = self.rpc.host();
+        if !member.addresses.is_empty() && host.addresses_of(&member.peer_id).is_empty() {
+            host.set_addresses(member.peer_id, member.addresses.clone());
+        }
+    }
+
+    /// The queue to a peer, with its task running.
+    fn link(&self, to: &Member) -> Option<async_channel::Sender<Letter>> {
+        let mut links = self.links.lock();
+        if let Some(link) = links.get(&to.peer_id) {
+            return Some(link.clone());
+        }
+        if links.len() >= MAX_LINKS {
+            return None;
+        }
+        self.introduce(to);
+        let (sender, letters) = async_channel::bounded(QUEUE);
+        links.insert(to.peer_id, sender.clone());
+        let link = Outbox {
+            peer: to.peer_id,
+            letters,
+            rpc: self.rpc.clone(),
+            links: Arc::downgrade(&self.links),
+            consensus: self.consensus.clone(),
+        };
+        runtime::spawn(link.run()).detach();
+        Some(sender)
+    }
+}
+
+#[async_trait]
+impl Wire for RpcWire {
+    fn send(&self, to: &Member, raft_id: RaftId, frame: Vec<u8>) {
+        let sent = self.link(to).is_some_and(|link| link.try_send(Letter { raft_id, frame }).is_ok());
+        if !sent {
+            unreachable(&self.consensus, raft_id);
+        }
+    }
+
+    async fn propose(
+        &self,
+        leader: &Member,
+        since: Option<u64>,
+        request: ProposeRequest,
+        limit: Duration,
+    ) -> Result<ProposeAnswer> {
+        self.introduce(leader);
+        let (rpc, peer) = (&self.rpc, leader.peer_id);
+        match since {
+            Some(since) => {
+                self.forward_since.propose(rpc, peer, ProposeSince { since, request }, limit).await
+            }
+            None => self.forward.propose(rpc, peer, request, limit).await,
+        }
+    }
+
+    async fn change_members(&self, leader: &Member, request: MemberRequest, limit: Duration) -> Result<u64> {
+        self.introduce(leader);
+        self.rpc.ask(leader.peer_id, &MEMBER.within(limit), &request).await
+    }
+
+    async fn fetch_snapshot(&self, from: &Member, request: SnapshotRequest) -> Result<Box<dyn ChunkStream>> {
+        self.introduce(from);
+        Ok(Box::new(self.rpc.each(from.peer_id, &SNAPSHOT, &request).await?))
+    }
+
+    fn is_connected(&self, peer: &PeerId) -> bool {
+        self.rpc.host().answers(peer)
+    }
+
+    fn last_heard(&self, peer: &PeerId) -> Option<Instant> {
+        self.rpc.host().last_heard(peer)
+    }
+}
+
+/// Tells consensus who connects and disconnects, until either of them ends.
+async fn tell_connections(events: async_channel::Receiver<HostEvent>, consensus: WeakConsensus) {
+    while let Ok(event) = events.recv().await {
+        let Some(consensus) = consensus.upgrade() else { return };
+        match event {
+            HostEvent::Connected(_) => consensus.handle_connected(),
+            HostEvent::Disconnected(peer) => consensus.handle_lost(peer),
+            _ => (),
+        }
+    }
+}
+
+fn unreachable(consensus: &OnceLock<WeakConsensus>, raft_id: RaftId) {
+    if let Some(consensus) = consensus.get().and_then(WeakConsensus::upgrade) {
+        consensus.handle_unreachable(raft_id);
+    }
+}
+
+/// The task behind one queue.
+struct Outbox {
+    peer: PeerId,
+    letters: async_channel::Receiver<Letter>,
+    rpc: Rpc,
+    links: Weak<Mutex<HashMap<PeerId, async_channel::Sender<Letter>>>>,
+    consensus: Arc<OnceLock<WeakConsensus>>,
+}
+
+impl Outbox {
+    async fn run(self) {
+        let (mut call, mut deaf_until) = (None, Instant::now());
+        let mut backoff = Backoff::new(MIN_PAUSE, MAX_PAUSE);
+        // Whether there was a connection when the last letter was lost.
+        let mut connected = false;
+        while let Some(letter) = self.next().await {
+            // A peer that has come back since is heard at once, whatever the pause has grown to.
+            let back = || !connected && self.rpc.host().is_connected(&self.peer);
+            if Instant::now() < deaf_until && !back() {
+                continue;
+            }
+            let raft_id = letter.raft_id;
+            match self.deliver(&mut call, letter).await {
+                Ok(()) => backoff.reset(),
+                Err(error) => {
+                    log::debug!(target: super::LOG, "Raft messages to peer {} are lost: {error}", self.peer);
+                    call = None;
+                    connected = self.rpc.host().is_connected(&self.peer);
+                    deaf_until = Instant::now() + backoff.pause();
+                    backoff.failed();
+                    unreachable(&self.consensus, raft_id);
+                }
+            }
+        }
+    }
+
+    /// The next letter; `None` when there was none for long, and the link is closed.
+    async fn next(&self) -> Option<Letter> {
+        loop {
+            let letter =
+                async { self.letters.recv().await.map_err(|_| Error::cancelled("the link was closed")) };
+            match runtime::timeout(LINK_IDLE, "the next Raft message", letter).await {
+                Ok(letter) => return Some(letter),
+                Err(error) if error.kind() == Kind::Cancelled => return None,
+                Err(_) => {
+                    let links = self.links.upgrade()?;
+                    let mut links = links.lock();
+                    // Under the lock nobody can be handed this queue any more; what is in it comes first.
+                    if self.letters.is_empty() {
+                        links.remove(&self.peer);
+                        return None;
+                    }
+                }
+            }
+        }
+    }
+
+    /// Writes a letter, on a new stream if the kept one has died with an earlier connection. Followers write to each other
+    /// only in an election, so this letter is often a request for a vote.
+    async fn deliver(&self, call: &mut Option<Call>, letter: Letter) -> Result<()> {
+        let (was_kept, frame) = (call.is_some(), Bytes::from(letter.frame));
+        match self.write(call, frame.clone()).await {
+            Err(error)
+                if was_kept && error.kind() != Kind::Timeout && self.rpc.host().is_connected(&self.peer) =>
+            {
+                *call = None;
+                // The letters behind it may be lost.
+                unreachable(&self.consensus, letter.raft_id);
+                self.write(call, frame).await
+            }
+            result => result,
+        }
+    }
+
+    /// Writes a frame and all that wait behind it, then flushes once.
+    async fn write(&self, call: &mut Option<Call>, first: Bytes) -> Result<()> {
+        let open = match call {
+            Some(open) => open,
+            None => call.insert(self.rpc.open(self.peer, &RAFT).await?),
+        };
+        open.send_bytes(first).await?;
+        while let Ok(letter) = self.letters.try_recv() {
+            open.send_bytes(Bytes::from(letter.frame)).await?;
+        }
+        open.flush().await
+    }
+}
+
+#[async_trait]
+impl ChunkStream for Items<Chunk> {
+    async fn next(&mut self) -> Result<Option<Chunk>> {
+        Items::next(self).await
+    }
+}
+
+fn running(consensus: &WeakConsensus) -> Result<Consensus> {
+    consensus.upgrade().ok_or_else(|| Error::unavailable("this peer is shutting down"))
+}
+
+async fn take_frames(consensus: &WeakConsensus, host: &Host, call: &mut Call) -> Result<()> {
+    call.set_idle(LINK_IDLE * 2);
+    let (peer, mut noted) = (call.peer(), Instant::now());
+    while let Some(frame) = call.recv_bytes().await? {
+        if noted.elapsed() >= NOTE {
+            noted = Instant::now();
+            host.hear(&peer);
+        }
+        running(consensus)?.handle_frame(peer, &frame)?;
+    }
+    Ok(())
+}
+
+/// Commits what came in one call, side by side, and answers in its order.
+async fn propose_all(
+    consensus: &WeakConsensus,
+    caller: PeerId,
+    requests: impl ExactSizeIterator<Item = (Option<u64>, ProposeRequest)>,
+) -> Result<Vec<Result<ProposeAnswer>>> {
+    if requests.len() > forward::MAX_BATCH {
+        return Err(Error::too_large(format!(
+            "peer {caller} sends {} changes in one call, more than the limit of {}",
+            requests.len(),
+            forward::MAX_BATCH
+        )));
+    }
+    let consensus = running(consensus)?;
+    let all = requests.map(|(since, request)| consensus.handle_propose(caller, since, request));
+    Ok(futures::future::join_all(all).await)
+}
+
+async fn give_snapshot(
+    consensus: &WeakConsensus,
+    request: SnapshotRequest,
+    mut out: Out<'_, Chunk>,
+) -> Result<()> {
+    out.set_idle(IDLE);
+    let mut giving = running(consensus)?.handle_snapshot(out.peer(), request).await?;
+    while let Some(chunk) = giving.next().await? {
+        out.send(&chunk).await?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::tests::config;
+    use crate::Start;
+    use pinfold_base::clock::Timestamp;
+    use pinfold_base::runtime::block_on;
+    use pinfold_net::rpc::Membership;
+    use pinfold_net::{Host, HostConfig};
+    use pinfold_state::store::memory::{MemoryLog, MemoryState};
+    use pinfold_state::store::{StateStore, Table};
+    use pinfold_state::{Command, Pin, PinChange, Role};
+
+    const LIMIT: Duration = Duration::from_secs(30);
+
+    #[derive(Default)]
+    struct Gate(OnceLock<WeakConsensus>);
+
+    impl Membership for Gate {
+        fn is_member(&self, peer: &PeerId) -> bool {
+            self.0.get().and_then(WeakConsensus::upgrade).is_some_and(|c| c.is_member(peer))
+        }
+    }
+
+    struct Peer {
+        host: Host,
+        consensus: Consensus,
+        state: MemoryState,
+        member: Member,
+    }
+
+    async fn host() -> Host {
+        Host::start(HostConfig {
+            listen_key: "cluster.listen_multiaddress",
+            keypair: libp2p::identity::Keypair::generate_ed25519(),
+            keys: Some([7; 32]).into(),
+            listen: vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()],
+            announce: Vec::new(),
+            agent: "pinfold/test".to_owned(),
+            protocol_version: "pinfold/test".to_owned(),
+            dial_timeout: Duration::from_secs(5),
+            mdns: None,
+            max_connections: 50,
+        })
+        .await
+        .unwrap()
+    }
+
+    async fn peer(raft_id: RaftId, start: Start) -> Peer {
+        let host = host().await;
+        let gate = Arc::new(Gate::default());
+        let wire = RpcWire::new(Rpc::start(host.clone(), gate.clone()).unwrap());
+        let state = MemoryState::new();
+        let (log, store) = (Box::new(MemoryLog::new(raft_id)), Arc::new(state.clone()));
+        let consensus = Consensus::start(config(host.peer_id()), start, log, store, wire.clone()).unwrap();
+        let _ = gate.0.set(consensus.downgrade());
+        wire.serve(&consensus);
+        Peer { member: member(&host, raft_id), host, consensus, state }
+    }
+
+    fn member(host: &Host, raft_id: RaftId) -> Member {
+        Member {
+            raft_id,
+            peer_id: host.peer_id(),
+            name: format!("m{raft_id}"),
+            addresses: host.addresses(),
+            role: Role::Learner,
+            version: String::new(),
+            witness: false,
+        }
+    }
+
+    fn pin(n: u64) -> Command {
+        let digest = multihash::Multihash::wrap(0x12, &[n.to_be_bytes(); 4].concat()).unwrap();
+        Command::Pin(PinChange::Put(Box::new(Pin::new(
+            cid::Cid::new_v1(0x55, digest),
+            Timestamp::from_secs(1),
+        ))))
+    }
+
+    #[test]
+    fn the_leader_accepts_no_change_from_a_witness() {
+        use pinfold_state::{Guest, Invitation, Trust, UpdateMember};
+        block_on(async {
+            let board = peer(1, Start::Found).await;
+            board.consensus.wait_ready(LIMIT).await.unwrap();
+            board.consensus.update_self(board.host.addresses(), false).await.unwrap();
+            let witness = peer(2, Start::Join { cluster_id: board.consensus.status().cluster_id }).await;
+            let (made, until) = (Timestamp::from_secs(1), Timestamp::from_secs(9));
+            let invitation = Invitation { id: 1, made, until, boards: 1, witness: true, guests: Vec::new() };
+            let guest = Guest { peer: witness.member.peer_id, name: "w".into(), at: made };
+            for change in [Trust::Invite(invitation), Trust::Admit(1, guest)] {
+                board.consensus.propose(Command::Trust(change)).await.unwrap();
+            }
+            board.consensus.add_member(Member { witness: true, ..witness.member.clone() }).await.unwrap();
+            let asks = &witness.consensus;
+            asks.wait_ready(LIMIT).await.unwrap();
+
+            let demoted = Member { witness: true, ..board.member.clone() };
+            let accomplice = Member { raft_id: 3, peer_id: PeerId::random(), ..board.member.clone() };
+            for refused in [
+                asks.propose(pin(1)).await.map(drop),
+                asks.propose(Command::Member(UpdateMember(demoted))).await.map(drop),
+                asks.update_self(witness.host.addresses(), false).await,
+                asks.add_member(accomplice).await.map(drop),
+                asks.remove_member(board.member.peer_id).await,
+            ] {
+                assert_eq!(refused.unwrap_err().kind(), Kind::Forbidden);
+            }
+            asks.update_self(witness.host.addresses(), true).await.unwrap();
+            asks.remove_member(witness.member.peer_id).await.unwrap();
+        });
+    }
+
+    #[test]
+    fn the_first_frame_after_a_reconnection_arrives() {
+        block_on(async {
+            let (ours, theirs) = (host().await, host().await);
+            let rpc = |host: &Host| Rpc::start(host.clone(), Arc::new(Gate::default())).unwrap();
+            let (wire, receiver, to) = (RpcWire::new(rpc(&ours)), rpc(&theirs), member(&theirs, 2));
+            let (frames, arrived) = async_channel::unbounded::<Option<u8>>();
+            receiver.answers(frames).freely(&RAFT, |frames, call| {
+                Box::pin(async move {
+                    while let Ok(Some(frame)) = call.recv_bytes().await {
+                        frames.try_send(Some(frame[0])).unwrap();
+                    }
+                    let _ = frames.try_send(None);
+                    Ok(())
+                })
+            });
+            let next =
+                || runtime::timeout(LIMIT, "the receiver", async { Ok(arrived.recv().await.unwrap()) });
+            for n in 0..3 {
+                ours.connect(to.peer_id, to.addresses.clone()).await.unwrap();
+                wire.send(&to, to.raft_id, vec![n]);
+                assert_eq!(next().await.unwrap(), Some(n));
+                ours.disconnect(to.peer_id);
+                assert_eq!(next().await.unwrap(), None, "the stream has ended");
+                let deadline = Instant::now() + LIMIT;
+                while ours.is_connected(&to.peer_id) {
+                    testkit::assert_in_time!(Instant::now() < deadline, "the connection closes");
+                    runtime::sleep(Duration::from_millis(10)).await;
+                }
+            }
+        });
+    }
+
+    #[test]
+    fn three_peers_agree_over_the_network() {
+        block_on(async {
+            let first = peer(1, Start::Found).await;
+            first.consensus.wait_ready(LIMIT).await.unwrap();
+            first.consensus.update_self(first.host.addresses(), false).await.unwrap();
+            for n in 0..300 {
+                first.consensus.propose(pin(n)).await.unwrap();
+            }
+            let cluster_id = first.consensus.status().cluster_id;
+            let (second, third) =
+                (peer(2, Start::Join { cluster_id }).await, peer(3, Start::Join { cluster_id }).await);
+            for joiner in [&second, &third] {
+                assert_eq!(first.consensus.add_member(joiner.member.clone()).await.unwrap(), cluster_id);
+                joiner.consensus.wait_ready(LIMIT).await.unwrap();
+                assert_eq!(joiner.state.count(Table::Pins), 300);
+            }
+            // Many at a follower: they travel together.
+            let many = (0..200).map(|n| third.consensus.propose(pin(1_000 + n)));
+            for result in futures::future::join_all(many).await {
+                result.unwrap();
+            }
+            assert_eq!(third.state.count(Table::Pins), 500);
+            let voters = |p: &Peer| p.consensus.members().iter().filter(|m| m.role == Role::Voter).count();
+            let deadline = Instant::now() + LIMIT;
+            while voters(&second) < 3 {
+                testkit::assert_in_time!(Instant::now() < deadline, "all become voters");
+                runtime::sleep(Duration::from_millis(10)).await;
+            }
+            // The first, by whom all came, dies; the others know each other from the replicated membership.
+            first.consensus.stop().await;
+            first.host.close().await;
+            second.consensus.propose(pin(5_000)).await.unwrap();
+            third.consensus.read_index().await.unwrap();
+            assert_eq!(third.state.count(Table::Pins), 501);
+        });
+    }
+}

@@ -1,0 +1,58 @@
+//! The replicated state machine: what must stay pinned, and who the members are.
+//!
+//! [`Command`]s come out of the Raft log in the same order on every peer; [`Machine::apply`] turns each
+//! into writes on a [`StateStore`](crate::store::StateStore). They come in families, each with a module (`family.rs` has their
+//! list). Applying is pure: no clock, no randomness,
+//! no network, no disk but the store that is handed in. Two peers with the same applied index have the
+//! same state, which the rolling [`digest`](Machine::digest) lets anybody check.
+//!
+//! It must never: read a clock, look at local configuration, depend on iteration order of a hash map,
+//! or let an error that another peer might not meet become a command's result.
+
+mod claims;
+pub mod codec;
+pub mod digest;
+mod draft;
+mod family;
+mod links;
+mod machine;
+mod members;
+mod moves;
+mod names;
+pub mod pin;
+mod pins;
+pub mod public;
+mod query;
+mod requests;
+pub mod roster;
+mod seed;
+pub mod store;
+#[cfg(test)]
+mod tests;
+pub mod transfer;
+pub mod tree;
+mod trust;
+mod types;
+pub mod version;
+
+pub use crate::store::{Applied, RaftId};
+pub use claims::{mark_in, Share, Shares};
+pub use family::{Command, Meaning, Models};
+pub use links::{links, LinkChange, ShareLink, MAX_LINKS};
+#[cfg(any(test, feature = "testing"))]
+pub use machine::DIGEST_KEY;
+pub use machine::{recoveries, Machine, MemberChange, Recovery, MAX_REMOVED};
+pub use members::{Member, Role, UpdateMember};
+pub use moves::{Move, MAX_MENTIONS};
+pub use names::holder;
+pub use pin::{Pin, PinMode, PinType};
+pub use pins::PinChange;
+pub use query::{Iter, Pins, PAGE};
+pub use requests::{PinRequest, RequestChange, RequestId, MAX_REQUESTS, MAX_REQUEST_METADATA};
+pub use seed::seed;
+pub use trust::{
+    came_as_witness, content_key, content_mark, invitations, is_membership_proof, membership_key,
+    membership_proof, secrets, Guest, Invitation, Secrets, Trust,
+};
+pub use types::{Event, Outcome};
+pub use version::RaiseVersion;

@@ -1,0 +1,14 @@
+//! Removing folders of data.
+
+use pinfold_base::error::{Error, Result};
+use std::path::Path;
+
+/// Removes a directory and all in it; it need not be there.
+pub(super) fn remove_dir(dir: &Path) -> Result<()> {
+    match std::fs::remove_dir_all(dir) {
+        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+            Err(Error::from_io(format!("removing {}", dir.display()), &error))
+        }
+        _ => Ok(()),
+    }
+}

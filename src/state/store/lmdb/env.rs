@@ -1,0 +1,425 @@
+//! An LMDB environment that grows: the one place of pinfold with `unsafe` in it (and `robust`, for C's sake).
+//!
+//! LMDB maps its file into memory, with a size that must be named when it is opened. Small boards have
+//! little address space (a map of hundreds of GiB fails on a Pi 4), so maps start small and grow when they
+//! are full. Growing needs a moment at which no transaction is alive: every short transaction runs under the
+//! read side of a lock, growing takes the write side, closes the environment and opens it again, larger.
+//! (LMDB can also be resized while open; when the system has no room for the larger map, that leaves
+//! it without any map at all, and there is no way back.) The long read transactions of snapshots are
+//! *revoked* by growing: their reader gets an error and starts again, writers are never held up.
+//!
+//! LMDB enters every reader into a page of a file that processes share, and the system writes that page to the disk like
+//! any other. On an idle board this would be all that is written, a million times a year. So the last read transaction is
+//! kept for the next reader, until something is committed; a writer ends it first, lest it keep pages from being used again.
+//!
+//! Opened with LMDB's default flags, always: each commit is two flushes and survives a power cut. No other
+//! process may open the same directory; the daemon's folder lock sees to that.
+
+use super::space::Space;
+use super::Options;
+use crate::store::pages;
+use heed::types::Bytes;
+use heed::{
+    CommitOrAbort, CompactionOption, Database, Env, EnvFlags, EnvOpenOptions, MdbError, RoTxn, RwTxn,
+    WithoutTls,
+};
+use parking_lot::{Mutex, RwLock};
+use pinfold_base::advice::here;
+use pinfold_base::durable;
+use pinfold_base::error::{Context as _, Error, Kind, Result};
+use std::fs::OpenOptions;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+
+/// A table of an environment.
+pub(super) type Db = Database<'static, Bytes, Bytes>;
+
+/// Maps are a multiple of this: LMDB wants whole pages, and a Pi 5 has pages of 16 KiB.
+const GRAIN: usize = 64 << 10;
+/// Maps double up to this size and then grow by it.
+const GROWTH_STEP: usize = 1 << 30;
+/// The smallest map worth opening when the system refuses larger ones.
+const SMALLEST_MAP: usize = 1 << 20;
+/// Read transactions at once, in all threads: the blocking pool and a few snapshots fit many times.
+const MAX_READERS: u32 = 256;
+/// Tables per environment.
+const MAX_TABLES: u32 = 8;
+/// Largest part of a map that may be in use when a snapshot starts; growing later would revoke it.
+const SNAPSHOT_FILL: usize = 2;
+
+/// `size`, in whole grains.
+fn round(size: usize) -> usize {
+    size.div_ceil(GRAIN).saturating_mul(GRAIN)
+}
+
+fn grown(size: usize) -> usize {
+    round(size.saturating_add(size.min(GROWTH_STEP)))
+}
+
+pub(super) struct Environment<const N: usize> {
+    dir: PathBuf,
+    tables: [&'static str; N],
+    limit: usize,
+    space: Space,
+    /// `None` only when closing for growth and then even the old size could not be opened again.
+    live: RwLock<Option<Live<N>>>,
+    held: Mutex<Vec<Weak<HeldTxn>>>,
+}
+
+struct Live<const N: usize> {
+    env: Env<WithoutTls>,
+    tables: [Db; N],
+    size: usize,
+    /// Write transactions that ended here, well or not.
+    writes: AtomicU64,
+    /// The last read transaction, and after how many writes it was begun.
+    spare: Mutex<Option<(u64, RoTxn<'static, WithoutTls>)>>,
+}
+
+impl<const N: usize> Live<N> {
+    fn read<T>(
+        &self,
+        work: impl FnOnce(&[Db; N], &RoTxn<'_, WithoutTls>) -> heed::Result<T>,
+    ) -> heed::Result<T> {
+        // Before the transaction begins: it may see more than this says, and never less.
+        let now = self.writes.load(Ordering::Acquire);
+        let spare = self.spare.lock().take().filter(|(begun, _)| *begun == now);
+        let txn = match spare {
+            Some((_, txn)) => txn,
+            None => self.env.clone().static_read_txn()?,
+        };
+        let value = work(&self.tables, &txn)?;
+        let another = self.spare.lock().replace((now, txn));
+        drop(another);
+        Ok(value)
+    }
+
+    fn write<T>(
+        &self,
+        work: &mut impl FnMut(&[Db; N], &mut RwTxn<'_>) -> heed::Result<T>,
+    ) -> heed::Result<T> {
+        drop(self.spare.lock().take());
+        let done = self.env.write_txn().and_then(|mut txn| {
+            let value = work(&self.tables, &mut txn)?;
+            txn.commit()?;
+            Ok(value)
+        });
+        self.writes.fetch_add(1, Ordering::Release);
+        done
+    }
+}
+
+type HeldTxn = Mutex<Option<RoTxn<'static, WithoutTls>>>;
+
+/// A long read transaction, revoked when the environment has to grow.
+pub(super) struct Held<const N: usize> {
+    txn: Arc<HeldTxn>,
+    tables: [Db; N],
+}
+
+impl<const N: usize> Environment<N> {
+    /// Opens the environment in `dir`, making what is not there.
+    pub(super) fn open(dir: &Path, tables: [&'static str; N], options: &Options) -> Result<Self> {
+        durable::make_folder(dir)?;
+        let file = dir.join("data.mdb");
+        let used = std::fs::metadata(&file).map_or(0, |m| usize::try_from(m.len()).unwrap_or(usize::MAX));
+        pages::verify(&file)?;
+        // A quarter more than the file, so that opening is not followed by growing at once.
+        let wanted = round(options.map_size.max(used.saturating_add(used / 4))).min(round(options.map_limit));
+        let live = open_falling(dir, &tables, wanted, round(used).max(SMALLEST_MAP))
+            .context(format!("opening the database in {}", dir.display()))?;
+        // LMDB flushes the file; that the file exists at all is the directory's matter. Whoever made it may have been
+        // killed before this.
+        durable::sync_folder(dir)?;
+        Ok(Environment {
+            dir: dir.to_path_buf(),
+            tables,
+            limit: round(options.map_limit),
+            space: Space::new(dir, options.reserve),
+            live: RwLock::new(Some(live)),
+            held: Mutex::new(Vec::new()),
+        })
+    }
+
+    /// Runs a short read transaction.
+    pub(super) fn read<T>(
+        &self,
+        work: impl FnOnce(&[Db; N], &RoTxn<'_, WithoutTls>) -> heed::Result<T>,
+    ) -> Result<T> {
+        let live = self.live.read();
+        let live = live.as_ref().ok_or_else(|| self.closed())?;
+        live.read(work).map_err(|e| self.error("reading", e))
+    }
+
+    /// The room on its disk.
+    pub(super) fn space(&self) -> &Space {
+        &self.space
+    }
+
+    /// Runs a write transaction and commits it durably; nothing is written when this fails. `work` runs
+    /// again when the map had to grow, or room was made.
+    pub(super) fn write<T>(
+        &self,
+        mut work: impl FnMut(&[Db; N], &mut RwTxn<'_>) -> heed::Result<T>,
+    ) -> Result<T> {
+        loop {
+            let size = {
+                let live = self.live.read();
+                let live = live.as_ref().ok_or_else(|| self.closed())?;
+                match live.write(&mut work) {
+                    Ok(value) => return Ok(value),
+                    Err(heed::Error::Mdb(MdbError::MapFull)) => live.size,
+                    Err(error) => {
+                        let error = self.error("writing", error);
+                        // A write transaction keeps others from making the file longer.
+                        let alone = live.env.write_txn();
+                        if error.kind() == Kind::Full && alone.is_ok() && self.space.give_up() {
+                            continue;
+                        }
+                        return Err(error);
+                    }
+                }
+            };
+            self.grow(size)?;
+        }
+    }
+
+    /// Writes a compact copy of the environment, as one read transaction sees it, into the folder `to`, durably.
+    pub(super) fn copy_to(&self, to: &Path) -> Result<()> {
+        durable::make_folder(to)?;
+        let path = to.join("data.mdb");
+        let doing = || format!("writing {}", path.display());
+        let mut file =
+            OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path).context(doing())?;
+        {
+            let live = self.live.read();
+            let live = live.as_ref().ok_or_else(|| self.closed())?;
+            let copied = live.env.copy_to_file(&mut file, CompactionOption::Enabled);
+            copied.map_err(|e| lmdb_error(e).context(doing()))?;
+        }
+        file.sync_all().context(doing())?;
+        durable::sync_folder(to)
+    }
+
+    /// A read transaction that may live long, for a snapshot.
+    pub(super) fn hold(&self) -> Result<Held<N>> {
+        let crowded = {
+            let live = self.live.read();
+            let live = live.as_ref().ok_or_else(|| self.closed())?;
+            let used = live.env.real_disk_size().map_err(|e| self.error("measuring", e))?;
+            let grow = used > (live.size / SNAPSHOT_FILL) as u64 && grown(live.size) <= self.limit;
+            grow.then_some(live.size)
+        };
+        if let Some(size) = crowded {
+            self.grow(size)?;
+        }
+        let live = self.live.read();
+        let live = live.as_ref().ok_or_else(|| self.closed())?;
+        let txn = live.env.clone().static_read_txn().map_err(|e| self.error("reading", e))?;
+        let txn = Arc::new(Mutex::new(Some(txn)));
+        let mut held = self.held.lock();
+        held.retain(|txn| txn.strong_count() > 0);
+        held.push(Arc::downgrade(&txn));
+        Ok(Held { txn, tables: live.tables })
+    }
+
+    /// Opens again with a larger map, unless somebody else has done so since `size` was seen to be full.
+    fn grow(&self, size: usize) -> Result<()> {
+        let mut live = self.live.write();
+        let now = live.as_ref().ok_or_else(|| self.closed())?.size;
+        if now > size {
+            return Ok(());
+        }
+        let wanted = grown(now).min(self.limit);
+        if wanted <= now {
+            return Err(Error::full(format!(
+                "the database in {} has reached its maximum size of {} MiB",
+                self.dir.display(),
+                now >> 20
+            )));
+        }
+        for held in self.held.lock().drain(..) {
+            if let Some(txn) = held.upgrade() {
+                txn.lock().take();
+            }
+        }
+        *live = None; // The last handle: this closes the environment.
+        let again = open_falling(&self.dir, &self.tables, wanted, now)
+            .context(format!("opening the database in {} with a larger map", self.dir.display()))?;
+        let size = again.size;
+        *live = Some(again);
+        if size > now {
+            log::info!("store: the map of {} is now {} MiB", self.dir.display(), size >> 20);
+            return Ok(());
+        }
+        Err(Error::full(format!(
+            "the database in {} is full at {} MiB and the system has no room to map more of it",
+            self.dir.display(),
+            now >> 20
+        )))
+    }
+
+    #[cfg(test)]
+    pub(super) fn map_size(&self) -> usize {
+        let live = self.live.read();
+        live.as_ref().map_or(0, |live| live.size)
+    }
+
+    fn closed(&self) -> Error {
+        Error::io(format!(
+            "cannot reopen the database in {} after an error; restart pinfold",
+            self.dir.display()
+        ))
+    }
+
+    fn error(&self, doing: &str, error: heed::Error) -> Error {
+        let error = lmdb_error(error).context(format!("{doing} the database in {}", self.dir.display()));
+        // LMDB reports a write that a full disk cut short as "input/output error".
+        let space = || rustix::fs::statvfs(&self.dir).map(|s| s.f_bavail.saturating_mul(s.f_frsize));
+        if error.kind() == Kind::Io && space().is_ok_and(|free| free < GRAIN as u64) {
+            return Error::full(format!("{error} (the disk is full)"));
+        }
+        error
+    }
+}
+
+impl<const N: usize> Held<N> {
+    /// Reads in the transaction, if it has not been revoked.
+    pub(super) fn read<T>(
+        &self,
+        work: impl FnOnce(&[Db; N], &RoTxn<'_, WithoutTls>) -> heed::Result<T>,
+    ) -> Result<T> {
+        let txn = self.txn.lock();
+        let txn = txn.as_ref().ok_or_else(|| {
+            Error::unavailable("the database had to grow while the snapshot was being read: take a new one")
+        })?;
+        work(&self.tables, txn).map_err(|e| lmdb_error(e).context("reading a snapshot"))
+    }
+}
+
+/// Opens with a map of `wanted` bytes, or of half as much as often as the system says that it has no
+/// room, down to `least`.
+fn open_falling<const N: usize>(
+    dir: &Path,
+    tables: &[&'static str; N],
+    wanted: usize,
+    least: usize,
+) -> Result<Live<N>> {
+    let mut size = wanted.max(GRAIN);
+    loop {
+        // A failed environment stays failed: each try makes its own.
+        let error = match open_mapped(dir, size) {
+            Ok(env) => return with_tables(env, tables, size).map_err(lmdb_error),
+            Err(error) => error,
+        };
+        let no_room = matches!(&error, heed::Error::Io(e) if e.raw_os_error() == Some(rustix::io::Errno::NOMEM.raw_os_error()));
+        if !no_room || size <= least {
+            return Err(lmdb_error(error));
+        }
+        size = round(size / 2).max(least);
+        log::warn!("store: no room for the map of {}; trying {} MiB", dir.display(), size >> 20);
+    }
+}
+
+#[allow(unsafe_code)]
+fn open_mapped(dir: &Path, size: usize) -> heed::Result<Env<WithoutTls>> {
+    let mut options = EnvOpenOptions::new().read_txn_without_tls();
+    options.map_size(size).max_dbs(MAX_TABLES).max_readers(MAX_READERS);
+    // SAFETY: the file is only ever changed through LMDB: it lies in a folder of mode 0700 whose lock lets
+    // one daemon in, heed refuses to open it twice in this process, and the flags are LMDB's defaults.
+    unsafe { options.open(dir) }
+}
+
+/// A read transaction of another process's environment: its pages stay as they are while this lives. Nothing is read
+/// through it; whoever holds it reads the file's pages of that transaction (`store::pages`).
+pub(in crate::store) struct Reader {
+    txn: RoTxn<'static, WithoutTls>,
+}
+
+impl Reader {
+    /// Registers beside whoever has the environment open. What readers that died left behind is cleared away, so that it
+    /// does not keep pages from being used again.
+    #[allow(unsafe_code)]
+    pub(in crate::store) fn hold(dir: &Path) -> Result<Reader> {
+        let size = std::fs::metadata(dir.join("data.mdb")).map_or(0, |m| m.len());
+        let size = round(usize::try_from(size).unwrap_or(usize::MAX)).max(SMALLEST_MAP);
+        let mut options = EnvOpenOptions::new().read_txn_without_tls();
+        options.map_size(size).max_readers(MAX_READERS);
+        // SAFETY: opened for reading, by a process that has it open nowhere else, and no page is read through the map but
+        // the meta pages, which are at the beginning of every environment; the lock file keeps readers and writer apart.
+        let env = unsafe { options.flags(EnvFlags::READ_ONLY).open(dir) };
+        let env = env
+            .map_err(|e| lmdb_error(e).context(format!("reading beside the daemon in {}", dir.display())))?;
+        let stale = env.clear_stale_readers().map_err(lmdb_error)?;
+        if stale > 0 {
+            log::debug!("store: {stale} readers of {} had died", dir.display());
+        }
+        let txn = env.static_read_txn().map_err(lmdb_error)?;
+        Ok(Reader { txn })
+    }
+
+    pub(in crate::store) fn txn(&self) -> u64 {
+        self.txn.id() as u64
+    }
+}
+
+fn with_tables<const N: usize>(
+    env: Env<WithoutTls>,
+    names: &[&'static str; N],
+    size: usize,
+) -> heed::Result<Live<N>> {
+    // Tables that exist are opened by a read transaction: opening must not write.
+    let txn = env.read_txn()?;
+    let opened = env.open_databases_and_commit(txn, |opener, txn| {
+        let mut found = [None; N];
+        for (place, name) in found.iter_mut().zip(names) {
+            *place = opener.open_database::<Bytes, Bytes>(txn, Some(name))?;
+        }
+        Ok::<_, heed::Error>(CommitOrAbort::<_, ()>::Commit(found))
+    })?;
+    let opened = opened.commit().unwrap_or([None; N]);
+    let tables = if opened.iter().all(Option::is_some) {
+        opened
+    } else {
+        let txn = env.write_txn()?;
+        let created = env.create_databases_and_commit(txn, |opener, txn| {
+            let mut found = [None; N];
+            for (place, name) in found.iter_mut().zip(names) {
+                *place = Some(opener.create_database::<Bytes, Bytes>(txn, Some(name))?);
+            }
+            Ok::<_, heed::Error>(CommitOrAbort::<_, ()>::Commit(found))
+        })?;
+        created.commit().unwrap_or([None; N])
+    };
+    let tables = tables.map(|t| t.expect("every table was opened or created just now"));
+    Ok(Live { env, tables, size, writes: AtomicU64::new(0), spare: Mutex::new(None) })
+}
+
+/// LMDB's error in pinfold's terms. Damage is only what LMDB has read and found wrong; a disk that refused something is an
+/// error of the system, after which the process may start again and find everything as it was.
+pub fn lmdb_error(error: heed::Error) -> Error {
+    match error {
+        heed::Error::Io(error) => Error::from_io("the database", &error),
+        heed::Error::Mdb(MdbError::MapFull) => Error::full("the database's map is full"),
+        // A commit has failed at its very end, and LMDB lets nobody at the environment until it is opened again.
+        heed::Error::Mdb(MdbError::Panic) => Error::io(
+            "the database was closed because the disk refused a write: check the disk and its cable, then start \
+             pinfold again",
+        ),
+        // Pages were verified before LMDB opened them, and lock.mdb is made anew unless somebody has it open.
+        heed::Error::Mdb(e @ (MdbError::Invalid | MdbError::VersionMismatch)) => Error::io(format!(
+            "the database is used by an incompatible program ({e}): stop that one, then start pinfold again"
+        )),
+        heed::Error::Mdb(e @ (MdbError::Corrupted | MdbError::PageNotFound | MdbError::Incompatible)) => {
+            Error::corrupt(here(format!(
+                "the database is damaged ({e}): restore the newest file in backups/ with `pinfold state import`, or \
+                 empty this peer's data folder and let it join again"
+            )))
+        }
+        heed::Error::Mdb(e) => Error::io(format!("database error: {e}")),
+        heed::Error::EnvAlreadyOpened => Error::unavailable("the database is already open in this process"),
+        heed::Error::Encoding(e) | heed::Error::Decoding(e) => Error::internal(format!("the database: {e}")),
+    }
+}
