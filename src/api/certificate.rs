@@ -86,7 +86,7 @@ impl BoardCertificate {
         if let Some(served) = current {
             served.checked = Instant::now();
         }
-        let authority = self.cluster.authority().await?;
+        let authority = self.cluster.accounts().authority().await?;
         let (file, label, ipv6) = (self.file.clone(), self.label.clone(), self.ipv6.load(Ordering::Relaxed));
         let known = current.clone();
         let checked = runtime::unblock(move || {

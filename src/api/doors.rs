@@ -105,7 +105,7 @@ impl Doors {
             cluster: cluster.clone(),
             ipfs: ipfs.clone(),
             test_alert,
-            logins: Logins::new(cluster.accounts().clone(), cluster.keys())?,
+            logins: Logins::new(cluster.local().accounts().clone(), cluster.local().keys())?,
             certificate: Arc::new(BoardCertificate::new(cluster.clone(), folder, &config.cluster.peername)),
             uploads: Uploads::new(config.restapi.clone().unwrap_or_default().upload_idle_timeout),
             config: smol::lock::Mutex::new(config.clone()),

@@ -14,6 +14,7 @@ pub mod runtime;
 pub mod tls;
 pub mod types;
 pub mod web;
+pub mod worker;
 
 pub use error::{Error, Kind, Result};
 

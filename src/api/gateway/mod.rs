@@ -151,7 +151,7 @@ impl Gateway {
         }
         let hosts = ["host", "x-forwarded-host"]
             .map(|name| request.headers().get(name)?.to_str().ok().map(str::to_owned));
-        let files = self.cluster.files(viewer(request.extensions()));
+        let files = self.cluster.files().view(viewer(request.extensions()));
         for text in hosts.into_iter().chain([decode(uri.path(), false)]).flatten() {
             files
                 .check_named(&text)

@@ -84,7 +84,7 @@ impl Gateway {
         let name = Some(bare.to_ascii_lowercase())
             .filter(|name| names::is_domain(name) && !name.ends_with(".local"));
         let name = name.ok_or_else(not_found)?;
-        self.cluster.look_up(&name, false).await.map_err(|_| not_found())?;
+        self.cluster.network().look_up(&name, false).await.map_err(|_| not_found())?;
         let target = self.target(request, &name).await.map_err(|error| unresolved(&name, &error))?;
         Ok(self
             .changing(
@@ -99,9 +99,10 @@ impl Gateway {
     async fn target(&self, request: &Request, name: &str) -> pinfold_base::Result<Target> {
         let target = self
             .cluster
+            .network()
             .target(ContentPath { root: Root::Ipns(name.to_owned()), names: Vec::new() }, false)
             .await?;
-        self.cluster.files(viewer(request.extensions())).check_named(&target.root.to_string())?;
+        self.cluster.files().view(viewer(request.extensions())).check_named(&target.root.to_string())?;
         Ok(target)
     }
 
@@ -123,7 +124,7 @@ impl Gateway {
 
     async fn record(&self, request: &Request, query: &Query, name: &str) -> Result<Response, Refused> {
         let (pointer, _) =
-            self.cluster.look_up(name, false).await.map_err(|error| unresolved(name, &error))?;
+            self.cluster.network().look_up(name, false).await.map_err(|error| unresolved(name, &error))?;
         let (tag, kept) =
             (format!("\"{:08x}.ipns-record\"", crc32fast::hash(&pointer.record)), cached_for(pointer.ttl));
         if let Err(instead) = judge(request.headers(), &[&tag]) {

@@ -144,9 +144,9 @@ impl Listing {
         let at = entry.at as usize;
         let cid = Cid::try_from(&self.keys[at..at + usize::from(entry.length)])
             .map_err(|e| Error::internal(format!("the listing contains a damaged CID: {e}")))?;
-        let Some(pin) = cluster.find(&cid)? else { return Ok(None) };
-        let own =
-            request_of(&pin, 0, &cluster.tree()).filter(|own| own.created.unix_nanos() == entry.created);
+        let Some(pin) = cluster.local().find(&cid)? else { return Ok(None) };
+        let own = request_of(&pin, 0, &cluster.local().tree())
+            .filter(|own| own.created.unix_nanos() == entry.created);
         let asked = || pin.requests.iter().find(|known| known.created.unix_nanos() == entry.created).cloned();
         Ok(own.or_else(asked).map(|request| FoundPin { pin, request, stand: entry.stand }))
     }
@@ -180,15 +180,15 @@ impl Listings {
         let mut cids = part.cids.clone();
         cids.sort_unstable();
         cids.dedup();
-        let pins = cids.iter().map(|cid| self.cluster.find(cid)).collect::<Result<Vec<_>>>()?;
+        let pins = cids.iter().map(|cid| self.cluster.local().find(cid)).collect::<Result<Vec<_>>>()?;
         let asked = pins.into_iter().flatten().map(|pin| async move {
-            let said = self.cluster.status(&pin.cid, false).await?;
-            let stand = self.cluster.stand(&pin, &said);
+            let said = self.cluster.pins().status(&pin.cid, false).await?;
+            let stand = self.cluster.pins().stand(&pin, &said);
             Ok::<_, Error>((pin, stand))
         });
         let mut asked = futures::stream::iter(asked).buffered(STATUSES_AT_ONCE);
         while let Some((pin, stand)) = asked.next().await.transpose()? {
-            listing.add(&pin.cid, &part.wanted.of(&pin, &self.cluster.tree()), stand)?;
+            listing.add(&pin.cid, &part.wanted.of(&pin, &self.cluster.local().tree()), stand)?;
         }
         listing.finish();
         Ok(listing)
@@ -196,7 +196,7 @@ impl Listings {
 
     async fn of_all(&self, part: &Part) -> Result<Arc<Listing>> {
         let _turn = self.making.lock().await;
-        let applied = self.cluster.consensus().status().applied;
+        let applied = self.cluster.local().consensus().status().applied;
         let fits = |listing: &&Arc<Listing>| {
             let age = listing.made.elapsed();
             let same = listing.applied == applied && age < listing.took.saturating_mul(WORTH);
@@ -206,11 +206,11 @@ impl Listings {
             return Ok(listing.clone());
         }
         let mut listing = Listing::of(part.wanted.clone(), applied);
-        let (wanted, tree) = (part.wanted.clone(), self.cluster.tree());
+        let (wanted, tree) = (part.wanted.clone(), self.cluster.local().tree());
         let make = move |pin: &Pin| {
             Some((pin.cid, wanted.of(pin, &tree))).filter(|(_, created)| !created.is_empty())
         };
-        let mut pages = self.cluster.pins_with_standing(make).await?;
+        let mut pages = self.cluster.pins().pins_with_standing(make).await?;
         while let Some(page) = pages.next().await.transpose()? {
             for ((cid, created), stand) in page {
                 listing.add(&cid, &created, stand)?;

@@ -117,15 +117,15 @@ impl Metrics {
     async fn read(&self) -> Reading {
         let (slow, store) =
             futures::join!(self.slow(), runtime::timeout(PATIENCE, "the IPFS node", self.ipfs.repo_stat()));
-        let (queued, pinning) = self.cluster.under_way();
+        let (queued, pinning) = self.cluster.local().under_way();
         Reading {
-            pins: self.cluster.count(),
-            files: self.cluster.tree().area(ROOT).ok(),
-            removed: self.cluster.tree().area(REMOVED).ok(),
+            pins: self.cluster.local().count(),
+            files: self.cluster.local().tree().area(ROOT).ok(),
+            removed: self.cluster.local().tree().area(REMOVED).ok(),
             queued,
             pinning,
-            free: self.cluster.free_space(),
-            consensus: self.cluster.consensus_health(),
+            free: self.cluster.metrics().free_space(),
+            consensus: self.cluster.health().consensus_health(),
             leads: leads(&self.cluster),
             store: store.ok(),
             bitswap: self.ipfs.embedded().map(|node| node.bitswap().stats()),
@@ -153,7 +153,7 @@ impl Metrics {
 }
 
 fn leads(cluster: &Cluster) -> bool {
-    let status = cluster.consensus().status();
+    let status = cluster.local().consensus().status();
     status.leader == Some(status.raft_id)
 }
 
@@ -174,10 +174,10 @@ async fn measure(cluster: Cluster, interval: Duration, measured: Arc<Measured>) 
 impl Slow {
     async fn measure(cluster: &Cluster) -> Result<Slow> {
         let content = match leads(cluster) {
-            true => Some(cluster.content_health().await?),
+            true => Some(cluster.health().content_health().await?),
             false => None,
         };
-        let mut rows = cluster.rows_here(StatusFilter::parse("pinned,pin_error")?);
+        let mut rows = cluster.local().rows_here(StatusFilter::parse("pinned,pin_error")?);
         let counted = runtime::unblock(move || {
             let (mut pin_errors, mut held) = (0, 0);
             while let Some(page) = rows.next_page(ROWS)? {
@@ -188,7 +188,11 @@ impl Slow {
             Ok::<_, Error>((pin_errors, held))
         });
         let (pin_errors, held) = counted.await?;
-        let scrub = if cluster.is_witness() { None } else { Some(cluster.scrub_status_here().await?) };
+        let scrub = if cluster.local().is_witness() {
+            None
+        } else {
+            Some(cluster.placement().scrub_status_here().await?)
+        };
         Ok(Slow { pin_errors, held, scrub, content })
     }
 }

@@ -163,7 +163,7 @@ impl Pinning {
     }
 
     async fn remove(&self, call: &Call) -> Result<Response> {
-        self.cluster.files(call.viewer.clone()).end_request(named(call.word(1))?).await?;
+        self.cluster.files().view(call.viewer.clone()).end_request(named(call.word(1))?).await?;
         let mut response = Response::new(empty());
         *response.status_mut() = StatusCode::ACCEPTED;
         response.headers_mut().insert(CONTENT_TYPE, JSON);
@@ -172,18 +172,19 @@ impl Pinning {
 
     async fn add(&self, call: Call, instead_of: Option<RequestId>) -> Result<Response> {
         let (cid, options) = Wanted::read(call.body).await?;
-        let (pin, request) = self.cluster.files(call.viewer).request(cid, &options, instead_of).await?;
+        let (pin, request) =
+            self.cluster.files().view(call.viewer).request(cid, &options, instead_of).await?;
         // Whether it is there already, the client asks by the id.
         front::json(StatusCode::ACCEPTED, &self.shown(&pin, request, RequestStatus::Queued, None))
     }
 
     async fn one(&self, which: RequestId) -> Result<Response> {
-        let said = self.cluster.status(&which.cid, false).await?;
+        let said = self.cluster.pins().status(&which.cid, false).await?;
         // After the question: what the answer is about is the pin as it is now.
-        let pin = self.cluster.allocation(&which.cid).await?;
-        let request = request_of(&pin, which.id, &self.cluster.tree())
+        let pin = self.cluster.local().allocation(&which.cid).await?;
+        let request = request_of(&pin, which.id, &self.cluster.local().tree())
             .ok_or_else(|| Error::not_found("no such request"))?;
-        let standing = self.cluster.stand(&pin, &said).standing;
+        let standing = self.cluster.pins().stand(&pin, &said).standing;
         front::json(StatusCode::OK, &self.shown(&pin, request, standing, Some(&said)))
     }
 
@@ -197,7 +198,7 @@ impl Pinning {
         let faults =
             said.into_iter().flat_map(|said| said.peer_map.values()).filter(|on| !on.error.is_empty());
         let faults: Vec<String> = faults.map(|on| format!("{}: {}", on.peername, on.error)).collect();
-        let mut delegates = self.cluster.ipfs_addresses(pin);
+        let mut delegates = self.cluster.pins().ipfs_addresses(pin);
         delegates.truncate(MAX_DELEGATES);
         PinStatus {
             requestid: RequestId { cid: pin.cid, id: request.id }.to_string(),
@@ -258,11 +259,11 @@ impl Routed for Pinning {
     }
 
     fn is_witness(&self) -> bool {
-        self.cluster.is_witness()
+        self.cluster.local().is_witness()
     }
 
     async fn respond(&self, route: &Route<Pinning>, call: Call) -> Result<Response> {
-        let files = self.cluster.files(call.viewer.clone());
+        let files = self.cluster.files().view(call.viewer.clone());
         call.words().try_for_each(|word| files.check_named(word))?;
         let is_pin = call.word(0) == "pins";
         (route.answer)(self, call).await.map_err(|error| match error.kind() {

@@ -91,7 +91,7 @@ impl Proxy {
             })
             .boxed();
         let warning = Warning::default();
-        let added = warning.watch(self.cluster.add(options, upload).await?);
+        let added = warning.watch(self.cluster.files().add(options, upload).await?);
         let lines = added.filter_map(move |line| {
             let shown = match silent {
                 true => line.err().map(Err),

@@ -34,7 +34,7 @@ const MAX_WORDS: usize = 16;
 impl Proxy {
     pub(super) async fn import(&self, call: ProxyCall) -> Result<Response> {
         let Origin::Kubo(kubo, _) = &self.origin else { return Ok(self.pass(call.into_request()?).await) };
-        let turn = self.cluster.hold_collections()?;
+        let turn = self.cluster.pins().hold_collections()?;
         let ProxyCall { mut parts, body, .. } = call;
         parts.uri = with_option(&parts.uri, "pin-roots", "false")?;
         // The daemon's lines are read here.
@@ -118,7 +118,7 @@ async fn pin(kubo: &Forward, cluster: &Cluster, root: &Cid) -> Result<()> {
             return Err(Error::ipfs(said["Message"].as_str().unwrap_or("some blocks are missing")));
         }
     }
-    cluster.pin_what_came_here(*root).await.map(drop)
+    cluster.pins().pin_what_came_here(*root).await.map(drop)
 }
 
 /// The roots that the archives of a form name, each once.

@@ -124,7 +124,7 @@ impl Proxy {
         }
         let pins = match call.composite {
             true => self.kept().await?,
-            false => self.cluster.allocations(),
+            false => self.cluster.local().allocations(),
         };
         let files = self.files(call);
         let pins = pins.filter(move |pin| {
@@ -143,14 +143,15 @@ impl Proxy {
     async fn one(&self, text: &str, wanted: Wanted, call: &ProxyCall, show: Show) -> Result<Line> {
         let files = self.files(call);
         let cid = match text.starts_with('/') {
-            true => self.cluster.resolve(&path(text)?).await?,
+            true => self.cluster.network().resolve(&path(text)?).await?,
             false => content::cid(text)?,
         };
         // Its last words are what clients go by.
         let not_pinned = || Error::not_found(format!("Error: path '{text}' is not pinned"));
-        let pin = self.cluster.find(&cid)?.filter(|pin| files.is_pinned(pin));
+        let pin = self.cluster.local().find(&cid)?.filter(|pin| files.is_pinned(pin));
         if let Some(pin) = pin.as_ref().filter(|pin| wanted.matches(pin)) {
-            if call.composite && !matches!(self.cluster.holding(&cid).await?, Some((_, Holding::Held))) {
+            if call.composite && !matches!(self.cluster.pins().holding(&cid).await?, Some((_, Holding::Held)))
+            {
                 return Err(not_pinned());
             }
             return Ok(show.line(pin));
@@ -166,7 +167,7 @@ impl Proxy {
     /// The pins that are kept, by the word of their holders.
     async fn kept(&self) -> Result<BoxStream<'static, Result<Pin>>> {
         let cluster = self.cluster.clone();
-        let statuses = self.cluster.status_all(StatusFilter::ALL, false).await?;
+        let statuses = self.cluster.pins().status_all(StatusFilter::ALL, false).await?;
         let kept = statuses.filter_map(move |info| {
             let cluster = cluster.clone();
             async move {
@@ -182,7 +183,7 @@ impl Proxy {
 
 async fn held(cluster: &Cluster, info: &pinfold_base::types::GlobalPinInfo) -> Result<Option<Pin>> {
     let cid: Cid = content::exact_cid(&info.cid)?;
-    let pin = match cluster.allocation(&cid).await {
+    let pin = match cluster.local().allocation(&cid).await {
         // Still pinned somewhere, but no longer wanted.
         Err(error) if error.kind() == Kind::NotFound => return Ok(None),
         pin => pin?,

@@ -242,12 +242,12 @@ impl Proxy {
     }
 
     fn files(&self, call: &ProxyCall) -> Files {
-        self.cluster.files(viewer(&call.parts.extensions))
+        self.cluster.files().view(viewer(&call.parts.extensions))
     }
 
     /// Refuses a request that names, or would list, what is in other users' private folders.
     async fn check_private(&self, request: &Parts) -> Result<()> {
-        let (files, query) = (self.cluster.files(viewer(&request.extensions)), long::query(request));
+        let (files, query) = (self.cluster.files().view(viewer(&request.extensions)), long::query(request));
         let path = decode(request.uri.path(), false).unwrap_or_default();
         if ["refs/local", "repo/ls"].iter().any(|listing| path.contains(listing)) {
             files.check_unrestricted().await?;

@@ -53,7 +53,7 @@ impl Proxy {
         let progress = call.query.flag("progress", false)?;
         let (mut cids, mut options) = (Vec::new(), vec![wanted; paths.len()]);
         for (path, options) in paths.into_iter().zip(&mut options) {
-            cids.push(Box::pin(self.cluster.resolve_for_pin(path, options)).await?);
+            cids.push(Box::pin(self.cluster.network().resolve_for_pin(path, options)).await?);
         }
         let files = self.files(call);
         for (cid, options) in cids.iter().zip(&options) {
@@ -64,8 +64,8 @@ impl Proxy {
         }
         if !progress {
             let pin = |(cid, wanted): (&Cid, PinOptions)| {
-                let (cid, options) = (*cid, self.cluster.options_of(cid, wanted));
-                async move { self.cluster.pin(cid, options?).await }
+                let (cid, options) = (*cid, self.cluster.pins().options_of(cid, wanted));
+                async move { self.cluster.pins().pin(cid, options?).await }
             };
             together(cids.iter().zip(options).map(pin).collect()).await?;
             return words::answer(&pins(&cids));
@@ -78,7 +78,7 @@ impl Proxy {
         }
         let mut followed = Vec::new();
         for (cid, wanted) in cids.iter().zip(options) {
-            followed.push(self.cluster.pin_and_follow(*cid, wanted).await?);
+            followed.push(self.cluster.pins().pin_and_follow(*cid, wanted).await?);
         }
         Ok(words::streamed(ndjson(progress_lines(followed, cids), OnSuccess::NoTrailer).await?))
     }
@@ -88,9 +88,9 @@ impl Proxy {
         let recursive = call.query.flag("recursive", true)?;
         let cids = self.resolved(&paths).await?;
         if !recursive {
-            self.cluster.catch_up().await?;
+            self.cluster.local().catch_up().await?;
             for cid in &cids {
-                if self.cluster.allocation(cid).await?.mode == PinMode::Recursive {
+                if self.cluster.local().allocation(cid).await?.mode == PinMode::Recursive {
                     return Err(Error::conflict(format!("{cid} is pinned recursively")));
                 }
             }
@@ -112,15 +112,16 @@ impl Proxy {
         };
         let (from, to) = (read("from-path", from)?, read("to-path", to)?);
         let unpin = call.query.flag("unpin", true)?;
-        let (from, to) = (self.cluster.resolve(&from).await?, self.cluster.resolve(&to).await?);
+        let (from, to) =
+            (self.cluster.network().resolve(&from).await?, self.cluster.network().resolve(&to).await?);
         let options = PinOptions { pin_update: Some(from), ..PinOptions::default() };
         self.files(call).check_pinning(to, &options).await?;
-        self.cluster.pin(to, options).await?;
+        self.cluster.pins().pin(to, options).await?;
         if call.composite {
             // A cluster above takes the answer for "it is there", as Kubo's is.
-            let mode = self.cluster.allocation(&to).await?.mode;
+            let mode = self.cluster.local().allocation(&to).await?.mode;
             let mut followed =
-                self.cluster.pin_and_follow(to, PinOptions { mode, ..PinOptions::default() }).await?;
+                self.cluster.pins().pin_and_follow(to, PinOptions { mode, ..PinOptions::default() }).await?;
             while let Some(step) = followed.next().await {
                 step?;
             }
@@ -133,9 +134,9 @@ impl Proxy {
 
     /// A recursive pin is not made direct by pinning; said in Kubo's words, by which clients know.
     async fn none_recursive(&self, cids: &[Cid]) -> Result<()> {
-        self.cluster.catch_up().await?;
+        self.cluster.local().catch_up().await?;
         for cid in cids {
-            match self.cluster.allocation(cid).await {
+            match self.cluster.local().allocation(cid).await {
                 Ok(pin) if pin.mode == PinMode::Recursive => {
                     return Err(Error::conflict(format!("pin: {cid} already pinned recursively")));
                 }
@@ -150,7 +151,7 @@ impl Proxy {
     async fn resolved(&self, paths: &[ContentPath]) -> Result<Vec<Cid>> {
         let mut cids = Vec::new();
         for path in paths {
-            cids.push(self.cluster.resolve(path).await?);
+            cids.push(self.cluster.network().resolve(path).await?);
         }
         Ok(cids)
     }

@@ -23,7 +23,7 @@ impl Proxy {
     pub(super) async fn put(&self, call: ProxyCall) -> Result<Response> {
         let kept = match &self.origin {
             Origin::Embedded(node) => (node.ipfs.embedded().map(|node| node.keep_what_is_put()), None),
-            Origin::Kubo(..) => (None, Some(self.cluster.hold_collections()?)),
+            Origin::Kubo(..) => (None, Some(self.cluster.pins().hold_collections()?)),
         };
         let mut request = call.into_request()?;
         *request.uri_mut() = with_option(request.uri(), "pin", "false")?;
@@ -70,7 +70,7 @@ async fn pin_named(cluster: &Cluster, line: Value) -> Result<Value> {
     let cid = line["Key"].as_str().or_else(|| line["Cid"]["/"].as_str());
     let cid =
         cid.ok_or_else(|| Error::ipfs(format!("the IPFS node stored something without naming it: {line}")))?;
-    cluster.pin_what_came_here(content::exact_cid(cid)?).await?;
+    cluster.pins().pin_what_came_here(content::exact_cid(cid)?).await?;
     Ok(line)
 }
 

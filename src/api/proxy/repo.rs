@@ -43,8 +43,10 @@ impl Proxy {
     pub(super) async fn repo_stat(&self, call: &ProxyCall) -> Result<Response> {
         let only_sizes = call.query.flag("size-only", false)?;
         let (stat, facts) = match only_sizes {
-            true => (self.cluster.repo_stat().await, RepoFacts::default()),
-            false => futures::future::join(self.cluster.repo_stat(), self.cluster.repo_facts()).await,
+            true => (self.cluster.pins().repo_stat().await, RepoFacts::default()),
+            false => {
+                futures::future::join(self.cluster.pins().repo_stat(), self.cluster.pins().repo_facts()).await
+            }
         };
         let version = match facts.version.is_empty() && !only_sizes {
             true => format!("fs-repo@{REPO_VERSION}"),
@@ -62,7 +64,7 @@ impl Proxy {
     pub(super) async fn repo_gc(&self, call: &ProxyCall) -> Result<Response> {
         let errors_as_lines = call.query.flag("stream-errors", false)?;
         let silent = call.query.flag("silent", false)? | !self.files(call).before_collection().await;
-        let removed = self.cluster.gc_stream().filter_map(move |key| {
+        let removed = self.cluster.pins().gc_stream().filter_map(move |key| {
             let line = match key {
                 Ok(_) if silent => None,
                 Ok(cid) => Some(Ok(Removed { key: CidLink { cid }, error: String::new() })),

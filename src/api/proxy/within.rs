@@ -42,7 +42,10 @@ impl Proxy {
                 Origin::Kubo(kubo, _) => {
                     let root = told_by(kubo, cid).await?;
                     Ok(root.filter(|root| {
-                        self.cluster.find(root).is_ok_and(|pin| pin.is_some_and(|pin| files.is_pinned(&pin)))
+                        self.cluster
+                            .local()
+                            .find(root)
+                            .is_ok_and(|pin| pin.is_some_and(|pin| files.is_pinned(&pin)))
                     }))
                 }
                 Origin::Embedded(node) => match node.ipfs.embedded() {
@@ -50,6 +53,7 @@ impl Proxy {
                         let (here, anywhere) = (embedded.reader(true), embedded.reader(false));
                         let pins = self
                             .cluster
+                            .local()
                             .allocations()
                             .try_filter(move |pin| std::future::ready(files.is_pinned(pin)));
                         find(pins.boxed(), here, anywhere, cid).await

@@ -35,7 +35,7 @@ impl Rest {
         self.direct_upload(&call, &mut options).await?;
         let upload = upload(&call.headers, call.body)?;
         let warning = Warning::default();
-        let added = warning.watch(self.cluster.add(options, upload).await?);
+        let added = warning.watch(self.cluster.files().add(options, upload).await?);
         Ok(warning.mark(reply(added, streamed).await?))
     }
 }

@@ -19,7 +19,7 @@ impl Rest {
             viewer: call.viewer.clone(),
         };
         let limit = call.query.number("limit")?.filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-        let files = self.cluster.files_at_risk(filter).await?.take(limit).boxed();
+        let files = self.cluster.health().files_at_risk(filter).await?.take(limit).boxed();
         ndjson(files, OnSuccess::EmptyTrailer).await.map(as_json)
     }
 }

@@ -14,7 +14,7 @@ const MAX_ACCOUNTS: usize = 16 << 20;
 
 impl Rest {
     pub(super) async fn backup(&self, call: &RestCall, with_secrets: bool) -> Result<Response> {
-        let lines = self.cluster.backup(call.viewer.clone(), with_secrets).await?;
+        let lines = self.cluster.backups().backup(call.viewer.clone(), with_secrets).await?;
         let append = |buffer: &mut Vec<u8>, mut line: Vec<u8>| {
             buffer.append(&mut line);
             Ok(())
@@ -30,7 +30,7 @@ impl Rest {
             requests: switch(&call, "requests")?,
         };
         let parts = upload(&call.headers, call.body)?;
-        answer(&self.cluster.restore_pins(call.viewer, parts, rules).await?)
+        answer(&self.cluster.backups().restore_pins(call.viewer, parts, rules).await?)
     }
 
     pub(super) async fn restore_linked(&self, call: RestCall) -> Result<Response> {
@@ -45,7 +45,7 @@ impl Rest {
             let extras: Vec<Result<Extra>> = std::iter::from_fn(|| list.next_entry()).map(extra).collect();
             Ok::<_, Error>(stream::iter(extras))
         });
-        let skipped = self.cluster.restore_linked(extras.try_flatten().boxed()).await?;
+        let skipped = self.cluster.backups().restore_linked(extras.try_flatten().boxed()).await?;
         answer(&serde_json::json!({ "skipped": skipped }))
     }
 
@@ -56,7 +56,7 @@ impl Rest {
         let saved: SavedAccounts = serde_json::from_slice(&body).map_err(|_| {
             Error::invalid("the request body must be JSON with the `sharing` and `secrets` of a backup")
         })?;
-        answer(&self.cluster.restore_accounts(&saved, apply).await?)
+        answer(&self.cluster.backups().restore_accounts(&saved, apply).await?)
     }
 }
 

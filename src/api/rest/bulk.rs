@@ -59,12 +59,13 @@ impl Rest {
         let may_be_empty = call.query.flag("keep", false)?;
         let entries = Box::pin(entries(body, kind.starts_with(FORM), may_be_empty));
         match dry_run {
-            true => {
-                ndjson(self.cluster.preview(call.viewer, entries, options).await?, OnSuccess::EmptyTrailer)
-                    .await
-                    .map(as_json)
-            }
-            false => answer(&self.cluster.import(call.viewer, entries, options).await?),
+            true => ndjson(
+                self.cluster.files().preview(call.viewer, entries, options).await?,
+                OnSuccess::EmptyTrailer,
+            )
+            .await
+            .map(as_json),
+            false => answer(&self.cluster.files().import(call.viewer, entries, options).await?),
         }
     }
 }

@@ -79,7 +79,7 @@ pub(super) fn kind_name(kind: NodeKind) -> &'static str {
 
 impl Rest {
     pub(super) async fn content(&self, call: &RestCall) -> Result<Response> {
-        let target = self.cluster.target(content_path(&call.path)?, false).await?;
+        let target = self.cluster.network().target(content_path(&call.path)?, false).await?;
         self.files(call).check_named(&target.root.to_string())?;
         match self.content_at(call, &target.path).await {
             Err(error) => self.unread(error),
@@ -97,7 +97,7 @@ impl Rest {
 
     /// The blocks for one answer.
     pub(super) fn blocks(&self) -> Result<Arc<Blocks>> {
-        Blocks::of(self.cluster.ipfs(), true, FIRST_BLOCKS)
+        Blocks::of(self.cluster.local().ipfs(), true, FIRST_BLOCKS)
     }
 
     /// What is at a path, in the form that the query says.

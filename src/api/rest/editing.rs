@@ -131,7 +131,9 @@ impl Rest {
             return Err(Error::invalid("a CAR archive, or what expires or is not pinned, cannot go into a folder: add it without naming one"));
         }
         if !(is_demanded
-            || is_fit && self.cluster.has_tree() && (switch(call, "tree")? || options.replace.is_some()))
+            || is_fit
+                && self.cluster.local().has_tree()
+                && (switch(call, "tree")? || options.replace.is_some()))
         {
             return Ok(());
         }
@@ -153,13 +155,13 @@ impl Rest {
         let takes_name = options.replace.is_some() && current.is_none();
         if is_demanded {
             files.make_folders(&path, FolderForm::default()).await?;
-        } else if let Some(own) = own.as_ref().filter(|_| takes_name && self.cluster.has_claims()) {
+        } else if let Some(own) = own.as_ref().filter(|_| takes_name && self.cluster.local().has_claims()) {
             files.make_folders(&path, FolderForm::default()).await?;
             files.target_in(&path, Taken::Refuse)?;
             Box::pin(files.convert_name(name, &files.get(&path)?, own)).await?;
             current = files.find(&whole)?.map(|trail| trail.node.seen());
         } else if !files.find(&path)?.is_some_and(|folder| folder.node.is_folder())
-            || takes_name && self.cluster.holder_of(name).await?.is_some()
+            || takes_name && self.cluster.pins().holder_of(name).await?.is_some()
         {
             return Ok(());
         }

@@ -52,8 +52,8 @@ struct PinData<'a> {
 impl Rest {
     pub(super) async fn events(&self, call: &RestCall) -> Result<Response> {
         let form = Form::of(call)?;
-        let mark = mark(self.cluster.consensus().status().cluster_id);
-        let follower = self.cluster.follow_events(start(call, &mark)?).await?;
+        let mark = mark(self.cluster.local().consensus().status().cluster_id);
+        let follower = self.cluster.events().follow_events(start(call, &mark)?).await?;
         let teller = Teller {
             cluster: self.cluster.clone(),
             files: self.files(call),
@@ -179,15 +179,15 @@ impl Teller {
     /// The first event: who tells, and what is wrong at present.
     fn hello(&self, follower: &Follower) -> String {
         let mut out = String::new();
-        let members = self.cluster.consensus().members();
-        let me = members.iter().find(|member| member.peer_id == self.cluster.me()).map(label);
+        let members = self.cluster.local().consensus().members();
+        let me = members.iter().find(|member| member.peer_id == self.cluster.local().me()).map(label);
         let data = json!({ "board": me, "notices": follower.lasting() });
         self.form.write(&mut out, Some(&self.id(follower.place())), "ready", &data);
         out
     }
 
     fn tell(&self, heard: &[Happening]) -> String {
-        let (members, mut out) = (self.cluster.consensus().members(), String::new());
+        let (members, mut out) = (self.cluster.local().consensus().members(), String::new());
         for happening in heard {
             match happening {
                 Happening::Change(place, Event::File(file)) => {

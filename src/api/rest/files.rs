@@ -77,7 +77,7 @@ pub(super) fn shown(
 
 impl Rest {
     pub(super) fn files(&self, call: &RestCall) -> Files {
-        self.cluster.files(call.viewer.clone())
+        self.cluster.files().view(call.viewer.clone())
     }
 
     pub(super) async fn read_file(&self, call: &RestCall) -> Result<Response> {

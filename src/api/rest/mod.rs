@@ -93,7 +93,7 @@ impl Rest {
 
     async fn overview(&self, call: &RestCall) -> Result<Response> {
         let read_only = self.front.entrance().is_read_only(call.caller.as_deref());
-        let mut overview = self.cluster.overview().await?;
+        let mut overview = self.cluster.health().overview().await?;
         // Command lines before 0.12 refuse an answer with a concern that they do not know.
         if client_release(&call.headers).is_some_and(|release| release < (0, 12)) {
             let is_new = |concern| matches!(concern, Concern::Disk | Concern::Clock | Concern::Colocated);
@@ -105,7 +105,7 @@ impl Rest {
     /// That it is alive, and who it is: a client may want to know before it sends a password.
     fn health(&self) -> Response {
         let mut response = no_content();
-        if let Ok(id) = HeaderValue::from_str(&self.cluster.me().to_string()) {
+        if let Ok(id) = HeaderValue::from_str(&self.cluster.local().me().to_string()) {
             response.headers_mut().insert(PEER_ID, id);
         }
         response
@@ -144,12 +144,12 @@ impl Routed for Rest {
     }
 
     fn is_witness(&self) -> bool {
-        self.cluster.is_witness()
+        self.cluster.local().is_witness()
     }
 
     async fn respond(&self, route: &Route<Rest>, call: RestCall) -> Result<Response> {
         if route.method == "GET" && call.query.strong()? {
-            self.cluster.consensus().read_index().await?;
+            self.cluster.local().consensus().read_index().await?;
         }
         if TREE_ROUTES.contains(&call.word(0)) {
             let answer = (route.answer)(self, call).await;

@@ -12,12 +12,12 @@ use pinfold_base::error::Result;
 impl Rest {
     pub(super) async fn drain(&self, peer: &str, call: &RestCall) -> Result<Response> {
         let peer = parse_peer_id(peer).map_err(|e| e.context("error decoding Peer ID"))?;
-        let progress = self.cluster.drain(peer, switch(call, "undo")?)?;
+        let progress = self.cluster.placement().drain(peer, switch(call, "undo")?)?;
         ndjson(progress, OnSuccess::EmptyTrailer).await.map(as_json)
     }
 
     pub(super) async fn rebalance(&self, call: &RestCall) -> Result<Response> {
-        let progress = self.cluster.rebalance(switch(call, "dry-run")?);
+        let progress = self.cluster.placement().rebalance(switch(call, "dry-run")?);
         ndjson(progress, OnSuccess::EmptyTrailer).await.map(as_json)
     }
 }

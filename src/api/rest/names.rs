@@ -77,7 +77,7 @@ impl Rest {
         let (looked, files) = (word.clone(), self.files(call));
         let mut meant = Vec::from_iter(self.meant_file(call).await?);
         let is_free = meant.is_empty();
-        let mut pages = self.cluster.pages_of_pins(PAGE, move |pins| {
+        let mut pages = self.cluster.local().pages_of_pins(PAGE, move |pins| {
             // A name that no entry has falls back to the added entry with this pin name.
             let is_named = |pin: &Pin| is_free && pin.name == looked && files.is_listed_entry(pin);
             pins.iter()
@@ -101,7 +101,7 @@ impl Rest {
     /// The file or folder that a word names: as a path below the outermost folder that is pinned as a whole, if there is one.
     async fn meant_file(&self, call: &RestCall) -> Result<Option<Meant>> {
         let (files, path) = (self.files(call), call.tree_path().unwrap_or_default());
-        if path.0.is_empty() || !self.cluster.has_tree() {
+        if path.0.is_empty() || !self.cluster.local().has_tree() {
             return Ok(None);
         }
         let Some(trail) = files.find(&path)? else { return Ok(None) };
@@ -122,7 +122,7 @@ impl Rest {
     ) -> Result<NamedPage> {
         let (files, mut page, mut newest) =
             (self.files(call), NamedPage { count: 0, results: Vec::new() }, BTreeMap::new());
-        if !self.cluster.has_tree() || switch(call, "pins")? {
+        if !self.cluster.local().has_tree() || switch(call, "pins")? {
             return Ok(page);
         }
         let mut all = shown(&files, &files.get(&TreePath::default())?.node, call.query.get("search"));
@@ -166,7 +166,7 @@ impl Rest {
         };
         let (count, found) = self.listings.page(Part { cids: Vec::new(), wanted, before, limit }).await?;
         let contents: Vec<_> = found.iter().map(|found| (found.pin.cid, found.stand.copies > 0)).collect();
-        let sizes = self.cluster.sizes_of(&contents).await;
+        let sizes = self.cluster.local().sizes_of(&contents).await;
         let row = |(FoundPin { pin, request, stand }, size)| {
             named(request.name, pin.cid.to_string(), size, request.created, stand)
         };

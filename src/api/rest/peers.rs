@@ -20,7 +20,7 @@ struct AddPeer {
 
 impl Rest {
     pub(super) async fn peers(&self) -> Result<Response> {
-        ndjson(self.cluster.peers().await?, OnSuccess::EmptyTrailer).await.map(as_json)
+        ndjson(self.cluster.health().peers().await?, OnSuccess::EmptyTrailer).await.map(as_json)
     }
 
     pub(super) async fn peer_add(&self, call: RestCall) -> Result<Response> {
@@ -28,7 +28,7 @@ impl Rest {
         let wanted: AddPeer =
             serde_json::from_slice(&body).map_err(|_| Error::invalid("error decoding request body"))?;
         let peer = parse_peer_id(&wanted.peer_id).map_err(|_| Error::invalid("error decoding peer_id"))?;
-        answer(&self.cluster.peer_add(peer).await?)
+        answer(&self.cluster.health().peer_add(peer).await?)
     }
 
     pub(super) async fn peer_remove(&self, peer: &str, call: &RestCall) -> Result<Response> {
@@ -36,13 +36,13 @@ impl Rest {
         let is_stolen = switch(call, "stolen")?;
         let shows_progress = switch(call, "progress")?;
         let progress = if is_stolen {
-            self.cluster.peer_stolen(peer).await?;
-            let message = self.cluster.lost_with(peer, &call.viewer).await;
+            self.cluster.membership().peer_stolen(peer).await?;
+            let message = self.cluster.placement().lost_with(peer, &call.viewer).await;
             stream::iter([Ok(MoveProgress { done: true, message, ..MoveProgress::default() })]).boxed()
         } else if shows_progress {
-            self.cluster.peer_removal(peer, call.viewer.clone())
+            self.cluster.membership().peer_removal(peer, call.viewer.clone())
         } else {
-            return self.cluster.peer_remove(peer).await.map(|()| no_content());
+            return self.cluster.membership().peer_remove(peer).await.map(|()| no_content());
         };
         if !shows_progress {
             return Ok(no_content());

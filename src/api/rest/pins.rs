@@ -42,7 +42,7 @@ impl Rest {
     }
 
     pub(super) async fn unpin_path(&self, call: &RestCall) -> Result<Response> {
-        self.unpin_cid(self.cluster.resolve(&ipfs_path(call)?).await?, call).await
+        self.unpin_cid(self.cluster.network().resolve(&ipfs_path(call)?).await?, call).await
     }
 
     async fn unpin_cid(&self, cid: Cid, call: &RestCall) -> Result<Response> {
@@ -59,7 +59,7 @@ impl Rest {
 
     pub(super) async fn collect_garbage(&self, call: &RestCall) -> Result<Response> {
         let shows_cids = self.files(call).before_collection().await;
-        let mut collected = self.cluster.gc(call.query.local()).await;
+        let mut collected = self.cluster.pins().gc(call.query.local()).await;
         for peer in collected.peer_map.values_mut() {
             peer.keys.retain(|key| shows_cids || key.key.is_none());
         }
@@ -67,7 +67,7 @@ impl Rest {
     }
 
     pub(super) async fn allocation(&self, cid: &str) -> Result<Response> {
-        answer(&self.cluster.allocation(&decode_cid(cid)?).await?.to_json())
+        answer(&self.cluster.local().allocation(&decode_cid(cid)?).await?.to_json())
     }
 
     pub(super) async fn allocations(&self, call: &RestCall) -> Result<Response> {
@@ -77,11 +77,11 @@ impl Rest {
             Ok(())
         };
         if switch(call, "tree")? {
-            let lines = runtime::unblocked(self.cluster.tree().export(call.viewer.clone()));
+            let lines = runtime::unblocked(self.cluster.local().tree().export(call.viewer.clone()));
             return written(lines, append, OnSuccess::EmptyTrailer).await.map(as_json);
         }
         let files = self.files(call);
-        let pages = self.cluster.pages_of_pins(PINS_TOGETHER, move |page| {
+        let pages = self.cluster.local().pages_of_pins(PINS_TOGETHER, move |page| {
             let (mut lines, mut holders) = (Vec::new(), Holders::default());
             let mut wanted = page.into_iter().filter(|pin| wanted.matches(pin.kind) && files.shows(pin));
             wanted.try_for_each(|pin| append_pin(&mut lines, &files.with_version(pin)?, &mut holders))?;
@@ -102,10 +102,10 @@ impl Rest {
             progress: String,
         }
         let cid = decode_cid(cid)?;
-        let info = self.cluster.status(&cid, call.query.local()).await?;
+        let info = self.cluster.pins().status(&cid, call.query.local()).await?;
         let is = |status| info.peer_map.values().any(|on| on.status == status);
         if is(Status::Pinning) && !is(Status::Pinned) {
-            if let Some(progress) = self.cluster.search_progress(&cid).await {
+            if let Some(progress) = self.cluster.network().search_progress(&cid).await {
                 return answer(&Searched { info, progress });
             }
         }
@@ -117,14 +117,14 @@ impl Rest {
         let statuses = match call.query.get("cids") {
             None => {
                 let filter = StatusFilter::parse(call.query.get("filter").unwrap_or_default())?;
-                self.cluster.status_all(filter, local).await?
+                self.cluster.pins().status_all(filter, local).await?
             }
             Some(cids) => {
                 let cids = cids.split(',').map(decode_cid).collect::<Result<Vec<Cid>>>()?;
                 let cluster = self.cluster.clone();
                 let status = move |cid: Cid| {
                     let cluster = cluster.clone();
-                    async move { cluster.status(&cid, local).await }
+                    async move { cluster.pins().status(&cid, local).await }
                 };
                 stream::iter(cids).map(status).buffered(STATUSES_AT_ONCE).boxed()
             }
@@ -152,20 +152,20 @@ impl Rest {
     }
 
     pub(super) async fn recover(&self, cid: &str, call: &RestCall) -> Result<Response> {
-        answer(&self.cluster.recover(&decode_cid(cid)?, call.query.local()).await?)
+        answer(&self.cluster.pins().recover(&decode_cid(cid)?, call.query.local()).await?)
     }
 
     pub(super) async fn sync(&self, cid: &str, call: &RestCall) -> Result<Response> {
-        answer(&self.cluster.sync(&decode_cid(cid)?, call.query.local()).await?)
+        answer(&self.cluster.pins().sync(&decode_cid(cid)?, call.query.local()).await?)
     }
 
     pub(super) async fn sync_all(&self, call: &RestCall) -> Result<Response> {
-        let synced = self.cluster.sync_all(call.query.local()).await;
+        let synced = self.cluster.pins().sync_all(call.query.local()).await;
         ndjson(self.visible(call, synced), OnSuccess::EmptyTrailer).await.map(as_json)
     }
 
     pub(super) async fn recover_all(&self, call: &RestCall) -> Result<Response> {
-        let recovered: BoxStream<'static, _> = self.cluster.recover_all(call.query.local()).await?;
+        let recovered: BoxStream<'static, _> = self.cluster.pins().recover_all(call.query.local()).await?;
         ndjson(self.visible(call, recovered), OnSuccess::EmptyTrailer).await.map(as_json)
     }
 }

@@ -20,7 +20,8 @@ impl Rest {
         let Switch { scope } = form(&mut call, r#"{"scope":"off"}, or with "marked" or "all""#).await?;
         let (cluster, (tell, told)) = (self.cluster.clone(), oneshot::channel());
         // A client that hangs up must not leave the board half switched.
-        runtime::spawn(async move { drop(tell.send(cluster.switch_public(scope).await)) }).detach();
+        runtime::spawn(async move { drop(tell.send(cluster.publishing().switch_public(scope).await)) })
+            .detach();
         answer(&told.await.map_err(|_| Error::unavailable("this peer is stopping"))??)
     }
 

@@ -27,7 +27,7 @@ impl Rest {
     pub(super) async fn removed(&self, call: &RestCall) -> Result<Response> {
         let (files, limit) =
             (self.files(call), call.query.number("limit")?.unwrap_or(LIMITS[0]).min(LIMITS[1]));
-        self.cluster.consensus().check_version(pinfold_state::version::FILES)?;
+        self.cluster.local().consensus().check_version(pinfold_state::version::FILES)?;
         let search = fold(call.query.get("search").unwrap_or_default());
         let (mut page, mut newest, mut all) = (RemovedPage::default(), VecDeque::new(), files.removed());
         while let Some((origin, node)) = all.try_next().await? {

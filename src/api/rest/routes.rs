@@ -9,9 +9,9 @@ use std::sync::LazyLock;
 pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
     routes! { Rest:
         GET "/id" Reader IpfsCluster AllPeers "This peer: its id, name, version, addresses and IPFS node.",
-            |api, _| answer(&api.cluster.id().await);
+            |api, _| answer(&api.cluster.health().id().await);
         GET "/version" Reader IpfsCluster AllPeers "The version of this peer.",
-            |api, _| answer(&api.cluster.version());
+            |api, _| answer(&api.cluster.local().version());
         GET "/overview" Reader Pinfold AllPeers "Boards, content and what wants attention, as `pinfold overview` shows them.",
             |api, call| api.overview(&call).await;
         GET "/events" Reader Pinfold Holders "Changes of pins and messages, as they happen; `files=true` adds changes of files.",
@@ -28,11 +28,11 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         POST "/rebalance" Owner Pinfold Holders "Moves copies to members that hold few; `dry-run=true` only lists them.",
             |api, call| api.rebalance(&call).await;
         GET "/scrub" Reader Pinfold Holders "When each member last verified its blocks, and what it repaired.",
-            |api, _| answer(&api.cluster.scrubs().await);
+            |api, _| answer(&api.cluster.placement().scrubs().await);
         POST "/scrub" Owner Pinfold Holders "Has every member verify all its blocks now.",
-            |api, _| answer(&api.cluster.start_scrub().await);
+            |api, _| answer(&api.cluster.placement().start_scrub().await);
         GET "/invitations" Owner Pinfold Holders "Invitations, and who joined with them.",
-            |api, _| answer(&api.cluster.invitations()?);
+            |api, _| answer(&api.cluster.membership().invitations()?);
         POST "/invitations" Owner Pinfold Holders "Invites boards: `boards`, `for`, `witness`; `token=true` returns the token as well.",
             |api, call| api.invite(&call).await;
         DELETE "/invitations/ID" Owner Pinfold Holders "Withdraws an invitation.",
@@ -170,7 +170,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.collect_garbage(&call).await;
 
         GET "/public" Reader Pinfold AllPeers "What this board shares on the public network, and whether it is reachable.",
-            |api, _| answer(&api.cluster.public_status());
+            |api, _| answer(&api.cluster.network().public_status());
         POST "/public" Admin Pinfold Holders "Makes this board public or private; JSON with `scope`: `all`, `marked` or `off`.",
             |api, call| api.switch_public(call).await;
         POST "/public/CID" Owner Pinfold Holders "Marks a pin as public.",
@@ -188,32 +188,34 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.shared(call).await;
 
         GET "/monitor/metrics" Reader IpfsCluster AllPeers "The names of the metrics that members exchange.",
-            |api, _| answer(&api.cluster.metric_names());
+            |api, _| answer(&api.cluster.metrics().metric_names());
         GET "/monitor/metrics/NAME" Reader IpfsCluster AllPeers "The latest values of one metric.",
-            |api, call| answer(&api.cluster.metrics(call.word(2)));
+            |api, call| answer(&api.cluster.metrics().latest(call.word(2)));
         GET "/health" Anyone IpfsCluster AllPeers "204 if the peer is alive; `X-Peer-Id` is its id.",
             |api, _| Ok(api.health());
         GET "/health/graph" Reader IpfsCluster AllPeers "Which peers are connected.",
-            |api, _| answer(&api.cluster.graph().await?);
+            |api, _| answer(&api.cluster.health().graph().await?);
         GET "/health/alerts" Reader IpfsCluster AllPeers "Members that stopped responding, newest first.",
-            |api, _| answer(&api.cluster.alerts());
+            |api, _| answer(&api.cluster.metrics().alerts());
         POST "/alerts/test" Owner Pinfold AllPeers "Sends a test alert as `notifications` of service.json says: `message`.",
             |api, call| api.test_alert(&call).await;
         GET "/health/bandwidth" Reader IpfsCluster AllPeers "Traffic with the other members.",
-            |api, _| answer(&api.cluster.bandwidth());
+            |api, _| answer(&api.cluster.metrics().bandwidth());
         GET "/health/clocks" Reader Pinfold AllPeers "The clock differences between members.",
-            |api, _| answer(&api.cluster.clocks().await);
+            |api, _| answer(&api.cluster.local().clocks().await);
         GET "/health/content" Reader Pinfold AllPeers "Whether every pin has enough copies.",
-            |api, _| answer(&api.cluster.content_health().await?);
+            |api, _| answer(&api.cluster.health().content_health().await?);
         GET "/health/files/../" Reader Pinfold Holders "Files with no copy (`lost=true`) or too few (`at-risk=true`), one per line: `limit`.",
             |api, call| api.files_at_risk(&call).await;
         GET "/health/consensus" Reader Pinfold AllPeers "The leader, the voters and the position in the log.",
-            |api, _| answer(&api.cluster.consensus_health());
+            |api, _| answer(&api.cluster.health().consensus_health());
+        GET "/health/workers" Owner Pinfold AllPeers "This peer's background jobs, each with its status and last error.",
+            |api, _| answer(&api.cluster.local().workers().statuses());
         POST "/token" Reader IpfsCluster AllPeers "Issues a token for the user; `expire-in` limits its life.",
             |api, call| api.front.token(&call);
 
         GET "/users" Admin Pinfold Holders "The users of the cluster.",
-            |api, _| answer(&api.cluster.users()?);
+            |api, _| answer(&api.cluster.accounts().users()?);
         POST "/users" Admin Pinfold Holders "Adds a user; JSON with `name`, `password`, `read_only`.",
             |api, call| api.add_user(call).await;
         POST "/users/import" Socket Pinfold Holders "The same for a user of service.json, whose tokens stay valid.",
@@ -221,13 +223,13 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         PATCH "/users/NAME" Reader Pinfold Holders "Changes `password` or `read_only`; JSON. Only for admins, except for one's own password.",
             |api, call| api.change_user(call).await;
         DELETE "/users/NAME" Admin Pinfold Holders "Removes a user.",
-            |api, call| api.cluster.remove_user(call.word(1)).await.map(|()| no_content());
+            |api, call| api.cluster.accounts().remove_user(call.word(1)).await.map(|()| no_content());
         GET "/tokens" Admin Pinfold Holders "The named tokens, with their last use.",
-            |api, _| answer(&api.cluster.tokens()?);
+            |api, _| answer(&api.cluster.accounts().tokens()?);
         POST "/tokens" Admin Pinfold Holders "Creates a named token; JSON with `name`, `for`, `read_only`, `user`.",
             |api, call| api.add_token(call).await;
         DELETE "/tokens/NAME" Admin Pinfold Holders "Revokes a named token.",
-            |api, call| api.cluster.remove_token(call.word(1)).await.map(|()| no_content());
+            |api, call| api.cluster.accounts().remove_token(call.word(1)).await.map(|()| no_content());
         GET "/session" Anyone Pinfold AllPeers "Who is asking, and whether a login is required.",
             |api, call| api.visitor(&call).await;
         POST "/session" Anyone Pinfold AllPeers "Signs in and sets a cookie; JSON with `name`, `password`, `stay`.",

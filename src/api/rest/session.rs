@@ -43,7 +43,7 @@ impl Rest {
             user: caller.map(|caller| caller.name()),
             login_required: entrance.requires_login(headers, call.remote),
             admin: identified.is_ok()
-                && !self.cluster.is_witness()
+                && !self.cluster.local().is_witness()
                 && entrance.authorise(caller, Who::Admin, headers, call.remote).await.is_ok(),
             can_change_password: caller.is_some_and(|caller| caller.user().is_some()),
         })?;
@@ -72,9 +72,11 @@ impl Rest {
         let caller = call.caller.as_ref().filter(|caller| caller.is_person());
         let caller = caller.ok_or_else(|| Error::invalid("nobody is signed in"))?;
         let ended = match (switch(call, "everywhere")?, caller.session()) {
-            _ if self.cluster.is_witness() => Err(Error::conflict("a witness cannot record that")),
-            (true, _) => self.cluster.sign_out_everywhere(&caller.name()).await,
-            (false, Some((id, expires))) => self.cluster.sign_out(&caller.name(), id, expires).await,
+            _ if self.cluster.local().is_witness() => Err(Error::conflict("a witness cannot record that")),
+            (true, _) => self.cluster.accounts().sign_out_everywhere(&caller.name()).await,
+            (false, Some((id, expires))) => {
+                self.cluster.accounts().sign_out(&caller.name(), id, expires).await
+            }
             (false, None) => Ok(()),
         };
         // This device forgets its session even if the cluster cannot record that.

@@ -63,16 +63,17 @@ impl Rest {
         let word = call.path.get(1).map_or("", String::as_str);
         // The same words for all reasons, so that nobody learns from them what there is.
         let over = || Error::not_found("this link is invalid or has expired");
-        let id = self.cluster.link_id(word)?.ok_or_else(over)?;
+        let id = self.cluster.files().link_id(word)?.ok_or_else(over)?;
         let inside = call.path.get(2..).unwrap_or_default();
         if inside.iter().any(|name| ["", ".", ".."].contains(&name.as_str()) || name.contains(['/', '\0'])) {
             return Err(over());
         }
-        let files = self.cluster.files(Viewer::Other);
+        let files = self.cluster.files().view(Viewer::Other);
         let prefix = call.prefix()?;
         if let Some(top) = files.linked(id)? {
             let title = raw::shown(&top.node.name);
-            let node = self.cluster.tree().descend(top, &TreePath::of(inside)?)?.ok_or_else(over)?.node;
+            let node =
+                self.cluster.local().tree().descend(top, &TreePath::of(inside)?)?.ok_or_else(over)?.node;
             if !node.is_folder() || call.query.get("format").is_some() {
                 return self.download(&call, &files, &node).await;
             }
@@ -81,7 +82,7 @@ impl Rest {
                 shown(&files, &node, None).map(|found| found.map(|(name, node)| listed(&name, &node)));
             return Ok(folder(prefix, word, &title, &inside, entries.boxed()));
         }
-        let link = self.cluster.linked(id)?.ok_or_else(over)?;
+        let link = self.cluster.files().linked(id)?.ok_or_else(over)?;
         let mut path = ContentPath::from(link.cid);
         path.names = link.path.split('/').filter(|name| !name.is_empty()).map(raw::bytes).collect();
         let title = path.names.last().map(|name| raw::shown(&raw::text(name)));

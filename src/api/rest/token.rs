@@ -49,7 +49,7 @@ impl Rest {
                  this board, with sudo if it runs as a service",
             )));
         }
-        let id = self.cluster.id().await;
+        let id = self.cluster.health().id().await;
         let others = id.cluster_peers_addresses.unwrap_or_default();
         let all = id.addresses.iter().flatten().chain(&others).filter_map(|address| address.parse().ok());
         let peers: Vec<Multiaddr> = all.take(MAX_INVITE_PEERS).collect();
@@ -65,7 +65,7 @@ impl Rest {
 
     /// The token of an invitation that was just made.
     pub(super) fn with_token(&self, invitation: Invitation, hosts: Hosts) -> Result<Invited> {
-        let secret = self.cluster.keys().ring().present;
+        let secret = self.cluster.local().keys().ring().present;
         let secret = secret.ok_or_else(|| Error::conflict("this cluster has no secret"))?;
         let number = |text: &str| {
             u64::from_str_radix(text, 16).map_err(|e| Error::internal(format!("invalid invitation id: {e}")))

@@ -19,22 +19,22 @@ impl Rest {
         let life = call.query.get("for").map_or(Ok(LIFE), |text| duration(text).context("for"));
         let (boards, life, witness) = (boards?, life?, switch(call, "witness")?);
         if !switch(call, "token")? {
-            return answer(&self.cluster.invite(boards, life, witness).await?);
+            return answer(&self.cluster.membership().invite(boards, life, witness).await?);
         }
         // Before there is an invitation that nobody could use.
         let hosts = self.may_show_token(call).await?;
-        answer(&self.with_token(self.cluster.invite(boards, life, witness).await?, hosts)?)
+        answer(&self.with_token(self.cluster.membership().invite(boards, life, witness).await?, hosts)?)
     }
 
     pub(super) async fn withdraw(&self, id: &str) -> Result<Response> {
         let parsed = u64::from_str_radix(id, 16);
         let id = parsed.map_err(|_| Error::invalid(format!("\"{id}\" is not an invitation id")))?;
-        self.cluster.end_invitation(id).await?;
+        self.cluster.membership().end_invitation(id).await?;
         Ok(no_content())
     }
 
     pub(super) async fn change_secret(&self) -> Result<Response> {
-        self.cluster.change_secret().await?;
+        self.cluster.membership().change_secret().await?;
         Ok(no_content())
     }
 }

@@ -103,7 +103,7 @@ impl Rest {
         };
         let adding = async {
             self.direct_upload(&call, &mut options).await?;
-            self.cluster.add(options, parts).await
+            self.cluster.files().add(options, parts).await
         };
         let added = match adding.await {
             Ok(added) => added,

@@ -41,13 +41,13 @@ struct NewToken {
 impl Rest {
     pub(super) async fn add_user(&self, mut call: RestCall) -> Result<Response> {
         let NewUser { name, password, read_only } = form(&mut call, NEW_USER).await?;
-        self.cluster.add_user(&name, &password, read_only).await?;
+        self.cluster.accounts().add_user(&name, &password, read_only).await?;
         Ok(no_content())
     }
 
     pub(super) async fn import_user(&self, mut call: RestCall) -> Result<Response> {
         let NewUser { name, password, read_only } = form(&mut call, NEW_USER).await?;
-        self.cluster.import_user(&name, &password, read_only).await?;
+        self.cluster.accounts().import_user(&name, &password, read_only).await?;
         Ok(no_content())
     }
 
@@ -66,18 +66,18 @@ impl Rest {
         if password.is_none() && read_only.is_none() {
             return Err(Error::invalid("there is nothing to change: send password or read_only"));
         }
-        self.cluster.change_user(call.word(1), password.as_deref(), read_only).await?;
+        self.cluster.accounts().change_user(call.word(1), password.as_deref(), read_only).await?;
         Ok(no_content())
     }
 
     pub(super) async fn add_token(&self, mut call: RestCall) -> Result<Response> {
         let new: NewToken = form(&mut call, r#"{"name": "backup", "for": "90d", "read_only": true}"#).await?;
         let life = new.life.as_deref().map(duration).transpose().context("for")?;
-        let roster = self.cluster.accounts().roster()?;
+        let roster = self.cluster.local().accounts().roster()?;
         let user = match &new.user {
             Some(name) => Some(roster.user(&fold(name))?),
             None => call.caller.as_ref().and_then(|caller| caller.user()),
         };
-        answer(&self.cluster.add_token(&new.name, life, new.read_only, user).await?)
+        answer(&self.cluster.accounts().add_token(&new.name, life, new.read_only, user).await?)
     }
 }

@@ -43,7 +43,7 @@ impl Rest {
     /// The versions of the file that a call names; none if the name is a pin's.
     async fn file_versions(&self, call: &RestCall) -> Result<Vec<Node>> {
         match call.tree_path() {
-            Ok(path) if self.cluster.has_tree() => self.files(call).versions(&path).await,
+            Ok(path) if self.cluster.local().has_tree() => self.files(call).versions(&path).await,
             _ => Ok(Vec::new()),
         }
     }
@@ -51,7 +51,7 @@ impl Rest {
     /// The version of a file that a call names by its CID, an older one if there are two.
     async fn file_version(&self, call: &RestCall) -> Result<Option<Node>> {
         let (_, cid) = call.version()?;
-        if !self.cluster.has_tree() {
+        if !self.cluster.local().has_tree() {
             return Ok(None);
         }
         let (files, mut all) = (self.editing(call).await?, self.file_versions(call).await?);
@@ -78,7 +78,7 @@ impl Rest {
             });
         }
         if all.first().is_none_or(|newest| newest.replaced.is_some()) {
-            all.splice(..0, self.cluster.versions(&call.name()).await?);
+            all.splice(..0, self.cluster.pins().versions(&call.name()).await?);
         }
         answer(&all)
     }
@@ -88,7 +88,7 @@ impl Rest {
         match self.file_version(call).await? {
             Some(node) if node.origin.is_none() => {}
             Some(node) => self.files(call).revert(&call.tree_path()?, node.id).await?,
-            None => self.cluster.bring_back(&name, cid).await?,
+            None => self.cluster.pins().bring_back(&name, cid).await?,
         }
         Ok(no_content())
     }
@@ -97,7 +97,7 @@ impl Rest {
         let (name, cid) = call.version()?;
         match self.file_version(call).await?.filter(|node| node.origin.is_some()) {
             Some(node) => self.files(call).forget(Some(node.id)).await?,
-            None => self.cluster.forget_version(&name, cid).await?,
+            None => self.cluster.pins().forget_version(&name, cid).await?,
         }
         Ok(no_content())
     }

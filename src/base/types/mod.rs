@@ -1,4 +1,4 @@
-//! What rooms tell each other and the world, as JSON: pins, statuses, peers, errors.
+//! What crates tell each other and the world, as JSON: pins, statuses, peers, errors.
 //!
 //! Server, command line, calls between peers and files of pins share these shapes. Field order is the order on the wire; `null`
 //! and `[]` are as ipfs-cluster writes them. Nothing here knows where the values come from.
@@ -12,6 +12,7 @@ mod peer;
 mod pin;
 mod public;
 mod status;
+mod worker;
 
 pub use accounts::{Certificates, FailedLogins, OpenDoor, TokenInfo, UserInfo};
 pub use content::{AddedOutput, GcKey, GlobalRepoGc, RepoGc, Shortfall};
@@ -24,6 +25,7 @@ pub use peer::{
 pub use pin::{type_name, PinJson, PinMode, PinRequestJson, PinType, PIN_TYPES};
 pub use public::{PublicBoard, PublicStatus, Scope, FOLLOW_KEY, PUBLIC_KEY};
 pub use status::{GlobalPinInfo, PinInfo, Status, StatusFilter};
+pub use worker::{WorkerState, WorkerStatus};
 
 use serde::{Deserialize, Serialize};
 

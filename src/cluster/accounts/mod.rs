@@ -1,10 +1,11 @@
 //! The cluster's users, tokens and certificate authority, as this board knows them.
 //!
 //! The replicated [`Roster`] says who exists, and the [`Vault`] has the secrets that it refers to. [`Accounts`] joins the two
-//! for the doors, which read it, and for `cluster`, which changes it. See decision 30.
+//! for the APIs, which read it, and for the services here, which change it. See decision 30.
 //!
 //! | file | contents |
 //! |---|---|
+//! | `users`, `secrets` | the services that change accounts, and that carry secrets between boards |
 //! | `vault` | the secrets, in a file of the peer's folder |
 //! | `tokens` | what a named token looks like, and when each was last used |
 //! | `failures` | failed logins |
@@ -14,7 +15,9 @@
 
 pub mod authority;
 mod failures;
+pub(crate) mod secrets;
 pub mod tokens;
+pub(crate) mod users;
 mod vault;
 
 pub use failures::Failures;

@@ -1,8 +1,8 @@
 //! Restores what decides who gets at the content: users, tokens, the authority, IPNS keys, links and public marks.
 
 use super::format::{PublicEntry, Secrets, Sharing};
+use super::BackupService;
 use crate::accounts::fingerprint;
-use crate::Cluster;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_state::public::{Followed, NameKey, PublicChange};
@@ -50,11 +50,11 @@ impl AccountsReport {
     }
 }
 
-impl Cluster {
+impl BackupService {
     /// Adds what the cluster lacks; without `apply`, only names it.
     pub async fn restore_accounts(&self, saved: &SavedAccounts, apply: bool) -> Result<AccountsReport> {
-        self.check_writable()?;
-        self.catch_up().await?;
+        self.local.check_writable()?;
+        self.local.catch_up().await?;
         let SavedAccounts { sharing, secrets } = saved;
         let mut report = AccountsReport { applied: apply, ..AccountsReport::default() };
         self.restore_links(&sharing.links, &secrets.addresses, &mut report).await?;
@@ -69,14 +69,17 @@ impl Cluster {
     }
 
     async fn restore_marks(&self, sharing: &Sharing, report: &mut AccountsReport) -> Result<()> {
-        let publicity = self.publicity()?;
+        let publicity = self.local.publicity()?;
         for entry in &sharing.public {
             let what = format!("the public mark of {:?}", entry.path);
             match self.restored_entry(entry)? {
                 None => report.missing.push(format!("{what}: that is missing, or has other content here")),
                 Some(id) if publicity.entries.contains(&id) || !report.lacks(&what) => {}
                 Some(id) => {
-                    _ = report.check(&what, self.change_publicity(PublicChange::MarkEntry(id, true)).await)?
+                    _ = report.check(
+                        &what,
+                        self.network.change_publicity(PublicChange::MarkEntry(id, true)).await,
+                    )?
                 }
             }
         }
@@ -86,14 +89,14 @@ impl Cluster {
         if publicity.everything.is_some() {
             report.notes.push("whether all content is public stays as this cluster has decided".to_owned());
         } else if report.lacks("the decision whether all content is public") {
-            self.change_publicity(PublicChange::Everything { on, unless_decided: true }).await?;
+            self.network.change_publicity(PublicChange::Everything { on, unless_decided: true }).await?;
         }
         Ok(())
     }
 
     /// The entry itself, or one of its name and content. Anything else of that name must not become public.
     fn restored_entry(&self, entry: &PublicEntry) -> Result<Option<Id>> {
-        let tree = self.tree();
+        let tree = self.local.tree();
         if tree.node(entry.id)?.is_some() {
             return Ok(Some(entry.id));
         }
@@ -104,12 +107,12 @@ impl Cluster {
     }
 
     async fn restore_followed(&self, saved: &[(String, u64)], report: &mut AccountsReport) -> Result<()> {
-        let known = Followed::read(&*self.inner.state)?;
+        let known = Followed::read(&*self.local.state)?;
         for (name, sequence) in saved.iter().cloned() {
             if known.highest(&name) < sequence
                 && report.lacks(&format!("the sequence number of /ipns/{name}"))
             {
-                self.change_publicity(PublicChange::Seen { name, sequence, reset: false }).await?;
+                self.network.change_publicity(PublicChange::Seen { name, sequence, reset: false }).await?;
             }
         }
         Ok(())
@@ -123,7 +126,7 @@ impl Cluster {
         report: &mut AccountsReport,
     ) -> Result<()> {
         let what = format!("the IPNS key {name:?}");
-        let keys = self.publicity()?.keys;
+        let keys = self.local.publicity()?.keys;
         let known = keys.iter().find(|(_, known)| known.id == key.id);
         let published =
             key.published.clone().filter(|_| known.is_none_or(|(_, known)| known.published.is_none()));
@@ -142,19 +145,19 @@ impl Cluster {
         };
         if known.is_none() {
             let add = PublicChange::AddKey { name: name.clone(), id: key.id.clone(), secret: key.secret };
-            let added = self.commit_secret(secret(secrets, &key.secret)?, Command::Public(add)).await;
+            let added = self.secrets.commit_secret(secret(secrets, &key.secret)?, Command::Public(add)).await;
             if !report.check(&what, added)? {
                 return Ok(());
             }
         }
         match published {
-            Some(published) => self.change_publicity(PublicChange::Publish(name, published)).await,
+            Some(published) => self.network.change_publicity(PublicChange::Publish(name, published)).await,
             None => Ok(()),
         }
     }
 
     async fn restore_roster(&self, secrets: &Secrets, report: &mut AccountsReport) -> Result<()> {
-        let here = self.accounts().roster()?;
+        let here = self.local.accounts().roster()?;
         let mut new = Roster { sign_outs: secrets.roster.sign_outs.clone(), ..Roster::default() };
         for (key, user) in &secrets.roster.users {
             let what = format!("the user {:?}", user.name);
@@ -182,7 +185,8 @@ impl Cluster {
         if needed.is_empty() {
             return Ok(());
         }
-        let merged = self.commit_secrets(needed, Command::Roster(RosterChange::Merge(Box::new(new)))).await;
+        let merged =
+            self.secrets.commit_secrets(needed, Command::Roster(RosterChange::Merge(Box::new(new)))).await;
         if report.check("users, tokens and the certificate authority", merged)? {
             log::info!(target: "accounts", "accounts were restored from a backup");
         }

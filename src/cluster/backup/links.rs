@@ -2,15 +2,14 @@
 
 use super::accounts::AccountsReport;
 use super::format::{Extra, SavedLink};
-use crate::Cluster;
+use super::BackupService;
+use crate::files::link_addresses::derived_proof;
 use futures::{Stream, TryStreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::input::path::TreePath;
-use pinfold_net::Key;
 use pinfold_state::roster::addresses::{masks, xor, Proof};
 use pinfold_state::roster::RosterChange;
-use pinfold_state::store::StateStore;
 use pinfold_state::tree::{
     Batch, Entry, Id, Lookup as _, Node, Op, StoredCid, Trail, Tree, TreeChange, LINKED, REMOVED, ROOT,
 };
@@ -71,33 +70,10 @@ fn extras(tree: &Tree, mut node: Node, judged: &mut Option<StoredCid>) -> Result
     Ok(extras)
 }
 
-fn derived_proof(id: u64, secret: &Key) -> Proof {
-    let key = ShareLink::key(id, secret);
-    std::array::from_fn(|at| key[at])
-}
-
-impl Cluster {
-    /// The secret part of a link's address.
-    pub(crate) fn link_proof(&self, id: u64) -> Result<Proof> {
-        let mask = masks(&*self.inner.state)?.remove(&id).unwrap_or_default();
-        Ok(xor(&derived_proof(id, &self.secret()?), &mask))
-    }
-
-    /// The same for many links. A cluster without a secret has none.
-    pub(super) fn link_proofs(
-        &self,
-        state: &dyn StateStore,
-        ids: impl Iterator<Item = u64>,
-    ) -> Result<BTreeMap<u64, Proof>> {
-        let Ok(secret) = self.secret() else { return Ok(BTreeMap::new()) };
-        let masks = masks(state)?;
-        let proof = |id| xor(&derived_proof(id, &secret), &masks.get(&id).copied().unwrap_or_default());
-        Ok(ids.map(|id| (id, proof(id))).collect())
-    }
-
+impl BackupService {
     /// Adds the entries of links to files that the tree lacks. Returns how many were skipped for lack of their pin.
     pub async fn restore_linked(&self, mut extras: impl Stream<Item = Result<Extra>> + Unpin) -> Result<u64> {
-        let tree = self.tree();
+        let tree = self.local.tree();
         let mut batch = Batch::default();
         let mut folders = HashSet::from([LINKED]);
         let mut skipped = 0;
@@ -105,7 +81,7 @@ impl Cluster {
             let Extra::Linked { folder, mut entry, owns } = extra else { continue };
             let mut has_pins = true;
             for cid in entry.pins() {
-                has_pins &= self.find(&cid)?.is_some();
+                has_pins &= self.local.find(&cid)?.is_some();
             }
             if !has_pins || !folders.contains(&folder) {
                 skipped += 1;
@@ -131,7 +107,7 @@ impl Cluster {
             return Ok(());
         }
         let change = TreeChange { at: Timestamp::now().unix_nanos(), ops };
-        self.consensus().propose(Command::Tree(change)).await.map(drop)
+        self.local.consensus().propose(Command::Tree(change)).await.map(drop)
     }
 
     /// Adds the links to pins, and gives links of both kinds the addresses that they had.
@@ -142,9 +118,9 @@ impl Cluster {
         report: &mut AccountsReport,
     ) -> Result<()> {
         let now = Timestamp::now();
-        let mut existing: HashSet<Id> = saved(&self.tree())?.iter().map(|link| link.id).collect();
-        let proofs = self.link_proofs(&*self.inner.state, wanted.iter().map(|link| link.id))?;
-        let before = masks(&*self.inner.state)?;
+        let mut existing: HashSet<Id> = saved(&self.local.tree())?.iter().map(|link| link.id).collect();
+        let proofs = self.files.link_proofs(&*self.local.state, wanted.iter().map(|link| link.id))?;
+        let before = masks(&*self.local.state)?;
         let mut masks = before.clone();
         for link in wanted.iter().filter(|link| now < link.until) {
             let what = format!("the link to {:?}", link.name);
@@ -159,19 +135,19 @@ impl Cluster {
                 };
                 let SavedLink { id, made, until, .. } = *link;
                 let new = ShareLink { id, cid, path, name: link.name.clone(), made, until };
-                let given = self.consensus().propose(Command::Link(LinkChange::Give(new))).await;
+                let given = self.local.consensus().propose(Command::Link(LinkChange::Give(new))).await;
                 if !report.check(&what, given.map(drop))? {
                     continue;
                 }
                 existing.insert(id);
             }
             if let Some(address) = address {
-                masks.insert(link.id, xor(address, &derived_proof(link.id, &self.secret()?)));
+                masks.insert(link.id, xor(address, &derived_proof(link.id, &self.local.secret()?)));
             }
         }
         if masks != before {
             masks.retain(|id, _| existing.contains(id));
-            self.change_roster(RosterChange::SetLinkMasks(masks)).await?;
+            self.secrets.change_roster(RosterChange::SetLinkMasks(masks)).await?;
         }
         Ok(())
     }

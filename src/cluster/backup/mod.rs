@@ -21,3 +21,45 @@ mod snapshot;
 pub use accounts::{AccountsReport, SavedAccounts};
 pub use format::{check_format, Extra, Head, LeftOut, Secrets, Sharing, Snapshot, FORMAT};
 pub use pins::{FailedPin, PinRules, PinsReport, CONTENT_PART, MAX_PINS, PIN_PART};
+
+use crate::accounts::secrets::SecretService;
+use crate::files::FileService;
+use crate::local::LocalPeer;
+use crate::metrics::MetricsService;
+use crate::pins::PinService;
+use crate::placement::PlacementService;
+use crate::publishing::PublicNetwork;
+use std::sync::Arc;
+
+/// Makes and restores backups.
+pub struct BackupService {
+    local: Arc<LocalPeer>,
+    metrics: Arc<MetricsService>,
+    secrets: Arc<SecretService>,
+    network: Arc<PublicNetwork>,
+    placement: Arc<PlacementService>,
+    pins: Arc<PinService>,
+    files: Arc<FileService>,
+}
+
+impl BackupService {
+    pub(crate) fn new(
+        local: &Arc<LocalPeer>,
+        metrics: &Arc<MetricsService>,
+        secrets: &Arc<SecretService>,
+        network: &Arc<PublicNetwork>,
+        placement: &Arc<PlacementService>,
+        pins: &Arc<PinService>,
+        files: &Arc<FileService>,
+    ) -> Arc<Self> {
+        Arc::new(BackupService {
+            local: local.clone(),
+            metrics: metrics.clone(),
+            secrets: secrets.clone(),
+            network: network.clone(),
+            placement: placement.clone(),
+            pins: pins.clone(),
+            files: files.clone(),
+        })
+    }
+}

@@ -5,9 +5,10 @@
 //! fails does not stop the others.
 
 use super::placement::Placement;
-use crate::add::Storing;
+use super::BackupService;
+use crate::files::add::Storing;
 use crate::files::Files;
-use crate::{AddPart, Cluster, PinOptions};
+use crate::{AddPart, PinOptions};
 use bstr::BString;
 use bytes::Bytes;
 use cid::Cid;
@@ -23,6 +24,7 @@ use pinfold_state::{transfer, Command, Pin, PinMode, RequestChange, RequestId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// The file names of a request's parts.
@@ -104,7 +106,7 @@ struct Group {
 }
 
 struct Restoring {
-    cluster: Cluster,
+    service: Arc<BackupService>,
     files: Files,
     rules: PinRules,
     placement: Placement,
@@ -114,19 +116,19 @@ struct Restoring {
     report: PinsReport,
 }
 
-impl Cluster {
+impl BackupService {
     /// Takes the parts of `POST /restore/pins`.
     pub async fn restore_pins(
-        &self,
+        self: &Arc<Self>,
         viewer: Viewer,
         parts: BoxStream<'static, Result<AddPart>>,
         rules: PinRules,
     ) -> Result<PinsReport> {
-        self.check_writable()?;
-        self.catch_up().await?;
+        self.local.check_writable()?;
+        self.local.catch_up().await?;
         let mut restoring = Box::new(Restoring {
-            cluster: self.clone(),
-            files: self.files(viewer),
+            service: self.clone(),
+            files: self.files.view(viewer),
             rules,
             placement: Placement::measure(self).await,
             groups: BTreeMap::new(),
@@ -208,7 +210,7 @@ impl Restoring {
         if line.replaces() || !line.existing.as_ref().is_some_and(is_closed) {
             return Ok(false);
         }
-        let status = self.cluster.status(&line.pin.cid, false).await?;
+        let status = self.service.pins.status(&line.pin.cid, false).await?;
         Ok(status.peer_map.values().any(|board| board.status == Status::Pinned))
     }
 
@@ -232,7 +234,7 @@ impl Restoring {
                 request.metadata.remove(PUBLIC_KEY);
             }
         }
-        let existing = self.cluster.find(&pin.cid)?.filter(|old| !old.is_over(now));
+        let existing = self.service.local.find(&pin.cid)?.filter(|old| !old.is_over(now));
         Ok(Line { index, json, pin, is_public, existing, has_content: false })
     }
 
@@ -241,8 +243,8 @@ impl Restoring {
         let holders = match &line.existing {
             Some(existing) => self.placement.current(existing)?,
             None => {
-                let (min, max) = self.cluster.factors(&PinOptions::of(line.pin.clone()))?;
-                self.cluster.until_settled(min).await;
+                let (min, max) = self.service.pins.factors(&PinOptions::of(line.pin.clone()))?;
+                self.service.metrics.until_settled(min).await;
                 self.placement.choose(min, max, size)?
             }
         };
@@ -258,7 +260,7 @@ impl Restoring {
         let user_allocations = holders.to_vec();
         let options =
             PinOptions { replication_min, replication_max, user_allocations, ..PinOptions::default() };
-        Storing::begin(&self.cluster, options).await
+        Storing::begin(&self.service.files, options).await
     }
 
     fn fail(&mut self, lines: &[Line], error: &Error) {
@@ -297,7 +299,7 @@ impl Restoring {
             lease.done();
         }
         let completing: Vec<_> =
-            pinned.iter().map(|line| complete(&self.cluster, &self.files, &self.rules, line)).collect();
+            pinned.iter().map(|line| complete(&self.service, &self.files, &self.rules, line)).collect();
         let completed: Vec<Result<bool>> = stream::iter(completing).buffered(AT_ONCE).collect().await;
         for (line, done) in pinned.iter().zip(completed) {
             match done {
@@ -325,19 +327,23 @@ impl Restoring {
                 bytes: line.json.to_string().into(),
             }));
         }
-        let imported =
-            match self.cluster.import(self.files.viewer().clone(), stream::iter(entries), options).await {
-                Ok(imported) => imported,
-                Err(error) if error.kind().is_deterministic() => {
-                    self.fail(&lines, &error);
-                    return Ok(Vec::new());
-                }
-                Err(error) => return Err(error),
-            };
+        let imported = match self
+            .service
+            .files
+            .import(self.files.viewer().clone(), stream::iter(entries), options)
+            .await
+        {
+            Ok(imported) => imported,
+            Err(error) if error.kind().is_deterministic() => {
+                self.fail(&lines, &error);
+                return Ok(Vec::new());
+            }
+            Err(error) => return Err(error),
+        };
         let mut pinned = Vec::with_capacity(lines.len());
         for line in lines {
             let refusal = imported.errors.iter().find(|refused| refused.line == line.number());
-            if refusal.is_none() && self.cluster.find(&line.pin.cid)?.is_some() {
+            if refusal.is_none() && self.service.local.find(&line.pin.cid)?.is_some() {
                 pinned.push(line);
                 continue;
             }
@@ -353,15 +359,15 @@ impl Restoring {
 }
 
 /// Does what importing a line leaves undone. Returns whether its public mark was withheld.
-async fn complete(cluster: &Cluster, files: &Files, rules: &PinRules, line: &Line) -> Result<bool> {
+async fn complete(service: &BackupService, files: &Files, rules: &PinRules, line: &Line) -> Result<bool> {
     let cid = line.pin.cid;
-    let Some(stored) = cluster.find(&cid)? else { return Ok(false) };
+    let Some(stored) = service.local.find(&cid)? else { return Ok(false) };
     if rules.requests {
-        restore_requests(cluster, line, &stored).await?;
+        restore_requests(service, line, &stored).await?;
     }
     if line.has_content && line.existing.is_some() {
         // Its holders may have given up on it.
-        cluster.recover(&cid, false).await?;
+        service.pins.recover(&cid, false).await?;
     }
     if !line.is_public || stored.mark().is_some() {
         return Ok(false);
@@ -373,7 +379,7 @@ async fn complete(cluster: &Cluster, files: &Files, rules: &PinRules, line: &Lin
 }
 
 /// Gives the clients of the pinning service their requests back, under the same ids.
-async fn restore_requests(cluster: &Cluster, line: &Line, stored: &Pin) -> Result<()> {
+async fn restore_requests(service: &BackupService, line: &Line, stored: &Pin) -> Result<()> {
     let mut missing = line.pin.requests.clone();
     missing.retain(|saved| !saved.is_replaced() && stored.requests.iter().all(|known| known.id != saved.id));
     // Importing has made a plain pin, which would outlive the requests.
@@ -381,7 +387,7 @@ async fn restore_requests(cluster: &Cluster, line: &Line, stored: &Pin) -> Resul
     for request in missing {
         let pin = Box::new(Pin { requests: vec![request], ..stored.clone() });
         let change = RequestChange::Add { pin, instead_of: instead_of.take() };
-        cluster.consensus().propose(Command::Request(change)).await?;
+        service.local.consensus().propose(Command::Request(change)).await?;
     }
     Ok(())
 }

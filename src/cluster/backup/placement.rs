@@ -3,19 +3,20 @@
 //! A restore fills boards faster than they report their free space, so the usual allocation would send everything to the one
 //! that was emptiest at the start. This asks for their room first, and counts what it has sent since.
 
-use crate::Cluster;
+use super::BackupService;
 use libp2p::PeerId;
 use pinfold_allocator::{allocate, Candidate, Request};
 use pinfold_base::error::{Error, Result};
 use pinfold_state::Pin;
 use std::collections::HashMap;
+use std::sync::Arc;
 
 const FREE_SPACE: &str = "freespace";
 /// With less room than this, a board may refuse a batch of blocks.
 const NEARLY_FULL: u64 = 4 << 20;
 
 pub(super) struct Placement {
-    cluster: Cluster,
+    service: Arc<BackupService>,
     /// Free bytes of the boards that told them.
     room: HashMap<PeerId, u64>,
     /// The last choice for each pair of factors. Small pins follow it, so that they share their writes.
@@ -23,17 +24,18 @@ pub(super) struct Placement {
 }
 
 impl Placement {
-    pub(super) async fn measure(cluster: &Cluster) -> Placement {
-        let stores = cluster.stores().await.into_iter().filter(|store| store.limit > 0);
+    pub(super) async fn measure(service: &Arc<BackupService>) -> Placement {
+        let stores = service.placement.stores().await.into_iter().filter(|store| store.limit > 0);
         let room = stores
             .filter_map(|store| Some((store.peer.parse().ok()?, store.limit.saturating_sub(store.used))));
-        Placement { cluster: cluster.clone(), room: room.collect(), chosen: HashMap::new() }
+        Placement { service: service.clone(), room: room.collect(), chosen: HashMap::new() }
     }
 
     /// Whether any holder of a pin takes blocks.
     pub(super) fn has_room_for(&self, pin: &Pin) -> bool {
         let has_room = |peer: &PeerId| self.room.get(peer).is_none_or(|room| *room >= NEARLY_FULL);
-        self.cluster
+        self.service
+            .metrics
             .candidates()
             .iter()
             .any(|board| pin.is_allocated_to(&board.peer) && has_room(&board.peer))
@@ -41,7 +43,7 @@ impl Placement {
 
     /// The holders of a pin that exists, as far as they can take blocks now. Empty means everywhere.
     pub(super) fn current(&self, pin: &Pin) -> Result<Vec<PeerId>> {
-        let candidates = self.cluster.candidates();
+        let candidates = self.service.metrics.candidates();
         let mut holders = pin.allocations.clone();
         holders.retain(|holder| candidates.iter().any(|candidate| candidate.peer == *holder));
         if holders.is_empty() && !pin.is_everywhere() {
@@ -81,8 +83,8 @@ impl Placement {
     }
 
     fn candidates(&self) -> Vec<Candidate> {
-        let mut candidates = self.cluster.candidates();
-        let metric = self.cluster.inner.settings.allocate_by.iter().position(|name| name == FREE_SPACE);
+        let mut candidates = self.service.metrics.candidates();
+        let metric = self.service.local.settings.allocate_by.iter().position(|name| name == FREE_SPACE);
         for candidate in &mut candidates {
             if let Some((metric, room)) = metric.zip(self.room.get(&candidate.peer)) {
                 candidate.metrics[metric].weight = i64::try_from(*room).unwrap_or(i64::MAX);

@@ -1,9 +1,8 @@
 //! Everything that a backup holds, read at one position of the log.
 
 use super::format::{Extra, Head, LeftOut, PublicEntry, Secrets, Sharing, Snapshot, FORMAT};
-use super::links;
+use super::{links, BackupService};
 use crate::accounts::Vault;
-use crate::Cluster;
 use futures::stream::{BoxStream, StreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
@@ -29,19 +28,19 @@ const SECRETS: &str = "users, tokens, the certificate authority, IPNS keys and t
 const PRIVATE: &str =
     "other users' private folders, share links and the public marks of files: only a backup on a board has everything";
 
-impl Cluster {
+impl BackupService {
     /// The lines of a backup with what `viewer` may see: a [`Head`], the pin list, and [`Extra`]s.
     pub async fn backup(
-        &self,
+        self: &Arc<Self>,
         viewer: Viewer,
         with_secrets: bool,
     ) -> Result<BoxStream<'static, Result<Vec<u8>>>> {
         let reader = runtime::timeout(TURN, "other backups", async { Ok(READERS.acquire().await) }).await?;
-        let is_current = runtime::timeout(CATCH_UP, "a majority", self.catch_up()).await.is_ok();
-        let cluster = self.clone();
+        let is_current = runtime::timeout(CATCH_UP, "a majority", self.local.catch_up()).await.is_ok();
+        let service = self.clone();
         let lines = runtime::unblock(move || {
-            let tree = Tree(Arc::new(Frozen::of(&*cluster.inner.state)?));
-            let mut head = cluster.backup_head(&tree, &viewer, with_secrets)?;
+            let tree = Tree(Arc::new(Frozen::of(&*service.local.state)?));
+            let mut head = service.backup_head(&tree, &viewer, with_secrets)?;
             if !is_current {
                 let text = "any changes that this board has missed: it cannot reach a majority";
                 head.snapshot.left_out.push(LeftOut::new("recent_changes", text));
@@ -55,7 +54,7 @@ impl Cluster {
         let mut snapshot = Snapshot {
             format: FORMAT,
             release: pinfold_base::VERSION.to_owned(),
-            cluster: format!("{:016x}", self.consensus().status().cluster_id),
+            cluster: format!("{:016x}", self.local.consensus().status().cluster_id),
             applied: tree.0.applied().index,
             taken: Timestamp::now().trunc(),
             left_out: vec![LeftOut::new("boards", BOARDS)],
@@ -74,9 +73,9 @@ impl Cluster {
             roster: Roster::decode(Roster::row(&*tree.0)?.as_deref())?,
             keys: Publicity::read(&*tree.0)?.keys,
             vault: Vec::new(),
-            addresses: self.link_proofs(&*tree.0, snapshot.sharing.links.iter().map(|link| link.id))?,
+            addresses: self.files.link_proofs(&*tree.0, snapshot.sharing.links.iter().map(|link| link.id))?,
         };
-        for what in fill_vault(&mut secrets, &self.accounts().vault) {
+        for what in fill_vault(&mut secrets, &self.local.accounts().vault) {
             let text = format!("{what}, whose secret has not reached this board: start the other boards");
             snapshot.left_out.push(LeftOut::new("missing_secret", text));
         }

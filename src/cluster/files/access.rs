@@ -29,7 +29,7 @@ fn home_of(user: &str) -> Id {
 impl Files {
     /// Gives every user a private folder.
     pub(crate) async fn make_homes(&self) -> Result<()> {
-        for (key, user) in &self.cluster.accounts().roster()?.users {
+        for (key, user) in &self.service.local.accounts().roster()?.users {
             let arrival = match self.tree.node(home_of(key))? {
                 Some(node) if node.folder == REMOVED => Arrival::moved(node),
                 Some(_) => continue,
@@ -60,7 +60,7 @@ impl Files {
             .access()
             .and_then(|access| access.owner.as_ref())
             .filter(|owner| home_of(owner) == entry.id);
-        owner.map_or(Ok(false), |owner| Ok(self.cluster.accounts().roster()?.users.contains_key(owner)))
+        owner.map_or(Ok(false), |owner| Ok(self.service.local.accounts().roster()?.users.contains_key(owner)))
     }
 
     pub(super) fn check_owner(&self, what: &Trail) -> Result<()> {
@@ -92,7 +92,7 @@ impl Files {
     /// Permissions as they are stored: for existing users, and with an owner who does not lock themselves out.
     pub(super) fn checked_access(&self, folder: &Trail, wanted: Option<Access>) -> Result<Option<Access>> {
         self.check_owner(folder)?;
-        let (roster, old) = (self.cluster.accounts().roster()?, folder.node.access());
+        let (roster, old) = (self.service.local.accounts().roster()?, folder.node.access());
         let is_named = |key: &String| old.is_some_and(|old| old.users.contains_key(key));
         let known = |name: &String| match fold(name) {
             key if is_named(&key) => Ok(key),
@@ -149,8 +149,9 @@ impl Files {
         if self.viewer == Viewer::Board {
             return Ok(());
         }
-        let pins: Vec<Pin> =
-            forms_of(cid).filter_map(|cid| self.cluster.find(&cid).transpose()).collect::<Result<_>>()?;
+        let pins: Vec<Pin> = forms_of(cid)
+            .filter_map(|cid| self.service.local.find(&cid).transpose())
+            .collect::<Result<_>>()?;
         if pins.is_empty() || pins.iter().any(|pin| self.shows(pin)) {
             return Ok(());
         }
@@ -159,7 +160,7 @@ impl Files {
 
     /// Prepares a garbage collection. Returns whether the viewer may see the CIDs that it removes: nothing records whose they were.
     pub async fn before_collection(&self) -> bool {
-        if let Err(error) = self.cluster.files(Viewer::Board).forget_unpinned().await {
+        if let Err(error) = self.service.view(Viewer::Board).forget_unpinned().await {
             log::debug!(target: "cluster", "unpinned files stay listed in Removed: {error}");
         }
         self.check_unrestricted().await.is_ok()

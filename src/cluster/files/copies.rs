@@ -1,7 +1,7 @@
 //! How many copies files have.
 
 use super::Files;
-use crate::copies::{Copies, Said};
+use crate::placement::copies::{Copies, Said};
 use crate::{PinOptions, RequestStatus, Stand};
 use cid::Cid;
 use libp2p::PeerId;
@@ -17,7 +17,7 @@ const SAMPLE: usize = 200;
 
 impl Files {
     pub(super) fn default_copies(&self) -> Factors {
-        let (min, max) = self.cluster.factors_or_defaults(&PinOptions::default());
+        let (min, max) = self.service.pins.factors_or_defaults(&PinOptions::default());
         Factors(min, max)
     }
 
@@ -28,8 +28,13 @@ impl Files {
 
     /// About how many bytes still fit into a folder, by its quota and the boards' free space.
     pub fn free_space(&self, folder: &Trail) -> Option<u64> {
-        let mut free: Vec<u64> =
-            self.cluster.metrics("freespace").iter().filter_map(|metric| metric.value.parse().ok()).collect();
+        let mut free: Vec<u64> = self
+            .service
+            .metrics
+            .latest("freespace")
+            .iter()
+            .filter_map(|metric| metric.value.parse().ok())
+            .collect();
         free.sort_unstable();
         let copies = usize::try_from(self.copies(folder).0).unwrap_or(free.len()).min(free.len());
         // No board takes two copies, so whatever the emptiest ones hold, the others must hold the rest.
@@ -41,7 +46,7 @@ impl Files {
     }
 
     pub(super) fn check_copies(&self, copies: Option<Factors>) -> Result<()> {
-        let boards = self.cluster.holder_ids().len();
+        let boards = self.service.local.holder_ids().len();
         match copies.and_then(|Factors(min, _)| usize::try_from(min).ok()).filter(|min| *min > boards) {
             Some(min) => Err(Error::invalid(format!("{min} copies need {min} boards that hold files, but the cluster has {boards}: add a board first"))),
             None => Ok(()),
@@ -61,7 +66,7 @@ impl Files {
 
     /// The pin that keeps an entry.
     pub(super) fn keeper_of(&self, entry: &Entry) -> Result<Option<Pin>> {
-        entry.keeper.map_or(Ok(None), |keeper| self.cluster.find(&self.tree.bundle(&keeper.0)?.pin.0))
+        entry.keeper.map_or(Ok(None), |keeper| self.service.local.find(&self.tree.bundle(&keeper.0)?.pin.0))
     }
 
     /// The pins behind a node; for a large folder that has changed, some of them.
@@ -70,13 +75,13 @@ impl Files {
         for found in self.tree.walk(node.id).take(if node.content.is_some() { 0 } else { SAMPLE }) {
             cids.extend(found?.1.keeper.map(|keeper| keeper.0));
         }
-        let pin = |keeper: &Cid| self.cluster.find(&self.tree.bundle(keeper)?.pin.0);
+        let pin = |keeper: &Cid| self.service.local.find(&self.tree.bundle(keeper)?.pin.0);
         cids.iter().filter_map(|keeper| pin(keeper).transpose()).collect()
     }
 
     /// The copies of a node; of a folder, those of what has fewest.
     pub async fn stand(&self, node: &Node) -> Result<Stand> {
-        let boards = u16::try_from(self.cluster.holder_ids().len()).unwrap_or(u16::MAX);
+        let boards = u16::try_from(self.service.local.holder_ids().len()).unwrap_or(u16::MAX);
         let stands = self.stands(&self.pins_of(node)?).await;
         let worst =
             stands.into_iter().min_by_key(|stand| (stand.standing == RequestStatus::Pinned, stand.copies));
@@ -85,14 +90,14 @@ impl Files {
 
     /// The copies of up to [`MAX_BATCH`](pinfold_state::Command::MAX_BATCH) pins, with one call to each board.
     pub(super) async fn stands(&self, pins: &[Pin]) -> Vec<Stand> {
-        let (consensus, mut asked) = (self.cluster.consensus(), BTreeMap::<PeerId, Vec<Cid>>::new());
+        let (consensus, mut asked) = (self.service.local.consensus(), BTreeMap::<PeerId, Vec<Cid>>::new());
         let members = consensus.members();
         for member in members.iter().filter(|member| consensus.answers(member)) {
             for pin in pins.iter().filter(|pin| member.is_to_hold(pin)) {
                 asked.entry(member.peer_id).or_default().push(pin.cid);
             }
         }
-        let held = self.cluster.held_by(asked).await;
+        let held = self.service.placement.held_by(asked).await;
         let stand = |pin: &Pin| {
             let said = members.iter().filter(|member| member.is_to_hold(pin)).map(|member| {
                 match held.get(&(member.peer_id, pin.cid)) {

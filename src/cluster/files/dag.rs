@@ -60,12 +60,12 @@ fn listed(found: DirEntry, dag_size: u64, since: i64) -> Result<Entry> {
 
 impl Files {
     pub(super) fn blocks(&self) -> Result<Arc<dyn BlockGetter>> {
-        Ok(Arc::new(Impatient(self.cluster.ipfs().block_reader(true)?)))
+        Ok(Arc::new(Impatient(self.service.local.ipfs().block_reader(true)?)))
     }
 
     /// The CID of anything. The blocks of a folder that has changed are built here, and last until garbage is collected.
     pub async fn content(&self, node: &Node) -> Result<Imported> {
-        let mut sink = Local { ipfs: self.cluster.ipfs().clone(), blocks: Vec::new() };
+        let mut sink = Local { ipfs: self.service.local.ipfs().clone(), blocks: Vec::new() };
         let done = self.build(node, &mut sink).await?;
         sink.flush().await.map(|()| done)
     }
@@ -89,8 +89,12 @@ impl Files {
     /// Gives existing content a place in the tree.
     pub async fn link(&self, cid: Cid, target: &Target) -> Result<Placed> {
         let outline = Box::pin(self.outline_of_dag(cid, super::now(), MAX_ENTRIES)).await?;
-        let pin = self.cluster.described(cid, &self.pin_options(target)?)?;
-        let pin = self.cluster.placed(pin, self.cluster.find(&cid)?.as_ref(), &[self.cluster.me()]).await?;
+        let pin = self.service.pins.described(cid, &self.pin_options(target)?)?;
+        let pin = self
+            .service
+            .pins
+            .placed(pin, self.service.local.find(&cid)?.as_ref(), &[self.service.local.me()])
+            .await?;
         Box::pin(self.graft(self.keeping(&pin)?, outline, target, false)).await
     }
 

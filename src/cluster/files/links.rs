@@ -1,8 +1,8 @@
 //! Share links to files and folders. Each is an entry in [`LINKED`] with the link's id: a pointer to a name, or a copy, which
 //! keeps its content until the link ends.
 
+use super::link_addresses::check_life;
 use super::{link_to_pin, new_id, now, Files, Outline};
-use crate::links::check_life;
 use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
@@ -21,7 +21,7 @@ impl Files {
     /// Creates a link that follows the name, or else stays with what has it now.
     pub async fn share(&self, what: &Trail, follow: bool, life: Duration) -> Result<Link> {
         check_life(life)?;
-        self.cluster.secret()?;
+        self.service.local.secret()?;
         self.check_write(what)?;
         if what.above.is_empty() {
             return Err(Error::invalid("the top folder cannot be shared: choose something in it"));
@@ -52,14 +52,14 @@ impl Files {
 
     fn shown(&self, link: &Entry) -> Result<Link> {
         if let Some(link) = link_to_pin(link) {
-            return self.cluster.shown_link(&link);
+            return self.service.shown_link(&link);
         }
         let target = self.linked(link.id)?;
         let follows = matches!(link.body, Body::Pointer(_));
         let path = target.as_ref().filter(|_| follows).map(Trail::path);
         Ok(Link {
             id: format!("{:016x}", link.id),
-            path: self.cluster.link_address(link.id)?,
+            path: self.service.link_address(link.id)?,
             url: None,
             cid: target.and_then(|target| target.node.cid()).map(|cid| cid.to_string()).unwrap_or_default(),
             inside: String::new(),
@@ -72,7 +72,7 @@ impl Files {
 
     /// The open links that the viewer may know of, including those to pins, oldest first.
     pub async fn links(&self) -> Result<Vec<Link>> {
-        let mut all = self.cluster.given_links()?;
+        let mut all = self.service.given_links()?;
         all.retain(|link| self.check_named(&link.cid).is_ok());
         let mut links = self.set_aside(LINKED, Right::Write);
         while let Some((_, link)) = links.try_next().await? {
@@ -86,11 +86,11 @@ impl Files {
 
     /// Revokes a link of either kind.
     pub async fn unshare(&self, id: Id) -> Result<()> {
-        self.cluster.consensus().majority().await?;
+        self.service.local.consensus().majority().await?;
         let link = self.tree.node(id)?.filter(|node| node.folder == LINKED);
         match link.map(|link| self.allowed(link, Right::Write)).transpose()?.flatten() {
             Some((_, link)) => self.commit(vec![Op::Discard(link.seen())]).await,
-            None => self.cluster.take_back_link(id).await,
+            None => self.service.take_back_link(id).await,
         }
     }
 

@@ -2,9 +2,8 @@
 //!
 //! A new leader starts without any. Tokens name their term, so that a client whose lock went with the old leader can still save.
 
-use super::Files;
+use super::{FileService, Files};
 use crate::rpc::Calls;
-use crate::Cluster;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
@@ -113,27 +112,33 @@ impl LockTable {
     }
 }
 
-pub(crate) fn answers(calls: &Calls<'_>) {
-    calls.one(&LOCKS, |cluster, _, (path, request)| {
-        Box::pin(async move { here(cluster, &TreePath::parse(&path)?, request) })
+pub(crate) fn answers(calls: &Calls<'_, FileService>) {
+    calls.one(&LOCKS, |service, _, (path, request)| {
+        Box::pin(async move { here(service, &TreePath::parse(&path)?, request) })
     });
 }
 
-fn here(cluster: &Cluster, path: &TreePath, request: LockRequest) -> Result<Locks> {
-    if !cluster.leads() {
+fn here(service: &FileService, path: &TreePath, request: LockRequest) -> Result<Locks> {
+    if !service.local.leads() {
         return Err(Error::unavailable("the boards are electing a leader: try again in a moment"));
     }
-    cluster.inner.locks.answer(cluster.consensus().status().term, path, request)
+    service.locks.answer(service.local.consensus().status().term, path, request)
 }
 
 impl Files {
     /// Sends a request to the leader; the locks as they are afterwards.
     pub async fn locks(&self, path: &TreePath, request: LockRequest) -> Result<Locks> {
-        match self.cluster.consensus().leader().filter(|leader| leader.peer_id != self.cluster.me()) {
+        match self
+            .service
+            .local
+            .consensus()
+            .leader()
+            .filter(|leader| leader.peer_id != self.service.local.me())
+        {
             Some(leader) => {
-                self.cluster.inner.rpc.ask(leader.peer_id, &LOCKS, &(path.to_string(), request)).await
+                self.service.local.rpc.ask(leader.peer_id, &LOCKS, &(path.to_string(), request)).await
             }
-            None => here(&self.cluster, path, request),
+            None => here(&self.service, path, request),
         }
     }
 }

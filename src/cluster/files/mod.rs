@@ -4,18 +4,19 @@
 //! |---|---|
 //! | `place` | giving something a name that may be taken |
 //! | `edit` | mkdir, move, copy, remove, settings |
-//! | `write` | new content |
+//! | `write`, `add` | new content; uploads |
+//! | `bulk`, `expiry` | lists of pins and files; ending the claims that have expired |
 //! | `outline` | a folder that is built aside and then appears at once |
 //! | `dag` | from UnixFS folders to entries, and back |
 //! | `removed` | restoring, versions, rewinding |
 //! | `pinning`, `unpinning` | what pins, unpins and expiries do to added entries |
-//! | `links`, `pin_links` | share links to files, and to CIDs |
+//! | `links`, `pin_links`, `link_addresses` | share links to files, and to CIDs; their addresses |
 //! | `locks` | WebDAV locks |
 //! | `access` | private folders, and what their permissions mean for pins |
 //! | `public` | marks for the public network |
 //! | `copies` | how many copies files have |
 //! | `upgrade` | named pins become entries |
-//! | `upkeep` | the leader's tasks |
+//! | `upkeep` | the leader's workers |
 //! | `review` | the leader makes pins match what their entries need |
 //! | `split` | replacing the pin of an added folder by a smaller one, or by one for each file |
 //! | `retention`, `ages` | what ends a stay in Removed, and how it is timed |
@@ -24,10 +25,14 @@
 //! never: return a [`Trail`] that its viewer may not see, or replace something without being asked to.
 
 mod access;
+pub(crate) mod add;
 mod ages;
+pub(crate) mod bulk;
 mod copies;
 mod dag;
 mod edit;
+mod expiry;
+pub(crate) mod link_addresses;
 mod links;
 mod locks;
 mod outline;
@@ -45,54 +50,84 @@ mod upkeep;
 mod write;
 
 pub(super) use dag::{entry_of, folder_body};
-pub(super) use locks::{answers, LockTable};
 pub use locks::{Lock, LockRequest, Locks};
 pub(super) use outline::Outline;
 pub(super) use pin_links::link_to_pin;
 pub(super) use pinning::unmarked;
 pub use place::{Placed, Taken, Target};
-pub(super) use upkeep::tasks;
 pub(super) use write::Room;
 
-use super::Cluster;
+use crate::local::LocalPeer;
+use crate::metrics::MetricsService;
+use crate::pins::PinService;
+use crate::placement::PlacementService;
+use crate::publishing::PublicNetwork;
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
-use pinfold_base::random;
-use pinfold_base::runtime;
 use pinfold_base::types::Right;
+use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
     Batch, Body, Entry, Lookup as _, Node, Op, Trail, Tree, TreeChange, Viewer, Walk, FIRST_ID,
 };
 use pinfold_state::{version, Command};
+use smol::Task;
+use std::sync::Arc;
 
 /// The tree as one viewer may use it; clone is cheap.
 #[derive(Clone)]
 pub struct Files {
-    cluster: Cluster,
+    service: Arc<FileService>,
     tree: Tree,
     viewer: Viewer,
 }
 
-impl Cluster {
-    pub fn files(&self, viewer: Viewer) -> Files {
-        Files { cluster: self.clone(), tree: self.tree(), viewer }
+/// The file tree and its uploads. [`FileService::view`] gives it to one viewer.
+pub struct FileService {
+    local: Arc<LocalPeer>,
+    metrics: Arc<MetricsService>,
+    network: Arc<PublicNetwork>,
+    placement: Arc<PlacementService>,
+    pins: Arc<PinService>,
+    locks: locks::LockTable,
+    /// Cloned by every upload that this peer is storing.
+    receiving: Arc<()>,
+}
+
+impl FileService {
+    pub(crate) fn new(
+        local: &Arc<LocalPeer>,
+        metrics: &Arc<MetricsService>,
+        network: &Arc<PublicNetwork>,
+        placement: &Arc<PlacementService>,
+        pins: &Arc<PinService>,
+    ) -> Arc<Self> {
+        Arc::new(FileService {
+            local: local.clone(),
+            metrics: metrics.clone(),
+            network: network.clone(),
+            placement: placement.clone(),
+            pins: pins.clone(),
+            locks: Default::default(),
+            receiving: Default::default(),
+        })
     }
 
-    pub fn tree(&self) -> Tree {
-        Tree(self.inner.state.clone())
+    /// Starts answering the other peers, and starts its workers.
+    pub(crate) fn start(self: &Arc<Self>) -> Vec<Task<()>> {
+        let calls = self.local.rpc.answers(self.clone());
+        add::answers(&calls);
+        locks::answers(&calls);
+        let workers = &self.local.workers;
+        let mut tasks = upkeep::start(self);
+        tasks.push(workers.start(expiry::Expiry::new(self)));
+        tasks
     }
 
-    /// Whether every member knows the file tree.
-    pub fn has_tree(&self) -> bool {
-        self.cluster_version() >= version::FILES
-    }
-
-    /// Whether every member keeps pins and files as separate claims.
-    pub fn has_claims(&self) -> bool {
-        self.cluster_version() >= version::CLAIMS
+    pub fn view(self: &Arc<Self>, viewer: Viewer) -> Files {
+        Files { service: self.clone(), tree: self.local.tree(), viewer }
     }
 }
 
@@ -119,7 +154,7 @@ impl Files {
 
     /// What the viewer may not see does not exist.
     pub fn find(&self, path: &TreePath) -> Result<Option<Trail>> {
-        self.cluster.consensus().check_version(version::FILES)?;
+        self.service.local.consensus().check_version(version::FILES)?;
         Ok(self.tree.descend(self.tree.root()?, path)?.filter(|trail| self.viewer.sees(trail.access())))
     }
 
@@ -159,16 +194,16 @@ impl Files {
 
     /// Catches up with a majority. Call it before looking up what a write starts from.
     pub async fn prepare(&self) -> Result<()> {
-        self.cluster.check_writable()?;
-        self.cluster.consensus().majority().await?;
-        self.cluster.consensus().check_version(version::FILES)
+        self.service.local.check_writable()?;
+        self.service.local.consensus().majority().await?;
+        self.service.local.consensus().check_version(version::FILES)
     }
 
     async fn commit(&self, ops: Vec<Op>) -> Result<()> {
         if ops.is_empty() {
             return Ok(());
         }
-        self.cluster.consensus().propose(Command::Tree(TreeChange { at: now(), ops })).await.map(drop)
+        self.service.local.consensus().propose(Command::Tree(TreeChange { at: now(), ops })).await.map(drop)
     }
 
     /// Adds to a batch, and commits that if it is full.

@@ -1,15 +1,14 @@
 //! Share links to a CID. Each is one entry in [`LINKED`], which claims the content until the link ends and reads none of it.
 
+use super::link_addresses::check_life;
 use super::Files;
-use crate::links::check_life;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
-use pinfold_base::random;
-use pinfold_base::runtime;
 use pinfold_base::types::{Access, Link};
+use pinfold_base::{random, runtime};
 use pinfold_state::tree::{Body, Content, Entry, Lookup as _, Op, Origin, StoredCid, Viewer, LINKED, ROOT};
 use pinfold_state::{links, Command, LinkChange, Pin, PinMode, Share, ShareLink};
 use std::time::Duration;
@@ -45,35 +44,35 @@ fn entry_of(link: &ShareLink, access: Option<Access>) -> Entry {
 impl Files {
     /// Creates a link to something that is pinned, or to a part of it.
     pub async fn share_pinned(&self, what: &ContentPath, name: String, life: Duration) -> Result<Link> {
-        self.cluster.secret()?;
+        self.service.local.secret()?;
         check_life(life)?;
         let cid =
             what.root_cid().ok_or_else(|| Error::invalid(format!("{what} does not start with a CID")))?;
         self.check_pin(cid).await?;
-        let Some(pin) = self.cluster.find(&cid)? else {
+        let Some(pin) = self.service.local.find(&cid)? else {
             return Err(Error::not_found(format!("{cid} is not pinned: pin it before sharing it")));
         };
         let names: Vec<String> = what.names.iter().map(|name| raw::text(name)).collect();
         let made = Timestamp::now().trunc();
         let link =
             ShareLink { id: random::id()?, cid, path: names.join("/"), name, made, until: made.plus(life) };
-        if self.cluster.has_claims() {
+        if self.service.local.has_claims() {
             self.check_room_for_link()?;
             self.commit(self.claiming(&link, pin).await?).await?;
         } else {
-            self.cluster.consensus().propose(Command::Link(LinkChange::Give(link.clone()))).await?;
+            self.service.local.consensus().propose(Command::Link(LinkChange::Give(link.clone()))).await?;
         }
-        self.cluster.shown_link(&link)
+        self.service.shown_link(&link)
     }
 
     /// Turns the links of earlier releases into entries with the same addresses. Those whose pin is gone show nothing, and end.
     pub(super) async fn convert_links(&self) -> Result<()> {
-        if !self.cluster.has_claims() {
+        if !self.service.local.has_claims() {
             return Ok(());
         }
         for link in links(&*self.tree.0)? {
             let mut ops = vec![Op::AdoptLink(link.id)];
-            if let Some(pin) = self.cluster.find(&link.cid)? {
+            if let Some(pin) = self.service.local.find(&link.cid)? {
                 ops.extend(self.claiming(&link, pin).await?);
             }
             match self.commit(ops).await {

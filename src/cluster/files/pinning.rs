@@ -1,7 +1,7 @@
 //! Pinning a CID that files may have too. Every API pins through here, so that all make the same checks.
 
 use super::Files;
-use crate::amend::{keep_alive, keep_open};
+use crate::pins::amend::{keep_alive, keep_open};
 use crate::{Keep, PinOptions};
 use cid::Cid;
 use libp2p::PeerId;
@@ -41,7 +41,7 @@ impl Files {
         if self.viewer == Viewer::Board {
             return Ok(());
         }
-        self.cluster.consensus().majority().await?;
+        self.service.local.consensus().majority().await?;
         let files = self.clone();
         runtime::unblock(move || files.check_entries(&cid)).await
     }
@@ -49,7 +49,7 @@ impl Files {
     /// Refuses options that the viewer may not pin a CID with.
     pub async fn check_pinning(&self, cid: Cid, options: &PinOptions) -> Result<()> {
         self.check_cid(&cid)?;
-        let source = options.pin_update.map(|source| self.cluster.find(&source)).transpose()?.flatten();
+        let source = options.pin_update.map(|source| self.service.local.find(&source)).transpose()?.flatten();
         match mark_in(&options.metadata).or(source.and_then(|source| source.mark())) {
             Some(_) => self.check_pin(cid).await,
             None => Ok(()),
@@ -59,22 +59,22 @@ impl Files {
     /// Pins as the REST API does: it changes the plain pin if there is one, or else the added entries of the CID, or else makes
     /// a plain pin.
     pub async fn pin(&self, cid: Cid, options: PinOptions) -> Result<Pin> {
-        self.cluster.check_writable()?;
-        if self.cluster.has_claims() && (options.keep != Keep::default() || self.tree.needs(&cid)?) {
+        self.service.local.check_writable()?;
+        if self.service.local.has_claims() && (options.keep != Keep::default() || self.tree.needs(&cid)?) {
             self.prepare().await?;
         }
         self.check_pinning(cid, &options).await?;
         match self.repin(cid, &options, None).await? {
             Some(pin) => Ok(pin),
-            None => self.cluster.pin(cid, options).await,
+            None => self.service.pins.pin(cid, options).await,
         }
     }
 
     /// Resolves `/ipfs/…`, `/ipns/…` or `/ipld/…`, then pins.
     pub async fn pin_path(&self, path: ContentPath, mut options: PinOptions) -> Result<Pin> {
-        self.cluster.check_writable()?;
+        self.service.local.check_writable()?;
         // What a name stands for changes with time; a pin is of what it stands for now.
-        let cid = Box::pin(self.cluster.resolve_for_pin(path.as_pinned(), &mut options)).await?;
+        let cid = Box::pin(self.service.network.resolve_for_pin(path.as_pinned(), &mut options)).await?;
         self.pin(cid, options).await
     }
 
@@ -87,12 +87,12 @@ impl Files {
         uploaded_to: Option<&[PeerId]>,
     ) -> Result<Option<Pin>> {
         let mut attempts = 1;
-        while self.cluster.has_claims() && self.tree.needs(&cid)? {
+        while self.service.local.has_claims() && self.tree.needs(&cid)? {
             match Box::pin(self.try_repin(cid, options, uploaded_to)).await {
                 Err(error) if error.kind() == Kind::Conflict && attempts < ATTEMPTS => attempts += 1,
                 done => return done,
             }
-            self.cluster.catch_up().await?;
+            self.service.local.catch_up().await?;
         }
         Ok(None)
     }
@@ -103,7 +103,7 @@ impl Files {
         options: &PinOptions,
         uploaded_to: Option<&[PeerId]>,
     ) -> Result<Option<Pin>> {
-        let Some(record) = self.cluster.find(&cid)?.filter(|record| record.only_requested) else {
+        let Some(record) = self.service.local.find(&cid)?.filter(|record| record.only_requested) else {
             return Ok(None);
         };
         let mut entries = self.added(cid).await?;
@@ -111,10 +111,10 @@ impl Files {
         if entries.is_empty() {
             return Ok(None);
         }
-        self.cluster.check_clock(options.expire_at).await?;
+        self.service.local.check_clock(options.expire_at).await?;
         let asked = match options.pin_update {
-            Some(source) => self.cluster.updated(cid, source, options).await?,
-            None => self.cluster.left_open(cid, options)?,
+            Some(source) => self.service.pins.updated(cid, source, options).await?,
+            None => self.service.pins.left_open(cid, options)?,
         };
         let files = Shares::of(&self.tree, &record)?.files.map_or(record.factors(), |files| files.copies);
         let is_given =
@@ -136,14 +136,14 @@ impl Files {
             let to =
                 Added { copies: if is_set { Some(new.factors()) } else { from.copies }, ..Added::of(&new) };
             let preferred = uploaded_to.unwrap_or(&options.user_allocations);
-            let new = self.cluster.placed(new, Some(&record), preferred).await?;
+            let new = self.service.pins.placed(new, Some(&record), preferred).await?;
             let mut ops = self.keeping(&unmarked(new))?;
             ops.push(Op::Repin { id: trail.node.id, from: Box::new(from), to: Box::new(to) });
             self.push(&mut batch, ops).await?;
         }
         self.commit(batch.take()).await?;
         self.review_now(cid).await?;
-        self.cluster.find(&cid)
+        self.service.local.find(&cid)
     }
 
     /// The added entries of a CID that the viewer may change, also those in Removed.
@@ -181,13 +181,14 @@ impl Files {
         self.check_pinning(cid, options).await?;
         let mut entry = None;
         if let Some(old) = instead_of.filter(|old| old.id == 0) {
-            self.cluster.catch_up().await?;
-            entry = self.cluster.find(&old.cid)?.filter(|pin| self.is_listed_entry(pin)).map(|pin| pin.cid);
+            self.service.local.catch_up().await?;
+            entry =
+                self.service.local.find(&old.cid)?.filter(|pin| self.is_listed_entry(pin)).map(|pin| pin.cid);
         }
         if let Some(old) = entry {
             self.check_pin(old).await?;
         }
-        let made = self.cluster.request(cid, options, instead_of.filter(|_| entry.is_none())).await?;
+        let made = self.service.pins.request(cid, options, instead_of.filter(|_| entry.is_none())).await?;
         if let Some(old) = entry.filter(|old| *old != cid) {
             self.remove_added(old).await?;
         }

@@ -122,7 +122,7 @@ impl Files {
                     return Ok(placed);
                 }
             };
-            self.cluster.catch_up().await?;
+            self.service.local.catch_up().await?;
             attempts += 1;
             let version = self.tree.node(arrival.entry.id)?.map(|node| node.version);
             if attempts == ATTEMPTS || version != (!arrival.is_new).then_some(arrival.entry.version) {
@@ -134,7 +134,7 @@ impl Files {
     /// Whether an upload repeats an entry whose own pin has no copy left. `lost` remembers that for each pin.
     async fn heals(&self, arrival: &Arrival, placed: &Placed, lost: &mut HashMap<Cid, bool>) -> Result<bool> {
         let is_other = placed.entry.id != arrival.entry.id && placed.entry.keeper != arrival.entry.keeper;
-        let old = self.keeper_of(&placed.entry)?.filter(|_| is_other && self.cluster.has_claims());
+        let old = self.keeper_of(&placed.entry)?.filter(|_| is_other && self.service.local.has_claims());
         let Some(old) = old else { return Ok(false) };
         if let Some(is_lost) = lost.get(&old.cid) {
             return Ok(*is_lost);
@@ -148,7 +148,7 @@ impl Files {
     /// What uploading the same content again changes about the claim of an entry.
     fn renewal(&self, old: &Trail, arrival: &Arrival) -> Result<Option<Op>> {
         let id = old.node.id;
-        let known = self.tree.claim_of(old)?.filter(|_| self.cluster.has_claims());
+        let known = self.tree.claim_of(old)?.filter(|_| self.service.local.has_claims());
         let (from, new) = match (known, arrival.added()) {
             (Some(known), Some(new)) => (known, new),
             (Some(_), None) => return Ok(Some(Op::Claim(id, Claim::Ordinary))),

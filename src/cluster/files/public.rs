@@ -15,7 +15,7 @@ impl Files {
 
     /// The name of the outermost marked entry on the way, and whether that is the last one.
     fn marked(&self, what: &Trail) -> Result<Option<(String, bool)>> {
-        let entries = self.cluster.publicity()?.entries;
+        let entries = self.service.local.publicity()?.entries;
         for node in what.nodes() {
             if entries.contains(&node.id) || self.marked_pin(node.cid())?.is_some() {
                 return Ok(Some((node.name.clone(), node.id == what.node.id)));
@@ -25,7 +25,7 @@ impl Files {
     }
 
     fn marked_pin(&self, cid: Option<Cid>) -> Result<Option<Cid>> {
-        let pin = cid.map_or(Ok(None), |cid| self.cluster.find(&cid))?;
+        let pin = cid.map_or(Ok(None), |cid| self.service.local.find(&cid))?;
         Ok(cid.filter(|_| pin.is_some_and(|pin| pin.mark() == Some(true))))
     }
 
@@ -34,10 +34,10 @@ impl Files {
         if !public {
             self.check_private(what)?;
             if let Some(cid) = self.marked_pin(what.node.cid())? {
-                self.cluster.change_publicity(PublicChange::MarkPin(StoredCid(cid), false)).await?;
+                self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(cid), false)).await?;
             }
         }
-        self.cluster.change_publicity(PublicChange::MarkEntry(what.node.id, public)).await
+        self.service.network.change_publicity(PublicChange::MarkEntry(what.node.id, public)).await
     }
 
     /// Refuses if removing its own mark would leave it public.
@@ -48,7 +48,7 @@ impl Files {
                 what.node.name
             )));
         }
-        match self.cluster.shares_everything() && Viewer::Other.sees(what.access()) {
+        match self.service.network.shares_everything() && Viewer::Other.sees(what.access()) {
             true => Err(Error::conflict(format!(
                 "this cluster shares all its content: move {:?} to a private folder",
                 what.node.name
@@ -60,7 +60,7 @@ impl Files {
     /// Making a pin private also unmarks the files and folders with its CID.
     pub async fn mark_pin(&self, cid: Cid, public: bool) -> Result<()> {
         self.check_pin(cid).await?;
-        self.cluster.change_publicity(PublicChange::MarkPin(StoredCid(cid), public)).await?;
+        self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(cid), public)).await?;
         if public {
             return Ok(());
         }

@@ -47,7 +47,7 @@ impl Files {
     }
 
     pub fn kept_until(&self, origin: &Origin) -> Timestamp {
-        Timestamp::from_unix_nanos(origin.at).plus(self.cluster.inner.settings.versions_kept_for)
+        Timestamp::from_unix_nanos(origin.at).plus(self.service.local.settings.versions_kept_for)
     }
 
     fn one_removed(&self, id: Id) -> Result<(Origin, Node)> {

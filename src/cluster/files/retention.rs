@@ -2,8 +2,8 @@
 
 use super::ages::{Ages, Marks};
 use super::removed::is_placeholder;
-use super::Files;
-use crate::{Cluster, RequestStatus, StoreOf};
+use super::{FileService, Files};
+use crate::{RequestStatus, StoreOf};
 use cid::Cid;
 use futures::{stream, StreamExt as _, TryStreamExt as _};
 use libp2p::PeerId;
@@ -61,17 +61,18 @@ enum Relief {
     Nothing,
 }
 
-impl Cluster {
+impl FileService {
     /// Whether removed files were recently deleted early to make room.
     pub(crate) fn was_squeezed(&self) -> Result<bool> {
-        let at = self.tree().note(Note::Squeezed)?.and_then(|at| at.try_into().ok()).map(i64::from_be_bytes);
+        let at =
+            self.local.tree().note(Note::Squeezed)?.and_then(|at| at.try_into().ok()).map(i64::from_be_bytes);
         Ok(at.is_some_and(|at| Timestamp::now().secs.saturating_sub(at) < TOLD))
     }
 }
 
 impl Files {
     async fn marks(&self, ages: &Ages) -> Result<Marks> {
-        self.ages(ages, SAFE_FOR.max(self.cluster.inner.settings.versions_kept_for)).await
+        self.ages(ages, SAFE_FOR.max(self.service.local.settings.versions_kept_for)).await
     }
 
     /// Discards links that have ended, and removed things that are too old or too many.
@@ -79,8 +80,8 @@ impl Files {
         if self.tree.is_empty(REMOVED)? && self.tree.is_empty(LINKED)? {
             return Ok(());
         }
-        let settings = &self.cluster.inner.settings;
-        let now = Now { marks: self.marks(ages).await?, wall: self.cluster.time().await };
+        let settings = &self.service.local.settings;
+        let now = Now { marks: self.marks(ages).await?, wall: self.service.local.time().await };
         let mut batch = Batch::default();
         let mut links = self.visible(self.tree.list(LINKED));
         while let Some((_, link)) = links.try_next().await? {
@@ -149,17 +150,17 @@ impl Files {
         let board = pressure.iter().find(|(_, looks)| **looks >= LOOKS).map(|(board, _)| *board);
         let Some(board) = board.filter(|_| !is_releasing) else { return Ok(()) };
         // The blocks of an upload are garbage if it fails.
-        if self.cluster.is_receiving(board).await {
+        if self.service.is_receiving(board).await {
             return Ok(());
         }
         pressure.remove(&board);
         // Garbage may be all that is in the way.
-        self.cluster.gc_stream().count().await;
+        self.service.pins.gc_stream().count().await;
         let Some(excess) = self.low_stores().await.remove(&board) else { return Ok(()) };
-        if self.cluster.is_receiving(board).await {
+        if self.service.is_receiving(board).await {
             return Ok(());
         }
-        let now = Now { marks, wall: self.cluster.time().await };
+        let now = Now { marks, wall: self.service.local.time().await };
         let mut ops = self.reliefs(board, excess, &now, Relief::DropCopy).await?;
         if ops.is_empty() {
             ops = self.reliefs(board, excess, &now, Relief::Delete).await?;
@@ -174,14 +175,14 @@ impl Files {
             self.push(&mut batch, vec![op]).await?;
         }
         self.commit(batch.take()).await?;
-        self.cluster.inner.repin.wake();
+        self.service.placement.request_pass();
         Ok(())
     }
 
     /// The boards that are nearly full, with the bytes that each has too many.
     async fn low_stores(&self) -> HashMap<PeerId, u64> {
         let is_low = |store: &StoreOf| store.limit > 0 && store.used >= store.limit / 100 * LOW[0];
-        let stores = self.cluster.stores().await.into_iter().filter(is_low);
+        let stores = self.service.placement.stores().await.into_iter().filter(is_low);
         stores
             .filter_map(|store| Some((store.peer.parse().ok()?, store.used - store.limit / 100 * LOW[1])))
             .collect()
@@ -243,7 +244,7 @@ impl Files {
     }
 
     fn holders_of(&self, pin: &Pin) -> usize {
-        self.cluster.holder_ids().iter().filter(|peer| pin.is_allocated_to(peer)).count()
+        self.service.local.holder_ids().iter().filter(|peer| pin.is_allocated_to(peer)).count()
     }
 
     /// The leader then drops the copy on the board with the least room, once the others have verified theirs.

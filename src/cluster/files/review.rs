@@ -65,14 +65,14 @@ impl Files {
             }
         }
         self.commit(vec![Op::Note { note: Note::Review, from: Some(asked), to: None }]).await?;
-        self.cluster.inner.repin.wake();
+        self.service.placement.request_pass();
         Ok(())
     }
 
     /// Does for one pin what the review that was just asked for would do to its number of copies.
     pub(super) async fn review_now(&self, cid: Cid) -> Result<()> {
         let Some(asked) = self.tree.note(Note::Review)? else { return Ok(()) };
-        let Some(pin) = self.cluster.find(&cid)? else { return Ok(()) };
+        let Some(pin) = self.service.local.find(&cid)? else { return Ok(()) };
         let files = self.clone();
         match runtime::unblock(move || files.judge(pin)).await? {
             Some(Finding { pin, factors: Some(factors), .. }) => {
@@ -84,7 +84,7 @@ impl Files {
 
     /// Whether a folder's pin keeps more, or more copies, than its entries need.
     pub(super) async fn is_unfit(&self, cid: &Cid) -> Result<bool> {
-        let Some(pin) = self.cluster.find(cid)? else { return Ok(false) };
+        let Some(pin) = self.service.local.find(cid)? else { return Ok(false) };
         let files = self.clone();
         let finding = runtime::unblock(move || files.judge(pin)).await?;
         Ok(finding.is_some_and(|finding| finding.is_mixed || finding.is_outdated))
@@ -125,7 +125,7 @@ impl Files {
         let is_outdated = may_change && !users.is_whole;
         // The default is a setting of whichever board leads, so it never lowers a number. Nor does it overrule a `pin add` that
         // an earlier release applied to the file.
-        let factors = if users.is_explicit && (is_own || self.cluster.has_claims()) {
+        let factors = if users.is_explicit && (is_own || self.service.local.has_claims()) {
             wish
         } else if users.is_explicit || is_own || users.is_recorded {
             wish.highest(files.copies)
@@ -146,13 +146,13 @@ impl Files {
     pub(super) fn recount(&self, pin: &Pin, factors: Factors, review: Option<Vec<u8>>) -> Op {
         let wanted = Pin { replication_min: factors.0, replication_max: factors.1, ..pin.clone() };
         let holders = if pin.is_everywhere() {
-            self.cluster.holder_ids()
+            self.service.local.holder_ids()
         } else {
-            self.cluster.allocate(&wanted, &pin.allocations, &[]).unwrap_or_default()
+            self.service.metrics.allocate(&wanted, &pin.allocations, &[]).unwrap_or_default()
         };
         let cid = StoredCid(pin.cid);
         let holders = holders.iter().map(|holder| holder.to_bytes()).collect();
-        if self.cluster.has_claims() {
+        if self.service.local.has_claims() {
             return Op::Recount { cid, factors, holders, review };
         }
         Op::Copies { cid, factors, holders }

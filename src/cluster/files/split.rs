@@ -4,8 +4,8 @@
 //! or the boards cannot take the few new blocks, it is *split*: each file gets a pin of its own. Both are recorded in the
 //! folder's [`Bundle`] while the holders read, so a new leader carries on.
 
+use super::add::Storing;
 use super::Files;
-use crate::add::Storing;
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
@@ -38,7 +38,7 @@ impl Files {
         let cid = pin.cid;
         let needed = self.needed(cid).await?;
         let blocks = match unixfs::prune(&*self.blocks()?, cid, needed).await {
-            Ok(Pruned::Part(blocks)) if self.cluster.has_claims() => blocks,
+            Ok(Pruned::Part(blocks)) if self.service.local.has_claims() => blocks,
             Ok(Pruned::Part(_)) => return self.begin_split(&cid).await.map(|()| true),
             // No file is left whose copies could be verified.
             Ok(Pruned::Nothing) => return self.split(&cid).await.map(|()| true),
@@ -85,7 +85,7 @@ impl Files {
             ..Pin::new(root, Timestamp::now())
         };
         Factors(new.replication_min, new.replication_max) = old.factors();
-        let mut storing = Storing::beside(&self.cluster, &new)?;
+        let mut storing = Storing::beside(&self.service, &new)?;
         for block in blocks {
             storing.sink().put(block).await?;
         }
@@ -106,7 +106,7 @@ impl Files {
 
     /// Has a pin split once its holders have verified it. Boards of older releases cannot verify, so with them it is at once.
     pub(super) async fn begin_split(&self, pin: &Cid) -> Result<()> {
-        if !self.cluster.has_claims() {
+        if !self.service.local.has_claims() {
             return self.split(pin).await;
         }
         let bundles = self.bundles_of(pin)?.into_iter().filter(|(_, from)| *from == Bundle::only(*pin));
@@ -128,7 +128,7 @@ impl Files {
         for (keeper, from) in waiting {
             let pin = from.pin.0;
             let successor = from.next.map_or(pin, |next| next.0);
-            let is_verified = Box::pin(self.cluster.verify_copies(&[successor])).await?;
+            let is_verified = Box::pin(self.service.placement.verify_copies(&[successor])).await?;
             let to = if from.is_splitting() {
                 self.end_split(&pin, is_verified).await?;
                 Bundle::only(pin)

@@ -23,7 +23,7 @@ impl Files {
     /// Ends the requests for a CID, and its plain pin or else its added entries; with `name`, only the entries of that name.
     /// Returns the pin as it was and, if it has files, what became of them.
     pub async fn unpin(&self, cid: Cid, name: Option<&str>) -> Result<(Pin, Option<Unpinned>)> {
-        self.cluster.check_writable()?;
+        self.service.local.check_writable()?;
         self.check_cid(&cid)?;
         let mut attempts = 1;
         let ended = loop {
@@ -33,7 +33,7 @@ impl Files {
             }
         };
         // The answer may have come from the leader, but this peer has applied the unpin.
-        let Some(record) = self.cluster.find(&cid)?.filter(Pin::is_only_filed) else {
+        let Some(record) = self.service.local.find(&cid)?.filter(Pin::is_only_filed) else {
             return ended.map_or_else(|| self.unpin_replaced(cid), |ended| Ok((ended, None)));
         };
         let pin = ended.as_ref().is_some_and(|ended| !ended.only_requested);
@@ -48,7 +48,7 @@ impl Files {
                 self.check_no_file_has(cid).await?;
             }
         }
-        went.still_kept = self.cluster.find(&cid)?.is_some();
+        went.still_kept = self.service.local.find(&cid)?.is_some();
         Ok((ended.unwrap_or(record), Some(went)))
     }
 
@@ -58,7 +58,7 @@ impl Files {
         let went = Some(Unpinned { still_kept: true, ..Unpinned::default() });
         let successor = self.tree.bundle(&cid)?.pin.0;
         if let Some(record) =
-            self.cluster.find(&successor)?.filter(|record| successor != cid && self.shows(record))
+            self.service.local.find(&successor)?.filter(|record| successor != cid && self.shows(record))
         {
             return Ok((Pin { cid, ..record }, went));
         }
@@ -75,19 +75,23 @@ impl Files {
 
     /// Ends the plain pin and the requests; the record as it was, or `None` if there were none.
     async fn unpin_claims(&self, cid: Cid) -> Result<Option<Pin>> {
-        if !self.cluster.has_claims() && self.cluster.has_tree() {
-            self.cluster.catch_up().await?;
+        if !self.service.local.has_claims() && self.service.local.has_tree() {
+            self.service.local.catch_up().await?;
             // Boards of older releases would delete the files with the pin.
-            if let Some(record) = self.cluster.find(&cid)?.filter(|_| self.tree.needs(&cid) != Ok(false)) {
+            if let Some(record) =
+                self.service.local.find(&cid)?.filter(|_| self.tree.needs(&cid) != Ok(false))
+            {
                 let requests = record.requests.iter().map(|request| request.id);
                 for id in requests.chain((!record.only_requested).then_some(0)) {
-                    self.cluster.end_request(RequestId { cid, id }).await?;
+                    self.service.pins.end_request(RequestId { cid, id }).await?;
                 }
                 return Ok(Some(record).filter(|record| !record.is_only_filed()));
             }
         }
-        match self.cluster.unpin(cid).await {
-            Err(error) if error.kind() == Kind::NotFound => self.cluster.catch_up().await.map(|()| None),
+        match self.service.pins.unpin(cid).await {
+            Err(error) if error.kind() == Kind::NotFound => {
+                self.service.local.catch_up().await.map(|()| None)
+            }
             ended => ended.map(Some),
         }
     }
@@ -138,7 +142,7 @@ impl Files {
                 Err(error) if error.kind() == Kind::Conflict && attempts < ATTEMPTS => attempts += 1,
                 done => return done.map(|()| !entries.is_empty() || !went.files.is_empty()),
             }
-            self.cluster.catch_up().await?;
+            self.service.local.catch_up().await?;
         }
     }
 
@@ -161,7 +165,7 @@ impl Files {
         went: &mut Unpinned,
     ) -> Result<()> {
         for (trail, added) in entries {
-            if self.cluster.has_claims() {
+            if self.service.local.has_claims() {
                 self.end_entry(trail.node.id, ending).await?;
             } else if trail.area() == ROOT {
                 self.commit(vec![Op::Remove { what: trail.node.seen(), replaced: false }]).await?;
@@ -198,10 +202,10 @@ impl Files {
 
     /// Ends a request of the pinning service, which lists an added entry under its CID.
     pub async fn end_request(&self, which: RequestId) -> Result<()> {
-        match self.cluster.end_request(which).await {
+        match self.service.pins.end_request(which).await {
             Err(error) if error.kind() == Kind::NotFound && which.id == 0 => {
-                self.cluster.catch_up().await?;
-                self.cluster.find(&which.cid)?.filter(|pin| self.is_listed_entry(pin)).ok_or(error)?;
+                self.service.local.catch_up().await?;
+                self.service.local.find(&which.cid)?.filter(|pin| self.is_listed_entry(pin)).ok_or(error)?;
                 self.remove_added(which.cid).await
             }
             ended => ended,
@@ -247,7 +251,11 @@ impl Files {
         let mut pin = Pin::new(cid, Timestamp::now());
         added.describe(&mut pin);
         Factors(pin.replication_min, pin.replication_max) = copies;
-        let pin = self.cluster.placed(pin, self.cluster.find(&cid)?.as_ref(), &[self.cluster.me()]).await?;
+        let pin = self
+            .service
+            .pins
+            .placed(pin, self.service.local.find(&cid)?.as_ref(), &[self.service.local.me()])
+            .await?;
         let mut ops = self.keeping(&unmarked(pin))?;
         ops.push(Op::Rekeep(node.id, Some(StoredCid(cid))));
         self.commit(ops).await?;

@@ -89,9 +89,9 @@ impl Files {
     /// Converts all pins, if the cluster has only just got its tree.
     pub(super) async fn upgrade(&self, failures: &mut u32) -> Result<()> {
         let mut known = None;
-        while let Some(cursor) = self.tree.note(Note::Upgrade)?.filter(|_| self.cluster.has_claims()) {
+        while let Some(cursor) = self.tree.note(Note::Upgrade)?.filter(|_| self.service.local.has_claims()) {
             // A board that is away may have the only copy.
-            let consensus = self.cluster.consensus();
+            let consensus = self.service.local.consensus();
             if !consensus.members().iter().all(|member| member.witness || consensus.answers(member)) {
                 return Ok(());
             }
@@ -156,7 +156,7 @@ impl Files {
 
     /// Converts the pins of a list from a release without a tree, which have just been restored; how many entries it made.
     pub async fn convert_list(&self, mut pins: impl Stream<Item = Result<Pin>> + Unpin) -> Result<u64> {
-        self.cluster.consensus().check_version(pinfold_state::version::CLAIMS)?;
+        self.service.local.consensus().check_version(pinfold_state::version::CLAIMS)?;
         let mut names = Names::default();
         let mut labels = Vec::new();
         while let Some(pin) = pins.try_next().await? {
@@ -190,7 +190,7 @@ impl Files {
         // In the list of a cluster with a tree, only the older versions have requests.
         let mut names = &names_of(true) & &names_of(false);
         for page in pins.chunks(Command::MAX_BATCH) {
-            let absent = self.cluster.on_no_board(page.iter().map(|pin| pin.cid).collect()).await;
+            let absent = self.service.placement.on_no_board(page.iter().map(|pin| pin.cid).collect()).await;
             for request in page.iter().filter(|pin| absent.contains(&pin.cid)).flat_map(|pin| &pin.requests) {
                 names.remove(&request.name);
             }
@@ -204,17 +204,17 @@ impl Files {
 
     /// Converts the pin that has a name, and its older versions, into the entry `name` of a folder.
     pub async fn convert_name(&self, pin_name: &str, folder: &Trail, name: &Name) -> Result<()> {
-        if self.cluster.holder_of(pin_name).await?.is_none() {
+        if self.service.pins.holder_of(pin_name).await?.is_none() {
             return Ok(());
         }
         let mut names = Names::default();
-        for (cid, request) in self.cluster.all_of(pin_name).await? {
+        for (cid, request) in self.service.pins.all_of(pin_name).await? {
             let mut batch = Batch::default();
             self.convert(&mut batch, &mut names, Label::of(cid, request), (folder, name.clone()), true)
                 .await?;
             match self.commit(batch.take()).await {
                 // The leader was faster.
-                Err(error) if error.kind() == Kind::Conflict => self.cluster.catch_up().await?,
+                Err(error) if error.kind() == Kind::Conflict => self.service.local.catch_up().await?,
                 done => done?,
             }
         }
@@ -241,7 +241,9 @@ impl Files {
         place: (&Trail, Name),
         gives_up: bool,
     ) -> Result<bool> {
-        let Some(pin) = self.cluster.find_plain(&label.cid)?.filter(is_convertible) else { return Ok(false) };
+        let Some(pin) = self.service.local.find_plain(&label.cid)?.filter(is_convertible) else {
+            return Ok(false);
+        };
         match Box::pin(self.outline_of_dag(pin.cid, label.request.created.unix_nanos(), MOST_ENTRIES)).await {
             Ok(mut outline) => {
                 let PinRequest { name, metadata, .. } = label.request.clone();

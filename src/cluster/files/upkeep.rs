@@ -2,13 +2,15 @@
 
 use super::ages::Ages;
 use super::retention::Pressure;
-use super::Files;
-use crate::Cluster;
-use futures::future::BoxFuture;
+use super::{FileService, Files};
+use async_trait::async_trait;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
+use pinfold_base::worker::{Round, Worker};
 use pinfold_state::tree::{Lookup as _, Node, Op, Viewer, STAGED};
-use std::time::{Duration, Instant};
+use smol::Task;
+use std::sync::Arc;
+use std::time::Duration;
 
 /// Between two looks for work that somebody may be waiting for.
 const TICK: Duration = Duration::from_secs(1);
@@ -20,80 +22,98 @@ const LONGEST_REST: u32 = 100;
 /// A staged folder that has not changed for this long was left by a board that died.
 const ABANDONED: Duration = Duration::from_secs(3_600);
 
-type Task<S> = for<'a> fn(&'a Files, &'a mut S) -> BoxFuture<'a, Result<()>>;
-
-pub(crate) fn tasks(cluster: &Cluster) -> [smol::Task<()>; 7] {
-    let interval = cluster.inner.settings.state_sync_interval;
-    let ages = Ages::default();
-    [
-        repeat(cluster, TICK, "update the file tree", (), |files, ()| {
-            Box::pin(async {
-                files.purge().await?;
-                files.review().await?;
-                files.make_homes().await
-            })
-        }),
-        // It spends its time waiting for the holders, which calls for no rest.
-        repeat_resting(cluster, TICK, 0, "release the pin of a folder", 0, |files, seen| {
-            Box::pin(files.settle_bundles(seen))
-        }),
-        repeat(cluster, TICK, "turn named pins into files", 0, |files, failures| {
-            Box::pin(files.upgrade(failures))
-        }),
-        repeat(cluster, TICK, "convert share links", (), |files, ()| Box::pin(files.convert_links())),
-        repeat(cluster, interval, "delete expired files", ages.clone(), |files, ages| {
-            Box::pin(files.expire(ages))
-        }),
-        repeat(
-            cluster,
-            interval.min(MEASURE),
-            "make room",
-            (ages, Pressure::new()),
-            |files, (ages, pressure)| Box::pin(files.make_room(ages, pressure)),
-        ),
-        repeat(cluster, ABANDONED, "clean up after uploads", Vec::new(), |files, seen| {
-            Box::pin(files.drop_abandoned(seen))
-        }),
-    ]
+/// One of the leader's jobs, with what it remembers between rounds.
+enum Job {
+    Update,
+    SplitPins { seen: u64 },
+    ConvertPins { failures: u32 },
+    ConvertLinks,
+    Expire(Ages),
+    MakeRoom(Ages, Pressure),
+    DropAbandoned(Vec<Node>),
 }
 
-/// Runs a task again and again while this peer leads. `memory` is what it remembers between runs.
-fn repeat<S: Send + 'static>(
-    cluster: &Cluster,
-    pause: Duration,
-    what: &'static str,
-    memory: S,
-    task: Task<S>,
-) -> smol::Task<()> {
-    repeat_resting(cluster, pause, REST, what, memory, task)
-}
-
-/// The same for a task that rests `rest_factor` times as long as it has run.
-fn repeat_resting<S: Send + 'static>(
-    cluster: &Cluster,
-    pause: Duration,
-    rest_factor: u32,
-    what: &'static str,
-    mut memory: S,
-    task: Task<S>,
-) -> smol::Task<()> {
-    let files = cluster.files(Viewer::Board);
-    runtime::spawn(async move {
-        let mut rest = pause;
-        let mut has_failed = false;
-        loop {
-            runtime::doze(rest).await;
-            let (cluster, began) = (&files.cluster, Instant::now());
-            if cluster.leads() && cluster.has_tree() && !cluster.is_witness() {
-                let done = task(&files, &mut memory).await;
-                if let (Err(error), false) = (&done, has_failed) {
-                    log::warn!(target: "cluster", "cannot {what}, will try again: {error}");
-                }
-                has_failed = done.is_err();
-            }
-            rest = (began.elapsed() * rest_factor).clamp(pause, pause.saturating_mul(LONGEST_REST));
+impl Job {
+    /// The worker's name, and what the log says that it cannot do.
+    fn labels(&self) -> (&'static str, &'static str) {
+        match self {
+            Job::Update => ("tree-update", "update the file tree"),
+            Job::SplitPins { .. } => ("tree-split-pins", "release the pin of a folder"),
+            Job::ConvertPins { .. } => ("tree-convert-pins", "turn named pins into files"),
+            Job::ConvertLinks => ("tree-convert-links", "convert share links"),
+            Job::Expire(_) => ("tree-expiry", "delete expired files"),
+            Job::MakeRoom(..) => ("tree-make-room", "make room"),
+            Job::DropAbandoned(_) => ("tree-abandoned-uploads", "clean up after uploads"),
         }
-    })
+    }
+
+    async fn run(&mut self, files: &Files) -> Result<()> {
+        match self {
+            Job::Update => {
+                files.purge().await?;
+                Box::pin(files.review()).await?;
+                Box::pin(files.make_homes()).await
+            }
+            Job::SplitPins { seen } => Box::pin(files.settle_bundles(seen)).await,
+            Job::ConvertPins { failures } => Box::pin(files.upgrade(failures)).await,
+            Job::ConvertLinks => Box::pin(files.convert_links()).await,
+            Job::Expire(ages) => Box::pin(files.expire(ages)).await,
+            Job::MakeRoom(ages, pressure) => Box::pin(files.make_room(ages, pressure)).await,
+            Job::DropAbandoned(seen) => files.drop_abandoned(seen).await,
+        }
+    }
+}
+
+/// Runs a job again and again while this peer leads.
+struct Upkeep {
+    files: Files,
+    job: Job,
+    pause: Duration,
+    is_failing: bool,
+}
+
+pub(super) fn start(service: &Arc<FileService>) -> Vec<Task<()>> {
+    let interval = service.local.settings.state_sync_interval;
+    let ages = Ages::default();
+    let jobs = [
+        (Job::Update, TICK),
+        (Job::SplitPins { seen: 0 }, TICK),
+        (Job::ConvertPins { failures: 0 }, TICK),
+        (Job::ConvertLinks, TICK),
+        (Job::Expire(ages.clone()), interval),
+        (Job::MakeRoom(ages, Pressure::new()), interval.min(MEASURE)),
+        (Job::DropAbandoned(Vec::new()), ABANDONED),
+    ];
+    let upkeep = |(job, pause)| Upkeep { files: service.view(Viewer::Board), job, pause, is_failing: false };
+    jobs.into_iter().map(|job| service.local.workers.start(upkeep(job))).collect()
+}
+
+#[async_trait]
+impl Worker for Upkeep {
+    fn name(&self) -> String {
+        self.job.labels().0.into()
+    }
+
+    async fn wait(&mut self, last: Option<Round>) {
+        // Splitting spends its time waiting for the holders, which calls for no rest.
+        let worked = last.filter(|_| !matches!(self.job, Job::SplitPins { .. }));
+        let rest = worked.map_or(Duration::ZERO, |last| last.took * REST);
+        runtime::doze(rest.clamp(self.pause, self.pause.saturating_mul(LONGEST_REST))).await;
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let local = &self.files.service.local;
+        if !local.leads() || !local.has_tree() || local.is_witness() {
+            return Ok(());
+        }
+        let done = self.job.run(&self.files).await;
+        let was_failing = std::mem::replace(&mut self.is_failing, done.is_err());
+        done.inspect_err(|error| {
+            if !was_failing {
+                log::warn!(target: "cluster", "cannot {}, will try again: {error}", self.job.labels().1);
+            }
+        })
+    }
 }
 
 impl Files {

@@ -1,13 +1,14 @@
 //! New content. Its blocks are durable on their holders before the entry is proposed, so a write that breaks off changes nothing.
 
+use super::add::Storing;
 use super::dag::entry_of;
 use super::{Files, Outline, Placed, Taken, Target};
-use crate::add::Storing;
 use crate::PinOptions;
 use bytes::Bytes;
 use futures::stream::{BoxStream, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::{path::Name, raw};
+use pinfold_base::input::path::Name;
+use pinfold_base::input::raw;
 use pinfold_ipfs::unixfs::{self, Attributes, FileImporter, ImportOptions, ImportWish};
 use pinfold_state::tree::{Body, Factors, FolderForm, Lookup as _, Op, Setting, StoredCid, Trail};
 use pinfold_state::Pin;
@@ -21,8 +22,8 @@ impl Files {
         about: Attributes,
         mut content: BoxStream<'_, Result<Bytes>>,
     ) -> Result<Placed> {
-        let import = wish.or(self.cluster.import_settings().await).settle()?;
-        let mut storing = Storing::begin(&self.cluster, self.pin_options(target)?).await?;
+        let import = wish.or(self.service.import_settings().await).settle()?;
+        let mut storing = Storing::begin(&self.service, self.pin_options(target)?).await?;
         let mut importer = Box::new(FileImporter::new(import, Attributes::default()));
         let mut room = self.room(target)?;
         while let Some(data) = content.try_next().await? {
@@ -52,7 +53,7 @@ impl Files {
     /// Attaches a small picture to a file.
     pub async fn set_preview(&self, file: &Trail, picture: &[u8]) -> Result<()> {
         self.check_write(file)?;
-        let mut storing = Storing::begin(&self.cluster, copies_options(file.copies())).await?;
+        let mut storing = Storing::begin(&self.service, copies_options(file.copies())).await?;
         let mut importer = Box::new(FileImporter::new(ImportOptions::v1(), Attributes::default()));
         importer.push(picture, storing.sink()).await?;
         let cid = Box::pin(importer.finish(storing.sink())).await?.cid;
@@ -85,7 +86,7 @@ impl Files {
         let mut options = self.pin_options(&target)?;
         // They have all its other blocks.
         options.user_allocations = self.keeper_of(&what.node)?.map(|pin| pin.allocations).unwrap_or_default();
-        let mut storing = Storing::begin(&self.cluster, options).await?;
+        let mut storing = Storing::begin(&self.service, options).await?;
         let done = unixfs::restamp(&*self.blocks()?, &cid, about, storing.sink()).await?;
         let about = Attributes { mtime: about.mtime.or(Attributes::at(what.node.modified).mtime), ..about };
         Box::pin(self.file(storing, &done, about, &target)).await.map(drop)
@@ -128,7 +129,7 @@ impl Files {
     pub(crate) fn keeping(&self, pin: &Pin) -> Result<Vec<Op>> {
         pin.check()?;
         let mut ops = vec![Op::Keep(pin.encode())];
-        let old = if self.cluster.has_claims() { None } else { self.cluster.find(&pin.cid)? };
+        let old = if self.service.local.has_claims() { None } else { self.service.local.find(&pin.cid)? };
         // With claims, the state adds the holders and the copies by itself.
         let Some(old) = old else { return Ok(ops) };
         let factors = pin.factors().highest(old.factors());

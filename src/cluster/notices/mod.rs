@@ -64,29 +64,30 @@ pub async fn watch(cluster: Cluster, how: NotificationsSection, file: PathBuf) {
     let (started, pause) = (Instant::now(), (how.delay / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
     loop {
         match &people {
-            Some(people) => cluster.share_told(people.told(started.elapsed())),
-            None => cluster.until_followed().await,
+            Some(people) => cluster.metrics().share_told(people.told(started.elapsed())),
+            None => cluster.events().until_followed().await,
         }
         runtime::sleep(pause).await;
         let tells = people.as_mut().is_some_and(|people| is_on_us(&cluster, people, started.elapsed()));
-        match cluster.is_followed() {
-            true => _ = followers.get_or_insert_with(|| Audience::from_now(&cluster.expired())),
+        match cluster.events().is_followed() {
+            true => _ = followers.get_or_insert_with(|| Audience::from_now(&cluster.events().expired())),
             false => followers = None,
         }
         if !tells && followers.is_none() {
             continue;
         }
-        match cluster.content_health().await {
+        match cluster.health().content_health().await {
             // Half a look would say that something is well again because it was not looked at.
             Ok(looked) if looked.complete => content = looked,
             Ok(_) => {}
             Err(error) => log::debug!(target: "notices", "cannot check the content: {error}"),
         }
-        let (now, expired) = (Overview::of(cluster.consensus_health(), content.clone()), cluster.expired());
+        let (now, expired) =
+            (Overview::of(cluster.health().consensus_health(), content.clone()), cluster.events().expired());
         if let Some(followers) = &mut followers {
             for (change, notice) in followers.news(&now, &expired, started.elapsed(), how.delay) {
                 let notice = notice.and_then(|notice| serde_json::to_value(notice).ok());
-                cluster.tell_followers(change.name(), change.lasts(), notice);
+                cluster.events().tell_followers(change.name(), change.lasts(), notice);
                 followers.told_of(&change, &expired, started.elapsed());
             }
         }
@@ -98,7 +99,7 @@ pub async fn watch(cluster: Cluster, how: NotificationsSection, file: PathBuf) {
                 }
                 let to = how.clone();
                 let delivery = runtime::unblock(move || send(&to, &notice)).await;
-                cluster.share_undelivered(&delivery.failed.join("; "));
+                cluster.metrics().share_undelivered(&delivery.failed.join("; "));
                 let wait = delivery.wait;
                 let told = delivery.into_result();
                 if let Err(error) = told {
@@ -114,16 +115,16 @@ pub async fn watch(cluster: Cluster, how: NotificationsSection, file: PathBuf) {
                 again.reset();
             }
             people.told_of(&change, &expired, started.elapsed());
-            cluster.share_told(people.told(started.elapsed()));
+            cluster.metrics().share_told(people.told(started.elapsed()));
             // At once: who takes over a moment later must not tell it again.
-            cluster.ping_all().await;
+            cluster.health().ping_all().await;
         }
     }
 }
 
 /// Hears what the other members have told people, and says whether it is on us to tell them more.
 fn is_on_us(cluster: &Cluster, people: &mut Audience, now: Duration) -> bool {
-    let others = cluster.tellers();
-    others.iter().for_each(|(_, told)| people.hear(told, &cluster.expired(), now));
-    !others.iter().any(|(peer, _)| *peer < cluster.me())
+    let others = cluster.metrics().tellers();
+    others.iter().for_each(|(_, told)| people.hear(told, &cluster.events().expired(), now));
+    !others.iter().any(|(peer, _)| *peer < cluster.local().me())
 }

@@ -783,6 +783,8 @@ commands! {
 
     HealthBandwidth = command("bandwidth", Faces::PC, Side::Client, "Shows traffic per protocol") => {}
 
+    HealthWorkers = command("workers", Faces::P, Side::Client, "Lists this peer's background jobs") => {}
+
     IpfsGc = command("gc", Faces::PC, Side::Client, "Removes unpinned blocks") => {
         local: bool = LOCAL,
         [what: Option<String>]

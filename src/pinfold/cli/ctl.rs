@@ -110,6 +110,7 @@ impl Ctl<'_> {
             Parsed::HealthBandwidth(_) => {
                 self.one::<BTreeMap<String, Bandwidth>>(&Method::GET, "/health/bandwidth", text::bandwidth)
             }
+            Parsed::HealthWorkers(_) => self.list("/health/workers", text::worker),
             Parsed::IpfsGc(args) => self.gc(args.local),
             other => Err(Failure::Usage(format!("{other:?} is not a command for the API"))),
         }

@@ -7,7 +7,9 @@
 use super::humanize;
 use pinfold_base::clock::Timestamp;
 pub(crate) use pinfold_base::log::plain;
-use pinfold_base::types::{Alert, Bandwidth, GlobalPinInfo, GlobalRepoGc, Id, Metric, PinInfo, PinJson};
+use pinfold_base::types::{
+    Alert, Bandwidth, GlobalPinInfo, GlobalRepoGc, Id, Metric, PinInfo, PinJson, WorkerState, WorkerStatus,
+};
 use pinfold_tracker::Status;
 use serde::Deserialize;
 use std::borrow::Cow;
@@ -173,6 +175,25 @@ pub fn alert(alert: &Alert, now: i64) -> String {
         humanize::relative(alert.metric.expire, now),
         humanize::relative(alert.triggered_at.unix_nanos(), now)
     )
+}
+
+pub fn worker(worker: &WorkerStatus) -> String {
+    let status = match worker.status {
+        WorkerState::Idle => "idle",
+        WorkerState::Busy => "busy",
+        WorkerState::Failing => "FAILING",
+    };
+    let mut line = format!("{:<24} {status:<8} rounds: {}", plain(&worker.name), worker.rounds);
+    if let Some(at) = worker.last_error_at {
+        let _ = write!(
+            line,
+            " | errors: {}, last on {} UTC: {}",
+            worker.errors,
+            at.plain(),
+            plain(&worker.last_error)
+        );
+    }
+    line + "\n"
 }
 
 pub fn bandwidth(protocols: &BTreeMap<String, Bandwidth>) -> String {

@@ -23,7 +23,7 @@ pub(super) fn watch(cluster: &Cluster, config: &Config, folder: &Folder) -> Opti
         runtime::spawn(async move {
             loop {
                 let files = pairs.clone();
-                cluster.share_certificate_end(runtime::unblock(move || first_end(&files)).await);
+                cluster.metrics().share_certificate_end(runtime::unblock(move || first_end(&files)).await);
                 runtime::sleep(LOOK).await;
             }
         })

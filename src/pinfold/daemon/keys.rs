@@ -99,11 +99,11 @@ pub(super) struct Keeper {
 impl Keeper {
     /// Follows the replicated state, until consensus ends.
     pub(super) async fn run(self, cluster: Cluster) {
-        let events = cluster.consensus().member_events();
+        let events = cluster.local().consensus().member_events();
         if let Some((content, _)) = &self.content {
-            content.set_porter(cluster.content_door());
+            content.set_porter(cluster.metrics().content_admission());
         }
-        let consensus = cluster.consensus().downgrade();
+        let consensus = cluster.local().consensus().downgrade();
         drop(cluster);
         let mut backoff = Backoff::new(ASK_AGAIN.0, ASK_AGAIN.1);
         let mut caught_up = false;

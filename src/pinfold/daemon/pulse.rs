@@ -150,7 +150,7 @@ pub(super) fn show(me: PeerId, cluster: Cluster, state: Arc<dyn StateStore>) -> 
 
 /// How the peer is, in one line: `ready: leader, 3 of 3 peers here, 1234 pins`.
 pub(super) fn line(me: PeerId, cluster: &Cluster, state: &Arc<dyn StateStore>) -> String {
-    let health = cluster.consensus_health();
+    let health = cluster.health().consensus_health();
     let me = me.to_string();
     let here = health.members.iter().filter(|member| member.connected).count();
     let role = match &health.leader {

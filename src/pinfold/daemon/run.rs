@@ -277,7 +277,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     let keeper = keys::Keeper {
         folder: folder.clone(),
         host: host.clone(),
-        content: follows.then(|| (content, cluster.content_keys())),
+        content: follows.then(|| (content, cluster.local().content_keys())),
         state: state.clone(),
         rpc: rpc.clone(),
     };
@@ -421,7 +421,7 @@ impl Peer {
             say(format_args!("  content may use {} more of this board's disk", human::bytes(room)));
         }
         if room.is_some() {
-            match self.cluster.public_status().board.scope {
+            match self.cluster.network().public_status().board.scope {
                 Scope::Off => say(here("  network private; `pinfold public` joins the public IPFS network")),
                 _ => {
                     say(here("  network public; `pinfold public` shows whether others can reach this board"))
@@ -475,13 +475,19 @@ impl Peer {
         let mut left = matches!(ending, Ending::Removed | Ending::Superseded(_));
         let stage = notify::Stage::begin("stopping: leaving or handing over", LEAVE_LIMIT + STOP_LIMIT * 2);
         if alive && (leave || self.config.cluster.leave_on_shutdown) {
-            match Box::pin(runtime::timeout(LEAVE_LIMIT, "leaving the cluster", self.cluster.leave())).await {
+            match Box::pin(runtime::timeout(
+                LEAVE_LIMIT,
+                "leaving the cluster",
+                self.cluster.membership().leave(),
+            ))
+            .await
+            {
                 Ok(gone) => left = gone,
                 Err(error) => log::warn!(target: "service", "could not leave the cluster: {error}"),
             }
         }
         // They would keep their connections for ever.
-        self.cluster.end_followers();
+        self.cluster.events().end_followers();
         let addresses = reach::member_addresses(self.host.peer_id(), &self.consensus);
         let steps = async {
             self.doors.close().await;
@@ -492,7 +498,7 @@ impl Peer {
             }
             self.tracker.stop().await;
             self.cluster.stop().await;
-            self.cluster.save_scrub().await;
+            self.cluster.placement().save_scrub().await;
             self.consensus.stop().await;
             self.ipfs.close().await;
             self.host.close().await;

@@ -8,7 +8,7 @@ use testkit::fuzz::Input;
 /// A call with any messages, or any bytes as a stream: it is answered with an end mark that can be read, or dropped.
 pub fn call(cluster: &Cluster, data: &[u8]) {
     let mut input = Input(data);
-    let methods = rpc::fuzz::methods(&cluster.inner.rpc);
+    let methods = rpc::fuzz::methods(&cluster.local().rpc);
     let method = methods[input.below(methods.len())];
     let mut bytes = Vec::new();
     if input.below(8) == 0 {
@@ -25,7 +25,7 @@ pub fn call(cluster: &Cluster, data: &[u8]) {
         }
         bytes.extend([0, 0, 0, 0, 1]);
     }
-    let said = block_on(rpc::fuzz::raw_call(&cluster.inner.rpc, &bytes));
+    let said = block_on(rpc::fuzz::raw_call(&cluster.local().rpc, &bytes));
     if let Some(said) = said {
         assert!(said.iter().all(|frame| frame.len() <= rpc::MAX_FRAME));
     }

@@ -213,7 +213,7 @@ pub(crate) fn drive(data: &[u8]) {
     const MOST_REQUESTS: usize = 6;
     const DEADLINE: Duration = Duration::from_secs(60);
     let whole = whole();
-    let (tree, files) = (whole.peer.cluster.tree(), whole.peer.cluster.files(Viewer::Board));
+    let (tree, files) = (whole.peer.cluster.local().tree(), whole.peer.cluster.files().view(Viewer::Board));
     whole.clean();
     let entries =
         || -> Vec<(String, Node)> { tree.walk(ROOT).map(|found| found.expect("an entry")).collect() };

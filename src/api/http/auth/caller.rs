@@ -119,21 +119,6 @@ impl Caller {
             && (matches!(account.password, Password::Plain(_)) || *secret == self.logins.secret()))
     }
 
-    /// The answer to `POST /token`. It ends after `life`, and no later than what the caller came with.
-    pub fn token(&self, life: Option<Duration>) -> Result<String> {
-        let (account, limit) = match &self.proof {
-            Proof::Password(account) => (account, None),
-            Proof::Signed(account, claims, _) if claims.session().is_none() => (account, claims.expires),
-            _ => {
-                return Err(Error::forbidden(
-                    "a named token or a session cannot be exchanged for a token: use a password",
-                ))
-            }
-        };
-        let wanted = life.map(|life| Timestamp::now().plus(life).secs);
-        self.issue(account, wanted.into_iter().chain(limit).min(), None)
-    }
-
     /// The value of a new session's cookie.
     pub fn begin_session(&self, life: Duration) -> Result<String> {
         let Proof::Password(account) = &self.proof else {
@@ -148,7 +133,12 @@ impl Caller {
         )
     }
 
-    fn issue(&self, account: &Account, expires: Option<i64>, session: Option<Session>) -> Result<String> {
+    pub(super) fn issue(
+        &self,
+        account: &Account,
+        expires: Option<i64>,
+        session: Option<Session>,
+    ) -> Result<String> {
         let stamp = Stamp { generation: account.generation(), run: self.logins.run, session };
         // Tokens of service.json's users are those of ipfs-cluster, byte for byte.
         let stamp = (account.user.is_some() || session.is_some()).then_some(stamp);

@@ -12,6 +12,7 @@ mod door;
 #[cfg(feature = "testing")]
 #[path = "../../../../tests/fuzz/targets/tokens.rs"]
 pub mod fuzz;
+mod ipfs_cluster;
 pub mod read_only;
 pub mod token;
 
@@ -23,7 +24,8 @@ use data_encoding::HEXLOWER;
 use door::{Door, Source, Verdict};
 use hyper::header::{HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::StatusCode;
-use pinfold_base::error::{Context, Error, Kind, Result};
+use ipfs_cluster::ConfiguredUsers;
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::login::{composed, fold};
 use pinfold_base::password::{Hashed, Password};
 use pinfold_base::random;
@@ -171,20 +173,14 @@ impl Account {
 
 /// The logins of one API.
 pub struct Auth {
-    /// Its `basic_auth_credentials`.
-    section: BTreeMap<String, Password>,
+    configured: ConfiguredUsers,
     logins: Arc<Logins>,
 }
 
 impl Auth {
     /// `users` have their passwords as the configuration has them.
     pub fn new(users: BTreeMap<String, String>, logins: Arc<Logins>) -> Result<Self> {
-        let parsed = users.into_iter().map(|(user, text)| {
-            let password =
-                Password::parse(&text).context(format!("basic_auth_credentials: the user \"{user}\""))?;
-            Ok((user, password))
-        });
-        Ok(Auth { section: parsed.collect::<Result<_>>()?, logins })
+        Ok(Auth { configured: ConfiguredUsers::parse(users)?, logins })
     }
 
     /// Whether credentials are meant for this cluster. Clients that insist on sending some, and those of a Kubo behind the
@@ -234,12 +230,7 @@ impl Auth {
 
     /// A name may stand both in service.json and in the roster, with different passwords.
     fn accounts(&self, name: &str) -> Result<Vec<Account>> {
-        let own = self.section.get(name).map(|password| Account {
-            name: name.into(),
-            password: password.clone(),
-            user: None,
-        });
-        let mut found = Vec::from_iter(own);
+        let mut found = Vec::from_iter(self.configured.account(name));
         if let Some(user) = self.logins.accounts.roster()?.users.get(&fold(name)) {
             match self.logins.accounts.password(user) {
                 Ok(password) => {
@@ -278,11 +269,9 @@ impl Auth {
     /// What an unknown user is checked against, so that it takes as long as for a known one.
     fn decoy(&self) -> Result<Password> {
         let of_cluster = (!self.logins.accounts.roster()?.users.is_empty()).then(Hashed::decoy);
-        let of_section = self.section.values().filter_map(|password| match password {
-            Password::Hashed(hashed) => Some(hashed.clone()),
-            Password::Plain(_) => None,
-        });
-        Ok(of_section
+        Ok(self
+            .configured
+            .hashes()
             .chain(of_cluster)
             .max_by_key(Hashed::rounds)
             .map_or(Password::Plain(String::new()), Password::Hashed))

@@ -77,7 +77,7 @@ impl Node {
 
 /// Answers one request that was not intercepted. Origin and CORS headers are the caller's business.
 pub(super) async fn answer(node: &Node, request: Request) -> Response {
-    let tree = node.cluster.files(viewer(request.extensions()));
+    let tree = node.cluster.files().view(viewer(request.extensions()));
     let (call, form) = match NodeCall::parse(request).await {
         Ok(call) => call,
         Err(response) => return *response,

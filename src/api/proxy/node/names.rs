@@ -82,7 +82,7 @@ fn path(text: &str) -> Result<ContentPath> {
 
 /// An `/ipns/…` path with the name replaced by what it stands for.
 pub(super) async fn resolved(node: &Node, text: &str, fresh: bool) -> Result<String> {
-    let target = node.cluster.target(path(text)?, fresh).await?;
+    let target = node.cluster.network().target(path(text)?, fresh).await?;
     Ok(target
         .path
         .names
@@ -115,7 +115,7 @@ impl Names<'_> {
 
     /// Until the cluster has a key `self`, that is the node's own, as in Kubo.
     fn list(&self) -> Answer {
-        let mut keys = self.node.cluster.publicity()?.keys;
+        let mut keys = self.node.cluster.local().publicity()?.keys;
         let own = match keys.remove(OWN_KEY) {
             Some(key) => key.id,
             None => self.node.embedded()?.host().peer_id().to_string(),
@@ -127,17 +127,18 @@ impl Names<'_> {
 
     async fn add(&self, given: Option<Vec<u8>>) -> Answer {
         let (cluster, name) = (&self.node.cluster, &self.call.args[0]);
-        cluster.need_own_key().await?;
-        let id = self.id(&cluster.add_key(name, given).await?.to_string());
+        cluster.publishing().need_own_key().await?;
+        let id = self.id(&cluster.publishing().add_key(name, given).await?.to_string());
         Ok((json!({ "Name": name, "Id": id }), id))
     }
 
     async fn rename(&self) -> Answer {
         let (cluster, from, to) = (&self.node.cluster, &self.call.args[0], &self.call.args[1]);
-        cluster.catch_up().await?;
-        let row = cluster.publicity()?;
+        cluster.local().catch_up().await?;
+        let row = cluster.local().publicity()?;
         let id = self.id(&row.key(from)?.1.id);
         cluster
+            .network()
             .change_publicity(PublicChange::RenameKey {
                 from: from.clone(),
                 to: to.clone(),
@@ -152,8 +153,8 @@ impl Names<'_> {
 
     async fn remove(&self) -> Answer {
         let cluster = &self.node.cluster;
-        cluster.catch_up().await?;
-        let row = cluster.publicity()?;
+        cluster.local().catch_up().await?;
+        let row = cluster.local().publicity()?;
         let keys = self
             .call
             .args
@@ -161,7 +162,7 @@ impl Names<'_> {
             .map(|word| row.key(word).map(|(name, key)| (name.clone(), key.id.clone())))
             .collect::<Result<Vec<_>>>()?;
         for (name, _) in &keys {
-            cluster.change_publicity(PublicChange::RemoveKey(name.clone())).await?;
+            cluster.network().change_publicity(PublicChange::RemoveKey(name.clone())).await?;
         }
         self.listing(&keys)
     }
@@ -180,10 +181,12 @@ impl Names<'_> {
             ttl: span("ttl", TTL)?,
         };
         if call.flag("resolve", true) {
-            runtime::timeout(RESOLVING, &value, cluster.resolve(&path)).await?;
+            runtime::timeout(RESOLVING, &value, cluster.network().resolve(&path)).await?;
         }
-        let id =
-            self.id(&cluster.publish(call.option("key").unwrap_or(OWN_KEY), new, self.is_offline()).await?);
+        let id = self.id(&cluster
+            .publishing()
+            .publish(call.option("key").unwrap_or(OWN_KEY), new, self.is_offline())
+            .await?);
         Ok((json!({ "Name": id, "Value": value }), format!("Published to {id}: {value}")))
     }
 
@@ -191,12 +194,12 @@ impl Names<'_> {
         let (cluster, fresh) = (&self.node.cluster, self.call.flag("nocache", false));
         let asked = match self.call.args.first() {
             Some(word) => word.trim_start_matches("/ipns/").to_owned(),
-            None => cluster.publicity()?.key(OWN_KEY)?.1.id.clone(),
+            None => cluster.local().publicity()?.key(OWN_KEY)?.1.id.clone(),
         };
         let (name, below) = asked.split_at(asked.find('/').unwrap_or(asked.len()));
         let path = match self.call.flag("recursive", true) {
             true => resolved(self.node, &format!("/ipns/{asked}"), fresh).await?,
-            false => cluster.look_up(name, fresh).await?.0.value + below,
+            false => cluster.network().look_up(name, fresh).await?.0.value + below,
         };
         Ok((json!({ "Path": path }), path))
     }
@@ -207,14 +210,15 @@ impl Names<'_> {
     }
 
     async fn get_record(&self) -> Answer {
-        let (pointer, _) = self.node.cluster.look_up(&ipns::text(&self.record_name()?), true).await?;
+        let (pointer, _) =
+            self.node.cluster.network().look_up(&ipns::text(&self.record_name()?), true).await?;
         let record = BASE64.encode(&pointer.record);
         Ok((json!({ "Extra": record, "ID": "", "Responses": null, "Type": VALUE_EVENT }), record))
     }
 
     async fn put_record(&self, record: Vec<u8>) -> Answer {
         let name = self.record_name()?;
-        self.node.cluster.import_record(&name, record, self.is_offline()).await?;
+        self.node.cluster.network().import_record(&name, record, self.is_offline()).await?;
         Ok((
             json!({ "Extra": "", "ID": name.to_string(), "Responses": null, "Type": VALUE_EVENT }),
             name.to_string(),

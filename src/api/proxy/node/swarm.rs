@@ -54,7 +54,7 @@ struct Peer {
 /// `swarm/peers`. Nobody is `null`, not an empty list: so Kubo says it.
 pub(super) fn peers(node: &Node, call: &NodeCall) -> Result<Reply> {
     let embedded = node.embedded()?;
-    let world = node.cluster.world();
+    let world = node.cluster.network().world();
     let hosts = [embedded.host()].into_iter().chain(world.iter().map(|world| world.host()));
     let verbose = call.flag("verbose", false);
     let direction = verbose || call.flag("direction", false);
@@ -144,7 +144,7 @@ pub(super) async fn connect(node: &Node, call: &NodeCall) -> Result<Reply> {
         }
         let known = split_p2p(&address).map(|(_, rest)| rest).ok().filter(|rest| !rest.is_empty());
         let done = match known {
-            Some(_) => match (host.connect_addr(address.clone()).await, node.cluster.world()) {
+            Some(_) => match (host.connect_addr(address.clone()).await, node.cluster.network().world()) {
                 (Err(_), Ok(world)) => world.connect(address).await,
                 (inside, _) => inside.map(drop),
             },

@@ -1,0 +1,54 @@
+//! Logins as ipfs-cluster has them: the users of an API's `basic_auth_credentials`, and the tokens of `POST /token`.
+//!
+//! They end in a [`Caller`] like any other login, so no route needs to know about them.
+
+use super::caller::Proof;
+use super::{Account, Caller};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::password::{Hashed, Password};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The `basic_auth_credentials` of one API.
+pub(super) struct ConfiguredUsers(BTreeMap<String, Password>);
+
+impl ConfiguredUsers {
+    /// `users` have their passwords as service.json has them.
+    pub(super) fn parse(users: BTreeMap<String, String>) -> Result<Self> {
+        let parsed = users.into_iter().map(|(user, text)| {
+            let password =
+                Password::parse(&text).context(format!("basic_auth_credentials: the user \"{user}\""))?;
+            Ok((user, password))
+        });
+        parsed.collect::<Result<_>>().map(ConfiguredUsers)
+    }
+
+    pub(super) fn account(&self, name: &str) -> Option<Account> {
+        self.0.get(name).map(|password| Account { name: name.into(), password: password.clone(), user: None })
+    }
+
+    pub(super) fn hashes(&self) -> impl Iterator<Item = Hashed> + '_ {
+        self.0.values().filter_map(|password| match password {
+            Password::Hashed(hashed) => Some(hashed.clone()),
+            Password::Plain(_) => None,
+        })
+    }
+}
+
+impl Caller {
+    /// The answer to `POST /token`. It ends after `life`, and no later than what the caller came with.
+    pub fn token(&self, life: Option<Duration>) -> Result<String> {
+        let (account, limit) = match &self.proof {
+            Proof::Password(account) => (account, None),
+            Proof::Signed(account, claims, _) if claims.session().is_none() => (account, claims.expires),
+            _ => {
+                return Err(Error::forbidden(
+                    "a named token or a session cannot be exchanged for a token: use a password",
+                ))
+            }
+        };
+        let wanted = life.map(|life| Timestamp::now().plus(life).secs);
+        self.issue(account, wanted.into_iter().chain(limit).min(), None)
+    }
+}

@@ -1,0 +1,33 @@
+//! Blocks on their way to a holder, as they are written in a call.
+
+use pinfold_base::error::Result;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+/// Blocks on their way to a peer: (CID bytes, data).
+#[derive(Serialize, Deserialize)]
+pub(super) struct Batch(pub Vec<(Vec<u8>, Data)>);
+
+/// A run of bytes, without a copy for each.
+pub(super) struct Data(pub bytes::Bytes);
+
+impl Serialize for Data {
+    fn serialize<S: Serializer>(&self, s: S) -> Result<S::Ok, S::Error> {
+        s.serialize_bytes(&self.0)
+    }
+}
+
+impl<'de> Deserialize<'de> for Data {
+    fn deserialize<D: Deserializer<'de>>(d: D) -> Result<Self, D::Error> {
+        struct Visitor;
+        impl serde::de::Visitor<'_> for Visitor {
+            type Value = Data;
+            fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                f.write_str("bytes")
+            }
+            fn visit_bytes<E: serde::de::Error>(self, v: &[u8]) -> Result<Data, E> {
+                Ok(Data(bytes::Bytes::copy_from_slice(v)))
+            }
+        }
+        d.deserialize_bytes(Visitor)
+    }
+}

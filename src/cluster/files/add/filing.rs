@@ -1,0 +1,164 @@
+//! An upload that goes into the file tree: entries are noted as its files and folders are finished.
+
+use super::AddOptions;
+use crate::files::{entry_of, new_id, unmarked, FileService, Files, Outline, Room, Target};
+use crate::PinOptions;
+use bstr::{BStr, BString, ByteSlice as _};
+use pinfold_base::error::Result;
+use pinfold_base::input::raw;
+use pinfold_ipfs::unixfs::{Attributes, Imported};
+use pinfold_state::public::PublicChange;
+use pinfold_state::tree::{Added, Body, Claim, Id, Lookup as _, Op, StoredCid};
+use pinfold_state::{mark_in, Pin};
+use std::collections::{HashMap, VecDeque};
+use std::sync::Arc;
+
+pub(super) struct Filing {
+    files: Files,
+    target: Target,
+    pub(super) room: Room,
+    /// Whether the client gave a number of copies, which the entry then keeps.
+    has_copies: bool,
+    is_added: bool,
+    /// Ids and attributes of the folders, by their paths in the upload.
+    folders: HashMap<BString, (Id, Attributes)>,
+    /// By the name of their root.
+    growing: HashMap<BString, Outline>,
+    /// In the order of the upload's roots.
+    finished: VecDeque<Outline>,
+}
+
+impl Filing {
+    /// Gives the options their folder's number of copies. `None` for an upload that is only pinned.
+    pub(super) fn of(service: &Arc<FileService>, options: &mut AddOptions) -> Result<Option<Box<Filing>>> {
+        let Some((viewer, target)) = options.into.take() else { return Ok(None) };
+        let (files, pin) = (service.view(viewer), &mut options.pin);
+        let (inherited, has_copies) =
+            (files.pin_options(&target)?, (pin.replication_min, pin.replication_max) != (0, 0));
+        if !has_copies {
+            (pin.replication_min, pin.replication_max) =
+                (inherited.replication_min, inherited.replication_max);
+        }
+        pin.min_boards = inherited.min_boards;
+        let room = files.room(&target)?;
+        let (folders, growing, finished) = Default::default();
+        let is_added = options.is_added && service.local.has_claims();
+        Ok(Some(Box::new(Filing { files, target, room, has_copies, is_added, folders, growing, finished })))
+    }
+
+    /// The id and attributes of a folder. Those above it get theirs first.
+    pub(super) fn folder(&mut self, path: &BStr) -> Result<&mut (Id, Attributes)> {
+        if !self.folders.contains_key(path) {
+            for end in [0].into_iter().chain(path.find_iter("/")).chain([path.len()]) {
+                let id = new_id()?;
+                self.folders.entry(path[..end].into()).or_insert((id, Attributes::default()));
+            }
+        }
+        Ok(self.folders.entry(path.into()).or_default())
+    }
+
+    /// Notes something finished. With `wrap`, the empty path is the only root.
+    pub(super) fn note(
+        &mut self,
+        path: &BStr,
+        wrap: bool,
+        body: Body,
+        done: &Imported,
+        about: Attributes,
+    ) -> Result<()> {
+        let (above, name) = path.rsplit_once_str("/").unwrap_or((b"", path));
+        let root: BString = path.split_str("/").next().filter(|_| !wrap).unwrap_or_default().into();
+        let folder = self.folder(above.into())?.0;
+        let own = matches!(body, Body::Folder(_)).then(|| self.folder(path).copied()).transpose()?;
+        let name = if name.is_empty() { done.cid.to_string() } else { raw::text(name) };
+        let mut entry = entry_of(&name, body, done, own.map_or(about, |(_, about)| about))?;
+        entry.id = own.map_or(entry.id, |(id, _)| id);
+        if *path != root {
+            return self.growing.entry(root).or_default().add(folder, entry);
+        }
+        let mut outline = own.and_then(|_| self.growing.remove(&root)).unwrap_or_default();
+        (*outline.top, outline.keeper) = (entry, Some(StoredCid(done.cid)));
+        self.finished.push_back(outline);
+        Ok(())
+    }
+
+    /// Commits the next root, whose blocks the holders of `pin` have; its path in the tree.
+    pub(super) async fn commit(
+        &mut self,
+        service: &FileService,
+        mut pin: Pin,
+        options: &PinOptions,
+    ) -> Result<String> {
+        let mut outline = self.finished.pop_front().unwrap_or_default();
+        outline.top.copies = self.has_copies.then(|| pin.factors());
+        let is_named = !options.name.is_empty() && !options.keep.name;
+        pin.name = self.files.pin_name(
+            &self.target,
+            if is_named {
+                &options.name
+            } else {
+                self.target.name.as_ref().map_or(&outline.top.name, |name| &name.text)
+            },
+        )?;
+        let cid = pin.cid;
+        let mut ops = Vec::new();
+        if self.is_added {
+            let copies = outline.top.copies.take();
+            // A pin's number never lowers that of its folder, but the one who adds a file may.
+            let above = self.files.copies_at(&self.target)?;
+            outline.top.copies = copies.filter(|own| above.is_some_and(|above| own.highest(above) != *own));
+            outline.top.terms.claim = Claim::Added(Box::new(Added { copies, ..Added::of(&pin) }));
+            outline.is_named = is_named;
+            pin = unmarked(pin);
+        } else if !service.local.has_claims() {
+            (pin, ops) = self.amend_record(service, pin, options, is_named).await?;
+        }
+        ops.extend(self.files.keeping(&pin)?);
+        // The pin's mark covers only this version of a folder.
+        let folder = Some(outline.top.id).filter(|_| outline.top.is_folder() && options.is_public());
+        let placed = Box::pin(self.files.graft(ops, outline, &self.target, true)).await?;
+        if let Some(folder) = folder {
+            service.network.change_publicity(PublicChange::MarkEntry(folder, true)).await?;
+        }
+        if placed.entry.terms.claim.added().is_some() {
+            service.pins.lift_expiry(cid).await?;
+        }
+        // Where it has become an ordinary file, there is no added entry to carry the mark.
+        let mark =
+            mark_in(&options.metadata).filter(|_| self.is_added && placed.entry.own_pin() == Some(cid));
+        if let Some(mark) = mark
+            .filter(|_| service.local.find(&cid).is_ok_and(|pin| pin.is_some_and(|pin| pin.mark().is_none())))
+        {
+            service.network.change_publicity(PublicChange::MarkPin(StoredCid(cid), mark)).await?;
+        }
+        Ok(placed.path)
+    }
+
+    /// In a cluster without claims, applies what the client says about a pin to one that exists; what it leaves open stays.
+    async fn amend_record(
+        &self,
+        service: &FileService,
+        pin: Pin,
+        options: &PinOptions,
+        is_named: bool,
+    ) -> Result<(Pin, Vec<Op>)> {
+        let Some(old) = service.local.find(&pin.cid)?.filter(|old| self.files.shows(old)) else {
+            return Ok((pin, Vec::new()));
+        };
+        let key = self.target.name.as_ref().map_or(&[][..], |name| &name.key);
+        let is_known = !old.is_only_filed()
+            || service
+                .local
+                .tree()
+                .child(self.target.folder, key)?
+                .is_some_and(|there| there.cid() == Some(pin.cid));
+        let keeps_copies = is_known && options.keep.replication_min && old.factors() != pin.factors();
+        let says_more = is_named || self.has_copies || !options.metadata.is_empty();
+        if !says_more && !keeps_copies && old.expire_at.is_zero() {
+            return Ok((pin, Vec::new()));
+        }
+        let take_over = old.only_requested.then_some(Op::TakeOver(StoredCid(pin.cid), 0));
+        let pin = Box::pin(service.pins.pin_uploaded(pin, options.keep)).await?;
+        Ok((pin, take_over.into_iter().chain([Op::Review]).collect()))
+    }
+}

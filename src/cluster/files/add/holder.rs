@@ -1,0 +1,329 @@
+//! The way of an upload's blocks to one holder, and how long the holder keeps them for it.
+//!
+//! ```text
+//!  importer                                       holder
+//!     │ ── blocks, batch by batch ─────────────────> │ stored under a lease
+//!     │ ── is all of it durable? ──────────────────> │
+//!     │ <───────────────────────── so many blocks ── │
+//!     │    (the root is pinned)                      │ the lease goes on
+//!     │ ── pinned, as of this index of the log ────> │ seen it: the lease ends
+//! ```
+//!
+//! An importer that breaks off, for whatever reason, ends the call. The holder cannot know then whether the root was
+//! pinned a moment before; a majority can. So it catches up with the log, and lets go: what is pinned is kept for the
+//! pin's sake, everything else is garbage at once.
+
+use super::blocks::{Batch, Data};
+use super::spread::{Accept, Batches, Stored};
+use super::STORE_TIMEOUT;
+use crate::files::FileService;
+use crate::rpc::{self, cid_of, Calls, Next};
+use crate::PEER_TIMEOUT;
+use libp2p::PeerId;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::meter;
+use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::types::Shortfall;
+use pinfold_ipfs::{Block, Ipfs, Lease};
+use pinfold_net::rpc::{Call, Freely, Method};
+use serde::{Deserialize, Serialize};
+use smol::lock::RwLockReadGuardArc;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Store blocks, and keep them until their pins are known.
+const UPLOAD: Method<Freely, Freely> = Method::of_holders("cluster.upload", PEER_TIMEOUT);
+/// Store these blocks: the call of pinfold 0.4 and older.
+const BLOCKS: Method<Freely, Freely> = Method::of_holders("cluster.blocks", PEER_TIMEOUT);
+/// Is an upload on its way to you?
+const RECEIVING: Method<(), bool> = Method::of_members("cluster.receiving", PEER_TIMEOUT);
+/// How long blocks are kept for an importer of pinfold 0.4 or older, which does not say when it has pinned them.
+const UNTOLD: Duration = Duration::from_secs(600);
+/// Between two attempts to hear from a majority, at first and at most.
+const ASK_AGAIN: [Duration; 2] = [Duration::from_millis(200), Duration::from_secs(10)];
+
+/// What an importer says.
+#[derive(Serialize, Deserialize)]
+enum Step {
+    /// Store these; none is a sign of life.
+    Store(Batch),
+    /// How many blocks are durable?
+    Count,
+    /// What was to be pinned is, as of this index of the log.
+    Pinned(u64),
+}
+
+/// What keeps an upload's blocks from garbage collections at a holder.
+pub(super) enum Hold {
+    /// The lease of an embedded node.
+    Lease(Lease),
+    /// Kubo has none: no collection is begun through this peer meanwhile.
+    Turn(#[allow(dead_code, reason = "held, not read")] RwLockReadGuardArc<()>),
+}
+
+/// What holds an upload's blocks at one holder, from when they are durable until they are pinned.
+pub(super) enum Kept {
+    /// What holds them here; an importer of an older peer has nothing.
+    Here(Option<Hold>),
+    /// Takes the index to the other end of the call; closed without one, the upload has broken off.
+    There(async_channel::Sender<u64>),
+}
+
+/// An upload whose pins are being committed. Dropped before they all are, nobody may know whether one is.
+pub(crate) struct Committing {
+    service: Arc<FileService>,
+    kept: Vec<Kept>,
+    pub(crate) shortfall: Option<Shortfall>,
+}
+
+impl Committing {
+    pub(super) fn new(service: &Arc<FileService>, stored: Stored) -> Committing {
+        Committing { service: service.clone(), kept: stored.kept, shortfall: stored.shortfall }
+    }
+
+    /// Everything that was to be pinned is.
+    pub(crate) fn done(mut self) {
+        let applied = self.service.local.state.applied().index;
+        for kept in self.kept.drain(..) {
+            if let Kept::There(holder) = kept {
+                // Full or closed: it will ask the majority.
+                let _ = holder.try_send(applied);
+            }
+        }
+    }
+}
+
+impl Drop for Committing {
+    fn drop(&mut self) {
+        for kept in self.kept.drain(..) {
+            if let Kept::Here(Some(hold)) = kept {
+                let_go(&self.service, hold);
+            }
+        }
+    }
+}
+
+impl Hold {
+    /// Begins to hold what comes to this peer.
+    async fn begin(service: &FileService) -> Result<Hold> {
+        if let Some(lease) = service.local.ipfs.lease().await? {
+            return Ok(Hold::Lease(lease));
+        }
+        service.pins.uploads.try_read_arc().map(Hold::Turn).ok_or_else(|| {
+            Error::unavailable(
+                "this peer's IPFS daemon is collecting garbage and could remove part of an upload: add it again \
+                 afterwards",
+            )
+        })
+    }
+
+    fn is_over(&self) -> bool {
+        matches!(self, Hold::Lease(lease) if lease.is_over())
+    }
+
+    async fn store(&self, ipfs: &dyn Ipfs, blocks: Vec<Block>) -> Result<()> {
+        let (count, bytes) = (blocks.len() as u64, blocks.iter().map(|block| block.data.len() as u64).sum());
+        let stored = match self {
+            Hold::Lease(lease) => ipfs.put_blocks_under(lease, blocks).await,
+            Hold::Turn(_) => ipfs.put_blocks(blocks).await,
+        };
+        meter::BLOCK_PUTS.add(1);
+        match &stored {
+            Ok(()) => {
+                meter::BLOCKS.add(count);
+                meter::BLOCK_BYTES.add(bytes);
+            }
+            Err(_) => meter::BLOCK_ERRORS.add(1),
+        }
+        stored
+    }
+}
+
+/// Lets go of blocks as soon as this peer's state tells whether a majority has pinned them.
+fn let_go(service: &FileService, hold: Hold) {
+    let local = Arc::downgrade(&service.local);
+    runtime::spawn(async move {
+        let mut backoff = Backoff::new(ASK_AGAIN[0], ASK_AGAIN[1]);
+        while !hold.is_over() {
+            let Some(local) = local.upgrade() else { return };
+            if local.consensus.read_index().await.is_ok() {
+                return;
+            }
+            drop(local);
+            runtime::sleep(backoff.pause()).await;
+            backoff.failed();
+        }
+    })
+    .detach();
+}
+
+/// Stores an upload's blocks in this peer's own node.
+pub(super) async fn store_here(service: Arc<FileService>, batches: Batches, accept: Accept) -> Result<Kept> {
+    let _receiving = service.receiving.clone();
+    let hold = Hold::begin(&service).await?;
+    let _ = accept.try_send(());
+    store_all(&*service.local.ipfs, &hold, batches).await?;
+    Ok(Kept::Here(Some(hold)))
+}
+
+pub(super) async fn store_all(ipfs: &dyn Ipfs, hold: &Hold, batches: Batches) -> Result<()> {
+    while let Ok(batch) = batches.recv().await {
+        hold.store(ipfs, batch.to_vec()).await?;
+    }
+    Ok(())
+}
+
+/// Has another peer store an upload's blocks.
+pub(super) async fn store_there(
+    service: Arc<FileService>,
+    peer: PeerId,
+    batches: Batches,
+    accept: Accept,
+) -> Result<Kept> {
+    let rpc = &service.local.rpc;
+    let mut call = rpc.open(peer, &UPLOAD).await?;
+    // The client is heard meanwhile; blocks are sent when it is known in which words.
+    let older = match call.need::<()>().await {
+        Ok(()) => false,
+        Err(error) if UPLOAD.is_unknown(&error) => true,
+        Err(error) => return Err(error),
+    };
+    if older {
+        call = rpc.open(peer, &BLOCKS).await?;
+    }
+    let _ = accept.try_send(());
+    call.set_idle(STORE_TIMEOUT);
+    loop {
+        // The client may take its time between two blocks: the holder must not take us for dead.
+        let (batch, beat) = match rpc::next_or_beat(&batches).await {
+            Next::Item(batch) => {
+                (Batch(batch.iter().map(|b| (b.cid.to_bytes(), Data(b.data.clone()))).collect()), false)
+            }
+            Next::Beat => (Batch(Vec::new()), true),
+            Next::End => break,
+        };
+        match older {
+            true => call.send(&batch).await?,
+            false => call.send(&Step::Store(batch)).await?,
+        }
+        if beat {
+            call.flush().await?;
+        }
+    }
+    if older {
+        call.finish().await?;
+        let _stored: u64 = call.need().await?;
+        return Ok(Kept::Here(None));
+    }
+    call.send(&Step::Count).await?;
+    let _stored: u64 = call.need().await?;
+    let (holder, pinned) = async_channel::bounded(1);
+    runtime::spawn(async move {
+        if let Err(error) = until_pinned(call, pinned).await {
+            log::debug!(target: "adder", "{peer} is asking a majority what was pinned of an upload: {error}");
+        }
+    })
+    .detach();
+    Ok(Kept::There(holder))
+}
+
+/// Keeps a call alive until there is an index to tell, or the upload has broken off.
+async fn until_pinned(mut call: Call, pinned: async_channel::Receiver<u64>) -> Result<()> {
+    loop {
+        match rpc::next_or_beat(&pinned).await {
+            Next::Item(index) => {
+                call.send(&Step::Pinned(index)).await?;
+                call.finish().await?;
+                // Until the other end has read it: dropping the call would take it back.
+                while call.recv_bytes().await?.is_some() {}
+                return Ok(());
+            }
+            Next::Beat => {
+                call.send(&Step::Store(Batch(Vec::new()))).await?;
+                call.flush().await?;
+            }
+            Next::End => return Ok(()),
+        }
+    }
+}
+
+/// An upload that comes from another peer.
+struct Receiving<'a> {
+    service: &'a Arc<FileService>,
+    hold: Option<Hold>,
+}
+
+impl Drop for Receiving<'_> {
+    fn drop(&mut self) {
+        if let Some(hold) = self.hold.take() {
+            let_go(self.service, hold);
+        }
+    }
+}
+
+pub(crate) fn answers(calls: &Calls<'_, FileService>) {
+    calls.freely(&UPLOAD, |service, call| Box::pin(serve(service, call)));
+    calls.one(&RECEIVING, |service, _, ()| Box::pin(async { Ok(Arc::strong_count(&service.receiving) > 1) }));
+    calls.freely(&BLOCKS, |service, call| Box::pin(serve_older(service, call)));
+}
+
+impl FileService {
+    /// Whether an upload is on its way to a board, or may be. Peers before 0.12 cannot tell, and count as idle.
+    pub(crate) async fn is_receiving(&self, board: PeerId) -> bool {
+        self.local.rpc.ask(board, &RECEIVING, &()).await.unwrap_or_else(|error| error.kind() != Kind::Version)
+    }
+}
+
+async fn serve(service: &Arc<FileService>, call: &mut Call) -> Result<()> {
+    let _receiving = service.receiving.clone();
+    let mut receiving = Receiving { service, hold: Some(Hold::begin(service).await?) };
+    call.send(&()).await?;
+    call.flush().await?;
+    let mut stored = 0;
+    while let Some(step) = call.recv::<Step>().await? {
+        match step {
+            Step::Store(batch) => match &receiving.hold {
+                Some(hold) => stored += take(service, hold, batch).await?,
+                None => return Err(Error::invalid("an upload continues after its end")),
+            },
+            Step::Count => {
+                call.send(&stored).await?;
+                call.flush().await?;
+            }
+            Step::Pinned(index) if service.local.state.applied().index >= index => {
+                receiving.hold = None;
+            }
+            // This peer is a little behind: it asks.
+            Step::Pinned(_) => {}
+        }
+    }
+    Ok(())
+}
+
+/// As [`serve`], for importers of pinfold 0.4 or older.
+async fn serve_older(service: &Arc<FileService>, call: &mut Call) -> Result<()> {
+    let hold = Hold::begin(service).await?;
+    let mut stored = 0;
+    while let Some(batch) = call.recv::<Batch>().await? {
+        stored += take(service, &hold, batch).await?;
+    }
+    runtime::spawn(async move {
+        runtime::sleep(UNTOLD).await;
+        drop(hold);
+    })
+    .detach();
+    call.send(&stored).await
+}
+
+/// Stores a batch; how many blocks it had.
+async fn take(service: &FileService, hold: &Hold, Batch(batch): Batch) -> Result<u64> {
+    let blocks = batch
+        .into_iter()
+        .map(|(cid, data)| Ok(Block::new(cid_of(&cid)?, data.0)))
+        .collect::<Result<Vec<_>>>()?;
+    let count = blocks.len() as u64;
+    if count > 0 {
+        hold.store(&*service.local.ipfs, blocks).await?;
+    }
+    Ok(count)
+}

@@ -1,0 +1,62 @@
+//! What an import would do, without doing it: every pin as it would be, then what would come of the list.
+
+use super::{Batches, Imported, Importer};
+use crate::files::FileService;
+use crate::PinOptions;
+use futures::stream::{self, BoxStream};
+use futures::{Stream, StreamExt, TryStreamExt};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::pins::Entry;
+use pinfold_base::types::PinJson;
+use pinfold_state::tree::Viewer;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// One item of the answer.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum Planned {
+    /// A pin that would be added or changed.
+    Pin(Box<PinJson>),
+    /// The last item. A CID that stands twice in the list may count twice.
+    Sum(Imported),
+}
+
+impl FileService {
+    /// The same as [`Cluster::import`], but nothing is committed.
+    pub async fn preview<S>(
+        self: &Arc<Self>,
+        viewer: Viewer,
+        lines: S,
+        options: PinOptions,
+    ) -> Result<BoxStream<'static, Result<Planned>>>
+    where
+        S: Stream<Item = Result<Entry>> + Unpin + Send + 'static,
+    {
+        self.check_list_options(&options)?;
+        self.local.catch_up().await?;
+        let service = self.clone();
+        let importer = Arc::new(Importer { files: self.view(viewer), options });
+        let begin = Some((Batches::of(lines), Imported::default()));
+        let planned = stream::try_unfold(begin, move |state| {
+            let (service, importer) = (service.clone(), importer.clone());
+            async move {
+                let Some((mut batches, mut sum)) = state else { return Ok(None) };
+                let Some(batch) = batches.next().await? else {
+                    return Ok(Some((vec![Planned::Sum(sum)], None)));
+                };
+                let batch = Arc::new(service.looked_up(batch).await);
+                let mut checked = service.check_lines(batch, importer).await?;
+                let mut pins = checked.ready;
+                pins.extend(checked.asks.into_iter().map(|asks| asks.ready));
+                pins.sort_by_key(|ready| ready.line);
+                pins.iter().for_each(|ready| checked.told.count(ready));
+                checked.told.changed += checked.repins.len() as u64;
+                sum.add(checked.told);
+                let pins = pins.iter().map(|ready| Planned::Pin(Box::new(ready.pin.to_json())));
+                Ok::<_, Error>(Some((pins.collect(), Some((batches, sum)))))
+            }
+        });
+        Ok(planned.map_ok(|items| stream::iter(items.into_iter().map(Ok::<_, Error>))).try_flatten().boxed())
+    }
+}

@@ -1,0 +1,79 @@
+//! Ends the pins and added entries that have expired, and old versions of names.
+//!
+//! It is the leader's task. The members' clocks decide when to propose; the log decides what is removed.
+
+use super::FileService;
+use crate::pins::versions::Older;
+use async_trait::async_trait;
+use futures::TryStreamExt as _;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_base::worker::{Round, Worker};
+use pinfold_state::tree::Viewer;
+use pinfold_state::{Command, Outcome, PinChange};
+use std::sync::Arc;
+
+pub(super) struct Expiry {
+    service: Arc<FileService>,
+    /// An applied index, and the earliest expiry of all claims as of then.
+    known: Option<(u64, Option<Timestamp>)>,
+}
+
+impl Expiry {
+    pub(super) fn new(service: &Arc<FileService>) -> Self {
+        Expiry { service: service.clone(), known: None }
+    }
+
+    async fn expire(&mut self) -> Result<()> {
+        let local = &self.service.local;
+        let applied = local.consensus.status().applied;
+        let now = local.time().await;
+        // A state in which nothing has happened since has the same expiries: an idle board stays idle.
+        if self.known.is_some_and(|(at, next)| at == applied && next.is_none_or(|expiry| expiry > now)) {
+            return Ok(());
+        }
+        let mut pins = local.allocations();
+        let mut next = None;
+        let mut older = Vec::new();
+        while let Some(pin) = pins.try_next().await? {
+            older.extend(Older::of(&pin));
+            if pin.expire_at.is_zero() || pin.only_requested {
+                continue;
+            }
+            if pin.expire_at <= now {
+                let expire = Command::Pin(PinChange::Expire(pin.cid, pin.expire_at));
+                // Nothing is removed of a pin that was prolonged, or is gone already.
+                if let Outcome::Pin(pin) = local.consensus.propose(expire).await? {
+                    let at = pin.expire_at.plain();
+                    log::info!(target: "cluster", "unpinned {} ({:?}): it expired on {at} UTC", pin.cid, pin.name);
+                }
+            }
+            next = Some(next.map_or(pin.expire_at, |next: Timestamp| next.min(pin.expire_at)));
+        }
+        let files = self.service.view(Viewer::Board).expire_added(now).await?;
+        let versions = self.service.pins.thin_out(now, older).await?;
+        self.known = Some((applied, [next, files, versions].into_iter().flatten().min()));
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Worker for Expiry {
+    fn name(&self) -> String {
+        "pin-expiry".into()
+    }
+
+    async fn wait(&mut self, _: Option<Round>) {
+        runtime::sleep(self.service.local.settings.state_sync_interval).await;
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        if !self.service.local.leads() {
+            return Ok(());
+        }
+        self.expire().await.inspect_err(|error| {
+            log::warn!(target: "cluster", "cannot remove expired pins, will try again: {error}");
+        })
+    }
+}

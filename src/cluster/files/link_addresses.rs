@@ -1,0 +1,112 @@
+//! Links to give away: made, listed, taken back, and opened by whoever has one.
+
+use super::{link_to_pin, FileService};
+use data_encoding::BASE32_NOPAD_NOCASE as BASE32;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::types;
+use pinfold_net::Key;
+use pinfold_state::roster::addresses::{masks, xor, Proof};
+use pinfold_state::store::StateStore;
+use pinfold_state::tree::{Lookup as _, LINKED};
+use pinfold_state::{links, Command, LinkChange, ShareLink};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The longest that a link may show something.
+const MAX_LIFE: Duration = Duration::from_secs(10 * 366 * 24 * 3_600);
+/// Bytes of an id in a link, and of its key behind them.
+const ID: usize = 8;
+const PROOF: usize = 16;
+
+pub(crate) fn check_life(life: Duration) -> Result<()> {
+    match life.is_zero() || life > MAX_LIFE {
+        true => Err(Error::invalid("a link must be valid for between a second and ten years")),
+        false => Ok(()),
+    }
+}
+
+impl FileService {
+    /// The path of a link.
+    pub(super) fn link_address(&self, id: u64) -> Result<String> {
+        let word = [&id.to_be_bytes()[..], &self.link_proof(id)?].concat();
+        Ok(format!("/shared/{}", BASE32.encode(&word).to_lowercase()))
+    }
+
+    pub(super) fn shown_link(&self, link: &ShareLink) -> Result<types::Link> {
+        Ok(types::Link {
+            id: format!("{:016x}", link.id),
+            path: self.link_address(link.id)?,
+            url: None,
+            cid: link.cid.to_string(),
+            inside: link.path.clone(),
+            name: link.name.clone(),
+            made: link.made,
+            until: link.until,
+            follows: false,
+        })
+    }
+
+    /// The open links that are not entries of the tree yet, oldest first.
+    pub(super) fn given_links(&self) -> Result<Vec<types::Link>> {
+        self.local.secret()?;
+        let now = Timestamp::now();
+        let open = links(&*self.local.state)?.into_iter().filter(|link| now < link.until);
+        open.map(|link| self.shown_link(&link)).collect()
+    }
+
+    /// Shows nothing by this link any more.
+    pub(super) async fn take_back_link(&self, id: u64) -> Result<()> {
+        self.local.consensus.propose(Command::Link(LinkChange::TakeBack(id))).await.map(drop)
+    }
+
+    /// The id in the word of a link, if this cluster made that word.
+    pub fn link_id(&self, said: &str) -> Result<Option<u64>> {
+        let Some(id) = BASE32.decode(said.as_bytes()).ok().filter(|bytes| bytes.len() == ID + PROOF) else {
+            return Ok(None);
+        };
+        let (id, proof) = id.split_at(ID);
+        let id = u64::from_be_bytes(id.try_into().unwrap_or_default());
+        // Compared in a time that tells nothing.
+        if self.link_proof(id)?.iter().zip(proof).fold(0, |differs, (a, b)| differs | (a ^ b)) != 0 {
+            return Ok(None);
+        }
+        Ok(Some(id))
+    }
+
+    /// The open link to a pin with this id.
+    pub fn linked(&self, id: u64) -> Result<Option<ShareLink>> {
+        let now = Timestamp::now();
+        // The list first: a link that leaves it meanwhile is then found in the tree.
+        let listed = links(&*self.local.state)?.into_iter().find(|link| link.id == id);
+        let entry = self.local.tree().node(id)?.filter(|node| node.folder == LINKED);
+        let link = listed.or(entry.and_then(|node| link_to_pin(&node))).filter(|link| now < link.until);
+        // What nobody keeps any more is shown to nobody.
+        Ok(link.filter(|link| self.local.find(&link.cid).is_ok_and(|pin| pin.is_some())))
+    }
+}
+
+impl FileService {
+    /// The secret part of a link's address.
+    fn link_proof(&self, id: u64) -> Result<Proof> {
+        let mask = masks(&*self.local.state)?.remove(&id).unwrap_or_default();
+        Ok(xor(&derived_proof(id, &self.local.secret()?), &mask))
+    }
+
+    /// The same for many links. A cluster without a secret has none.
+    pub(crate) fn link_proofs(
+        &self,
+        state: &dyn StateStore,
+        ids: impl Iterator<Item = u64>,
+    ) -> Result<BTreeMap<u64, Proof>> {
+        let Ok(secret) = self.local.secret() else { return Ok(BTreeMap::new()) };
+        let masks = masks(state)?;
+        let proof = |id| xor(&derived_proof(id, &secret), &masks.get(&id).copied().unwrap_or_default());
+        Ok(ids.map(|id| (id, proof(id))).collect())
+    }
+}
+
+pub(crate) fn derived_proof(id: u64, secret: &Key) -> Proof {
+    let key = ShareLink::key(id, secret);
+    std::array::from_fn(|at| key[at])
+}

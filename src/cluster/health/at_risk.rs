@@ -1,0 +1,225 @@
+//! Files that have no copy, or too few, by path.
+//!
+//! Copies are counted per pin, but one pin may keep a whole folder, and a lost block affects few of its files. So for a
+//! pin that lacks copies, its holders are asked which of its files they have complete.
+
+use super::HealthService;
+use crate::placement::copies::{Copies, Verdict};
+use crate::rpc::{cid_of, Calls};
+use crate::PEER_TIMEOUT;
+use cid::Cid;
+use futures::future::join_all;
+use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::TreePath;
+use pinfold_base::runtime;
+use pinfold_net::rpc::Method;
+use pinfold_state::tree::{Id, Lookup as _, Trail, Viewer, REMOVED, ROOT};
+use pinfold_state::{Pin, PinMode};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Entries that are read, and asked about, at once.
+const ENTRIES: usize = 64;
+
+/// For a pin and some of its files: which of these files do you have complete?
+const HAS_FILES: Method<(Vec<u8>, Vec<Vec<u8>>), Vec<bool>> =
+    Method::of_members("cluster.has_files", PEER_TIMEOUT);
+
+pub(crate) fn answers(calls: &Calls<'_, HealthService>) {
+    calls.one(&HAS_FILES, |service, _, (pin, files)| Box::pin(service.has_files(pin, files)));
+}
+
+/// A line of `GET /health/files`: a file, or a pin that keeps no file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FileAtRisk {
+    /// Empty for a pin.
+    pub path: String,
+    /// The name of a pin.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub name: String,
+    pub cid: String,
+    /// Whole copies on boards that can be reached.
+    pub copies: usize,
+    pub wanted: usize,
+    /// Whether it is in Removed. `path` is then where it was.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub removed: bool,
+}
+
+/// What to list.
+#[derive(Clone)]
+pub struct RiskFilter {
+    /// Files with no copy.
+    pub lost: bool,
+    /// Files with a copy, but too few.
+    pub at_risk: bool,
+    /// Only this file, or what is below this folder.
+    pub below: TreePath,
+    pub viewer: Viewer,
+}
+
+/// For whom, and where, the files of pins are listed.
+#[derive(Clone)]
+struct Search {
+    service: Arc<HealthService>,
+    viewer: Viewer,
+    below: Option<Id>,
+}
+
+impl HealthService {
+    /// The files that pass the filter and that its viewer may see, grouped by the pin that keeps them.
+    pub async fn files_at_risk(
+        self: &Arc<Self>,
+        filter: RiskFilter,
+    ) -> Result<BoxStream<'static, Result<FileAtRisk>>> {
+        let RiskFilter { lost, at_risk, below, viewer } = filter;
+        let below = if below.0.is_empty() {
+            None
+        } else {
+            Some(self.files.view(viewer.clone()).get(&below)?.node.id)
+        };
+        let search = Search { service: self.clone(), viewer, below };
+        let is_suspect = move |(_, copies): &(Cid, Copies)| {
+            copies.there == 0 || at_risk && copies.judge() != Verdict::Kept
+        };
+        let pins = self.pins.pins_with_copies(|pin| Some(pin.cid)).await?;
+        let pins =
+            pins.map_ok(move |page| stream::iter(page.into_iter().filter(is_suspect).map(Ok::<_, Error>)));
+        let files = pins.try_flatten().map_ok(move |(cid, copies)| search.clone().files_of(cid, copies));
+        let is_listed = move |file: &FileAtRisk| {
+            std::future::ready(if file.copies == 0 { lost } else { at_risk && file.copies < file.wanted })
+        };
+        Ok(files.try_flatten().try_filter(is_listed).boxed())
+    }
+
+    /// Of pins that no board holds yet, those that keep files and whose root block is on no reachable board. A file had
+    /// a copy when it entered the tree, so such a pin is lost, not on its way.
+    pub(super) async fn lost_among(&self, mut awaited: Vec<Cid>) -> Result<Vec<Cid>> {
+        let tree = self.local.tree();
+        awaited = runtime::unblock(move || {
+            let keeps_files = |cid: Cid| tree.has_files(&cid).map(|has| has.then_some(cid)).transpose();
+            awaited.into_iter().filter_map(keeps_files).collect::<Result<_>>()
+        })
+        .await?;
+        Ok(self.placement.on_no_board(awaited).await)
+    }
+
+    async fn has_files(&self, pin: Vec<u8>, files: Vec<Vec<u8>>) -> Result<Vec<bool>> {
+        if self.local.tracker().held(&pin)? == Some(true) {
+            return Ok(vec![true; files.len()]);
+        }
+        let mut answers = Vec::new();
+        for file in files.iter().take(ENTRIES) {
+            let cid = cid_of(file)?;
+            answers.push(match self.local.ipfs.embedded() {
+                Some(node) => node.is_complete(&cid).await?,
+                None => self.local.ipfs.verify(&cid, PinMode::Recursive).await?,
+            });
+        }
+        Ok(answers)
+    }
+}
+
+impl Search {
+    /// The visible files of a pin with their copies, or the pin itself if it keeps no file.
+    fn files_of(self, cid: Cid, copies: Copies) -> BoxStream<'static, Result<FileAtRisk>> {
+        // The state is where the next page of entries begins; `None` after the last.
+        let pages = stream::try_unfold(Some(None), move |next: Option<Option<Id>>| {
+            let search = self.clone();
+            async move {
+                let Some(after) = next else { return Ok(None) };
+                let (files, last) = search.page(cid, copies, after).await?;
+                Ok::<_, Error>(Some((stream::iter(files.into_iter().map(Result::Ok)), last.map(Some))))
+            }
+        });
+        pages.try_flatten().boxed()
+    }
+
+    async fn page(
+        &self,
+        cid: Cid,
+        copies: Copies,
+        after: Option<Id>,
+    ) -> Result<(Vec<FileAtRisk>, Option<Id>)> {
+        let Some(pin) = self.service.local.find(&cid)? else { return Ok((Vec::new(), None)) };
+        let search = self.clone();
+        let (ids, found) = runtime::unblock(move || {
+            let ids = search.service.local.tree().users(&cid, after, ENTRIES)?;
+            let found = ids.iter().filter_map(|id| search.file(*id, &cid).transpose());
+            let found = found.collect::<Result<Vec<_>>>()?;
+            Ok::<_, Error>((ids, found))
+        })
+        .await?;
+        if after.is_none() && !self.service.local.tree().has_files(&cid)? {
+            return Ok((self.bare_pin(&pin, copies).into_iter().collect(), None));
+        }
+        let cids: Vec<Cid> = found.iter().map(|(cid, _)| *cid).collect();
+        let counts = self.count_copies(&pin, copies, &cids).await;
+        let wanted = copies.wanted();
+        let files =
+            found.into_iter().zip(counts).map(|((_, file), copies)| FileAtRisk { copies, wanted, ..file });
+        Ok((files.collect(), ids.get(ENTRIES - 1).copied()))
+    }
+
+    fn bare_pin(&self, pin: &Pin, copies: Copies) -> Option<FileAtRisk> {
+        // A new pin that is still being fetched is not lost.
+        let is_listed = self.below.is_none()
+            && copies.judge() != Verdict::Awaited
+            && self.service.files.view(self.viewer.clone()).shows(pin);
+        is_listed.then(|| FileAtRisk {
+            name: pin.name.clone(),
+            cid: pin.cid.to_string(),
+            copies: copies.there,
+            wanted: copies.wanted(),
+            ..FileAtRisk::default()
+        })
+    }
+
+    /// An entry, if it is a file that this pin keeps and that is to be listed.
+    fn file(&self, id: Id, pin: &Cid) -> Result<Option<(Cid, FileAtRisk)>> {
+        let tree = self.service.local.tree();
+        let Some(trail) = tree.trail(id)? else { return Ok(None) };
+        let bundle = trail.node.keeper.map(|keeper| tree.bundle(&keeper.0)).transpose()?;
+        let is_listed = !trail.node.is_folder()
+            && bundle.is_some_and(|bundle| bundle.pin.0 == *pin)
+            && self.below.is_none_or(|below| trail.nodes().any(|node| node.id == below))
+            && self.viewer.sees(tree.access(&trail)?.as_ref());
+        let (Some(cid), Some(path), true) = (trail.node.cid(), path_of(&trail), is_listed) else {
+            return Ok(None);
+        };
+        let removed = trail.area() == REMOVED;
+        Ok(Some((cid, FileAtRisk { path, cid: cid.to_string(), removed, ..FileAtRisk::default() })))
+    }
+
+    /// On how many of a pin's holders each of these files is complete.
+    async fn count_copies(&self, pin: &Pin, copies: Copies, files: &[Cid]) -> Vec<usize> {
+        let has_partial_copies = copies.failed + copies.pinning + copies.queued > 0;
+        let is_known = copies.there > 0 && files.iter().all(|file| *file == pin.cid);
+        if files.is_empty() || !has_partial_copies || is_known {
+            return vec![copies.there; files.len()];
+        }
+        let question = (pin.cid.to_bytes(), files.iter().map(Cid::to_bytes).collect());
+        let local = &self.service.local;
+        let holders = local.consensus.members().into_iter();
+        let holders = holders.filter(|member| member.is_to_hold(pin) && local.consensus.answers(member));
+        let answers =
+            join_all(holders.map(|holder| local.rpc.ask(holder.peer_id, &HAS_FILES, &question))).await;
+        let count = |n: usize| answers.iter().flatten().filter(|has| has.get(n) == Some(&true)).count();
+        // A holder that runs an earlier release does not answer, but its whole copy counts.
+        (0..files.len()).map(|n| count(n).max(copies.there)).collect()
+    }
+}
+
+/// Where a file is, or was before it was removed. `None` for entries that users do not see.
+fn path_of(trail: &Trail) -> Option<String> {
+    match trail.area() {
+        ROOT => Some(trail.path()),
+        REMOVED => {
+            let top = trail.top()?.origin.as_ref()?.path.as_str();
+            let below = trail.nodes().skip(2).map(|node| node.name.as_str());
+            Some(std::iter::once(top).chain(below).collect::<Vec<_>>().join("/"))
+        }
+        _ => None,
+    }
+}

@@ -1,0 +1,188 @@
+//! `GET /health/content` puts the copies of all pins together, and tells how full the stores are that hold them. The look
+//! over the pins ends after a while, and the answer says so: it is for a person who waits.
+
+use super::HealthService;
+use crate::placement::copies::{Copies, StoreOf, Verdict};
+use crate::BoardScrub;
+use cid::Cid;
+use futures::StreamExt;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_state::{Member, Pin};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long the look over the pins may take.
+const LOOK: Duration = Duration::from_secs(6);
+/// What was pinned so long ago, and tried often by each of its holders, is given up by people, not by the boards.
+const DAY: Duration = Duration::from_secs(24 * 3600);
+/// Names that a group has at most.
+const NAMED: usize = 3;
+
+/// Pins that have something in common: how many, and one of them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Group {
+    pub count: u64,
+    /// The CID of one; empty when there is none.
+    pub example: String,
+}
+
+/// The same for pins of which people are told by name.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Named {
+    #[serde(flatten)]
+    pub group: Group,
+    /// What some of them are called.
+    pub names: Vec<String>,
+}
+
+impl Group {
+    fn add(&mut self, cid: &Cid) {
+        self.count += 1;
+        if self.example.is_empty() {
+            self.example = cid.to_string();
+        }
+    }
+}
+
+impl Named {
+    fn add(&mut self, pin: &Pin) {
+        self.group.add(&pin.cid);
+        if self.names.len() < NAMED {
+            self.names.push(pin.label());
+        }
+    }
+}
+
+/// `GET /health/content` (pinfold's own).
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ContentHealth {
+    pub pins: u64,
+    /// Those that no peer in reach has, nor is fetching.
+    pub lost: Group,
+    /// Those that no peer in reach has yet.
+    pub awaited: Group,
+    /// Those that have a copy, and fewer than they should, even with the ones that are being made.
+    pub short: Group,
+    /// Those that have a copy, and whose missing ones are being made.
+    #[serde(default)]
+    pub copying: Group,
+    /// Those with several copies on one machine.
+    #[serde(default)]
+    pub colocated: Group,
+    /// Those that nobody has, although all holders have tried for a day; they are among the lost or the awaited, too.
+    #[serde(default)]
+    pub failed: Named,
+    /// Whether all pins were looked at in the time there is for it.
+    pub complete: bool,
+    /// The stores of all members that hold content.
+    pub stores: Vec<StoreOf>,
+    /// How the scrub stands on those that can tell.
+    #[serde(default)]
+    pub scrubs: Vec<BoardScrub>,
+    /// Whether removed files were deleted early within the last day, for lack of space.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub squeezed: bool,
+}
+
+impl ContentHealth {
+    fn count(&mut self, cid: &Cid, verdict: Verdict) {
+        match verdict {
+            Verdict::Kept => {}
+            Verdict::Copying => self.copying.add(cid),
+            Verdict::Short => self.short.add(cid),
+            Verdict::Awaited => self.awaited.add(cid),
+            Verdict::Lost => self.lost.add(cid),
+        }
+    }
+}
+
+/// Whether two holders of a pin run on one machine.
+fn is_colocated(pin: &Pin, machines: &[(u64, Member)]) -> bool {
+    let used = machines.iter().filter(|(_, member)| member.is_to_hold(pin)).map(|(machine, _)| machine);
+    used.clone().enumerate().any(|(n, machine)| used.clone().take(n).any(|earlier| earlier == machine))
+}
+
+/// Whether a pin that no holder has will hardly ever be had, as far as its holders have tried.
+fn is_hopeless(copies: Copies, age: Duration) -> bool {
+    let nobody = copies.named > 0 && copies.there == 0 && copies.silent == 0;
+    nobody && age >= DAY && copies.given_up == copies.named
+}
+
+impl HealthService {
+    /// Looks at all pins and stores: seconds of work for a million; see `recent`.
+    pub(super) async fn look_at_content(&self) -> Result<ContentHealth> {
+        let mut health = ContentHealth {
+            pins: self.local.count(),
+            squeezed: self.files.was_squeezed()?,
+            ..ContentHealth::default()
+        };
+        let (stores, scrubs, complete) = futures::join!(
+            self.placement.stores(),
+            self.placement.scrubs(),
+            self.look_at_copies(&mut health)
+        );
+        health.stores = stores;
+        // A board that could not be asked has reported nothing but the error.
+        health.scrubs = scrubs
+            .into_iter()
+            .filter(|board| board.status.error.is_empty() || board.status.total > 0)
+            .collect();
+        health.complete = complete?;
+        Ok(health)
+    }
+
+    /// Counts the pins that lack copies; whether that came to its end.
+    async fn look_at_copies(&self, health: &mut ContentHealth) -> Result<bool> {
+        let until = Instant::now() + LOOK;
+        let members = self.local.consensus.members().into_iter();
+        let machines: Arc<[(u64, Member)]> =
+            members.map(|member| (self.metrics.machine_of(&member.peer_id), member)).collect();
+        let facts = move |pin: &Pin| Some((pin.cid, pin.timestamp, is_colocated(pin, &machines)));
+        let mut pages = self.pins.pins_with_copies(facts).await?;
+        loop {
+            let rest = until.saturating_duration_since(Instant::now());
+            let Ok(page) = runtime::timeout(rest, "the copies", async { Ok(pages.next().await) }).await
+            else {
+                return Ok(false);
+            };
+            let Some(page) = page.transpose()? else { return Ok(true) };
+            let awaited = page.iter().filter(|(_, copies)| copies.judge() == Verdict::Awaited);
+            let lost = self.lost_among(awaited.map(|((cid, ..), _)| *cid).collect()).await?;
+            for ((cid, made, colocated), copies) in page {
+                if colocated {
+                    health.colocated.add(&cid);
+                }
+                let age = u64::try_from(Timestamp::now().secs - made.secs).unwrap_or(0);
+                if is_hopeless(copies, Duration::from_secs(age)) {
+                    self.local.find(&cid)?.iter().for_each(|pin| health.failed.add(pin));
+                }
+                health.count(&cid, if lost.contains(&cid) { Verdict::Lost } else { copies.judge() });
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::placement::copies::{Said, MANY};
+    use pinfold_tracker::Status;
+
+    fn copies(fewest: i32, said: &[Status], attempts: u32) -> Copies {
+        Copies::of(fewest, said.iter().map(|status| Said { status: *status, attempts }))
+    }
+
+    #[test]
+    fn people_hear_of_what_every_holder_has_tried_for_a_day() {
+        use Status::{ClusterError, PinError, Pinned};
+        let of = |said: &[Status], attempts, hours| is_hopeless(copies(1, said, attempts), DAY / 24 * hours);
+        assert!(of(&[PinError, PinError], MANY, 25));
+        assert!(!of(&[PinError, PinError], MANY, 23), "it is new");
+        assert!(!of(&[PinError, PinError], MANY - 1, 25), "they have hardly begun");
+        assert!(!of(&[PinError, Pinned], MANY, 25), "the other one has it");
+        assert!(!of(&[PinError, ClusterError], MANY, 25), "the silent one may have it");
+    }
+}

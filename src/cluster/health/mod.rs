@@ -1,0 +1,66 @@
+//! How the cluster is doing, for the other members and for people.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `ping`, `alerts` | this peer's sign of life; members that have fallen silent |
+//! | `peers` | who the members are, and who is connected to whom |
+//! | `content`, `recent`, `at_risk` | whether content has its copies; which files lack some |
+//! | `overview` | all of that, in sentences |
+
+mod alerts;
+pub(crate) mod at_risk;
+pub(crate) mod content;
+pub(crate) mod overview;
+pub(crate) mod peers;
+mod ping;
+mod recent;
+
+use crate::files::FileService;
+use crate::local::LocalPeer;
+use crate::metrics::MetricsService;
+use crate::pins::PinService;
+use crate::placement::PlacementService;
+use crate::publishing::PublicNetwork;
+use smol::Task;
+use std::sync::Arc;
+
+/// Reports on members and content.
+pub struct HealthService {
+    local: Arc<LocalPeer>,
+    metrics: Arc<MetricsService>,
+    network: Arc<PublicNetwork>,
+    placement: Arc<PlacementService>,
+    pins: Arc<PinService>,
+    files: Arc<FileService>,
+    last_look: smol::lock::Mutex<Option<recent::Look>>,
+}
+
+impl HealthService {
+    pub(crate) fn new(
+        local: &Arc<LocalPeer>,
+        metrics: &Arc<MetricsService>,
+        network: &Arc<PublicNetwork>,
+        placement: &Arc<PlacementService>,
+        pins: &Arc<PinService>,
+        files: &Arc<FileService>,
+    ) -> Arc<Self> {
+        Arc::new(HealthService {
+            local: local.clone(),
+            metrics: metrics.clone(),
+            network: network.clone(),
+            placement: placement.clone(),
+            pins: pins.clone(),
+            files: files.clone(),
+            last_look: Default::default(),
+        })
+    }
+
+    /// Starts answering the other peers, and starts its workers.
+    pub(crate) fn start(self: &Arc<Self>) -> Vec<Task<()>> {
+        let calls = self.local.rpc.answers(self.clone());
+        at_risk::answers(&calls);
+        peers::answers(&calls);
+        let workers = &self.local.workers;
+        vec![workers.start(ping::Pinger(self.clone())), workers.start(alerts::AlertCheck(self.clone()))]
+    }
+}

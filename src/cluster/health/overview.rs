@@ -1,0 +1,268 @@
+//! The whole cluster on one screen: boards, content, and what wants attention, each with the command that helps.
+
+use super::HealthService;
+use crate::ContentHealth;
+use pinfold_base::advice::{own, quoted};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::types::{ConsensusHealth, MemberHealth};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::path::Path;
+
+/// A store that is fuller than this wants attention, in percent.
+const FULL: u64 = 90;
+
+/// What kind of thing wants attention.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Concern {
+    /// No leader: nothing can be added.
+    Leaderless,
+    Silent,
+    /// Content without a copy in reach.
+    Lost,
+    /// Content with fewer copies than it wants.
+    Short,
+    /// Content that no board can fetch.
+    Failed,
+    /// A store is nearly full.
+    Full,
+    /// A board keeps finding damaged blocks.
+    Disk,
+    /// A certificate ends, or has ended.
+    Certificate,
+    /// Many logins failed in a row.
+    Logins,
+    /// Content was removed because its time was over.
+    Expired,
+    /// A board cannot deliver its notices.
+    Undelivered,
+    /// A board's clock disagrees with the others.
+    Clock,
+    /// Too few boards.
+    Few,
+    /// Copies of the same content on one machine.
+    Colocated,
+    /// Boards of different versions.
+    Versions,
+    /// One that a later release has added.
+    #[serde(other)]
+    Other,
+}
+
+/// Something that a person should do, and how.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Attention {
+    pub concern: Concern,
+    /// The board that it is about, by its peer id; empty when it is about all.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub peer: String,
+    /// What there is, and why it matters.
+    pub what: String,
+    /// The command that helps, or shows more.
+    pub command: String,
+}
+
+/// `GET /overview` (pinfold's own).
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Overview {
+    /// Peer id of the leader; `null` when there is none.
+    pub leader: Option<String>,
+    /// All members, sorted by peer id.
+    pub boards: Vec<MemberHealth>,
+    pub content: ContentHealth,
+    /// Most urgent first.
+    pub attention: Vec<Attention>,
+    /// Whether who asks may change nothing; left out where he may.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub read_only: bool,
+}
+
+impl Overview {
+    /// What these say together.
+    #[must_use]
+    pub fn of(health: ConsensusHealth, content: ContentHealth) -> Overview {
+        let attention = attention(&health, &content);
+        Overview { leader: health.leader, boards: health.members, content, attention, read_only: false }
+    }
+}
+
+impl HealthService {
+    /// See the module.
+    pub async fn overview(&self) -> Result<Overview> {
+        let (content, wrong_clocks) =
+            futures::future::join(self.content_health(), self.local.wrong_clocks()).await;
+        let mut overview = Overview::of(self.consensus_health(), content?);
+        for (peer, its, others) in wrong_clocks {
+            let Some(board) = overview.boards.iter().find(|board| board.peer == peer) else { continue };
+            let what = format!(
+                "the clock of {} says {} UTC, the other boards' {}: run `timedatectl set-ntp true` on it",
+                board.label(),
+                its.plain(),
+                others.plain()
+            );
+            overview.attention.push(Attention {
+                concern: Concern::Clock,
+                peer,
+                what,
+                command: own("doctor"),
+            });
+        }
+        Ok(overview)
+    }
+}
+
+#[must_use]
+pub fn things(count: u64) -> String {
+    match count {
+        1 => "1 thing".to_owned(),
+        _ => format!("{count} things"),
+    }
+}
+
+/// Some names, and how many more there are.
+#[must_use]
+pub fn names<'a>(some: impl IntoIterator<Item = &'a String>, count: u64) -> String {
+    /// Longest name in a sentence, characters.
+    const LONGEST: usize = 60;
+    let some: Vec<String> = some
+        .into_iter()
+        .map(|name| match name.char_indices().nth(LONGEST) {
+            Some((end, _)) => format!("{}…", &name[..end]),
+            None => name.clone(),
+        })
+        .collect();
+    match count.saturating_sub(some.len() as u64) {
+        0 => some.join(", "),
+        more => format!("{} and {more} more", some.join(", ")),
+    }
+}
+
+fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention> {
+    let mut all = Vec::new();
+    let mut add = |concern, peer: &str, what: String, command: &str| {
+        all.push(Attention { concern, peer: peer.to_owned(), what, command: own(command) });
+    };
+    if health.leader.is_none() {
+        let what = "no leader, so nothing can be added: more than half of the boards must be running";
+        add(Concern::Leaderless, "", what.into(), "doctor");
+    }
+    for silent in health.members.iter().filter(|member| !member.connected) {
+        let name = silent.label();
+        // A name that another board has, too, is refused by every command.
+        let (called, named) = match health.members.iter().filter(|other| other.label() == name).count() {
+            1 => (name.to_owned(), quoted(Path::new(name))),
+            _ => (format!("{name} ({})", silent.peer), silent.peer.clone()),
+        };
+        let what =
+            format!("{called} is silent: check its power and network; if it is gone for good, remove it");
+        add(Concern::Silent, &silent.peer, what, &format!("peers rm {named}"));
+    }
+    for (concern, group, what, command) in [
+        (
+            Concern::Lost,
+            &content.lost,
+            "no reachable copy: start the boards that had it, or add it again",
+            "ls --lost",
+        ),
+        (
+            Concern::Short,
+            &content.short,
+            "too few copies: a board is off or full, or its copy is damaged",
+            "ls --at-risk",
+        ),
+    ] {
+        if group.count > 0 {
+            let what = format!("{} with {what}", things(group.count));
+            add(concern, "", what, command);
+        }
+    }
+    let failed = &content.failed;
+    if failed.group.count > 0 {
+        let what = format!(
+            "{} that no board can fetch: start a node that has it, or remove it ({})",
+            things(failed.group.count),
+            names(&failed.names, failed.group.count)
+        );
+        add(Concern::Failed, "", what, &format!("status {}", failed.group.example));
+    }
+    for board in content.scrubs.iter().filter(|board| board.status.failing) {
+        let what = format!(
+            "{} keeps finding damaged blocks, {} so far: replace its card or disk",
+            board.peername, board.status.damaged
+        );
+        add(Concern::Disk, &board.peer, what, "doctor");
+    }
+    let is_full = |store: &&crate::StoreOf| store.limit > 0 && store.used >= store.limit / 100 * FULL;
+    for store in content.stores.iter().filter(is_full) {
+        let what =
+            format!(
+            "the store of {} is nearly full: give it a larger disk, remove files and empty Removed, or keep large \
+             folders on fewer boards than there are and rebalance",
+            store.peername
+        );
+        add(Concern::Full, &store.peer, what, "ls");
+    }
+    if content.squeezed {
+        let what =
+            "space ran low, so the oldest removed files were deleted early: add a board or a larger disk";
+        add(Concern::Full, "", what.into(), "removed");
+    }
+    for member in health.members.iter().filter(|member| !member.undelivered.is_empty()) {
+        let what = format!("{} cannot deliver alerts: {}", member.label(), member.undelivered);
+        add(Concern::Undelivered, &member.peer, what, "notify");
+    }
+    for member in &health.members {
+        let Some(ends) = member.certificate_ends else { continue };
+        let (name, day) = (member.label(), ends.plain());
+        let what = match ends < Timestamp::now() {
+            true => format!(
+                "the certificate of {name} expired on {day} UTC, so browsers and programs reject it: \
+                renew it"
+            ),
+            false => format!("the certificate of {name} expires on {day} UTC: renew it before then"),
+        };
+        add(Concern::Certificate, &member.peer, what, "doctor");
+    }
+    for member in &health.members {
+        let Some(failed) = &member.failed_logins else { continue };
+        let what = format!(
+            "{} saw {failed}: someone is guessing, or a device has outdated credentials",
+            member.label()
+        );
+        add(Concern::Logins, &member.peer, what, "doctor");
+    }
+    match health.members.len() {
+        1 => add(
+            Concern::Few,
+            "",
+            "only one board holds everything: a second one would keep a copy".into(),
+            "invite",
+        ),
+        2 => {
+            let what = "with two boards, nothing can be added while one is off: add a third, even one that only votes";
+            add(Concern::Few, "", what.into(), "invite --witness");
+        }
+        _ => {}
+    }
+    if content.colocated.count > 0 {
+        let what = format!(
+            "{} with several copies on one machine, which can fail as a whole: add a board on another machine",
+            things(content.colocated.count)
+        );
+        add(Concern::Colocated, "", what, "invite");
+    }
+    let versions = health.members.iter().map(|member| member.version.as_str());
+    let versions: BTreeSet<&str> = versions.filter(|version| !version.is_empty()).collect();
+    if versions.len() > 1 {
+        let versions = versions.into_iter().collect::<Vec<_>>().join(", ");
+        add(
+            Concern::Versions,
+            "",
+            format!("the boards run different versions ({versions}): upgrade the older ones"),
+            "peers ls",
+        );
+    }
+    all
+}

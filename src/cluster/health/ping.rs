@@ -1,0 +1,81 @@
+//! The ping: this peer's sign of life, with what the others should know about it.
+
+use super::HealthService;
+use crate::metrics::SHORTEST_PAUSE;
+use crate::monitor::{Ping, Reading, PING};
+use async_trait::async_trait;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_base::worker::{Round, Worker};
+use pinfold_state::version;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the IPFS node may take to say who it is.
+const ASK_IPFS: Duration = Duration::from_secs(10);
+
+impl HealthService {
+    /// Says that we live, and what goes with it.
+    pub(crate) async fn ping_all(&self) {
+        let mut reading = vec![self.ping().await];
+        reading.extend(self.placement.drained());
+        reading.extend(self.placement.content_away());
+        self.metrics.keep(reading.clone());
+        self.metrics.tell_all(&reading).await;
+    }
+
+    /// Who we are and who our IPFS node is, as far as it says so soon enough; else as it said the last time.
+    async fn ping(&self) -> Reading {
+        let settings = &self.local.settings;
+        let mut ping = Ping {
+            peer_name: self.local.name.clone(),
+            version: pinfold_base::VERSION.into(),
+            speaks: version::SPOKEN,
+            machine: self.metrics.own_machine(),
+            verifying: self.placement.verifying(&self.local.me),
+            told: self.metrics.told.lock().clone(),
+            certificate_ends: *self.metrics.certificate_ends.lock(),
+            failed_logins: self.local.accounts().failures.alarm(),
+            undelivered: self.metrics.undelivered.lock().clone(),
+            public: self.network.public_board(&self.local.me),
+            ..Ping::default()
+        };
+        let limit = ASK_IPFS.min(settings.ping_interval / 2);
+        match runtime::timeout(limit, "the IPFS daemon", self.local.ipfs.id()).await {
+            Ok(id) => {
+                ping.ipfs_id = id.id.to_string();
+                ping.ipfs_addresses = id.addresses.iter().map(ToString::to_string).collect();
+            }
+            Err(_) => {
+                if let Some(last) = self.metrics.readings.lock().last_ping(&self.local.me) {
+                    (ping.ipfs_id, ping.ipfs_addresses) = (last.ipfs_id, last.ipfs_addresses);
+                }
+            }
+        }
+        let value = serde_json::to_string(&ping).unwrap_or_default();
+        let ttl_ms = (settings.ping_interval * 2).as_millis() as u64;
+        Reading { name: PING.into(), value, weight: 0, partitionable: false, ttl_ms }
+    }
+}
+
+/// Pings everybody. Nothing else may delay it: a ping that comes late makes this peer look dead.
+pub(super) struct Pinger(pub(super) Arc<HealthService>);
+
+#[async_trait]
+impl Worker for Pinger {
+    fn name(&self) -> String {
+        "ping".into()
+    }
+
+    async fn wait(&mut self, last: Option<Round>) {
+        let Some(last) = last else { return };
+        // Rounds begin at this interval, however long one takes.
+        let rest = self.0.local.settings.ping_interval.saturating_sub(last.took);
+        runtime::doze(rest.max(SHORTEST_PAUSE)).await;
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        self.0.ping_all().await;
+        Ok(())
+    }
+}

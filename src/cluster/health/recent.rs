@@ -1,0 +1,79 @@
+//! How content stood when it was last looked at: pages, figures and notices ask again and again, and each look goes over all
+//! pins.
+
+use super::HealthService;
+use crate::ContentHealth;
+use libp2p::PeerId;
+use pinfold_base::error::Result;
+use std::time::{Duration, Instant};
+
+/// While no pin changes, a look is good for so many times as long as it took, …
+const WORTH: u32 = 10;
+/// … while pins do, for so many: a board that takes many pins has other things to do, …
+const WORTH_CHANGED: u32 = 3;
+/// … and at most for this long: copies come and go without a change of the state.
+const KEPT: Duration = Duration::from_secs(60);
+
+/// What a look depends on.
+#[derive(Clone, Debug, PartialEq)]
+struct Seen {
+    applied: u64,
+    /// The members, and whether each answered.
+    boards: Vec<(PeerId, bool)>,
+}
+
+pub(crate) struct Look {
+    health: ContentHealth,
+    seen: Seen,
+    made: Instant,
+    took: Duration,
+}
+
+impl Look {
+    fn is_good(&self, seen: &Seen, now: Instant) -> bool {
+        let worth = if self.seen.applied == seen.applied { WORTH } else { WORTH_CHANGED };
+        self.seen.boards == seen.boards
+            && now.duration_since(self.made) < self.took.saturating_mul(worth).min(KEPT)
+    }
+}
+
+impl HealthService {
+    /// Whether what is pinned has its copies, and how full the stores are, as of a moment ago. Who asks at the same time waits
+    /// for one look.
+    pub async fn content_health(&self) -> Result<ContentHealth> {
+        let mut last = self.last_look.lock().await;
+        let (consensus, begun) = (&self.local.consensus, Instant::now());
+        let boards = consensus.members().iter().map(|m| (m.peer_id, consensus.answers(m))).collect();
+        let seen = Seen { applied: consensus.status().applied, boards };
+        if let Some(look) = last.as_ref().filter(|look| look.is_good(&seen, begun)) {
+            return Ok(ContentHealth { pins: self.local.count(), ..look.health.clone() });
+        }
+        let mut health = self.look_at_content().await?;
+        if self.local.is_witness() {
+            // It gives no names away.
+            health.failed.names = vec![health.failed.group.example.clone()];
+            health.failed.names.retain(|cid| !cid.is_empty());
+        }
+        let made = Instant::now();
+        *last = Some(Look { health: health.clone(), seen, made, took: made - begun });
+        Ok(health)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_look_is_good_for_a_while_and_for_the_same_boards() {
+        let (made, board) = (Instant::now(), PeerId::random());
+        let seen = |applied, answers| Seen { applied, boards: vec![(board, answers)] };
+        let look = |took| Look { health: ContentHealth::default(), seen: seen(7, true), made, took };
+        let after = |seconds| made + Duration::from_secs(seconds);
+        let slow = look(Duration::from_secs(1));
+        assert!(slow.is_good(&seen(7, true), after(9)) && !slow.is_good(&seen(7, true), after(10)));
+        assert!(slow.is_good(&seen(8, true), after(2)) && !slow.is_good(&seen(8, true), after(3)));
+        assert!(!slow.is_good(&seen(7, false), after(0)), "it is silent now");
+        assert!(!look(Duration::from_secs(60)).is_good(&seen(7, true), after(60)), "however long it took");
+    }
+}

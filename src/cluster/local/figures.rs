@@ -1,0 +1,16 @@
+//! Numbers about this peer alone, for whoever watches it.
+
+use super::LocalPeer;
+use pinfold_tracker::{RowReader, StatusFilter};
+
+impl LocalPeer {
+    /// Pins that wait for this peer's IPFS node, and those that it is fetching.
+    pub fn under_way(&self) -> (usize, usize) {
+        (self.tracker().waiting_pins(), self.tracker().running_pins())
+    }
+
+    /// How pins stand at this peer, one row for each that matches.
+    pub fn rows_here(&self, filter: StatusFilter) -> RowReader {
+        self.tracker().rows(filter)
+    }
+}

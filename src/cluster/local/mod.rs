@@ -1,0 +1,186 @@
+//! This peer, as every service sees it: its parts, its settings, and what it knows of the members.
+
+mod clocks;
+mod figures;
+mod reads;
+mod time;
+
+use crate::accounts::Accounts;
+use crate::{ClusterSettings, Parts};
+use futures::stream::StreamExt as _;
+use futures::StreamExt;
+use libp2p::PeerId;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::types::Version;
+use pinfold_base::worker::Workers;
+use pinfold_config::ContentKeys;
+use pinfold_ipfs::Ipfs;
+use pinfold_net::rpc::Rpc;
+use pinfold_net::{Key, Keys};
+use pinfold_raft::Consensus;
+use pinfold_state::store::StateStore;
+use pinfold_state::tree::Lookup as _;
+use pinfold_state::{came_as_witness, invitations, version, Member};
+use pinfold_tracker::Tracker;
+use std::sync::Arc;
+
+/// What the services are built on. It changes nothing in the cluster.
+pub struct LocalPeer {
+    pub(crate) me: PeerId,
+    pub(crate) name: String,
+    pub(crate) rpc: Rpc,
+    pub(crate) consensus: Consensus,
+    pub(crate) state: Arc<dyn StateStore>,
+    accounts: Arc<Accounts>,
+    tracker: Tracker,
+    pub(crate) ipfs: Arc<dyn Ipfs>,
+    pub(crate) settings: ClusterSettings,
+    pub(crate) workers: Workers,
+}
+
+impl LocalPeer {
+    pub(crate) fn new(parts: Parts) -> Arc<Self> {
+        let Parts { me, name, rpc, consensus, state, accounts, tracker, ipfs, settings } = parts;
+        let workers = Workers::default();
+        Arc::new(LocalPeer { me, name, rpc, consensus, state, accounts, tracker, ipfs, settings, workers })
+    }
+
+    /// Starts answering the other peers.
+    pub(crate) fn start(self: &Arc<Self>) {
+        clocks::answers(&self.rpc.answers(self.clone()));
+    }
+
+    /// This peer's background jobs.
+    pub fn workers(&self) -> &Workers {
+        &self.workers
+    }
+
+    pub fn me(&self) -> PeerId {
+        self.me
+    }
+
+    /// `GET /version`.
+    pub fn version(&self) -> Version {
+        Version { version: pinfold_base::VERSION.into() }
+    }
+
+    /// Whether clients may change pins at this peer; its duties in the cluster are another thing.
+    ///
+    /// # Errors
+    /// [`pinfold_base::Kind::Conflict`] in the words of ipfs-cluster, which programs look for.
+    pub(crate) fn check_writable(&self) -> Result<()> {
+        if !self.settings.follower {
+            return Ok(());
+        }
+        Err(Error::conflict("this peer is configured to be in follower mode. Write operations are disabled"))
+    }
+
+    pub fn accounts(&self) -> &Arc<Accounts> {
+        &self.accounts
+    }
+
+    pub fn consensus(&self) -> &Consensus {
+        &self.consensus
+    }
+
+    pub(crate) fn member_ids(&self) -> Vec<PeerId> {
+        self.consensus.members().into_iter().map(|m| m.peer_id).collect()
+    }
+
+    /// The name of a member: replicated, else as its last ping said.
+    pub(crate) fn peer_name(&self, peer: &PeerId) -> String {
+        let members = self.consensus.members();
+        members.into_iter().find(|m| m.peer_id == *peer).map(|m| m.name).unwrap_or_default()
+    }
+
+    /// A peer's name and id, for messages.
+    pub(crate) fn describe(&self, peer: &PeerId) -> String {
+        let name = self.peer_name(peer);
+        if name.is_empty() {
+            peer.to_string()
+        } else {
+            format!("{name} ({peer})")
+        }
+    }
+
+    /// The IPFS node of this peer, for whoever reads block by block.
+    pub fn ipfs(&self) -> &Arc<dyn Ipfs> {
+        &self.ipfs
+    }
+
+    /// The keys to the content that this peer knows.
+    pub fn content_keys(&self) -> ContentKeys {
+        self.settings.content_keys.clone()
+    }
+
+    /// Whether a peer is a member that may hold content.
+    pub(crate) fn holds_content(&self, peer: &PeerId) -> Result<bool> {
+        Ok(self.holder_ids().contains(peer) && !came_as_witness(&invitations(&*self.state)?, peer))
+    }
+
+    /// Whether every member knows the file tree.
+    pub fn has_tree(&self) -> bool {
+        self.cluster_version() >= version::FILES
+    }
+
+    /// Whether every member keeps pins and files as separate claims.
+    pub fn has_claims(&self) -> bool {
+        self.cluster_version() >= version::CLAIMS
+    }
+
+    /// Why a member did not answer, and since when it is silent.
+    pub(crate) fn unreached(&self, member: &Member, error: &Error) -> String {
+        match self.consensus.silent_since(member) {
+            Some(since) => format!("{error} (silent since {} UTC)", since.plain()),
+            None => error.to_string(),
+        }
+    }
+
+    pub(crate) fn tracker(&self) -> &Tracker {
+        &self.tracker
+    }
+
+    /// Whether this peer leads the cluster.
+    pub(crate) fn leads(&self) -> bool {
+        let status = self.consensus.status();
+        status.leader == Some(status.raft_id)
+    }
+
+    /// The keys that open this cluster's network.
+    pub fn keys(&self) -> Keys {
+        self.rpc.host().keys().clone()
+    }
+
+    pub(crate) fn secret(&self) -> Result<Key> {
+        let present = self.keys().ring().present;
+        present.ok_or_else(|| {
+            Error::conflict(
+                "this cluster has no secret, so anyone can join: set cluster.secret on every board",
+            )
+        })
+    }
+
+    /// What the log may say: raised once every member runs a pinfold that understands more.
+    pub fn cluster_version(&self) -> u16 {
+        self.consensus.cluster_version()
+    }
+
+    /// Whether every member would understand a `PinChange::Move`; why not, if not.
+    ///
+    /// # Errors
+    /// A member that runs an older pinfold would have to stop.
+    pub fn can_reallocate(&self) -> Result<()> {
+        self.consensus.check_version(version::REALLOCATE)
+    }
+
+    /// Whether this peer is a witness, by its own configuration.
+    pub fn is_witness(&self) -> bool {
+        self.settings.witness
+    }
+
+    /// The members that hold content: all but the witnesses.
+    pub(crate) fn holder_ids(&self) -> Vec<PeerId> {
+        let members = self.consensus.members().into_iter();
+        members.filter(|m| !m.witness).map(|m| m.peer_id).collect()
+    }
+}

@@ -1,0 +1,104 @@
+//! Reads of the replicated state and of the IPFS node. They may be a moment old, unless the caller has caught up.
+
+use super::LocalPeer;
+use crate::pins::NOT_PINNED;
+use cid::Cid;
+use futures::stream::{self, BoxStream, StreamExt as _};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_ipfs::unixfs;
+use pinfold_state::public::Publicity;
+use pinfold_state::tree::Tree;
+use pinfold_state::{Pin, Pins, Share, Shares};
+use std::time::{Duration, Instant};
+
+/// How long first blocks are waited for, all together, when only sizes are wanted.
+const FIRST_BLOCKS: Duration = Duration::from_secs(2);
+/// First blocks that are read at one time.
+const SIZES_AT_ONCE: usize = 16;
+
+impl LocalPeer {
+    /// Bytes of what CIDs name, as their first blocks say: of a file its content, of a folder the blocks below it. Boards
+    /// in reach are asked for what is not here, unless none of them has it (`false`); `None` where nothing comes in time.
+    pub async fn sizes_of(&self, wanted: &[(Cid, bool)]) -> Vec<Option<u64>> {
+        let until = Instant::now() + FIRST_BLOCKS;
+        let size = |cid: Cid, fetch: bool| async move {
+            let (left, block) =
+                (until.saturating_duration_since(Instant::now()), self.ipfs.get_block(&cid, fetch));
+            let block = runtime::timeout(left, "the first block", block).await.ok()?;
+            unixfs::size(&cid, &block).ok()
+        };
+        // What is here does not wait behind what has to come.
+        let here: Vec<_> = wanted.iter().map(|(cid, _)| size(*cid, false)).collect();
+        let mut sizes: Vec<Option<u64>> = stream::iter(here).buffered(SIZES_AT_ONCE).collect().await;
+        let missing: Vec<usize> = (0..sizes.len()).filter(|n| sizes[*n].is_none() && wanted[*n].1).collect();
+        let coming: Vec<_> = missing.iter().map(|n| size(wanted[*n].0, true)).collect();
+        let came: Vec<Option<u64>> = stream::iter(coming).buffered(SIZES_AT_ONCE).collect().await;
+        for (n, size) in missing.into_iter().zip(came) {
+            sizes[n] = size;
+        }
+        sizes
+    }
+
+    pub fn tree(&self) -> Tree {
+        Tree(self.state.clone())
+    }
+
+    pub(crate) fn pins(&self) -> Pins {
+        Pins::new(self.state.clone())
+    }
+
+    /// One pin. Read on the executor: it is in the overlay or a few hot pages away.
+    pub fn find(&self, cid: &Cid) -> Result<Option<Pin>> {
+        self.pins().get(cid)
+    }
+
+    /// What a plain pin of a CID starts from: the one that exists, or else the record without what would outlast other claims.
+    pub(crate) fn find_plain(&self, cid: &Cid) -> Result<Option<Pin>> {
+        let Some(mut pin) = self.find(cid)? else { return Ok(None) };
+        let own = Shares::of(&self.tree(), &pin)?.pin;
+        own.unwrap_or(Share { copies: pin.factors(), public: None }).describe(&mut pin);
+        if own.is_none() {
+            pin.expire_at = Timestamp::ZERO;
+        }
+        Ok(Some(pin))
+    }
+
+    /// Waits until local reads are as fresh as this moment. Before a write is refused, or left out, for what they say:
+    /// what another peer acknowledged a moment ago may still be on its way here.
+    pub async fn catch_up(&self) -> Result<()> {
+        self.consensus.read_index().await
+    }
+
+    /// One pin of the shared state (local read).
+    ///
+    /// # Errors
+    /// NotFound `pin is not part of the pinset`.
+    pub async fn allocation(&self, cid: &Cid) -> Result<Pin> {
+        self.find(cid)?.ok_or_else(|| Error::not_found(NOT_PINNED))
+    }
+
+    /// The shared state, in key order, constant memory.
+    pub fn allocations(&self) -> BoxStream<'static, Result<Pin>> {
+        self.pins().stream()
+    }
+
+    /// What `make` makes of the same, `rows` pins at a time, off the executor.
+    pub fn pages_of_pins<T: Send + 'static>(
+        &self,
+        rows: usize,
+        make: impl Fn(Vec<Pin>) -> T + Clone + Send + 'static,
+    ) -> BoxStream<'static, Result<T>> {
+        self.pins().pages(rows, make)
+    }
+
+    /// Number of pins.
+    pub fn count(&self) -> u64 {
+        self.pins().count()
+    }
+
+    pub fn publicity(&self) -> Result<Publicity> {
+        Publicity::read(&*self.state)
+    }
+}

@@ -1,0 +1,84 @@
+//! What time it is, by the clocks of the members: small boards have no battery, and one of them may be a year off.
+//!
+//! Nothing replicated depends on a clock; but the leader decides *when* to propose that a pin has expired, and a
+//! contacted peer turns "in 24 hours" into a date. Both go by the median of all clocks in reach, so that one
+//! wrong clock decides nothing alone. Of an even number the earlier of the two in the middle counts: a pin that
+//! stays too long is a smaller harm than one that goes too soon.
+
+use super::clocks::ClockOf;
+use super::LocalPeer;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+
+/// A clock that is off by more than this does not set expiries: beyond what drifts between two synchronisations.
+const TOLERANCE: i64 = 600;
+
+/// The median; the earlier one of two. Zero without any.
+fn median(mut clocks: Vec<i64>) -> i64 {
+    clocks.sort_unstable();
+    let middle = clocks.len().saturating_sub(1) / 2;
+    clocks.get(middle).copied().unwrap_or_default()
+}
+
+impl LocalPeer {
+    /// How many seconds the clocks of this peer and of those that have answered are ahead of ours, and their median.
+    fn offsets(&self, clocks: Vec<ClockOf>) -> (Vec<(String, i64)>, i64) {
+        let others = clocks.into_iter().filter_map(|clock| Some((clock.peer, clock.ahead_ms? / 1_000)));
+        let offsets: Vec<(String, i64)> = others.chain([(self.me.to_string(), 0)]).collect();
+        let agreed = median(offsets.iter().map(|(_, offset)| *offset).collect());
+        (offsets, agreed)
+    }
+
+    /// The time as the members have it. Those out of reach do not count.
+    pub(crate) async fn time(&self) -> Timestamp {
+        let (_, agreed) = self.offsets(self.clocks().await);
+        let now = Timestamp::now();
+        Timestamp { secs: now.secs.saturating_add(agreed), ..now }
+    }
+
+    /// The members in reach whose clocks are off: each one's peer id, and its time and that of the others.
+    pub(crate) async fn wrong_clocks(&self) -> Vec<(String, Timestamp, Timestamp)> {
+        let consensus = &self.consensus;
+        let reachable = consensus.members().into_iter().filter(|member| consensus.answers(member));
+        let (offsets, agreed) = self.offsets(self.clocks_of(reachable.collect()).await);
+        let now = Timestamp::now().secs;
+        let at = |offset: i64| Timestamp::from_secs(now.saturating_add(offset));
+        let wrong =
+            offsets.into_iter().filter(|(_, offset)| offset.abs_diff(agreed) > TOLERANCE.unsigned_abs());
+        wrong.map(|(peer, offset)| (peer, at(offset), at(agreed))).collect()
+    }
+
+    /// Refuses an expiry that is set by a wrong clock.
+    pub(crate) async fn check_clock(&self, expire_at: Option<Timestamp>) -> Result<()> {
+        if expire_at.is_none_or(Timestamp::is_zero) {
+            return Ok(());
+        }
+        let (theirs, ours) = (self.time().await, Timestamp::now());
+        if theirs.secs.abs_diff(ours.secs) <= TOLERANCE.unsigned_abs() {
+            return Ok(());
+        }
+        Err(Error::conflict(format!(
+            "the peers' clocks disagree: this one says {}, most of them {}; a pin with an expiry would end at the \
+             wrong time, so correct the clock first (timedatectl)",
+            ours.plain(),
+            theirs.plain()
+        )))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_wrong_clock_decides_nothing() {
+        const YEAR: i64 = 31_536_000;
+        assert_eq!(median(vec![0]), 0);
+        assert_eq!(median(vec![0, YEAR]), 0, "of two the earlier");
+        assert_eq!(median(vec![0, -YEAR]), -YEAR);
+        assert_eq!(median(vec![YEAR, 1, 0]), 1);
+        assert_eq!(median(vec![-YEAR, 1, 0]), 0);
+        assert_eq!(median(vec![YEAR, YEAR, 1, 0]), 1);
+        assert_eq!(median(vec![]), 0);
+    }
+}

@@ -1,0 +1,102 @@
+//! Where members are that have moved: a board that misses one asks the boards that it still reaches.
+//!
+//! Addresses are part of the replicated membership, so a new one becomes known through the leader. When two boards get new
+//! addresses at the same moment (a new router) and one of them leads, neither can find the other, and the one that follows
+//! never hears of the change. Any third board that both of them found again knows where they are.
+
+use super::MembershipService;
+use crate::rpc::Calls;
+use async_trait::async_trait;
+use libp2p::{Multiaddr, PeerId};
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_base::worker::{Round, Worker};
+use pinfold_net::rpc::Method;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Between two looks at whether a member is missing. It takes the network half a minute to give up a connection whose
+/// address is gone; with this, all are together again within a minute.
+const LOOK: Duration = Duration::from_secs(5);
+/// Boards that are asked in one round; the next round asks others.
+const ASKED: usize = 3;
+
+/// Where do you see these members? Those that you are connected to, with their addresses.
+const WHERE: Method<Vec<String>, Vec<Seen>> = Method::of_members("cluster.where", Duration::from_secs(5));
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Seen {
+    peer: String,
+    addresses: Vec<String>,
+}
+
+pub(crate) fn answers(calls: &Calls<'_, MembershipService>) {
+    calls.one(&WHERE, |service, _, missing| Box::pin(async move { Ok(service.seen(&missing)) }));
+}
+
+impl MembershipService {
+    /// The connected ones of these members, and where they say they are.
+    fn seen(&self, wanted: &[String]) -> Vec<Seen> {
+        let host = self.local.rpc.host();
+        let members = self.local.member_ids().into_iter().filter(|peer| host.answers(peer));
+        let seen = members.map(|peer| (peer.to_string(), host.addresses_of(&peer)));
+        seen.filter(|(peer, _)| wanted.contains(peer))
+            .map(|(peer, addresses)| Seen {
+                peer,
+                addresses: addresses.iter().map(ToString::to_string).collect(),
+            })
+            .collect()
+    }
+
+    /// Asks some members where others are, and lets these be dialled there.
+    async fn ask_where(&self, there: &[PeerId], missing: &[PeerId]) {
+        let names: Vec<String> = missing.iter().map(ToString::to_string).collect();
+        let answers = there.iter().map(|peer| self.local.rpc.ask(*peer, &WHERE, &names));
+        // A release without this call does not know.
+        for seen in futures::future::join_all(answers).await.into_iter().flatten().flatten() {
+            let Some(peer) = missing.iter().find(|peer| peer.to_string() == seen.peer) else { continue };
+            let addresses = seen.addresses.iter().filter_map(|address| address.parse::<Multiaddr>().ok());
+            self.local.rpc.host().learn_addresses(*peer, addresses.collect());
+        }
+    }
+}
+
+/// Looks for members that are out of reach.
+pub(super) struct AddressLookup {
+    service: Arc<MembershipService>,
+    /// How many boards have been asked so far.
+    asked: usize,
+}
+
+impl AddressLookup {
+    pub(super) fn new(service: &Arc<MembershipService>) -> Self {
+        AddressLookup { service: service.clone(), asked: 0 }
+    }
+}
+
+#[async_trait]
+impl Worker for AddressLookup {
+    fn name(&self) -> String {
+        "address-lookup".into()
+    }
+
+    async fn wait(&mut self, _: Option<Round>) {
+        runtime::doze(LOOK).await;
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let local = &self.service.local;
+        let others = local.member_ids().into_iter().filter(|peer| *peer != local.me);
+        let (mut there, missing): (Vec<_>, Vec<_>) = others.partition(|peer| local.rpc.host().answers(peer));
+        if there.is_empty() || missing.is_empty() {
+            return Ok(());
+        }
+        let first = self.asked % there.len();
+        there.rotate_left(first);
+        there.truncate(ASKED);
+        self.asked += ASKED;
+        self.service.ask_where(&there, &missing).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,155 @@
+//! Taking leave: removing a member, and leaving by oneself.
+//!
+//! A live member goes only once the guard has agreed that the others can do without its copies. A removal waits for that
+//! in the background ([`removal`]); a peer that leaves as it stops has only seconds, and stays a member if they are not
+//! enough. A dead member is removed at once: nothing can be saved from it, and the caller is told what is lost.
+
+use super::removal::{self, Drained};
+use super::MembershipService;
+use crate::monitor::PING;
+use crate::placement::repin::progress_of;
+use crate::MoveProgress;
+use async_channel::Sender;
+use futures::stream::BoxStream;
+use libp2p::PeerId;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime;
+use pinfold_state::tree::Viewer;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long a caller that sees no progress is kept waiting for a removal.
+const MOVE_LIMIT: Duration = Duration::from_secs(60);
+/// How long a peer that stops may hand over its content.
+const LEAVE_MOVE_LIMIT: Duration = Duration::from_secs(20);
+/// How long leadership may take to change hands before a leader is removed.
+const HAND_OVER: Duration = Duration::from_secs(5);
+/// A removal that ends sooner than this reports no progress.
+const QUIET: Duration = Duration::from_secs(2);
+
+impl MembershipService {
+    /// `DELETE /peers/{id}`: removes a member, running, dead, ourselves or the leader.
+    ///
+    /// # Errors
+    /// Unavailable without a majority, NotFound for a stranger, Conflict for the last peer, when the guard refuses, or
+    /// when it has not agreed yet; in that case the removal goes on.
+    pub async fn peer_remove(self: &Arc<Self>, peer: PeerId) -> Result<()> {
+        let late = async {
+            runtime::sleep(MOVE_LIMIT).await;
+            let why = format!("peer {peer} remains a member until its content is verified on other peers");
+            Err(removal::still_running(peer, &Error::conflict(why)))
+        };
+        smol::future::or(self.follow_removal(peer, &Viewer::Other, None), late).await.map(drop)
+    }
+
+    /// The same without a time limit, and with progress. The last message names what a dead peer took with it.
+    pub fn peer_removal(
+        self: &Arc<Self>,
+        peer: PeerId,
+        viewer: Viewer,
+    ) -> BoxStream<'static, Result<MoveProgress>> {
+        let service = self.clone();
+        progress_of(move |tell| async move { service.follow_removal(peer, &viewer, Some(tell)).await })
+    }
+
+    async fn follow_removal(
+        self: &Arc<Self>,
+        peer: PeerId,
+        viewer: &Viewer,
+        tell: Option<Sender<MoveProgress>>,
+    ) -> Result<MoveProgress> {
+        let began = Instant::now();
+        let done = |message| MoveProgress { done: true, message, ..MoveProgress::default() };
+        // Before anything is moved, which takes long and would be for nothing.
+        self.local.consensus.majority().await.map_err(|error| removal::needs_majority(peer, &error))?;
+        if !self.has_copies_to_hand_over(peer)? {
+            return self.remove(peer).await.map(|()| done(String::new()));
+        }
+        let Some(drained) = self.drain_if_alive(peer).await? else {
+            self.remove(peer).await?;
+            return Ok(done(self.placement.lost_with(peer, viewer).await));
+        };
+        let news = self.start_removal(peer, drained).await;
+        loop {
+            let progress = news.recv().await.map_err(|_| Error::unavailable("this peer is stopping"))??;
+            if progress.done {
+                return Ok(progress);
+            }
+            if let Some(tell) = tell.as_ref().filter(|_| began.elapsed() >= QUIET) {
+                tell.send(progress).await.map_err(|_| Error::cancelled("the caller is gone"))?;
+            }
+        }
+    }
+
+    /// `None` for a peer that is dead.
+    async fn drain_if_alive(&self, peer: PeerId) -> Result<Option<Drained>> {
+        let answers = || peer == self.local.me || self.local.rpc.host().answers(&peer);
+        let readings = &self.metrics.readings;
+        let ping = readings.lock().valid_until(PING, &peer);
+        if !answers() && ping.is_some_and(|until| until <= readings.now_ms()) {
+            return Ok(None);
+        }
+        let drained = if self.placement.is_drained(&peer) { Drained::Before } else { Drained::ForRemoval };
+        match self.placement.set_drained(peer, true).await {
+            Ok(()) => Ok(Some(drained)),
+            Err(error) if error.kind() == Kind::Version => Ok(Some(Drained::No)),
+            Err(error) if answers() => Err(removal::remains(peer, &error)),
+            Err(_) => Ok(None),
+        }
+    }
+
+    /// Leaves the cluster (`leave_on_shutdown`); whether it did. The last member never does.
+    ///
+    /// # Errors
+    /// As [`Cluster::peer_remove`]; then this peer is still a member, and nothing goes on.
+    pub async fn leave(&self) -> Result<bool> {
+        let me = self.local.me;
+        if self.local.member_ids().len() < 2 {
+            log::info!(target: "cluster", "this peer is the last member of its cluster, so it does not leave it");
+            return Ok(false);
+        }
+        self.local.consensus.majority().await?;
+        if self.has_copies_to_hand_over(me)? {
+            let was_drained = self.placement.announce_drained(true).await;
+            let late = async {
+                runtime::sleep(LEAVE_MOVE_LIMIT).await;
+                Err(Error::conflict(format!(
+                    "its content is not yet verified on other peers after {LEAVE_MOVE_LIMIT:?}"
+                )))
+            };
+            if let Err(why) =
+                smol::future::or(Box::pin(self.placement.hand_over_copies(me, &|_| {})), late).await
+            {
+                self.placement.announce_drained(was_drained).await;
+                return Err(removal::remains(me, &why));
+            }
+        }
+        self.remove(me).await.map(|()| true)
+    }
+
+    pub(crate) async fn remove(&self, peer: PeerId) -> Result<()> {
+        let leads = self.local.consensus.leader().is_some_and(|m| m.peer_id == peer);
+        if peer == self.local.me && leads && self.local.member_ids().len() > 1 {
+            // A leader that removes itself leaves an election behind; one that hands over first does not.
+            if let Err(error) = self.local.consensus.hand_over(HAND_OVER).await {
+                log::warn!(target: "cluster", "leadership could not be handed over before leaving: {error}");
+            }
+        }
+        self.local.consensus.remove_member(peer).await
+    }
+
+    fn has_copies_to_hand_over(&self, peer: PeerId) -> Result<bool> {
+        let members = self.local.member_ids();
+        // A stranger, or the last one: consensus has the sentence. A witness has nothing to give.
+        if !members.contains(&peer) || members.len() < 2 || self.local.consensus().is_witness(&peer) {
+            return Ok(false);
+        }
+        if self.local.holder_ids() == [peer] {
+            return Err(Error::conflict(format!(
+                "peer {peer} remains a member: it is the only one with content, the others are witnesses. Add a peer \
+                 that holds content first"
+            )));
+        }
+        Ok(true)
+    }
+}

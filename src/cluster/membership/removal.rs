@@ -1,0 +1,236 @@
+//! The removal of a live peer, which runs in the background on the peer that was asked for it.
+//!
+//! The leaving peer is drained first, so that it gets nothing new and nobody relies on its copies. It is removed once they
+//! are [handed over](crate::placement::repin). The removals under way are kept in a file and resumed after a restart. Undoing the
+//! drain cancels a removal, from any board. A removal that the guard refuses undoes its own drain.
+
+use super::MembershipService;
+use crate::monitor::PING;
+use crate::placement::repin::MoveProgress;
+use async_channel::{Receiver, Sender};
+use libp2p::PeerId;
+use parking_lot::Mutex;
+use pinfold_base::advice::here;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::{durable, runtime};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+const FORMAT: u8 = 1;
+/// Between two looks at whether a removal has been cancelled.
+const LOOK: Duration = Duration::from_millis(500);
+/// Before a removal that was interrupted is tried again.
+const AGAIN: Duration = Duration::from_secs(2);
+
+/// How the leaving peer came to be drained.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Drained {
+    Before,
+    ForRemoval,
+    /// It runs 0.1, which cannot be drained.
+    No,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Saved {
+    format: u8,
+    peers: BTreeMap<String, Drained>,
+}
+
+struct Removal {
+    drained: Drained,
+    followers: Vec<Sender<Result<MoveProgress>>>,
+}
+
+/// The removals that this peer runs.
+pub(super) struct Removals {
+    running: Mutex<BTreeMap<PeerId, Removal>>,
+    tasks: Mutex<Vec<smol::Task<()>>>,
+    /// Locked while it is written.
+    file: smol::lock::Mutex<PathBuf>,
+}
+
+impl Removals {
+    pub(super) fn new(file: PathBuf) -> Self {
+        Removals { running: Mutex::default(), tasks: Mutex::default(), file: smol::lock::Mutex::new(file) }
+    }
+
+    /// Interrupts them; the next start resumes them.
+    pub(super) async fn stop(&self) {
+        let tasks = std::mem::take(&mut *self.tasks.lock());
+        for task in tasks {
+            task.cancel().await;
+        }
+    }
+
+    fn tell(&self, peer: &PeerId, news: &Result<MoveProgress>) {
+        if let Some(removal) = self.running.lock().get_mut(peer) {
+            removal.followers.retain(|follower| follower.force_send(news.clone()).is_ok());
+        }
+    }
+
+    /// A full disk must not prevent a removal: it then only does not survive a restart.
+    async fn save(&self) {
+        let file = self.file.lock().await;
+        let peers =
+            self.running.lock().iter().map(|(peer, removal)| (peer.to_string(), removal.drained)).collect();
+        let json = serde_json::to_vec(&Saved { format: FORMAT, peers }).unwrap_or_default();
+        let path = file.clone();
+        if let Err(error) = runtime::unblock(move || durable::write_private(&path, &json)).await {
+            log::warn!(target: "cluster", "cannot record which peers are being removed: {error}");
+        }
+    }
+
+    async fn load(&self) -> Vec<(PeerId, Drained)> {
+        let path = self.file.lock().await.clone();
+        let Ok(json) = std::fs::read(&path) else { return Vec::new() };
+        let Some(saved) = serde_json::from_slice::<Saved>(&json).ok().filter(|saved| saved.format == FORMAT)
+        else {
+            log::warn!(target: "cluster", "{} cannot be read: repeat any unfinished `peers rm`", path.display());
+            return Vec::new();
+        };
+        saved.peers.into_iter().filter_map(|(peer, drained)| Some((peer.parse().ok()?, drained))).collect()
+    }
+}
+
+/// Resumes the removals that a stop has interrupted.
+pub(super) async fn resume(service: &Arc<MembershipService>) {
+    for (peer, drained) in service.removals.load().await {
+        log::info!(target: "cluster", "resuming the removal of {}", service.local.describe(&peer));
+        service.start_removal(peer, drained).await;
+    }
+}
+
+impl MembershipService {
+    /// Starts the removal of a live peer unless it is running already. Yields its progress, up to an error or a report
+    /// that is `done`; the removal does not depend on anyone reading that.
+    pub(super) async fn start_removal(
+        self: &Arc<Self>,
+        peer: PeerId,
+        drained: Drained,
+    ) -> Receiver<Result<MoveProgress>> {
+        let removals = &self.removals;
+        let (follower, news) = async_channel::bounded(1);
+        let (saved, is_saved) = async_channel::bounded::<()>(1);
+        let mut is_new = false;
+        let new = || {
+            is_new = true;
+            Removal { drained, followers: Vec::new() }
+        };
+        removals.running.lock().entry(peer).or_insert_with(new).followers.push(follower);
+        if is_new {
+            let service = self.clone();
+            let task = runtime::spawn(async move {
+                service.removals.save().await;
+                drop(saved);
+                Box::pin(service.run_removal(peer, drained)).await;
+            });
+            removals.tasks.lock().push(task);
+            let _ = is_saved.recv().await;
+        }
+        news
+    }
+
+    async fn run_removal(&self, peer: PeerId, drained: Drained) {
+        let removals = &self.removals;
+        let name = self.local.describe(&peer);
+        let outcome = loop {
+            let attempt = self.attempt_removal(peer, drained);
+            match smol::future::or(attempt, self.until_moot(peer, drained)).await {
+                Err(error) if is_passing(&error) => {
+                    log::debug!(target: "cluster", "the removal of {name} is interrupted: {error}");
+                    removals.tell(&peer, &Err(still_running(peer, &error)));
+                    runtime::sleep(AGAIN).await;
+                }
+                outcome => break outcome,
+            }
+        };
+        if let Err(error) = &outcome {
+            log::warn!(target: "cluster", "{error}");
+            if drained == Drained::ForRemoval {
+                if let Err(error) = self.placement.set_drained(peer, false).await {
+                    log::warn!(target: "cluster", "{name} stays drained: {error}");
+                }
+            }
+        }
+        let ended = removals.running.lock().remove(&peer);
+        removals.save().await;
+        let last = outcome.map(|()| MoveProgress { done: true, ..MoveProgress::default() });
+        for follower in ended.into_iter().flat_map(|removal| removal.followers) {
+            let _ = follower.force_send(last.clone());
+        }
+    }
+
+    async fn attempt_removal(&self, peer: PeerId, drained: Drained) -> Result<()> {
+        let consensus = &self.local.consensus;
+        consensus.majority().await.map_err(|error| needs_majority(peer, &error))?;
+        let tell = |progress| self.removals.tell(&peer, &Ok(progress));
+        let handed =
+            async { self.placement.hand_over_copies(peer, &tell).await.map_err(|why| remains(peer, &why)) };
+        let lost = async { Err(needs_majority(peer, &consensus.majority_lost().await)) };
+        smol::future::or(lost, handed).await?;
+        if self.is_cancelled(&peer, drained) {
+            return Err(cancelled(peer));
+        }
+        self.remove(peer).await
+    }
+
+    /// Returns when the peer has been removed by someone else, or the removal is cancelled.
+    async fn until_moot(&self, peer: PeerId, drained: Drained) -> Result<()> {
+        loop {
+            runtime::sleep(LOOK).await;
+            if !self.local.member_ids().contains(&peer) {
+                return Ok(());
+            }
+            if self.is_cancelled(&peer, drained) {
+                return Err(cancelled(peer));
+            }
+        }
+    }
+
+    /// A peer that is drained says so with every ping.
+    fn is_cancelled(&self, peer: &PeerId, drained: Drained) -> bool {
+        let readings = &self.metrics.readings;
+        let monitor = readings.lock();
+        // One that is about to expire may outlast by a moment the reading that came with it.
+        let is_heard = monitor.reading(PING, peer, readings.now_ms() + LOOK.as_millis() as u64).is_some();
+        drop(monitor);
+        drained != Drained::No && is_heard && !self.placement.is_drained(peer)
+    }
+}
+
+fn is_passing(error: &Error) -> bool {
+    matches!(error.kind(), Kind::NotLeader | Kind::Unavailable | Kind::Timeout | Kind::Io | Kind::Cancelled)
+}
+
+fn cancelled(peer: PeerId) -> Error {
+    Error::conflict(format!("peer {peer} remains a member: its removal was cancelled"))
+}
+
+/// The guard has not agreed.
+pub(crate) fn remains(peer: PeerId, why: &Error) -> Error {
+    let message = format!(
+        "peer {peer} remains a member: {why}. `pinfold drain {peer}` moves its content, however long that takes, \
+         and shows the progress; then remove it. To remove it anyway, stop it first"
+    );
+    Error::new(why.kind(), here(message))
+}
+
+pub(crate) fn needs_majority(peer: PeerId, error: &Error) -> Error {
+    let message = format!(
+        "peer {peer} remains a member, because removing one needs a majority: {error}. Start the missing peers; if \
+         they are gone for good, stop this peer and run `pinfold state recover`"
+    );
+    Error::new(error.kind(), here(message))
+}
+
+/// For a caller that stops waiting before the removal has ended.
+pub(crate) fn still_running(peer: PeerId, why: &Error) -> Error {
+    let advice =
+        here(format!("The removal goes on in the background; `pinfold drain --undo {peer}` cancels it"));
+    Error::new(why.kind(), format!("{why}. {advice}"))
+}

@@ -1,0 +1,202 @@
+//! Who may come in: invitations, the guests who come with them, and another secret for all.
+//!
+//! Invitations are replicated, so that any board receives their guests, and so is who came with which. What makes one
+//! worth anything is the cluster's secret, which no API gives away: the token is put together by who may read service.json
+//! (`daemon::invite`), or for the page (`api/rest/token.rs`).
+//!
+//! A guest learns the secret, and joins with that like any other board ([`super::joining::join`]).
+
+use super::{version as versions, MembershipService};
+use async_trait::async_trait;
+use libp2p::PeerId;
+use pinfold_base::advice::here;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::{random, types};
+use pinfold_net::{Key, Porter};
+use pinfold_raft::{Consensus, WeakConsensus};
+use pinfold_state::codec::cut;
+use pinfold_state::store::StateStore;
+use pinfold_state::{invitations, membership_key, version, Command, Guest, Invitation, Member, Trust};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The longest that an invitation may be open.
+pub const MAX_LIFE: Duration = Duration::from_secs(366 * 24 * 3_600);
+
+/// What a guest says of itself.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Introduction {
+    pub release: String,
+    pub name: String,
+    pub witness: bool,
+}
+
+/// What a guest learns.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Welcome {
+    pub cluster_id: u64,
+    pub secret: Key,
+}
+
+/// Receives guests at the cluster's port, and knows the members who come with a former secret.
+pub struct Door {
+    me: PeerId,
+    consensus: WeakConsensus,
+    state: Arc<dyn StateStore>,
+}
+
+impl Door {
+    pub fn new(me: PeerId, consensus: &Consensus, state: Arc<dyn StateStore>) -> Door {
+        Door { me, consensus: consensus.downgrade(), state }
+    }
+
+    async fn admit(&self, guest: PeerId, invitation: u64, secret: Key, words: &[u8]) -> Result<Welcome> {
+        let consensus = self.consensus.upgrade();
+        let consensus = consensus.ok_or_else(|| Error::unavailable("that peer is stopping"))?;
+        if consensus.is_witness(&self.me) {
+            return Err(super::witness::admits_nobody());
+        }
+        let asks: Introduction = postcard::from_bytes(words).map_err(|error| {
+            Error::invalid(format!("the guest's description of itself is invalid: {error}"))
+        })?;
+        versions::may_join(consensus.cluster_version(), &guest, &asks.release)?;
+        let known = invitations(&*self.state)?;
+        if known.iter().any(|known| known.id == invitation && known.witness) && !asks.witness {
+            return Err(Error::forbidden("the invitation is for a witness: join with --witness"));
+        }
+        let name = cut(&asks.name, Member::MAX_NAME);
+        let came = Guest { peer: guest, name: name.to_owned(), at: Timestamp::now().trunc() };
+        consensus.propose(Command::Trust(Trust::Admit(invitation, came))).await?;
+        log::info!(target: "cluster", "{name} ({guest}) joins with invitation {invitation:016x}");
+        Ok(Welcome { cluster_id: consensus.status().cluster_id, secret })
+    }
+}
+
+#[async_trait]
+impl Porter for Door {
+    fn is_member(&self, peer: &PeerId) -> bool {
+        // Not `Consensus::is_member`: who knows nobody yet takes nobody for a member here.
+        self.consensus.upgrade().is_some_and(|c| c.members().iter().any(|m| m.peer_id == *peer))
+    }
+
+    async fn receive(&self, guest: PeerId, invitation: u64, secret: Key, question: Vec<u8>) -> Vec<u8> {
+        let answer = self.admit(guest, invitation, secret, &question).await;
+        if let Err(error) = &answer {
+            log::warn!(target: "cluster", "{guest} came with invitation {invitation:016x} but was refused: {error}");
+        }
+        postcard::to_stdvec(&answer).unwrap_or_default()
+    }
+}
+
+impl MembershipService {
+    /// Gives the members a key by which they know each other, if we lead and there is none.
+    pub(super) async fn need_membership_key(&self) -> Result<()> {
+        let can = self.local.cluster_version() >= version::OWN_KEYS && self.local.leads();
+        if !can || membership_key(&*self.local.state)?.is_some() {
+            return Ok(());
+        }
+        let key: Key = random::bytes()?;
+        self.local.consensus.propose(Command::Trust(Trust::MembershipKey(key))).await.map(drop)
+    }
+
+    /// Lets so many boards come, for so long.
+    ///
+    /// # Errors
+    /// [`Kind::Unavailable`] until every member runs a pinfold that knows invitations, or without a majority.
+    pub async fn invite(&self, boards: u32, life: Duration, witness: bool) -> Result<types::Invitation> {
+        let secret = self.local.secret()?;
+        if life.is_zero() || life > MAX_LIFE {
+            return Err(Error::invalid("an invitation must be valid for between a second and a year"));
+        }
+        let made = Timestamp::now().trunc();
+        let new = Invitation {
+            id: random::id()?,
+            made,
+            until: made.plus(life),
+            boards,
+            witness,
+            guests: Vec::new(),
+        };
+        self.local.consensus.propose(Command::Trust(Trust::Invite(new.clone()))).await?;
+        log::info!(target: "cluster", "invitation {:016x} is open for {boards} board(s)", new.id);
+        Ok(self.shown(&new, &secret))
+    }
+
+    fn shown(&self, known: &Invitation, secret: &Key) -> types::Invitation {
+        types::Invitation {
+            id: format!("{:016x}", known.id),
+            cluster: format!("{:016x}", self.local.consensus.status().cluster_id),
+            made: known.made,
+            until: known.until,
+            boards: known.boards,
+            open: known.is_open(Timestamp::now()),
+            witness: known.witness,
+            guests: known
+                .guests
+                .iter()
+                .map(|guest| types::InvitedPeer {
+                    peer: guest.peer.to_string(),
+                    peername: guest.name.clone(),
+                    at: guest.at,
+                })
+                .collect(),
+            check: Invitation::check(&Invitation::key(known.id, secret)),
+        }
+    }
+
+    /// All invitations that are remembered, oldest first.
+    pub fn invitations(&self) -> Result<Vec<types::Invitation>> {
+        let secret = self.local.secret()?;
+        Ok(invitations(&*self.local.state)?.iter().map(|known| self.shown(known, &secret)).collect())
+    }
+
+    /// Lets nobody else come with this invitation.
+    pub async fn end_invitation(&self, id: u64) -> Result<()> {
+        self.local.consensus.propose(Command::Trust(Trust::Withdraw(id))).await.map(drop)
+    }
+
+    /// Gives the cluster another secret, which its members learn from each other, and nobody else; its content another
+    /// key; and its boards another certificate authority.
+    ///
+    /// # Errors
+    /// [`Kind::Unavailable`] until every member runs a pinfold that can, or without a majority.
+    pub async fn change_secret(&self) -> Result<()> {
+        let from = self.local.secret()?;
+        let to: Key = random::bytes()?;
+        let renewed = self.renew_content_key().await;
+        self.local.consensus.propose(Command::Trust(Trust::ChangeSecret { from, to })).await?;
+        log::info!(target: "cluster", "the cluster secret was changed");
+        // Whoever had the old secret from a board's folder has the authority's key too.
+        let replaced = self.accounts.replace_authority().await;
+        renewed.and(replaced).map_err(|error| {
+            let left = "the secret was changed, but not all other keys: run `pinfold change-secret` again";
+            Error::new(error.kind(), here(format!("{left} ({error})")))
+        })
+    }
+
+    /// Removes a member that is in wrong hands, and changes the secret that it knows. Its copies are made anew by the others
+    /// afterwards: nothing is waited for while somebody has the key.
+    ///
+    /// # Errors
+    /// As [`Cluster::change_secret`]; [`Kind::NotFound`] for who is no member; [`Kind::Conflict`] for this peer itself.
+    pub async fn peer_stolen(&self, peer: PeerId) -> Result<()> {
+        if peer == self.local.me {
+            return Err(Error::conflict("this is the peer to be removed: run the command on another board"));
+        }
+        self.local.secret()?;
+        self.local.consensus.check_version(version::TRUST)?;
+        self.local.consensus.majority().await?;
+        self.remove(peer).await.map_err(|error| match error.kind() {
+            Kind::NotFound => Error::not_found(here(format!(
+                "{error}. If it was already removed, run `pinfold change-secret` to finish"
+            ))),
+            _ => error,
+        })?;
+        self.change_secret().await.map_err(|error| {
+            let left = "it is no longer a member, but still knows the secret: run `pinfold change-secret`";
+            Error::new(error.kind(), here(format!("peer {peer}: {left} ({error})")))
+        })
+    }
+}

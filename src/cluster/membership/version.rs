@@ -1,0 +1,115 @@
+//! Agreeing on the cluster version (see [`pinfold_state::version`]).
+//!
+//! Each peer says in its ping what it speaks. The leader proposes to raise the version when every member of the
+//! cluster, without exception, has been heard of within the life of a ping and speaks more than the cluster does: a
+//! member that is away may come back with its old build. A peer that is too old for a cluster is not let in.
+//!
+//! A member that joins in the very moment of a raise, and cannot follow, stops with a sentence that says what to
+//! install: its data is in order, and it goes on from there once that is done.
+
+use super::MembershipService;
+use crate::monitor::PING;
+use async_trait::async_trait;
+use libp2p::PeerId;
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::worker::{Round, Worker};
+use pinfold_state::{version, Command, Member, RaiseVersion};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Between two looks at what everybody speaks, at most: an upgrade is finished soon after its last peer.
+const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+
+/// The version that a joining peer's record is to carry, if it may join.
+///
+/// # Errors
+/// [`pinfold_base::Kind::Version`] when the cluster has gone beyond what the peer speaks.
+pub(crate) fn of_joiner(service: &MembershipService, peer: &PeerId, release: &str) -> Result<String> {
+    let ours = service.local.cluster_version();
+    may_join(ours, peer, release)?;
+    if ours < version::MEMBER_VERSIONS {
+        return Ok(String::new());
+    }
+    Ok(release.chars().take(Member::MAX_VERSION / char::MAX.len_utf8()).collect())
+}
+
+/// Whether a peer of this release understands a cluster that speaks so.
+pub(crate) fn may_join(ours: u16, peer: &PeerId, release: &str) -> Result<()> {
+    let theirs = version::spoken_by(release);
+    if theirs < ours {
+        let sentence = format!(
+            "peer {peer} runs pinfold {release}, which speaks cluster version {theirs}, but this cluster speaks \
+             version {ours}: install pinfold {} on that peer",
+            version::first_release(ours)
+        );
+        log::warn!(target: "cluster", "refused: {sentence}");
+        return Err(Error::version(sentence));
+    }
+    Ok(())
+}
+
+impl MembershipService {
+    /// Proposes the highest version that all members speak, if we lead and it is above the present one.
+    async fn raise_version(&self) -> Result<()> {
+        let now = self.local.cluster_version();
+        if now >= version::SPOKEN || !self.local.leads() {
+            return Ok(());
+        }
+        let common = self.spoken_by_all().unwrap_or(version::FIRST).min(version::SPOKEN);
+        if common <= now {
+            return Ok(());
+        }
+        self.local.consensus.propose(Command::Version(RaiseVersion(common))).await?;
+        log::info!(target: "cluster", "all peers support it: the cluster version is now {common} (was {now})");
+        Ok(())
+    }
+
+    /// The highest version that every member speaks; `None` while one of them has not been heard of.
+    fn spoken_by_all(&self) -> Option<u16> {
+        let readings = &self.metrics.readings;
+        let (monitor, now) = (readings.lock(), readings.now_ms());
+        let spoken = self.local.member_ids().into_iter().map(|peer| {
+            monitor.reading(PING, &peer, now)?;
+            Some(monitor.last_ping(&peer)?.speaks.max(version::FIRST))
+        });
+        spoken.collect::<Option<Vec<_>>>()?.into_iter().min()
+    }
+
+    /// Tells the cluster which pinfold we run, and whether we are a witness, once that can be told.
+    async fn tell_version(&self) -> Result<()> {
+        let members = self.local.consensus.members();
+        let witness = self.local.is_witness();
+        let known = members.iter().find(|m| m.peer_id == self.local.me).is_none_or(|m| {
+            let told = m.witness == witness || self.local.cluster_version() < version::WITNESS;
+            m.version == pinfold_base::VERSION && told
+        });
+        if known || self.local.cluster_version() < version::MEMBER_VERSIONS {
+            return Ok(());
+        }
+        self.local.consensus.update_self(self.local.rpc.host().addresses(), witness).await
+    }
+}
+
+/// Raises the cluster version when that is due, sees to what it brings, and keeps our own version in our record. A peer
+/// that was upgraded has nothing else to tell: its name and addresses are what they were.
+pub(super) struct VersionNegotiator(pub(super) Arc<MembershipService>);
+
+#[async_trait]
+impl Worker for VersionNegotiator {
+    fn name(&self) -> String {
+        "cluster-version".into()
+    }
+
+    async fn wait(&mut self, _: Option<Round>) {
+        runtime::doze(LOOK_INTERVAL.min(self.0.local.settings.ping_interval)).await;
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let raised = self.0.raise_version().await.context("the cluster version has not been raised yet");
+        let keyed =
+            self.0.need_membership_key().await.context("the members have no key to recognise each other yet");
+        let told = self.0.tell_version().await.context("our version is not replicated yet");
+        raised.and(keyed).and(told).inspect_err(|error| log::debug!(target: "cluster", "{error}"))
+    }
+}

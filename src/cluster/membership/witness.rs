@@ -1,0 +1,115 @@
+//! Witnesses: members that vote and hold no content. The tie-breaker of a home with two boards.
+//!
+//! A witness is told from the others by a trait of its replicated record ([`Member::witness`]); what that means for
+//! content is said at each place that asks who holds what ([`Member::is_to_hold`], [`Cluster::holder_ids`]). Here are
+//! the ways to become one: the call [`JOIN_AS`], beside the join of older releases, which has no room for a trait; and
+//! the sentence that says which peers must be upgraded before a cluster can have one.
+//!
+//! What must hold: a record with the trait is in the log only from cluster version [`version::WITNESS`] on; whether a
+//! member is a witness is decided by that member's own configuration and by nobody else; a witness is never asked
+//! about content, for it has no IPFS node that could answer; the others accept no change from it
+//! ([`Method::of_holders`], `consensus/handle/incoming.rs`).
+
+use super::joining::{self, JoinReply, JoinRequest};
+use super::{version as versions, MembershipService};
+use crate::monitor::PING;
+use crate::rpc::Calls;
+use libp2p::PeerId;
+use pinfold_base::error::{Error, Result};
+use pinfold_net::rpc::{Method, Rpc};
+use pinfold_state::{version, Member};
+use serde::{Deserialize, Serialize};
+
+/// Become a member with these traits. Unknown to releases before 0.3.
+const JOIN_AS: Method<JoinAs, JoinReply> = Method::open("cluster.join_as", joining::LIMIT);
+
+/// A join with what [`JoinRequest`] has no field for.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+struct JoinAs {
+    request: JoinRequest,
+    witness: bool,
+}
+
+/// Asks a peer to let us in as a witness; it asks the leader.
+///
+/// # Errors
+/// As [`joining::join`]; [`Kind::Version`](pinfold_base::Kind::Version) when a peer of the cluster runs a pinfold that knows no witnesses.
+pub async fn join(rpc: &Rpc, peer: PeerId, request: &JoinRequest) -> Result<JoinReply> {
+    let ask = JoinAs { request: request.clone(), witness: true };
+    rpc.ask(peer, &JOIN_AS, &ask).await.map_err(|error| {
+        if !JOIN_AS.is_unknown(&error) {
+            return error;
+        }
+        Error::version(format!(
+            "peer {peer} runs a pinfold that does not support witnesses: install pinfold {} on every peer of the \
+             cluster, then join again",
+            version::first_release(version::WITNESS)
+        ))
+    })
+}
+
+pub(crate) fn answers(calls: &Calls<'_, MembershipService>) {
+    calls.one(&JOIN_AS, |service, caller, asked| Box::pin(let_in(service, caller, asked)));
+}
+
+async fn let_in(service: &MembershipService, caller: PeerId, asked: JoinAs) -> Result<JoinReply> {
+    let JoinAs { request, witness } = asked;
+    if witness && !service.local.is_witness() {
+        versions::of_joiner(service, &caller, &request.version)?;
+        service.can_have_witness()?;
+        service.need_content_key().await?;
+    }
+    joining::let_in(service, caller, request, witness).await
+}
+
+/// A witness's answer to a board that wants to join. It is not final, since another board may let it in.
+pub(crate) fn admits_nobody() -> Error {
+    Error::unavailable(
+        "that peer is a witness and cannot admit boards: join through a board that holds content",
+    )
+}
+
+impl MembershipService {
+    /// Whether every member of the cluster understands what a witness is.
+    ///
+    /// # Errors
+    /// [`Kind::Version`](pinfold_base::Kind::Version) naming the peers that must be upgraded; [`Kind::Unavailable`](pinfold_base::Kind::Unavailable) when all are and only the
+    /// cluster has not noticed yet.
+    fn can_have_witness(&self) -> Result<()> {
+        let (speaks, needed) = (self.local.cluster_version(), version::WITNESS);
+        if speaks >= needed {
+            return Ok(());
+        }
+        let late = self.speak_less_than(needed);
+        if late.is_empty() {
+            return Err(Error::unavailable(format!(
+                "a witness needs cluster version {needed}, but this cluster speaks version {speaks}: all peers \
+                 support it, and it will be raised in a moment"
+            )));
+        }
+        Err(Error::version(format!(
+            "a witness needs cluster version {needed}, but this cluster speaks version {speaks}: install pinfold {} \
+             on {}, then join again",
+            version::first_release(needed),
+            late.join(" and on ")
+        )))
+    }
+
+    /// The members that do not speak this version, as far as is known, with what they run.
+    fn speak_less_than(&self, needed: u16) -> Vec<String> {
+        let readings = &self.metrics.readings;
+        let (monitor, now) = (readings.lock(), readings.now_ms());
+        let told = |m: &Member| {
+            // What a living peer says counts more than what it once told the cluster.
+            let ping = monitor.reading(PING, &m.peer_id, now).and(monitor.last_ping(&m.peer_id));
+            ping.map_or((version::spoken_by(&m.version), m.version.clone()), |p| (p.speaks, p.version))
+        };
+        let members = self.local.consensus.members().into_iter();
+        let late = members.filter_map(|m| {
+            let (speaks, release) = told(&m);
+            let runs = if release.is_empty() { "0.1".into() } else { release };
+            (speaks < needed).then(|| format!("{} ({}, which runs {runs})", m.name, m.peer_id))
+        });
+        late.collect()
+    }
+}

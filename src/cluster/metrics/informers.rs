@@ -1,0 +1,178 @@
+//! Informers: what this peer measures about itself and tells the others.
+
+use super::MetricsService;
+use crate::monitor::Reading;
+use async_trait::async_trait;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::runtime;
+use pinfold_base::worker::{Round, Worker};
+use pinfold_config::DiskMetric;
+use pinfold_state::store::Table;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long the IPFS node may take to answer an informer.
+const ASK_IPFS: Duration = Duration::from_secs(10);
+/// No TTL, however short, makes an informer measure more often than this.
+pub(crate) const SHORTEST_PAUSE: Duration = Duration::from_millis(100);
+
+#[derive(Clone, Debug, PartialEq)]
+pub enum Measure {
+    /// The repository of the IPFS node.
+    Disk(DiskMetric),
+    /// Nothing: the `tag:<key>` metrics are as configured.
+    Tags(BTreeMap<String, String>),
+    /// Pins that wait, compared in steps of so many.
+    PinQueue(u64),
+    /// Pins that this peer keeps.
+    NumPin,
+}
+
+/// One kind of metric that this peer tells.
+#[derive(Clone, Debug, PartialEq)]
+pub struct Informer {
+    /// How long a value is good.
+    pub ttl: Duration,
+    pub measure: Measure,
+}
+
+impl MetricsService {
+    async fn measure(&self, informer: &Informer) -> Result<Vec<Reading>> {
+        let ttl_ms = informer.ttl.as_millis() as u64;
+        let reading = |name: &str, value: String, weight: i64, partitionable: bool| Reading {
+            name: name.into(),
+            value,
+            weight,
+            partitionable,
+            ttl_ms,
+        };
+        let as_weight = |count: u64| i64::try_from(count).unwrap_or(i64::MAX);
+        Ok(match &informer.measure {
+            Measure::Tags(tags) => {
+                tags.iter().map(|(k, v)| reading(&format!("tag:{k}"), v.clone(), 0, true)).collect()
+            }
+            Measure::PinQueue(bucket) => {
+                let waiting = self.local.tracker().waiting_pins() as u64;
+                vec![reading("pinqueue", waiting.to_string(), -as_weight(waiting / (*bucket).max(1)), false)]
+            }
+            Measure::NumPin => {
+                // What the cluster keeps here. Asking IPFS would mean to list its pins, each time all of them.
+                let pins = self.local.state.count(Table::Local);
+                vec![reading("numpin", pins.to_string(), -as_weight(pins), false)]
+            }
+            Measure::Disk(metric) => {
+                let limit = ASK_IPFS.min(informer.ttl);
+                let stat = runtime::timeout(limit, "the IPFS daemon", self.local.ipfs.repo_stat()).await?;
+                let free = stat.storage_max.saturating_sub(stat.repo_size);
+                match metric {
+                    DiskMetric::RepoSize => {
+                        vec![reading(
+                            "reposize",
+                            stat.repo_size.to_string(),
+                            -as_weight(stat.repo_size),
+                            false,
+                        )]
+                    }
+                    // As in ipfs-cluster: who has no space at all does not say so, and is allocated nothing.
+                    DiskMetric::FreeSpace if free == 0 => {
+                        return Err(Error::full(format!(
+                            "the IPFS repository has reached its limit of {} bytes: raise StorageMax (or \
+                             embedded.storage_max), or unpin something and run `ipfs gc`",
+                            stat.storage_max
+                        )))
+                    }
+                    DiskMetric::FreeSpace => {
+                        vec![reading("freespace", free.to_string(), as_weight(free), false)]
+                    }
+                }
+            }
+        })
+    }
+
+    /// Our own readings count like anybody's.
+    pub(crate) fn keep(&self, readings: Vec<Reading>) {
+        let shared = &self.readings;
+        shared.lock().take(self.local.me, readings, shared.now_ms(), Timestamp::now());
+    }
+
+    /// Lets a metric of ours expire now, here and at the others, with the alert that belongs to that.
+    async fn withdraw(self: &Arc<Self>, name: &str) {
+        let reading =
+            Reading { name: name.into(), value: "0".into(), weight: 0, partitionable: false, ttl_ms: 1 };
+        self.keep(vec![reading.clone()]);
+        self.tell_all(&[reading]).await;
+    }
+}
+
+/// Measures one kind of thing and tells everybody, at half of its TTL, after an error at a quarter; the disk also after
+/// so many pins, for those make it grow, and when one found no room.
+pub(super) struct Reporter {
+    service: Arc<MetricsService>,
+    informer: Informer,
+    /// The tracker's count of pins when the last round began.
+    pinned: u64,
+    is_failing: bool,
+}
+
+impl Reporter {
+    pub(super) fn new(service: &Arc<MetricsService>, informer: Informer) -> Self {
+        Reporter { service: service.clone(), informer, pinned: 0, is_failing: false }
+    }
+}
+
+#[async_trait]
+impl Worker for Reporter {
+    fn name(&self) -> String {
+        match self.informer.measure {
+            Measure::Disk(_) => "informer-disk",
+            Measure::Tags(_) => "informer-tags",
+            Measure::PinQueue(_) => "informer-pinqueue",
+            Measure::NumPin => "informer-numpin",
+        }
+        .into()
+    }
+
+    async fn wait(&mut self, last: Option<Round>) {
+        let Some(last) = last else { return };
+        let tracker = self.service.local.tracker();
+        let is_disk = matches!(self.informer.measure, Measure::Disk(_));
+        let refused = async {
+            if !is_disk || last.failed {
+                std::future::pending::<()>().await;
+            }
+            tracker.wait_refused().await;
+        };
+        let period = self.informer.ttl / if last.failed { 4 } else { 2 };
+        let pause = runtime::doze(period.saturating_sub(last.took).max(SHORTEST_PAUSE));
+        let pause = smol::future::or(pause, refused);
+        let trigger = u64::from(self.service.local.settings.informer_trigger);
+        if is_disk && trigger > 0 {
+            smol::future::or(pause, tracker.wait_pinned(self.pinned + trigger - 1)).await;
+        } else {
+            pause.await;
+        }
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        self.pinned = self.service.local.tracker().pinned();
+        let measured = self.service.measure(&self.informer).await;
+        let was_failing = std::mem::replace(&mut self.is_failing, measured.is_err());
+        match &measured {
+            Ok(readings) => {
+                self.service.keep(readings.clone());
+                self.service.tell_all(readings).await;
+            }
+            // The metric that expires raises an alert of its own.
+            Err(_) if was_failing => {}
+            Err(error) => {
+                log::warn!(target: "diskinfo", "cannot measure: {error}");
+                if error.kind() == Kind::Full {
+                    self.service.withdraw("freespace").await;
+                }
+            }
+        }
+        measured.map(drop)
+    }
+}

@@ -1,0 +1,30 @@
+//! Pinning what a client has put into the IPFS node of this peer.
+
+use super::PinService;
+use crate::PinOptions;
+use cid::Cid;
+use pinfold_base::error::{Error, Result};
+use pinfold_state::Pin;
+use smol::lock::RwLockReadGuardArc;
+
+impl PinService {
+    /// For as long as the result lives, this peer collects no garbage in an IPFS daemon beside it: what a client puts
+    /// there has time to be pinned.
+    ///
+    /// # Errors
+    /// [`pinfold_base::Kind::Unavailable`] while a collection is under way.
+    pub fn hold_collections(&self) -> Result<RwLockReadGuardArc<()>> {
+        self.uploads.try_read_arc().ok_or_else(|| {
+            Error::unavailable(
+                "this peer's IPFS daemon is collecting garbage and could remove what arrives: try again afterwards",
+            )
+        })
+    }
+
+    /// Pins what a client has put into the IPFS node of this peer. Nobody else has it yet, so this peer keeps a copy if
+    /// it may hold any; a pin that is there already stays as it is.
+    pub async fn pin_what_came_here(&self, cid: Cid) -> Result<Pin> {
+        let wanted = PinOptions { user_allocations: vec![self.local.me], ..PinOptions::default() };
+        self.pin(cid, self.options_of(&cid, wanted)?).await
+    }
+}

@@ -1,0 +1,275 @@
+//! Whether a pin is kept, in one word: what the holders say, put together; and following a pin until that word is
+//! final. This is how a cluster looks like one IPFS daemon to a cluster above it.
+//!
+//! A holder that cannot be asked counts neither way while another one has the content: the loss of one peer
+//! is this cluster's own business (failover will see to it), not its client's. A holder that failed counts against
+//! the pin unless enough others (`replication_min`) have it.
+//!
+//! It must never: take an error of an earlier attempt for one of the attempt it follows, ask the IPFS nodes twice
+//! a second, or wait for a peer that is known to be dead.
+
+use super::PinService;
+use crate::rpc::{cid_of, Calls};
+use crate::PinOptions;
+use cid::Cid;
+use futures::stream::{self, BoxStream};
+use futures::StreamExt;
+use libp2p::PeerId;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::GlobalPinInfo;
+use pinfold_net::rpc::Method;
+use pinfold_state::Pin;
+use pinfold_tracker::{Row, Status};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Between two reports on a pin that is followed, as with Kubo.
+const REPORT: Duration = Duration::from_millis(500);
+const FIRST_REPORT: Duration = Duration::from_millis(20);
+/// Most pins are done in a moment, so the pause between two looks starts at this and grows with the time taken.
+const FIRST_LOOK: Duration = Duration::from_millis(4);
+/// How long a holder may take to say how far it is.
+const ASK_HOLDER: Duration = Duration::from_secs(5);
+/// An error that a holder had before the new attempt counts again after this long: it should have begun by then.
+const OLD_ERRORS: Duration = Duration::from_secs(5);
+
+/// How far is this CID.
+const PROGRESS: Method<Vec<u8>, (Row, u64)> = Method::of_members("cluster.progress", ASK_HOLDER);
+
+pub(crate) fn answers(calls: &Calls<'_, PinService>) {
+    calls.one(&PROGRESS, |service, _, key| {
+        Box::pin(async move { service.local.tracker().glance(&cid_of(&key)?) })
+    });
+}
+
+/// A pin, as a whole.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Holding {
+    Held,
+    /// Work is under way.
+    Waiting,
+    Failed(String),
+}
+
+/// What one holder says.
+#[derive(Clone, Debug)]
+struct Part {
+    peer: PeerId,
+    name: String,
+    /// `None`: it cannot be asked.
+    row: Option<Row>,
+    blocks: u64,
+}
+
+/// Puts together what the holders say: name, status and error of each.
+fn judge<'a>(fewest: i32, holders: impl Iterator<Item = (&'a str, Status, &'a str)>) -> Holding {
+    let (mut held, mut waiting, mut silent) = (0, 0, None);
+    let mut failed: Option<String> = None;
+    for (name, status, error) in holders {
+        match status {
+            Status::Pinned | Status::Sharded => held += 1,
+            Status::ClusterError => silent = Some(format!("{name}: {error}")),
+            Status::PinError | Status::UnexpectedlyUnpinned => {
+                failed.get_or_insert_with(|| format!("{name}: {}", reason(error)));
+            }
+            // Also what a peer says that has not heard of the pin yet.
+            _ => waiting += 1,
+        }
+    }
+    let enough = fewest > 0 && held >= fewest;
+    match (failed, silent) {
+        (Some(error), _) if !enough && waiting == 0 => Holding::Failed(error),
+        _ if waiting > 0 => Holding::Waiting,
+        _ if held > 0 => Holding::Held,
+        (_, Some(error)) => Holding::Failed(error),
+        _ => Holding::Failed("no peer holds it".into()),
+    }
+}
+
+/// An error of a pin without what the connector put in front of the daemon's words: through several levels of
+/// clusters that would be longer than the reason itself.
+fn reason(error: &str) -> &str {
+    match error.split_once(". Message: ") {
+        Some((frame, words)) if frame.starts_with("IPFS error (") => words,
+        _ => error,
+    }
+}
+
+impl Holding {
+    /// Of a pin and its global status: whether a list of what is pinned names it. One good copy is enough to be named
+    /// while others are on their way.
+    pub fn of(pin: &Pin, info: &GlobalPinInfo) -> Holding {
+        let holders = info.peer_map.values().filter(|p| p.status != Status::Remote);
+        let holding =
+            judge(pin.replication_min, holders.clone().map(|p| (&*p.peername, p.status, &*p.error)));
+        match holding {
+            Holding::Waiting if holders.clone().any(|p| p.status == Status::Pinned) => Holding::Held,
+            other => other,
+        }
+    }
+}
+
+impl PinService {
+    /// Whether a pin of the shared state is kept, asking every holder to compare with its IPFS node; `None` for
+    /// what is not in the state.
+    pub async fn holding(&self, cid: &Cid) -> Result<Option<(Pin, Holding)>> {
+        let Some(pin) = self.local.find(cid)? else { return Ok(None) };
+        let holding = Holding::of(&pin, &self.status(cid, false).await?);
+        Ok(Some((pin, holding)))
+    }
+
+    /// The options of a pin that is there already, with this name if it is one: pinning again changes nothing that
+    /// was not asked for.
+    pub fn options_of(&self, cid: &Cid, wanted: PinOptions) -> Result<PinOptions> {
+        let Some(pin) = self.local.find_plain(cid)? else { return Ok(wanted) };
+        let known = PinOptions::of(pin);
+        let name = if wanted.name.is_empty() { known.name } else { wanted.name };
+        Ok(PinOptions { name, mode: wanted.mode, ..known })
+    }
+
+    /// Pins and yields, twice a second, how many blocks the holders have reached together; ends when the pin is kept,
+    /// or with the reason why it is not. A pin that is on its way already is only followed, one that failed is
+    /// tried again: asking twice does not make anybody begin anew.
+    pub async fn pin_and_follow(
+        self: &Arc<Self>,
+        cid: Cid,
+        options: PinOptions,
+    ) -> Result<BoxStream<'static, Result<u64>>> {
+        self.local.check_writable()?;
+        let mut existing = self.local.find(&cid)?;
+        if existing.is_some() {
+            // It may have been removed a moment ago, and then there would be nothing to follow.
+            self.local.catch_up().await?;
+            existing = self.local.find(&cid)?;
+        }
+        let same = existing.as_ref().filter(|p| {
+            !p.only_requested && p.mode == options.mode && (options.name.is_empty() || options.name == p.name)
+        });
+        let mut before = Vec::new();
+        if let Some(pin) = &existing {
+            before = self.parts(pin).await;
+        }
+        match same {
+            Some(pin) => {
+                if let Holding::Failed(_) = judge_parts(pin, &before, &[]) {
+                    self.recover(&cid, false).await?;
+                }
+            }
+            None => {
+                let options = self.options_of(&cid, options)?;
+                self.pin(cid, options).await?;
+            }
+        }
+        Ok(self.watch_pin(cid, before))
+    }
+
+    /// Follows a pin; errors that are in `before` count only when they are still there after a while.
+    fn watch_pin(self: &Arc<Self>, cid: Cid, before: Vec<Part>) -> BoxStream<'static, Result<u64>> {
+        let (begun, service) = (Instant::now(), self.clone());
+        let first = (Some(FIRST_REPORT), 0);
+        stream::unfold(first, move |(wait, reached)| {
+            let (service, before) = (service.clone(), before.clone());
+            async move {
+                let due = Instant::now() + wait?;
+                let seen = loop {
+                    let pause = (begun.elapsed() / 5).max(FIRST_LOOK);
+                    runtime::sleep(pause.min(due.saturating_duration_since(Instant::now()))).await;
+                    let old: &[Part] = if begun.elapsed() < OLD_ERRORS { &before } else { &[] };
+                    match service.look(&cid, old).await {
+                        Ok((Holding::Waiting, _)) if Instant::now() < due => {}
+                        seen => break seen,
+                    }
+                };
+                match seen {
+                    Ok((Holding::Held, _)) => None,
+                    // Never less than before: holders that are done no longer count their blocks.
+                    Ok((Holding::Waiting, blocks)) => {
+                        let blocks = blocks.max(reached);
+                        Some((Ok(blocks), (Some(REPORT), blocks)))
+                    }
+                    Ok((Holding::Failed(why), _)) => Some((Err(Error::ipfs(why)), (None, reached))),
+                    Err(error) => Some((Err(error), (None, reached))),
+                }
+            }
+        })
+        .boxed()
+    }
+
+    async fn look(&self, cid: &Cid, old: &[Part]) -> Result<(Holding, u64)> {
+        let pin = self
+            .local
+            .find(cid)?
+            .ok_or_else(|| Error::cancelled(format!("{cid} was unpinned while it was being pinned")))?;
+        let parts = self.parts(&pin).await;
+        Ok((judge_parts(&pin, &parts, old), parts.iter().map(|p| p.blocks).sum()))
+    }
+
+    /// Asks every holder at once.
+    async fn parts(&self, pin: &Pin) -> Vec<Part> {
+        let (alive, key) = (self.metrics.alive(), pin.cid.to_bytes());
+        let holders = self.local.consensus.members().into_iter().filter(|m| m.is_to_hold(pin));
+        let asked = holders.map(|member| {
+            let (key, alive) = (&key, alive.contains(&member.peer_id));
+            async move {
+                let silent = Part { peer: member.peer_id, name: member.name, row: None, blocks: 0 };
+                if !alive {
+                    return silent;
+                }
+                match self.local.rpc.ask(member.peer_id, &PROGRESS, key).await {
+                    Ok((row, blocks)) => Part { row: Some(row), blocks, ..silent },
+                    Err(error) => {
+                        log::debug!("{} does not report its progress with {}: {error}", silent.name, pin.cid);
+                        silent
+                    }
+                }
+            }
+        });
+        futures::future::join_all(asked).await
+    }
+}
+
+fn judge_parts(pin: &Pin, parts: &[Part], old: &[Part]) -> Holding {
+    let is_old = |part: &Part| old.iter().any(|o| o.peer == part.peer && o.row == part.row);
+    let holders = parts.iter().map(|part| match &part.row {
+        None => (&*part.name, Status::ClusterError, "this peer cannot be queried"),
+        Some(row) if row.status != Status::Pinned && is_old(part) => (&*part.name, Status::Pinning, ""),
+        Some(row) => (&*part.name, row.status, &*row.error),
+    });
+    judge(pin.replication_min, holders)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use Status::{ClusterError, PinError, PinQueued, Pinned, Pinning, Unpinned};
+
+    fn judged(fewest: i32, statuses: &[Status]) -> Holding {
+        judge(fewest, statuses.iter().map(|s| ("p", *s, "why")))
+    }
+
+    #[test]
+    fn a_dead_holder_is_not_seen_from_above_while_another_has_it() {
+        assert_eq!(judged(-1, &[Pinned, ClusterError]), Holding::Held);
+        assert_eq!(judged(2, &[Pinned, ClusterError]), Holding::Held);
+        assert_eq!(judged(-1, &[ClusterError]), Holding::Failed("p: why".into()));
+        assert_eq!(judged(-1, &[Pinning, ClusterError]), Holding::Waiting);
+    }
+
+    #[test]
+    fn a_reason_goes_up_without_its_frames() {
+        let framed = "IPFS error (pin/add?arg=x&progress=true). Code: 200. Message: p1: nobody has it";
+        assert_eq!(reason(framed), "p1: nobody has it");
+        assert_eq!(reason("no progress. Message: none"), "no progress. Message: none");
+    }
+
+    #[test]
+    fn a_failure_counts_when_too_few_have_it_and_nobody_still_tries() {
+        assert_eq!(judged(-1, &[Pinned, PinError]), Holding::Failed("p: why".into()));
+        assert_eq!(judged(1, &[Pinned, PinError]), Holding::Held);
+        assert_eq!(judged(2, &[Pinned, PinError]), Holding::Failed("p: why".into()));
+        assert_eq!(judged(2, &[Pinned, PinError, PinQueued]), Holding::Waiting);
+        assert_eq!(judged(2, &[Pinned, Unpinned]), Holding::Waiting, "it has not heard of it yet");
+        assert_eq!(judged(1, &[]), Holding::Failed("no peer holds it".into()));
+    }
+}

@@ -1,0 +1,223 @@
+//! Plain pins and the pinning service's requests: making, changing and ending them, and how they stand on each board.
+//!
+//! | file | contents |
+//! |---|---|
+//! | here, `options`, `amend` | pinning and unpinning; changing a pin that exists |
+//! | `requests`, `versions` | requests of the pinning service; names with versions, for mixed clusters |
+//! | `status`, `holding`, `standing` | what the holders say |
+//! | `content`, `garbage`, `repos` | the boards' IPFS stores, and their garbage collection |
+//!
+//! Rights are not checked here: APIs pin through [`crate::files::Files`].
+
+pub(crate) mod amend;
+mod content;
+mod garbage;
+pub(crate) mod holding;
+pub(crate) mod options;
+pub(crate) mod repos;
+mod requests;
+pub(crate) mod standing;
+pub(crate) mod status;
+pub(crate) mod versions;
+
+use crate::local::LocalPeer;
+use crate::metrics::MetricsService;
+use crate::placement::PlacementService;
+use crate::publishing::PublicNetwork;
+use crate::{Keep, PinOptions};
+use cid::Cid;
+use libp2p::PeerId;
+use pinfold_allocator as allocator;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::content::must_be_content;
+use pinfold_state::{Command, Outcome, Pin, PinChange, PinMode, PinType};
+use std::sync::Arc;
+
+/// What ipfs-cluster says when a CID is not pinned; clients look for this very text.
+pub(crate) const NOT_PINNED: &str = "pin is not part of the pinset";
+
+/// Changes the pin list, and asks the holders about it.
+pub struct PinService {
+    local: Arc<LocalPeer>,
+    metrics: Arc<MetricsService>,
+    network: Arc<PublicNetwork>,
+    placement: Arc<PlacementService>,
+    lanes: amend::Lanes,
+    /// Uploads share it, a collection of an IPFS daemon that knows nothing of them takes it.
+    pub(crate) uploads: Arc<smol::lock::RwLock<()>>,
+}
+
+impl PinService {
+    pub(crate) fn new(
+        local: &Arc<LocalPeer>,
+        metrics: &Arc<MetricsService>,
+        network: &Arc<PublicNetwork>,
+        placement: &Arc<PlacementService>,
+    ) -> Arc<Self> {
+        Arc::new(PinService {
+            local: local.clone(),
+            metrics: metrics.clone(),
+            network: network.clone(),
+            placement: placement.clone(),
+            lanes: Default::default(),
+            uploads: Default::default(),
+        })
+    }
+
+    /// Starts answering the other peers.
+    pub(crate) fn start(self: &Arc<Self>) {
+        let calls = self.local.rpc.answers(self.clone());
+        amend::answers(&calls);
+        holding::answers(&calls);
+        repos::answers(&calls);
+        status::answers(&calls);
+        garbage::tell(self);
+    }
+
+    /// Makes or changes the plain pin; answers when committed. The pin as stored, but with the full-precision timestamp. Of a pin that exists
+    /// stays what `options.keep` says.
+    ///
+    /// # Errors
+    /// Bad options, not enough peers, a direct pin over a recursive one, no majority.
+    pub async fn pin(&self, cid: Cid, options: PinOptions) -> Result<Pin> {
+        self.local.check_writable()?;
+        self.local.check_clock(options.expire_at).await?;
+        if options.keep != Keep::default() && options.pin_update.is_none() {
+            return self.pin_again(cid, &options).await;
+        }
+        let pin = match self.drafted(cid, &options).await {
+            Err(error) if matches!(error.kind(), Kind::Conflict | Kind::NotFound) => {
+                self.local.catch_up().await?;
+                self.drafted(cid, &options).await?
+            }
+            drafted => drafted?,
+        };
+        self.commit(pin).await
+    }
+
+    /// The pin to commit, as far as this peer knows.
+    async fn drafted(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
+        match options.pin_update {
+            Some(source) => self.updated(cid, source, options).await,
+            None => self.prepared(cid, options).await,
+        }
+    }
+
+    /// A new pin that takes everything from `source` but name and expiry.
+    pub(crate) async fn updated(&self, cid: Cid, source: Cid, options: &PinOptions) -> Result<Pin> {
+        let from = self.local.find(&source)?.ok_or_else(|| Error::not_found(NOT_PINNED))?;
+        if from.kind != PinType::Data {
+            return Err(Error::invalid(format!("cannot update from {source}: it is not an ordinary pin")));
+        }
+        let mut pin = Pin {
+            cid,
+            pin_update: Some(source),
+            timestamp: Timestamp::now(),
+            requests: Vec::new(),
+            only_requested: false,
+            ..from
+        };
+        if !options.name.is_empty() {
+            pin.name.clone_from(&options.name);
+        }
+        if let Some(expiry) = options.expire_at {
+            pin.expire_at = expiry;
+        }
+        check_expiry(&pin)?;
+        Ok(pin)
+    }
+
+    /// A pin with defaults filled in, checked, and allocated.
+    async fn prepared(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
+        let existing = self.local.find(&cid)?;
+        self.placed(self.described(cid, options)?, existing.as_ref(), &options.user_allocations).await
+    }
+
+    /// A pin with its holders, where `existing` is what it takes the place of.
+    pub(crate) async fn placed(
+        &self,
+        mut pin: Pin,
+        existing: Option<&Pin>,
+        preferred: &[PeerId],
+    ) -> Result<Pin> {
+        if existing.is_some_and(|e| e.mode == PinMode::Recursive && pin.mode == PinMode::Direct) {
+            return Err(Error::conflict(
+                "cannot repin a CID which is already pinned in recursive mode (new pin is pinned as direct). Unpin it first.",
+            ));
+        }
+        let current = match existing {
+            Some(existing) => self.placement.holders_to_keep(existing, pin.replication_max).await,
+            None => Vec::new(),
+        };
+        self.metrics.until_settled(pin.replication_min).await;
+        pin.allocations = self.metrics.allocate(&pin, &current, preferred)?;
+        // The answer names these, so they are the ones to stay when the leader drops the others.
+        let has_surplus = |old: &Pin| {
+            old.is_everywhere() || old.allocations.iter().any(|peer| !pin.allocations.contains(peer))
+        };
+        if existing.is_some_and(has_surplus) {
+            self.placement.prefer_holders(&pin.cid, &pin.allocations).await;
+        }
+        Ok(pin)
+    }
+
+    /// A pin with defaults filled in and checked, not allocated yet.
+    pub(crate) fn described(&self, cid: Cid, options: &PinOptions) -> Result<Pin> {
+        must_be_content(&cid)?;
+        let mut pin = Pin::new(cid, Timestamp::now());
+        options.describe(&mut pin);
+        (pin.replication_min, pin.replication_max) = self.factors(options)?;
+        check_expiry(&pin)?;
+        Ok(pin)
+    }
+
+    /// Replication factors with the defaults for what is 0, validated.
+    pub(crate) fn factors(&self, options: &PinOptions) -> Result<(i32, i32)> {
+        let (min, max) = self.factors_or_defaults(options);
+        allocator::check_factors(min, max)?;
+        Ok((min, max))
+    }
+
+    /// Replication factors with the defaults for what is 0.
+    pub(crate) fn factors_or_defaults(&self, options: &PinOptions) -> (i32, i32) {
+        let settings = &self.local.settings;
+        let or = |given: i32, default: i32| if given == 0 { default } else { given };
+        (
+            or(options.replication_min, settings.replication_min),
+            or(options.replication_max, settings.replication_max),
+        )
+    }
+
+    /// Commits a pin and answers it as stored, with the precise time.
+    pub(crate) async fn commit(&self, pin: Pin) -> Result<Pin> {
+        let change = if self.local.has_claims() {
+            PinChange::Claim(vec![pin.clone()])
+        } else {
+            PinChange::Put(Box::new(pin.clone()))
+        };
+        self.local.consensus.propose(Command::Pin(change)).await?;
+        Ok(pin)
+    }
+
+    /// Ends the plain pin and the requests; the record as it was.
+    ///
+    /// # Errors
+    /// NotFound `pin is not part of the pinset`; no majority.
+    pub(crate) async fn unpin(&self, cid: Cid) -> Result<Pin> {
+        self.local.check_writable()?;
+        match self.local.consensus.propose(Command::Pin(PinChange::Remove(cid))).await? {
+            Outcome::Pin(pin) => Ok(*pin),
+            Outcome::Done | Outcome::Moved(_) => {
+                Err(Error::internal("the unpin was committed without reporting the removed pin"))
+            }
+        }
+    }
+}
+
+pub(crate) fn check_expiry(pin: &Pin) -> Result<()> {
+    if !pin.expire_at.is_zero() && pin.expire_at <= Timestamp::now() {
+        return Err(Error::invalid("pin.ExpireAt set before current time"));
+    }
+    Ok(())
+}

@@ -1,0 +1,198 @@
+//! The repositories of all IPFS nodes as one: their size, and garbage collection as a stream.
+
+use super::PinService;
+use crate::rpc::Calls;
+use futures::stream::{self, BoxStream};
+use futures::StreamExt;
+use libp2p::PeerId;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::{GcKey, GlobalRepoGc, RepoGc};
+use pinfold_ipfs::{RepoFacts, RepoStat};
+use pinfold_net::rpc::{Each, Method, Out};
+use pinfold_state::Member;
+use serde::de::DeserializeOwned;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long one peer may take to tell the size of its repository; then it is left out of the sum.
+const STAT_TIMEOUT: Duration = Duration::from_secs(15);
+/// Removed CIDs in one frame between peers.
+const KEYS_PER_FRAME: usize = 1_000;
+
+/// How large is your repository, and how large may it be.
+pub(crate) const STAT: Method<(), (u64, u64)> = Method::of_members("cluster.repo_stat", STAT_TIMEOUT);
+/// What else is there to know of it.
+const FACTS: Method<(), RepoFacts> = Method::of_members("cluster.repo_facts", STAT_TIMEOUT);
+/// Collect garbage; CIDs in batches.
+const GC: Method<(), Each<Vec<String>>> =
+    Method::of_holders("cluster.gc", crate::PEER_TIMEOUT).silent_for(GC_IDLE);
+/// A collection may take long between two frames.
+const GC_IDLE: Duration = Duration::from_secs(24 * 3600);
+
+pub(crate) fn answers(calls: &Calls<'_, PinService>) {
+    calls.one(&STAT, |service, _, ()| {
+        Box::pin(async {
+            let stat = service.local.ipfs.repo_stat().await?;
+            Ok((stat.repo_size, stat.storage_max))
+        })
+    });
+    calls.one(&FACTS, |service, _, ()| Box::pin(async { service.local.ipfs.repo_facts().await }));
+    calls.each(&GC, |service, (), out| Box::pin(serve_gc(service, out)));
+}
+
+/// Whatever goes wrong, what was removed is told first.
+async fn serve_gc(service: &PinService, mut out: Out<'_, Vec<String>>) -> Result<()> {
+    out.set_idle(GC_IDLE);
+    let mut removed = service.collect_here().await?;
+    let (mut batch, mut failed) = (Vec::new(), Failures::default());
+    while let Some(cid) = removed.next().await {
+        match cid {
+            Ok(cid) => batch.push(cid.to_string()),
+            Err(error) => failed.add(error),
+        }
+        if batch.len() == KEYS_PER_FRAME {
+            out.send(&batch).await?;
+            batch.clear();
+        }
+    }
+    if !batch.is_empty() {
+        out.send(&batch).await?;
+    }
+    failed.end()
+}
+
+/// Errors of one collection, as one.
+#[derive(Default)]
+struct Failures {
+    first: Option<Error>,
+    more: u64,
+}
+
+impl Failures {
+    fn add(&mut self, error: Error) {
+        match self.first {
+            None => self.first = Some(error),
+            Some(_) => self.more += 1,
+        }
+    }
+
+    fn end(self) -> Result<()> {
+        match self.first {
+            None => Ok(()),
+            Some(error) if self.more == 0 => Err(error),
+            Some(error) => {
+                Err(Error::new(error.kind(), format!("{} (and {} more)", error.message(), self.more)))
+            }
+        }
+    }
+}
+
+impl PinService {
+    /// Sizes and limits of all repositories, added up. Peers that cannot be asked are left out, as in ipfs-cluster.
+    pub async fn repo_stat(&self) -> RepoStat {
+        let sizes: Vec<(PeerId, (u64, u64))> = self.ask_repos(&STAT).await;
+        sizes.into_iter().fold(RepoStat::default(), |sum, (_, (size, limit))| RepoStat {
+            repo_size: sum.repo_size.saturating_add(size),
+            storage_max: sum.storage_max.saturating_add(limit),
+            objects: None,
+        })
+    }
+
+    /// The number of blocks in all repositories, and what is to be known of this peer's own. A daemon has to count for
+    /// this; one that is not done in time is left out.
+    pub async fn repo_facts(&self) -> RepoFacts {
+        let facts: Vec<(PeerId, RepoFacts)> = self.ask_repos(&FACTS).await;
+        let objects = facts.iter().fold(0, |sum: u64, (_, facts)| sum.saturating_add(facts.objects));
+        let own = facts.into_iter().find(|(peer, _)| *peer == self.local.me);
+        RepoFacts { objects, ..own.map(|(_, facts)| facts).unwrap_or_default() }
+    }
+
+    /// What the peers say that answer in time.
+    async fn ask_repos<T: DeserializeOwned>(&self, method: &Method<(), T>) -> Vec<(PeerId, T)> {
+        let asked = self.metrics.alive().into_iter().map(|peer| async move {
+            let told = self.local.rpc.ask(peer, method, &()).await;
+            let told = told.inspect_err(|e| log::debug!("{peer} is left out of {}: {e}", method.name()));
+            let told = told.ok()?;
+            Some((peer, told))
+        });
+        futures::future::join_all(asked).await.into_iter().flatten().collect()
+    }
+
+    /// Garbage collection on all peers, one after the other; yields what was removed while it happens. A peer that
+    /// fails is one error in the stream, the others follow.
+    pub fn gc_stream(self: &Arc<Self>) -> BoxStream<'static, Result<String>> {
+        let keys = self.collect(false).flat_map(|(member, removed)| {
+            let keys: Vec<Result<String>> = match removed {
+                Ok(keys) => keys.into_iter().map(Ok).collect(),
+                Err(error) => vec![Err(error.context(&member.name))],
+            };
+            stream::iter(keys)
+        });
+        keys.boxed()
+    }
+
+    /// The same, whole, for all peers or this one; errors inside.
+    pub async fn gc(self: &Arc<Self>, local: bool) -> GlobalRepoGc {
+        let of = |member: &Member| {
+            let (peer, peername) = (member.peer_id.to_string(), member.name.clone());
+            (peer.clone(), RepoGc { peer, peername, keys: Vec::new(), error: String::new() })
+        };
+        let mut all = GlobalRepoGc { peer_map: self.collectors(local).iter().map(of).collect() };
+        let mut collected = self.collect(local);
+        while let Some((member, removed)) = collected.next().await {
+            let Some(on) = all.peer_map.get_mut(&member.peer_id.to_string()) else { continue };
+            match removed {
+                Ok(keys) => {
+                    on.keys
+                        .extend(keys.into_iter().map(|key| GcKey { key: Some(key), error: String::new() }));
+                }
+                Err(error) => on.error = error.to_string(),
+            }
+        }
+        all
+    }
+
+    /// Who has a repository.
+    fn collectors(&self, local: bool) -> Vec<Member> {
+        let members = self.local.consensus.members().into_iter();
+        members.filter(|m| !m.witness && (!local || m.peer_id == self.local.me)).collect()
+    }
+
+    /// Collects on one peer after the other, so that content stays reachable: what was removed, in batches, and then the
+    /// error, if there was one.
+    fn collect(self: &Arc<Self>, local: bool) -> BoxStream<'static, (Member, Result<Vec<String>>)> {
+        let (sender, collected) = async_channel::bounded(1);
+        let service = self.clone();
+        // Ends by itself when nobody reads any more: sending fails then.
+        runtime::spawn(async move {
+            for member in service.collectors(local) {
+                let mut removed = match service.local.rpc.each(member.peer_id, &GC, &()).await {
+                    Ok(removed) => removed.stream(),
+                    Err(error) => stream::iter([Err(error)]).boxed(),
+                };
+                while let Some(batch) = removed.next().await {
+                    if sender.send((member.clone(), batch)).await.is_err() {
+                        return;
+                    }
+                }
+            }
+        })
+        .detach();
+        collected.boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn several_errors_are_told_as_one() {
+        Failures::default().end().expect("none");
+        let mut failed = Failures::default();
+        failed.add(Error::ipfs("a block is locked"));
+        failed.add(Error::ipfs("another one"));
+        assert_eq!(failed.end().expect_err("two").message(), "a block is locked (and 1 more)");
+    }
+}

@@ -1,0 +1,75 @@
+//! Requests for pins, as the pinning service API makes and ends them: see [`pinfold_state::RequestChange`].
+
+use super::PinService;
+use crate::PinOptions;
+use cid::Cid;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::random;
+use pinfold_base::types::{PublicBoard, Scope};
+use pinfold_state::{Command, Pin, PinRequest, RequestChange, RequestId};
+
+impl PinService {
+    /// Asks for a pin, instead of what `instead_of` asked for, if that is given. The pin as it is then, and the request: the one
+    /// that was there already, when a client only says the same again.
+    ///
+    /// # Errors
+    /// As [`Cluster::pin`]; NotFound when `instead_of` has ended.
+    pub(crate) async fn request(
+        &self,
+        cid: Cid,
+        options: &PinOptions,
+        instead_of: Option<RequestId>,
+    ) -> Result<(Pin, PinRequest)> {
+        self.local.check_writable()?;
+        let mut pin = self.described(cid, options)?;
+        match self.local.find(&cid)? {
+            // It has holders, and the leader adds more if the request needs them.
+            Some(old) => pin.allocations = old.allocations,
+            None => pin = self.placed(pin, None, &[]).await?,
+        }
+        let request = PinRequest {
+            id: random::id()?,
+            name: options.name.clone(),
+            metadata: options.metadata.clone(),
+            created: Timestamp::now(),
+            replaced: Timestamp::ZERO,
+        };
+        pin.requests = vec![request.clone()];
+        let change = RequestChange::Add { pin: Box::new(pin.clone()), instead_of };
+        self.local.consensus.propose(Command::Request(change)).await?;
+        // Nobody need have it any more: whoever ended it in this moment was faster.
+        let Some(pin) = self.local.find(&cid)?.filter(|pin| !pin.requests.is_empty()) else {
+            return Ok((pin, request));
+        };
+        let own = pin.requests.iter().find(|known| known.id == request.id);
+        let kept = own.or_else(|| pin.requests.iter().rfind(|known| known.is_alike(&request)));
+        let kept = kept.cloned().unwrap_or(request);
+        Ok((pin, kept))
+    }
+
+    /// Where the IPFS nodes listen that are to hold a pin, as far as they have told.
+    pub fn ipfs_addresses(&self, pin: &Pin) -> Vec<String> {
+        let readings = self.metrics.readings.lock();
+        let members = self.local.consensus.members();
+        let holders = members.iter().filter(|member| member.is_to_hold(pin));
+        let nodes = holders.filter_map(|member| readings.last_ping(&member.peer_id));
+        // Clients outside can only reach the public addresses, and give them only public content.
+        let public = |board: &PublicBoard| pin.mark().unwrap_or(board.scope == Scope::All);
+        nodes
+            .flat_map(|node| {
+                node.public
+                    .filter(public)
+                    .into_iter()
+                    .flat_map(|board| board.addresses)
+                    .chain(node.ipfs_addresses)
+            })
+            .collect()
+    }
+
+    /// Ends a request, and the pin when nobody else wants it.
+    pub(crate) async fn end_request(&self, which: RequestId) -> Result<()> {
+        self.local.check_writable()?;
+        self.local.consensus.propose(Command::Request(RequestChange::End(which))).await.map(drop)
+    }
+}

@@ -1,0 +1,155 @@
+//! How pins stand, in the four words of the pinning service API.
+//!
+//! Who asks wants one answer and not one for each board. A pin stands as *pinned* when as many boards have it as it wants at
+//! least; boards that are off at this moment are taken to have what they had, unless all of its holders are.
+
+use super::status::Rows;
+use super::PinService;
+use crate::placement::copies::{Copies, Verdict};
+use futures::stream::{self, BoxStream};
+use futures::StreamExt;
+use pinfold_base::error::Result;
+use pinfold_base::types::GlobalPinInfo;
+use pinfold_state::{Member, Pin};
+use serde::Serialize;
+use std::sync::Arc;
+
+/// Pins that are read in one go.
+const PAGE: usize = 1_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub enum RequestStatus {
+    Queued,
+    Pinning,
+    Pinned,
+    Failed,
+}
+
+impl RequestStatus {
+    pub const ALL: [(RequestStatus, &'static str); 4] = [
+        (RequestStatus::Queued, "queued"),
+        (RequestStatus::Pinning, "pinning"),
+        (RequestStatus::Pinned, "pinned"),
+        (RequestStatus::Failed, "failed"),
+    ];
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stand {
+    pub standing: RequestStatus,
+    /// Boards in reach that have it.
+    pub copies: u16,
+    pub wanted: u16,
+}
+
+impl Stand {
+    pub(crate) fn of(copies: Copies) -> Stand {
+        let standing = match copies.judge() {
+            Verdict::Kept => RequestStatus::Pinned,
+            _ if copies.pinning > 0 => RequestStatus::Pinning,
+            _ if copies.queued > 0 => RequestStatus::Queued,
+            _ if copies.failed > 0 => RequestStatus::Failed,
+            Verdict::Short | Verdict::Copying => RequestStatus::Pinned,
+            Verdict::Awaited | Verdict::Lost => RequestStatus::Failed,
+        };
+        let number = |count: usize| u16::try_from(count).unwrap_or(u16::MAX);
+        let wanted = copies.named.max(copies.fewest.unwrap_or(0));
+        Stand { standing, copies: number(copies.there), wanted: number(wanted) }
+    }
+}
+
+/// A pin of which the holders are still to be asked.
+struct Open<T> {
+    key: Vec<u8>,
+    made: T,
+    fewest: i32,
+    /// Their places in the list of all members.
+    holders: Vec<usize>,
+}
+
+impl PinService {
+    pub fn stand(&self, pin: &Pin, said: &GlobalPinInfo) -> Stand {
+        Stand::of(self.placement.copies(pin, said))
+    }
+
+    /// What `make` makes of each pin, and how that stands, in the order of the pins' keys. `make` runs off the executor.
+    pub async fn pins_with_standing<T: Send + 'static>(
+        &self,
+        make: impl Fn(&Pin) -> Option<T> + Clone + Send + 'static,
+    ) -> Result<BoxStream<'static, Result<Vec<(T, Stand)>>>> {
+        let pages = self.pins_with_copies(make).await?;
+        let stand = |(made, copies)| (made, Stand::of(copies));
+        Ok(pages.map(move |page| Ok(page?.into_iter().map(stand).collect())).boxed())
+    }
+
+    /// The same with what the holders of each pin have of it.
+    pub(crate) async fn pins_with_copies<T: Send + 'static>(
+        &self,
+        make: impl Fn(&Pin) -> Option<T> + Clone + Send + 'static,
+    ) -> Result<BoxStream<'static, Result<Vec<(T, Copies)>>>> {
+        let peers = self.rows_of_each().await?;
+        let members: Arc<[Member]> = peers.iter().map(|rows| rows.member.clone()).collect();
+        let pages = self.local.pages_of_pins(PAGE, move |pins| {
+            let open = |pin: &Pin| {
+                let made = make(pin)?;
+                let holders = members.iter().enumerate().filter(|(_, member)| member.is_to_hold(pin));
+                let holders = holders.map(|(place, _)| place).collect();
+                Some(Open { key: pin.cid.to_bytes(), made, fewest: pin.replication_min, holders })
+            };
+            pins.iter().filter_map(open).collect::<Vec<_>>()
+        });
+        let counted = stream::unfold((pages, peers), |(mut pages, mut peers)| async move {
+            let page = match pages.next().await? {
+                Ok(page) => Ok(count(page, &mut peers).await),
+                Err(error) => Err(error),
+            };
+            Some((page, (pages, peers)))
+        });
+        Ok(counted.boxed())
+    }
+}
+
+async fn count<T>(page: Vec<Open<T>>, peers: &mut [Rows]) -> Vec<(T, Copies)> {
+    let mut counted = Vec::with_capacity(page.len());
+    for pin in page {
+        let mut said = Vec::with_capacity(pin.holders.len());
+        for place in pin.holders {
+            said.push(peers[place].said_of(&pin.key).await);
+        }
+        counted.push((pin.made, Copies::of(pin.fewest, said)));
+    }
+    counted
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::placement::copies::Said;
+    use pinfold_tracker::Status;
+
+    #[test]
+    fn a_pin_stands_as_its_copies_do() {
+        use Status::{ClusterError, PinError, PinQueued, Pinned, Pinning, UnexpectedlyUnpinned, Unpinned};
+        let of = |fewest, said: &[Status]| {
+            Stand::of(Copies::of(fewest, said.iter().map(|status| Said { status: *status, attempts: 0 })))
+        };
+        for (fewest, said, standing) in [
+            (2, &[Pinned, Pinned][..], RequestStatus::Pinned),
+            (1, &[Pinned, PinError], RequestStatus::Pinned),
+            (2, &[Pinned, PinError], RequestStatus::Failed),
+            (2, &[Pinned, Pinning], RequestStatus::Pinning),
+            (2, &[PinQueued, PinError], RequestStatus::Queued),
+            (2, &[Pinned, ClusterError], RequestStatus::Pinned),
+            (1, &[ClusterError], RequestStatus::Failed),
+            (-1, &[Pinned, Pinned, ClusterError], RequestStatus::Pinned),
+            (-1, &[Pinned, UnexpectedlyUnpinned], RequestStatus::Failed),
+            (-1, &[Pinned, Unpinned], RequestStatus::Queued),
+            (1, &[], RequestStatus::Failed),
+        ] {
+            assert_eq!(of(fewest, said).standing, standing, "{fewest} {said:?}");
+        }
+        let short = of(3, &[Pinned, ClusterError]);
+        assert_eq!((short.copies, short.wanted), (1, 3), "one is off, and a third was never found");
+    }
+}

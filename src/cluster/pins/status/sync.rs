@@ -1,0 +1,54 @@
+//! `sync`: every peer compares with its IPFS node now and says what that changed.
+//!
+//! The verb of ipfs-cluster up to 0.11: [`Cluster::sync`] answers one CID, [`Cluster::sync_all`] what the comparison
+//! changed and what is in error. It repairs nothing (`recover` does). A peer that cannot compare, as its IPFS does not answer,
+//! is a `cluster_error` with each pin that it should hold; when none can, that is an error: the question was what IPFS has
+//! *now*.
+
+use super::{run, send_found, PinWalk};
+use crate::pins::PinService;
+use crate::rpc::{cid_of, Calls};
+use crate::PEER_TIMEOUT;
+use cid::Cid;
+use futures::stream::BoxStream;
+use pinfold_base::error::Result;
+use pinfold_base::types::GlobalPinInfo;
+use pinfold_net::rpc::{Each, Method};
+use pinfold_state::store::Table;
+use pinfold_tracker::{Row, Status, StatusFilter, TableReader};
+use std::collections::VecDeque;
+
+/// Compare this CID with IPFS; your row of it.
+const SYNC_ONE: Method<Vec<u8>, Row> = Method::of_holders("cluster.sync_one", PEER_TIMEOUT);
+/// Compare everything with IPFS; rows that this changed or that are in error, in key order.
+const SYNC: Method<(), Each<Vec<Row>>> = Method::of_holders("cluster.sync", PEER_TIMEOUT);
+
+pub(super) fn answers(calls: &Calls<'_, PinService>) {
+    calls.one(&SYNC_ONE, |service, _, key| {
+        Box::pin(async move { service.local.tracker().sync(&cid_of(&key)?).await })
+    });
+    calls.each(&SYNC, |service, (), out| {
+        let tracker = service.local.tracker().clone();
+        Box::pin(send_found(out, |found| async move { tracker.sync_all(found).await }))
+    });
+}
+
+impl PinService {
+    /// Compares one CID with IPFS on every peer that holds it (or here); the fresh status. A peer whose IPFS cannot be
+    /// asked is a `cluster_error` with the reason.
+    pub async fn sync(&self, cid: &Cid, local: bool) -> Result<GlobalPinInfo> {
+        self.ask_all(cid, local, &SYNC_ONE).await
+    }
+
+    /// Compares everything with IPFS on every peer (or here); what that changed, and what is in error: with a
+    /// peer that could not compare, everything that it should hold. An error when none could.
+    pub async fn sync_all(&self, local: bool) -> BoxStream<'static, Result<GlobalPinInfo>> {
+        let peers = self.rows(local, &SYNC, &()).await;
+        // The state only for what a peer should hold that does not answer.
+        let reader = TableReader::new(self.local.state.clone(), Table::Pins);
+        let pins = Some(PinWalk { reader: Some(reader), ahead: VecDeque::new() });
+        let mut merge = self.merge(StatusFilter::only(Status::ClusterError), peers, pins);
+        merge.complain = true;
+        run(merge)
+    }
+}

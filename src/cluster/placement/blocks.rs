@@ -1,0 +1,59 @@
+//! Whether any board has a block.
+
+use super::PlacementService;
+use crate::rpc::{cid_of, Calls};
+use cid::Cid;
+use futures::future::join_all;
+use futures::stream::StreamExt;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_net::rpc::Method;
+use pinfold_state::tree::Lookup as _;
+use std::time::Duration;
+
+/// How long a board may take to look up root blocks. The overview waits for it.
+const ASK_ROOTS: Duration = Duration::from_secs(2);
+/// Which of these blocks do you have?
+const HAS_BLOCKS: Method<Vec<Vec<u8>>, Vec<bool>> = Method::of_members("cluster.has_blocks", ASK_ROOTS);
+
+pub(crate) fn answers(calls: &Calls<'_, PlacementService>) {
+    calls.one(&HAS_BLOCKS, |service, _, blocks| Box::pin(service.has_blocks(blocks)));
+}
+
+impl PlacementService {
+    /// Those of these blocks that no reachable board has.
+    pub(crate) async fn on_no_board(&self, cids: Vec<Cid>) -> Vec<Cid> {
+        if cids.is_empty() {
+            return cids;
+        }
+        let keys: Vec<Vec<u8>> = cids.iter().map(Cid::to_bytes).collect();
+        let consensus = &self.local.consensus;
+        let boards =
+            consensus.members().into_iter().filter(|member| !member.witness && consensus.answers(member));
+        let answers =
+            join_all(boards.map(|board| self.local.rpc.ask(board.peer_id, &HAS_BLOCKS, &keys))).await;
+        // A board that cannot tell may have it.
+        let nobody_has = |n: usize| {
+            answers.iter().all(|answer| answer.as_ref().is_ok_and(|has| has.get(n) == Some(&false)))
+        };
+        cids.into_iter().enumerate().filter(|(n, _)| nobody_has(*n)).map(|(_, cid)| cid).collect()
+    }
+
+    async fn has_blocks(&self, blocks: Vec<Vec<u8>>) -> Result<Vec<bool>> {
+        let cids = blocks.iter().map(|key| cid_of(key)).collect::<Result<Vec<_>>>()?;
+        if let Some(node) = self.local.ipfs.embedded() {
+            return runtime::unblock(move || {
+                cids.iter().map(|cid| Ok(node.blocks().size(cid)?.is_some())).collect()
+            })
+            .await;
+        }
+        let mut answers = Vec::new();
+        for cid in cids {
+            answers.push(match self.local.ipfs.get_block(&cid, false).await {
+                Err(error) if error.kind() == pinfold_base::Kind::NotFound => false,
+                block => block.map(|_| true)?,
+            });
+        }
+        Ok(answers)
+    }
+}

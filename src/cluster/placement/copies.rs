@@ -1,0 +1,168 @@
+//! How many copies a pin has: the one place where that is counted.
+//!
+//! A copy is a board that said it has the pin. What a board did not say does not count: it may be out of reach, or may not
+//! have heard of the pin yet. Lists, the overview, `doctor`, the page, the pinning service API and the figures all
+//! take their number from [`Copies`].
+
+use super::PlacementService;
+use crate::pins::repos;
+use futures::future::join_all;
+use futures::StreamExt;
+use pinfold_base::types::GlobalPinInfo;
+use pinfold_state::Pin;
+use pinfold_tracker::Status;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+
+/// How long a peer may take to say how full its store is.
+const STORE: Duration = Duration::from_secs(5);
+/// A holder that has tried so often will hardly succeed.
+pub(crate) const MANY: u32 = 10;
+
+/// How full the IPFS store of one member is.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoreOf {
+    pub peer: String,
+    pub peername: String,
+    /// Bytes in it.
+    pub used: u64,
+    /// Bytes that it may have; 0: it has no limit.
+    pub limit: u64,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub error: String,
+}
+
+/// What a holder says of a pin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Said {
+    pub(crate) status: Status,
+    pub(crate) attempts: u32,
+}
+
+/// What the holders of a pin have of it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Copies {
+    /// Holders that the state names.
+    pub(crate) named: usize,
+    /// Those that say that they have it.
+    pub(crate) there: usize,
+    /// Those that are fetching it …
+    pub(crate) pinning: usize,
+    /// … or will, or have not heard of it yet.
+    pub(crate) queued: usize,
+    /// Those that tried and could not, or lost it.
+    pub(crate) failed: usize,
+    /// Of those that are fetching it or will, the ones that have not failed before.
+    hopeful: usize,
+    /// Those that cannot be asked.
+    pub(crate) silent: usize,
+    /// Those that have tried so often that people should know.
+    pub(crate) given_up: usize,
+    /// How many it should have at least; `None`: one on every peer.
+    pub(crate) fewest: Option<usize>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    Kept,
+    Copying,
+    Short,
+    Awaited,
+    Lost,
+}
+
+impl Copies {
+    /// Of a pin that wants so many at least, by what each of its holders says.
+    pub(crate) fn of(fewest: i32, said: impl IntoIterator<Item = Said>) -> Copies {
+        let mut copies = Copies { fewest: usize::try_from(fewest).ok(), ..Copies::default() };
+        for Said { status, attempts } in said {
+            copies.named += 1;
+            copies.given_up += usize::from(attempts >= MANY);
+            let fetching = copies.pinning + copies.queued;
+            *match status {
+                Status::Pinned | Status::Sharded => &mut copies.there,
+                Status::Pinning => &mut copies.pinning,
+                Status::ClusterError => &mut copies.silent,
+                Status::PinError | Status::UnexpectedlyUnpinned => &mut copies.failed,
+                _ => &mut copies.queued,
+            } += 1;
+            copies.hopeful += usize::from(attempts <= 1 && copies.pinning + copies.queued > fetching);
+        }
+        copies
+    }
+
+    /// How many it should have at least.
+    pub(crate) fn wanted(self) -> usize {
+        // What is on every peer need not be on one that is off: nobody else is to take its place.
+        self.fewest.unwrap_or(self.named.saturating_sub(self.silent)).max(1)
+    }
+
+    pub(crate) fn judge(self) -> Verdict {
+        match self.there {
+            0 if self.hopeful > 0 => Verdict::Awaited,
+            0 => Verdict::Lost,
+            there if there >= self.wanted() => Verdict::Kept,
+            there if there + self.hopeful >= self.wanted() => Verdict::Copying,
+            _ => Verdict::Short,
+        }
+    }
+}
+
+impl PlacementService {
+    /// The copies of a pin, by its global status.
+    pub(crate) fn copies(&self, pin: &Pin, item: &GlobalPinInfo) -> Copies {
+        let members = self.local.consensus.members();
+        let holders = members.iter().filter(|member| member.is_to_hold(pin));
+        let said = holders.map(|holder| {
+            let said = item.peer_map.get(holder.peer_id.to_string().as_str());
+            said.map_or(Said { status: Status::Unpinned, attempts: 0 }, |said| Said {
+                status: said.status,
+                attempts: said.attempt_count,
+            })
+        });
+        Copies::of(pin.replication_min, said)
+    }
+
+    pub(crate) async fn stores(&self) -> Vec<StoreOf> {
+        let holders = self.local.consensus.members().into_iter().filter(|m| !m.witness);
+        join_all(holders.map(|member| async move {
+            let asked = self.local.rpc.ask(member.peer_id, &repos::STAT.within(STORE), &()).await;
+            let error = asked.as_ref().err().map(ToString::to_string).unwrap_or_default();
+            let (used, limit) = asked.unwrap_or_default();
+            StoreOf { peer: member.peer_id.to_string(), peername: member.name, used, limit, error }
+        }))
+        .await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn copies(fewest: i32, said: &[Status], attempts: u32) -> Copies {
+        Copies::of(fewest, said.iter().map(|status| Said { status: *status, attempts }))
+    }
+
+    #[test]
+    fn a_pin_is_judged_by_the_copies_that_there_are() {
+        use Status::{ClusterError, PinError, Pinned, Pinning, UnexpectedlyUnpinned, Unpinned};
+        for (fewest, said, verdict, why) in [
+            (2, &[Pinned, Pinned][..], Verdict::Kept, ""),
+            (2, &[Pinned, Pinned, ClusterError], Verdict::Kept, "more than it needs"),
+            (2, &[Pinned, Pinning], Verdict::Copying, "the second is on its way"),
+            (3, &[Pinned, Pinning, PinError], Verdict::Short, "the second is, but the third failed"),
+            (2, &[Pinned], Verdict::Short, "one member was removed"),
+            (1, &[], Verdict::Lost, "all were"),
+            (1, &[ClusterError, ClusterError], Verdict::Lost, "both are off"),
+            (1, &[Pinning, ClusterError], Verdict::Awaited, ""),
+            (-1, &[Pinned, Pinned, ClusterError], Verdict::Kept, "everywhere, and one is off"),
+            (-1, &[Pinned, Pinned, UnexpectedlyUnpinned], Verdict::Short, "everywhere, and one has lost it"),
+            (-1, &[Pinned, Pinned, Unpinned], Verdict::Copying, "everywhere, and one has not heard of it"),
+            (-1, &[PinError, PinError, PinError], Verdict::Lost, ""),
+        ] {
+            assert_eq!(copies(fewest, said, 0).judge(), verdict, "{fewest} {said:?} {why}");
+        }
+        assert_eq!(copies(2, &[Pinned, Pinning], 2).judge(), Verdict::Short, "it has failed before");
+        assert_eq!(copies(1, &[Pinning], 2).judge(), Verdict::Lost);
+    }
+}

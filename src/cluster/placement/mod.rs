@@ -1,0 +1,61 @@
+//! Where copies are, whether they are whole, and what moves them.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `repin` | failover, drain and rebalance, and the guard on dropping a copy |
+//! | `scrub` | verifying this board's blocks |
+//! | `copies`, `holders`, `blocks` | counting the copies of a pin; asking who really has it |
+
+mod blocks;
+pub(crate) mod copies;
+mod holders;
+pub(crate) mod repin;
+pub(crate) mod scrub;
+
+use crate::local::LocalPeer;
+use crate::metrics::MetricsService;
+use smol::Task;
+use std::sync::Arc;
+
+/// Keeps every pin at its number of copies.
+pub struct PlacementService {
+    local: Arc<LocalPeer>,
+    metrics: Arc<MetricsService>,
+    repin: repin::Shared,
+    scrubber: scrub::Scrubber,
+}
+
+impl PlacementService {
+    pub(crate) fn new(local: &Arc<LocalPeer>, metrics: &Arc<MetricsService>) -> Arc<Self> {
+        Arc::new(PlacementService {
+            local: local.clone(),
+            metrics: metrics.clone(),
+            repin: repin::Shared::new(local.settings.drained_file.clone()),
+            scrubber: scrub::Scrubber::new(local.settings.folder.path()),
+        })
+    }
+
+    /// Starts answering the other peers, and starts its workers.
+    pub(crate) fn start(self: &Arc<Self>) -> Vec<Task<()>> {
+        let calls = self.local.rpc.answers(self.clone());
+        blocks::answers(&calls);
+        repin::answers(&calls);
+        scrub::answers(&calls);
+        let workers = &self.local.workers;
+        let mut tasks =
+            vec![workers.start(repin::Repinner::new(self)), workers.start(repin::AwayReporter::new(self))];
+        tasks.extend(
+            (1..=repin::VERIFIERS).map(|number| workers.start(repin::CopyVerifier::new(self, number))),
+        );
+        if !self.local.is_witness() {
+            tasks.push(workers.start(scrub::ScrubWorker(self.clone())));
+            tasks.push(workers.start(scrub::DamageCounter(self.clone())));
+        }
+        tasks
+    }
+
+    /// Has the leader look over all pins, although nothing that it watches has changed.
+    pub(crate) fn request_pass(&self) {
+        self.repin.wake();
+    }
+}

@@ -1,0 +1,436 @@
+//! Failover, draining, rebalancing: what moves copies between peers without a user naming the pin.
+//!
+//! One peer decides: the leader. It alone watches who lives ([`Liveness`], monotonic time), it alone walks over the
+//! pins and proposes moves, so two peers never answer the same death with two different moves, and none is
+//! forgotten because the peer that should have looked after it died too. There is nothing to hand over when another
+//! leads: what has to be done is read off the replicated state again ([`pinfold_allocator::repin`]), half-done or
+//! not, and every move applies only where the allocations are still what the decision saw.
+//!
+//! ```text
+//!  metrics ──> Liveness ──> View ──> pass (pass.rs): every pin, page by page
+//!                            ^          grow: add holders      ─┐
+//!  drain (drain.rs) ─────────┤          settle: drop holders   ─┴─> PinChange::Move, ≤ 1,000 a time
+//!  vacate (jobs.rs) ─────────┘          report ──> whoever waits for a peer to be empty
+//!  rebalance (rebalance.rs) ──> its own moves, of pins that the passes leave alone meanwhile
+//!  membership/removal.rs ──> vacate, then the rest (handover.rs); runs on the peer that was asked
+//!  whatever drops a copy ──> guard.rs ──> verifier.rs, on each holder that stays
+//! ```
+//!
+//! A pass runs when something has changed (a peer is gone, back, leaving, full, no member any more; a pin has too many
+//! or too few holders), while copies are on their way or being verified, and now and then while something is amiss; with everybody there it does not run at all. Memory
+//! is one page of pins. It must never: propose a move that changes nothing, move a pin that is everywhere, take away
+//! the last holder, or decide by a wall clock.
+
+mod away;
+mod drain;
+mod guard;
+mod handover;
+mod jobs;
+mod lost;
+mod pass;
+mod preference;
+mod rebalance;
+mod unreplaced;
+mod verifier;
+
+pub(crate) use away::AwayReporter;
+pub(crate) use jobs::progress_of;
+pub use jobs::{MoveProgress, PeerShare};
+pub(crate) use unreplaced::tell as tell_unreplaced;
+pub(crate) use verifier::{CopyVerifier, WORKERS as VERIFIERS};
+
+use super::PlacementService;
+use crate::monitor::liveness::{Liveness, Presence};
+use crate::monitor::{DRAINED, PING};
+use crate::rpc::Calls;
+use async_channel::Receiver;
+use async_trait::async_trait;
+use cid::Cid;
+use libp2p::PeerId;
+use parking_lot::Mutex;
+pub(crate) use pass::Walk;
+use pass::{MovablePin, Passes, Report};
+use pinfold_allocator::guard::Evidence;
+use pinfold_allocator::repin::HolderState;
+use pinfold_allocator::verification::Verifications;
+use pinfold_allocator::Candidate;
+use pinfold_base::error::Result;
+use pinfold_base::runtime::{self, Bell, Timer};
+use pinfold_base::worker::{Round, Worker};
+use pinfold_state::Event;
+use smol::Task;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// The leader checks who is alive at least this often, give or take a tenth, …
+const LONGEST_TICK: Duration = Duration::from_secs(1);
+/// … and at most this often.
+const SHORTEST_TICK: Duration = Duration::from_millis(50);
+/// A leader that has not looked for this long (or a ping's interval, if that is longer) was not watching.
+const STALL: Duration = Duration::from_secs(3);
+/// A peer with less free space than this cannot be expected to store the next block.
+const NO_ROOM: u64 = 1 << 20;
+/// The leader looks at changed pins at most this often, so that a busy writer does not wake it for each.
+const BATCH_CHANGES: Duration = Duration::from_millis(20);
+
+/// How long a peer that is no member any more keeps its copies. A re-flashed card comes back under its old identity and
+/// a new Raft id: the old one is removed and the new one added right after, and between the two nobody must take
+/// everything that the card is about to fetch again for homeless.
+const BETWEEN_IDS: Duration = Duration::from_secs(10);
+
+/// Members, and those that have ceased to be of late.
+#[derive(Default)]
+struct Gone {
+    members: BTreeSet<PeerId>,
+    since: BTreeMap<PeerId, Instant>,
+}
+
+impl Gone {
+    fn note(&mut self, members: impl Iterator<Item = PeerId>, now: Instant) {
+        let members: BTreeSet<PeerId> = members.collect();
+        for peer in self.members.difference(&members) {
+            self.since.insert(*peer, now);
+        }
+        self.since.retain(|peer, at| !members.contains(peer) && now.duration_since(*at) < BETWEEN_IDS);
+        self.members = members;
+    }
+}
+
+/// Where the passes, and whoever waits for them, meet.
+pub(crate) struct Shared {
+    /// Peers that somebody wants empty right now, with how many want it.
+    vacating: Mutex<BTreeMap<PeerId, usize>>,
+    /// Pins that a rebalance is moving.
+    busy: Mutex<HashSet<Cid>>,
+    rebalancing: AtomicBool,
+    /// Passes begun.
+    begun: AtomicU64,
+    report: Mutex<Report>,
+    /// Pins that have left a peer that was to be emptied, since the start.
+    moved: Mutex<BTreeMap<PeerId, u64>>,
+    watchers: Mutex<Vec<async_channel::Sender<()>>>,
+    /// A pass is wanted although nothing that is looked at has changed.
+    wake: Bell,
+    /// A pin has got too many or too few holders since the last pass began.
+    miscounted: AtomicBool,
+    miscounted_news: Bell,
+    /// Those of the passes.
+    verifications: Mutex<Verifications>,
+    preferences: preference::Preferences,
+    verifier: verifier::Verifier,
+    view: Mutex<Option<View>>,
+    gone: Mutex<Gone>,
+    /// Whether this peer is drained, and where that is remembered.
+    drained: AtomicBool,
+    drained_file: PathBuf,
+}
+
+impl Shared {
+    /// `drained_file` is there while this peer is drained.
+    pub(crate) fn new(drained_file: PathBuf) -> Self {
+        Shared {
+            vacating: Mutex::default(),
+            busy: Mutex::default(),
+            rebalancing: AtomicBool::new(false),
+            begun: AtomicU64::new(0),
+            report: Mutex::default(),
+            moved: Mutex::default(),
+            watchers: Mutex::default(),
+            wake: Bell::default(),
+            miscounted: AtomicBool::new(false),
+            miscounted_news: Bell::default(),
+            verifications: guard::verifications(),
+            preferences: preference::Preferences::default(),
+            verifier: verifier::Verifier::default(),
+            view: Mutex::default(),
+            gone: Mutex::default(),
+            drained: AtomicBool::new(drained_file.exists()),
+            drained_file,
+        }
+    }
+
+    pub(crate) fn wake(&self) {
+        // Full: a pass is due already.
+        self.wake.ring();
+    }
+
+    /// A channel that is closed when there is another report.
+    fn watch(&self) -> async_channel::Receiver<()> {
+        let (sender, receiver) = async_channel::bounded(1);
+        let mut watchers = self.watchers.lock();
+        watchers.retain(|w| !w.is_closed());
+        watchers.push(sender);
+        receiver
+    }
+
+    /// Takes note of a change of the state.
+    fn observe(&self, event: &Event) {
+        let mut verifications = self.verifications.lock();
+        let is_miscounted = match event {
+            Event::Pinned(pin) | Event::Moved(pin) => match MovablePin::counted(pin) {
+                Some(pin) => {
+                    verifications.observe(&pin.cid, &pin.subject());
+                    pin.subject().is_miscounted()
+                }
+                None => {
+                    verifications.close(&pin.cid);
+                    false
+                }
+            },
+            Event::Replaced => {
+                verifications.clear();
+                true
+            }
+            _ => {
+                event.pin().into_iter().for_each(|pin| verifications.close(&pin.cid));
+                false
+            }
+        };
+        if is_miscounted && !self.miscounted.swap(true, Ordering::SeqCst) {
+            self.miscounted_news.ring();
+        }
+    }
+
+    fn publish(&self, report: Report) {
+        *self.report.lock() = report;
+        self.watchers.lock().clear();
+    }
+}
+
+/// Who is there, at one moment.
+#[derive(Clone)]
+struct View {
+    standing: Arc<BTreeMap<PeerId, HolderState>>,
+    /// What a holder is that is no member.
+    stranger: HolderState,
+    /// Whether the dead are replaced.
+    repin: bool,
+    candidates: Vec<Candidate>,
+    /// The live peers that have [`NO_ROOM`].
+    full: Vec<PeerId>,
+}
+
+impl View {
+    fn of(&self, peer: &PeerId) -> HolderState {
+        self.standing.get(peer).copied().unwrap_or(self.stranger)
+    }
+
+    /// What a holder is for one pin, given what is known of its copy.
+    fn of_copy(&self, peer: &PeerId, copy: Evidence) -> HolderState {
+        self.of(peer).for_copy(self.full.contains(peer), copy)
+    }
+
+    fn leaving(&self) -> Vec<PeerId> {
+        self.standing.keys().filter(|peer| self.of(peer) == HolderState::Leaving).copied().collect()
+    }
+
+    /// Whose copies have to move, and who is a member: a pass is due when this changes.
+    fn troubles(&self) -> Vec<(PeerId, Option<HolderState>)> {
+        self.standing.iter().map(|(p, s)| (*p, (!s.is_staying()).then_some(*s))).collect()
+    }
+
+    fn is_troubled(&self) -> bool {
+        self.troubles().iter().any(|(_, s)| s.is_some())
+    }
+}
+
+/// Registers the calls of this room.
+pub(crate) fn answers(calls: &Calls<'_, PlacementService>) {
+    jobs::answers(calls);
+    drain::answers(calls);
+    pass::answers(calls);
+    preference::answers(calls);
+    rebalance::answers(calls);
+    verifier::answers(calls);
+}
+
+async fn observe(service: Arc<PlacementService>, events: Receiver<Event>) {
+    while let Ok(first) = events.recv().await {
+        let waiting = std::iter::from_fn(|| events.try_recv().ok()).take(events.len());
+        std::iter::once(first).chain(waiting).for_each(|event| service.repin.observe(&event));
+        runtime::sleep(BATCH_CHANGES).await;
+    }
+}
+
+impl PlacementService {
+    /// Who is there, by what this peer has heard since it started; it need not lead.
+    fn local_view(&self) -> View {
+        let settings = &self.local.settings;
+        let mut liveness = Liveness::new(settings.ping_interval * 2, settings.repin_grace, Duration::MAX);
+        liveness.look(0);
+        liveness.look(self.metrics.readings.now_ms());
+        self.view(&liveness)
+    }
+
+    fn view(&self, liveness: &Liveness) -> View {
+        let settings = &self.local.settings;
+        let vacating: Vec<PeerId> = self.repin.vacating.lock().keys().copied().collect();
+        let readings = &self.metrics.readings;
+        let now = readings.now_ms();
+        let mut standing = BTreeMap::new();
+        let mut full = Vec::new();
+        {
+            let monitor = readings.lock();
+            // A witness is none here: what is allocated to it (by an older wish) is to be somewhere else.
+            for peer in self.local.holder_ids() {
+                let presence = match peer == self.local.me {
+                    true => Presence::Live,
+                    false => liveness.presence(monitor.valid_until(PING, &peer)),
+                };
+                // It lives and votes, but its copies are as good as those of a dead one.
+                let presence = match (presence, self.copies_of(&monitor, &peer, now)) {
+                    (Presence::Live, Some(without)) => without,
+                    (presence, _) => presence,
+                };
+                if presence == Presence::Live && monitor.free_space(&peer).is_some_and(|free| free < NO_ROOM)
+                {
+                    full.push(peer);
+                }
+                let drained = monitor.reading(DRAINED, &peer, now).is_some();
+                let is = match presence {
+                    // Even if it seems dead: it may come back, and its copy may be the only one.
+                    _ if vacating.contains(&peer) => HolderState::Leaving,
+                    Presence::Live if drained => HolderState::Leaving,
+                    Presence::Live => HolderState::Live,
+                    Presence::Silent => HolderState::Silent,
+                    Presence::Gone => HolderState::Gone,
+                };
+                standing.insert(peer, is);
+            }
+        }
+        {
+            // The members have been read above, one by one: who was between two ids just then is no stranger either.
+            let mut gone = self.repin.gone.lock();
+            gone.note(self.local.member_ids().into_iter(), Instant::now());
+            let back = gone.members.iter().filter(|peer| !self.local.consensus().is_witness(peer));
+            for peer in gone.since.keys().chain(back) {
+                standing.entry(*peer).or_insert(HolderState::Silent);
+            }
+        }
+        let live = |c: &Candidate| standing.get(&c.peer) == Some(&HolderState::Live);
+        let candidates = self.metrics.candidates().into_iter().filter(live).collect();
+        let repin = settings.repin;
+        let stranger = if repin { HolderState::Expelled } else { HolderState::Gone };
+        View { standing: Arc::new(standing), stranger, repin, candidates, full }
+    }
+}
+
+/// How long one peer may take to answer one question of this room.
+const CALL: Duration = crate::PEER_TIMEOUT;
+
+impl Shared {
+    fn begin_pass(&self) -> u64 {
+        self.begun.fetch_add(1, Ordering::SeqCst) + 1
+    }
+}
+
+/// Watches who is alive and moves copies, while this peer leads.
+pub(super) struct Repinner {
+    service: Arc<PlacementService>,
+    liveness: Liveness,
+    passes: Passes,
+    /// Notes changes of the state, while this peer leads.
+    observer: Option<Task<()>>,
+    /// Whether somebody has asked for the next pass.
+    is_asked: bool,
+}
+
+impl Repinner {
+    pub(super) fn new(service: &Arc<PlacementService>) -> Self {
+        let settings = &service.local.settings;
+        let stall = STALL.max(settings.ping_interval);
+        Repinner {
+            service: service.clone(),
+            liveness: Liveness::new(settings.ping_interval * 2, settings.repin_grace, stall),
+            passes: Passes::default(),
+            observer: None,
+            is_asked: false,
+        }
+    }
+
+    fn stand_down(&mut self) {
+        let shared = &self.service.repin;
+        self.liveness.rest();
+        if self.observer.take().is_some() {
+            shared.verifications.lock().clear();
+        }
+        if self.passes.forget() {
+            *shared.view.lock() = None;
+            shared.publish(Report::default());
+        }
+    }
+}
+
+#[async_trait]
+impl Worker for Repinner {
+    fn name(&self) -> String {
+        "repin".into()
+    }
+
+    async fn wait(&mut self, _: Option<Round>) {
+        let shared = &self.service.repin;
+        let tick = (self.service.local.settings.ping_interval / 4).clamp(SHORTEST_TICK, LONGEST_TICK);
+        let asked = async {
+            shared.wake.wait().await;
+            true
+        };
+        let due = async {
+            // An idle peer wakes for a heartbeat within a second, so this needs no wake-up of its own.
+            let ticked = async {
+                Timer::between(tick - tick / 10, LONGEST_TICK + LONGEST_TICK / 10).await;
+            };
+            smol::future::or(ticked, shared.miscounted_news.wait()).await;
+            false
+        };
+        self.is_asked = smol::future::or(asked, due).await;
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let service = self.service.clone();
+        let PlacementService { local, metrics, repin: shared, .. } = &*service;
+        shared.gone.lock().note(local.member_ids().into_iter(), Instant::now());
+        if !local.leads() {
+            self.stand_down();
+            return Ok(());
+        }
+        self.observer
+            .get_or_insert_with(|| runtime::spawn(observe(service.clone(), local.consensus.events())));
+        let anew = self.liveness.look(metrics.readings.now_ms());
+        let view = service.view(&self.liveness);
+        *shared.view.lock() = Some(view.clone());
+        shared.verifications.lock().observe_leaving(view.leaving());
+        let is_miscounted = shared.miscounted.load(Ordering::SeqCst) && self.passes.has_rested();
+        let is_urgent = anew || self.is_asked || is_miscounted;
+        if !self.passes.is_due(&view, is_urgent, local.settings.state_sync_interval) {
+            return Ok(());
+        }
+        local.can_reallocate().inspect_err(|why| self.passes.wait_for_upgrade(&view, why))?;
+        shared.miscounted.store(false, Ordering::SeqCst);
+        Box::pin(service.pass(&mut self.passes, &mut self.liveness, &view)).await;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn who_is_between_two_raft_ids_is_not_gone_yet() {
+        let (a, b, t) = (PeerId::random(), PeerId::random(), Instant::now());
+        let mut gone = Gone::default();
+        gone.note([a, b].into_iter(), t);
+        gone.note([a].into_iter(), t);
+        assert!(gone.since.contains_key(&b));
+        gone.note([a, b].into_iter(), t + BETWEEN_IDS / 2);
+        assert!(gone.since.is_empty(), "it is back");
+        gone.note([a].into_iter(), t + BETWEEN_IDS);
+        gone.note([a].into_iter(), t + BETWEEN_IDS * 3 / 2);
+        assert!(gone.since.contains_key(&b), "counted from the last time that it went");
+        gone.note([a].into_iter(), t + BETWEEN_IDS * 2);
+        assert!(gone.since.is_empty(), "it was removed, and that was meant");
+    }
+}

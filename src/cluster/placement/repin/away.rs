@@ -1,0 +1,109 @@
+//! Peers that live and whose content cannot be had: the disk with their blocks is not there.
+//!
+//! Such a peer tells with each ping since when, by its own monotonic clock, and takes that back as soon as the disk is
+//! there. Whoever leads treats its copies as those of a peer that has been silent for so long: after the time of grace
+//! others make new ones. Allocation leaves it out at once.
+
+use crate::monitor::liveness::Presence;
+use crate::monitor::{Monitor, Reading, CONTENT_AWAY};
+use crate::placement::PlacementService;
+use async_trait::async_trait;
+use libp2p::PeerId;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_base::worker::{Round, Worker};
+use pinfold_ipfs::Away;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Between two looks at whether the content came or went.
+const LOOK: Duration = Duration::from_secs(1);
+
+impl PlacementService {
+    /// What the others are told with each ping, while the content cannot be had.
+    pub(crate) fn content_away(&self) -> Option<Reading> {
+        let ttl_ms = (self.local.settings.ping_interval * 2).as_millis() as u64;
+        self.local.ipfs.away().map(|away| reading(&away, ttl_ms))
+    }
+
+    /// How a peer that lives counts for its copies, when they cannot be had.
+    pub(super) fn copies_of(&self, monitor: &Monitor, peer: &PeerId, now: u64) -> Option<Presence> {
+        let told = monitor.reading(CONTENT_AWAY, peer, now)?;
+        let away = Duration::from_millis(told.value.parse().unwrap_or(0));
+        Some(presence(away, self.local.settings.repin_grace))
+    }
+}
+
+fn reading(away: &Away, ttl_ms: u64) -> Reading {
+    let value = away.since.elapsed().as_millis().to_string();
+    Reading { name: CONTENT_AWAY.into(), value, weight: 0, partitionable: false, ttl_ms }
+}
+
+fn presence(away: Duration, grace: Duration) -> Presence {
+    match away >= grace {
+        true => Presence::Gone,
+        false => Presence::Silent,
+    }
+}
+
+/// Tells at once when the content goes and when it comes: until the next ping others would allocate to this peer, or
+/// copy what is there.
+pub(crate) struct AwayReporter {
+    service: Arc<PlacementService>,
+    was_away: bool,
+}
+
+impl AwayReporter {
+    pub(crate) fn new(service: &Arc<PlacementService>) -> Self {
+        AwayReporter { service: service.clone(), was_away: false }
+    }
+}
+
+#[async_trait]
+impl Worker for AwayReporter {
+    fn name(&self) -> String {
+        "content-disk".into()
+    }
+
+    async fn wait(&mut self, last: Option<Round>) {
+        if last.is_some() {
+            runtime::doze(LOOK).await;
+        }
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let away = self.service.content_away();
+        if away.is_some() == std::mem::replace(&mut self.was_away, away.is_some()) {
+            return Ok(());
+        }
+        // A reading without a life takes the last one back.
+        let told = away.unwrap_or_else(|| Reading {
+            name: CONTENT_AWAY.into(),
+            value: "0".into(),
+            weight: 0,
+            partitionable: false,
+            ttl_ms: 0,
+        });
+        self.service.metrics.keep(vec![told.clone()]);
+        self.service.metrics.tell_all(&[told]).await;
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::time::Instant;
+
+    #[test]
+    fn copies_out_of_reach_count_as_those_of_a_silent_peer() {
+        let s = Duration::from_secs;
+        assert_eq!(presence(s(0), s(30)), Presence::Silent);
+        assert_eq!(presence(s(29), s(30)), Presence::Silent);
+        assert_eq!(presence(s(30), s(30)), Presence::Gone);
+        assert_eq!(presence(s(0), s(0)), Presence::Gone, "without grace at once");
+        let away = Away { cause: "gone".into(), since: Instant::now() };
+        let told = reading(&away, 30_000);
+        assert!(told.value.parse::<u64>().is_ok_and(|ms| ms < 10_000) && told.ttl_ms == 30_000);
+    }
+}

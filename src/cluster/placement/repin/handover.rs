@@ -1,0 +1,176 @@
+//! Making sure that the cluster can do without a live peer's copies, before that peer is removed or leaves.
+//!
+//! The leader moves what it can. What the peer still holds after that is content on every board, and pins for which there
+//! is no other holder. For each of those, the guard has to agree. Pins that change meanwhile are checked again.
+
+use super::guard::{Known, Waiting};
+use super::pass::{MovablePin, PAGE};
+use super::MoveProgress;
+use crate::placement::PlacementService;
+use async_channel::Receiver;
+use cid::Cid;
+use futures::TryStreamExt as _;
+use libp2p::PeerId;
+use parking_lot::Mutex;
+use pinfold_allocator::repin;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_state::{Event, Pin};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// Most pins that are remembered as changed; after more, all are checked again.
+const MAX_CHANGED: usize = 50_000;
+/// With a writer at work there is always something new. A round as short as this one is the last.
+const LAST_ROUND: Duration = Duration::from_secs(2);
+
+/// What has to be checked.
+enum Unchecked {
+    All,
+    These(BTreeSet<Cid>),
+}
+
+impl Unchecked {
+    fn note(&mut self, event: &Event, peer: &PeerId) {
+        let Unchecked::These(cids) = self else { return };
+        match event {
+            Event::Pinned(pin) | Event::Moved(pin) if is_held_by(pin, peer) => drop(cids.insert(pin.cid)),
+            Event::Replaced => *self = Unchecked::All,
+            _ => {}
+        }
+        if matches!(self, Unchecked::These(cids) if cids.len() > MAX_CHANGED) {
+            *self = Unchecked::All;
+        }
+    }
+}
+
+fn is_held_by(pin: &Pin, peer: &PeerId) -> bool {
+    repin::is_held_by(peer, pin.is_everywhere(), &pin.allocations)
+}
+
+async fn collect(events: Receiver<Event>, unchecked: Arc<Mutex<Unchecked>>, peer: PeerId) {
+    while let Ok(event) = events.recv().await {
+        unchecked.lock().note(&event, &peer);
+    }
+}
+
+/// One hand-over and how far it is.
+struct Handover<'a> {
+    service: &'a Arc<PlacementService>,
+    peer: PeerId,
+    tell: &'a (dyn Fn(MoveProgress) + Sync),
+    verified: u64,
+    /// Pins that have not been looked at yet.
+    unread: u64,
+}
+
+impl Handover<'_> {
+    async fn check_all(&mut self) -> Result<()> {
+        let peer = self.peer;
+        self.unread = self.service.local.count();
+        let mut pages = self.service.local.pages_of_pins(PAGE, move |pins| {
+            let held = pins.iter().filter(|pin| is_held_by(pin, &peer));
+            (pins.len() as u64, held.map(|pin| pin.cid).collect::<Vec<_>>())
+        });
+        while let Some((read, cids)) = pages.try_next().await? {
+            self.unread = self.unread.saturating_sub(read);
+            self.check(cids).await?;
+        }
+        self.unread = 0;
+        Ok(())
+    }
+
+    async fn check(&mut self, cids: Vec<Cid>) -> Result<()> {
+        if cids.is_empty() {
+            return Ok(());
+        }
+        let peer = self.peer;
+        let through = self.verified + cids.len() as u64;
+        let choose = |pin: &MovablePin, known: &Known<'_>| repin::removal(peer, &pin.holders, known.standing);
+        let report = |waiting| (self.tell)(progress(through, self.unread, waiting));
+        let stuck = self.service.until_agreed(cids, |pin| is_held_by(pin, &peer), choose, report).await?;
+        if let Some(cid) = stuck.first() {
+            return Err(Error::conflict(format!(
+                "the other boards have no verified copies of {} pin(s), such as {cid}: they may be full or \
+                 unreachable, or their copies damaged",
+                stuck.len()
+            )));
+        }
+        self.verified = through;
+        Ok(())
+    }
+}
+
+/// `through`: the pins up to the end of the present page.
+fn progress(through: u64, unread: u64, waiting: Waiting) -> MoveProgress {
+    let Waiting { verifying, copying, stuck } = waiting;
+    let total = through + unread;
+    let moved = through - verifying - copying - stuck;
+    let mut message = format!("{moved} of {total} pins verified on the other boards");
+    for (count, what) in
+        [(verifying, "being verified"), (copying, "being copied"), (stuck, "could not be copied yet")]
+    {
+        if count > 0 {
+            message.push_str(&format!(", {count} {what}"));
+        }
+    }
+    MoveProgress {
+        total,
+        moved,
+        coming: verifying + copying,
+        failed: stuck,
+        message,
+        ..MoveProgress::default()
+    }
+}
+
+impl PlacementService {
+    /// Returns when everything that `peer` holds has verified copies on other boards, however long that takes.
+    ///
+    /// # Errors
+    /// [`pinfold_base::Kind::Conflict`] when that cannot be achieved; others when the leader cannot be reached.
+    pub(crate) async fn hand_over_copies(
+        self: &Arc<Self>,
+        peer: PeerId,
+        tell: &(dyn Fn(MoveProgress) + Sync),
+    ) -> Result<()> {
+        // While the cluster is too old to move pins, the check below is all that can be done.
+        if self.local.can_reallocate().is_ok() {
+            let service = self.clone();
+            let mut moves =
+                super::progress_of(move |tell| async move { service.vacate(peer, Some(tell)).await });
+            while let Some(progress) = moves.try_next().await? {
+                if !progress.done {
+                    tell(progress);
+                } else if progress.left() > progress.short {
+                    return Err(Error::conflict(progress.message));
+                } else if progress.short > 0 {
+                    log::warn!(target: "cluster", "without {peer}, {} pins will have too few copies", progress.short);
+                }
+            }
+        }
+        let unchecked = Arc::new(Mutex::new(Unchecked::All));
+        let events = self.local.consensus.events();
+        let _collector = runtime::spawn(collect(events.clone(), unchecked.clone(), peer));
+        let mut handover = Handover { service: self, peer, tell, verified: 0, unread: 0 };
+        loop {
+            let began = Instant::now();
+            self.local.catch_up().await?;
+            while let Ok(event) = events.try_recv() {
+                unchecked.lock().note(&event, &peer);
+            }
+            let round = std::mem::replace(&mut *unchecked.lock(), Unchecked::These(BTreeSet::new()));
+            let Unchecked::These(cids) = round else {
+                handover.check_all().await?;
+                continue;
+            };
+            for page in Vec::from_iter(cids).chunks(PAGE) {
+                handover.check(page.to_vec()).await?;
+            }
+            if began.elapsed() < LAST_ROUND {
+                return Ok(());
+            }
+        }
+    }
+}

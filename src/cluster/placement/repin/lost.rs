@@ -1,0 +1,91 @@
+//! Naming the content that went with a dead or stolen board.
+
+use super::pass::{MovablePin, PAGE};
+use crate::placement::PlacementService;
+use cid::Cid;
+use futures::TryStreamExt as _;
+use libp2p::PeerId;
+use pinfold_allocator::repin::Held;
+use pinfold_base::advice::here;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_state::tree::{Viewer, ROOT};
+use std::time::Duration;
+
+/// How long the search may take. The leader starts to take the peer out of the allocations soon after.
+const SEARCH: Duration = Duration::from_secs(8);
+/// Most pins that are named.
+const NAMED: usize = 10;
+
+#[derive(Default)]
+struct Lost {
+    count: u64,
+    names: Vec<String>,
+}
+
+impl PlacementService {
+    /// What a peer that has just been removed held, and no board in reach has; empty if there is nothing. Paths that
+    /// `viewer` may not see are left out.
+    pub async fn lost_with(&self, peer: PeerId, viewer: &Viewer) -> String {
+        let mut lost = Lost::default();
+        let searched =
+            runtime::timeout(SEARCH, "the other boards", self.find_lost(peer, viewer, &mut lost)).await;
+        let Lost { count, names } = lost;
+        if count == 0 {
+            let unfinished = "not all pins could be checked: `pinfold ls --lost` lists what has no copy left";
+            return if searched.is_ok() { String::new() } else { here(unfinished) };
+        }
+        let at_least = if searched.is_ok() { "" } else { "at least " };
+        let what = format!("{at_least}{count} pin(s) of peer {peer} have no copy on the boards in reach");
+        log::error!(target: "cluster", "{what}");
+        let more = if count > names.len() as u64 { ", …" } else { "" };
+        format!("{what}: {}{more}. {}", names.join(", "), here("`pinfold ls --lost` lists the files"))
+    }
+
+    async fn find_lost(&self, peer: PeerId, viewer: &Viewer, lost: &mut Lost) -> Result<()> {
+        let members = self.local.holder_ids();
+        let mut pages = self.local.pages_of_pins(PAGE, move |pins| {
+            let held = pins.into_iter().filter(|pin| pin.is_allocated_to(&peer));
+            held.filter_map(|pin| MovablePin::on(pin, &members)).collect::<Vec<_>>()
+        });
+        let host = self.local.rpc.host();
+        while let Some(page) = pages.try_next().await? {
+            let pins: Vec<&MovablePin> = page.iter().collect();
+            let in_reach =
+                |other: &PeerId| *other != peer && (*other == self.local.me || host.is_connected(other));
+            let held = self.ask_held(&pins, in_reach).await;
+            for pin in pins {
+                if pin.holders.iter().any(|holder| held.get(&(*holder, pin.cid)) == Some(&Held::Pinned)) {
+                    continue;
+                }
+                lost.count += 1;
+                if lost.names.len() < NAMED {
+                    lost.names.push(self.name_for(pin.cid, viewer.clone()).await?);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The shortest path of a pin, which for a folder's pin is that folder; else its name or CID.
+    async fn name_for(&self, cid: Cid, viewer: Viewer) -> Result<String> {
+        let tree = self.local.tree();
+        let pin = self.local.find(&cid)?;
+        runtime::unblock(move || {
+            let mut shortest: Option<String> = None;
+            let mut is_filed = false;
+            tree.any_user(&cid, |trail| {
+                is_filed = true;
+                let path = trail.path();
+                let is_shorter = shortest.as_ref().is_none_or(|known| path.len() < known.len());
+                if is_shorter && trail.area() == ROOT && viewer.sees(trail.access()) {
+                    shortest = Some(path);
+                }
+                Ok(false)
+            })?;
+            let label = pin.filter(|_| !is_filed).map(|pin| pin.label());
+            Ok(shortest.or(label).unwrap_or_else(|| cid.to_string()))
+        })
+        .await
+    }
+}

@@ -1,0 +1,66 @@
+//! Copies that nobody replaces, because `cluster.disable_repinning` says so.
+//!
+//! It is what `ipfs-cluster-service init` writes, as ipfs-cluster's own does, and whoever wrote it that way does not know
+//! why nothing moves when a board dies. So each peer that notices a silence looks once whether pins have too few copies by
+//! it, and names the key in its log and among the alerts.
+
+use super::Walk;
+use crate::monitor::PING;
+use crate::placement::PlacementService;
+use cid::Cid;
+use libp2p::PeerId;
+use pinfold_base::error::Result;
+use pinfold_base::types::Alert;
+use std::sync::Arc;
+
+/// The key, which is the name of the alert as well.
+const KEY: &str = "cluster.disable_repinning";
+/// Pins of the state that are read in one go.
+const PAGE: usize = 5_000;
+
+/// Tells of the copies that are missing because a peer is silent, if there are any. `silence` is the alert of its ping.
+pub(crate) async fn tell(service: Arc<PlacementService>, silence: Alert) {
+    let Ok(peer) = silence.metric.peer.parse::<PeerId>() else { return };
+    match service.short_without(peer).await {
+        Ok((0, _)) => {}
+        Ok((count, example)) => {
+            let example = example.map(|cid| format!(" ({cid} for one)")).unwrap_or_default();
+            let what = format!(
+                "{count} pins{example} have too few copies while {} is silent, and no new ones are made because \
+                 {KEY} is true",
+                service.local.describe(&peer)
+            );
+            log::warn!(
+                target: "cluster",
+                "{what}: start that board, or set the key to false in service.json on every board and restart them"
+            );
+            let mut alert = silence;
+            (alert.metric.name, alert.metric.value) = (KEY.into(), what);
+            service.metrics.readings.lock().raise(alert);
+        }
+        Err(error) => log::debug!(target: "cluster", "cannot count the copies: {error}"),
+    }
+}
+
+impl PlacementService {
+    /// How many pins of this peer have too few holders that live, and one of them.
+    async fn short_without(&self, peer: PeerId) -> Result<(u64, Option<Cid>)> {
+        let live: Vec<PeerId> = {
+            let readings = &self.metrics.readings;
+            let (monitor, now) = (readings.lock(), readings.now_ms());
+            let lives = |p: &PeerId| *p == self.local.me || monitor.reading(PING, p, now).is_some();
+            self.local.holder_ids().into_iter().filter(lives).collect()
+        };
+        let (mut walk, mut count, mut example) = (Walk::new(self), 0, None);
+        loop {
+            let live = live.clone();
+            let is_short = move |pin: &super::pass::MovablePin| {
+                let there = pin.holders.iter().filter(|holder| live.contains(holder)).count();
+                pin.holders.contains(&peer) && there < pin.min
+            };
+            let Some(page) = walk.page(PAGE, is_short).await? else { return Ok((count, example)) };
+            count += page.len() as u64;
+            example = example.or_else(|| page.first().map(|pin| pin.cid));
+        }
+    }
+}

@@ -1,0 +1,400 @@
+//! The scrub: every board reads and hashes all that it stores, once a month or when asked.
+//!
+//! In the background a pass is cut into hourly slices, and within a slice the disk rests most of the time. Between
+//! slices nothing runs. The position is kept in `scrub.json`, so a pass continues after a restart. The scrub only finds
+//! damage: the node and the tracker repair it, as they do when a read finds it.
+//!
+//! The embedded node is scrubbed block by block, and its pins are then walked for missing blocks. Kubo cannot list its
+//! blocks from a position, so it is scrubbed pin by pin.
+
+mod ledger;
+
+use super::PlacementService;
+use crate::rpc::{cid_of, Calls};
+use async_trait::async_trait;
+use futures::future::join_all;
+use ledger::{Ledger, Pass};
+use parking_lot::Mutex;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Kind, Result};
+use pinfold_base::runtime::{self, Bell};
+use pinfold_base::worker::{Round, Worker};
+use pinfold_ipfs::embedded::Pace;
+use pinfold_net::rpc::Method;
+use pinfold_state::store::Table;
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const FILE: &str = "scrub.json";
+/// How long a peer may take to answer.
+const ASK: Duration = Duration::from_secs(5);
+/// The position of a running pass is saved this often.
+const SAVE_EVERY: Duration = Duration::from_secs(60);
+/// Damage often comes in bursts, which are saved together.
+const GATHER_DAMAGE: Duration = Duration::from_secs(1);
+/// The pause before a requested pass that failed is continued.
+const RETRY: Duration = Duration::from_secs(30);
+/// How long the end of a pass waits for repairs, so that its result is final where other boards have the blocks.
+const REPAIR_PATIENCE: Duration = Duration::from_secs(10);
+const REPAIR_POLL: Duration = Duration::from_millis(200);
+
+const STATUS: Method<(), ScrubStatus> = Method::of_members("cluster.scrub_status", ASK);
+const START: Method<(), ScrubStatus> = Method::of_holders("cluster.scrub", ASK);
+
+pub(crate) fn answers(calls: &Calls<'_, PlacementService>) {
+    calls.one(&STATUS, |service, _, ()| Box::pin(service.scrub_status_here()));
+    calls.one(&START, |service, _, ()| Box::pin(service.start_scrub_here()));
+}
+
+/// How one board's scrub stands. Peers exchange it, so its fields are fixed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScrubStatus {
+    /// Whether a scrub that somebody asked for is under way.
+    pub running: bool,
+    /// Blocks that the current pass has verified; with Kubo, pins.
+    pub done: u64,
+    pub total: u64,
+    /// When the last pass ended.
+    pub finished: Option<Timestamp>,
+    /// Blocks found damaged on this disk so far, by scrubs and by reads.
+    pub damaged: u64,
+    /// Damaged or missing blocks that were stored again.
+    pub repaired: u64,
+    /// Blocks that are still lacking; with Kubo, pins that lack one.
+    pub unrepaired: u64,
+    /// Whether damage keeps turning up, so that the card or disk should be replaced.
+    pub failing: bool,
+    /// Why the pass cannot continue at present.
+    pub error: String,
+}
+
+/// An element of `GET /scrub`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BoardScrub {
+    pub peer: String,
+    pub peername: String,
+    /// Only `error` is set for a board that could not be asked.
+    #[serde(flatten)]
+    pub status: ScrubStatus,
+}
+
+pub(crate) struct Scrubber {
+    file: PathBuf,
+    state: Mutex<State>,
+    requested: Bell,
+    /// Held while the file is written, so that an older ledger cannot overwrite a newer one.
+    saving: smol::lock::Mutex<()>,
+}
+
+struct State {
+    ledger: Ledger,
+    /// Up to when running time has been added to the pass.
+    counted: Instant,
+    saved: Instant,
+    error: String,
+}
+
+impl State {
+    fn count_time(&mut self) {
+        let seconds = self.counted.elapsed().as_secs();
+        self.counted += Duration::from_secs(seconds);
+        self.ledger.pass.seconds = self.ledger.pass.seconds.saturating_add(seconds);
+    }
+}
+
+impl Scrubber {
+    pub(crate) fn new(folder: &std::path::Path) -> Scrubber {
+        let file = folder.join(FILE);
+        let now = Instant::now();
+        let state = State { ledger: Ledger::load(&file), counted: now, saved: now, error: String::new() };
+        Scrubber { file, state: Mutex::new(state), requested: Bell::default(), saving: Default::default() }
+    }
+
+    /// The current pass, with the running time until now.
+    fn pass(&self) -> Pass {
+        let mut state = self.state.lock();
+        state.count_time();
+        state.ledger.pass.clone()
+    }
+
+    async fn save(&self) {
+        let _turn = self.saving.lock().await;
+        let ledger = {
+            let mut state = self.state.lock();
+            state.count_time();
+            state.saved = Instant::now();
+            state.ledger.clone()
+        };
+        let file = self.file.clone();
+        if let Err(error) = runtime::unblock(move || ledger.save(&file)).await {
+            log::warn!("cannot save the scrub's position: {error}");
+        }
+    }
+
+    async fn save_if_due(&self) {
+        if self.state.lock().saved.elapsed() >= SAVE_EVERY {
+            self.save().await;
+        }
+    }
+}
+
+impl PlacementService {
+    /// How the scrub stands on each board that stores content.
+    pub async fn scrubs(&self) -> Vec<BoardScrub> {
+        self.ask_scrubbers(&STATUS).await
+    }
+
+    /// Has every board verify all its blocks now. A board that is already doing so continues.
+    pub async fn start_scrub(&self) -> Vec<BoardScrub> {
+        self.ask_scrubbers(&START).await
+    }
+
+    async fn ask_scrubbers(&self, method: &Method<(), ScrubStatus>) -> Vec<BoardScrub> {
+        let holders = self.local.consensus.members().into_iter().filter(|member| !member.witness);
+        join_all(holders.map(|member| async move {
+            let status = self.local.rpc.ask(member.peer_id, method, &()).await.unwrap_or_else(|error| {
+                ScrubStatus { error: self.local.unreached(&member, &error), ..ScrubStatus::default() }
+            });
+            BoardScrub { peer: member.peer_id.to_string(), peername: member.name, status }
+        }))
+        .await
+    }
+
+    /// Saves the position and the running time before a shutdown.
+    pub async fn save_scrub(&self) {
+        if self.local.is_witness() {
+            return;
+        }
+        let has_progress = self.scrubber.pass().done > 0;
+        if self.take_tally() || has_progress {
+            self.scrubber.save().await;
+        } else {
+            self.scrubber.save_if_due().await;
+        }
+    }
+
+    pub async fn scrub_status_here(&self) -> Result<ScrubStatus> {
+        self.take_tally();
+        let (ledger, error) = {
+            let state = self.scrubber.state.lock();
+            (state.ledger.clone(), state.error.clone())
+        };
+        let unrepaired = match self.local.ipfs.embedded() {
+            Some(node) => node.lost_blocks(),
+            None if ledger.damaged > 0 => self.local.tracker().damaged_copies().await?,
+            None => 0,
+        };
+        Ok(ScrubStatus {
+            running: ledger.pass.requested,
+            done: ledger.pass.done,
+            total: self.keys_to_scrub().max(ledger.pass.done),
+            finished: ledger.finished,
+            damaged: ledger.damaged,
+            repaired: ledger.repaired,
+            unrepaired,
+            failing: ledger.is_failing(),
+            error,
+        })
+    }
+
+    async fn start_scrub_here(&self) -> Result<ScrubStatus> {
+        let scrubber = &self.scrubber;
+        self.identify_node().await?;
+        {
+            let mut state = scrubber.state.lock();
+            state.error.clear();
+            if !state.ledger.pass.requested {
+                state.ledger.pass = Pass { requested: true, ..Pass::default() };
+            }
+        }
+        let status = self.scrub_status_here().await;
+        scrubber.save().await;
+        scrubber.requested.ring();
+        status
+    }
+
+    /// Starts a new ledger when the node is not the one that the ledger is about.
+    async fn identify_node(&self) -> Result<()> {
+        let node = self.local.ipfs.id().await?.id.to_string();
+        let ledger = &mut self.scrubber.state.lock().ledger;
+        if ledger.node.is_empty() {
+            ledger.node = node;
+        } else if ledger.node != node {
+            *ledger = Ledger::new(node);
+        }
+        Ok(())
+    }
+
+    /// Moves the tracker's counts into the ledger; whether there were any.
+    fn take_tally(&self) -> bool {
+        let tally = self.local.tracker().take_tally();
+        self.scrubber.state.lock().ledger.count(tally);
+        tally.found + tally.repaired > 0
+    }
+
+    /// Verifies what is due, and finishes the pass if that is the rest.
+    async fn scrub_slice(&self, pace: Pace) -> Result<()> {
+        let scrubber = &self.scrubber;
+        self.identify_node().await?;
+        let total = self.keys_to_scrub();
+        let is_first_ever = {
+            let ledger = &scrubber.state.lock().ledger;
+            ledger.finished.is_none() && ledger.pass.done == 0
+        };
+        let due = scrubber.pass().due(total);
+        if let Some(node) = self.local.ipfs.embedded().filter(|_| is_first_ever && due > Some(0)) {
+            // Earlier releases dropped damaged blocks without a record. Those should not wait for the end of the pass.
+            node.find_incomplete(pace).await?;
+        }
+        loop {
+            let pass = scrubber.pass();
+            let limit = due.map_or(u64::MAX, |due| due.saturating_sub(pass.done));
+            if limit == 0 {
+                break;
+            }
+            let began = Instant::now();
+            let Some((last, count)) = self.scrub_step(pass.after, limit).await? else {
+                if due.is_some() {
+                    break;
+                }
+                return self.finish_pass(pace).await;
+            };
+            {
+                let current = &mut scrubber.state.lock().ledger.pass;
+                if current.requested != pass.requested {
+                    // A request has started the pass over.
+                    return Ok(());
+                }
+                current.after = Some(last);
+                current.done += count;
+            }
+            scrubber.save_if_due().await;
+            pace.rest_after(began).await;
+        }
+        if total > 0 {
+            scrubber.save().await;
+        }
+        Ok(())
+    }
+
+    fn keys_to_scrub(&self) -> u64 {
+        match self.local.ipfs.embedded() {
+            Some(node) => node.blocks().usage().blocks,
+            None => self.local.state.count(Table::Local),
+        }
+    }
+
+    /// Verifies at most `limit` keys after `after`. Returns the last of them and their number; `None` at the end.
+    async fn scrub_step(&self, after: Option<Vec<u8>>, limit: u64) -> Result<Option<(Vec<u8>, u64)>> {
+        if let Some(node) = self.local.ipfs.embedded() {
+            return node.scrub_blocks(after, limit).await;
+        }
+        // While the node is away no copy counts, and all of them would be skipped.
+        self.local.ipfs.id().await?;
+        let Some((key, _)) = self.local.state.scan(Table::Local, after.as_deref(), 1)?.pop() else {
+            return Ok(None);
+        };
+        let cid = cid_of(&key)?;
+        match self.local.tracker().verify(&cid).await {
+            Ok(()) => {}
+            // The daemon is well, but this DAG cannot be followed. That must not hold up all pins behind it.
+            Err(error) if matches!(error.kind(), Kind::Invalid | Kind::TooLarge | Kind::Corrupt) => {
+                log::warn!("the scrub skips {cid}: {error}");
+            }
+            Err(error) => return Err(error),
+        }
+        Ok(Some((key, 1)))
+    }
+
+    async fn finish_pass(&self, pace: Pace) -> Result<()> {
+        let scrubber = &self.scrubber;
+        let node = self.local.ipfs.embedded();
+        if let Some(node) = &node {
+            node.find_incomplete(pace).await?;
+        }
+        let deadline = Instant::now() + REPAIR_PATIENCE;
+        while Instant::now() < deadline {
+            let lost_blocks = node.as_ref().map_or(0, |node| node.lost_blocks());
+            if lost_blocks == 0 && self.local.tracker().damaged_copies().await? == 0 {
+                break;
+            }
+            runtime::sleep(REPAIR_POLL).await;
+        }
+        self.take_tally();
+        {
+            let ledger = &mut scrubber.state.lock().ledger;
+            if ledger.pass.requested && pace == Pace::Gentle {
+                // A request has started the pass over.
+                return Ok(());
+            }
+            ledger.finish(Timestamp::now());
+        }
+        scrubber.save().await;
+        Ok(())
+    }
+}
+
+/// Verifies the blocks, a slice at a time.
+pub(super) struct ScrubWorker(pub(super) Arc<PlacementService>);
+
+#[async_trait]
+impl Worker for ScrubWorker {
+    fn name(&self) -> String {
+        "scrub".into()
+    }
+
+    async fn wait(&mut self, last: Option<Round>) {
+        let scrubber = &self.0.scrubber;
+        if last.is_none() && scrubber.state.lock().ledger.is_failing() {
+            // The disk may just have been replaced, and the alert should end with it.
+            let _ = self.0.identify_node().await;
+        }
+        let pause = if last.is_some_and(|last| last.failed) { RETRY } else { Duration::ZERO };
+        let pass = scrubber.pass();
+        let wait = if pass.must_end() { pause } else { pass.until_slice() };
+        smol::future::or(scrubber.requested.wait(), runtime::sleep(wait)).await;
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let scrubber = &self.0.scrubber;
+        let result = if scrubber.pass().requested {
+            self.0.scrub_slice(Pace::Full).await
+        } else {
+            let interrupted = async {
+                scrubber.requested.wait().await;
+                Ok(())
+            };
+            smol::future::or(interrupted, self.0.scrub_slice(Pace::Gentle)).await
+        };
+        scrubber.state.lock().error = result.as_ref().err().map(ToString::to_string).unwrap_or_default();
+        result.inspect_err(|error| log::warn!("the scrub cannot continue now: {error}"))
+    }
+}
+
+/// Records the damage that the node has found and repaired.
+pub(super) struct DamageCounter(pub(super) Arc<PlacementService>);
+
+#[async_trait]
+impl Worker for DamageCounter {
+    fn name(&self) -> String {
+        "damage-count".into()
+    }
+
+    async fn wait(&mut self, last: Option<Round>) {
+        if last.is_some() {
+            runtime::sleep(GATHER_DAMAGE).await;
+        }
+        self.0.local.tracker().wait_tally().await;
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        if let Err(error) = self.0.identify_node().await {
+            log::debug!("counting damage for the node that was known last: {error}");
+        }
+        self.0.take_tally();
+        self.0.scrubber.save().await;
+        Ok(())
+    }
+}

@@ -1,0 +1,198 @@
+//! Tells the [`World`] what to serve, whenever the pins, the tree, the marks or the public boards have changed.
+
+use super::policy::{has_restricted_files, Policy};
+use super::{PublicNetwork, PublishingService};
+use cid::Cid;
+use parking_lot::Mutex;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::runtime::{self, Bell};
+use pinfold_base::types::{Scope, FOLLOW_KEY};
+use pinfold_ipfs::public::{Offer, World};
+use pinfold_ipfs::PinTask;
+use pinfold_state::public::PublicChange;
+use pinfold_state::tree::{Id, Lookup as _, Viewer, ROOT};
+use pinfold_state::{Event, PinMode, Pins};
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// A review reads every pin, so after one the keeper rests this many times as long, within these bounds.
+const REST: (u32, Duration, Duration) = (10, Duration::from_millis(200), Duration::from_secs(30));
+/// Between two looks at the other boards.
+const LOOK: Duration = Duration::from_secs(5);
+
+/// The marked files and folders.
+pub(super) type Folders = Mutex<BTreeMap<Id, Marked>>;
+
+#[derive(Default)]
+pub(super) struct Marked {
+    path: String,
+    /// With the time when it was computed.
+    root: Option<(Cid, i64)>,
+    is_current: bool,
+}
+
+struct Keeper {
+    service: Arc<PublishingService>,
+    world: Arc<World>,
+    /// Ends the rest: something may have been made private.
+    urgent: Bell,
+    /// Counts the changes after which the cluster may have private content.
+    alarms: Mutex<u64>,
+}
+
+pub(super) async fn run(service: Arc<PublishingService>, world: Arc<World>) {
+    service.local.keys().until_confirmed().await;
+    let events = service.local.consensus().events();
+    let keeper = Arc::new(Keeper { service, world, urgent: Bell::default(), alarms: Mutex::default() });
+    let listen = async {
+        while let Ok(event) = events.recv().await {
+            keeper.hear(&event);
+        }
+    };
+    smol::future::or(listen, keeper.work()).await;
+}
+
+impl PublicNetwork {
+    /// The CIDs of the marked files and folders, which no pin keeps.
+    pub(crate) fn public_folders(&self) -> Vec<(Cid, i64)> {
+        self.folders.lock().values().filter_map(|marked| marked.root).collect()
+    }
+}
+
+impl Keeper {
+    fn hear(&self, event: &Event) {
+        for marked in self.service.network.folders.lock().values_mut() {
+            marked.is_current &= match event {
+                Event::File(file) => !Path::new(&file.path).starts_with(&marked.path),
+                other => *other != Event::Replaced,
+            };
+        }
+        let may_be_private = match event {
+            Event::File(file) => !Viewer::Other.sees(file.access.as_ref()),
+            Event::TrustChanged => self.service.network.scope() != Scope::All,
+            Event::Replaced => true,
+            other => other.pin().is_some_and(|pin| pin.mark() == Some(false)),
+        };
+        if may_be_private {
+            let mut alarms = self.alarms.lock();
+            *alarms += 1;
+            self.world.expose_everything(false);
+        }
+        if *event == Event::TrustChanged {
+            self.urgent.ring();
+        }
+        self.world.stale.ring();
+    }
+
+    async fn work(self: &Arc<Self>) {
+        loop {
+            let decided = self.decide().await;
+            let (policy, built) = (self.service.network.policy(), self.build_folders().await);
+            let (began, keeper, rules) = (Instant::now(), self.clone(), policy.clone());
+            let done = runtime::unblock(move || keeper.review(&rules)).await.and(built).and(decided);
+            if let Err(error) = &done {
+                log::warn!(target: "public", "not all public content can be served yet: {error}");
+            }
+            let rest = if done.is_ok() { (began.elapsed() * REST.0).clamp(REST.1, REST.2) } else { REST.2 };
+            smol::future::or(self.urgent.wait(), runtime::sleep(rest)).await;
+            let unchanged = async {
+                while done.is_ok() && self.service.network.policy() == policy {
+                    runtime::sleep(LOOK).await;
+                }
+            };
+            smol::future::or(self.world.stale.wait(), unchanged).await;
+        }
+    }
+
+    /// `public: all` in service.json speaks for the cluster only while the board is alone in it.
+    async fn decide(&self) -> Result<()> {
+        let service = &self.service;
+        if service.network.wished_scope() != Scope::All || service.local.publicity()?.everything.is_some() {
+            return Ok(());
+        }
+        while service.local.cluster_version() < pinfold_state::version::PUBLIC
+            && service.local.member_ids().len() == 1
+        {
+            runtime::sleep(REST.1).await;
+        }
+        service
+            .network
+            .change_publicity(PublicChange::Everything {
+                on: service.local.member_ids().len() == 1,
+                unless_decided: true,
+            })
+            .await
+    }
+
+    /// One that cannot be built is left out: its previous version may contain what was removed.
+    async fn build_folders(&self) -> Result<()> {
+        let (service, folders) = (&self.service, &self.service.network.folders);
+        let (marks, mut done) =
+            (service.local.publicity().map(|row| row.entries).unwrap_or_default(), Ok(()));
+        folders.lock().retain(|id, _| marks.contains(id));
+        for id in marks {
+            if let Err(error) = self.build(id).await {
+                folders.lock().remove(&id);
+                done = Err(error);
+            }
+        }
+        done
+    }
+
+    async fn build(&self, id: Id) -> Result<()> {
+        let folders = &self.service.network.folders;
+        let node = {
+            let mut folders = folders.lock();
+            let Some(trail) = self.service.local.tree().trail(id)?.filter(|trail| trail.area() == ROOT)
+            else {
+                folders.remove(&id);
+                return Ok(());
+            };
+            let marked = folders.entry(id).or_default();
+            if marked.is_current && marked.path == trail.path() {
+                return Ok(());
+            }
+            // Before the work, so that a change during it is noticed.
+            (marked.path, marked.is_current) = (trail.path(), true);
+            trail.node
+        };
+        let cid = self.service.files.view(Viewer::Board).content(&node).await?.cid;
+        folders.lock().entry(id).or_default().root = Some((cid, Timestamp::now().secs));
+        Ok(())
+    }
+
+    fn review(&self, policy: &Policy) -> Result<()> {
+        let (pins, tree, alarms) =
+            (Pins::new(self.service.local.state.clone()), self.service.local.tree(), *self.alarms.lock());
+        let (mut everything, mut following) = (
+            self.service.network.scope() == Scope::All && has_restricted_files(&tree) == Ok(false),
+            Vec::new(),
+        );
+        for pin in &pins {
+            everything &= pin.as_ref().is_ok_and(|pin| pin.mark() != Some(false));
+            following.extend(pin.ok().filter(|pin| pin.metadata.contains_key(FOLLOW_KEY)).map(|pin| pin.cid));
+        }
+        *self.service.network.following.lock() = following;
+        {
+            let now = self.alarms.lock();
+            self.world.expose_everything(everything && *now == alarms);
+        }
+        self.world.review(&|| {
+            let folders = self.service.network.public_folders().into_iter().map(|(cid, since)| {
+                Ok(Offer {
+                    content: PinTask::new(cid, PinMode::Recursive),
+                    since,
+                    needs_copy: true,
+                    is_folder: true,
+                })
+            });
+            Box::new(
+                folders
+                    .chain(pins.iter().filter_map(|pin| pin.map(|pin| policy.offer(pin, &tree)).transpose())),
+            )
+        })
+    }
+}

@@ -1,0 +1,228 @@
+//! The cluster's own IPNS names. Every board with content has the keys and the log has the values, so any public board can keep
+//! a name alive. A record goes outside only while its target is public.
+
+use super::{PublicNetwork, PublishingService};
+use crate::accounts::fingerprint;
+use crate::rpc::Calls;
+use async_trait::async_trait;
+use data_encoding::BASE64;
+use libp2p::identity::Keypair;
+use libp2p::PeerId;
+use pinfold_base::advice::here;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_base::input::content::ContentPath;
+use pinfold_base::runtime;
+use pinfold_base::worker::{Round, Worker};
+use pinfold_ipfs::public::ipns::{self, Record};
+use pinfold_ipfs::public::names::{canonical, Pointer};
+use pinfold_net::rpc::Method;
+use pinfold_state::public::{NameKey, PublicChange, Published, OWN_KEY};
+use pinfold_state::{version, Command};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+const REPUBLISH: Duration = Duration::from_secs(4 * 3_600);
+const LOOK: Duration = Duration::from_secs(10);
+const RETRY: Duration = Duration::from_secs(60);
+/// How long a folder that has just changed may take to be served.
+const REVIEW: Duration = Duration::from_secs(3);
+const LIMIT: Duration = Duration::from_secs(150);
+const LIFETIMES: std::ops::RangeInclusive<Duration> =
+    Duration::from_secs(60)..=Duration::from_secs(200 * 365 * 86_400);
+
+/// Fails unless this path may be published.
+const CHECK: Method<String, ()> = Method::of_holders("public.check", LIMIT);
+/// Publishes the current value of this key.
+const PUBLISH: Method<String, ()> = Method::of_holders("public.publish", LIMIT);
+
+pub(super) fn answers(calls: &Calls<'_, PublishingService>) {
+    calls.one(&CHECK, |service, _, path| {
+        Box::pin(async move {
+            service.local.catch_up().await?;
+            let began = Instant::now();
+            while service.check_public(&path).await.is_err() && began.elapsed() < REVIEW {
+                runtime::sleep(REVIEW / 20).await;
+            }
+            service.check_public(&path).await
+        })
+    });
+    calls.one(&PUBLISH, |service, _, name| {
+        Box::pin(async move {
+            service.local.catch_up().await?;
+            service.send_record(service.local.publicity()?.key(&name)?.1).await
+        })
+    });
+}
+
+fn keypair(encoded: &[u8]) -> Result<Keypair> {
+    Keypair::from_protobuf_encoding(encoded).map_err(|_| {
+        Error::invalid("this is not an Ed25519 or RSA key as `ipfs key export` writes it by default")
+    })
+}
+
+impl PublishingService {
+    /// Imports a private key, or creates one.
+    pub async fn add_key(&self, name: &str, given: Option<Vec<u8>>) -> Result<PeerId> {
+        self.local.check_writable()?;
+        let new = || {
+            Keypair::generate_ed25519()
+                .to_protobuf_encoding()
+                .map_err(|error| Error::internal(error.to_string()))
+        };
+        let encoded = given.map_or_else(new, Ok)?;
+        let id = keypair(&encoded)?.public().to_peer_id();
+        let secret = BASE64.encode(&encoded);
+        let change =
+            PublicChange::AddKey { name: name.to_owned(), id: ipns::text(&id), secret: fingerprint(&secret) };
+        self.secrets.commit_secret(secret, Command::Public(change)).await.map(|()| id)
+    }
+
+    /// Creates the key `self` on first use. It is not a node's identity, which must stay on its board.
+    pub async fn need_own_key(&self) -> Result<()> {
+        self.local.catch_up().await?;
+        self.local.consensus().check_version(version::PUBLIC)?;
+        if self.local.publicity()?.key(OWN_KEY).is_ok() {
+            return Ok(());
+        }
+        match self.add_key(OWN_KEY, None).await {
+            Err(error) if error.kind() == Kind::Conflict && self.local.publicity()?.key(OWN_KEY).is_ok() => {
+                Ok(())
+            }
+            added => added.map(drop),
+        }
+    }
+
+    /// Points the name of a key to a path; the name. With `offline`, it need not reach the public network now.
+    pub async fn publish(&self, key: &str, mut new: Published, offline: bool) -> Result<String> {
+        if !LIFETIMES.contains(&new.lifetime) {
+            return Err(Error::invalid("the lifetime of a record must be between one minute and 200 years"));
+        }
+        let envoy = (!offline)
+            .then(|| self.network.envoy())
+            .transpose()
+            .context("without --allow-offline, a name is published outside")?;
+        if let Some(envoy) = envoy {
+            self.local.rpc.ask(envoy, &CHECK, &new.value).await?;
+        }
+        self.need_own_key().await?;
+        let row = self.local.publicity()?;
+        let (name, key) = row.key(key).or_else(|unknown| row.key(&canonical(key).or(Err(unknown))?))?;
+        // Far above any counter that an imported key has reached elsewhere.
+        new.sequence = new.sequence.max(Timestamp::now().secs.max(0).unsigned_abs());
+        self.network.change_publicity(PublicChange::Publish(name.clone(), new)).await?;
+        if let Some(envoy) = envoy {
+            self.local
+                .rpc
+                .ask(envoy, &PUBLISH, name)
+                .await
+                .context("the name is set, and publishing it will be retried")?;
+        }
+        Ok(key.id.clone())
+    }
+
+    async fn check_public(self: &Arc<Self>, path: &str) -> Result<()> {
+        let root = ContentPath::parse(path).map_err(|why| Error::invalid(why.to_string()))?.root_cid();
+        let (service, world) = (self.clone(), self.network.world()?);
+        match runtime::unblock(move || {
+            root.filter(|root| !world.serves(root) && !service.network.is_public(root))
+        })
+        .await
+        {
+            None => Ok(()),
+            Some(root) => Err(Error::forbidden(here(format!(
+                "{root} is not public, and a name would reveal it: mark it with `pinfold public {root}`"
+            )))),
+        }
+    }
+
+    async fn send_record(self: &Arc<Self>, key: &NameKey) -> Result<()> {
+        let (Some(name), Some(pointer)) = (ipns::parse(&key.id), self.network.signed(key)?) else {
+            return Ok(());
+        };
+        self.check_public(&pointer.value).await?;
+        self.network.world()?.publish(&name, pointer.record).await
+    }
+}
+
+impl PublicNetwork {
+    pub(super) fn own_pointer(&self, id: &str) -> Result<Option<Pointer>> {
+        self.local
+            .publicity()?
+            .keys
+            .values()
+            .find(|key| key.id == id)
+            .map_or(Ok(None), |key| self.signed(key))
+    }
+
+    fn signed(&self, key: &NameKey) -> Result<Option<Pointer>> {
+        let Some(Published { value, sequence, lifetime, ttl }) = key.published.clone() else {
+            return Ok(None);
+        };
+        let secret =
+            self.local.accounts().vault.get(&key.secret).and_then(|text| BASE64.decode(text.as_bytes()).ok());
+        let missing = || {
+            Error::unavailable(format!(
+                "the key of /ipns/{} has not reached this board yet: start the other boards",
+                key.id
+            ))
+        };
+        let record = Record { sequence, expires: Timestamp::now().plus(lifetime).trunc(), value, ttl };
+        Ok(Some(Pointer {
+            record: record.sign(&keypair(&secret.ok_or_else(missing)?)?)?,
+            value: record.value,
+            ttl,
+        }))
+    }
+}
+
+/// Sends the records of the cluster's names again before they expire.
+pub(super) struct Republisher {
+    service: Arc<PublishingService>,
+    interval: Duration,
+    /// By id: the sequence number that was sent, and when to send it again.
+    plan: BTreeMap<String, (u64, Instant)>,
+}
+
+impl Republisher {
+    pub(super) fn new(service: &Arc<PublishingService>, interval: Duration) -> Self {
+        Republisher { service: service.clone(), interval, plan: BTreeMap::new() }
+    }
+}
+
+#[async_trait]
+impl Worker for Republisher {
+    fn name(&self) -> String {
+        "ipns-republish".into()
+    }
+
+    async fn wait(&mut self, last: Option<Round>) {
+        if last.is_none() {
+            self.service.local.keys().until_confirmed().await;
+        }
+        runtime::sleep(LOOK.min(self.interval)).await;
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let before = std::mem::take(&mut self.plan);
+        let mut outcome = Ok(());
+        for key in self.service.local.publicity().unwrap_or_default().keys.into_values() {
+            let Some(Published { sequence, lifetime, .. }) = key.published else { continue };
+            let due = match before.get(&key.id) {
+                Some(&(sent, due)) if sent == sequence && due > Instant::now() => due,
+                _ => match self.service.send_record(&key).await {
+                    Ok(()) => Instant::now() + REPUBLISH.min(lifetime / 2),
+                    Err(error) => {
+                        let error = error.context(format!("cannot publish /ipns/{}", key.id));
+                        log::debug!(target: "public", "{error}");
+                        outcome = Err(error);
+                        Instant::now() + RETRY.min(self.interval)
+                    }
+                },
+            };
+            self.plan.insert(key.id, (sequence, due));
+        }
+        outcome
+    }
+}

@@ -1,0 +1,241 @@
+//! The cluster's side of the public network.
+//!
+//! | file | contents |
+//! |---|---|
+//! | here | what the boards know of each other |
+//! | `switch` | joining and leaving the network |
+//! | `policy` | what is public, and which board serves it |
+//! | `keeper` | keeps the [`World`] in step with the state |
+//! | `names`, `keys`, `follow` | resolving names; publishing them; pins that follow one |
+
+mod follow;
+mod keeper;
+mod keys;
+mod names;
+mod policy;
+mod switch;
+
+pub use names::Target;
+
+use crate::accounts::secrets::SecretService;
+use crate::files::FileService;
+use crate::health::HealthService;
+use crate::local::LocalPeer;
+use crate::metrics::MetricsService;
+use crate::pins::PinService;
+use crate::rpc::{cid_of, Calls};
+use cid::Cid;
+use libp2p::PeerId;
+use parking_lot::Mutex;
+use pinfold_base::advice::here;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::Bell;
+use pinfold_base::types::{PublicBoard, PublicStatus, Scope};
+use pinfold_config::EmbeddedSection;
+use pinfold_ipfs::public::names::Cache;
+use pinfold_ipfs::public::World;
+use pinfold_net::rpc::Method;
+use pinfold_state::public::PublicChange;
+use pinfold_state::Command;
+use smol::Task;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How the search for a CID is going.
+const PROGRESS: Method<Vec<u8>, Option<String>> =
+    Method::of_holders("public.progress", Duration::from_secs(2));
+
+fn answers(calls: &Calls<'_, PublicNetwork>) {
+    calls.one(&PROGRESS, |service, _, cid| {
+        Box::pin(async move { Ok(service.world()?.progress(&cid_of(&cid)?)) })
+    });
+    names::answers(calls);
+}
+
+fn all_private() -> Error {
+    Error::conflict(here("no running board is on the public network: `pinfold public` puts one there"))
+}
+
+/// What is public and which boards are, and the lookup of names. Pins and files consult it.
+pub struct PublicNetwork {
+    local: Arc<LocalPeer>,
+    metrics: Arc<MetricsService>,
+    /// `None` on a private board.
+    wish: Mutex<Option<Box<EmbeddedSection>>>,
+    /// `None` on a private board; an error while it cannot join.
+    world: Mutex<Option<Result<Arc<World>>>>,
+    switched: Bell,
+    folders: keeper::Folders,
+    /// Records of `ipfs routing put`.
+    imported: Cache,
+    /// The pins that follow a name, as of the last review.
+    following: Mutex<Vec<Cid>>,
+}
+
+impl PublicNetwork {
+    pub(crate) fn new(local: &Arc<LocalPeer>, metrics: &Arc<MetricsService>) -> Arc<Self> {
+        Arc::new(PublicNetwork {
+            local: local.clone(),
+            metrics: metrics.clone(),
+            wish: Default::default(),
+            world: Default::default(),
+            switched: Default::default(),
+            folders: Default::default(),
+            imported: Default::default(),
+            following: Default::default(),
+        })
+    }
+
+    /// Starts answering the other peers.
+    pub(crate) fn start(self: &Arc<Self>) {
+        let calls = self.local.rpc.answers(self.clone());
+        answers(&calls);
+    }
+
+    /// This board's presence on the public network.
+    pub fn world(&self) -> Result<Arc<World>> {
+        self.world.lock().clone().unwrap_or_else(|| Err(all_private()))
+    }
+
+    pub async fn change_publicity(&self, change: PublicChange) -> Result<()> {
+        self.local.check_writable()?;
+        self.local.consensus().propose(Command::Public(change)).await.map(drop)
+    }
+
+    /// Sets what [`Cluster::settle_world`] works towards; what it was before.
+    fn wish_public(&self, settings: Option<Box<EmbeddedSection>>) -> Option<Box<EmbeddedSection>> {
+        let public = &self;
+        let before = std::mem::replace(
+            &mut *public.wish.lock(),
+            settings.filter(|settings| settings.public != Scope::Off),
+        );
+        public.switched.ring();
+        before
+    }
+
+    fn wished_scope(&self) -> Scope {
+        self.wish.lock().as_ref().map_or(Scope::Off, |settings| settings.public)
+    }
+
+    /// Everything is public only if both the board and the cluster say so: a pinning node that joins a family must not
+    /// publish its photos.
+    fn scope(&self) -> Scope {
+        match self.wished_scope() {
+            Scope::All if !self.local.publicity().is_ok_and(|row| row.everything == Some(true)) => {
+                Scope::Marked
+            }
+            scope => scope,
+        }
+    }
+
+    pub fn public_status(&self) -> PublicStatus {
+        let (scope, world) = (self.scope(), self.world.lock().clone());
+        let (reach, testing) = match world {
+            _ if scope == Scope::Off => return PublicStatus::default(),
+            Some(Ok(world)) => return world.status(scope),
+            Some(Err(error)) => (error.to_string(), false),
+            None => ("starting".to_owned(), true),
+        };
+        PublicStatus {
+            board: PublicBoard { scope, reach, addresses: Vec::new() },
+            testing,
+            ..PublicStatus::default()
+        }
+    }
+
+    /// `None` for a private board.
+    pub(crate) fn public_board(&self, member: &PeerId) -> Option<PublicBoard> {
+        match *member == self.local.me() {
+            true => Some(self.public_status().board).filter(|board| board.scope != Scope::Off),
+            false => self.metrics.readings.lock().last_ping(member)?.public,
+        }
+    }
+
+    /// Those that are running, in the same order on every board.
+    fn public_boards(&self) -> Vec<(PeerId, PublicBoard)> {
+        let (host, holders) =
+            (self.local.rpc.host(), std::collections::BTreeSet::from_iter(self.local.holder_ids()));
+        let running = holders.into_iter().filter(|peer| *peer == self.local.me() || host.is_connected(peer));
+        running.filter_map(|peer| Some((peer, self.public_board(&peer)?))).collect()
+    }
+
+    /// Whether any board does, running or not.
+    pub(crate) fn shares_everything(&self) -> bool {
+        self.local
+            .holder_ids()
+            .iter()
+            .filter_map(|peer| self.public_board(peer))
+            .any(|board| board.scope == Scope::All)
+    }
+
+    /// The board that goes outside for this one.
+    fn envoy(&self) -> Result<PeerId> {
+        let best = self
+            .public_boards()
+            .into_iter()
+            .max_by_key(|(peer, board)| (*peer == self.local.me(), !board.addresses.is_empty()));
+        best.map(|(peer, _)| peer).ok_or_else(all_private)
+    }
+
+    /// How the search for a pin is going, or why there is none.
+    pub async fn search_progress(&self, cid: &Cid) -> Option<String> {
+        let boards = self.public_boards();
+        for (peer, _) in &boards {
+            if let Ok(Some(progress)) = self.local.rpc.ask(*peer, &PROGRESS, &cid.to_bytes()).await {
+                return Some(progress);
+            }
+        }
+        match (self.local.find(cid).ok()??.mark() == Some(true), boards.is_empty()) {
+            (true, true) => Some(all_private().to_string()),
+            (false, false) if boards.iter().all(|(_, board)| board.scope == Scope::Marked) => {
+                Some("not marked public, so only the boards are asked for it".to_owned())
+            }
+            _ => None,
+        }
+    }
+}
+
+/// Puts this board on the public network, and publishes content and names there.
+pub struct PublishingService {
+    local: Arc<LocalPeer>,
+    metrics: Arc<MetricsService>,
+    secrets: Arc<SecretService>,
+    network: Arc<PublicNetwork>,
+    pins: Arc<PinService>,
+    files: Arc<FileService>,
+    health: Arc<HealthService>,
+    /// The workers of the public node. Locked while it opens or closes.
+    tasks: smol::lock::Mutex<Vec<smol::Task<()>>>,
+}
+
+impl PublishingService {
+    pub(crate) fn new(
+        local: &Arc<LocalPeer>,
+        metrics: &Arc<MetricsService>,
+        secrets: &Arc<SecretService>,
+        network: &Arc<PublicNetwork>,
+        pins: &Arc<PinService>,
+        files: &Arc<FileService>,
+        health: &Arc<HealthService>,
+    ) -> Arc<Self> {
+        network.wish_public(local.settings.public.clone());
+        Arc::new(PublishingService {
+            local: local.clone(),
+            metrics: metrics.clone(),
+            secrets: secrets.clone(),
+            network: network.clone(),
+            pins: pins.clone(),
+            files: files.clone(),
+            health: health.clone(),
+            tasks: Default::default(),
+        })
+    }
+
+    /// Starts answering the other peers, and starts its workers.
+    pub(crate) fn start(self: &Arc<Self>) -> Vec<Task<()>> {
+        let calls = self.local.rpc.answers(self.clone());
+        keys::answers(&calls);
+        let workers = &self.local.workers;
+        vec![workers.start(switch::Rejoiner(self.clone()))]
+    }
+}

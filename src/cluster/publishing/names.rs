@@ -1,0 +1,201 @@
+//! From `/ipns/…` to content. The cluster's own names resolve on every board, also without the Internet; for the others, a
+//! private board asks a public one.
+
+use super::PublicNetwork;
+use crate::rpc::{cid_of, Calls};
+use crate::PinOptions;
+use cid::Cid;
+use futures::future::BoxFuture;
+use libp2p::PeerId;
+use pinfold_base::error::{Context as _, Error, Kind, Result};
+use pinfold_base::input::content::{ContentPath, Root};
+use pinfold_base::runtime;
+use pinfold_base::types::{FOLLOW_KEY, PUBLIC_KEY};
+use pinfold_ipfs::public::ipns;
+use pinfold_ipfs::public::names::{canonical, Pointer};
+use pinfold_net::rpc::Method;
+use std::time::Duration;
+
+const MAX_DEPTH: usize = 32;
+const LIMIT: Duration = Duration::from_secs(60);
+/// How long the cluster gets to resolve a path before its root is taken for a foreign one.
+const INSIDE: Duration = Duration::from_secs(3);
+
+/// One name; with true, past the cache.
+const LOOK_UP: Method<(String, bool), Pointer> = Method::of_holders("public.look_up", LIMIT);
+/// The CID below a foreign root and these names.
+const DESCEND: Method<(Vec<u8>, Vec<Vec<u8>>), Vec<u8>> = Method::of_holders("public.descend", LIMIT);
+
+pub(super) fn answers(calls: &Calls<'_, PublicNetwork>) {
+    calls.one(&LOOK_UP, |service, _, (name, fresh)| {
+        Box::pin(async move {
+            service.refuse_content(&name)?;
+            service.world()?.look_up(&canonical(&name)?, fresh).await
+        })
+    });
+    calls.one(&DESCEND, |service, _, (root, names)| {
+        Box::pin(async move {
+            let root = cid_of(&root)?;
+            service.world()?.reveal(&root);
+            let path =
+                ContentPath { root: Root::Ipfs(root), names: names.into_iter().map(Into::into).collect() };
+            Ok(service.local.ipfs().resolve(&path).await?.to_bytes())
+        })
+    });
+}
+
+/// A path that begins with a CID.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Target {
+    pub root: Cid,
+    pub path: ContentPath,
+    /// How long the names on the way may be cached.
+    pub ttl: Duration,
+    /// Whether the CID came from outside, and so is no secret.
+    is_foreign: bool,
+    /// The IPNS names on the way, each with the sequence number of its record.
+    pub(super) sequences: Vec<(String, u64)>,
+}
+
+/// Kubo's variable for fixed names: `example.org:/ipfs/CID,…`.
+fn fixed(name: &str) -> Option<Pointer> {
+    let all = std::env::var("IPFS_NS_MAP").ok()?;
+    let (_, value) = all
+        .split(',')
+        .filter_map(|pair| pair.split_once(':'))
+        .find(|(known, _)| known.eq_ignore_ascii_case(name))?;
+    Some(Pointer { value: value.to_owned(), ttl: Duration::ZERO, record: Vec::new() })
+}
+
+impl PublicNetwork {
+    /// `Qm…` is also the form of an RSA key's name, so typing /ipns/ for /ipfs/ would send a private CID outside.
+    fn refuse_content(&self, name: &str) -> Result<()> {
+        let Some(cid) = ipns::parse(name).and_then(|key| Cid::new_v0(key.as_ref().resize().ok()?).ok())
+        else {
+            return Ok(());
+        };
+        let stored = self.local.ipfs().embedded().map_or(Ok(None), |node| node.blocks().size(&cid))?;
+        if stored.is_some() || self.local.find(&cid)?.is_some() {
+            return Err(Error::not_found(format!(
+                "{cid} is content, not a name: use /ipfs/ instead of /ipns/"
+            )));
+        }
+        Ok(())
+    }
+
+    /// What one name points to, and whether that came from outside.
+    pub async fn look_up(&self, name: &str, fresh: bool) -> Result<(Pointer, bool)> {
+        let name = canonical(name)?;
+        if let Some(pointer) =
+            fixed(&name).map_or_else(|| self.own_pointer(&name), |fixed| Ok(Some(fixed)))?
+        {
+            return Ok((pointer, false));
+        }
+        let imported = self
+            .imported
+            .get(&name)
+            .and_then(|(pointer, age)| Some((Pointer::of(&ipns::parse(&name)?, pointer.record).ok()?, age)));
+        let found = match (&imported, self.envoy()) {
+            (Some((pointer, age)), _) if !fresh && *age < pointer.ttl => return Ok((pointer.clone(), false)),
+            (_, Ok(envoy)) => self.local.rpc.ask(envoy, &LOOK_UP, &(name, fresh)).await,
+            (_, Err(why)) => Err(Error::invalid(format!("/ipns/{name} does not resolve, because {why}"))),
+        };
+        found
+            .map(|pointer| (pointer, true))
+            .or_else(|error| imported.map(|(pointer, _)| (pointer, false)).ok_or(error))
+    }
+
+    /// Takes in a record that was signed elsewhere, and unless `offline` passes it on.
+    pub async fn import_record(&self, name: &PeerId, record: Vec<u8>, offline: bool) -> Result<()> {
+        let (pointer, imported) = (Pointer::of(name, record)?, &self.imported);
+        let known = imported.get(&ipns::text(name)).map(|(known, _)| known.record);
+        if !ipns::may_replace(&ipns::key(name), &pointer.record, known.as_deref()) {
+            return Err(Error::conflict("this board already has a newer record of that name"));
+        }
+        if !offline {
+            self.world()?.publish(name, pointer.record.clone()).await?;
+        }
+        imported.put(&ipns::text(name), pointer);
+        Ok(())
+    }
+
+    /// Follows names until a CID is reached.
+    pub fn target(&self, mut path: ContentPath, fresh: bool) -> BoxFuture<'_, Result<Target>> {
+        Box::pin(async move {
+            let (mut ttl, mut is_foreign) = (Duration::MAX, false);
+            let mut sequences = Vec::new();
+            for _ in 0..MAX_DEPTH {
+                let name = match &path.root {
+                    Root::Ipns(name) => name.clone(),
+                    &Root::Ipfs(root) | &Root::Ipld(root) => {
+                        if is_foreign {
+                            self.world().iter().for_each(|world| world.reveal(&root));
+                        }
+                        return Ok(Target { root, path, ttl, is_foreign, sequences });
+                    }
+                };
+                if self.local.settings.public.is_none() {
+                    // Kubo resolves names by itself.
+                    let bare = ContentPath { root: Root::Ipns(name), names: Vec::new() };
+                    (path.root, ttl) = (Root::Ipfs(self.local.ipfs().resolve(&bare).await?), Duration::ZERO);
+                    continue;
+                }
+                let (pointer, came_from_outside) = self.look_up(&name, fresh).await?;
+                if let Some(key) = ipns::parse(&name).filter(|_| !pointer.record.is_empty()) {
+                    sequences.push((ipns::text(&key), ipns::sequence(&key, &pointer.record)?));
+                }
+                let next = ContentPath::parse(&pointer.value).map_err(|why| {
+                    Error::corrupt(format!("/ipns/{name} points to an invalid path: {why}"))
+                })?;
+                path = ContentPath { root: next.root, names: [next.names, path.names].concat() };
+                (ttl, is_foreign) = (ttl.min(pointer.ttl), came_from_outside);
+            }
+            Err(Error::corrupt(format!(
+                "could not resolve name: more than {MAX_DEPTH} names point to each other"
+            )))
+        })
+    }
+
+    /// The CID that a path stands for.
+    pub fn resolve<'a>(&'a self, path: &'a ContentPath) -> BoxFuture<'a, Result<Cid>> {
+        Box::pin(async { self.descend(&self.target(path.clone(), false).await?).await })
+    }
+
+    pub(crate) async fn descend(&self, target: &Target) -> Result<Cid> {
+        let names: Vec<Vec<u8>> = target.path.names.iter().map(|name| name.to_vec()).collect();
+        match (names.is_empty(), target.is_foreign) {
+            (true, _) => Ok(target.root),
+            (false, false) => self.local.ipfs().resolve(&target.path).await,
+            (false, true) => {
+                cid_of(&self.local.rpc.ask(self.envoy()?, &DESCEND, &(target.root.to_bytes(), names)).await?)
+            }
+        }
+    }
+
+    /// The same for a new pin. What a foreign name points to is marked public, or it could not be fetched.
+    pub async fn resolve_for_pin(&self, path: ContentPath, options: &mut PinOptions) -> Result<Cid> {
+        let follows = options.metadata.get(FOLLOW_KEY).filter(|name| !name.is_empty());
+        if follows.is_some() {
+            self.envoy().context("cannot follow a name")?;
+        }
+        let mut target = self.target(path, true).await?;
+        if let Some(name) = follows {
+            Box::pin(self.begin_following(name, &target)).await?;
+        }
+        if options.is_public()
+            && !target.is_foreign
+            && self.envoy().is_ok()
+            && self.local.find(&target.root)?.is_none()
+        {
+            match runtime::timeout(INSIDE, "", self.descend(&target)).await {
+                Err(error) if error.kind() == Kind::Timeout => target.is_foreign = true,
+                found => return found,
+            }
+        }
+        let cid = self.descend(&target).await?;
+        if target.is_foreign && self.local.find(&cid)?.is_none() {
+            options.metadata.entry(PUBLIC_KEY.to_owned()).or_insert_with(|| "true".to_owned());
+        }
+        Ok(cid)
+    }
+}

@@ -1,0 +1,103 @@
+//! What is public, and which board serves it. Whatever cannot be read counts as private. All calls block.
+
+use super::PublicNetwork;
+use cid::Cid;
+use libp2p::PeerId;
+use pinfold_base::error::Result;
+use pinfold_base::types::Scope;
+use pinfold_ipfs::public::Offer;
+use pinfold_ipfs::PinTask;
+use pinfold_state::tree::{Lookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT};
+use pinfold_state::{mark_in, Pin, PinType, Share, Shares};
+
+/// The rules as they are at one moment.
+#[derive(Clone, PartialEq, Eq)]
+pub(crate) struct Policy {
+    pub scope: Scope,
+    me: PeerId,
+    /// The boards that strangers get content from: of those with this scope, the reachable ones if there are any.
+    servers: Vec<PeerId>,
+}
+
+impl PublicNetwork {
+    pub(crate) fn policy(&self) -> Policy {
+        let (scope, mut boards) = (self.scope(), self.public_boards());
+        boards.retain(|(_, board)| board.scope == scope);
+        if boards.iter().any(|(_, board)| !board.addresses.is_empty()) {
+            boards.retain(|(_, board)| !board.addresses.is_empty());
+        }
+        Policy { scope, me: self.local.me(), servers: boards.into_iter().map(|(peer, _)| peer).collect() }
+    }
+
+    /// A board that has not caught up since it started may have missed that something was made private.
+    pub(crate) fn is_public(&self, cid: &Cid) -> bool {
+        let pin = self.local.find(cid).ok().flatten().filter(|_| self.local.keys().is_confirmed());
+        pin.is_some_and(|pin| is_public(&pin, self.scope(), &self.local.tree()))
+    }
+}
+
+fn is_public(pin: &Pin, scope: Scope, tree: &Tree) -> bool {
+    let is_in_use = || has_public_claim(pin, tree) == Ok(true);
+    match (scope, pin.mark()) {
+        (Scope::Off, _) | (_, Some(false)) => false,
+        (_, Some(true)) if is_in_use() => true,
+        (Scope::Marked, _) => false,
+        (Scope::All, _) => {
+            tree.any_user(&pin.cid, |trail| Ok(!Viewer::Other.sees(tree.access(&trail)?.as_ref())))
+                == Ok(false)
+        }
+    }
+}
+
+/// The mark of a file ends with its removal, and that of an added entry also when it becomes an ordinary file.
+fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
+    let shares = Shares::of(tree, pin)?;
+    let is_marked = |share: Option<Share>| share.is_some_and(|share| share.public == Some(true));
+    let is_requested = pin.requests.iter().any(|request| mark_in(&request.metadata) == Some(true));
+    if is_marked(shares.pin) || is_marked(shares.requests) || is_requested {
+        return Ok(true);
+    }
+    if is_marked(shares.files)
+        && tree.any_user(&pin.cid, |trail| Ok(trail.area() == ROOT && trail.node.cid() == Some(pin.cid)))?
+    {
+        return Ok(true);
+    }
+    tree.any_added(
+        &pin.cid,
+        |trail, added| Ok(trail.area() == ROOT && mark_in(&added.metadata) == Some(true)),
+    )
+}
+
+/// Whether any file is in a restricted folder, or came from one.
+pub(super) fn has_restricted_files(tree: &Tree) -> Result<bool> {
+    for top in [ROOT, REMOVED, LINKED, DISCARDED].into_iter().flat_map(|area| tree.list(area)) {
+        let (_, top) = top?;
+        let access =
+            top.origin.as_ref().map_or(Ok(top.access().cloned()), |origin| tree.access_at(origin))?;
+        if top.files() > 0 && !Viewer::Other.sees(access.as_ref()) {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+impl Policy {
+    /// Whether this board has to keep a copy of a pin, if that is public, although it is not allocated here.
+    pub fn stands_in_for(&self, pin: &Pin) -> bool {
+        let may_be_public = pin.mark().unwrap_or(self.scope == Scope::All);
+        may_be_public
+            && self.servers.first() == Some(&self.me)
+            && !self.servers.iter().any(|board| pin.is_allocated_to(board))
+    }
+
+    pub(super) fn offer(&self, pin: Pin, tree: &Tree) -> Option<Offer> {
+        let needs_copy = self.stands_in_for(&pin);
+        let is_ours = pin.kind != PinType::Meta && (needs_copy || pin.is_allocated_to(&self.me));
+        (is_ours && is_public(&pin, self.scope, tree)).then(|| Offer {
+            content: PinTask { providers: pin.origins, ..PinTask::new(pin.cid, pin.mode) },
+            since: pin.timestamp.secs,
+            needs_copy,
+            is_folder: false,
+        })
+    }
+}

@@ -1,0 +1,128 @@
+//! Puts this board on the public network, and takes it off.
+
+use super::{follow, keeper, keys, PublishingService};
+use async_trait::async_trait;
+use cid::Cid;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::{PublicStatus, Scope};
+use pinfold_base::worker::{Round, Worker};
+use pinfold_config as config;
+use pinfold_ipfs::public::World;
+use pinfold_state::public::PublicChange;
+use pinfold_state::Command;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Between two attempts to join the network, and two checks that the node is still the same.
+const WATCH: Duration = Duration::from_secs(2);
+
+impl PublishingService {
+    /// `pinfold public` and `pinfold private`. Becoming private needs neither a majority nor room on the disk to take effect.
+    pub async fn switch_public(self: &Arc<Self>, scope: Scope) -> Result<PublicStatus> {
+        let folder = self.local.settings.folder.clone();
+        let (planned, folder) =
+            runtime::unblock(move || (config::public::planned(&folder, scope), folder)).await;
+        let planned = if scope == Scope::Off { None } else { Some(Box::new(planned?)) };
+        if planned.is_some() {
+            self.local.consensus().majority().await?;
+            let change = PublicChange::Everything { on: scope == Scope::All, unless_decided: false };
+            self.local.consensus().propose(Command::Public(change)).await?;
+        }
+        let before = self.network.wish_public(planned);
+        let mut done = self.settle_world().await;
+        if done.is_ok() {
+            done = runtime::unblock(move || config::public::save(&folder, scope)).await;
+        }
+        match done {
+            Err(error) if scope == Scope::Off && before.is_some() => {
+                return Err(error.context("this board is private only until it restarts"))
+            }
+            Err(error) => {
+                self.network.wish_public(before);
+                return Err(self.settle_world().await.err().unwrap_or(error));
+            }
+            Ok(()) => self.health.ping_all().await,
+        }
+        Ok(self.network.public_status())
+    }
+
+    /// Opens, reopens or closes the world, as the wish and the node require.
+    fn settle_world<'a>(self: &'a Arc<Self>) -> futures::future::BoxFuture<'a, Result<()>> {
+        Box::pin(async {
+            let public = &self.network;
+            let mut tasks = self.tasks.lock().await;
+            let (wish, node) = (public.wish.lock().clone(), self.local.ipfs().embedded());
+            if let Ok(world) = self.network.world() {
+                if wish.as_deref() == Some(&world.settings)
+                    && node.as_ref().is_some_and(|node| world.is_on(node))
+                {
+                    return Ok(());
+                }
+                tasks.clear();
+                world.close().await;
+                public.folders.lock().clear();
+            }
+            *public.world.lock() = None;
+            if let Some(node) = &node {
+                // Without a key, the node's own port would serve everything to whoever has learnt the board's address.
+                node.host().keys().set_porter(self.metrics.content_admission());
+                node.host().keys().restrict(wish.is_some());
+            }
+            let Some(settings) = wish else { return Ok(()) };
+            let folder = self.local.settings.folder.path().join("public");
+            let network = self.network.clone();
+            let policy = Box::new(move |cid: &Cid| network.is_public(cid));
+            let opened = match node {
+                Some(node) => World::open(*settings, folder, node, policy).await,
+                None => Err(Error::unavailable("the disk with the blocks is missing")),
+            };
+            *public.world.lock() = Some(opened.clone());
+            let world = opened?;
+            let workers = &self.local.workers;
+            *tasks = vec![
+                runtime::spawn(keeper::run(self.clone(), world.clone())),
+                workers.start(keys::Republisher::new(self, world.settings.public_check_interval)),
+                workers.start(follow::NameFollower::new(self, world.settings.public_check_interval)),
+            ];
+            Ok(())
+        })
+    }
+
+    /// For a peer that is stopping.
+    pub(crate) async fn leave_world(&self) {
+        self.tasks.lock().await.clear();
+        let world = self.network.world.lock().take();
+        if let Some(Ok(world)) = world {
+            world.close().await;
+        }
+    }
+}
+
+/// Keeps a public board on the network, also when its port was taken at first or its disk was away.
+pub(super) struct Rejoiner(pub(super) Arc<PublishingService>);
+
+#[async_trait]
+impl Worker for Rejoiner {
+    fn name(&self) -> String {
+        "public-network".into()
+    }
+
+    async fn wait(&mut self, last: Option<Round>) {
+        if last.is_some() {
+            runtime::doze(WATCH).await;
+        }
+        if self.0.network.wished_scope() == Scope::Off {
+            self.0.network.switched.wait().await;
+        }
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let before = self.0.network.world().err();
+        self.0.settle_world().await.inspect_err(|error| {
+            if Some(error) != before.as_ref() {
+                log::warn!(target: "public", "cannot join the public network yet: {error}");
+            }
+        })
+    }
+}
