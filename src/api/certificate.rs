@@ -31,7 +31,7 @@ pub(super) struct BoardCertificate {
     cluster: Cluster,
     file: PathBuf,
     label: String,
-    /// Whether a door listens on IPv6. Such addresses may change daily, so they are left out otherwise.
+    /// Whether a listener listens on IPv6. Such addresses may change daily, so they are left out otherwise.
     ipv6: AtomicBool,
     current: smol::lock::Mutex<Option<Served>>,
 }

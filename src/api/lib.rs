@@ -2,7 +2,7 @@
 //!
 //! | file | keeps |
 //! |---|---|
-//! | `doors` | opening the APIs, and opening them again when service.json has changed |
+//! | `listeners` | opening the APIs, and opening them again when service.json has changed |
 //! | `certificate` | the certificate that the cluster issues to this board |
 //! | `own` | asking the daemon of a folder on this machine |
 //! | `query`, `multipart` | what comes in |
@@ -17,16 +17,16 @@
 //! | `metrics` | figures for Prometheus |
 //! | `rest` | the routes of ipfs-cluster's REST API, and pinfold's own reading of content |
 //!
-//! Everything that a client sends is checked in this room, so that [`Cluster`](pinfold_cluster::Cluster) only sees values of
+//! Everything that a client sends is checked in this crate, so that [`Cluster`](pinfold_cluster::Cluster) only sees values of
 //! the right type and size. Errors are said in the form of the API that is being spoken.
 
 mod certificate;
 mod dav;
-mod doors;
 pub mod gateway;
 pub mod http;
 pub mod human;
 mod lines;
+mod listeners;
 mod listing;
 pub mod metrics;
 pub mod multipart;
@@ -38,24 +38,25 @@ pub mod query;
 pub mod rest;
 mod serving;
 
-pub use doors::{Doors, TestAlert};
+pub use listeners::{Listeners, TestAlert};
 
-use doors::Backend;
 use hyper::StatusCode;
+use listeners::Backend;
 use pinfold_base::error::Kind;
-use pinfold_config::DOORS;
+use pinfold_config::LISTENERS;
 use std::fmt::Write as _;
 
-/// What `docs/api.md` says of doors and routes.
+/// What `docs/api.md` says of listeners and routes.
 #[must_use]
 pub fn documentation() -> String {
     let mut page =
         String::from("| port | section | what | who may enter | on a witness |\n|---|---|---|---|---|\n");
-    for door in &DOORS {
-        let purpose = door.purpose.replace("ADDRESS", &format!("/ip4/127.0.0.1/tcp/{}", door.port));
-        let who = door.admits.sentence();
-        let witness = if door.on_witness { "yes" } else { "no" };
-        let _ = writeln!(page, "| {} | `{}` | {purpose} | {who} | {witness} |", door.port, door.section);
+    for listener in &LISTENERS {
+        let purpose = listener.purpose.replace("ADDRESS", &format!("/ip4/127.0.0.1/tcp/{}", listener.port));
+        let who = listener.admits.sentence();
+        let witness = if listener.on_witness { "yes" } else { "no" };
+        let _ =
+            writeln!(page, "| {} | `{}` | {purpose} | {who} | {witness} |", listener.port, listener.section);
     }
     let _ = write!(page, "\n## REST API\n\n{}", rest::ROUTES.documentation());
     let _ = write!(page, "\n## Pinning service API\n\n{}", pinning::ROUTES.documentation());

@@ -1,6 +1,6 @@
 //! What is counted and timed from the start of the process on: written where it happens, read by who scrapes.
 //!
-//! One process is one peer, so these are statics: a counter needs no way through the rooms. A write costs an addition or
+//! One process is one peer, so these are statics: a counter needs no way through the crates. A write costs an addition or
 //! two, and nothing ever decides anything by what is here.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};

@@ -10,22 +10,22 @@
 //! [decision 34]: ../../docs/decisions/0034-event-loop.md
 
 mod backoff;
-mod bell;
 #[cfg(any(test, target_env = "musl"))]
 mod compare;
 mod executor;
 mod heap;
 mod hyper_io;
+mod notify;
 mod poller;
 mod pool;
 mod socket;
 mod timer;
 
 pub use backoff::Backoff;
-pub use bell::Bell;
 pub use executor::{in_place, share_queue};
 pub use heap::Cached;
 pub use hyper_io::HyperIo;
+pub use notify::Notify;
 pub use socket::Socket;
 pub use timer::Timer;
 
@@ -63,7 +63,7 @@ pub async fn sleep(duration: Duration) {
     Timer::after(duration).await;
 }
 
-/// The pause of a periodic chore; see [`Timer::about`].
+/// The pause of a periodic job; see [`Timer::about`].
 pub async fn doze(duration: Duration) {
     Timer::about(duration).await;
 }

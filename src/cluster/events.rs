@@ -1,32 +1,32 @@
 //! Following what happens, for programs that come and go: changes of pins, and the notices of this peer.
 //!
-//! A [`Follower`] reads at its own pace; nobody waits for it. Notices are looked for only while somebody follows, or left a
+//! A [`Subscription`] reads at its own pace; nobody waits for it. Notices are looked for only while somebody is subscribed, or left a
 //! moment ago, so that who comes back after a short break finds them.
 
 use crate::local::LocalPeer;
-use event_listener::Event as Bell;
+use event_listener::Event as Wakeup;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 pub use pinfold_raft::journal::Place;
 use pinfold_raft::journal::{Behind, Expired};
-use pinfold_state::Event;
+use pinfold_state::Event as StateEvent;
 use serde_json::Value;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub const MAX_FOLLOWERS: usize = 32;
-/// Changes that a follower takes at a time.
+pub const MAX_SUBSCRIPTIONS: usize = 32;
+/// Changes that a subscriber takes at a time.
 const PAGE: usize = 100;
-/// Notices that a follower may be behind.
+/// Notices that a subscriber may be behind.
 const KEPT_NOTICES: usize = 64;
-/// How long notices are looked for when the last follower has left.
+/// How long notices are looked for when the last subscriber has left.
 const LINGER: Duration = Duration::from_secs(600);
-/// How long this peer may take to learn of an entry of the log that a follower has seen at another one.
+/// How long this peer may take to learn of an entry of the log that a subscriber has seen at another one.
 const CATCH_UP: Duration = Duration::from_secs(5);
 
-/// Where a follower begins.
+/// Where a subscriber begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
     Now,
@@ -35,11 +35,11 @@ pub enum Start {
     Unknown,
 }
 
-/// What a follower hears.
+/// What a subscriber hears.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Happening {
+pub enum Event {
     /// A pin was put, moved or removed.
-    Change(Place, Event),
+    Change(Place, StateEvent),
     /// People are told this.
     Notice(Value),
     /// There was more than is known by now; it goes on behind this place.
@@ -47,10 +47,10 @@ pub enum Happening {
 }
 
 #[derive(Default)]
-pub(crate) struct Followers {
+pub(crate) struct Subscriptions {
     shared: Mutex<Shared>,
-    /// Rings when there is a notice, when somebody comes, and at the end.
-    news: Bell,
+    /// Notified when there is a notice, when somebody comes, and at the end.
+    news: Wakeup,
 }
 
 #[derive(Default)]
@@ -67,22 +67,22 @@ struct Shared {
 }
 
 impl Shared {
-    fn is_followed(&self) -> bool {
+    fn has_subscribers(&self) -> bool {
         self.count > 0 || self.left.is_some_and(|left| left.elapsed() < LINGER)
     }
 }
 
-/// One who follows; it has its seat until it is dropped.
-pub struct Follower {
+/// A subscriber; it has its seat until it is dropped.
+pub struct Subscription {
     service: Arc<EventService>,
     place: Place,
     notices: u64,
     missed: bool,
 }
 
-impl Drop for Follower {
+impl Drop for Subscription {
     fn drop(&mut self) {
-        let mut shared = self.service.followers.shared.lock();
+        let mut shared = self.service.subscriptions.shared.lock();
         shared.count -= 1;
         shared.left = Some(Instant::now());
     }
@@ -91,46 +91,46 @@ impl Drop for Follower {
 /// Hands events to the programs that subscribe to them.
 pub struct EventService {
     local: Arc<LocalPeer>,
-    followers: Followers,
+    subscriptions: Subscriptions,
 }
 
 impl EventService {
     pub(crate) fn new(local: &Arc<LocalPeer>) -> Arc<Self> {
-        Arc::new(EventService { local: local.clone(), followers: Default::default() })
+        Arc::new(EventService { local: local.clone(), subscriptions: Default::default() })
     }
 
     /// Takes a seat, and begins there.
     ///
     /// # Errors
-    /// [`pinfold_base::Kind::Unavailable`] when [`MAX_FOLLOWERS`] do already, or this peer stops.
-    pub async fn follow_events(self: &Arc<Self>, start: Start) -> Result<Follower> {
+    /// [`pinfold_base::Kind::Unavailable`] when [`MAX_SUBSCRIPTIONS`] do already, or this peer stops.
+    pub async fn subscribe(self: &Arc<Self>, start: Start) -> Result<Subscription> {
         let journal = self.local.consensus.journal();
         journal.widen();
-        let mut follower = {
-            let mut shared = self.followers.shared.lock();
+        let mut subscription = {
+            let mut shared = self.subscriptions.shared.lock();
             if shared.ended {
                 return Err(Error::unavailable("this peer is stopping: connect to another one"));
             }
-            if shared.count >= MAX_FOLLOWERS {
+            if shared.count >= MAX_SUBSCRIPTIONS {
                 return Err(Error::unavailable(format!(
-                    "{MAX_FOLLOWERS} programs already follow the events of this peer: stop one of them, or use \
+                    "{MAX_SUBSCRIPTIONS} programs already follow the events of this peer: stop one of them, or use \
                      another peer"
                 )));
             }
-            if !shared.is_followed() {
+            if !shared.has_subscribers() {
                 // Nobody has looked since: what was wrong then may be well by now.
                 shared.lasting.clear();
             }
             shared.count += 1;
-            Follower { service: self.clone(), place: journal.end(), notices: shared.told, missed: false }
+            Subscription { service: self.clone(), place: journal.end(), notices: shared.told, missed: false }
         };
-        self.followers.news.notify(usize::MAX);
+        self.subscriptions.news.notify(usize::MAX);
         match start {
             Start::Now => {}
-            Start::Behind(place) if self.has_reached(place).await => follower.place = place,
-            Start::Behind(_) | Start::Unknown => follower.missed = true,
+            Start::Behind(place) if self.has_reached(place).await => subscription.place = place,
+            Start::Behind(_) | Start::Unknown => subscription.missed = true,
         }
-        Ok(follower)
+        Ok(subscription)
     }
 
     /// Whether the log has come to a place, here or as far as the others know.
@@ -145,30 +145,30 @@ impl EventService {
         consensus.status().applied >= place.index
     }
 
-    /// Ends all followers: the peer stops.
-    pub fn end_followers(&self) {
-        self.followers.shared.lock().ended = true;
-        self.followers.news.notify(usize::MAX);
+    /// Ends all subscriptions: the peer stops.
+    pub fn end_subscriptions(&self) {
+        self.subscriptions.shared.lock().ended = true;
+        self.subscriptions.news.notify(usize::MAX);
     }
 
-    /// Whether somebody follows, or did a moment ago.
-    pub fn is_followed(&self) -> bool {
-        self.followers.shared.lock().is_followed()
+    /// Whether somebody is subscribed, or was a moment ago.
+    pub fn has_subscribers(&self) -> bool {
+        self.subscriptions.shared.lock().has_subscribers()
     }
 
-    pub async fn until_followed(&self) {
+    pub async fn until_subscribed(&self) {
         loop {
-            let news = self.followers.news.listen();
-            if self.is_followed() {
+            let news = self.subscriptions.news.listen();
+            if self.has_subscribers() {
                 return;
             }
             news.await;
         }
     }
 
-    /// Tells the followers of a trouble by its name, and whether it lasts from now on. Without a notice it is only over.
-    pub fn tell_followers(&self, trouble: &str, lasts: bool, notice: Option<Value>) {
-        let mut shared = self.followers.shared.lock();
+    /// Tells the subscribers of a trouble by its name, and whether it lasts from now on. Without a notice it is only over.
+    pub fn tell_subscribers(&self, trouble: &str, lasts: bool, notice: Option<Value>) {
+        let mut shared = self.subscriptions.shared.lock();
         shared.lasting.remove(trouble);
         let Some(notice) = notice else { return };
         if lasts {
@@ -180,7 +180,7 @@ impl EventService {
             shared.notices.pop_front();
         }
         drop(shared);
-        self.followers.news.notify(usize::MAX);
+        self.subscriptions.news.notify(usize::MAX);
     }
 
     /// Pins that have expired since this peer started.
@@ -189,20 +189,20 @@ impl EventService {
     }
 }
 
-impl Follower {
+impl Subscription {
     pub fn place(&self) -> Place {
         self.place
     }
 
     /// The notices of what is wrong at present.
     pub fn lasting(&self) -> Vec<Value> {
-        self.service.followers.shared.lock().lasting.values().cloned().collect()
+        self.service.subscriptions.shared.lock().lasting.values().cloned().collect()
     }
 
     /// What has happened since the last time, as soon as there is something; `None` when the peer stops.
-    pub async fn next(&mut self) -> Option<Vec<Happening>> {
+    pub async fn next(&mut self) -> Option<Vec<Event>> {
         loop {
-            let news = self.service.followers.news.listen();
+            let news = self.service.subscriptions.news.listen();
             let mut heard = Vec::new();
             let service = self.service.clone();
             let journal = service.local.consensus.journal();
@@ -212,14 +212,14 @@ impl Follower {
             };
             match changes {
                 Behind::Changes(changes) => {
-                    heard.extend(changes.into_iter().map(|(place, event)| Happening::Change(place, event)));
+                    heard.extend(changes.into_iter().map(|(place, event)| Event::Change(place, event)));
                 }
-                Behind::Unknown(end) => heard.push(Happening::Missed(end)),
+                Behind::Unknown(end) => heard.push(Event::Missed(end)),
             }
-            if let Some(Happening::Change(place, _) | Happening::Missed(place)) = heard.last() {
+            if let Some(Event::Change(place, _) | Event::Missed(place)) = heard.last() {
                 self.place = *place;
             }
-            heard.extend(self.notices()?.into_iter().map(Happening::Notice));
+            heard.extend(self.notices()?.into_iter().map(Event::Notice));
             if !heard.is_empty() {
                 return Some(heard);
             }
@@ -229,7 +229,7 @@ impl Follower {
 
     /// The notices that it has not heard; `None` when the peer stops.
     fn notices(&mut self) -> Option<Vec<Value>> {
-        let shared = self.service.followers.shared.lock();
+        let shared = self.service.subscriptions.shared.lock();
         let behind = usize::try_from(shared.told - self.notices).unwrap_or(usize::MAX);
         self.notices = shared.told;
         let known = shared.notices.len().saturating_sub(behind);

@@ -47,7 +47,7 @@ mod settings;
 
 pub use accounts::users::AccountService;
 pub use backup::BackupService;
-pub use events::{EventService, Follower, Happening, Place, Start, MAX_FOLLOWERS};
+pub use events::{Event, EventService, Place, Start, Subscription, MAX_SUBSCRIPTIONS};
 pub use files::add::{AddOptions, AddPart, PartKind, Preserve, MAX_DEPTH as MAX_FOLDERS, MAX_ENTRIES};
 pub use files::bulk::{Imported, Planned, Refused};
 pub use files::FileService;
@@ -57,14 +57,14 @@ pub use health::overview::{names, things, Attention, Concern, Overview};
 pub use health::HealthService;
 pub use local::LocalPeer;
 pub use membership::joining::{join, JoinReply, JoinRequest};
-pub use membership::trust::{Door, Introduction, Welcome};
+pub use membership::trust::{Introduction, JoinHandler, Welcome};
 pub use membership::witness::join as join_as_witness;
 pub use membership::{content_key, founding, MembershipService};
 pub use metrics::{Informer, Measure, MetricsService};
 pub use pinfold_raft::journal::Expired;
 pub use pins::holding::Holding;
 pub use pins::options::{Keep, PinOptions};
-pub use pins::standing::{RequestStatus, Stand};
+pub use pins::standing::{ReplicaSummary, RequestStatus};
 pub use pins::PinService;
 pub use placement::copies::StoreOf;
 pub use placement::repin::{MoveProgress, PeerShare};
@@ -181,7 +181,7 @@ impl Cluster {
             task.cancel().await;
         }
         self.0.membership.stop().await;
-        self.0.publishing.leave_world().await;
+        self.0.publishing.close_node().await;
     }
 
     pub fn local(&self) -> &Arc<LocalPeer> {

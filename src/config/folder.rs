@@ -22,17 +22,17 @@ const KILLED: u64 = 1 << 8;
 
 /// Under which name the program runs: it decides on the default folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Face {
+pub enum ProgramName {
     Pinfold,
     /// ipfs-cluster-service or ipfs-cluster-ctl.
     IpfsCluster,
 }
 
-impl Face {
+impl ProgramName {
     fn default_folder(self) -> &'static str {
         match self {
-            Face::Pinfold => ".pinfold",
-            Face::IpfsCluster => ".ipfs-cluster",
+            ProgramName::Pinfold => ".pinfold",
+            ProgramName::IpfsCluster => ".ipfs-cluster",
         }
     }
 }
@@ -68,18 +68,18 @@ impl Folder {
     /// The folder to use: the `-c` option, else `$IPFS_CLUSTER_PATH`, else the default of the name in `$HOME`. Under
     /// the name pinfold, [`SERVICE_FOLDER`] stands in for that default where the package is installed, unless the
     /// user has a peer there already: `sudo pinfold invite` is about the peer that the machine runs.
-    pub fn find(option: Option<&Path>, face: Face) -> Result<Self> {
+    pub fn find(option: Option<&Path>, program_name: ProgramName) -> Result<Self> {
         let variable = |name: &str| std::env::var_os(name).filter(|value| !value.is_empty());
-        Self::find_in(option, face, Path::new(SERVICE_FOLDER), variable)
+        Self::find_in(option, program_name, Path::new(SERVICE_FOLDER), variable)
     }
 
     fn find_in(
         option: Option<&Path>,
-        face: Face,
+        program_name: ProgramName,
         service: &Path,
         variable: impl Fn(&str) -> Option<OsString>,
     ) -> Result<Self> {
-        let service = (face == Face::Pinfold && service.is_dir()).then(|| service.to_owned());
+        let service = (program_name == ProgramName::Pinfold && service.is_dir()).then(|| service.to_owned());
         let path = match option {
             Some(path) if path.as_os_str().is_empty() => {
                 return Err(Error::invalid("-c/--config is empty; name a folder"));
@@ -88,7 +88,8 @@ impl Folder {
             None => match variable("IPFS_CLUSTER_PATH") {
                 Some(path) => PathBuf::from(path),
                 None => {
-                    let own = variable("HOME").map(|home| PathBuf::from(home).join(face.default_folder()));
+                    let own =
+                        variable("HOME").map(|home| PathBuf::from(home).join(program_name.default_folder()));
                     let made =
                         own.as_ref().is_some_and(|own| own.join(SERVICE_JSON).symlink_metadata().is_ok());
                     let found = if made { own } else { service.or(own) };
@@ -296,16 +297,22 @@ mod tests {
             _ => None,
         };
         let home = |name: &str| (name == "HOME").then(|| OsString::from("/home/someone"));
-        let found = |option: Option<&str>, face, variable: &dyn Fn(&str) -> Option<OsString>| {
-            Folder::find_in(option.map(Path::new), face, Path::new("/nosuch/service"), variable)
+        let found = |option: Option<&str>, program_name, variable: &dyn Fn(&str) -> Option<OsString>| {
+            Folder::find_in(option.map(Path::new), program_name, Path::new("/nosuch/service"), variable)
                 .map(|f| f.path().display().to_string())
         };
-        assert_eq!(found(Some("/x"), Face::Pinfold, &both).expect("option"), "/x");
-        assert_eq!(found(None, Face::Pinfold, &both).expect("variable"), "/var/peer");
-        assert_eq!(found(None, Face::Pinfold, &home).expect("home"), "/home/someone/.pinfold");
-        assert_eq!(found(None, Face::IpfsCluster, &home).expect("home"), "/home/someone/.ipfs-cluster");
-        assert!(found(None, Face::Pinfold, &|_| None).expect_err("none").message().contains("-c FOLDER"));
-        assert!(found(Some(""), Face::Pinfold, &both).is_err());
+        assert_eq!(found(Some("/x"), ProgramName::Pinfold, &both).expect("option"), "/x");
+        assert_eq!(found(None, ProgramName::Pinfold, &both).expect("variable"), "/var/peer");
+        assert_eq!(found(None, ProgramName::Pinfold, &home).expect("home"), "/home/someone/.pinfold");
+        assert_eq!(
+            found(None, ProgramName::IpfsCluster, &home).expect("home"),
+            "/home/someone/.ipfs-cluster"
+        );
+        assert!(found(None, ProgramName::Pinfold, &|_| None)
+            .expect_err("none")
+            .message()
+            .contains("-c FOLDER"));
+        assert!(found(Some(""), ProgramName::Pinfold, &both).is_err());
     }
 
     #[test]
@@ -313,20 +320,24 @@ mod tests {
         let dir = tempfile::tempdir().expect("temp dir");
         let (home, service) = (dir.path().join("home"), dir.path().join("service"));
         let variable = |name: &str| (name == "HOME").then(|| home.clone().into_os_string());
-        let found = |face, variable: &dyn Fn(&str) -> Option<OsString>| {
-            Folder::find_in(None, face, &service, variable).expect("found").path().to_owned()
+        let found = |program_name, variable: &dyn Fn(&str) -> Option<OsString>| {
+            Folder::find_in(None, program_name, &service, variable).expect("found").path().to_owned()
         };
-        assert_eq!(found(Face::Pinfold, &variable), home.join(".pinfold"), "the package is not installed");
+        assert_eq!(
+            found(ProgramName::Pinfold, &variable),
+            home.join(".pinfold"),
+            "the package is not installed"
+        );
         std::fs::create_dir(&service).expect("installed");
-        assert_eq!(found(Face::Pinfold, &variable), service);
-        assert_eq!(found(Face::Pinfold, &|_| None), service, "a service without a home");
+        assert_eq!(found(ProgramName::Pinfold, &variable), service);
+        assert_eq!(found(ProgramName::Pinfold, &|_| None), service, "a service without a home");
         // Scripts of ipfs-cluster bring their own folder.
-        assert_eq!(found(Face::IpfsCluster, &variable), home.join(".ipfs-cluster"));
+        assert_eq!(found(ProgramName::IpfsCluster, &variable), home.join(".ipfs-cluster"));
         std::fs::create_dir_all(home.join(".pinfold")).expect("own");
-        assert_eq!(found(Face::Pinfold, &variable), service, "an empty folder is no peer");
+        assert_eq!(found(ProgramName::Pinfold, &variable), service, "an empty folder is no peer");
         std::fs::write(home.join(".pinfold/service.json"), "{}").expect("own");
-        assert_eq!(found(Face::Pinfold, &variable), home.join(".pinfold"));
-        let option = Folder::find_in(Some(Path::new("/x")), Face::Pinfold, &service, variable);
+        assert_eq!(found(ProgramName::Pinfold, &variable), home.join(".pinfold"));
+        let option = Folder::find_in(Some(Path::new("/x")), ProgramName::Pinfold, &service, variable);
         assert_eq!(option.expect("option").path(), Path::new("/x"));
     }
 

@@ -17,7 +17,6 @@
 
 pub mod address;
 mod content_keys;
-mod doors;
 pub mod edit;
 mod env;
 mod file;
@@ -28,6 +27,7 @@ pub mod fuzz;
 mod identity;
 pub mod init;
 mod keys;
+mod listeners;
 pub mod manual;
 mod old;
 mod own_api;
@@ -48,10 +48,9 @@ pub(crate) mod tests;
 
 pub use address::{host_port, HostPort};
 pub use content_keys::{ContentKeys, Known as KnownContentKeys};
-pub use doors::{Admits, Api, Door, HttpDoor, HttpLimits, Login, DOORS};
 pub use env::Env;
 pub use file::MAX_FILE_BYTES;
-pub use folder::{Face, Folder, FolderLock, SERVICE_FOLDER};
+pub use folder::{Folder, FolderLock, ProgramName, SERVICE_FOLDER};
 pub use identity::Identity;
 pub use keys::{
     AllocatorSection, ClusterConfig, ConnectionManager, CrdtBatching, CrdtSection, DiskInformer,
@@ -60,6 +59,7 @@ pub use keys::{
     PinTrackerSection, PubSub, RaftSection, ResourceManager, RestApiConfig, TagsInformer, TracingSection,
     MIN_HEARTBEAT,
 };
+pub use listeners::{Admits, Api, HttpLimits, HttpListener, Listener, Login, LISTENERS};
 pub use old::Change;
 pub use own_api::{own_api, OwnApiKeys};
 pub use ports::{check_ports, random_ports, settle_ports, PortChange};

@@ -6,7 +6,7 @@
 //! which then fails with its own sentence. Only ever done for a configuration that was just made.
 
 use super::address::{host_port, with_port, HostPort};
-use super::{Config, DOORS};
+use super::{Config, LISTENERS};
 use libp2p::Multiaddr;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
@@ -108,10 +108,13 @@ fn set_port(addresses: &mut [Multiaddr], port: u16) {
 
 /// Fails if a port is taken that the peer cannot start without.
 pub fn check_ports(config: &Config) -> Result<()> {
-    for (door, addresses) in config.doors().into_iter().filter(|(door, _)| door.is_needed) {
+    for (listener, addresses) in config.listeners().into_iter().filter(|(listener, _)| listener.is_needed) {
         let Some((hosts, port)) = shared_port(&addresses) else { continue };
         try_bind(&hosts, port).map_err(|error| {
-            Error::io(format!("cannot listen on port {port} ({error}): set another one in {}", door.path()))
+            Error::io(format!(
+                "cannot listen on port {port} ({error}): set another one in {}",
+                listener.path()
+            ))
         })?;
     }
     Ok(())
@@ -122,8 +125,8 @@ pub fn check_ports(config: &Config) -> Result<()> {
 pub fn settle_ports(config: &mut Config) -> Result<Vec<PortChange>> {
     let mut used = BTreeSet::new();
     let mut changes = Vec::new();
-    for door in &DOORS {
-        let Some(addresses) = door.addresses(config) else { continue };
+    for listener in &LISTENERS {
+        let Some(addresses) = listener.addresses(config) else { continue };
         let Some((hosts, from)) = shared_port(addresses) else { continue };
         let why = if used.contains(&from) {
             "another key uses it".to_owned()
@@ -147,7 +150,7 @@ pub fn settle_ports(config: &mut Config) -> Result<Vec<PortChange>> {
         };
         used.insert(to);
         set_port(addresses, to);
-        changes.push(PortChange { key: door.path(), from, to, why });
+        changes.push(PortChange { key: listener.path(), from, to, why });
     }
     Ok(changes)
 }
@@ -156,14 +159,14 @@ pub fn settle_ports(config: &mut Config) -> Result<Vec<PortChange>> {
 pub fn random_ports(config: &mut Config) -> Result<Vec<PortChange>> {
     let mut used = BTreeSet::new();
     let mut changes = Vec::new();
-    for door in &DOORS {
-        let Some(addresses) = door.addresses(config) else { continue };
+    for listener in &LISTENERS {
+        let Some(addresses) = listener.addresses(config) else { continue };
         let Some((hosts, from)) = shared_port(addresses) else { continue };
         let to = any_free(&hosts, &used)?;
         used.insert(to);
         set_port(addresses, to);
         let why = "a random port was requested".into();
-        changes.push(PortChange { key: door.path(), from, to, why });
+        changes.push(PortChange { key: listener.path(), from, to, why });
     }
     Ok(changes)
 }

@@ -7,7 +7,7 @@
 
 use super::address::host_port;
 use super::keys::ClusterConfig;
-use super::{Admits, Config, Door, DOORS};
+use super::{Admits, Config, Listener, LISTENERS};
 use libp2p::multiaddr::Protocol;
 use libp2p::Multiaddr;
 use pinfold_base::error::{Error, Result};
@@ -32,8 +32,8 @@ pub fn is_closed(config: &Config) -> bool {
 /// Makes a new configuration listen to this machine only, and be silent on the network: nobody could come.
 pub(super) fn close(config: &mut Config) {
     config.cluster.mdns_interval = Duration::ZERO;
-    for door in swarms() {
-        for address in door.addresses(config).into_iter().flatten() {
+    for listener in swarms() {
+        for address in listener.addresses(config).into_iter().flatten() {
             *address = moved(address, Ipv4Addr::LOCALHOST, Ipv6Addr::LOCALHOST);
         }
     }
@@ -54,8 +54,8 @@ pub fn open(config: &mut Config) -> Result<Vec<String>> {
         ));
     }
     let mut changes = Vec::new();
-    for door in swarms() {
-        changes.extend(widen(door, config));
+    for listener in swarms() {
+        changes.extend(widen(listener, config));
     }
     if config.cluster.mdns_interval.is_zero() {
         config.cluster.mdns_interval = ClusterConfig::default().mdns_interval;
@@ -64,53 +64,53 @@ pub fn open(config: &mut Config) -> Result<Vec<String>> {
     Ok(changes)
 }
 
-/// Opens the doors for people to the cluster's users on other machines.
+/// Opens the listeners for people to the cluster's users on other machines.
 pub fn open_to_users(config: &mut Config) {
-    for door in DOORS.iter().filter(|door| door.for_people) {
-        let is_reachable = door.addresses(config).is_some_and(|all| all.iter().any(is_beyond));
-        // The page is what was asked for. Another door that the owner has opened keeps its clients.
-        if is_reachable && !door.is_needed {
+    for listener in LISTENERS.iter().filter(|listener| listener.for_people) {
+        let is_reachable = listener.addresses(config).is_some_and(|all| all.iter().any(is_beyond));
+        // The page is what was asked for. Another listener that the owner has opened keeps its clients.
+        if is_reachable && !listener.is_needed {
             continue;
         }
         if !is_reachable {
-            widen(door, config);
+            widen(listener, config);
         }
-        set_open_to_users(door, config, true);
+        set_open_to_users(listener, config, true);
     }
 }
 
-/// Makes every door that admits users listen on this machine only. What was changed, line by line.
+/// Makes every listener that admits users listen on this machine only. What was changed, line by line.
 pub fn close_to_users(config: &mut Config) -> Vec<String> {
     let mut changes = Vec::new();
-    for door in DOORS.iter().filter(|door| door.admits == Admits::Users) {
-        changes.extend(rebind(door, config, is_beyond, Ipv4Addr::LOCALHOST, Ipv6Addr::LOCALHOST));
-        changes.extend(set_open_to_users(door, config, false));
+    for listener in LISTENERS.iter().filter(|listener| listener.admits == Admits::Users) {
+        changes.extend(rebind(listener, config, is_beyond, Ipv4Addr::LOCALHOST, Ipv6Addr::LOCALHOST));
+        changes.extend(set_open_to_users(listener, config, false));
     }
     changes
 }
 
-fn set_open_to_users(door: &Door, config: &mut Config, open: bool) -> Option<String> {
-    let was = std::mem::replace((door.login_keys)(config)?.open_to_users, open);
-    (was != open).then(|| format!("{}.open_to_users: {open}", door.section))
+fn set_open_to_users(listener: &Listener, config: &mut Config, open: bool) -> Option<String> {
+    let was = std::mem::replace((listener.login_keys)(config)?.open_to_users, open);
+    (was != open).then(|| format!("{}.open_to_users: {open}", listener.section))
 }
 
-fn widen(door: &Door, config: &mut Config) -> Vec<String> {
-    rebind(door, config, is_local, Ipv4Addr::UNSPECIFIED, Ipv6Addr::UNSPECIFIED)
+fn widen(listener: &Listener, config: &mut Config) -> Vec<String> {
+    rebind(listener, config, is_local, Ipv4Addr::UNSPECIFIED, Ipv6Addr::UNSPECIFIED)
 }
 
 fn rebind(
-    door: &Door,
+    listener: &Listener,
     config: &mut Config,
     which: fn(&Multiaddr) -> bool,
     four: Ipv4Addr,
     six: Ipv6Addr,
 ) -> Vec<String> {
-    let Some(addresses) = door.addresses(config) else { return Vec::new() };
+    let Some(addresses) = listener.addresses(config) else { return Vec::new() };
     let mut changes = Vec::new();
     for before in std::mem::take(addresses) {
         let address = if which(&before) { moved(&before, four, six) } else { before.clone() };
         if address != before {
-            changes.push(format!("{}: {address} instead of {before}", door.path()));
+            changes.push(format!("{}: {address} instead of {before}", listener.path()));
         }
         if !addresses.contains(&address) {
             addresses.push(address);
@@ -119,9 +119,9 @@ fn rebind(
     changes
 }
 
-/// The doors of the peer-to-peer side.
-fn swarms() -> impl Iterator<Item = &'static Door> {
-    DOORS.iter().filter(|door| door.admits == Admits::Boards)
+/// The listeners of the peer-to-peer side.
+fn swarms() -> impl Iterator<Item = &'static Listener> {
+    LISTENERS.iter().filter(|listener| listener.admits == Admits::Boards)
 }
 
 /// The same port at another address of this machine. A name becomes the IPv4 address.
@@ -146,7 +146,7 @@ mod tests {
 
     fn addresses(config: &mut Config) -> Vec<String> {
         swarms()
-            .filter_map(|door| Some(door.addresses(config)?.clone()))
+            .filter_map(|listener| Some(listener.addresses(config)?.clone()))
             .flatten()
             .map(|address| address.to_string())
             .collect()

@@ -1,6 +1,6 @@
 //! The users of service.json, and which of them can become users of the cluster without gaining or losing anything.
 
-use super::{Config, DOORS};
+use super::{Config, LISTENERS};
 use std::collections::BTreeMap;
 
 pub struct Movable {
@@ -23,7 +23,7 @@ fn judge(config: &Config, name: &String) -> Result<Movable, String> {
     let (api, password) = of_rest.ok_or("not in api.restapi, and a user of the cluster can use every API")?;
     let read_only = api.read_only_users.contains(name);
     for http in config.http_sections() {
-        let section = http.door.section;
+        let section = http.listener.section;
         let Some(there) = http.users.0.as_ref().and_then(|users| users.get(name)) else { continue };
         let keys = ["basic_auth_credentials", "read_only_users"];
         if let Some(variable) = keys.iter().find_map(|key| config.variable(&format!("{section}.{key}"))) {
@@ -38,8 +38,8 @@ fn judge(config: &Config, name: &String) -> Result<Movable, String> {
 
 /// Takes a user out of every section. A section that loses its last user goes on requiring a login.
 pub fn remove(config: &mut Config, name: &str) {
-    for door in &DOORS {
-        let Some(keys) = (door.login_keys)(config) else { continue };
+    for listener in &LISTENERS {
+        let Some(keys) = (listener.login_keys)(config) else { continue };
         let Some(users) = &mut keys.users.0 else { continue };
         if users.remove(name).is_some() && users.is_empty() {
             (keys.users.0, *keys.require_login) = (None, true);

@@ -8,7 +8,7 @@ use super::keys::{AllocatorSection, DiskInformer, IpfsSection, NotificationsSect
 use super::schema::{env_name, lookup};
 use super::setting::{ByteSize, Credentials, DiskMetric, Network};
 use super::Login;
-use super::{keys, Admits, Api, Config, HttpDoor};
+use super::{keys, Admits, Api, Config, HttpListener};
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::elsewhere;
@@ -327,14 +327,14 @@ fn notifications(config: &Config, warnings: &mut Vec<String>) -> Result<()> {
 
 fn apis(config: &Config, warnings: &mut Vec<String>) -> Result<()> {
     for http in config.http_sections() {
-        http_door(&http)?;
+        http_listener(&http)?;
         match (secured(&http), &http.api) {
             // A peer does its work without its metrics.
             (Err(error), Api::Figures(_)) => warnings.push(error.message().to_owned()),
             (result, _) => result?,
         }
         match http.api {
-            Api::Rest(api) | Api::Pinning(api) => rest_api(http.door.section, api)?,
+            Api::Rest(api) | Api::Pinning(api) => rest_api(http.listener.section, api)?,
             Api::Proxy(proxy) => all_sockets(
                 "api.ipfsproxy.node_multiaddress",
                 &proxy.node_multiaddress,
@@ -348,9 +348,9 @@ fn apis(config: &Config, warnings: &mut Vec<String>) -> Result<()> {
 }
 
 /// What all sections have that speak HTTP.
-fn http_door(http: &HttpDoor<'_>) -> Result<()> {
-    let (section, key) = (http.door.section, http.door.path());
-    let example = format!("/ip4/127.0.0.1/tcp/{}", http.door.port);
+fn http_listener(http: &HttpListener<'_>) -> Result<()> {
+    let (section, key) = (http.listener.section, http.listener.path());
+    let example = format!("/ip4/127.0.0.1/tcp/{}", http.listener.port);
     match http.api {
         Api::Proxy(_) => all_sockets(&key, http.listen, &example)?,
         _ => all_tcp(&key, http.listen, &example)?,
@@ -360,9 +360,9 @@ fn http_door(http: &HttpDoor<'_>) -> Result<()> {
     host_names(&format!("{section}.allowed_hosts"), http.allowed_hosts.unwrap_or_default())
 }
 
-fn secured(http: &HttpDoor<'_>) -> Result<()> {
-    certificate(http.door.section, http.ssl_cert_file, http.ssl_key_file)?;
-    credentials(http.door.section, http.users)
+fn secured(http: &HttpListener<'_>) -> Result<()> {
+    certificate(http.listener.section, http.ssl_cert_file, http.ssl_key_file)?;
+    credentials(http.listener.section, http.users)
 }
 
 /// Most connections that a configuration may grant: each holds a file descriptor.
@@ -424,13 +424,13 @@ fn readers(section: &str, api: &RestApiConfig) -> Result<()> {
 /// Passwords that anybody on the way can read.
 fn unencrypted(config: &Config, warnings: &mut Vec<String>) {
     // The proxy says so itself.
-    let could = |http: &HttpDoor<'_>| http.scheme() == "http" && !matches!(http.api, Api::Proxy(_));
-    for http in config.http_doors().filter(|http| http.login() == Login::Everyone && could(http)) {
+    let could = |http: &HttpListener<'_>| http.scheme() == "http" && !matches!(http.api, Api::Proxy(_));
+    for http in config.http_listeners().filter(|http| http.login() == Login::Everyone && could(http)) {
         if let Some(address) = beyond(http.listen) {
             warnings.push(format!(
                 "{} asks for passwords at \"{address}\" without TLS, so anyone on the network path can read them; \
                  set ssl_cert_file and ssl_key_file, or listen on 127.0.0.1 behind a proxy with TLS",
-                http.door.section
+                http.listener.section
             ));
         }
     }
@@ -665,10 +665,12 @@ pub(super) fn exposure(config: &Config, insecure_no_secret: bool) -> Result<()> 
             ));
         }
     }
-    let asks_nobody = |http: &HttpDoor<'_>| http.login() == Login::Nobody && !http.open_to_network;
-    for http in config.http_doors().filter(|http| http.door.admits == Admits::Users && asks_nobody(http)) {
+    let asks_nobody = |http: &HttpListener<'_>| http.login() == Login::Nobody && !http.open_to_network;
+    for http in
+        config.http_listeners().filter(|http| http.listener.admits == Admits::Users && asks_nobody(http))
+    {
         if let Some(address) = beyond(http.listen) {
-            let (key, section) = (http.door.path(), http.door.section);
+            let (key, section) = (http.listener.path(), http.listener.section);
             let users = match config.variable(&key) {
                 Some(_) => env_name(&format!("{section}.basic_auth_credentials")),
                 None => "basic_auth_credentials".to_owned(),

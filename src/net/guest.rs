@@ -1,12 +1,12 @@
 //! What a guest may do: ask one question.
 //!
 //! Whoever is invited has the key of that invitation and nothing else. With it a connection is sealed like any other, but
-//! it never becomes one of the host's: the guest says one thing, the [`Porter`] answers, and that was all. So no call and
+//! it never becomes one of the host's: the guest says one thing, the [`AdmissionPolicy`] answers, and that was all. So no call and
 //! no protocol of the cluster is within its reach.
 
 use super::handshake::Failure;
 use super::hello::{self, Way};
-use super::keys::{Key, Porter};
+use super::keys::{AdmissionPolicy, Key};
 use super::sealed::{self, Credentials, Sealed, Terms};
 use super::transport::{self, Socket};
 use super::{sentences, split_p2p};
@@ -22,7 +22,7 @@ use std::time::Duration;
 
 /// Longest question and longest answer.
 const MAX_WORDS: usize = 64 << 10;
-/// How long the whole conversation may take: the porter asks the cluster.
+/// How long the whole conversation may take: the admission policy asks the cluster.
 const LIMIT: Duration = Duration::from_secs(30);
 /// How long the other machine may take to accept the connection.
 const DIAL: Duration = Duration::from_secs(10);
@@ -57,11 +57,11 @@ async fn hear<S: AsyncRead + Unpin>(io: &mut S) -> io::Result<Vec<u8>> {
 
 impl Guest {
     /// Hears the question, has it answered, and closes the connection.
-    pub(super) async fn serve(mut self, porter: Option<Arc<dyn Porter>>) {
+    pub(super) async fn serve(mut self, admission: Option<Arc<dyn AdmissionPolicy>>) {
         let work = async {
             let question = hear(&mut self.io).await?;
-            let answer = match porter {
-                Some(porter) => porter.receive(self.peer, self.invitation, self.secret, question).await,
+            let answer = match admission {
+                Some(admission) => admission.receive(self.peer, self.invitation, self.secret, question).await,
                 // Nobody can say anything yet.
                 None => Vec::new(),
             };

@@ -167,7 +167,7 @@ impl Handshake {
             Met::Peer(peer, muxer) => Ok((peer, muxer)),
             Met::Guest(guest) => {
                 let peer = guest.peer;
-                guest.serve(self.keys.porter()).await;
+                guest.serve(self.keys.admission()).await;
                 Err(Failure::Guest(peer))
             }
         }

@@ -55,7 +55,7 @@ impl fmt::Debug for Keyring {
 
 /// Knows the members, and answers guests.
 #[async_trait]
-pub trait Porter: Send + Sync + 'static {
+pub trait AdmissionPolicy: Send + Sync + 'static {
     /// Whether this peer, who has proven who it is, is a member.
     fn is_member(&self, peer: &PeerId) -> bool;
     /// The answer to a guest's question. `secret` is the present one, which the guest may learn from it.
@@ -71,7 +71,7 @@ pub struct Keys {
 #[derive(Default)]
 struct Inner {
     ring: RwLock<Arc<Keyring>>,
-    porter: RwLock<Option<Arc<dyn Porter>>>,
+    admission: RwLock<Option<Arc<dyn AdmissionPolicy>>>,
     hosts: RwLock<Vec<Weak<Shared>>>,
     /// While the keys are unconfirmed: the peers that a change of key has dropped.
     unconfirmed: RwLock<Option<Vec<PeerId>>>,
@@ -113,11 +113,11 @@ impl Keys {
         if before.present == present {
             return;
         }
-        let porter = self.porter();
+        let admission = self.admission();
         for host in self.inner.hosts.read().iter().filter_map(Weak::upgrade) {
             host.renew_discovery();
             for peer in host.connected() {
-                if !porter.as_ref().is_some_and(|porter| porter.is_member(&peer)) {
+                if !admission.as_ref().is_some_and(|admission| admission.is_member(&peer)) {
                     host.drop_peer(peer);
                     if let Some(dropped) = &mut *self.inner.unconfirmed.write() {
                         dropped.push(peer);
@@ -168,12 +168,12 @@ impl Keys {
     }
 
     /// Who is asked about members and guests. Without one there are neither.
-    pub fn set_porter(&self, porter: Arc<dyn Porter>) {
-        *self.inner.porter.write() = Some(porter);
+    pub fn set_admission(&self, admission: Arc<dyn AdmissionPolicy>) {
+        *self.inner.admission.write() = Some(admission);
     }
 
-    pub(super) fn porter(&self) -> Option<Arc<dyn Porter>> {
-        self.inner.porter.read().clone()
+    pub(super) fn admission(&self) -> Option<Arc<dyn AdmissionPolicy>> {
+        self.inner.admission.read().clone()
     }
 
     /// Closes a network that has no key to all but the members, or opens it again.
@@ -195,7 +195,7 @@ impl Keys {
     pub(super) fn lets_in(&self, peer: &PeerId, pass: Pass) -> bool {
         match pass {
             Pass::Anyone => true,
-            Pass::Members => self.porter().is_some_and(|porter| porter.is_member(peer)),
+            Pass::Members => self.admission().is_some_and(|admission| admission.is_member(peer)),
             Pass::Guest(_) => false,
         }
     }

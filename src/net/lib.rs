@@ -28,7 +28,7 @@ mod swarm;
 mod transport;
 mod version;
 
-pub use keys::{Key, Keyring, Keys, Pass, Porter};
+pub use keys::{AdmissionPolicy, Key, Keyring, Keys, Pass};
 pub use transport::{multiaddr, socket_of};
 
 use futures::channel::oneshot;
@@ -140,9 +140,9 @@ impl Host {
 
     /// The same; with `strangers`, as a host of the public network.
     pub async fn start_among(config: HostConfig, strangers: Option<&Strangers>) -> Result<Host> {
-        let (gate, backlog) = strangers.map(|all| (all.gate.clone(), all.backlog.clone())).unzip();
+        let (limiter, backlog) = strangers.map(|all| (all.limiter.clone(), all.backlog.clone())).unzip();
         let peer = config.keypair.public().to_peer_id();
-        let traffic = Arc::new(transport::Traffic::new(gate.clone()));
+        let traffic = Arc::new(transport::Traffic::new(limiter.clone()));
         let mut handshake =
             handshake::Handshake::new(&config.keypair, config.keys.clone(), config.dial_timeout)?;
         handshake.backlog.clone_from(&backlog);
@@ -182,7 +182,7 @@ impl Host {
             log::warn!("{error}; continuing without it");
         }
 
-        let (shared, bell) = Shared::new();
+        let (shared, wakeups) = Shared::new();
         config.keys.tell(&shared);
         if let Some(backlog) = &backlog {
             backlog.host.get_or_init(|| Arc::downgrade(&shared));
@@ -191,7 +191,7 @@ impl Host {
         let mut task = swarm::Task {
             swarm,
             commands: orders,
-            bell,
+            wakeups,
             shared: shared.clone(),
             registry: registry.clone(),
             discovery: None,
@@ -200,7 +200,7 @@ impl Host {
             announce: config.announce.clone(),
             max_connections: config.max_connections,
             dials: swarm::Dials::default(),
-            dht: gate.map(Dht::new),
+            dht: limiter.map(Dht::new),
             backlog: backlog.clone(),
         };
         task.await_listeners(&listeners, LISTEN_WAIT).await;

@@ -91,17 +91,17 @@ pub(super) struct State {
     closed: bool,
 }
 
-/// [`State`] under its lock, and the bell that tells the task to look at it.
+/// [`State`] under its lock, and the channel that tells the task to look at it.
 pub(super) struct Shared {
     state: Mutex<State>,
-    bell: async_channel::Sender<()>,
+    wakeups: async_channel::Sender<()>,
 }
 
 impl Shared {
-    /// The shared state and the task's end of the bell.
+    /// The shared state and the task's end of the channel.
     pub(super) fn new() -> (Arc<Shared>, async_channel::Receiver<()>) {
-        let (bell, rung) = async_channel::bounded(1);
-        (Arc::new(Shared { state: Mutex::default(), bell }), rung)
+        let (wakeups, woken) = async_channel::bounded(1);
+        (Arc::new(Shared { state: Mutex::default(), wakeups }), woken)
     }
 
     /// The state. The lock is held for moments and never across an await.
@@ -109,9 +109,9 @@ impl Shared {
         self.state.lock()
     }
 
-    fn ring(&self) {
-        // Full means that it rings already.
-        let _ = self.bell.try_send(());
+    fn notify(&self) {
+        // Full means that a wake-up is pending.
+        let _ = self.wakeups.try_send(());
     }
 
     /// Replaces the addresses of a peer.
@@ -120,7 +120,7 @@ impl Shared {
         if state.book.tell(peer, addresses) {
             state.nudged.insert(peer);
             drop(state);
-            self.ring();
+            self.notify();
         }
     }
 
@@ -130,26 +130,26 @@ impl Shared {
         if state.book.learn(peer, addresses) {
             state.nudged.insert(peer);
             drop(state);
-            self.ring();
+            self.notify();
         }
     }
 
     /// Replaces the peers to keep.
     pub(super) fn keep(&self, peers: Vec<PeerId>) {
         self.lock().keep = Some(peers);
-        self.ring();
+        self.notify();
     }
 
     /// Asks for all connections of a peer to be closed.
     pub(super) fn drop_peer(&self, peer: PeerId) {
         self.lock().dropped.insert(peer);
-        self.ring();
+        self.notify();
     }
 
     /// Asks for the search on the local network to begin anew.
     pub(super) fn renew_discovery(&self) {
         self.lock().renewed = true;
-        self.ring();
+        self.notify();
     }
 
     /// Connected peers, sorted.
@@ -219,7 +219,7 @@ struct Dial {
 enum Turn {
     Command(Command),
     Orphaned,
-    Bell,
+    Notify,
     Event(Box<SwarmEvent<BehaviourEvent>>),
     Found(Announcement),
     Due,
@@ -228,7 +228,7 @@ enum Turn {
 pub(super) struct Task {
     pub(super) swarm: Swarm<Behaviour>,
     pub(super) commands: async_channel::Receiver<Command>,
-    pub(super) bell: async_channel::Receiver<()>,
+    pub(super) wakeups: async_channel::Receiver<()>,
     pub(super) shared: Arc<Shared>,
     pub(super) registry: Registry,
     pub(super) discovery: Option<Discovery>,
@@ -300,7 +300,7 @@ impl Task {
                     self.close().await;
                     return;
                 }
-                Turn::Bell => self.on_bell(),
+                Turn::Notify => self.on_notify(),
                 Turn::Event(event) => self.on_event(*event),
                 Turn::Found(found) => self.on_found(found),
                 Turn::Due => {
@@ -327,12 +327,12 @@ impl Task {
             Turn::Due
         };
         let command = async { self.commands.recv().await.map_or(Turn::Orphaned, Turn::Command) };
-        let bell = async {
-            // The bell's other end lives as long as the shared state, which we hold.
-            if self.bell.recv().await.is_err() {
+        let notify = async {
+            // The channel's other end lives as long as the shared state, which we hold.
+            if self.wakeups.recv().await.is_err() {
                 std::future::pending::<()>().await;
             }
-            Turn::Bell
+            Turn::Notify
         };
         let found = async {
             match &self.discovery {
@@ -341,11 +341,11 @@ impl Task {
             }
         };
         let event = async { Turn::Event(Box::new(self.swarm.select_next_some().await)) };
-        let wishes = smol::future::or(command, bell);
+        let wishes = smol::future::or(command, notify);
         smol::future::or(wishes, smol::future::or(event, smol::future::or(found, due))).await
     }
 
-    fn on_bell(&mut self) {
+    fn on_notify(&mut self) {
         let (keep, nudged, dropped, renewed) = {
             let mut state = self.shared.lock();
             let state = &mut *state;

@@ -9,7 +9,7 @@
 //! the limit it was given. Source ports are never reused: that only serves hole punching, which we do not do.
 
 use super::interfaces::{Change, Interfaces};
-use super::strangers::Gate;
+use super::strangers::ConnectionLimiter;
 use async_io::Async;
 use futures::future::{self, BoxFuture, Ready};
 use futures::stream::SelectAll;
@@ -45,12 +45,12 @@ pub(super) struct Traffic {
     received: AtomicU64,
     sent: AtomicU64,
     /// Only on the public network.
-    gate: Option<Arc<Gate>>,
+    limiter: Option<Arc<ConnectionLimiter>>,
 }
 
 impl Traffic {
-    pub(super) fn new(gate: Option<Arc<Gate>>) -> Traffic {
-        Traffic { gate, ..Traffic::default() }
+    pub(super) fn new(limiter: Option<Arc<ConnectionLimiter>>) -> Traffic {
+        Traffic { limiter, ..Traffic::default() }
     }
 
     /// Bytes received and sent since the host started.
@@ -252,7 +252,9 @@ async fn connect(target: Target, limit: Duration, traffic: Arc<Traffic>) -> io::
         };
         let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
         for address in addresses {
-            if let Some(Err(refusal)) = traffic.gate.as_ref().map(|gate| gate.dial(address, Instant::now())) {
+            if let Some(Err(refusal)) =
+                traffic.limiter.as_ref().map(|limiter| limiter.dial(address, Instant::now()))
+            {
                 failure = refusal;
                 continue;
             }
@@ -260,10 +262,10 @@ async fn connect(target: Target, limit: Duration, traffic: Arc<Traffic>) -> io::
                 Ok(stream) => return Socket::new(stream.into_inner()?, traffic),
                 Err(error) => failure = error,
             }
-            if let (Some(gate), io::ErrorKind::NetworkUnreachable | io::ErrorKind::AddrNotAvailable) =
-                (&traffic.gate, failure.kind())
+            if let (Some(limiter), io::ErrorKind::NetworkUnreachable | io::ErrorKind::AddrNotAvailable) =
+                (&traffic.limiter, failure.kind())
             {
-                gate.refund();
+                limiter.refund();
             }
         }
         Err(failure)
@@ -432,9 +434,9 @@ impl Listener {
                 Ok((_, remote))
                     if self
                         .traffic
-                        .gate
+                        .limiter
                         .as_ref()
-                        .is_some_and(|gate| !gate.accept(remote.ip(), Instant::now())) =>
+                        .is_some_and(|limiter| !limiter.accept(remote.ip(), Instant::now())) =>
                 {
                     // A flood must not keep the executor's thread.
                     cx.waker().wake_by_ref();

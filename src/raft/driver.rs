@@ -2,7 +2,7 @@
 //!
 //! A [`Driver`] has no clock, no thread, no socket and no randomness but its seed. It is fed [`Input`]s (a tick, a
 //! frame, a proposal …), then [`Driver::turn`] does everything that follows from them and hands what must leave
-//! to the [`Outlet`]. `pump.rs` drives it in the daemon, `pinfold_sim` in the simulator: the same code.
+//! to the [`Outlet`]. `raft_loop.rs` drives it in the daemon, `pinfold_sim` in the simulator: the same code.
 //!
 //! The order of a turn is the heart of the matter (see [`Driver::turn`]): a leader's messages leave before its
 //! own disk is asked, because the followers' disks may work at the same time; a follower's answers leave only
@@ -11,24 +11,24 @@
 //! said for the driver while it waits for the disk (see [`super::presence`]).
 //!
 //! Its parts: this file turns and ticks; `messages` hears and speaks, `strangers` says whom it hears, `commands` proposes
-//! and applies, `members` plans changes of membership, `office` is what a leader owes the others, `candidacy` what follows
-//! from its death, `calm` whether it may rest.
+//! and applies, `members` plans changes of membership, `leader_state` is what a leader owes the others, `candidacy` what follows
+//! from its death, `idle_state` whether it may quiesce.
 //!
 //! Any error that comes out of here is the end of this peer's consensus. It must never be caught and
 //! continued: the memory's idea of the disk is no longer sure.
 
 mod bugs;
-mod calm;
 mod candidacy;
 mod commands;
+mod idle_state;
+mod leader_state;
 mod members;
 mod messages;
-mod office;
 mod strangers;
 mod superseded;
 
-pub use calm::Calm;
-pub use office::NEWS_WAIT;
+pub use idle_state::IdleState;
+pub use leader_state::NEWS_WAIT;
 pub use superseded::Superseded;
 
 use super::journal::Journal;
@@ -41,8 +41,8 @@ use super::storage::{Disk, Failure};
 use super::waiter::Waiter;
 use super::{settings::RaftSettings, Status};
 use candidacy::Candidacy;
+use leader_state::LeaderState;
 use libp2p::PeerId;
-use office::Office;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::planted::{self, Bug};
@@ -154,7 +154,7 @@ pub struct Driver {
     superseded: Option<Superseded>,
     heard: u64,
     /// There while this peer leads.
-    office: Option<Office>,
+    leader_state: Option<LeaderState>,
     candidacy: Option<Candidacy>,
     looked: u64,
     applied: Applied,
@@ -207,7 +207,7 @@ impl Driver {
             removed: false,
             superseded: None,
             heard: 0,
-            office: None,
+            leader_state: None,
             candidacy: None,
             looked: 0,
             applied,
@@ -236,7 +236,7 @@ impl Driver {
     /// # Errors
     /// This peer's consensus is over.
     pub fn turn(&mut self, out: &mut dyn Outlet) -> Result<bool> {
-        self.take_office();
+        self.begin_leading();
         self.propose_commands();
         self.propose_membership();
         if let Some(name) = self.reads.ask(self.now) {
@@ -311,13 +311,14 @@ impl Driver {
     /// # Errors
     /// This peer's consensus is over.
     pub fn input(&mut self, input: Input, out: &mut dyn Outlet) -> Result<()> {
-        self.take_office();
+        self.begin_leading();
         match input {
             Input::Tick => return self.tick(out),
             Input::Frame(sender, frame) => return self.receive(sender, frame, out),
             Input::Unreachable(id) => {
                 self.node.report_unreachable(id);
-                let verdict = self.office.as_mut().and_then(|office| office.outgoing.unreachable(id));
+                let verdict =
+                    self.leader_state.as_mut().and_then(|leader_state| leader_state.outgoing.unreachable(id));
                 self.report_snapshot(id, verdict);
             }
             Input::Lost(peer) => self.lost(&peer),
@@ -337,7 +338,7 @@ impl Driver {
                     self.node.raft.bcast_append();
                     // Also where nobody is there to be told.
                     let committed = self.node.raft.raft_log.committed;
-                    self.office.iter_mut().for_each(|office| office.says(committed));
+                    self.leader_state.iter_mut().for_each(|leader_state| leader_state.says(committed));
                 }
             }
             Input::WaitApplied(index, reply) => self.wait_applied(index, reply),
@@ -347,9 +348,9 @@ impl Driver {
             Input::RemoveMember(peer, reply) => self.remove_member(&peer, reply),
             Input::HandOver(reply) => {
                 let deadline = self.now + 2 * self.settings.election_ticks as u64;
-                match &mut self.office {
-                    Some(office) => {
-                        office.handing_over.push(Waiter::new(reply, deadline));
+                match &mut self.leader_state {
+                    Some(leader_state) => {
+                        leader_state.handing_over.push(Waiter::new(reply, deadline));
                         self.hand_over();
                     }
                     None => drop(reply.try_send(Ok(()))),
@@ -362,11 +363,14 @@ impl Driver {
             }
             Input::SnapshotStarted(id) => {
                 let now = self.now;
-                self.office.iter_mut().for_each(|office| office.outgoing.started(id, now));
+                self.leader_state.iter_mut().for_each(|leader_state| leader_state.outgoing.started(id, now));
             }
             Input::SnapshotEnded(id, good) => {
                 let now = self.now;
-                let verdict = self.office.as_mut().and_then(|office| office.outgoing.ended(id, good, now));
+                let verdict = self
+                    .leader_state
+                    .as_mut()
+                    .and_then(|leader_state| leader_state.outgoing.ended(id, good, now));
                 self.report_snapshot(id, verdict);
             }
             Input::Flushed(result) => {
@@ -449,8 +453,8 @@ impl Driver {
     /// Answers everyone who waits: this peer stops.
     pub fn abandon(&mut self, error: &Error) {
         self.proposals.abandon(error);
-        if let Some(office) = self.office.take() {
-            office.resign(error);
+        if let Some(leader_state) = self.leader_state.take() {
+            leader_state.resign(error);
         }
         for reply in std::mem::take(&mut self.applied_waiters).into_values().flatten() {
             let _ = reply.try_send(Err(error.clone()));
@@ -492,10 +496,10 @@ impl Driver {
             !replies.is_empty()
         });
         let now = self.now;
-        if let Some(office) = &mut self.office {
-            office.queue.expire(now);
+        if let Some(leader_state) = &mut self.leader_state {
+            leader_state.queue.expire(now);
             let late = "no other voter took over leadership in time: none is connected and caught up";
-            office.handing_over.retain_mut(|waiter| waiter.goes_on(now, late));
+            leader_state.handing_over.retain_mut(|waiter| waiter.goes_on(now, late));
         }
         if now - self.looked >= self.settings.look_ticks {
             self.looked = now;
@@ -505,18 +509,19 @@ impl Driver {
         }
         if self.leads() {
             self.heard = now;
-            self.keep_office();
+            self.keep_leading();
             self.repeat_commits();
             self.hand_over();
             self.promote();
-            self.yield_office();
+            self.stop_leading();
             let (start, install) = (self.settings.start_ticks, self.settings.install_ticks);
             let progress = self.node.raft.prs();
             let waits = |id| {
                 progress.get(id).filter(|p| p.state == ProgressState::Snapshot).map(|p| p.committed_index)
             };
-            let office = self.office.as_mut();
-            let overdue = office.map(|office| office.outgoing.overdue(now, start, install, waits));
+            let leader_state = self.leader_state.as_mut();
+            let overdue =
+                leader_state.map(|leader_state| leader_state.outgoing.overdue(now, start, install, waits));
             for (id, verdict) in overdue.into_iter().flatten() {
                 self.report_snapshot(id, Some(verdict));
             }
@@ -539,11 +544,11 @@ impl Driver {
         if role != self.role {
             self.role = role;
             self.rolls += 1;
-            if let Some(office) = &mut self.office {
-                office.renew(self.now);
+            if let Some(leader_state) = &mut self.leader_state {
+                leader_state.renew(self.now);
             }
         }
-        self.take_office();
+        self.begin_leading();
         let base = self.settings.election_ticks;
         let timeout = base + (self.settings.mix(1_000 + self.rolls) % base as u64) as usize;
         if self.node.raft.randomized_election_timeout() != timeout {
@@ -552,9 +557,9 @@ impl Driver {
     }
 
     /// Begins to lead, when Raft says so.
-    fn take_office(&mut self) {
-        if self.leads() && self.office.is_none() {
-            self.office = Some(Office::taken_at(self.now));
+    fn begin_leading(&mut self) {
+        if self.leads() && self.leader_state.is_none() {
+            self.leader_state = Some(LeaderState::taken_at(self.now));
         }
     }
 
@@ -568,8 +573,8 @@ impl Driver {
             if led {
                 self.proposals.abandon(&error);
             }
-            if let Some(office) = self.office.take() {
-                office.resign(&error);
+            if let Some(leader_state) = self.leader_state.take() {
+                leader_state.resign(&error);
             }
         }
         self.note_commit();

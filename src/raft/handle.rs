@@ -14,7 +14,7 @@ use super::inbox::{self, Inbox, Mail, Refusal};
 use super::journal::Journal;
 use super::presence::Watch;
 use super::proposals::{Committed, Reply};
-use super::pump::{self, Pump};
+use super::raft_loop::{self, RaftLoop};
 use super::settings::RaftSettings;
 use super::shared::Shared;
 use super::wire::{MemberRequest, MemberRequestKind, ProposeRequest, Wire};
@@ -33,7 +33,7 @@ use std::time::{Duration, Instant};
 
 /// Before the leader is asked for a change of members again, unless something changed.
 const PAUSE: Duration = Duration::from_millis(25);
-/// What an answer may be late beyond its own limit before the pump is taken for hanging.
+/// What an answer may be late beyond its own limit before the Raft loop is taken for hanging.
 const GRACE: Duration = Duration::from_secs(2);
 /// The longest that stopping may take: one flush of the state.
 const STOP: Duration = Duration::from_secs(30);
@@ -89,7 +89,7 @@ enum LeaderIs {
 }
 
 impl Consensus {
-    /// Starts consensus on these stores: prepares them, then starts the pump. Blocks on the disk.
+    /// Starts consensus on these stores: prepares them, then starts the Raft loop. Blocks on the disk.
     pub fn start(
         config: ConsensusConfig,
         start: Start,
@@ -116,8 +116,9 @@ impl Consensus {
             streams: AtomicUsize::new(0),
         });
         let watch = Watch::new(settings.heartbeat_ticks, settings.heartbeat());
-        runtime::spawn(pump::speak(Arc::downgrade(&inner), shared, settings.heartbeat(), watch)).detach();
-        runtime::spawn(Pump::new(driver, &settings, &inner).run(failure)).detach();
+        runtime::spawn(raft_loop::speak(Arc::downgrade(&inner), shared, settings.heartbeat(), watch))
+            .detach();
+        runtime::spawn(RaftLoop::new(driver, &settings, &inner).run(failure)).detach();
         Ok(Consensus { inner })
     }
 
@@ -496,8 +497,8 @@ impl Consensus {
             let rest = deadline.saturating_duration_since(Instant::now());
             let leader = self.wait_leader(self.inner.config.wait_for_leader.min(rest)).await?;
             let watch = self.inner.shared.watch();
-            let office = Some((leader.raft_id, self.status().term));
-            if asked.is_some() && asked != office {
+            let leader_state = Some((leader.raft_id, self.status().term));
+            if asked.is_some() && asked != leader_state {
                 further += 1;
                 if further > retries {
                     return Err(lost.unwrap_or_else(|| self.no_leader()).context(format!(
@@ -506,7 +507,7 @@ impl Consensus {
                     )));
                 }
             }
-            asked = office;
+            asked = leader_state;
             let here = leader.raft_id == self.inner.raft_id;
             let rest = deadline.saturating_duration_since(Instant::now()).max(PAUSE);
             let error = match attempt(if here { LeaderIs::Here } else { LeaderIs::At(leader) }, rest).await {

@@ -1,4 +1,4 @@
-//! What waits for the pump, in the order of arrival.
+//! What waits for the Raft loop, in the order of arrival.
 
 use super::driver::Input;
 use parking_lot::Mutex;
@@ -29,7 +29,7 @@ pub(super) struct Inbox(Mutex<Letters>);
 struct Letters {
     waiting: Vec<Mail>,
     closed: bool,
-    pump: Option<Waker>,
+    raft_loop: Option<Waker>,
 }
 
 impl Inbox {
@@ -39,11 +39,11 @@ impl Inbox {
 
     /// For what must not get lost, such as the result of a flush: nobody would ask for it again. There are few of these.
     pub(super) fn deliver(&self, mail: Mail) {
-        // A pump that has stopped needs nothing.
+        // A loop that has stopped needs nothing.
         let _ = self.put(mail, usize::MAX);
     }
 
-    /// A hint that is dropped when the pump is busy anyway.
+    /// A hint that is dropped when the Raft loop is busy anyway.
     pub(super) fn hint(&self, mail: Mail) {
         let _ = self.put(mail, CAPACITY);
     }
@@ -57,9 +57,9 @@ impl Inbox {
             return Err(Refusal::Full);
         }
         letters.waiting.push(mail);
-        let pump = letters.pump.take();
+        let raft_loop = letters.raft_loop.take();
         drop(letters);
-        pump.into_iter().for_each(Waker::wake);
+        raft_loop.into_iter().for_each(Waker::wake);
         Ok(())
     }
 
@@ -70,7 +70,7 @@ impl Inbox {
             if letters.closed || !letters.waiting.is_empty() {
                 return Poll::Ready(());
             }
-            letters.pump = Some(cx.waker().clone());
+            letters.raft_loop = Some(cx.waker().clone());
             Poll::Pending
         })
         .await;
@@ -85,7 +85,7 @@ impl Inbox {
     /// Drops what waits, which closes the channels that its senders listen on.
     pub(super) fn close(&self) {
         let letters = std::mem::replace(&mut *self.0.lock(), Letters { closed: true, ..Letters::default() });
-        letters.pump.into_iter().for_each(Waker::wake);
+        letters.raft_loop.into_iter().for_each(Waker::wake);
     }
 }
 
@@ -109,17 +109,17 @@ mod tests {
     #[test]
     fn mail_and_closing_wake_the_pump() {
         let inbox = Arc::new(Inbox::default());
-        let pump = || {
+        let raft_loop = || {
             let inbox = inbox.clone();
             spawn(async move {
                 inbox.filled().await;
                 inbox.take().map(|all| all.len())
             })
         };
-        let waiting = pump();
+        let waiting = raft_loop();
         inbox.hint(Mail::Connected);
         assert_eq!(block_on(waiting), Some(1));
-        let waiting = pump();
+        let waiting = raft_loop();
         inbox.close();
         assert_eq!(block_on(waiting), None);
         assert_eq!(inbox.offer(Input::Tick), Err(Refusal::Closed));

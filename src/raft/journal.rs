@@ -4,7 +4,7 @@
 //! a reader may go on at another one. Applying waits for nobody: it leaves a change here and goes on, each reader takes what is
 //! behind its own place, and who comes too late is told so.
 
-use event_listener::Event as Bell;
+use event_listener::Event as Notify;
 use parking_lot::Mutex;
 use pinfold_state::{Event, Pin};
 use std::collections::VecDeque;
@@ -56,7 +56,7 @@ pub struct Expired {
 
 pub struct Journal {
     kept: Mutex<Kept>,
-    news: Bell,
+    news: Notify,
 }
 
 struct Kept {
@@ -78,7 +78,7 @@ impl Journal {
             most: KEPT_UNREAD,
             expired: Expired::default(),
         };
-        Journal { kept: Mutex::new(kept), news: Bell::new() }
+        Journal { kept: Mutex::new(kept), news: Notify::new() }
     }
 
     /// Takes what a log entry changed.

@@ -5,7 +5,7 @@
 //!
 //! ```text
 //!  Consensus (handle.rs) ──Input──> inbox ──> Driver (driver.rs) ──> LogStore, StateStore
-//!      ^   ^                         ^  (pump.rs)              │
+//!      ^   ^                         ^  (raft_loop.rs)              │
 //!   propose, read …         frames from peers                  └──Outlet──> Wire (wire.rs, wire_rpc.rs)
 //! ```
 //!
@@ -13,14 +13,14 @@
 //!
 //! 1. [`Consensus::propose`] checks and encodes the command, and puts [`driver::Input::Propose`] into the leader's inbox, its
 //!    own or, by [`Wire::propose`] and `handle_propose`, another peer's.
-//! 2. The pump hands what the inbox has to [`driver::Driver::input`], where the proposal waits in a batch with others.
+//! 2. The Raft loop hands what the inbox has to [`driver::Driver::input`], where the proposal waits in a batch with others.
 //! 3. [`driver::Driver::turn`] proposes the batch to raft-rs, sends the entries to the followers, and appends them to the
 //!    log, which flushes. A follower does the same in its own `turn` and acknowledges.
 //! 4. With a majority of acknowledgements the entries are committed: `Driver::apply` gives each to
 //!    [`Machine::apply_entry`](pinfold_state::Machine::apply_entry), and `Proposals::applied` answers who waits in `propose`.
 //! 5. What applying changed goes out as [`Event`](pinfold_state::Event)s, to the tracker among others.
 //!
-//! Read in this order: `driver`, `proposals`, `reads`, `membership`, `snapshot`, `bootstrap`, `pump`, `rest`, `presence`, `handle`.
+//! Read in this order: `driver`, `proposals`, `reads`, `membership`, `snapshot`, `bootstrap`, `raft_loop`, `quiescence`, `presence`, `handle`.
 //!
 //! What holds: a command is answered only when a majority has it durably and this peer has applied it; every
 //! queue is bounded and refuses when full; nothing waits for ever; a disk error ends this peer's consensus
@@ -37,10 +37,10 @@ pub mod membership;
 pub mod message;
 pub mod presence;
 pub mod proposals;
-mod pump;
+mod quiescence;
+mod raft_loop;
 pub mod reads;
 pub mod recover;
-mod rest;
 pub mod settings;
 mod shared;
 pub mod snapshot;
@@ -61,7 +61,7 @@ use libp2p::PeerId;
 use pinfold_state::{Member, RaftId};
 use std::time::Duration;
 
-/// The facility name of this room in the log.
+/// The facility name of this crate in the log.
 pub const LOG: &str = "raft";
 
 /// Settings, from `consensus.raft` of service.json.
@@ -76,7 +76,7 @@ pub struct ConsensusConfig {
     pub wait_for_leader: Duration,
     /// How long one proposal, read or membership change may take in all.
     pub network_timeout: Duration,
-    /// To how many further leaders a proposal is brought, when one loses its office before it is committed.
+    /// To how many further leaders a proposal is brought, when one loses its leadership before it is committed.
     pub commit_retries: u32,
     /// Before a leader that did not take a proposal is asked again; another leader is asked at once.
     pub commit_retry_delay: Duration,

@@ -12,7 +12,7 @@
 //!   limit should be odd.
 //! - A peer whose data directory was lost comes back under a new Raft id; its old id is removed first (it
 //!   will never answer again and must not count for the majority), then the new one added.
-//! - A leader does not remove itself: it hands its office over and the next one removes it. Where it is the only
+//! - A leader does not remove itself: it hands over leadership and the next one removes it. Where it is the only
 //!   voter, the best learner is promoted for it first, whatever the limit.
 //! - Only single steps are used, never joint configurations: raft-rs 0.7 may never leave a joint one when the
 //!   leader changes in between, and no operation here needs two steps to be one.
@@ -241,7 +241,7 @@ pub fn best_successor(reach: &[Reach], leader: RaftId) -> Option<RaftId> {
         .map(|r| r.raft_id)
 }
 
-/// To whom a leader that is a witness gives its office, if it should: a voter that holds content, is heard of and has
+/// To whom a leader that is a witness transfers leadership, if it should: a voter that holds content, is heard of and has
 /// caught up, so that the cluster is without a leader for one message only.
 pub fn instead_of_witness(reach: &[Reach], leader: RaftId, last_index: u64) -> Option<RaftId> {
     if !reach.iter().any(|r| r.raft_id == leader && r.witness) {

@@ -54,9 +54,9 @@ pub enum Body {
     Prove,
     /// It is one: see [`membership_proof`](pinfold_state::membership_proof).
     Proof([u8; PROOF_BYTES]),
-    /// The leader of this term sends its next heartbeat so much later ([`super::rest`]). Only said where every member
+    /// The leader of this term sends its next heartbeat so much later ([`super::quiescence`]). Only said where every member
     /// understands it.
-    Rest {
+    Quiesce {
         term: u64,
         /// Whole milliseconds.
         length: Duration,
@@ -123,7 +123,7 @@ pub fn encode_notice(cluster_id: u64, from: RaftId, to: RaftId, body: &Body) -> 
         Body::Recovered { .. } => 3,
         Body::Prove => 4,
         Body::Proof(_) => 5,
-        Body::Rest { .. } => 6,
+        Body::Quiesce { .. } => 6,
     };
     let mut out = finish(cluster_id, from, to, kind, 0, &[]);
     match body {
@@ -133,7 +133,7 @@ pub fn encode_notice(cluster_id: u64, from: RaftId, to: RaftId, body: &Body) -> 
             }
         }
         Body::Proof(proof) => out.extend_from_slice(proof),
-        Body::Rest { term, length } => {
+        Body::Quiesce { term, length } => {
             for n in [*term, u64::try_from(length.as_millis()).unwrap_or(u64::MAX)] {
                 out.extend_from_slice(&n.to_be_bytes());
             }
@@ -205,7 +205,7 @@ pub fn decode(bytes: &[u8]) -> Result<Frame> {
             proof.copy_from_slice(r.take(PROOF_BYTES)?);
             Body::Proof(proof)
         }
-        6 => Body::Rest { term: r.fixed_u64()?, length: Duration::from_millis(r.fixed_u64()?) },
+        6 => Body::Quiesce { term: r.fixed_u64()?, length: Duration::from_millis(r.fixed_u64()?) },
         _ => return Err(bad("an unknown kind of frame")),
     };
     r.end()?;
@@ -533,7 +533,7 @@ mod tests {
         let frame = decode(&frames[0]).unwrap();
         assert_eq!(frame, Frame { cluster_id: 7, from: 1, to: 2, body: Body::Messages(samples()) });
         let recovered = Body::Recovered { into: 5, upto: Applied { index: 6, term: 7 } };
-        let rest = Body::Rest { term: 3, length: Duration::from_millis(900) };
+        let rest = Body::Quiesce { term: 3, length: Duration::from_millis(900) };
         for body in [Body::Removed, Body::AmIRemoved, recovered, Body::Prove, Body::Proof([7; 32]), rest] {
             assert_eq!(decode(&encode_notice(7, 1, 2, &body)).unwrap().body, body);
         }

@@ -7,7 +7,7 @@
 //!
 //! Nothing that is said here promises anything: a heartbeat that tells of no commit, an answer that confirms no read and
 //! no entry. The network may repeat and delay those as it likes, so that they may leave at any time; what depends on the
-//! disk is said by the driver alone, after its flush. But a disk that hangs must cost a leader its office:
+//! disk is said by the driver alone, after its flush. But a disk that hangs must cost a leader its leadership:
 //! after [`PATIENCE`] without a tick nobody speaks for the driver any more.
 
 use super::message;

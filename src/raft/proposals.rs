@@ -1,7 +1,7 @@
 //! Commands on their way: from a proposer's hand to the answer.
 //!
 //! Every proposal carries an id that its proposer chose at random (eight bytes in the entry's context). The
-//! leader may lose its office, or its answer may get lost on the way back, after the entry is already in
+//! leader may lose its leadership, or its answer may get lost on the way back, after the entry is already in
 //! other logs; the proposer then asks the next leader again *with the same id*, and this table recognises
 //! it: still in the log ([`Proposals::logged`]), or applied lately ([`MAX_RECENT`]). So a retry does not
 //! become a second entry.
@@ -201,7 +201,7 @@ impl Proposals {
         self.waiting.retain(|_, waiting| waiting.goes_on(now, late));
     }
 
-    /// Answers everyone with the error: the leader lost its office, or this peer stops.
+    /// Answers everyone with the error: the leader lost its leadership, or this peer stops.
     pub fn abandon(&mut self, error: &Error) {
         for (_, mut waiting) in self.waiting.drain() {
             waiting.answer(&Err(error.clone()));

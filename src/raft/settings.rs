@@ -54,7 +54,7 @@ pub struct RaftSettings {
     pub ask_ticks: u64,
     /// Ticks after which followers that do not know of a commit are told again.
     pub tell_ticks: u64,
-    /// Ticks without a majority after which a leader gives up its office.
+    /// Ticks without a majority after which a leader gives up its leadership.
     pub lease_ticks: u64,
     /// Ticks between two looks at the log for a truncation.
     pub look_ticks: u64,

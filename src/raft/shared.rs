@@ -1,6 +1,6 @@
-//! What the pump shows to everyone else: status, members, and the stream of events.
+//! What the Raft loop shows to everyone else: status, members, and the stream of events.
 //!
-//! Written by the pump alone, the status after each turn, the members as soon as they change; read by
+//! Written by the Raft loop alone, the status after each turn, the members as soon as they change; read by
 //! anybody without waiting for it.
 
 use super::driver::Driver;
@@ -10,7 +10,7 @@ use super::snapshot::ConfHistory;
 use super::Status;
 use parking_lot::Mutex;
 use pinfold_base::error::Error;
-use pinfold_base::runtime::Bell;
+use pinfold_base::runtime::Notify;
 use pinfold_state::{Event, Member, RaftId};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -63,9 +63,9 @@ pub(super) struct Shared {
     pub(super) ticks: AtomicU64,
     /// Whether it lets some pass, as nothing is due.
     pub(super) waiting: AtomicBool,
-    /// Whether it [rests](super::rest).
-    resting: AtomicBool,
-    rest_is_over: Bell,
+    /// Whether it is [quiescent](super::quiescence).
+    quiescent: AtomicBool,
+    rest_is_over: Notify,
 }
 
 impl Shared {
@@ -82,8 +82,8 @@ impl Shared {
             beats: AtomicU64::new(0),
             ticks: AtomicU64::new(0),
             waiting: AtomicBool::new(false),
-            resting: AtomicBool::new(false),
-            rest_is_over: Bell::default(),
+            quiescent: AtomicBool::new(false),
+            rest_is_over: Notify::default(),
         }
     }
 
@@ -135,15 +135,15 @@ impl Shared {
         self.beats.fetch_add(1, Ordering::Relaxed);
     }
 
-    pub(super) fn set_resting(&self, resting: bool) {
-        if self.resting.swap(resting, Ordering::Relaxed) && !resting {
-            self.rest_is_over.ring();
+    pub(super) fn set_quiescent(&self, quiescent: bool) {
+        if self.quiescent.swap(quiescent, Ordering::Relaxed) && !quiescent {
+            self.rest_is_over.notify();
         }
     }
 
     /// For one task only.
     pub(super) async fn until_rest_is_over(&self) {
-        while self.resting.load(Ordering::Relaxed) {
+        while self.quiescent.load(Ordering::Relaxed) {
             self.rest_is_over.wait().await;
         }
     }

@@ -188,17 +188,17 @@ pub async fn receive(
 }
 
 /// Gives a snapshot chunk by chunk. Blocks on the disk.
-pub struct Giver {
+pub struct SnapshotSender {
     source: Box<dyn SnapshotSource>,
     head: Option<ConfState>,
     rows: u64,
     ended: bool,
 }
 
-impl Giver {
+impl SnapshotSender {
     /// A snapshot of which `conf_state` is the configuration at the source's mark.
     pub fn new(source: Box<dyn SnapshotSource>, conf_state: ConfState) -> Self {
-        Giver { source, head: Some(conf_state), rows: 0, ended: false }
+        SnapshotSender { source, head: Some(conf_state), rows: 0, ended: false }
     }
 
     /// The next chunk; `None` after the end.

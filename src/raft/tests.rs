@@ -1,6 +1,6 @@
 //! Consensus as the daemon runs it: threads, real time, several peers in one process.
 
-mod resting;
+mod quiescent;
 
 use super::snapshot::{Chunk, ChunkStream, SnapshotRequest};
 use super::wire::{MemberRequest, ProposeAnswer, ProposeRequest};
@@ -51,9 +51,9 @@ struct Switch {
     peers: Mutex<HashMap<PeerId, WeakConsensus>>,
     deaf: Mutex<HashSet<PeerId>>,
     asked: AtomicUsize,
-    /// Frames that were sent, and those of them that announce a rest.
+    /// Frames that were sent, and those of them that announce quiescence.
     frames: AtomicUsize,
-    rests: AtomicUsize,
+    quiesces: AtomicUsize,
 }
 
 struct Port {
@@ -84,9 +84,9 @@ impl ChunkStream for Chunks {
 #[async_trait]
 impl Wire for Port {
     fn send(&self, to: &Member, _raft_id: RaftId, frame: Vec<u8>) {
-        let is_rest = matches!(message::decode(&frame).unwrap().body, message::Body::Rest { .. });
+        let is_quiesce = matches!(message::decode(&frame).unwrap().body, message::Body::Quiesce { .. });
         self.switch.frames.fetch_add(1, Ordering::Relaxed);
-        self.switch.rests.fetch_add(usize::from(is_rest), Ordering::Relaxed);
+        self.switch.quiesces.fetch_add(usize::from(is_quiesce), Ordering::Relaxed);
         if let Ok(peer) = self.reach(&to.peer_id) {
             let _ = peer.handle_frame(self.us, &frame);
         }
@@ -206,7 +206,7 @@ fn a_lone_peer_is_ready_without_waiting_for_a_tick() {
             let peer = Peer::run_with(&Arc::default(), config, 1, Start::Found, state, log);
             peer.consensus.wait_ready(LIMIT).await
         };
-        // In a task, the question is asked before the pump has run.
+        // In a task, the question is asked before the Raft loop has run.
         block_on(pinfold_base::runtime::spawn(start)).unwrap();
     }
 }

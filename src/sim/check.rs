@@ -219,7 +219,7 @@ impl Checks {
         }
         if leads && committed > known {
             self.is_safe(peer, node, driver, known, disks)?;
-            // One that has just taken office may have heard of it from the leader before.
+            // One that has just become leader may have heard of it from the leader before.
             let led = self.leaders.get(&term) == Some(&driver.status().raft_id);
             if led && self.model.stamp(committed).is_some_and(|stamp| stamp.term < term) {
                 return Err(broken(

@@ -1,6 +1,6 @@
 //! The simulated cluster: peers with their disks and clocks, moved from one event to the next.
 //!
-//! A peer takes inputs like the pump in the daemon does: while it works on a turn (because its disk takes its time) or
+//! A peer takes inputs like the Raft loop in the daemon does: while it works on a turn (because its disk takes its time) or
 //! stands still, what arrives waits in its inbox; then everything is taken at once and the driver turns once.
 //! Ticks that were missed meanwhile count as one.
 
@@ -35,7 +35,7 @@ const MAX_AT_ONCE: u64 = 100_000;
 pub(super) const CLUSTER: u64 = 0xc1;
 /// How many numbers the Raft ids of one peer's lives are apart.
 pub(super) const LIFE_STEP: u64 = 100;
-/// Inputs that wait for a peer; more frames are lost, as at the pump.
+/// Inputs that wait for a peer; more frames are lost, as at the Raft loop.
 pub(super) const INBOX: usize = 4_096;
 /// Ticks in a heartbeat interval.
 pub(super) const HEARTBEAT: u64 = 4;

@@ -58,7 +58,7 @@ pub enum What {
     Remove(Peer, Peer),
     /// It begins anew if it was removed or never was a member.
     Join(Peer),
-    /// The leader is asked to hand its office over.
+    /// The leader is asked to hand over leadership.
     HandOver(Whom),
     /// Its ticks take so many milliseconds.
     Skew(Peer, u64),

@@ -1,6 +1,6 @@
 //! Snapshots on their way from one simulated peer to another.
 //!
-//! As in the daemon: the giver reads one moment of its state when the stream opens, and the taker has it when the
+//! As in the daemon: the sender reads one moment of its state when the stream opens, and the taker has it when the
 //! stream ends, which may be long after. Meanwhile both go on, and either may crash.
 
 use super::check::Broken;
@@ -8,11 +8,11 @@ use super::cluster::Sim;
 use super::network::{Flight, Peer, TICK};
 use pinfold_base::error::{Error, Result};
 use pinfold_raft::driver::Input;
-use pinfold_raft::snapshot::{Chunk, Giver, Receiver, SnapshotRequest, MAX_STREAMS};
+use pinfold_raft::snapshot::{Chunk, Receiver, SnapshotRequest, SnapshotSender, MAX_STREAMS};
 use pinfold_state::store::StateStore;
 
 impl Sim {
-    /// The taker asks; the giver opens its state.
+    /// The taker asks; the sender opens its state.
     pub(super) fn open_transfer(
         &mut self,
         from: Peer,
@@ -55,8 +55,8 @@ impl Sim {
     }
 
     fn read_state(&self, from: Peer, to: Peer, request: &SnapshotRequest) -> Result<Vec<Chunk>> {
-        let giver = self.nodes.get(&from).ok_or_else(|| Error::not_found("no such peer"))?;
-        let driver = giver.driver.as_ref().ok_or_else(|| Error::unavailable("the peer is down"))?;
+        let snapshot_sender = self.nodes.get(&from).ok_or_else(|| Error::not_found("no such peer"))?;
+        let driver = snapshot_sender.driver.as_ref().ok_or_else(|| Error::unavailable("the peer is down"))?;
         if !self.network.is_open(from, to) || !self.network.is_open(to, from) {
             return Err(Error::unavailable("the peer with the snapshot cannot be reached"));
         }
@@ -67,13 +67,13 @@ impl Sim {
         if self.streams.get(&from).is_some_and(|n| *n >= MAX_STREAMS) {
             return Err(Error::unavailable("enough peers are already being sent the whole state"));
         }
-        let source = giver.state.snapshot()?;
+        let source = snapshot_sender.state.snapshot()?;
         let history = driver.history();
         let at = source.applied().index;
         let conf = history.lock().at(at).ok_or_else(|| Error::internal("no configuration"))?;
-        let mut giver = Giver::new(source, conf);
+        let mut snapshot_sender = SnapshotSender::new(source, conf);
         let mut chunks = Vec::new();
-        while let Some(chunk) = giver.next_chunk()? {
+        while let Some(chunk) = snapshot_sender.next_chunk()? {
             chunks.push(chunk);
         }
         Ok(chunks)
@@ -88,15 +88,15 @@ impl Sim {
         breaks: bool,
     ) -> Result<(), Broken> {
         let there = |sim: &Sim, peer, life| sim.lives(peer) == life && sim.is_up(peer);
-        let giver = there(self, from, from_life);
-        if giver {
+        let snapshot_sender = there(self, from, from_life);
+        if snapshot_sender {
             if let Some(streams) = self.streams.get_mut(&from) {
                 *streams = streams.saturating_sub(1);
             }
         }
         let taker = there(self, to, life);
-        let good = giver && taker && !breaks && self.network.is_open(from, to);
-        if giver {
+        let good = snapshot_sender && taker && !breaks && self.network.is_open(from, to);
+        if snapshot_sender {
             self.drive(from, Some(Input::SnapshotEnded(request.raft_id, good)))?;
         }
         if !taker {

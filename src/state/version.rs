@@ -72,10 +72,10 @@ pub fn spoken_by(release: &str) -> u16 {
     known.map_or(FIRST, |(_, version)| *version)
 }
 
-/// Whether a release understands a leader's announcement of a rest. That never enters the log, so it needs no cluster
+/// Whether a release understands a leader's announcement of quiescence. That never enters the log, so it needs no cluster
 /// version.
 #[must_use]
-pub fn rests(release: &str) -> bool {
+pub fn can_quiesce(release: &str) -> bool {
     major_minor(release) >= Some((0, 11))
 }
 
@@ -208,7 +208,7 @@ mod tests {
         assert_eq!(first_release(OWN_KEYS), "0.6.0 or newer");
         assert_eq!(first_release(PUBLIC), "0.10.0 or newer");
         assert_eq!(first_release(CLAIMS), "0.12.0 or newer");
-        assert_eq!(["", "0.10.3", "0.11.0", "1.0.0"].map(rests), [false, false, true, true]);
+        assert_eq!(["", "0.10.3", "0.11.0", "1.0.0"].map(can_quiesce), [false, false, true, true]);
         assert_eq!(first_release(SPOKEN + 1), "a newer one");
     }
 }

@@ -12,7 +12,7 @@ use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
-use pinfold_base::runtime::{self, Bell};
+use pinfold_base::runtime::{self, Notify};
 use pinfold_ipfs::Damage;
 use pinfold_state::store::Table;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ pub struct Tally {
 #[derive(Default)]
 pub(super) struct Untallied {
     tally: Mutex<Tally>,
-    grown: Bell,
+    grown: Notify,
 }
 
 /// Takes the node's reports for as long as it is polled.
@@ -53,7 +53,7 @@ pub(super) fn listen(inner: Arc<Inner>) -> impl std::future::Future<Output = ()>
                         let mut tally = inner.untallied.tally.lock();
                         tally.found += found;
                         tally.repaired += repaired;
-                        inner.untallied.grown.ring();
+                        inner.untallied.grown.notify();
                         blocks_are_back |= repaired > 0;
                     }
                 }

@@ -1,8 +1,8 @@
 //! When the tracker compares: the calendar of the scans.
 //!
-//! Three clocks and one bell. Every `state_sync_interval` state and records are compared ([`sync_state`]). Every
+//! Three clocks and one signal. Every `state_sync_interval` state and records are compared ([`sync_state`]). Every
 //! `ipfs_sync_interval` the records are compared with IPFS, and what others have changed there is put right; every
-//! `pin_recover_interval` whatever is not as it should be is tried again, too. The bell is the IPFS node itself: when it was away, was restarted, or is
+//! `pin_recover_interval` whatever is not as it should be is tried again, too. The signal is the IPFS node itself: when it was away, was restarted, or is
 //! another one now, everything is compared and tried again at once, for a node that was wiped holds nothing of what it
 //! held, and whatever failed while it was away need not wait for its back-off.
 //!

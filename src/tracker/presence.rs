@@ -9,7 +9,7 @@ use super::runner::Tracker;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Error;
-use pinfold_base::runtime::{self, Bell};
+use pinfold_base::runtime::{self, Notify};
 use std::fmt;
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ struct State {
 pub(super) struct Presence {
     state: Mutex<State>,
     /// Rung when the node fell silent without the keeper's noticing.
-    bell: Bell,
+    notify: Notify,
 }
 
 impl Presence {
@@ -72,7 +72,7 @@ impl Presence {
 
     /// Returns when somebody else than the keeper found that it does not answer.
     pub(super) async fn missed(&self) {
-        self.bell.wait().await;
+        self.notify.wait().await;
     }
 }
 
@@ -93,7 +93,7 @@ impl Tracker {
             Ok(()) => inner.presence.answers(),
             Err(error) => {
                 inner.presence.state.lock().silence.get_or_insert_with(|| Silence::begins(&error));
-                inner.presence.bell.ring();
+                inner.presence.notify.notify();
             }
         }
     }

@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::meter;
-use pinfold_base::runtime::{self, Bell};
+use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::{Status, StatusFilter};
 use pinfold_config::{ClusterConfig, PinTrackerSection};
 use pinfold_ipfs::embedded::Pace;
@@ -90,9 +90,9 @@ pub(super) struct Inner {
     pub(super) board: Board,
     /// Pins that have ended well, and a sign when there are more.
     pinned: std::sync::atomic::AtomicU64,
-    pinned_news: Bell,
-    /// Rings when a pin was refused for want of room.
-    no_room: Bell,
+    pinned_news: Notify,
+    /// Notified when a pin was refused for want of room.
+    no_room: Notify,
     pub(super) intents: Intents,
     pub(super) untallied: Untallied,
     pub(super) verifications: Arc<smol::lock::Semaphore>,
@@ -169,8 +169,8 @@ impl Tracker {
             flood: Mutex::default(),
             board: Board::default(),
             pinned: std::sync::atomic::AtomicU64::new(0),
-            pinned_news: Bell::default(),
-            no_room: Bell::default(),
+            pinned_news: Notify::default(),
+            no_room: Notify::default(),
             intents: Intents::default(),
             untallied: Untallied::default(),
             verifications: Arc::new(smol::lock::Semaphore::new(damage::VERIFICATIONS)),
@@ -865,7 +865,7 @@ fn conclude(inner: &Inner, job: &Job, result: Result<Done>) -> Result<()> {
     let written = match result {
         Ok(Done::Pinned(mode)) => {
             inner.pinned.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            inner.pinned_news.ring();
+            inner.pinned_news.notify();
             inner.put_record(&job.key, Some(&Record::pinned(mode, Timestamp::now())))
         }
         // The record is still needed: the event that follows unpins by it.
@@ -881,7 +881,7 @@ fn conclude(inner: &Inner, job: &Job, result: Result<Done>) -> Result<()> {
                 (Op::Pin, _) => Achieved::PinFailed,
             };
             if error.kind() == Kind::Full {
-                inner.no_room.ring();
+                inner.no_room.notify();
             }
             log::warn!(target: "pintracker", "{}: attempt {} failed: {error}", name(&job.key), job.attempt);
             let record = Record::failed(achieved, Timestamp::now(), job.attempt, error.message());

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use pinfold_base::runtime::{block_on, spawn};
 use pinfold_ipfs::embedded::bitswap::wire::{self, Encoder, Entry, Message, WantKind};
 use pinfold_ipfs::embedded::bitswap::{verify, PROTOCOL};
-use pinfold_net::strangers::{Finding, Gate, Query, Strangers};
+use pinfold_net::strangers::{ConnectionLimiter, Finding, Query, Strangers};
 use pinfold_net::{Host, HostConfig, Keys, Stream};
 use serde_json::{json, Value};
 use std::collections::{HashMap, HashSet};
@@ -99,11 +99,11 @@ impl Stranger {
             max_connections: 64,
         };
         let strangers = Strangers {
-            gate: Arc::new(Gate::new(10_000)),
+            limiter: Arc::new(ConnectionLimiter::new(10_000)),
             backlog: Arc::default(),
             validator: |_, _, _| true,
         };
-        strangers.gate.allow(([127, 0, 0, 1], 0).into());
+        strangers.limiter.allow(([127, 0, 0, 1], 0).into());
         let host = block_on(Box::pin(Host::start_among(config, Some(&strangers)))).expect("a host");
         let (streams, heard) = (host.accept(PROTOCOL).expect("Bitswap"), Arc::<Mutex<Heard>>::default());
         let (notes, liar) = (heard.clone(), lies.then(|| host.clone()));

@@ -20,7 +20,7 @@ pub(super) use properties::of_server;
 
 use super::serving::blocks::Blocks;
 use super::serving::entries;
-use crate::http::front::Call;
+use crate::http::middleware::Call;
 use crate::http::query::decode;
 use crate::http::{full, Response};
 use hyper::header::{HeaderName, HeaderValue};

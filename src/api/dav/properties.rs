@@ -2,7 +2,7 @@
 
 use super::conditions::{covers, Reach};
 use super::{locks, xml, Answer, DavCall, DRIVE};
-use crate::http::front::Call;
+use crate::http::middleware::Call;
 use crate::http::{streamed, Response};
 use crate::serving::entries::{http_date, length, tag};
 use crate::serving::{media, together};

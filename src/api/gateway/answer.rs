@@ -136,8 +136,8 @@ impl Asked<'_> {
     fn links(&self) -> Links {
         let here = self.address.split('/').filter(|name| !name.is_empty());
         let here: String = here.map(|name| format!("/{}", percent::encode(&raw::bytes(name)))).collect();
-        let front = self.origin.as_ref().map(|host| format!("//{host}")).unwrap_or_default();
-        Links { here, front }
+        let middleware = self.origin.as_ref().map(|host| format!("//{host}")).unwrap_or_default();
+        Links { here, middleware }
     }
 }
 

@@ -13,7 +13,7 @@ pub(super) enum HostName {
     /// Nothing: the path names the content.
     Plain,
     /// A name below which contents have their own; with the port.
-    Front(String),
+    Middleware(String),
     /// The origin of one content: its CID, and the name that it is below.
     Content(String, String),
     /// The same for an IPNS or DNSLink name.
@@ -38,16 +38,16 @@ pub(super) fn place(headers: &HeaderMap, names: &[String]) -> HostName {
         if !end.eq_ignore_ascii_case(name) {
             continue;
         }
-        let front = host[cut..].to_owned();
+        let middleware = host[cut..].to_owned();
         if before.is_empty() {
-            return HostName::Front(front);
+            return HostName::Middleware(middleware);
         }
         let label = |space: &str| before.strip_suffix(space).filter(|label| !label.is_empty());
         if let Some(label) = label(".ipfs.") {
-            return HostName::Content(label.to_owned(), front);
+            return HostName::Content(label.to_owned(), middleware);
         }
         if let Some(label) = label(".ipns.") {
-            return HostName::Name(label.to_owned(), front);
+            return HostName::Name(label.to_owned(), middleware);
         }
     }
     HostName::Plain
@@ -80,13 +80,13 @@ mod tests {
             let headers = HeaderMap::from_iter([(HOST, HeaderValue::from_static(host))]);
             place(&headers, &["localhost".to_owned(), "gw.example".to_owned()])
         };
-        let content = |cid: &str, front: &str| HostName::Content(cid.into(), front.into());
+        let content = |cid: &str, middleware: &str| HostName::Content(cid.into(), middleware.into());
         assert_eq!(of("127.0.0.1:8080"), HostName::Plain);
         assert_eq!(of("[::1]:8080"), HostName::Plain);
         assert_eq!(of("mylocalhost"), HostName::Plain);
         assert_eq!(of("a.localhost"), HostName::Plain);
         assert_eq!(of(".ipfs.localhost"), HostName::Plain);
-        assert_eq!(of("localhost:8080"), HostName::Front("localhost:8080".into()));
+        assert_eq!(of("localhost:8080"), HostName::Middleware("localhost:8080".into()));
         assert_eq!(of("bafy.ipfs.LocalHost:8080"), content("bafy", "LocalHost:8080"));
         assert_eq!(of("bafy.ipfs.gw.example"), content("bafy", "gw.example"));
         assert_eq!(of("docs.ipns.gw.example"), HostName::Name("docs".into(), "gw.example".into()));

@@ -23,8 +23,8 @@ mod redirects;
 use super::query::{decode, Query};
 use super::{precise_status, Backend};
 use crate::http::access::AccessFile;
+use crate::http::access_control::{viewer, AccessControl, Who};
 use crate::http::auth::{Caller, Refusal};
-use crate::http::entrance::{viewer, Entrance, Who};
 use crate::http::server::Server;
 use crate::http::{empty, full, is_https, Request, Response, Service};
 use answer::{moved, Asked};
@@ -36,7 +36,7 @@ use path::GatewayPath;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::{content, percent};
 use pinfold_cluster::Cluster;
-use pinfold_config::{GatewayConfig, HttpDoor};
+use pinfold_config::{GatewayConfig, HttpListener};
 use pinfold_ipfs::Ipfs;
 use std::sync::Arc;
 use std::time::Duration;
@@ -63,7 +63,7 @@ const CORS: [(&str, &[&str]); 4] = [
 struct Gateway {
     cluster: Cluster,
     ipfs: Arc<dyn Ipfs>,
-    entrance: Entrance,
+    access_control: AccessControl,
     hosts: Vec<String>,
     fetch: bool,
     limit: Duration,
@@ -127,15 +127,15 @@ fn header(text: &str) -> HeaderValue {
 
 /// Starts the gateway.
 pub(super) async fn start(
-    http: &HttpDoor<'_>,
+    http: &HttpListener<'_>,
     config: &GatewayConfig,
     backend: &Backend<'_>,
 ) -> Result<Server> {
-    let (entrance, served) = backend.entrance("gateway", http).await?;
+    let (access_control, served) = backend.access_control("gateway", http).await?;
     let gateway = Gateway {
         cluster: backend.cluster.clone(),
         ipfs: backend.ipfs.clone(),
-        entrance,
+        access_control,
         hosts: config.subdomain_hosts.clone(),
         fetch: !config.no_fetch,
         limit: config.retrieval_timeout,
@@ -176,14 +176,14 @@ impl Gateway {
         }
         let place = host::place(request.headers(), &self.hosts);
         let (content, origin) = match place {
-            HostName::Content(cid, front) => {
+            HostName::Content(cid, middleware) => {
                 host::fits(&cid)?;
-                (GatewayPath::new(&cid, path)?, Some(front))
+                (GatewayPath::new(&cid, path)?, Some(middleware))
             }
             HostName::Name(ref name, _) => {
                 return Box::pin(self.named(request, &query, &place, name, path)).await
             }
-            HostName::Plain | HostName::Front(_) => {
+            HostName::Plain | HostName::Middleware(_) => {
                 let space = ["/ipfs/", "/ipns/"].into_iter().find(|space| path.starts_with(space));
                 let Some((space, below)) = space.map(|space| (space, &path[space.len()..])) else {
                     return match path {
@@ -218,9 +218,9 @@ impl Gateway {
                     return Box::pin(self.named(request, &query, &place, root, names)).await;
                 }
                 let content = GatewayPath::new(root, names)?;
-                if let HostName::Front(front) = place {
+                if let HostName::Middleware(middleware) = place {
                     let names = if names.is_empty() { "/" } else { names };
-                    let address = format!("{}.ipfs.{front}{names}", host::label(&content.root)?);
+                    let address = format!("{}.ipfs.{middleware}{names}", host::label(&content.root)?);
                     let scheme = if is_https(request) { "https" } else { "http" };
                     let address = with_query(&format!("{scheme}://{address}"));
                     return Ok(moved(StatusCode::MOVED_PERMANENTLY, &address));
@@ -286,11 +286,11 @@ impl Service for Gateway {
     }
 
     fn access_file(&self) -> Option<&AccessFile> {
-        self.entrance.access_file()
+        self.access_control.access_file()
     }
 
     async fn call(&self, mut request: Request) -> Response {
-        let mut response = match self.entrance.admit(&mut request, Who::Reader, None).await {
+        let mut response = match self.access_control.admit(&mut request, Who::Reader, None).await {
             Err(refusal) => Gateway::refuse(refusal),
             Ok(caller) => Caller::bind(caller, self.answer(&request).await.unwrap_or_else(Refused::response)),
         };

@@ -4,7 +4,7 @@ use super::answer::moved;
 use super::host::{self, HostName};
 use super::path::GatewayPath;
 use super::{header, Gateway, Refused};
-use crate::http::entrance::viewer;
+use crate::http::access_control::viewer;
 use crate::http::{full, is_https, Request, Response};
 use crate::query::Query;
 use crate::serving::conditions::judge;
@@ -38,7 +38,7 @@ impl Gateway {
         let rest = |below: &str| {
             request.uri().query().map_or_else(|| below.to_owned(), |query| format!("{below}?{query}"))
         };
-        let to_subdomain = |front: &str| {
+        let to_subdomain = |middleware: &str| {
             // One label keeps the cookies of sites apart, and a wildcard certificate covers no more.
             let inlined = host::fits(&name.replace('-', "--").replace('.', "-"));
             let (scheme, label) = match is_https(request) {
@@ -46,19 +46,19 @@ impl Gateway {
                 false => ("http", inlined.unwrap_or_else(|_| name.clone())),
             };
             let address = format!(
-                "{scheme}://{label}.ipns.{front}{}",
+                "{scheme}://{label}.ipns.{middleware}{}",
                 rest(if below.is_empty() { "/" } else { below })
             );
             Ok(moved(StatusCode::MOVED_PERMANENTLY, &address))
         };
         let origin = match place {
-            HostName::Front(front) => return to_subdomain(front),
-            HostName::Name(_, front)
+            HostName::Middleware(middleware) => return to_subdomain(middleware),
+            HostName::Name(_, middleware)
                 if key.is_some() && (ipns::parse(written).is_none() || host::fits(written).is_err()) =>
             {
-                return to_subdomain(front)
+                return to_subdomain(middleware)
             }
-            HostName::Name(_, front) => Some(front.clone()),
+            HostName::Name(_, middleware) => Some(middleware.clone()),
             _ if key.is_some() && name != written => {
                 return Ok(moved(StatusCode::FOUND, &format!("/ipns/{name}{}", rest(below))))
             }

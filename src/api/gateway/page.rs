@@ -28,15 +28,18 @@ pub(super) struct Links {
     /// The folder as its entries name it: `/ipfs/CID/a`, or `/a` under an origin of its own.
     pub(super) here: String,
     /// What stands before `/ipfs/…`: nothing, or `//` and the host that has all contents.
-    pub(super) front: String,
+    pub(super) middleware: String,
 }
 
 /// The beginning, with the way to what the page is about.
 fn index(path: &GatewayPath, links: &Links) -> String {
     let mut page = begin(&path.to_string());
     let (space, root) = (path.namespace(), path.root_text());
-    let mut address =
-        if path.is_website { links.front.clone() } else { format!("{}/{space}/{root}", links.front) };
+    let mut address = if path.is_website {
+        links.middleware.clone()
+    } else {
+        format!("{}/{space}/{root}", links.middleware)
+    };
     let slash = if path.is_website { "/" } else { "" };
     let _ =
         write!(page, "<main><h1 class=\"index\">Index of /{space}/<a href=\"{address}{slash}\">{root}</a>");
@@ -86,7 +89,7 @@ fn row(links: &Links, entry: &PbLink, is_folder: bool) -> String {
     let about = format!(
         "{} <a class=\"ipfs-hash\" translate=\"no\" href=\"{}/ipfs/{cid}?filename={twice}\">{}…{}</a>",
         human::bytes(entry.size),
-        links.front,
+        links.middleware,
         &cid[..4],
         &cid[cid.len() - 4..],
     );
@@ -112,7 +115,7 @@ mod tests {
     #[test]
     fn names_of_strangers_stay_text() {
         let cid: Cid = "QmT78zSuBmuS4z925WZfrqQ1qHaJ56DQaTfyMUF7F8ff5o".parse().expect("cid");
-        let links = Links { here: "/x".into(), front: String::new() };
+        let links = Links { here: "/x".into(), middleware: String::new() };
         let row = row(&links, &PbLink { name: "\"><img>".into(), cid, size: 3 }, false);
         assert!(row.contains("href=\"/x/%22%3E%3Cimg%3E\">&#34;&gt;&lt;img&gt;</a>"), "{row}");
     }

@@ -25,7 +25,7 @@ const COMPLAIN: Duration = Duration::from_secs(60);
 /// Characters of a share link's key that are logged: enough to tell links apart.
 const SHOWN: usize = 6;
 
-/// An address for the log, with the key of a share link cut short. That holds at every door and for mistyped links too, as
+/// An address for the log, with the key of a share link cut short. That holds at every listener and for mistyped links too, as
 /// their keys are just as valid.
 pub(super) fn without_keys(address: &str) -> String {
     let mut is_key = false;

@@ -1,6 +1,6 @@
 //! Queries too long for an address: `ipfs pin rm` names thousands of CIDs in one, and Kubo takes a mebibyte.
 //!
-//! hyper takes addresses of 65,534 bytes. So the [gate](super::gate) gives it the beginning of a longer query and takes the
+//! hyper takes addresses of 65,534 bytes. So the [I/O layer](super::deadline_io) gives it the beginning of a longer query and takes the
 //! rest out of the request line, which comes with the request as a [`LongQuery`]. All connections of a server together get a
 //! limited [`Room`] for that, because nobody has said yet who is asking.
 

@@ -3,15 +3,15 @@
 //!
 //! | file | keeps |
 //! |---|---|
-//! | `server`, `gate`, `listen`, `tls` | the server and its limits |
+//! | `server`, `deadline_io`, `listen`, `tls` | the server and its limits |
 //! | `encryption` | which connections use TLS, and with whose certificate |
 //! | `long` | queries too long for an address |
 //! | `message` | requests, answers, the trait of an API |
 //! | `access` | access logs in files |
-//! | `entrance` | the way in, the same at every door |
+//! | `access_control` | who is let in, the same at every listener |
 //! | `auth`, `browsers`, `cors` | who may ask, under which names, and from which web pages |
 //! | `local_user` | whether a program that connects runs as our own user |
-//! | `routes`, `front`, `query` | APIs whose routes are a table |
+//! | `routes`, `middleware`, `query` | APIs whose routes are a table |
 //! | `prefix` | the path that a reverse proxy puts before ours |
 //! | `stream` | JSON, line by line |
 //! | `endpoint` | the client's side: connecting to such a server |
@@ -19,18 +19,18 @@
 //! It must never know anything about pins.
 
 pub mod access;
+pub mod access_control;
 pub mod auth;
 pub mod browsers;
 pub mod cors;
+mod deadline_io;
 pub mod encryption;
 pub mod endpoint;
-pub mod entrance;
-pub mod front;
-mod gate;
 mod listen;
 mod local_user;
 pub mod long;
 mod message;
+pub mod middleware;
 pub mod prefix;
 pub mod query;
 pub mod routes;

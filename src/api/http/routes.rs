@@ -4,8 +4,8 @@
 //! (`/SCRIPT.js`), and `..` at the end for all that follows. One that ends with a slash may be asked with and without it; all
 //! others only without. The first row that fits counts.
 
-use super::entrance::Who;
-use super::front::Call;
+use super::access_control::Who;
+use super::middleware::Call;
 use super::Response;
 use futures::future::BoxFuture;
 use pinfold_base::error::Result;
@@ -54,11 +54,11 @@ macro_rules! routes {
         $crate::http::routes::Routes::new(vec![$($crate::http::routes::Route {
             method: stringify!($method),
             path: $path,
-            who: $crate::http::entrance::Who::$who,
+            who: $crate::http::access_control::Who::$who,
             known: $crate::http::routes::Known::$known,
             on: $crate::http::routes::On::$on,
             about: $about,
-            answer: |$this: &$api, $call: $crate::http::front::Call| Box::pin(async move { $answer }),
+            answer: |$this: &$api, $call: $crate::http::middleware::Call| Box::pin(async move { $answer }),
         }),+])
     };
 }

@@ -12,8 +12,8 @@
 //! It must never: start a thread, buffer a request or an answer whole, or know anything about pins.
 
 use super::access::{without_keys, AccessFile};
+use super::deadline_io::{Connection, DeadlineIo, Duplex, Patience};
 use super::encryption::{insist, Encryption};
-use super::gate::{Connection, Duplex, Gate, Patience};
 use super::listen::{Listener, Socket, BACKLOG};
 use super::long::Room;
 use super::message::Encrypted;
@@ -427,11 +427,11 @@ async fn serve(
     };
     let patience =
         Patience { head: limits.header_timeout, idle: limits.idle_timeout, write: limits.write_timeout };
-    let io = runtime::HyperIo(Gate::new(stream, connection.clone(), patience, shared.room.clone()));
+    let io = runtime::HyperIo(DeadlineIo::new(stream, connection.clone(), patience, shared.room.clone()));
     let head = limits.header_bytes + HEADER_SLOP;
     let entry = Entry { shared: shared.clone(), connection, remote, encrypted, stopped: stopped.clone() };
     let serving = http1::Builder::new()
-        // The gate keeps this deadline; hyper's would also cover idle connections.
+        // `DeadlineIo` keeps this deadline; hyper's would also cover idle connections.
         .header_read_timeout(None)
         .max_header_size(REQUEST_LINE + head)
         .max_buf_size(BUFFER.max(REQUEST_LINE + head))

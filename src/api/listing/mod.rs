@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_cluster::{Cluster, Stand};
+use pinfold_cluster::{Cluster, ReplicaSummary};
 use pinfold_state::tree::Tree;
 use pinfold_state::{Pin, PinRequest};
 use std::sync::Arc;
@@ -62,7 +62,7 @@ struct Entry {
     /// Where the key of its pin begins in [`Listing::keys`].
     at: u32,
     length: u8,
-    stand: Stand,
+    stand: ReplicaSummary,
 }
 
 struct Listing {
@@ -80,7 +80,7 @@ struct Listing {
 pub(super) struct FoundPin {
     pub(super) pin: Pin,
     pub(super) request: PinRequest,
-    pub(super) stand: Stand,
+    pub(super) stand: ReplicaSummary,
 }
 
 impl Listing {
@@ -89,7 +89,7 @@ impl Listing {
         Listing { wanted, keys, entries, applied, made: Instant::now(), took: Duration::ZERO }
     }
 
-    fn add(&mut self, cid: &Cid, created: &[Timestamp], stand: Stand) -> Result<()> {
+    fn add(&mut self, cid: &Cid, created: &[Timestamp], stand: ReplicaSummary) -> Result<()> {
         if created.is_empty() || !self.wanted.takes_standing(stand.standing) {
             return Ok(());
         }
@@ -183,7 +183,7 @@ impl Listings {
         let pins = cids.iter().map(|cid| self.cluster.local().find(cid)).collect::<Result<Vec<_>>>()?;
         let asked = pins.into_iter().flatten().map(|pin| async move {
             let said = self.cluster.pins().status(&pin.cid, false).await?;
-            let stand = self.cluster.pins().stand(&pin, &said);
+            let stand = self.cluster.pins().replica_summary(&pin, &said);
             Ok::<_, Error>((pin, stand))
         });
         let mut asked = futures::stream::iter(asked).buffered(STATUSES_AT_ONCE);

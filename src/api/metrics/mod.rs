@@ -9,7 +9,7 @@ mod table;
 pub use table::documentation;
 
 use super::Backend;
-use crate::http::entrance::{Entrance, Who};
+use crate::http::access_control::{AccessControl, Who};
 use crate::http::server::Server;
 use crate::http::{empty, full, Request, Response, Service};
 use async_trait::async_trait;
@@ -18,10 +18,10 @@ use hyper::{Method, StatusCode};
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::meter::Timing;
-use pinfold_base::runtime::{self, Bell};
+use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::ConsensusHealth;
 use pinfold_cluster::{Cluster, ContentHealth, ScrubStatus};
-use pinfold_config::{HttpDoor, MetricsSection};
+use pinfold_config::{HttpListener, MetricsSection};
 use pinfold_ipfs::embedded::bitswap;
 use pinfold_ipfs::{Ipfs, RepoStat};
 use pinfold_state::tree::{Lookup as _, Node, REMOVED, ROOT};
@@ -78,7 +78,7 @@ struct Slow {
 #[derive(Default)]
 struct Measured {
     known: Mutex<Known>,
-    news: Bell,
+    news: Notify,
 }
 
 #[derive(Default)]
@@ -91,22 +91,22 @@ struct Known {
 struct Metrics {
     cluster: Cluster,
     ipfs: Arc<dyn Ipfs>,
-    entrance: Entrance,
+    access_control: AccessControl,
     interval: Duration,
     measured: Arc<Measured>,
 }
 
 /// Starts to serve them.
 pub(super) async fn start(
-    http: &HttpDoor<'_>,
+    http: &HttpListener<'_>,
     config: &MetricsSection,
     backend: &Backend<'_>,
 ) -> Result<Server> {
-    let (entrance, served) = backend.entrance("metrics for Prometheus", http).await?;
+    let (access_control, served) = backend.access_control("metrics for Prometheus", http).await?;
     let metrics = Metrics {
         cluster: backend.cluster.clone(),
         ipfs: backend.ipfs.clone(),
-        entrance,
+        access_control,
         interval: config.reporting_interval,
         measured: Arc::default(),
     };
@@ -168,7 +168,7 @@ async fn measure(cluster: Cluster, interval: Duration, measured: Arc<Measured>) 
     known.next = Some(Instant::now() + interval.max(began.elapsed() * REST));
     known.running = false;
     drop(known);
-    measured.news.ring();
+    measured.news.notify();
 }
 
 impl Slow {
@@ -260,7 +260,7 @@ impl Service for Metrics {
     }
 
     async fn call(&self, mut request: Request) -> Response {
-        if let Err(refusal) = self.entrance.admit(&mut request, Who::Reader, None).await {
+        if let Err(refusal) = self.access_control.admit(&mut request, Who::Reader, None).await {
             let mut response = plain(refusal.status, refusal.error.message());
             refusal.dress(&mut response);
             return response;

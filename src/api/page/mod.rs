@@ -2,7 +2,7 @@
 //! client, and loads nothing from elsewhere.
 
 use super::serving::page::is_wanted;
-use crate::http::front::Call;
+use crate::http::middleware::Call;
 use crate::http::{full, Response};
 use hyper::header::{HeaderName, HeaderValue, CACHE_CONTROL, CONTENT_TYPE};
 use hyper::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};

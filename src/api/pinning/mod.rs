@@ -15,7 +15,7 @@ mod filter;
 use super::listing::{request_of, FoundPin, Listings};
 use super::Backend;
 use crate::http::access::AccessFile;
-use crate::http::front::{self, Call, Front, Routed, JSON};
+use crate::http::middleware::{self, Call, Middleware, Routed, JSON};
 use crate::http::routes::{routes, Route, Routes};
 use crate::http::server::Server;
 use crate::http::{empty, Body, Request, Response, Service};
@@ -28,7 +28,7 @@ use pinfold_base::error::{Context, Error, Kind, Result};
 use pinfold_base::input::text;
 use pinfold_base::types::GlobalPinInfo;
 use pinfold_cluster::{Cluster, PinOptions, RequestStatus};
-use pinfold_config::{HttpDoor, RestApiConfig};
+use pinfold_config::{HttpListener, RestApiConfig};
 use pinfold_state::{Pin, PinRequest, RequestId};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -64,27 +64,27 @@ pub(super) static ROUTES: LazyLock<Routes<Pinning>> = LazyLock::new(|| {
                 Ok(response)
             };
         POST "/token" Reader IpfsCluster AllPeers "Issues a token for the user; `expire-in` limits its life.",
-            |api, call| api.front.token(&call);
+            |api, call| api.middleware.token(&call);
     }
 });
 
 pub(super) struct Pinning {
     cluster: Cluster,
-    front: Front,
+    middleware: Middleware,
     listings: Listings,
 }
 
 /// Starts the API.
 pub(super) async fn start(
-    http: &HttpDoor<'_>,
+    http: &HttpListener<'_>,
     config: &RestApiConfig,
     backend: &Backend<'_>,
 ) -> Result<Server> {
-    let (entrance, served) = backend.entrance("pinning service API", http).await?;
-    let front = Front::new(http.door.section, config, entrance)?;
+    let (access_control, served) = backend.access_control("pinning service API", http).await?;
+    let middleware = Middleware::new(http.listener.section, config, access_control)?;
     let cluster = backend.cluster.clone();
     let listings = Listings::new(cluster.clone());
-    Server::bind(served, Arc::new(Pinning { cluster, front, listings })).await
+    Server::bind(served, Arc::new(Pinning { cluster, middleware, listings })).await
 }
 
 #[derive(Debug, Deserialize)]
@@ -159,7 +159,7 @@ impl Pinning {
         let (count, found) = self.listings.page(part).await?;
         let shown = |found: FoundPin| self.shown(&found.pin, found.request, found.stand.standing, None);
         let results = found.into_iter().map(shown);
-        front::json(StatusCode::OK, &Page { count, results: results.collect() })
+        middleware::json(StatusCode::OK, &Page { count, results: results.collect() })
     }
 
     async fn remove(&self, call: &Call) -> Result<Response> {
@@ -175,7 +175,7 @@ impl Pinning {
         let (pin, request) =
             self.cluster.files().view(call.viewer).request(cid, &options, instead_of).await?;
         // Whether it is there already, the client asks by the id.
-        front::json(StatusCode::ACCEPTED, &self.shown(&pin, request, RequestStatus::Queued, None))
+        middleware::json(StatusCode::ACCEPTED, &self.shown(&pin, request, RequestStatus::Queued, None))
     }
 
     async fn one(&self, which: RequestId) -> Result<Response> {
@@ -184,8 +184,8 @@ impl Pinning {
         let pin = self.cluster.local().allocation(&which.cid).await?;
         let request = request_of(&pin, which.id, &self.cluster.local().tree())
             .ok_or_else(|| Error::not_found("no such request"))?;
-        let standing = self.cluster.pins().stand(&pin, &said).standing;
-        front::json(StatusCode::OK, &self.shown(&pin, request, standing, Some(&said)))
+        let standing = self.cluster.pins().replica_summary(&pin, &said).standing;
+        middleware::json(StatusCode::OK, &self.shown(&pin, request, standing, Some(&said)))
     }
 
     fn shown(
@@ -223,7 +223,7 @@ fn named(id: &str) -> Result<RequestId> {
 /// An error in the form of this API.
 pub(super) fn refused(status: StatusCode, reason: &str) -> Response {
     let body = serde_json::json!({ "error": { "reason": reason } });
-    front::json(status, &body).unwrap_or_else(|_| Response::new(empty()))
+    middleware::json(status, &body).unwrap_or_else(|_| Response::new(empty()))
 }
 
 #[async_trait]
@@ -237,15 +237,15 @@ impl Service for Pinning {
     }
 
     fn access_file(&self) -> Option<&AccessFile> {
-        self.front.access_file()
+        self.middleware.access_file()
     }
 
     async fn call(&self, request: Request) -> Response {
-        self.front.serve(request, self).await
+        self.middleware.serve(request, self).await
     }
 
     fn failure(&self, error: &Error) -> Response {
-        front::failure(self, error)
+        middleware::failure(self, error)
     }
 }
 

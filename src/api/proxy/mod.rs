@@ -42,8 +42,8 @@ mod words;
 use super::query::{decode, Query};
 use super::Backend;
 use crate::http::access::AccessFile;
+use crate::http::access_control::{viewer, AccessControl, Who};
 use crate::http::auth::{Caller, Refusal};
-use crate::http::entrance::{viewer, Entrance, Who};
 use crate::http::server::Server;
 use crate::http::{empty, long, Body, Remote, Request, Response, Service};
 use async_trait::async_trait;
@@ -55,7 +55,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::authorization::authorization;
 use pinfold_cluster::files::Files;
 use pinfold_cluster::Cluster;
-use pinfold_config::{reach, HttpDoor, IpfsProxyConfig, IpfsSection};
+use pinfold_config::{reach, HttpListener, IpfsProxyConfig, IpfsSection};
 use pinfold_ipfs::kubo::dial::Dialer;
 use pinfold_ipfs::kubo::COMPOSITE;
 use std::sync::Arc;
@@ -72,16 +72,16 @@ enum Origin {
 struct Proxy {
     cluster: Cluster,
     origin: Origin,
-    entrance: Entrance,
+    access_control: AccessControl,
 }
 
 /// Starts the proxy.
 pub(super) async fn start(
-    http: &HttpDoor<'_>,
+    http: &HttpListener<'_>,
     config: &IpfsProxyConfig,
     backend: &Backend<'_>,
 ) -> Result<Server> {
-    let (entrance, mut served) = backend.entrance("IPFS proxy", http).await?;
+    let (access_control, mut served) = backend.access_control("IPFS proxy", http).await?;
     // `ipfs pin ls -q | xargs ipfs pin rm`
     served.limits.long_queries = true;
     let cluster = backend.cluster.clone();
@@ -116,7 +116,7 @@ pub(super) async fn start(
             })
         }
     };
-    Server::bind(served, Arc::new(Proxy { cluster, origin, entrance })).await
+    Server::bind(served, Arc::new(Proxy { cluster, origin, access_control })).await
 }
 
 /// The intercepted calls.
@@ -362,17 +362,17 @@ impl Service for Proxy {
     }
 
     fn access_file(&self) -> Option<&AccessFile> {
-        self.entrance.access_file()
+        self.access_control.access_file()
     }
 
     async fn call(&self, mut request: Request) -> Response {
         // Which pages may ask is for the daemon to say, in `answer`.
         let who = self.asked_by(&request);
-        let caller = match self.entrance.admit(&mut request, who, None).await {
+        let caller = match self.access_control.admit(&mut request, who, None).await {
             Ok(caller) => caller,
             Err(refusal) => return refused(refusal),
         };
-        if caller.is_some() || self.entrance.asks() {
+        if caller.is_some() || self.access_control.asks() {
             // It was for us: the daemon has credentials of its own, if any.
             request.headers_mut().remove(AUTHORIZATION);
         }

@@ -1,14 +1,14 @@
 //! What a client names: CIDs and Kubo's paths, checked and refused in Kubo's words.
 
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::content::{ContentPath, Odd};
+use pinfold_base::input::content::{ContentPath, PathError};
 use pinfold_base::input::raw;
 
 /// A path of a client's: a bare CID, `/ipfs/…`, `/ipld/…`, `/ipns/…`, or whatever else names content.
 pub(super) fn path(text: &str) -> Result<ContentPath> {
     ContentPath::parse(text).map_err(|odd| {
         // Without a slash Kubo does not even look for a CID.
-        let odd = if text.starts_with('/') { odd } else { Odd::Short };
+        let odd = if text.starts_with('/') { odd } else { PathError::Short };
         let shown: String = raw::shown(text).chars().take(256).collect();
         Error::invalid(format!("invalid path \"{shown}\": {odd}"))
     })

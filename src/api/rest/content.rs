@@ -12,7 +12,7 @@
 //! labelled as anything a browser would run. It must never: write, pin, or hold a file in memory.
 
 use super::{switch, Rest, RestCall};
-use crate::http::front::Routed as _;
+use crate::http::middleware::Routed as _;
 use crate::http::{full, streamed, Response};
 use crate::query::decode_cid;
 use crate::serving::blocks::Blocks;

@@ -2,7 +2,7 @@
 
 use super::files::stat;
 use super::{answer, form, no_content, switch, Rest, RestCall};
-use crate::http::entrance::Who;
+use crate::http::access_control::Who;
 use crate::http::Response;
 use crate::serving::preview::{picture_type, SMALL};
 use pinfold_base::error::{Error, Result};
@@ -82,8 +82,8 @@ impl Rest {
             form(&mut call, r#"{"copies":2,"quota":1000000,"access":{"users":{"ann":"read"}}}"#).await?;
         if quota.is_some() || access.is_some() {
             let allowed = self
-                .front
-                .entrance()
+                .middleware
+                .access_control()
                 .authorise(call.caller.as_deref(), Who::Admin, &call.headers, call.remote)
                 .await;
             allowed.map_err(|_| {

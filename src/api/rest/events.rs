@@ -14,8 +14,8 @@ use hyper::header::{HeaderMap, HeaderName, HeaderValue, ACCEPT, CACHE_CONTROL, C
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_cluster::files::Files;
-use pinfold_cluster::{Cluster, Follower, Happening, Place, Start};
-use pinfold_state::{Event, Member, Pin};
+use pinfold_cluster::{Cluster, Event, Place, Start, Subscription};
+use pinfold_state::{Event as StateEvent, Member, Pin};
 use serde::Serialize;
 use serde_json::{json, Value};
 use std::time::Duration;
@@ -53,7 +53,7 @@ impl Rest {
     pub(super) async fn events(&self, call: &RestCall) -> Result<Response> {
         let form = Form::of(call)?;
         let mark = mark(self.cluster.local().consensus().status().cluster_id);
-        let follower = self.cluster.events().follow_events(start(call, &mark)?).await?;
+        let subscription = self.cluster.events().subscribe(start(call, &mark)?).await?;
         let teller = Teller {
             cluster: self.cluster.clone(),
             files: self.files(call),
@@ -61,18 +61,18 @@ impl Rest {
             form,
             mark,
         };
-        let hello = teller.hello(&follower);
-        let rest = stream::unfold((follower, teller), |(mut follower, teller)| async move {
+        let hello = teller.hello(&subscription);
+        let rest = stream::unfold((subscription, teller), |(mut subscription, teller)| async move {
             let heartbeat = async {
                 runtime::sleep(HEARTBEAT).await;
                 Some(Vec::new())
             };
-            let heard = smol::future::or(follower.next(), heartbeat).await?;
+            let heard = smol::future::or(subscription.next(), heartbeat).await?;
             let text = match heard.is_empty() {
                 true => teller.form.heartbeat().to_owned(),
                 false => teller.tell(&heard),
             };
-            Some((text, (follower, teller)))
+            Some((text, (subscription, teller)))
         });
         let all = futures::StreamExt::chain(stream::iter([hello]), rest);
         let frames = futures::StreamExt::map(all, |text| Ok(Frame::data(Bytes::from(text))));
@@ -177,34 +177,34 @@ impl Teller {
     }
 
     /// The first event: who tells, and what is wrong at present.
-    fn hello(&self, follower: &Follower) -> String {
+    fn hello(&self, subscription: &Subscription) -> String {
         let mut out = String::new();
         let members = self.cluster.local().consensus().members();
         let me = members.iter().find(|member| member.peer_id == self.cluster.local().me()).map(label);
-        let data = json!({ "board": me, "notices": follower.lasting() });
-        self.form.write(&mut out, Some(&self.id(follower.place())), "ready", &data);
+        let data = json!({ "board": me, "notices": subscription.lasting() });
+        self.form.write(&mut out, Some(&self.id(subscription.place())), "ready", &data);
         out
     }
 
-    fn tell(&self, heard: &[Happening]) -> String {
+    fn tell(&self, heard: &[Event]) -> String {
         let (members, mut out) = (self.cluster.local().consensus().members(), String::new());
-        for happening in heard {
-            match happening {
-                Happening::Change(place, Event::File(file)) => {
+        for event in heard {
+            match event {
+                Event::Change(place, StateEvent::File(file)) => {
                     if self.of_files && self.files.viewer().sees(file.access.as_ref()) {
                         self.form.write(&mut out, Some(&self.id(*place)), "file", &json!(file));
                     }
                 }
                 // The entries of a pin may have gone, or be yet to come. One with a name was added for all to see.
-                Happening::Change(_, event)
+                Event::Change(_, event)
                     if event.pin().is_some_and(|pin| pin.name.is_empty() && !self.files.shows(pin)) => {}
-                Happening::Change(place, event) => {
+                Event::Change(place, event) => {
                     if let Some((name, data)) = change(event, &members) {
                         self.form.write(&mut out, Some(&self.id(*place)), name, &data);
                     }
                 }
-                Happening::Notice(notice) => self.form.write(&mut out, None, "notice", notice),
-                Happening::Missed(place) => {
+                Event::Notice(notice) => self.form.write(&mut out, None, "notice", notice),
+                Event::Missed(place) => {
                     let what =
                         "too many events have passed for this board to remember: fetch the full pin list \
                         again (GET /allocations)";
@@ -225,12 +225,15 @@ fn label(member: &Member) -> String {
 }
 
 /// The name of a change, and what it changed.
-fn change(event: &Event, members: &[Member]) -> Option<(&'static str, Value)> {
+fn change(event: &StateEvent, members: &[Member]) -> Option<(&'static str, Value)> {
     let name = match event {
-        Event::Pinned(_) => "put",
-        Event::Moved(_) => "moved",
-        Event::Unpinned(_) | Event::Expired(_) => "removed",
-        Event::File(_) | Event::MembersChanged | Event::TrustChanged | Event::Replaced => return None,
+        StateEvent::Pinned(_) => "put",
+        StateEvent::Moved(_) => "moved",
+        StateEvent::Unpinned(_) | StateEvent::Expired(_) => "removed",
+        StateEvent::File(_)
+        | StateEvent::MembersChanged
+        | StateEvent::TrustChanged
+        | StateEvent::Replaced => return None,
     };
     let pin: &Pin = event.pin()?;
     let holders = members.iter().filter(|member| member.is_to_hold(pin));
@@ -239,7 +242,7 @@ fn change(event: &Event, members: &[Member]) -> Option<(&'static str, Value)> {
         name: &pin.name,
         boards: holders.map(label).collect(),
         allocations: pin.allocations.iter().map(ToString::to_string).collect(),
-        expired: matches!(event, Event::Expired(_)),
+        expired: matches!(event, StateEvent::Expired(_)),
     };
     Some((name, serde_json::to_value(data).unwrap_or_default()))
 }

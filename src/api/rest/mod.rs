@@ -1,6 +1,6 @@
 //! The REST API of ipfs-cluster 1.1.6 (port 9094), route for route, and pinfold's own reading of content.
 //!
-//! A request comes through [`Front`] and is answered as the table of [`routes`] says. Handlers take a [`RestCall`], check what
+//! A request comes through [`Middleware`] and is answered as the table of [`routes`] says. Handlers take a [`RestCall`], check what
 //! it says, ask [`Cluster`], and give an answer or an [`Error`], which becomes `{"code":…,"message":…}`.
 //!
 //! It must never: answer a request half, do something for a request it then calls invalid, or decide
@@ -37,9 +37,9 @@ pub(super) use routes::ROUTES;
 pub(super) use uploads::Uploads;
 
 use super::listing::Listings;
-use super::Doors;
+use super::Listeners;
 use crate::http::access::AccessFile;
-use crate::http::front::{self, Call as RestCall, Front, Routed, JSON};
+use crate::http::middleware::{self, Call as RestCall, Middleware, Routed, JSON};
 use crate::http::routes::{Route, Routes};
 use crate::http::{empty, Request, Response, Service};
 use async_trait::async_trait;
@@ -64,25 +64,30 @@ const TREE_ROUTES: [&str; 6] = ["dav", "files", "previews", "removed", "rewind",
 
 pub struct Rest {
     cluster: Cluster,
-    front: Front,
+    middleware: Middleware,
     listings: Listings,
     uploads: Uploads,
-    doors: Weak<Doors>,
+    listeners: Weak<Listeners>,
 }
 
 impl Rest {
     /// The API over a cluster peer.
-    pub(super) fn new(cluster: Cluster, front: Front, uploads: Uploads, doors: Weak<Doors>) -> Self {
-        Rest { listings: Listings::new(cluster.clone()), cluster, front, uploads, doors }
+    pub(super) fn new(
+        cluster: Cluster,
+        middleware: Middleware,
+        uploads: Uploads,
+        listeners: Weak<Listeners>,
+    ) -> Self {
+        Rest { listings: Listings::new(cluster.clone()), cluster, middleware, uploads, listeners }
     }
 
-    fn doors(&self) -> Result<Arc<Doors>> {
-        self.doors.upgrade().ok_or_else(|| Error::unavailable("this peer is stopping"))
+    fn listeners(&self) -> Result<Arc<Listeners>> {
+        self.listeners.upgrade().ok_or_else(|| Error::unavailable("this peer is stopping"))
     }
 
     async fn test_alert(&self, call: &RestCall) -> Result<Response> {
         let message = call.query.get("message").unwrap_or_default().to_owned();
-        let send = self.doors()?.test_alert.clone();
+        let send = self.listeners()?.test_alert.clone();
         runtime::unblock(move || send(message)).await?;
         Ok(no_content())
     }
@@ -92,7 +97,7 @@ impl Rest {
     }
 
     async fn overview(&self, call: &RestCall) -> Result<Response> {
-        let read_only = self.front.entrance().is_read_only(call.caller.as_deref());
+        let read_only = self.middleware.access_control().is_read_only(call.caller.as_deref());
         let mut overview = self.cluster.health().overview().await?;
         // Command lines before 0.12 refuse an answer with a concern that they do not know.
         if client_release(&call.headers).is_some_and(|release| release < (0, 12)) {
@@ -123,15 +128,15 @@ impl Service for Rest {
     }
 
     fn access_file(&self) -> Option<&AccessFile> {
-        self.front.access_file()
+        self.middleware.access_file()
     }
 
     async fn call(&self, request: Request) -> Response {
-        self.front.serve(request, self).await
+        self.middleware.serve(request, self).await
     }
 
     fn failure(&self, error: &Error) -> Response {
-        front::failure(self, error)
+        middleware::failure(self, error)
     }
 }
 
@@ -162,7 +167,7 @@ impl Routed for Rest {
 
     fn failed(&self, status: StatusCode, error: &Error) -> Response {
         let body = ErrorBody { code: status.as_u16(), message: error.message().to_owned() };
-        front::json(status, &body).unwrap_or_else(|_| no_content())
+        middleware::json(status, &body).unwrap_or_else(|_| no_content())
     }
 }
 
@@ -184,7 +189,7 @@ async fn form<T: DeserializeOwned>(call: &mut RestCall, example: &str) -> Result
 }
 
 fn answer<T: Serialize + ?Sized>(value: &T) -> Result<Response> {
-    front::json(StatusCode::OK, value)
+    middleware::json(StatusCode::OK, value)
 }
 
 /// Done, and nothing to say.

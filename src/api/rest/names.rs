@@ -15,8 +15,8 @@ use futures::{StreamExt, TryStreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::input::{login::composed, path::TreePath, raw};
-use pinfold_base::types::{Meant, Named, NamedPage};
-use pinfold_cluster::{RequestStatus, Stand};
+use pinfold_base::types::{NameMatch, Named, NamedPage};
+use pinfold_cluster::{ReplicaSummary, RequestStatus};
 use pinfold_state::tree::Node;
 use pinfold_state::Pin;
 use std::collections::BTreeMap;
@@ -56,7 +56,7 @@ fn fit(word: &str, name: &str, cid: &str) -> Option<Fit> {
 }
 
 /// What a pin may be meant by, best first.
-fn meanings(word: &str, pin: &Pin, is_named: bool) -> Option<(Fit, Meant)> {
+fn meanings(word: &str, pin: &Pin, is_named: bool) -> Option<(Fit, NameMatch)> {
     let cid = pin.cid.to_string();
     // A pin that only the tree needs goes by its CID alone.
     let unnamed = String::new();
@@ -68,7 +68,7 @@ fn meanings(word: &str, pin: &Pin, is_named: bool) -> Option<(Fit, Meant)> {
     let names = own.into_iter().chain(in_force.map(|request| (&request.name, request.created)));
     let fits = names.filter_map(|(name, created)| Some((fit(word, name, &cid)?, name, created)));
     let (fit, name, created) = fits.max_by_key(|(fit, _, _)| *fit)?;
-    Some((fit, Meant { name: name.clone(), cid, created }))
+    Some((fit, NameMatch { name: name.clone(), cid, created }))
 }
 
 impl Rest {
@@ -99,7 +99,7 @@ impl Rest {
     }
 
     /// The file or folder that a word names: as a path below the outermost folder that is pinned as a whole, if there is one.
-    async fn meant_file(&self, call: &RestCall) -> Result<Option<Meant>> {
+    async fn meant_file(&self, call: &RestCall) -> Result<Option<NameMatch>> {
         let (files, path) = (self.files(call), call.tree_path().unwrap_or_default());
         if path.0.is_empty() || !self.cluster.local().has_tree() {
             return Ok(None);
@@ -110,7 +110,7 @@ impl Rest {
         let (depth, node) = whole.unwrap_or((path.0.len(), &trail.node));
         let (name, cid) =
             (TreePath(path.0[..depth].to_vec()).to_string(), files.content(node).await?.cid.to_string());
-        Ok(Some(Meant { name, cid, created: Timestamp::from_unix_nanos(node.created) }))
+        Ok(Some(NameMatch { name, cid, created: Timestamp::from_unix_nanos(node.created) }))
     }
 
     /// The newest top-level files, or matches at any depth, and how many there are.
@@ -142,7 +142,7 @@ impl Rest {
                 Timestamp::from_unix_nanos(created),
             );
             files
-                .stand(&node)
+                .replica_summary(&node)
                 .await
                 .map(|stand| named(raw::shown(&path), cid, Some(node.size), created, stand))
         };
@@ -175,7 +175,7 @@ impl Rest {
     }
 }
 
-fn named(name: String, cid: String, size: Option<u64>, created: Timestamp, stand: Stand) -> Named {
+fn named(name: String, cid: String, size: Option<u64>, created: Timestamp, stand: ReplicaSummary) -> Named {
     let status =
         RequestStatus::ALL.iter().find(|(known, _)| *known == stand.standing).map_or("", |(_, name)| *name);
     Named { name, cid, size, created, copies: stand.copies, wanted: stand.wanted, status: status.to_owned() }

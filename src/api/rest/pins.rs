@@ -9,7 +9,7 @@ use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::content::{ContentPath, Odd, Root};
+use pinfold_base::input::content::{ContentPath, PathError, Root};
 use pinfold_base::input::raw;
 use pinfold_base::runtime;
 use pinfold_base::types::{GlobalPinInfo, PinJson, Status, Unpinned, PIN_TYPES};
@@ -177,7 +177,7 @@ fn ipfs_path(call: &RestCall) -> Result<ContentPath> {
     if let Some(odd) = components.iter().find(|c| ["", ".", ".."].contains(&c.as_str()) || c.contains('/')) {
         return Err(bad(&format!("\"{odd}\" is not a name in a folder")));
     }
-    let [space, root, names @ ..] = components else { return Err(bad(&Odd::Short)) };
+    let [space, root, names @ ..] = components else { return Err(bad(&PathError::Short)) };
     let cid = || decode_cid(root).map_err(|e| bad(&e));
     let root = match space.as_str() {
         "ipns" => Root::Ipns(root.clone()),

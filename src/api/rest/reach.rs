@@ -6,25 +6,25 @@ use futures::channel::oneshot;
 use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_TYPE};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_base::types::{Certificates, Link, OpenDoor};
+use pinfold_base::types::{Certificates, Link, OpenListener};
 use pinfold_cluster::accounts::authority::sha256;
 
 impl Rest {
-    pub(super) async fn reload_doors(&self) -> Result<Response> {
-        let (doors, (tell, told)) = (self.doors()?, oneshot::channel());
-        // A client that hangs up must not leave the doors half changed.
-        runtime::spawn(async move { tell.send(doors.reload().await) }).detach();
+    pub(super) async fn reload_listeners(&self) -> Result<Response> {
+        let (listeners, (tell, told)) = (self.listeners()?, oneshot::channel());
+        // A client that hangs up must not leave the listeners half changed.
+        runtime::spawn(async move { tell.send(listeners.reload().await) }).detach();
         told.await.map_err(|_| Error::unavailable("this peer is stopping"))??;
-        answer(&self.doors()?.reachable())
+        answer(&self.listeners()?.reachable())
     }
 
     pub(super) async fn fingerprints(&self) -> Result<Response> {
-        let issued = self.doors()?.certificate().await?;
+        let issued = self.listeners()?.certificate().await?;
         answer(&Certificates { board: sha256(&issued.certificate)?, authority: sha256(&issued.authority)? })
     }
 
     pub(super) async fn authority(&self) -> Result<Response> {
-        let mut response = Response::new(full(self.doors()?.certificate().await?.authority));
+        let mut response = Response::new(full(self.listeners()?.certificate().await?.authority));
         // With this type, phones offer to install it.
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/x-x509-ca-cert"));
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
@@ -33,7 +33,7 @@ impl Rest {
 
     /// Links by address rather than by name: that works through a VPN too, and for clients without multicast DNS.
     pub(super) fn with_urls(&self, links: Vec<Link>) -> Result<Vec<Link>> {
-        let page = self.doors()?.reachable().into_iter().find(OpenDoor::is_page);
+        let page = self.listeners()?.reachable().into_iter().find(OpenListener::is_page);
         let base = page.as_ref().and_then(|page| page.by_address.first());
         Ok(links
             .into_iter()

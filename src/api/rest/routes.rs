@@ -212,7 +212,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         GET "/health/workers" Owner Pinfold AllPeers "This peer's background jobs, each with its status and last error.",
             |api, _| answer(&api.cluster.local().workers().statuses());
         POST "/token" Reader IpfsCluster AllPeers "Issues a token for the user; `expire-in` limits its life.",
-            |api, call| api.front.token(&call);
+            |api, call| api.middleware.token(&call);
 
         GET "/users" Admin Pinfold Holders "The users of the cluster.",
             |api, _| answer(&api.cluster.accounts().users()?);
@@ -241,7 +241,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         GET "/pinfold-ca.crt" Anyone Pinfold Holders "The certificate of the cluster's authority, as PEM.",
             |api, _| api.authority().await;
         POST "/doors" Socket Pinfold AllPeers "Reopens the HTTP APIs as service.json says now, and lists those on the network.",
-            |api, _| api.reload_doors().await;
+            |api, _| api.reload_listeners().await;
         GET "/machine" Admin Pinfold Holders "On a [card](card-image.md#api): its disks, updates and problems, and new boards nearby.",
             |_, call| machine::forward(Method::GET, call).await;
         POST "/machine/ACTION" Admin Pinfold Holders "On a card: adds a new board, moves the content to a disk, updates, restarts or resets.",
@@ -259,7 +259,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http::entrance::Who;
+    use crate::http::access_control::Who;
 
     #[test]
     fn readers_and_strangers_change_nothing() {

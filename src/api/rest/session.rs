@@ -1,9 +1,9 @@
 //! `/session`: signing in and out on the page. Signing in needs no majority, so the page is there on bad days too.
 
 use super::{answer, form, no_content, switch, Rest, RestCall};
+use crate::http::access_control::Who;
 use crate::http::auth::credentials::cookie;
-use crate::http::entrance::Who;
-use crate::http::front::{failure, Routed as _};
+use crate::http::middleware::{failure, Routed as _};
 use crate::http::{Response, User};
 use hyper::header::{HeaderValue, CACHE_CONTROL, SET_COOKIE};
 use pinfold_base::error::{Error, Result};
@@ -36,15 +36,15 @@ struct Visitor {
 
 impl Rest {
     pub(super) async fn visitor(&self, call: &RestCall) -> Result<Response> {
-        let (entrance, headers) = (self.front.entrance(), &call.headers);
-        let identified = entrance.identify(headers, call.remote).await;
+        let (access_control, headers) = (self.middleware.access_control(), &call.headers);
+        let identified = access_control.identify(headers, call.remote).await;
         let caller = identified.as_ref().ok().and_then(Option::as_ref);
         let mut response = answer(&Visitor {
             user: caller.map(|caller| caller.name()),
-            login_required: entrance.requires_login(headers, call.remote),
+            login_required: access_control.requires_login(headers, call.remote),
             admin: identified.is_ok()
                 && !self.cluster.local().is_witness()
-                && entrance.authorise(caller, Who::Admin, headers, call.remote).await.is_ok(),
+                && access_control.authorise(caller, Who::Admin, headers, call.remote).await.is_ok(),
             can_change_password: caller.is_some_and(|caller| caller.user().is_some()),
         })?;
         response.headers_mut().insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
@@ -54,7 +54,7 @@ impl Rest {
     pub(super) async fn sign_in(&self, mut call: RestCall) -> Result<Response> {
         let SignIn { name, password, stay } =
             form(&mut call, r#"{"name": "ann", "password": "…", "stay": true}"#).await?;
-        let caller = match self.front.entrance().sign_in(name, password, call.remote).await {
+        let caller = match self.middleware.access_control().sign_in(name, password, call.remote).await {
             Ok(caller) => caller,
             Err(refusal) => {
                 let mut response = self.failed(refusal.status, &refusal.error);

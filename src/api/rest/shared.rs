@@ -6,7 +6,7 @@
 
 use super::files::shown;
 use super::{Rest, RestCall};
-use crate::http::front::failure;
+use crate::http::middleware::failure;
 use crate::http::{full, streamed, Response};
 use crate::human;
 use crate::query::Query;

@@ -5,7 +5,7 @@
 //! into logs.
 
 use super::{Rest, RestCall};
-use crate::http::entrance::is_peers_user;
+use crate::http::access_control::is_peers_user;
 use libp2p::Multiaddr;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};

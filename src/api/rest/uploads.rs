@@ -22,7 +22,7 @@ pub(crate) use table::Uploads;
 
 use super::add::{add_options, reply, upload};
 use super::{no_content, Rest, RestCall};
-use crate::http::front::{self, Routed as _};
+use crate::http::middleware::{self, Routed as _};
 use crate::http::{empty, Response};
 use bstr::BString;
 use data_encoding::BASE64;
@@ -71,7 +71,7 @@ impl Rest {
             ("GET", Some(id)) => self.upload_answer(&id).await,
             _ => Err(Error::not_found("not found")),
         };
-        let mut response = answered.unwrap_or_else(|error| front::failure(self, &error));
+        let mut response = answered.unwrap_or_else(|error| middleware::failure(self, &error));
         response.headers_mut().insert(TUS_RESUMABLE, HeaderValue::from_static(VERSION));
         Ok(response)
     }

@@ -1,7 +1,7 @@
 //! `/users` and `/tokens`. Passwords travel in the body, because addresses are logged.
 
 use super::{answer, form, no_content, Rest, RestCall};
-use crate::http::entrance::Who;
+use crate::http::access_control::Who;
 use crate::http::Response;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::login::fold;
@@ -57,8 +57,8 @@ impl Rest {
         let is_own = person.is_some_and(|user| fold(&user.name) == fold(call.word(1)));
         let change = form::<UserChange>(&mut call, r#"{"password": "…", "read_only": true}"#).await;
         if !is_own || change.as_ref().is_ok_and(|change| change.read_only.is_some()) {
-            self.front
-                .entrance()
+            self.middleware
+                .access_control()
                 .authorise(call.caller.as_deref(), Who::Admin, &call.headers, call.remote)
                 .await?;
         }

@@ -17,7 +17,7 @@ use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::value::duration;
 use pinfold_base::types::ContentVersion;
-use pinfold_cluster::Stand;
+use pinfold_cluster::ReplicaSummary;
 use pinfold_state::tree::Node;
 use std::time::Duration;
 
@@ -67,7 +67,7 @@ impl Rest {
     pub(super) async fn versions(&self, call: &RestCall) -> Result<Response> {
         let (files, mut all) = (self.files(call), Vec::new());
         for node in self.file_versions(call).await? {
-            let Stand { copies, wanted, .. } = files.stand(&node).await?;
+            let ReplicaSummary { copies, wanted, .. } = files.replica_summary(&node).await?;
             all.push(ContentVersion {
                 cid: files.content(&node).await?.cid.to_string(),
                 created: Timestamp::from_unix_nanos(node.created),

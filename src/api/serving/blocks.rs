@@ -1,6 +1,6 @@
 //! The blocks that an answer is made of, from whatever IPFS node this peer has.
 //!
-//! Until the answer begins, each block must come within the limit of the door, so that what nobody has is an error that says
+//! Until the answer begins, each block must come within the limit of the listener, so that what nobody has is an error that says
 //! so. Once it is under way there is more patience: a slow line needs it for all that is fetched ahead.
 
 use async_trait::async_trait;

@@ -5,7 +5,7 @@ use super::conditions::{wanted, Instead};
 use super::file::{self, File};
 use super::media;
 use super::tar::{Archive, Reading, Source};
-use crate::http::front::Call;
+use crate::http::middleware::Call;
 use crate::http::Response;
 use async_trait::async_trait;
 use bytes::Bytes;

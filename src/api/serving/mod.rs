@@ -1,4 +1,4 @@
-//! Content over HTTP: what every door that shows files has in common.
+//! Content over HTTP: what every listener that shows files has in common.
 //!
 //! | file | what |
 //! |---|---|

@@ -50,9 +50,9 @@ pub struct ContentPath {
     pub names: Vec<BString>,
 }
 
-/// Why something is no way to content. Each door puts its own words in front.
+/// Why something is no way to content. Each API puts its own words in front.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Odd {
+pub enum PathError {
     /// No root, or none that is a CID.
     Short,
     /// `/something/…`
@@ -64,13 +64,13 @@ pub enum Odd {
     Long(String),
 }
 
-impl fmt::Display for Odd {
+impl fmt::Display for PathError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Odd::Short => f.write_str("path does not have enough components"),
-            Odd::Namespace(name) => write!(f, "unknown namespace: {name:?}"),
-            Odd::Cid(why) | Odd::Long(why) => f.write_str(why),
-            Odd::Name(name) => write!(f, "\"{name}\" is not a valid name in a folder"),
+            PathError::Short => f.write_str("path does not have enough components"),
+            PathError::Namespace(name) => write!(f, "unknown namespace: {name:?}"),
+            PathError::Cid(why) | PathError::Long(why) => f.write_str(why),
+            PathError::Name(name) => write!(f, "\"{name}\" is not a valid name in a folder"),
         }
     }
 }
@@ -83,10 +83,10 @@ impl From<Cid> for ContentPath {
 
 impl ContentPath {
     /// Reads a path, or a CID alone.
-    pub fn parse(text: &str) -> std::result::Result<ContentPath, Odd> {
+    pub fn parse(text: &str) -> std::result::Result<ContentPath, PathError> {
         let bare = unwrapped(text);
         if bare.len() > MAX_PATH {
-            return Err(Odd::Long(format!("it is longer than {MAX_PATH} bytes")));
+            return Err(PathError::Long(format!("it is longer than {MAX_PATH} bytes")));
         }
         let (first, _) = split_name(bare);
         if let Ok(cid) = loose_cid(first) {
@@ -94,30 +94,32 @@ impl ContentPath {
         }
         let names = match web(bare) {
             Some(names) => names,
-            None if bare.contains("://") => return Err(Odd::Cid("it is an address without a CID".into())),
+            None if bare.contains("://") => {
+                return Err(PathError::Cid("it is an address without a CID".into()))
+            }
             None => bare.split('/').map(raw::bytes).filter(|name| !name.is_empty()).collect(),
         };
         let mut names = names.into_iter();
-        let mut root = names.next().ok_or(Odd::Short)?.to_string();
+        let mut root = names.next().ok_or(PathError::Short)?.to_string();
         let mut space = "ipfs".to_owned();
         // `/ipfs/<cid>`, or the same without its first slash.
         if bare.starts_with('/') || ["ipfs", "ipns", "ipld"].contains(&root.as_str()) {
             space = root;
-            root = names.next().ok_or(Odd::Short)?.to_string();
+            root = names.next().ok_or(PathError::Short)?.to_string();
         }
-        let cid = |root: &str| loose_cid(root).map_err(|e| Odd::Cid(e.message().to_owned()));
+        let cid = |root: &str| loose_cid(root).map_err(|e| PathError::Cid(e.message().to_owned()));
         let root = match space.as_str() {
             "ipfs" => Root::Ipfs(cid(&root)?),
             "ipld" => Root::Ipld(cid(&root)?),
             "ipns" => Root::Ipns(root),
-            _ => return Err(Odd::Namespace(space)),
+            _ => return Err(PathError::Namespace(space)),
         };
         let names: Vec<BString> = names.collect();
         if let Some(odd) = names.iter().find(|name| [&b"."[..], b".."].contains(&name.as_slice())) {
-            return Err(Odd::Name(odd.to_string()));
+            return Err(PathError::Name(odd.to_string()));
         }
         if names.len() > MAX_NAMES {
-            return Err(Odd::Long(format!("it has more than {MAX_NAMES} components")));
+            return Err(PathError::Long(format!("it has more than {MAX_NAMES} components")));
         }
         Ok(ContentPath { root, names })
     }

@@ -18,7 +18,7 @@
 //! | `percent` | the escapes of URLs |
 //! | `nearest` | what was probably meant by an unknown word |
 //!
-//! The room must never: fail on a form that another door takes; hold more of a list than one entry; show a secret in a
+//! This module must never: fail on a form that another API takes; hold more of a list than one entry; show a secret in a
 //! message.
 
 pub mod authorization;

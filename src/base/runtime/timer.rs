@@ -2,7 +2,7 @@
 //!
 //! A timer may end anywhere within a window. The kernel's one alarm is set to where the first window closes, and whenever
 //! the event loop is awake for any reason, it ends all timers whose window is open. So limits that are dropped unused cost
-//! no system call, and an idle peer does its chores when a heartbeat wakes it anyway.
+//! no system call, and an idle peer does its periodic jobs when a heartbeat wakes it anyway.
 
 use super::poller::POLLER;
 use parking_lot::Mutex;
@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 /// Waits of at least this may end [`GRAIN`] late.
 const COARSE: Duration = Duration::from_secs(1);
 const GRAIN: Duration = Duration::from_millis(100);
-/// How early a chore may be, at most.
+/// How early a periodic job may be, at most.
 const EARLIEST: Duration = Duration::from_secs(1);
 /// While a thread is awake, the alarm is never further away than this. If that thread gets stuck, the alarm wakes another.
 const WATCHDOG: Duration = Duration::from_millis(100);
@@ -222,7 +222,7 @@ mod tests {
     }
 
     #[test]
-    fn a_chore_may_be_early_and_a_wait_beyond_the_clock_never_ends() {
+    fn a_periodic_job_may_be_early_and_a_wait_beyond_the_clock_never_ends() {
         let width = |timer: Timer| timer.window.map(|(opens, closes)| (closes - opens).as_millis());
         assert_eq!(width(Timer::about(Duration::from_millis(500))), Some(0));
         assert_eq!(width(Timer::about(Duration::from_secs(2))), Some(300));

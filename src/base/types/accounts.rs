@@ -46,7 +46,7 @@ impl fmt::Display for FailedLogins {
 
 /// An HTTP API that other machines can reach.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct OpenDoor {
+pub struct OpenListener {
     /// Its section of service.json.
     pub section: String,
     /// Its URL under the board's multicast DNS name, if that is announced.
@@ -55,7 +55,7 @@ pub struct OpenDoor {
     pub by_address: Vec<String>,
 }
 
-impl OpenDoor {
+impl OpenListener {
     pub fn urls(&self) -> Vec<String> {
         self.by_name.iter().chain(&self.by_address).cloned().collect()
     }

@@ -14,10 +14,10 @@ mod public;
 mod status;
 mod worker;
 
-pub use accounts::{Certificates, FailedLogins, OpenDoor, TokenInfo, UserInfo};
+pub use accounts::{Certificates, FailedLogins, OpenListener, TokenInfo, UserInfo};
 pub use content::{AddedOutput, GcKey, GlobalRepoGc, RepoGc, Shortfall};
 pub use files::{Access, FileInfo, FileStat, RemovedFile, RemovedPage, Rewound, Right, Unpinned};
-pub use names::{ContentVersion, Link, Meant, Named, NamedPage};
+pub use names::{ContentVersion, Link, NameMatch, Named, NamedPage};
 pub use peer::{
     Alert, Bandwidth, ConnectGraph, ConsensusHealth, Id, Invitation, InvitedPeer, IpfsIdJson, MemberHealth,
     Metric, Version,

@@ -32,7 +32,7 @@ pub struct NamedPage {
 
 /// One of the answers to `GET /names/WORD`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Meant {
+pub struct NameMatch {
     /// The name; it may be the beginning of the word only, and what follows a path inside.
     pub name: String,
     pub cid: String,

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::random;
-use pinfold_base::runtime::Bell;
+use pinfold_base::runtime::Notify;
 use pinfold_state::roster::{Fingerprint, Roster, Token};
 use std::collections::BTreeMap;
 
@@ -55,8 +55,8 @@ impl Accounts {
 #[derive(Default)]
 pub struct Usage {
     last: Mutex<BTreeMap<Fingerprint, i64>>,
-    /// Rings when [`Usage::unreplicated`] has something.
-    pub news: Bell,
+    /// Notified when [`Usage::unreplicated`] has something.
+    pub news: Notify,
 }
 
 impl Usage {
@@ -64,7 +64,7 @@ impl Usage {
         let now = Timestamp::now().secs;
         self.last.lock().insert(token.secret, now);
         if is_news(token, now) {
-            self.news.ring();
+            self.news.notify();
         }
     }
 

@@ -1,8 +1,8 @@
 //! How many copies files have.
 
 use super::Files;
-use crate::placement::copies::{Copies, Said};
-use crate::{PinOptions, RequestStatus, Stand};
+use crate::placement::copies::{Copies, HolderStatus};
+use crate::{PinOptions, ReplicaSummary, RequestStatus};
 use cid::Cid;
 use libp2p::PeerId;
 use pinfold_allocator::repin::Held;
@@ -80,16 +80,20 @@ impl Files {
     }
 
     /// The copies of a node; of a folder, those of what has fewest.
-    pub async fn stand(&self, node: &Node) -> Result<Stand> {
+    pub async fn replica_summary(&self, node: &Node) -> Result<ReplicaSummary> {
         let boards = u16::try_from(self.service.local.holder_ids().len()).unwrap_or(u16::MAX);
         let stands = self.stands(&self.pins_of(node)?).await;
         let worst =
             stands.into_iter().min_by_key(|stand| (stand.standing == RequestStatus::Pinned, stand.copies));
-        Ok(worst.unwrap_or(Stand { standing: RequestStatus::Pinned, copies: boards, wanted: boards }))
+        Ok(worst.unwrap_or(ReplicaSummary {
+            standing: RequestStatus::Pinned,
+            copies: boards,
+            wanted: boards,
+        }))
     }
 
     /// The copies of up to [`MAX_BATCH`](pinfold_state::Command::MAX_BATCH) pins, with one call to each board.
-    pub(super) async fn stands(&self, pins: &[Pin]) -> Vec<Stand> {
+    pub(super) async fn stands(&self, pins: &[Pin]) -> Vec<ReplicaSummary> {
         let (consensus, mut asked) = (self.service.local.consensus(), BTreeMap::<PeerId, Vec<Cid>>::new());
         let members = consensus.members();
         for member in members.iter().filter(|member| consensus.answers(member)) {
@@ -107,7 +111,10 @@ impl Files {
                     Some(Held::Unknown) | None => Status::ClusterError,
                 }
             });
-            Stand::of(Copies::of(pin.replication_min, said.map(|status| Said { status, attempts: 0 })))
+            ReplicaSummary::of(Copies::of(
+                pin.replication_min,
+                said.map(|status| HolderStatus { status, attempts: 0 }),
+            ))
         };
         pins.iter().map(stand).collect()
     }

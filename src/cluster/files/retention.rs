@@ -126,7 +126,7 @@ impl Files {
     /// An older version stays until what replaced it has its copies.
     async fn is_dispensable(&self, origin: &Origin, node: &Node) -> Result<bool> {
         match self.tree.child(origin.folder, &Name::new(&node.name)?.key)?.filter(|_| origin.replaced) {
-            Some(current) => Ok(self.stand(&current).await?.standing == RequestStatus::Pinned),
+            Some(current) => Ok(self.replica_summary(&current).await?.standing == RequestStatus::Pinned),
             None => Ok(true),
         }
     }

@@ -168,11 +168,11 @@ impl HealthService {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::placement::copies::{Said, MANY};
+    use crate::placement::copies::{HolderStatus, MANY};
     use pinfold_tracker::Status;
 
     fn copies(fewest: i32, said: &[Status], attempts: u32) -> Copies {
-        Copies::of(fewest, said.iter().map(|status| Said { status: *status, attempts }))
+        Copies::of(fewest, said.iter().map(|status| HolderStatus { status: *status, attempts }))
     }
 
     #[test]

@@ -53,7 +53,7 @@ impl HealthService {
             Ok(id) => IpfsIdJson {
                 id: id.id.to_string(),
                 addresses: Some(id.addresses.iter().map(ToString::to_string).collect()),
-                error: self.metrics.twins(&id.id.to_string()).join("; "),
+                error: self.metrics.duplicate_ids(&id.id.to_string()).join("; "),
             },
             Err(error) => IpfsIdJson { id: String::new(), addresses: None, error: error.to_string() },
         };

@@ -7,8 +7,6 @@ mod time;
 
 use crate::accounts::Accounts;
 use crate::{ClusterSettings, Parts};
-use futures::stream::StreamExt as _;
-use futures::StreamExt;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::Version;
@@ -19,7 +17,6 @@ use pinfold_net::rpc::Rpc;
 use pinfold_net::{Key, Keys};
 use pinfold_raft::Consensus;
 use pinfold_state::store::StateStore;
-use pinfold_state::tree::Lookup as _;
 use pinfold_state::{came_as_witness, invitations, version, Member};
 use pinfold_tracker::Tracker;
 use std::sync::Arc;

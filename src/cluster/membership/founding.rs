@@ -1,20 +1,20 @@
 //! The founding of a cluster by several peers, as calls between them; and "to which cluster do you belong?".
 //!
 //! What is decided, and how, is [`founding`]'s business; here its messages travel and its record is
-//! kept. The [`Desk`] answers [`FOUND`] from the first moment of a daemon to its last, whatever the peer is by
+//! kept. The [`BootstrapResponder`] answers [`FOUND`] from the first moment of a daemon to its last, whatever the peer is by
 //! then: starting, waiting to join, founding, or a member. The call is open to whoever knows the cluster's secret,
 //! for those who ask are members of nothing yet.
 //!
-//! The one rule: what a founding wants remembered is on disk before its answer leaves. So the desk holds its lock
+//! The one rule: what a founding wants remembered is on disk before its answer leaves. So the responder holds its lock
 //! across the write, and a disk that refuses ends the founding.
 
 use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context, Error, Kind, Result};
-use pinfold_base::runtime::{self, Bell};
+use pinfold_base::runtime::{self, Notify};
 use pinfold_net::rpc::{Method, Rpc};
-use pinfold_raft::founding::{self, Answer, Ask, AskKind, Belonging, Founding, Mail, Outcome, Plan, Record};
+use pinfold_raft::founding::{self, Answer, Ask, AskKind, Founding, Mail, Membership, Outcome, Plan, Record};
 use pinfold_raft::{Consensus, WeakConsensus};
 use pinfold_state::RaftId;
 use smol::lock::Mutex;
@@ -54,7 +54,7 @@ enum Stage {
 
 /// Answers, from start to stop. Clone is cheap.
 #[derive(Clone)]
-pub struct Desk {
+pub struct BootstrapResponder {
     inner: Arc<Inner>,
 }
 
@@ -64,7 +64,7 @@ struct Inner {
     stage: Mutex<Stage>,
     started: Instant,
     /// Full when an answer came that the founding has not looked at yet.
-    news: Bell,
+    news: Notify,
 }
 
 /// Reads the record of a data folder.
@@ -111,19 +111,20 @@ fn write_record(data: &Path, record: &Record) -> Result<()> {
     write_private(&data.join(FILE), &text)
 }
 
-impl Desk {
-    /// Opens the desk for the data folder `data`. Once per host.
-    pub fn open(rpc: &Rpc, data: &Path) -> Desk {
+impl BootstrapResponder {
+    /// Opens the responder for the data folder `data`. Once per host.
+    pub fn open(rpc: &Rpc, data: &Path) -> BootstrapResponder {
         let inner = Inner {
             rpc: rpc.clone(),
             data: data.to_owned(),
             stage: Mutex::new(Stage::Starting),
             started: Instant::now(),
-            news: Bell::default(),
+            news: Notify::default(),
         };
-        let desk = Desk { inner: Arc::new(inner) };
-        rpc.answers(desk.clone()).one(&FOUND, |desk, caller, ask| Box::pin(desk.answer(caller, ask)));
-        desk
+        let responder = BootstrapResponder { inner: Arc::new(inner) };
+        rpc.answers(responder.clone())
+            .one(&FOUND, |responder, caller, ask| Box::pin(responder.answer(caller, ask)));
+        responder
     }
 
     /// From now on this peer is a member; `chosen` is what it was founded with, if it was.
@@ -248,10 +249,10 @@ impl Desk {
     /// Sends questions; each answer, or the reason why there is none, comes back to the founding.
     fn post(&self, mail: Mail) {
         for (to, ask) in mail {
-            let desk = self.clone();
+            let responder = self.clone();
             runtime::spawn(async move {
                 let answer = match to.parse::<PeerId>() {
-                    Ok(peer) => desk.inner.rpc.ask(peer, &FOUND, &ask).await,
+                    Ok(peer) => responder.inner.rpc.ask(peer, &FOUND, &ask).await,
                     Err(error) => Err(Error::invalid(error.to_string())),
                 };
                 let answer = answer.map_err(|error| {
@@ -265,7 +266,7 @@ impl Desk {
                         _ => words.to_owned(),
                     }
                 });
-                desk.heard(&to, &ask.kind, answer).await;
+                responder.heard(&to, &ask.kind, answer).await;
             })
             .detach();
         }
@@ -279,7 +280,7 @@ impl Desk {
         };
         // Without a founding any more, or with a disk that refuses, `found` says so.
         self.post(mail.unwrap_or_default());
-        self.inner.news.ring();
+        self.inner.news.notify();
     }
 
     async fn answer(&self, from: PeerId, ask: Ask) -> Result<Answer> {
@@ -298,7 +299,7 @@ impl Desk {
             Stage::Founding(_) | Stage::Failed(_) => {
                 let now = self.now();
                 let answer = self.with(&mut stage, |founding| founding.answer(now, &from, &ask)).await;
-                self.inner.news.ring();
+                self.inner.news.notify();
                 answer
             }
             Stage::Member(consensus, chosen) => {
@@ -314,7 +315,7 @@ impl Desk {
                 if members.is_empty() || status.removed {
                     return Ok(Answer::Starting);
                 }
-                Ok(Answer::Member(Belonging {
+                Ok(Answer::Member(Membership {
                     cluster_id: status.cluster_id,
                     members,
                     applied: status.applied,

@@ -13,7 +13,7 @@ use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::{random, types};
-use pinfold_net::{Key, Porter};
+use pinfold_net::{AdmissionPolicy, Key};
 use pinfold_raft::{Consensus, WeakConsensus};
 use pinfold_state::codec::cut;
 use pinfold_state::store::StateStore;
@@ -41,15 +41,15 @@ pub struct Welcome {
 }
 
 /// Receives guests at the cluster's port, and knows the members who come with a former secret.
-pub struct Door {
+pub struct JoinHandler {
     me: PeerId,
     consensus: WeakConsensus,
     state: Arc<dyn StateStore>,
 }
 
-impl Door {
-    pub fn new(me: PeerId, consensus: &Consensus, state: Arc<dyn StateStore>) -> Door {
-        Door { me, consensus: consensus.downgrade(), state }
+impl JoinHandler {
+    pub fn new(me: PeerId, consensus: &Consensus, state: Arc<dyn StateStore>) -> JoinHandler {
+        JoinHandler { me, consensus: consensus.downgrade(), state }
     }
 
     async fn admit(&self, guest: PeerId, invitation: u64, secret: Key, words: &[u8]) -> Result<Welcome> {
@@ -75,7 +75,7 @@ impl Door {
 }
 
 #[async_trait]
-impl Porter for Door {
+impl AdmissionPolicy for JoinHandler {
     fn is_member(&self, peer: &PeerId) -> bool {
         // Not `Consensus::is_member`: who knows nobody yet takes nobody for a member here.
         self.consensus.upgrade().is_some_and(|c| c.members().iter().any(|m| m.peer_id == *peer))

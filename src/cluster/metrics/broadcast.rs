@@ -65,7 +65,7 @@ fn hear(service: &MetricsService, teller: PeerId, readings: Vec<Reading>) -> Res
         node(&monitor) != before
     };
     if new {
-        service.new_node.ring();
+        service.new_node.notify();
     }
     Ok(())
 }

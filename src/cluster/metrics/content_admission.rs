@@ -3,13 +3,13 @@
 use super::MetricsService;
 use async_trait::async_trait;
 use libp2p::PeerId;
-use pinfold_net::{Key, Porter};
+use pinfold_net::{AdmissionPolicy, Key};
 use std::sync::{Arc, Weak};
 
 struct ContentAdmission(Weak<MetricsService>);
 
 #[async_trait]
-impl Porter for ContentAdmission {
+impl AdmissionPolicy for ContentAdmission {
     fn is_member(&self, node: &PeerId) -> bool {
         let Some(metrics) = self.0.upgrade() else { return false };
         let node = node.to_string();
@@ -28,7 +28,7 @@ impl Porter for ContentAdmission {
 }
 
 impl MetricsService {
-    pub fn content_admission(self: &Arc<Self>) -> Arc<dyn Porter> {
+    pub fn content_admission(self: &Arc<Self>) -> Arc<dyn AdmissionPolicy> {
         Arc::new(ContentAdmission(Arc::downgrade(self)))
     }
 }

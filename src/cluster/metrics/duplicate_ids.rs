@@ -23,7 +23,7 @@ fn sentence(name: &str, peer: &str, ipfs: &str) -> String {
 
 impl MetricsService {
     /// A sentence for each other member that is alive and whose IPFS node says that it is `ipfs`.
-    pub(crate) fn twins(&self, ipfs: &str) -> Vec<String> {
+    pub(crate) fn duplicate_ids(&self, ipfs: &str) -> Vec<String> {
         if ipfs.is_empty() {
             return Vec::new();
         }
@@ -69,7 +69,8 @@ impl Worker for DuplicateCheck {
     }
 
     async fn work(&mut self) -> Result<()> {
-        let now: BTreeSet<String> = self.service.twins(&self.service.own_node()).into_iter().collect();
+        let now: BTreeSet<String> =
+            self.service.duplicate_ids(&self.service.own_node()).into_iter().collect();
         for duplicate in now.difference(&self.known) {
             log::warn!(target: "cluster", "{duplicate}");
         }

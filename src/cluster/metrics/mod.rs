@@ -20,11 +20,10 @@ pub use informers::{Informer, Measure};
 use crate::local::LocalPeer;
 use crate::monitor::{Monitor, Told};
 use crate::RPC_PROTOCOL;
-use futures::StreamExt;
 use libp2p::PeerId;
 use parking_lot::{Mutex, MutexGuard};
 use pinfold_base::clock::Timestamp;
-use pinfold_base::runtime::Bell;
+use pinfold_base::runtime::Notify;
 use pinfold_base::types::{Alert, Bandwidth, Metric};
 use smol::Task;
 use std::collections::BTreeMap;
@@ -62,7 +61,7 @@ pub struct MetricsService {
     /// The calls that metrics travel on, while they are not in use.
     metrics_calls: Mutex<BTreeMap<PeerId, pinfold_net::rpc::Call>>,
     /// Signalled when a member told of an IPFS node that is new to us: it need not wait for the next round.
-    new_node: Bell,
+    new_node: Notify,
     /// What people know from our notices.
     pub(crate) told: Mutex<Option<Told>>,
     /// When a certificate of our HTTP APIs ends, if that is soon; Unix time.

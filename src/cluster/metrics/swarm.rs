@@ -37,7 +37,7 @@ impl MetricsService {
                     continue;
                 }
                 let Some(ping) = monitor.last_ping(&peer) else { continue };
-                // One with our own identity cannot be connected with, see `twins`.
+                // One with our own identity cannot be connected with, see `duplicate_ids`.
                 let Some(node) = ping.ipfs_id.parse::<PeerId>().ok().filter(|id| Some(*id) != own) else {
                     continue;
                 };

@@ -59,21 +59,21 @@ pub fn try_out(folder: &Folder, message: String) -> Result<()> {
 /// Watches the cluster and tells people, and who follows its events, for as long as it runs. Without either it sleeps.
 pub async fn watch(cluster: Cluster, how: NotificationsSection, file: PathBuf) {
     let mut people = how.reaches_somebody().then(|| Audience::remembered(file));
-    let (mut followers, mut content) = (None, ContentHealth::default());
+    let (mut subscribers, mut content) = (None, ContentHealth::default());
     let (mut again, mut closed_until) = (Backoff::new(FIRST_AGAIN, LAST_AGAIN), Duration::ZERO);
     let (started, pause) = (Instant::now(), (how.delay / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
     loop {
         match &people {
             Some(people) => cluster.metrics().share_told(people.told(started.elapsed())),
-            None => cluster.events().until_followed().await,
+            None => cluster.events().until_subscribed().await,
         }
         runtime::sleep(pause).await;
         let tells = people.as_mut().is_some_and(|people| is_on_us(&cluster, people, started.elapsed()));
-        match cluster.events().is_followed() {
-            true => _ = followers.get_or_insert_with(|| Audience::from_now(&cluster.events().expired())),
-            false => followers = None,
+        match cluster.events().has_subscribers() {
+            true => _ = subscribers.get_or_insert_with(|| Audience::from_now(&cluster.events().expired())),
+            false => subscribers = None,
         }
-        if !tells && followers.is_none() {
+        if !tells && subscribers.is_none() {
             continue;
         }
         match cluster.health().content_health().await {
@@ -84,11 +84,11 @@ pub async fn watch(cluster: Cluster, how: NotificationsSection, file: PathBuf) {
         }
         let (now, expired) =
             (Overview::of(cluster.health().consensus_health(), content.clone()), cluster.events().expired());
-        if let Some(followers) = &mut followers {
-            for (change, notice) in followers.news(&now, &expired, started.elapsed(), how.delay) {
+        if let Some(subscribers) = &mut subscribers {
+            for (change, notice) in subscribers.news(&now, &expired, started.elapsed(), how.delay) {
                 let notice = notice.and_then(|notice| serde_json::to_value(notice).ok());
-                cluster.events().tell_followers(change.name(), change.lasts(), notice);
-                followers.told_of(&change, &expired, started.elapsed());
+                cluster.events().tell_subscribers(change.name(), change.lasts(), notice);
+                subscribers.told_of(&change, &expired, started.elapsed());
             }
         }
         let Some(people) = people.as_mut().filter(|_| tells) else { continue };

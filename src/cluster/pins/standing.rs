@@ -36,15 +36,15 @@ impl RequestStatus {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Stand {
+pub struct ReplicaSummary {
     pub standing: RequestStatus,
     /// Boards in reach that have it.
     pub copies: u16,
     pub wanted: u16,
 }
 
-impl Stand {
-    pub(crate) fn of(copies: Copies) -> Stand {
+impl ReplicaSummary {
+    pub(crate) fn of(copies: Copies) -> ReplicaSummary {
         let standing = match copies.judge() {
             Verdict::Kept => RequestStatus::Pinned,
             _ if copies.pinning > 0 => RequestStatus::Pinning,
@@ -55,7 +55,7 @@ impl Stand {
         };
         let number = |count: usize| u16::try_from(count).unwrap_or(u16::MAX);
         let wanted = copies.named.max(copies.fewest.unwrap_or(0));
-        Stand { standing, copies: number(copies.there), wanted: number(wanted) }
+        ReplicaSummary { standing, copies: number(copies.there), wanted: number(wanted) }
     }
 }
 
@@ -69,17 +69,17 @@ struct Open<T> {
 }
 
 impl PinService {
-    pub fn stand(&self, pin: &Pin, said: &GlobalPinInfo) -> Stand {
-        Stand::of(self.placement.copies(pin, said))
+    pub fn replica_summary(&self, pin: &Pin, said: &GlobalPinInfo) -> ReplicaSummary {
+        ReplicaSummary::of(self.placement.copies(pin, said))
     }
 
     /// What `make` makes of each pin, and how that stands, in the order of the pins' keys. `make` runs off the executor.
     pub async fn pins_with_standing<T: Send + 'static>(
         &self,
         make: impl Fn(&Pin) -> Option<T> + Clone + Send + 'static,
-    ) -> Result<BoxStream<'static, Result<Vec<(T, Stand)>>>> {
+    ) -> Result<BoxStream<'static, Result<Vec<(T, ReplicaSummary)>>>> {
         let pages = self.pins_with_copies(make).await?;
-        let stand = |(made, copies)| (made, Stand::of(copies));
+        let stand = |(made, copies)| (made, ReplicaSummary::of(copies));
         Ok(pages.map(move |page| Ok(page?.into_iter().map(stand).collect())).boxed())
     }
 
@@ -125,14 +125,17 @@ async fn count<T>(page: Vec<Open<T>>, peers: &mut [Rows]) -> Vec<(T, Copies)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::placement::copies::Said;
+    use crate::placement::copies::HolderStatus;
     use pinfold_tracker::Status;
 
     #[test]
     fn a_pin_stands_as_its_copies_do() {
         use Status::{ClusterError, PinError, PinQueued, Pinned, Pinning, UnexpectedlyUnpinned, Unpinned};
         let of = |fewest, said: &[Status]| {
-            Stand::of(Copies::of(fewest, said.iter().map(|status| Said { status: *status, attempts: 0 })))
+            ReplicaSummary::of(Copies::of(
+                fewest,
+                said.iter().map(|status| HolderStatus { status: *status, attempts: 0 }),
+            ))
         };
         for (fewest, said, standing) in [
             (2, &[Pinned, Pinned][..], RequestStatus::Pinned),

@@ -7,7 +7,7 @@
 
 use super::PinService;
 use crate::metrics::Readings;
-use crate::placement::copies::Said;
+use crate::placement::copies::HolderStatus;
 use crate::rpc::{cid_of, next_or_beat, Calls, Next};
 use crate::PEER_TIMEOUT;
 use cid::Cid;
@@ -222,14 +222,18 @@ impl Rows {
     }
 
     /// How the pin of this key stands there. To be asked in the order of the keys.
-    pub(crate) async fn said_of(&mut self, key: &[u8]) -> Said {
+    pub(crate) async fn said_of(&mut self, key: &[u8]) -> HolderStatus {
         loop {
             self.fill().await;
-            let unsaid = Said { status: self.unsaid, attempts: 0 };
+            let unsaid = HolderStatus { status: self.unsaid, attempts: 0 };
             match self.ahead.front() {
-                None if self.error.is_some() => return Said { status: Status::ClusterError, ..unsaid },
+                None if self.error.is_some() => {
+                    return HolderStatus { status: Status::ClusterError, ..unsaid }
+                }
                 Some(row) if row.key.as_slice() < key => drop(self.ahead.pop_front()),
-                Some(row) if row.key == key => return Said { status: row.status, attempts: row.attempts },
+                Some(row) if row.key == key => {
+                    return HolderStatus { status: row.status, attempts: row.attempts }
+                }
                 _ => return unsaid,
             }
         }

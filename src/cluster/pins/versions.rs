@@ -121,7 +121,7 @@ impl PinService {
         let (mut versions, mut contents) = (Vec::new(), Vec::new());
         for (cid, request) in all {
             let Some(pin) = self.local.find(&cid)? else { continue };
-            let stand = self.stand(&pin, &self.status(&cid, false).await?);
+            let stand = self.replica_summary(&pin, &self.status(&cid, false).await?);
             contents.push((cid, stand.copies > 0));
             versions.push(ContentVersion {
                 cid: cid.to_string(),
@@ -200,7 +200,7 @@ impl PinService {
     async fn is_safe(&self, name: &str) -> Result<bool> {
         let Some(id) = holder(&*self.local.state, name)? else { return Ok(true) };
         let Some(pin) = self.local.find(&id.cid)? else { return Ok(true) };
-        let stand = self.stand(&pin, &self.status(&id.cid, false).await?);
+        let stand = self.replica_summary(&pin, &self.status(&id.cid, false).await?);
         Ok(stand.standing == RequestStatus::Pinned)
     }
 }

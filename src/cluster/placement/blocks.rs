@@ -4,11 +4,9 @@ use super::PlacementService;
 use crate::rpc::{cid_of, Calls};
 use cid::Cid;
 use futures::future::join_all;
-use futures::stream::StreamExt;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_net::rpc::Method;
-use pinfold_state::tree::Lookup as _;
 use std::time::Duration;
 
 /// How long a board may take to look up root blocks. The overview waits for it.

@@ -7,7 +7,6 @@
 use super::PlacementService;
 use crate::pins::repos;
 use futures::future::join_all;
-use futures::StreamExt;
 use pinfold_base::types::GlobalPinInfo;
 use pinfold_state::Pin;
 use pinfold_tracker::Status;
@@ -34,7 +33,7 @@ pub struct StoreOf {
 
 /// What a holder says of a pin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Said {
+pub(crate) struct HolderStatus {
     pub(crate) status: Status,
     pub(crate) attempts: u32,
 }
@@ -73,9 +72,9 @@ pub(crate) enum Verdict {
 
 impl Copies {
     /// Of a pin that wants so many at least, by what each of its holders says.
-    pub(crate) fn of(fewest: i32, said: impl IntoIterator<Item = Said>) -> Copies {
+    pub(crate) fn of(fewest: i32, said: impl IntoIterator<Item = HolderStatus>) -> Copies {
         let mut copies = Copies { fewest: usize::try_from(fewest).ok(), ..Copies::default() };
-        for Said { status, attempts } in said {
+        for HolderStatus { status, attempts } in said {
             copies.named += 1;
             copies.given_up += usize::from(attempts >= MANY);
             let fetching = copies.pinning + copies.queued;
@@ -115,7 +114,7 @@ impl PlacementService {
         let holders = members.iter().filter(|member| member.is_to_hold(pin));
         let said = holders.map(|holder| {
             let said = item.peer_map.get(holder.peer_id.to_string().as_str());
-            said.map_or(Said { status: Status::Unpinned, attempts: 0 }, |said| Said {
+            said.map_or(HolderStatus { status: Status::Unpinned, attempts: 0 }, |said| HolderStatus {
                 status: said.status,
                 attempts: said.attempt_count,
             })
@@ -140,7 +139,7 @@ mod tests {
     use super::*;
 
     fn copies(fewest: i32, said: &[Status], attempts: u32) -> Copies {
-        Copies::of(fewest, said.iter().map(|status| Said { status: *status, attempts }))
+        Copies::of(fewest, said.iter().map(|status| HolderStatus { status: *status, attempts }))
     }
 
     #[test]

@@ -55,7 +55,7 @@ use pinfold_allocator::repin::HolderState;
 use pinfold_allocator::verification::Verifications;
 use pinfold_allocator::Candidate;
 use pinfold_base::error::Result;
-use pinfold_base::runtime::{self, Bell, Timer};
+use pinfold_base::runtime::{self, Notify, Timer};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_state::Event;
 use smol::Task;
@@ -113,10 +113,10 @@ pub(crate) struct Shared {
     moved: Mutex<BTreeMap<PeerId, u64>>,
     watchers: Mutex<Vec<async_channel::Sender<()>>>,
     /// A pass is wanted although nothing that is looked at has changed.
-    wake: Bell,
+    wake: Notify,
     /// A pin has got too many or too few holders since the last pass began.
     miscounted: AtomicBool,
-    miscounted_news: Bell,
+    miscounted_news: Notify,
     /// Those of the passes.
     verifications: Mutex<Verifications>,
     preferences: preference::Preferences,
@@ -139,9 +139,9 @@ impl Shared {
             report: Mutex::default(),
             moved: Mutex::default(),
             watchers: Mutex::default(),
-            wake: Bell::default(),
+            wake: Notify::default(),
             miscounted: AtomicBool::new(false),
-            miscounted_news: Bell::default(),
+            miscounted_news: Notify::default(),
             verifications: guard::verifications(),
             preferences: preference::Preferences::default(),
             verifier: verifier::Verifier::default(),
@@ -154,7 +154,7 @@ impl Shared {
 
     pub(crate) fn wake(&self) {
         // Full: a pass is due already.
-        self.wake.ring();
+        self.wake.notify();
     }
 
     /// A channel that is closed when there is another report.
@@ -190,7 +190,7 @@ impl Shared {
             }
         };
         if is_miscounted && !self.miscounted.swap(true, Ordering::SeqCst) {
-            self.miscounted_news.ring();
+            self.miscounted_news.notify();
         }
     }
 
@@ -237,7 +237,7 @@ impl View {
     }
 }
 
-/// Registers the calls of this room.
+/// Registers the calls of this module.
 pub(crate) fn answers(calls: &Calls<'_, PlacementService>) {
     jobs::answers(calls);
     drain::answers(calls);
@@ -318,7 +318,7 @@ impl PlacementService {
     }
 }
 
-/// How long one peer may take to answer one question of this room.
+/// How long one peer may take to answer one question of this module.
 const CALL: Duration = crate::PEER_TIMEOUT;
 
 impl Shared {

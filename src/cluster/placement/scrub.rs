@@ -17,7 +17,7 @@ use ledger::{Ledger, Pass};
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Kind, Result};
-use pinfold_base::runtime::{self, Bell};
+use pinfold_base::runtime::{self, Notify};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::embedded::Pace;
 use pinfold_net::rpc::Method;
@@ -83,7 +83,7 @@ pub struct BoardScrub {
 pub(crate) struct Scrubber {
     file: PathBuf,
     state: Mutex<State>,
-    requested: Bell,
+    requested: Notify,
     /// Held while the file is written, so that an older ledger cannot overwrite a newer one.
     saving: smol::lock::Mutex<()>,
 }
@@ -109,7 +109,7 @@ impl Scrubber {
         let file = folder.join(FILE);
         let now = Instant::now();
         let state = State { ledger: Ledger::load(&file), counted: now, saved: now, error: String::new() };
-        Scrubber { file, state: Mutex::new(state), requested: Bell::default(), saving: Default::default() }
+        Scrubber { file, state: Mutex::new(state), requested: Notify::default(), saving: Default::default() }
     }
 
     /// The current pass, with the running time until now.
@@ -211,7 +211,7 @@ impl PlacementService {
         }
         let status = self.scrub_status_here().await;
         scrubber.save().await;
-        scrubber.requested.ring();
+        scrubber.requested.notify();
         status
     }
 

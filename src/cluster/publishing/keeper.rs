@@ -1,4 +1,4 @@
-//! Tells the [`World`] what to serve, whenever the pins, the tree, the marks or the public boards have changed.
+//! Tells the [`PublicNode`] what to serve, whenever the pins, the tree, the marks or the public boards have changed.
 
 use super::policy::{has_restricted_files, Policy};
 use super::{PublicNetwork, PublishingService};
@@ -6,9 +6,9 @@ use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
-use pinfold_base::runtime::{self, Bell};
+use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::{Scope, FOLLOW_KEY};
-use pinfold_ipfs::public::{Offer, World};
+use pinfold_ipfs::public::{Offer, PublicNode};
 use pinfold_ipfs::PinTask;
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::{Id, Lookup as _, Viewer, ROOT};
@@ -36,17 +36,18 @@ pub(super) struct Marked {
 
 struct Keeper {
     service: Arc<PublishingService>,
-    world: Arc<World>,
+    public_node: Arc<PublicNode>,
     /// Ends the rest: something may have been made private.
-    urgent: Bell,
+    urgent: Notify,
     /// Counts the changes after which the cluster may have private content.
     alarms: Mutex<u64>,
 }
 
-pub(super) async fn run(service: Arc<PublishingService>, world: Arc<World>) {
+pub(super) async fn run(service: Arc<PublishingService>, public_node: Arc<PublicNode>) {
     service.local.keys().until_confirmed().await;
     let events = service.local.consensus().events();
-    let keeper = Arc::new(Keeper { service, world, urgent: Bell::default(), alarms: Mutex::default() });
+    let keeper =
+        Arc::new(Keeper { service, public_node, urgent: Notify::default(), alarms: Mutex::default() });
     let listen = async {
         while let Ok(event) = events.recv().await {
             keeper.hear(&event);
@@ -79,12 +80,12 @@ impl Keeper {
         if may_be_private {
             let mut alarms = self.alarms.lock();
             *alarms += 1;
-            self.world.expose_everything(false);
+            self.public_node.expose_everything(false);
         }
         if *event == Event::TrustChanged {
-            self.urgent.ring();
+            self.urgent.notify();
         }
-        self.world.stale.ring();
+        self.public_node.stale.notify();
     }
 
     async fn work(self: &Arc<Self>) {
@@ -103,7 +104,7 @@ impl Keeper {
                     runtime::sleep(LOOK).await;
                 }
             };
-            smol::future::or(self.world.stale.wait(), unchanged).await;
+            smol::future::or(self.public_node.stale.wait(), unchanged).await;
         }
     }
 
@@ -178,9 +179,9 @@ impl Keeper {
         *self.service.network.following.lock() = following;
         {
             let now = self.alarms.lock();
-            self.world.expose_everything(everything && *now == alarms);
+            self.public_node.expose_everything(everything && *now == alarms);
         }
-        self.world.review(&|| {
+        self.public_node.review(&|| {
             let folders = self.service.network.public_folders().into_iter().map(|(cid, since)| {
                 Ok(Offer {
                     content: PinTask::new(cid, PinMode::Recursive),

@@ -124,9 +124,9 @@ impl PublishingService {
 
     async fn check_public(self: &Arc<Self>, path: &str) -> Result<()> {
         let root = ContentPath::parse(path).map_err(|why| Error::invalid(why.to_string()))?.root_cid();
-        let (service, world) = (self.clone(), self.network.world()?);
+        let (service, public_node) = (self.clone(), self.network.public_node()?);
         match runtime::unblock(move || {
-            root.filter(|root| !world.serves(root) && !service.network.is_public(root))
+            root.filter(|root| !public_node.serves(root) && !service.network.is_public(root))
         })
         .await
         {
@@ -142,7 +142,7 @@ impl PublishingService {
             return Ok(());
         };
         self.check_public(&pointer.value).await?;
-        self.network.world()?.publish(&name, pointer.record).await
+        self.network.public_node()?.publish(&name, pointer.record).await
     }
 }
 

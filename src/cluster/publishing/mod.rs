@@ -5,7 +5,7 @@
 //! | here | what the boards know of each other |
 //! | `switch` | joining and leaving the network |
 //! | `policy` | what is public, and which board serves it |
-//! | `keeper` | keeps the [`World`] in step with the state |
+//! | `keeper` | keeps the [`PublicNode`] in step with the state |
 //! | `names`, `keys`, `follow` | resolving names; publishing them; pins that follow one |
 
 mod follow;
@@ -29,11 +29,11 @@ use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::runtime::Bell;
+use pinfold_base::runtime::Notify;
 use pinfold_base::types::{PublicBoard, PublicStatus, Scope};
 use pinfold_config::EmbeddedSection;
 use pinfold_ipfs::public::names::Cache;
-use pinfold_ipfs::public::World;
+use pinfold_ipfs::public::PublicNode;
 use pinfold_net::rpc::Method;
 use pinfold_state::public::PublicChange;
 use pinfold_state::Command;
@@ -47,7 +47,7 @@ const PROGRESS: Method<Vec<u8>, Option<String>> =
 
 fn answers(calls: &Calls<'_, PublicNetwork>) {
     calls.one(&PROGRESS, |service, _, cid| {
-        Box::pin(async move { Ok(service.world()?.progress(&cid_of(&cid)?)) })
+        Box::pin(async move { Ok(service.public_node()?.progress(&cid_of(&cid)?)) })
     });
     names::answers(calls);
 }
@@ -63,8 +63,8 @@ pub struct PublicNetwork {
     /// `None` on a private board.
     wish: Mutex<Option<Box<EmbeddedSection>>>,
     /// `None` on a private board; an error while it cannot join.
-    world: Mutex<Option<Result<Arc<World>>>>,
-    switched: Bell,
+    public_node: Mutex<Option<Result<Arc<PublicNode>>>>,
+    switched: Notify,
     folders: keeper::Folders,
     /// Records of `ipfs routing put`.
     imported: Cache,
@@ -78,7 +78,7 @@ impl PublicNetwork {
             local: local.clone(),
             metrics: metrics.clone(),
             wish: Default::default(),
-            world: Default::default(),
+            public_node: Default::default(),
             switched: Default::default(),
             folders: Default::default(),
             imported: Default::default(),
@@ -93,8 +93,8 @@ impl PublicNetwork {
     }
 
     /// This board's presence on the public network.
-    pub fn world(&self) -> Result<Arc<World>> {
-        self.world.lock().clone().unwrap_or_else(|| Err(all_private()))
+    pub fn public_node(&self) -> Result<Arc<PublicNode>> {
+        self.public_node.lock().clone().unwrap_or_else(|| Err(all_private()))
     }
 
     pub async fn change_publicity(&self, change: PublicChange) -> Result<()> {
@@ -102,14 +102,14 @@ impl PublicNetwork {
         self.local.consensus().propose(Command::Public(change)).await.map(drop)
     }
 
-    /// Sets what [`Cluster::settle_world`] works towards; what it was before.
+    /// Sets what [`Cluster::settle_node`] works towards; what it was before.
     fn wish_public(&self, settings: Option<Box<EmbeddedSection>>) -> Option<Box<EmbeddedSection>> {
         let public = &self;
         let before = std::mem::replace(
             &mut *public.wish.lock(),
             settings.filter(|settings| settings.public != Scope::Off),
         );
-        public.switched.ring();
+        public.switched.notify();
         before
     }
 
@@ -129,10 +129,10 @@ impl PublicNetwork {
     }
 
     pub fn public_status(&self) -> PublicStatus {
-        let (scope, world) = (self.scope(), self.world.lock().clone());
-        let (reach, testing) = match world {
+        let (scope, public_node) = (self.scope(), self.public_node.lock().clone());
+        let (reach, testing) = match public_node {
             _ if scope == Scope::Off => return PublicStatus::default(),
-            Some(Ok(world)) => return world.status(scope),
+            Some(Ok(public_node)) => return public_node.status(scope),
             Some(Err(error)) => (error.to_string(), false),
             None => ("starting".to_owned(), true),
         };

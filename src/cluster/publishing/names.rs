@@ -30,13 +30,13 @@ pub(super) fn answers(calls: &Calls<'_, PublicNetwork>) {
     calls.one(&LOOK_UP, |service, _, (name, fresh)| {
         Box::pin(async move {
             service.refuse_content(&name)?;
-            service.world()?.look_up(&canonical(&name)?, fresh).await
+            service.public_node()?.look_up(&canonical(&name)?, fresh).await
         })
     });
     calls.one(&DESCEND, |service, _, (root, names)| {
         Box::pin(async move {
             let root = cid_of(&root)?;
-            service.world()?.reveal(&root);
+            service.public_node()?.reveal(&root);
             let path =
                 ContentPath { root: Root::Ipfs(root), names: names.into_iter().map(Into::into).collect() };
             Ok(service.local.ipfs().resolve(&path).await?.to_bytes())
@@ -113,7 +113,7 @@ impl PublicNetwork {
             return Err(Error::conflict("this board already has a newer record of that name"));
         }
         if !offline {
-            self.world()?.publish(name, pointer.record.clone()).await?;
+            self.public_node()?.publish(name, pointer.record.clone()).await?;
         }
         imported.put(&ipns::text(name), pointer);
         Ok(())
@@ -129,7 +129,7 @@ impl PublicNetwork {
                     Root::Ipns(name) => name.clone(),
                     &Root::Ipfs(root) | &Root::Ipld(root) => {
                         if is_foreign {
-                            self.world().iter().for_each(|world| world.reveal(&root));
+                            self.public_node().iter().for_each(|public_node| public_node.reveal(&root));
                         }
                         return Ok(Target { root, path, ttl, is_foreign, sequences });
                     }

@@ -8,7 +8,7 @@ use pinfold_base::runtime;
 use pinfold_base::types::{PublicStatus, Scope};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_config as config;
-use pinfold_ipfs::public::World;
+use pinfold_ipfs::public::PublicNode;
 use pinfold_state::public::PublicChange;
 use pinfold_state::Command;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ impl PublishingService {
             self.local.consensus().propose(Command::Public(change)).await?;
         }
         let before = self.network.wish_public(planned);
-        let mut done = self.settle_world().await;
+        let mut done = self.settle_node().await;
         if done.is_ok() {
             done = runtime::unblock(move || config::public::save(&folder, scope)).await;
         }
@@ -40,33 +40,33 @@ impl PublishingService {
             }
             Err(error) => {
                 self.network.wish_public(before);
-                return Err(self.settle_world().await.err().unwrap_or(error));
+                return Err(self.settle_node().await.err().unwrap_or(error));
             }
             Ok(()) => self.health.ping_all().await,
         }
         Ok(self.network.public_status())
     }
 
-    /// Opens, reopens or closes the world, as the wish and the node require.
-    fn settle_world<'a>(self: &'a Arc<Self>) -> futures::future::BoxFuture<'a, Result<()>> {
+    /// Opens, reopens or closes the public node, as the wish and the node require.
+    fn settle_node<'a>(self: &'a Arc<Self>) -> futures::future::BoxFuture<'a, Result<()>> {
         Box::pin(async {
             let public = &self.network;
             let mut tasks = self.tasks.lock().await;
             let (wish, node) = (public.wish.lock().clone(), self.local.ipfs().embedded());
-            if let Ok(world) = self.network.world() {
-                if wish.as_deref() == Some(&world.settings)
-                    && node.as_ref().is_some_and(|node| world.is_on(node))
+            if let Ok(public_node) = self.network.public_node() {
+                if wish.as_deref() == Some(&public_node.settings)
+                    && node.as_ref().is_some_and(|node| public_node.is_on(node))
                 {
                     return Ok(());
                 }
                 tasks.clear();
-                world.close().await;
+                public_node.close().await;
                 public.folders.lock().clear();
             }
-            *public.world.lock() = None;
+            *public.public_node.lock() = None;
             if let Some(node) = &node {
                 // Without a key, the node's own port would serve everything to whoever has learnt the board's address.
-                node.host().keys().set_porter(self.metrics.content_admission());
+                node.host().keys().set_admission(self.metrics.content_admission());
                 node.host().keys().restrict(wish.is_some());
             }
             let Some(settings) = wish else { return Ok(()) };
@@ -74,27 +74,27 @@ impl PublishingService {
             let network = self.network.clone();
             let policy = Box::new(move |cid: &Cid| network.is_public(cid));
             let opened = match node {
-                Some(node) => World::open(*settings, folder, node, policy).await,
+                Some(node) => PublicNode::open(*settings, folder, node, policy).await,
                 None => Err(Error::unavailable("the disk with the blocks is missing")),
             };
-            *public.world.lock() = Some(opened.clone());
-            let world = opened?;
+            *public.public_node.lock() = Some(opened.clone());
+            let public_node = opened?;
             let workers = &self.local.workers;
             *tasks = vec![
-                runtime::spawn(keeper::run(self.clone(), world.clone())),
-                workers.start(keys::Republisher::new(self, world.settings.public_check_interval)),
-                workers.start(follow::NameFollower::new(self, world.settings.public_check_interval)),
+                runtime::spawn(keeper::run(self.clone(), public_node.clone())),
+                workers.start(keys::Republisher::new(self, public_node.settings.public_check_interval)),
+                workers.start(follow::NameFollower::new(self, public_node.settings.public_check_interval)),
             ];
             Ok(())
         })
     }
 
     /// For a peer that is stopping.
-    pub(crate) async fn leave_world(&self) {
+    pub(crate) async fn close_node(&self) {
         self.tasks.lock().await.clear();
-        let world = self.network.world.lock().take();
-        if let Some(Ok(world)) = world {
-            world.close().await;
+        let public_node = self.network.public_node.lock().take();
+        if let Some(Ok(public_node)) = public_node {
+            public_node.close().await;
         }
     }
 }
@@ -118,8 +118,8 @@ impl Worker for Rejoiner {
     }
 
     async fn work(&mut self) -> Result<()> {
-        let before = self.0.network.world().err();
-        self.0.settle_world().await.inspect_err(|error| {
+        let before = self.0.network.public_node().err();
+        self.0.settle_node().await.inspect_err(|error| {
             if Some(error) != before.as_ref() {
                 log::warn!(target: "public", "cannot join the public network yet: {error}");
             }

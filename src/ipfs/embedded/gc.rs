@@ -81,7 +81,7 @@ pub(super) async fn collect(
         }
     }
     // The pins that needed a lost block may be gone by now.
-    store.losses().suspect.ring();
+    store.losses().suspect.notify();
     store.compact().await
 }
 

@@ -268,7 +268,7 @@ impl Ipfs for Embedded {
     fn report_damage_to(&self, listener: DamageSender) {
         self.node.reporter.connect(listener);
         // The new listener has not heard of the blocks that were lost before.
-        self.node.store.losses().suspect.ring();
+        self.node.store.losses().suspect.notify();
     }
 
     async fn unpin(&self, cid: &Cid) -> Result<()> {

@@ -20,7 +20,7 @@ use futures::FutureExt;
 use parking_lot::{Mutex, RwLock};
 use pinfold_base::clock::format_duration;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::runtime::{self, Bell};
+use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::PinMode;
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -87,8 +87,8 @@ pub(super) struct Node {
     pub(super) exchange: Arc<dyn Exchange>,
     pub(super) outside: Slot,
     pub(super) reporter: Reporter,
-    /// Rings when no block is lost any more.
-    pub(super) all_back: Arc<Bell>,
+    /// Notified when no block is lost any more.
+    pub(super) all_back: Arc<Notify>,
     /// No progress for this long is the end of a pin or a read.
     timeout: Duration,
     /// What the peer is to hold, once it can tell.

@@ -180,7 +180,7 @@ impl Node {
                 self.reporter.report(Damage::Blocks { found, repaired }).await;
             }
             if losses.count() == 0 {
-                self.all_back.ring();
+                self.all_back.notify();
                 losses.changed.wait().await;
                 continue;
             }

@@ -56,7 +56,7 @@ pub(super) type Connection = pool::Connection<Full<Bytes>>;
 
 /// Failures in a row, and when the next call may go out.
 #[derive(Default)]
-struct Gate {
+struct CircuitBreaker {
     failures: u32,
     next: Option<Instant>,
 }
@@ -67,7 +67,7 @@ pub(super) struct Client {
     shown: String,
     idle: Pool<Full<Bytes>>,
     slots: Arc<Semaphore>,
-    gate: Mutex<Gate>,
+    breaker: Mutex<CircuitBreaker>,
     authorization: Option<HeaderValue>,
 }
 
@@ -79,7 +79,7 @@ impl Client {
             dialer,
             idle: Pool::new(MAX_IDLE),
             slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
-            gate: Mutex::default(),
+            breaker: Mutex::default(),
             authorization,
         }))
     }
@@ -153,8 +153,8 @@ impl Client {
             }
             Some(Err(error)) => {
                 if error.kind() == Kind::Unavailable {
-                    let mut gate = self.gate.lock();
-                    gate.failures = gate.failures.saturating_add(1);
+                    let mut breaker = self.breaker.lock();
+                    breaker.failures = breaker.failures.saturating_add(1);
                 }
                 Err(error)
             }
@@ -168,7 +168,7 @@ impl Client {
 
     /// The daemon answers: nobody needs to hold back any more.
     pub(super) fn is_up(&self) {
-        *self.gate.lock() = Gate::default();
+        *self.breaker.lock() = CircuitBreaker::default();
     }
 
     pub(super) fn silent(&self, path: &str, limit: Duration) -> Error {
@@ -183,25 +183,25 @@ impl Client {
     async fn wait_for_turn(&self) -> Result<()> {
         let now = Instant::now();
         let at = {
-            let mut gate = self.gate.lock();
-            if gate.failures <= QUICK_FAILURES {
+            let mut breaker = self.breaker.lock();
+            if breaker.failures <= QUICK_FAILURES {
                 return Ok(());
             }
-            let at = gate.next.map_or(now, |next| next.max(now));
+            let at = breaker.next.map_or(now, |next| next.max(now));
             if at > now + LONGEST_QUEUE {
                 return Err(Error::unavailable(format!(
                     "the IPFS daemon at {} has not answered for {} attempts, and too many calls are waiting for it; \
                      is it running?",
-                    self.shown, gate.failures
+                    self.shown, breaker.failures
                 )));
             }
-            gate.next = Some(at + SLOW_CALLS);
+            breaker.next = Some(at + SLOW_CALLS);
             at
         };
         loop {
             let left = at.saturating_duration_since(Instant::now());
             // Also as soon as somebody else has got through.
-            if left.is_zero() || self.gate.lock().failures <= QUICK_FAILURES {
+            if left.is_zero() || self.breaker.lock().failures <= QUICK_FAILURES {
                 return Ok(());
             }
             runtime::sleep(left.min(LOOK_AGAIN)).await;

@@ -6,7 +6,7 @@
 //! connection alone proves nothing, and a [`Run`] may come without a start.
 //!
 //! It must never be held back by the calls that wait for a dead daemon (nor take the place of one that could go), so
-//! it goes past their gate, and opens the gate for them when the daemon answers.
+//! it bypasses their circuit breaker, and resets it when the daemon answers.
 
 use super::answers::IdAnswer;
 use super::http::{Client, Connection};

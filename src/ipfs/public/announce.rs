@@ -3,11 +3,11 @@
 //! A review offers every key that has no recent record, and the queue keeps the most urgent ones. If it had to drop some, or
 //! when records are about to expire, the announcer asks for another review.
 
-use super::World;
+use super::PublicNode;
 use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
-use pinfold_base::runtime::{self, Bell};
+use pinfold_base::runtime::{self, Notify};
 use pinfold_net::strangers::Query;
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
@@ -36,7 +36,7 @@ struct Pending {
 #[derive(Default)]
 pub(super) struct Queue {
     state: Mutex<State>,
-    pub filled: Bell,
+    pub filled: Notify,
 }
 
 #[derive(Default)]
@@ -67,7 +67,7 @@ impl Queue {
     }
 }
 
-impl World {
+impl PublicNode {
     pub(super) fn queue_announcement(&self, cid: &Cid, since: i64, is_root: bool) {
         let key = cid.hash().to_bytes();
         if !self.memory.is_announced(&key) {
@@ -81,7 +81,7 @@ impl World {
             return;
         }
         // kad reports success even without an address, and nobody would find the content.
-        if self.gate.is_calm() && !self.reach.verdict().addresses().is_empty() {
+        if self.limiter.is_calm() && !self.reach.verdict().addresses().is_empty() {
             match self.host.query(Query::Provide(next.key.clone())).await.recv().await {
                 Ok(_) => self.memory.announce(&next.key, Timestamp::now()),
                 Err(_) => runtime::sleep(RETRY).await,
@@ -91,21 +91,21 @@ impl World {
     }
 }
 
-pub(super) async fn run(world: Arc<World>) {
-    let (queue, mut renewals) = (&world.announcements, Instant::now());
+pub(super) async fn run(public_node: Arc<PublicNode>) {
+    let (queue, mut renewals) = (&public_node.announcements, Instant::now());
     loop {
         if Instant::now() >= renewals {
             renewals = Instant::now() + RENEWALS;
-            if world.memory.expire(Timestamp::now()) {
-                world.start_over();
+            if public_node.memory.expire(Timestamp::now()) {
+                public_node.start_over();
             }
         }
         if let Some(next) = queue.next() {
-            world.announce(&next).await;
+            public_node.announce(&next).await;
             continue;
         }
         if std::mem::take(&mut queue.state.lock().overflowed) {
-            world.start_over();
+            public_node.start_over();
         }
         smol::future::or(queue.filled.wait(), runtime::sleep(RENEWALS)).await;
     }

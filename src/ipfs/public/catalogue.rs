@@ -2,7 +2,7 @@
 //!
 //! A new root is walked once. When one is withdrawn, all are walked again, because they may share blocks.
 
-use super::World;
+use super::PublicNode;
 use crate::unixfs::hash::{inline_content, DAG_PB};
 use crate::unixfs::node::PbNode;
 use crate::unixfs::{links_of, may_link};
@@ -44,7 +44,7 @@ impl Catalogue {
     }
 }
 
-impl World {
+impl PublicNode {
     /// Serves and announces these and nothing else, as far as they are here. Blocks.
     pub fn review(&self, offers: Offers<'_>) -> Result<()> {
         let (catalogue, mut roots) = (&self.catalogue, self.catalogue.roots.lock());
@@ -59,14 +59,14 @@ impl World {
             done = self.exposure.relist(|| self.pass(offers, &HashSet::new(), &mut roots));
         }
         catalogue.count.store(roots.len(), Relaxed);
-        self.announcements.filled.ring();
+        self.announcements.filled.notify();
         done
     }
 
     /// Asks for a review that walks every root.
     pub(super) fn start_over(&self) {
         self.catalogue.starts_over.store(true, Relaxed);
-        self.stale.ring();
+        self.stale.notify();
     }
 
     fn pass(&self, offers: Offers<'_>, known: &HashSet<u64>, roots: &mut HashSet<u64>) -> Result<()> {

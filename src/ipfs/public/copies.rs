@@ -1,9 +1,9 @@
 //! Copies of public content that is allocated only to private boards. They get it from this board, and so do strangers.
 
-use super::World;
+use super::PublicNode;
 use crate::PinTask;
 use parking_lot::Mutex;
-use pinfold_base::runtime::{self, Backoff, Bell};
+use pinfold_base::runtime::{self, Backoff, Notify};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ const RETRY: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_secs
 #[derive(Default)]
 pub(super) struct Copies {
     state: Mutex<State>,
-    changed: Bell,
+    changed: Notify,
 }
 
 /// By the catalogue's fingerprints.
@@ -36,7 +36,7 @@ impl Copies {
         let is_due = state.failed.get(&id).is_none_or(|(at, _)| *at <= Instant::now());
         if !is_done && is_due && !state.running.contains_key(&id) && state.waiting.len() < MAX_WAITING {
             state.waiting.insert(id, content.clone());
-            self.changed.ring();
+            self.changed.notify();
         }
         is_done
     }
@@ -48,34 +48,34 @@ impl Copies {
         state.running.retain(|id, _| wanted.contains(id));
         state.failed.retain(|id, _| wanted.contains(id));
         state.done.retain(|id| wanted.contains(id));
-        self.changed.ring();
+        self.changed.notify();
     }
 }
 
-pub(super) async fn run(world: Arc<World>) {
+pub(super) async fn run(public_node: Arc<PublicNode>) {
     loop {
-        let retry = start(&world);
+        let retry = start(&public_node);
         let due = async {
             retry.map_or_else(smol::Timer::never, smol::Timer::at).await;
-            world.stale.ring();
+            public_node.stale.notify();
         };
-        smol::future::or(due, world.copies.changed.wait()).await;
+        smol::future::or(due, public_node.copies.changed.wait()).await;
     }
 }
 
 /// Starts as many as there is room for; when the next retry is due.
-fn start(world: &Arc<World>) -> Option<Instant> {
-    let State { waiting, running, failed, .. } = &mut *world.copies.state.lock();
+fn start(public_node: &Arc<PublicNode>) -> Option<Instant> {
+    let State { waiting, running, failed, .. } = &mut *public_node.copies.state.lock();
     let next = waiting.extract_if(|_, _| true).take(AT_ONCE - running.len());
-    running.extend(next.map(|(id, content)| (id, runtime::spawn(copy(world.clone(), id, content)))));
+    running.extend(next.map(|(id, content)| (id, runtime::spawn(copy(public_node.clone(), id, content)))));
     let now = Instant::now();
     failed.values().map(|(at, _)| *at).filter(|at| *at > now).min()
 }
 
-async fn copy(world: Arc<World>, id: u64, content: PinTask) {
+async fn copy(public_node: Arc<PublicNode>, id: u64, content: PinTask) {
     let cid = content.cid;
-    let result = world.node.copy(content).await;
-    let mut state = world.copies.state.lock();
+    let result = public_node.node.copy(content).await;
+    let mut state = public_node.copies.state.lock();
     let mut backoff = state.failed.remove(&id).map_or(RETRY, |(_, backoff)| backoff);
     match result {
         Ok(()) => _ = state.done.insert(id),
@@ -87,6 +87,6 @@ async fn copy(world: Arc<World>, id: u64, content: PinTask) {
         }
     }
     state.running.remove(&id);
-    world.copies.changed.ring();
-    world.stale.ring();
+    public_node.copies.changed.notify();
+    public_node.stale.notify();
 }

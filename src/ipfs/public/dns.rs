@@ -1,6 +1,6 @@
 //! TXT records, which the system's resolver does not offer.
 
-use super::World;
+use super::PublicNode;
 use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::random;
@@ -16,7 +16,7 @@ const ANSWER: Duration = Duration::from_secs(2);
 const ATTEMPTS: usize = 3;
 const MAX_DATAGRAM: usize = 1_500;
 
-impl World {
+impl PublicNode {
     /// The texts of a name that begin with `prefix`, without it, and for how long they are valid.
     pub(super) async fn txt(&self, name: &str, prefix: &str) -> Result<(Vec<String>, Duration)> {
         let mut servers = self.settings.dns_servers.clone();

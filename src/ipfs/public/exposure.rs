@@ -2,7 +2,7 @@
 //!
 //! Blocks are remembered by keyed 64-bit fingerprints, so nobody can construct a public block that stands for a private one.
 
-use super::World;
+use super::PublicNode;
 use crate::embedded::bitswap::BlockSource;
 use crate::embedded::Embedded;
 use crate::unixfs::links_of;
@@ -100,7 +100,7 @@ impl Exposure {
     }
 }
 
-impl World {
+impl PublicNode {
     /// Says whether every block may be served and searched for. Takes effect at once.
     pub fn expose_everything(&self, everything: bool) {
         if self.exposure.everything.swap(everything, Relaxed) != everything {

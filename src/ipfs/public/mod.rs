@@ -42,10 +42,10 @@ use futures::FutureExt as _;
 use libp2p::Multiaddr;
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
-use pinfold_base::runtime::{self, Bell};
+use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::{PublicBoard, PublicStatus, Scope};
 use pinfold_config::{EmbeddedSection, Identity};
-use pinfold_net::strangers::{ip_of, Gate, Strangers};
+use pinfold_net::strangers::{ip_of, ConnectionLimiter, Strangers};
 use pinfold_net::{self as net, Host, HostConfig, Keys};
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -60,14 +60,14 @@ const SPARE_CONNECTIONS: usize = 16;
 /// Whether the pin of this CID is public. Blocks.
 pub type Policy = Box<dyn Fn(&Cid) -> bool + Send + Sync>;
 
-pub struct World {
+pub struct PublicNode {
     pub settings: EmbeddedSection,
-    /// Rings when [`World::review`] has something to do although the cluster's state is unchanged.
-    pub stale: Bell,
+    /// Notified when [`PublicNode::review`] has something to do although the cluster's state is unchanged.
+    pub stale: Notify,
     policy: Policy,
     node: Embedded,
     host: Host,
-    gate: Arc<Gate>,
+    limiter: Arc<ConnectionLimiter>,
     bitswap: Bitswap,
     web: web::Web,
     exposure: Arc<exposure::Exposure>,
@@ -82,16 +82,16 @@ pub struct World {
     tasks: Mutex<Vec<smol::Task<()>>>,
 }
 
-impl World {
-    /// Joins the public network, until [`World::close`]. Nothing is served before the first [`World::review`].
+impl PublicNode {
+    /// Joins the public network, until [`PublicNode::close`]. Nothing is served before the first [`PublicNode::review`].
     pub async fn open(
         settings: EmbeddedSection,
         folder: PathBuf,
         node: Embedded,
         policy: Policy,
-    ) -> Result<Arc<World>> {
-        let gate = Arc::new(Gate::new(settings.new_connections_per_minute as usize));
-        settings.bootstrap.iter().filter_map(ip_of).for_each(|ip| gate.allow((ip, 0).into()));
+    ) -> Result<Arc<PublicNode>> {
+        let limiter = Arc::new(ConnectionLimiter::new(settings.new_connections_per_minute as usize));
+        settings.bootstrap.iter().filter_map(ip_of).for_each(|ip| limiter.allow((ip, 0).into()));
         let (keypair, memory) =
             runtime::unblock(move || (Identity::of_node(&folder), memory::Memory::load(&folder))).await;
         let config = HostConfig {
@@ -107,14 +107,14 @@ impl World {
             max_connections: settings.public_max_connections as usize + SPARE_CONNECTIONS,
         };
         let strangers =
-            Strangers { gate: gate.clone(), backlog: Arc::default(), validator: ipns::may_replace };
+            Strangers { limiter: limiter.clone(), backlog: Arc::default(), validator: ipns::may_replace };
         let host = Host::start_among(config, Some(&strangers)).await?;
         let exposure = Arc::new(exposure::Exposure::new(node.clone()));
-        let world = Arc::new(World {
+        let public_node = Arc::new(PublicNode {
             bitswap: Bitswap::start(host.clone(), exposure.clone())?,
-            web: web::Web::new(gate.clone(), settings.routers.iter().chain(&settings.gateways)),
+            web: web::Web::new(limiter.clone(), settings.routers.iter().chain(&settings.gateways)),
             reach: reach::State::new(&host)?,
-            stale: Bell::default(),
+            stale: Notify::default(),
             catalogue: catalogue::Catalogue::default(),
             copies: copies::Copies::default(),
             announcements: announce::Queue::default(),
@@ -126,21 +126,21 @@ impl World {
             policy,
             node,
             host,
-            gate,
+            limiter,
             exposure,
             memory,
         });
         let tasks = [
-            upkeep::stay_connected(world.clone()).boxed(),
-            upkeep::trim(world.clone()).boxed(),
-            upkeep::account(world.clone()).boxed(),
-            reach::watch(world.clone()).boxed(),
-            announce::run(world.clone()).boxed(),
-            copies::run(world.clone()).boxed(),
+            upkeep::stay_connected(public_node.clone()).boxed(),
+            upkeep::trim(public_node.clone()).boxed(),
+            upkeep::account(public_node.clone()).boxed(),
+            reach::watch(public_node.clone()).boxed(),
+            announce::run(public_node.clone()).boxed(),
+            copies::run(public_node.clone()).boxed(),
         ];
-        world.tasks.lock().extend(tasks.map(runtime::spawn));
-        world.node.attach(Some(world.clone()));
-        Ok(world)
+        public_node.tasks.lock().extend(tasks.map(runtime::spawn));
+        public_node.node.attach(Some(public_node.clone()));
+        Ok(public_node)
     }
 
     pub async fn close(self: &Arc<Self>) {
@@ -171,7 +171,7 @@ impl World {
     /// Connects to an address that the owner named, which may be a local one.
     pub async fn connect(&self, address: Multiaddr) -> Result<()> {
         if let Some(socket) = net::socket_of(&address) {
-            self.gate.allow(socket);
+            self.limiter.allow(socket);
         }
         self.host.connect_addr(address).await.map(drop)
     }
@@ -191,7 +191,7 @@ impl World {
     }
 }
 
-impl Outside for World {
+impl Outside for PublicNode {
     fn search(self: Arc<Self>, purpose: Purpose) -> Arc<dyn Fetch> {
         Arc::new(search::Handle::new(self, purpose))
     }
@@ -201,6 +201,6 @@ impl Outside for World {
     }
 
     fn was_pinned(&self) {
-        self.stale.ring();
+        self.stale.notify();
     }
 }

@@ -1,7 +1,7 @@
 //! Looking up one IPNS or DNSLink name on the public network, and publishing a record there.
 
 use super::ipns::{self, Record};
-use super::World;
+use super::PublicNode;
 use futures::stream::{self, StreamExt as _};
 use libp2p::PeerId;
 use parking_lot::Mutex;
@@ -83,7 +83,7 @@ pub fn canonical(name: &str) -> Result<String> {
     })
 }
 
-impl World {
+impl PublicNode {
     /// `name` is [`canonical`].
     pub async fn look_up(&self, name: &str, fresh: bool) -> Result<Pointer> {
         let known = match self.names.get(name) {

@@ -1,6 +1,6 @@
 //! Routing: the same question to the DHT and to each delegated router (`/routing/v1`).
 
-use super::{ipns, World};
+use super::{ipns, PublicNode};
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use libp2p::PeerId;
@@ -14,7 +14,7 @@ const MAX_ANSWER: usize = 256 << 10;
 /// Reads a router's answer.
 type Reader = fn(Vec<u8>) -> Vec<Finding>;
 
-impl World {
+impl PublicNode {
     pub(super) fn providers(&self, cid: &Cid) -> BoxStream<'_, Finding> {
         let path = format!("providers/{}", Cid::new_v1(cid.codec(), *cid.hash()));
         self.route(Query::Providers(cid.hash().to_bytes()), &path, JSON, None, |answer| peers(&answer))

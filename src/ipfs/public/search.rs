@@ -5,7 +5,7 @@
 
 use super::gateways::{url_of, Gateway};
 use super::routers::logged;
-use super::World;
+use super::PublicNode;
 use crate::embedded::{bitswap, Fetch, Purpose};
 use crate::unixfs;
 use async_trait::async_trait;
@@ -38,14 +38,14 @@ pub(super) type Searches = Mutex<Vec<Weak<Search>>>;
 
 /// A search that begins with its first permitted fetch, and ends when this is dropped.
 pub(super) struct Handle {
-    world: Arc<World>,
+    public_node: Arc<PublicNode>,
     purpose: Purpose,
     permission: smol::lock::Mutex<Option<(Instant, bool)>>,
     running: OnceLock<(Arc<Search>, smol::Task<()>)>,
 }
 
 pub(super) struct Search {
-    world: Arc<World>,
+    public_node: Arc<PublicNode>,
     /// Most providers announce nothing else.
     root: Cid,
     bitswap: bitswap::Session,
@@ -74,33 +74,38 @@ impl Drop for Missing<'_> {
 }
 
 impl Handle {
-    pub fn new(world: Arc<World>, purpose: Purpose) -> Handle {
-        Handle { world, purpose, permission: smol::lock::Mutex::default(), running: OnceLock::new() }
+    pub fn new(public_node: Arc<PublicNode>, purpose: Purpose) -> Handle {
+        Handle { public_node, purpose, permission: smol::lock::Mutex::default(), running: OnceLock::new() }
     }
 
     async fn is_public(&self, cid: &Cid) -> bool {
-        let Purpose::Pin(task) = &self.purpose else { return self.world.exposure.may_search(cid) };
+        let Purpose::Pin(task) = &self.purpose else { return self.public_node.exposure.may_search(cid) };
         let mut known = self.permission.lock().await;
         if known.is_none_or(|(at, _)| at.elapsed() >= PERMISSION) {
-            let (world, root) = (self.world.clone(), task.cid);
-            let is_public = runtime::unblock(move || (world.policy)(&root)).await;
+            let (public_node, root) = (self.public_node.clone(), task.cid);
+            let is_public = runtime::unblock(move || (public_node.policy)(&root)).await;
             *known = Some((Instant::now(), is_public));
         }
         known.is_some_and(|(_, is_public)| is_public)
     }
 
     fn start(&self, first: Cid) -> (Arc<Search>, smol::Task<()>) {
-        let (world, root) =
-            (&self.world, if let Purpose::Pin(task) = &self.purpose { task.cid } else { first });
-        let gateways = world
+        let (public_node, root) =
+            (&self.public_node, if let Purpose::Pin(task) = &self.purpose { task.cid } else { first });
+        let gateways = public_node
             .settings
             .gateways
             .iter()
             .map(|url| Arc::new(Gateway::new(url.clone(), LAST_RESORT)))
             .collect();
         let state = Mutex::new(State { gateways, ..State::default() });
-        let search = Arc::new(Search { world: world.clone(), root, bitswap: world.bitswap.session(), state });
-        let mut all = world.searches.lock();
+        let search = Arc::new(Search {
+            public_node: public_node.clone(),
+            root,
+            bitswap: public_node.bitswap.session(),
+            state,
+        });
+        let mut all = public_node.searches.lock();
         all.retain(|other| other.strong_count() > 0);
         all.push(Arc::downgrade(&search));
         (search.clone(), runtime::spawn(search.scout(self.purpose.origins().to_vec())))
@@ -111,7 +116,7 @@ impl Handle {
 impl Fetch for Handle {
     async fn fetch(&self, cid: Cid) -> Result<Bytes> {
         let refusal = || Err(Error::forbidden(format!("{cid} is not public")));
-        if self.world.is_closed() || !self.is_public(&cid).await {
+        if self.public_node.is_closed() || !self.is_public(&cid).await {
             return refusal();
         }
         let withdrawn = async {
@@ -158,7 +163,7 @@ impl Search {
             if let Some(gateway) = gateways.into_iter().find(is_next) {
                 busy.insert(gateway.url.clone());
                 self.note(&gateway.url, false);
-                asking.push(async move { (gateway.fetch(&self.world.web, cid).await, gateway) });
+                asking.push(async move { (gateway.fetch(&self.public_node.web, cid).await, gateway) });
             }
             match runtime::timeout(LOOK, "", async { Ok(asking.next().await) }).await {
                 Ok(Some((Some(block), gateway))) => {
@@ -182,7 +187,7 @@ impl Search {
             };
             let round = async {
                 let origins = futures::future::join_all(
-                    origins.iter().map(|origin| self.world.connect(origin.clone())),
+                    origins.iter().map(|origin| self.public_node.connect(origin.clone())),
                 );
                 futures::join!(origins, self.round(if asks_root { self.root } else { missing }));
                 runtime::sleep(backoff.pause()).await;
@@ -200,8 +205,8 @@ impl Search {
 
     /// Contacts the providers that were found before, whose connection may have broken, and some new ones.
     async fn round(&self, cid: Cid) {
-        let (mut seen, mut new) = (HashSet::from([self.world.host.peer_id()]), 0..PROVIDERS_PER_ROUND);
-        let chosen = self.world.providers(&cid).filter_map(|found| {
+        let (mut seen, mut new) = (HashSet::from([self.public_node.host.peer_id()]), 0..PROVIDERS_PER_ROUND);
+        let chosen = self.public_node.providers(&cid).filter_map(|found| {
             let asked = &self.state.lock().asked;
             let mut has_room = |peer: &PeerId| {
                 asked.contains_key(&peer.to_string()) || asked.len() < MAX_PROVIDERS && new.next().is_some()
@@ -227,17 +232,17 @@ impl Search {
             }
         }
         self.note(&peer.to_string(), false);
-        if addresses.is_empty() && !self.world.host.is_connected(&peer) {
-            if let Some(Finding::Peer(_, found)) = self.world.addresses(peer).next().await {
+        if addresses.is_empty() && !self.public_node.host.is_connected(&peer) {
+            if let Some(Finding::Peer(_, found)) = self.public_node.addresses(peer).next().await {
                 addresses = found;
             }
         }
-        let connected = logged(self.world.host.connect(peer, addresses).await);
+        let connected = logged(self.public_node.host.connect(peer, addresses).await);
         self.note(&peer.to_string(), connected.is_some());
     }
 }
 
-impl World {
+impl PublicNode {
     /// How the search for a pin is going, if there is one.
     pub fn progress(&self, root: &Cid) -> Option<String> {
         let search =

@@ -1,6 +1,6 @@
 //! Entering the network, and staying within the limits on open connections and daily traffic.
 
-use super::World;
+use super::PublicNode;
 use libp2p::multiaddr::{Multiaddr, Protocol};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::runtime::{self, Backoff};
@@ -18,26 +18,28 @@ const SAVE: Duration = Duration::from_secs(600);
 /// Queries for one `/dnsaddr`, whose answers may be further ones.
 const MAX_DNS_QUERIES: usize = 8;
 
-pub(super) async fn stay_connected(world: Arc<World>) {
+pub(super) async fn stay_connected(public_node: Arc<PublicNode>) {
     let mut backoff = RETRY;
     loop {
-        if world.host.connected().len() >= LONELY {
+        if public_node.host.connected().len() >= LONELY {
             backoff.reset();
             runtime::sleep(LOOK).await;
             continue;
         }
-        futures::future::join_all(world.settings.bootstrap.iter().map(|address| world.enter_by(address)))
-            .await;
+        futures::future::join_all(
+            public_node.settings.bootstrap.iter().map(|address| public_node.enter_by(address)),
+        )
+        .await;
         // The routing table may know better than the bootstrap nodes.
-        let _ = world.host.query(Query::Peer(world.host.peer_id())).await.recv().await;
-        runtime::sleep(backoff.pause().min(world.settings.public_check_interval)).await;
+        let _ = public_node.host.query(Query::Peer(public_node.host.peer_id())).await.recv().await;
+        runtime::sleep(backoff.pause().min(public_node.settings.public_check_interval)).await;
         backoff.failed();
     }
 }
 
 /// Closes the connections that have been of no use for longest.
-pub(super) async fn trim(world: Arc<World>) {
-    let (host, events) = (&world.host, world.host.events());
+pub(super) async fn trim(public_node: Arc<PublicNode>) {
+    let (host, events) = (&public_node.host, public_node.host.events());
     while let Ok(event) = events.recv().await {
         if let HostEvent::Connected(_) = event {
             let peers = host.connected();
@@ -46,40 +48,40 @@ pub(super) async fn trim(world: Arc<World>) {
             heard.sort_unstable();
             heard
                 .iter()
-                .skip(world.settings.public_max_connections as usize)
+                .skip(public_node.settings.public_max_connections as usize)
                 .for_each(|idle| host.disconnect(idle.0 .1));
         }
     }
 }
 
-pub(super) async fn account(world: Arc<World>) {
+pub(super) async fn account(public_node: Arc<PublicNode>) {
     let (mut saved, mut had_some) = (Instant::now(), true);
     loop {
-        let left = world.settings.daily_upload.0.saturating_sub(world.sent_today());
-        world.exposure.allowance.store(left, Relaxed);
+        let left = public_node.settings.daily_upload.0.saturating_sub(public_node.sent_today());
+        public_node.exposure.allowance.store(left, Relaxed);
         if std::mem::replace(&mut had_some, left > 0) != had_some {
             if left == 0 {
                 log::warn!(target: "public", "daily_upload is used up: strangers are served nothing until midnight UTC");
             }
-            world.present().await;
+            public_node.present().await;
         }
         if saved.elapsed() >= SAVE {
             saved = Instant::now();
-            world.save().await;
+            public_node.save().await;
         }
         runtime::sleep(LOOK).await;
     }
 }
 
-impl World {
+impl PublicNode {
     pub(super) fn sent_today(&self) -> u64 {
         self.memory.sent_today(self.host.bandwidth().1, Timestamp::now())
     }
 
     pub(super) async fn save(self: &Arc<Self>) {
         self.sent_today();
-        let world = self.clone();
-        if let Err(error) = runtime::unblock(move || world.memory.save()).await {
+        let public_node = self.clone();
+        if let Err(error) = runtime::unblock(move || public_node.memory.save()).await {
             log::warn!(target: "public", "{error}; everything will be announced again after a restart");
         }
     }

@@ -6,7 +6,7 @@ use parking_lot::Mutex;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::tls;
 use pinfold_base::web;
-use pinfold_net::strangers::Gate;
+use pinfold_net::strangers::ConnectionLimiter;
 use smol::lock::Semaphore;
 use std::collections::HashMap;
 use std::io::Read as _;
@@ -28,10 +28,10 @@ pub(super) struct Web {
     hosts: Mutex<HashMap<String, Arc<Semaphore>>>,
 }
 
-/// Puts every new connection through the gate, also one that a redirect leads to.
+/// Puts every new connection through the limiter, also one that a redirect leads to.
 #[derive(Clone)]
 struct Guard {
-    gate: Arc<Gate>,
+    limiter: Arc<ConnectionLimiter>,
     /// Hosts of service.json, which may be local.
     configured: Arc<[String]>,
 }
@@ -47,10 +47,10 @@ impl Connector for Guard {
 
     fn connect(&self, details: &ConnectionDetails<'_>, _: Option<()>) -> Result<Option<()>, ureq::Error> {
         if self.configured.contains(&host_of(details.uri)) {
-            details.addrs.iter().for_each(|address| self.gate.allow(*address));
+            details.addrs.iter().for_each(|address| self.limiter.allow(*address));
         }
-        let worst = details.addrs.iter().min_by_key(|address| self.gate.may_dial(**address));
-        self.gate.dial(*worst.ok_or(ureq::Error::HostNotFound)?, Instant::now())?;
+        let worst = details.addrs.iter().min_by_key(|address| self.limiter.may_dial(**address));
+        self.limiter.dial(*worst.ok_or(ureq::Error::HostNotFound)?, Instant::now())?;
         Ok(None)
     }
 }
@@ -75,10 +75,10 @@ fn host_of(url: &Uri) -> String {
 }
 
 impl Web {
-    pub fn new<'a>(gate: Arc<Gate>, configured: impl Iterator<Item = &'a String>) -> Web {
+    pub fn new<'a>(limiter: Arc<ConnectionLimiter>, configured: impl Iterator<Item = &'a String>) -> Web {
         let configured = configured.flat_map(|url| url.parse()).map(|url| host_of(&url)).collect();
         Web {
-            guard: Guard { gate, configured },
+            guard: Guard { limiter, configured },
             agent: Arc::default(),
             threads: Arc::new(Semaphore::new(AT_ONCE)),
             hosts: Mutex::default(),

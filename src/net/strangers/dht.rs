@@ -1,7 +1,7 @@
-//! The DHT, on libp2p-kad: queries for the rest of the program, paced by the [`Gate`], and the choice between client and server.
+//! The DHT, on libp2p-kad: queries for the rest of the program, paced by the [`ConnectionLimiter`], and the choice between client and server.
 
 use super::records::Records;
-use super::{Gate, Strangers};
+use super::{ConnectionLimiter, Strangers};
 use crate::behaviour::Behaviour;
 use crate::{book, transport};
 use async_channel::Sender;
@@ -69,7 +69,7 @@ pub enum Order {
 }
 
 pub(crate) struct Dht {
-    gate: Arc<Gate>,
+    limiter: Arc<ConnectionLimiter>,
     waiting: VecDeque<(Query, Sender<Finding>)>,
     running: HashMap<QueryId, Sender<Finding>>,
     may_serve: bool,
@@ -80,10 +80,10 @@ pub(crate) struct Dht {
 }
 
 impl Dht {
-    pub fn new(gate: Arc<Gate>) -> Dht {
+    pub fn new(limiter: Arc<ConnectionLimiter>) -> Dht {
         let (waiting, running) = Default::default();
         Dht {
-            gate,
+            limiter,
             waiting,
             running,
             may_serve: false,
@@ -114,7 +114,7 @@ impl Dht {
 
     /// Ends the queries that nobody waits for, and starts those that there is room for.
     pub fn advance(&mut self, kad: &mut Kademlia) {
-        let (now, is_calm) = (Instant::now(), self.gate.is_calm());
+        let (now, is_calm) = (Instant::now(), self.limiter.is_calm());
         self.waiting.retain(|(_, found)| !found.is_closed());
         self.running.retain(|_, found| !found.is_closed());
         for mut query in kad.iter_queries_mut() {
@@ -127,7 +127,7 @@ impl Dht {
                 query.finish();
             }
         }
-        let room = (self.gate.dials_left() / DIALS_PER_QUERY).clamp(usize::from(is_calm), MAX_QUERIES);
+        let room = (self.limiter.dials_left() / DIALS_PER_QUERY).clamp(usize::from(is_calm), MAX_QUERIES);
         while self.running.len() < room {
             let Some((query, found)) = self.waiting.pop_front() else { break };
             self.running.extend(start(kad, query).map(|id| (id, found)));
@@ -142,7 +142,7 @@ impl Dht {
             self.requests = (0, now);
         }
         self.overrun.take_if(|since| now >= *since + RETREAT);
-        if kad.mode() == Mode::Server && (self.requests.0 > FLOOD.0 || self.gate.is_crowded()) {
+        if kad.mode() == Mode::Server && (self.requests.0 > FLOOD.0 || self.limiter.is_crowded()) {
             log::info!(target: "public", "too many lookups from outside: not answering them for an hour");
             self.overrun = Some(now);
         }
@@ -160,7 +160,7 @@ impl Dht {
         let usable = info
             .listen_addrs
             .iter()
-            .find(|address| transport::socket_of(address).is_some_and(|at| self.gate.may_dial(at)));
+            .find(|address| transport::socket_of(address).is_some_and(|at| self.limiter.may_dial(at)));
         if let Some(address) = usable.filter(|_| !is_known && info.protocols.contains(&kad::PROTOCOL_NAME)) {
             kad.add_address(&peer, address.clone());
         }

@@ -2,14 +2,14 @@
 
 mod backlog;
 mod dht;
-mod gate;
+mod limiter;
 mod records;
 
 pub(super) use backlog::Metered;
 pub use backlog::{Backlog, Charge};
 pub(super) use dht::{kademlia, Dht, Kademlia};
 pub use dht::{Finding, Order, Query};
-pub use gate::{ip_of, is_global, Gate};
+pub use limiter::{ip_of, is_global, ConnectionLimiter};
 pub use records::Validator;
 
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 /// Shared by a public host's transport and swarm, and by whoever started it.
 #[derive(Clone)]
 pub struct Strangers {
-    pub gate: Arc<Gate>,
+    pub limiter: Arc<ConnectionLimiter>,
     pub backlog: Arc<Backlog>,
     pub validator: Validator,
 }

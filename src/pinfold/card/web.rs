@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use hyper::{Method, StatusCode};
 use pinfold_api::http::endpoint::{Address, Endpoint};
-use pinfold_api::http::{empty, front, Request, Response};
+use pinfold_api::http::{empty, middleware, Request, Response};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::ErrorBody;
@@ -56,7 +56,7 @@ pub async fn form<T: DeserializeOwned>(request: Request) -> Result<T> {
 }
 
 pub fn answer(value: &impl Serialize) -> Result<Response> {
-    front::json(StatusCode::OK, value)
+    middleware::json(StatusCode::OK, value)
 }
 
 pub fn without_body(status: StatusCode) -> Response {
@@ -68,5 +68,5 @@ pub fn without_body(status: StatusCode) -> Response {
 pub fn failure(error: &Error) -> Response {
     let status = pinfold_api::precise_status(error.kind());
     let body = ErrorBody { code: status.as_u16(), message: error.message().to_owned() };
-    front::json(status, &body).unwrap_or_else(|_| without_body(status))
+    middleware::json(status, &body).unwrap_or_else(|_| without_body(status))
 }

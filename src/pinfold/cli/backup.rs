@@ -32,7 +32,7 @@ use pinfold_base::advice::here;
 use pinfold_base::durable::{write_private, write_private_with};
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_cluster::backup::{LeftOut, Secrets};
-use pinfold_config::{Face, Folder};
+use pinfold_config::{Folder, ProgramName};
 use pinfold_state::transfer::Shelf;
 use serde_json::json;
 use snapshot::{Fetched, WithSecrets};
@@ -59,7 +59,7 @@ const MEASURE: u64 = 1 << 20;
 pub fn on_behalf(config: Option<&str>, command: &Parsed, encoding: Encoding) -> Option<Outcome> {
     match command {
         Parsed::Backup(commands::Backup { folder: None, .. }) => {
-            let folder = Folder::find(config.map(Path::new), Face::Pinfold).ok()?;
+            let folder = Folder::find(config.map(Path::new), ProgramName::Pinfold).ok()?;
             service::on_behalf(&folder, command, encoding)
         }
         _ => None,
@@ -92,7 +92,7 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encod
         None if args.content => return wrong(
             "--content saves the files themselves: name a FOLDER on another disk, or - for standard output",
         ),
-        None => Folder::find(config.map(Path::new), Face::Pinfold)?.path().join(PLACE),
+        None => Folder::find(config.map(Path::new), ProgramName::Pinfold)?.path().join(PLACE),
     };
     if args.verify {
         return verify::run(&dir.to_string_lossy(), &mut Output::stdout(encoding));

@@ -2,7 +2,7 @@
 //! the code.
 //!
 //! ```text
-//! Name = command("name", faces, side, "about").args("<what>", fewest, most).details("…") => {
+//! Name = command("name", programs, side, "about").args("<what>", fewest, most).details("…") => {
 //!     field: its type = its flag,
 //!     [field: type of the plain arguments]
 //! }
@@ -15,7 +15,7 @@ use super::failure::Failure;
 use super::given::Given;
 use super::manual::values::Values;
 use super::manual::{PAGES, SHELLS};
-use super::table::{command, Command, Faces, Flag, Side, ANY};
+use super::table::{command, Command, Flag, Programs, Side, ANY};
 
 macro_rules! commands {
     ($(
@@ -127,7 +127,7 @@ const PASSWORD_STDIN: Flag =
     Flag::switch("password-stdin", &[], "read the password from standard input instead of asking");
 
 commands! {
-    Init = command("init", Faces::PS, Side::Local, "Creates a configuration and an identity")
+    Init = command("init", Programs::PS, Side::Local, "Creates a configuration and an identity")
         .args("[http-source-url]", 0, 1)
         .details(
             "Writes service.json and identity.json to the folder. An existing identity is never overwritten. Reading \
@@ -148,7 +148,7 @@ commands! {
         [source: Option<String>]
     }
 
-    Daemon = command("daemon", Faces::PS, Side::Local, "Runs the peer")
+    Daemon = command("daemon", Programs::PS, Side::Local, "Runs the peer")
         .text_only()
         .details("Runs until SIGINT, SIGTERM or SIGHUP. Run `init` (or `up`, or `join`) first.") => {
         bootstrap: Option<String> = Flag::value("bootstrap", &["j"], "ADDRESSES", "join the cluster of these peers \
@@ -161,7 +161,7 @@ commands! {
         insecure_no_secret: bool = INSECURE,
     }
 
-    Up = command("up", Faces::P, Side::Local, "Runs a peer, creating its configuration if there is none")
+    Up = command("up", Programs::P, Side::Local, "Runs a peer, creating its configuration if there is none")
         .text_only()
         .details(
             "In a fresh folder: creates identity, secret and configuration, picks free ports if the usual ones are \
@@ -178,7 +178,7 @@ commands! {
         insecure_no_secret: bool = INSECURE,
     }
 
-    Join = command("join", Faces::P, Side::Local, "Creates a peer that joins a cluster, and runs it")
+    Join = command("join", Programs::P, Side::Local, "Creates a peer that joins a cluster, and runs it")
         .text_only()
         .args("[TOKEN]", 0, 1)
         .details(
@@ -198,7 +198,7 @@ commands! {
         [token: Option<String>]
     }
 
-    Invite = command("invite", Faces::P, Side::Local, "Prints a token that lets another board join")
+    Invite = command("invite", Programs::P, Side::Local, "Prints a token that lets another board join")
         .args("[ls | rm ID]", 0, 2)
         .completed_by(Values::Words(&["ls", "rm"]))
         .details(
@@ -212,7 +212,7 @@ commands! {
         [what: Vec<String>]
     }
 
-    Open = command("open", Faces::P, Side::Local, "Lets other boards in, and people with their phones and laptops")
+    Open = command("open", Programs::P, Side::Local, "Lets other boards in, and people with their phones and laptops")
         .details(
             "Opens the ports between boards, which the cluster's secret protects. That takes effect at the next start; \
              `sudo pinfold open` restarts this machine's service. With --user, or after a yes at the question, it also \
@@ -223,13 +223,13 @@ commands! {
         password_stdin: bool = PASSWORD_STDIN,
     }
 
-    Close = command("close", Faces::P, Side::Local, "Closes the web page and the APIs to other machines")
+    Close = command("close", Programs::P, Side::Local, "Closes the web page and the APIs to other machines")
         .details(
             "Takes effect at once, on this board. Users and tokens are kept. The ports between boards and the metrics \
              stay as they are.",
         ) => {}
 
-    Public = command("public", Faces::P, Side::Local, "Puts this board on the public IPFS network, or marks content as public")
+    Public = command("public", Programs::P, Side::Local, "Puts this board on the public IPFS network, or marks content as public")
         .args("[path or CID]", 0, 1)
         .completed_by(Values::Path)
         .details(
@@ -242,13 +242,13 @@ commands! {
         [what: Option<String>]
     }
 
-    Private = command("private", Faces::P, Side::Local, "Takes this board off the public network, or marks content as private")
+    Private = command("private", Programs::P, Side::Local, "Takes this board off the public network, or marks content as private")
         .args("[path or CID]", 0, 1)
         .completed_by(Values::Path) => {
         [what: Option<String>]
     }
 
-    UserAdd = command("add", Faces::P, Side::Client, "Adds a user, for every board and every API")
+    UserAdd = command("add", Programs::P, Side::Client, "Adds a user, for every board and every API")
         .args("<name>", 1, 1)
         .details("Users who are not read-only may do everything, including managing other users.") => {
         read_only: bool = READ_ONLY,
@@ -256,26 +256,26 @@ commands! {
         [name: String]
     }
 
-    UserLs = command("ls", Faces::P, Side::Client, "Lists the users") => {}
+    UserLs = command("ls", Programs::P, Side::Client, "Lists the users") => {}
 
-    UserPassword = command("password", Faces::P, Side::Client, "Sets a new password, and ends the user's sessions and tokens")
+    UserPassword = command("password", Programs::P, Side::Client, "Sets a new password, and ends the user's sessions and tokens")
         .args("<name>", 1, 1)
         .details("On a board itself this needs no password, so it also helps when one is forgotten.") => {
         password_stdin: bool = PASSWORD_STDIN,
         [name: String]
     }
 
-    UserRole = command("role", Faces::P, Side::Client, "Changes what a user may do, and ends their sessions and tokens")
+    UserRole = command("role", Programs::P, Side::Client, "Changes what a user may do, and ends their sessions and tokens")
         .args("<name> read-only|read-write", 2, 2) => {
         [words: Vec<String>]
     }
 
-    UserRm = command("rm", Faces::P, Side::Client, "Removes a user, with their sessions and tokens")
+    UserRm = command("rm", Programs::P, Side::Client, "Removes a user, with their sessions and tokens")
         .args("<name>", 1, 1) => {
         [name: String]
     }
 
-    TokenAdd = command("add", Faces::P, Side::Client, "Creates a token for a program, and prints it once")
+    TokenAdd = command("add", Programs::P, Side::Client, "Creates a token for a program, and prints it once")
         .args("<name>", 1, 1)
         .details("Send it as `Authorization: Bearer TOKEN`, or as the password with any user name.") => {
         life: Option<String> = Flag::value("for", &[], "TIME", "how long it is valid: 12h, 90d").or("until it is removed"),
@@ -284,14 +284,14 @@ commands! {
         [name: String]
     }
 
-    TokenLs = command("ls", Faces::P, Side::Client, "Lists the tokens, and when each was last used") => {}
+    TokenLs = command("ls", Programs::P, Side::Client, "Lists the tokens, and when each was last used") => {}
 
-    TokenRm = command("rm", Faces::P, Side::Client, "Revokes a token on all boards")
+    TokenRm = command("rm", Programs::P, Side::Client, "Revokes a token on all boards")
         .args("<name>", 1, 1) => {
         [name: String]
     }
 
-    SwarmKey = command("swarm-key", Faces::P, Side::Local, "Creates the key of a private IPFS network")
+    SwarmKey = command("swarm-key", Programs::P, Side::Local, "Creates the key of a private IPFS network")
         .args("[FILE]", 0, 1)
         .completed_by(Values::File)
         .details(
@@ -307,24 +307,24 @@ commands! {
         [file: Option<String>]
     }
 
-    Doctor = command("doctor", Faces::P, Side::Both, "Checks everything a peer needs, and says what is wrong and how \
+    Doctor = command("doctor", Programs::P, Side::Both, "Checks everything a peer needs, and says what is wrong and how \
         to fix it")
         .details(
             "Works whether or not the daemon is running, and changes nothing. Each line is OK, WARN or FAIL, with a \
              command that fixes the problem. The exit code is 1 if something fails, otherwise 0.",
         ) => {}
 
-    HashPassword = command("hash-password", Faces::P, Side::Local, "Reads a password and prints its hash for basic_auth_credentials")
+    HashPassword = command("hash-password", Programs::P, Side::Local, "Reads a password and prints its hash for basic_auth_credentials")
         .details(
             "Asks for the password, or reads one line from standard input. Put the result into service.json instead \
              of the password: {\"user\": \"$pbkdf2-sha256$...\"}.",
         ) => {}
 
-    StateExport = command("export", Faces::PS, Side::Local, "Writes the pinset as JSON, one pin per line") => {
+    StateExport = command("export", Programs::PS, Side::Local, "Writes the pinset as JSON, one pin per line") => {
         file: Option<String> = Flag::value("file", &["f"], "FILE", "where to write; standard output by default"),
     }
 
-    StateImport = command("import", Faces::PS, Side::Local, "Replaces the pinset with an exported one")
+    StateImport = command("import", Programs::PS, Side::Local, "Replaces the pinset with an exported one")
         .args("[FILE]", 0, 1)
         .completed_by(Values::File)
         .details(
@@ -343,11 +343,11 @@ commands! {
         [file: Option<String>]
     }
 
-    StateCleanup = command("cleanup", Faces::PS, Side::Local, "Moves the peer's state out of the way") => {
+    StateCleanup = command("cleanup", Programs::PS, Side::Local, "Moves the peer's state out of the way") => {
         force: bool = FORCE,
     }
 
-    StateUpgrade = command("upgrade", Faces::PS, Side::Local, "Upgrades data of an older version to the present format")
+    StateUpgrade = command("upgrade", Programs::PS, Side::Local, "Upgrades data of an older version to the present format")
         .details(
                 "Works on a verified copy that replaces the data in one step; the old data is kept alongside. It is \
                  safe to run again, even after a power cut. With --turn it changes nothing and is meant for a peer \
@@ -360,7 +360,7 @@ commands! {
             this one, at most this long: 15m"),
     }
 
-    StateCheck = command("check", Faces::P, Side::Local, "Verifies everything this peer has on disk, without \
+    StateCheck = command("check", Programs::P, Side::Local, "Verifies everything this peer has on disk, without \
         changing anything")
         .args("[FOLDER...]", 0, ANY)
         .completed_by(Values::Folder)
@@ -374,7 +374,7 @@ commands! {
         [folders: Vec<String>]
     }
 
-    StateRecover = command("recover", Faces::P, Side::Local, "Turns a survivor into a new cluster of one when the \
+    StateRecover = command("recover", Programs::P, Side::Local, "Turns a survivor into a new cluster of one when the \
         majority is lost for good")
         .args("[FOLDER...]", 0, ANY)
         .completed_by(Values::Folder)
@@ -390,7 +390,7 @@ commands! {
         [folders: Vec<String>]
     }
 
-    ConfigUpgrade = command("upgrade", Faces::P, Side::Local, "Converts a service.json of any age to the present \
+    ConfigUpgrade = command("upgrade", Programs::P, Side::Local, "Converts a service.json of any age to the present \
         format")
         .details(
                 "The new file means the same as the old one, which stays alongside as service.json.bak.N; an \
@@ -400,10 +400,10 @@ commands! {
         dry_run: bool = Flag::switch("dry-run", &["n"], "show what would change, without changing anything"),
     }
 
-    ConfigCheck = command("check", Faces::P, Side::Local, "Checks the configuration for mistakes")
+    ConfigCheck = command("check", Programs::P, Side::Local, "Checks the configuration for mistakes")
         .details("Exits with 0 if a peer would start with it, despite any warnings; otherwise with 2 and the mistake.") => {}
 
-    ConfigSet = command("set", Faces::P, Side::Local, "Changes keys of service.json, all or none")
+    ConfigSet = command("set", Programs::P, Side::Local, "Changes keys of service.json, all or none")
         .args("[KEY=VALUE...]", 0, ANY)
         .details(
                 "VALUE is written as for the key's environment variable (see config keys). Sections of api, informer \
@@ -419,23 +419,23 @@ commands! {
         [words: Vec<String>]
     }
 
-    ConfigKeys = command("keys", Faces::P, Side::Local, "Explains the keys of service.json and their variables")
+    ConfigKeys = command("keys", Programs::P, Side::Local, "Explains the keys of service.json and their variables")
         .args("[PREFIX]", 0, 1)
         .details("With PREFIX, only the keys that start with it, such as consensus.raft.") => {
         markdown: bool = Flag::switch("markdown", &[], "print it as the page docs/configuration.md"),
         [prefix: Option<String>]
     }
 
-    Id = command("id", Faces::PC, Side::Client, "Shows the contacted peer and its IPFS node") => {}
+    Id = command("id", Programs::PC, Side::Client, "Shows the contacted peer and its IPFS node") => {}
 
-    PeersLs = command("ls", Faces::PC, Side::Client, "Lists the peers with their IPFS nodes") => {}
+    PeersLs = command("ls", Programs::PC, Side::Client, "Lists the peers with their IPFS nodes") => {}
 
-    PeersAdd = command("add", Faces::P, Side::Client, "Explains how to add a peer: it adds itself")
+    PeersAdd = command("add", Programs::P, Side::Client, "Explains how to add a peer: it adds itself")
         .args("<address>", 1, 1) => {
         [what: Option<String>]
     }
 
-    PeersRm = command("rm", Faces::P, Side::Client, "Removes a peer from the cluster; its copies move to others")
+    PeersRm = command("rm", Programs::P, Side::Client, "Removes a peer from the cluster; its copies move to others")
         .args("<peer ID>", 0, 1)
         .completed_by(Values::Peer)
         .details(
@@ -448,13 +448,13 @@ commands! {
         [what: Option<String>]
     }
 
-    ChangeSecret = command("change-secret", Faces::P, Side::Client, "Changes the cluster's secret while it runs")
+    ChangeSecret = command("change-secret", Programs::P, Side::Client, "Changes the cluster's secret while it runs")
         .details(
             "All members pass it on and write it to their service.json; a board that is off learns it when it comes \
              back. Anyone else who knew the old secret is locked out, and open invitations end.",
         ) => {}
 
-    Drain = command("drain", Faces::P, Side::Client, "Moves all pins off a peer and gives it no new ones until --undo")
+    Drain = command("drain", Programs::P, Side::Client, "Moves all pins off a peer and gives it no new ones until --undo")
         .args("<name or peer ID>", 1, 1)
         .completed_by(Values::Peer)
         .details(
@@ -466,7 +466,7 @@ commands! {
         [peer: String]
     }
 
-    Rebalance = command("rebalance", Faces::P, Side::Client, "Balances copies between the peers, for example after \
+    Rebalance = command("rebalance", Programs::P, Side::Client, "Balances copies between the peers, for example after \
         adding one")
         .details(
             "Moves as few copies as possible so that all peers are filled in proportion to their capacity, spreading \
@@ -477,7 +477,7 @@ commands! {
         dry_run: bool = Flag::switch("dry-run", &["n"], "only show what would move"),
     }
 
-    Scrub = command("scrub", Faces::P, Side::Client, "Verifies all stored blocks now, and repairs damaged ones")
+    Scrub = command("scrub", Programs::P, Side::Client, "Verifies all stored blocks now, and repairs damaged ones")
         .details(
             "Every board reads its blocks, checks their hashes, and fetches damaged or missing ones from the others. \
              Boards also do this by themselves, slowly, once a month. Exits with 1 if a board cannot be scrubbed, or \
@@ -486,7 +486,7 @@ commands! {
         wait: bool = Flag::switch("wait", &["w"], "wait until all boards have finished, and show the progress"),
     }
 
-    Add = command("add", Faces::P, Side::Client, "Adds files or folders, copies them to the peers and pins them")
+    Add = command("add", Programs::P, Side::Client, "Adds files or folders, copies them to the peers and pins them")
         .args("<path or URL> ...", 1, ANY)
         .completed_by(Values::File)
         .details(
@@ -540,7 +540,7 @@ commands! {
         [paths: Vec<String>]
     }
 
-    Get = command("get", Faces::P, Side::Client, "Downloads a file or folder")
+    Get = command("get", Programs::P, Side::Client, "Downloads a file or folder")
         .args("<name or CID[/path]>", 1, 1)
         .completed_by(Values::Path) => {
         output: Option<String> = Flag::value("output", &["o"], "PATH", "where to write; by default, the last part of \
@@ -549,17 +549,17 @@ commands! {
         [what: String]
     }
 
-    Cat = command("cat", Faces::P, Side::Client, "Writes the content of files to standard output")
+    Cat = command("cat", Programs::P, Side::Client, "Writes the content of files to standard output")
         .args("<name or CID[/path]> ...", 1, ANY)
         .completed_by(Values::Path) => {
         [what: Vec<String>]
     }
 
-    Overview = command("overview", Faces::P, Side::Client, "Shows the boards, the content, and anything that needs \
+    Overview = command("overview", Programs::P, Side::Client, "Shows the boards, the content, and anything that needs \
         attention")
         .details("The same as `pinfold` alone on a terminal, if a peer is running.") => {}
 
-    Ls = command("ls", Faces::P, Side::Client, "Lists the content, newest first, or a folder in it")
+    Ls = command("ls", Programs::P, Side::Client, "Lists the content, newest first, or a folder in it")
         .args("[name or CID[/path]]", 0, 1)
         .completed_by(Values::Path)
         .details(
@@ -575,40 +575,40 @@ commands! {
         complete: bool = Flag::switch("complete", &[], "for shells: the paths that begin like this").hidden(),
         [what: Vec<String>]
     }
-    Mkdir = command("mkdir", Faces::P, Side::Client, "Creates folders in the file tree")
+    Mkdir = command("mkdir", Programs::P, Side::Client, "Creates folders in the file tree")
         .args("<path> ...", 1, ANY)
         .completed_by(Values::Path) => {
         parents: bool = Flag::switch("parents", &["p"], "create the folders above too, and accept one that exists"),
         [paths: Vec<String>]
     }
-    Mv = command("mv", Faces::P, Side::Client, "Renames a file or folder, or moves some into a folder")
+    Mv = command("mv", Programs::P, Side::Client, "Renames a file or folder, or moves some into a folder")
         .args("<path> ... <destination>", 2, ANY)
         .completed_by(Values::Path) => {
         replace: bool = REPLACE,
         [paths: Vec<String>]
     }
-    Cp = command("cp", Faces::P, Side::Client, "Copies files or folders within the tree, without using more space")
+    Cp = command("cp", Programs::P, Side::Client, "Copies files or folders within the tree, without using more space")
         .args("<path> ... <destination>", 2, ANY)
         .completed_by(Values::Path) => {
         replace: bool = REPLACE,
         recursive: bool = RECURSIVE,
         [paths: Vec<String>]
     }
-    Rm = command("rm", Faces::P, Side::Client, "Moves files or folders to Removed")
+    Rm = command("rm", Programs::P, Side::Client, "Moves files or folders to Removed")
         .args("<path> ...", 1, ANY)
         .completed_by(Values::Path)
         .details("They can be restored for 30 days (cluster.versions_kept_for). `pin rm` is final.") => {
         recursive: bool = RECURSIVE,
         [paths: Vec<String>]
     }
-    Removed = command("removed", Faces::P, Side::Client, "Lists, restores or deletes what was removed or replaced") => {
+    Removed = command("removed", Programs::P, Side::Client, "Lists, restores or deletes what was removed or replaced") => {
         search: Option<String> = Flag::value("search", &["s"], "WORD", "only paths that contain this"),
         limit: Option<usize> = Flag::value("limit", &["n"], "N", "how many to show; 0 shows up to 10,000").or("50"),
         restore: Option<String> = Flag::value("restore", &[], "WHAT", "bring this back, by its id or the path that it had"),
         forget: Option<String> = Flag::value("forget", &[], "WHAT", "delete this for good"),
         empty: bool = Flag::switch("empty", &[], "delete all of it for good"),
     }
-    Rewind = command("rewind", Faces::P, Side::Client, "Takes a folder back to an earlier time")
+    Rewind = command("rewind", Programs::P, Side::Client, "Takes a folder back to an earlier time")
         .args("<folder> <time>", 2, 2)
         .completed_by(Values::Path)
         .details(
@@ -617,20 +617,20 @@ commands! {
         ) => {
         [words: Vec<String>]
     }
-    Copies = command("copies", Faces::P, Side::Client, "Shows or sets on how many boards a folder is kept")
+    Copies = command("copies", Programs::P, Side::Client, "Shows or sets on how many boards a folder is kept")
         .args("<path> [N | all | inherit]", 1, 2)
         .completed_by(Values::Path)
         .details("Everything in the folder inherits the number, unless it has its own. Identical files get the highest.") => {
         min: Option<String> = Flag::value("min", &[], "M", "uploads wait until M boards have them, or fail; `inherit` ends that"),
         [words: Vec<String>]
     }
-    Quota = command("quota", Faces::P, Side::Client, "Shows or limits the size of a top-level folder")
+    Quota = command("quota", Programs::P, Side::Client, "Shows or limits the size of a top-level folder")
         .args("<folder> [SIZE | none]", 1, 2)
         .completed_by(Values::Path)
         .details("SIZE is written like 200GB. Every file counts in full, once; what is in Removed does not count.") => {
         [words: Vec<String>]
     }
-    Access = command("access", Faces::P, Side::Client, "Shows or sets who may use a top-level folder")
+    Access = command("access", Programs::P, Side::Client, "Shows or sets who may use a top-level folder")
         .args("<folder>", 1, 1)
         .completed_by(Values::Path)
         .details("A folder is for all users until somebody is named; from then on, others do not see it.") => {
@@ -643,7 +643,7 @@ commands! {
         [folder: String]
     }
 
-    Versions = command("versions", Faces::P, Side::Client, "Shows what has a name now and what had it before")
+    Versions = command("versions", Programs::P, Side::Client, "Shows what has a name now and what had it before")
         .args("<name>", 1, 1)
         .completed_by(Values::Path)
         .details(
@@ -655,7 +655,7 @@ commands! {
         [name: String]
     }
 
-    Share = command("share", Faces::P, Side::Client, "Creates a link that shows a file or folder to anyone who has it")
+    Share = command("share", Programs::P, Side::Client, "Creates a link that shows a file or folder to anyone who has it")
         .args("<name or CID[/path]> | ls | rm ID", 1, 2)
         .completed_by(Values::Path)
         .details(
@@ -668,7 +668,7 @@ commands! {
         [what: Vec<String>]
     }
 
-    PinAdd = command("add", Faces::P, Side::Client, "Pins a CID or an IPFS path")
+    PinAdd = command("add", Programs::P, Side::Client, "Pins a CID or an IPFS path")
         .args("<CID or path>", 0, 1)
         .details(
                 "On a pin that exists, an option that is not given stays as it is; one that is given empty, or as 0, is the \
@@ -693,7 +693,7 @@ commands! {
         [what: Option<String>]
     }
 
-    PinRm = command("rm", Faces::PC, Side::Client, "Unpins a CID or an IPFS path")
+    PinRm = command("rm", Programs::PC, Side::Client, "Unpins a CID or an IPFS path")
         .args("<CID or path>", 0, 1)
         .details(
             "Ends the pin of the CID and its pinning-service requests. If it has no pin, it takes what `pinfold add` \
@@ -706,7 +706,7 @@ commands! {
         [what: Option<String>]
     }
 
-    PinUpdate = command("update", Faces::PC, Side::Client, "Pins new content like an existing pin, fetching only what differs")
+    PinUpdate = command("update", Programs::PC, Side::Client, "Pins new content like an existing pin, fetching only what differs")
         .args("<existing CID> <new CID or path>", 0, 2) => {
         name: Option<String> = NAME,
         expire_in: Option<String> = EXPIRE_IN,
@@ -717,7 +717,7 @@ commands! {
         [what: Vec<String>]
     }
 
-    PinImport = command("import", Faces::P, Side::Client, "Pins everything in a list, in one request")
+    PinImport = command("import", Programs::P, Side::Client, "Pins everything in a list, in one request")
         .args("<FILE>", 1, 1)
         .completed_by(Values::File)
         .details(
@@ -739,13 +739,13 @@ commands! {
         [file: String]
     }
 
-    PinLs = command("ls", Faces::PC, Side::Client, "Lists the pinset, or shows one pin")
+    PinLs = command("ls", Programs::PC, Side::Client, "Lists the pinset, or shows one pin")
         .args("[CID]", 0, 1) => {
         filter: Option<String> = Flag::value("filter", &[], "TYPES", "types of pins: pin, meta-pin, clusterdag-pin, shard-pin, all").or("all"),
         [what: Option<String>]
     }
 
-    Status = command("status", Faces::PC, Side::Client, "Shows which peer holds what, and its state")
+    Status = command("status", Programs::PC, Side::Client, "Shows which peer holds what, and its state")
         .args("[CID ...]", 0, ANY) => {
         local: bool = LOCAL,
         filter: Option<String> = Flag::value("filter", &[], "STATES", "only these (comma-separated): pinned, \
@@ -753,44 +753,44 @@ commands! {
         [cids: Vec<String>]
     }
 
-    Sync = command("sync", Faces::P, Side::Client, "Compares the known state with what IPFS has now; shows \
+    Sync = command("sync", Programs::P, Side::Client, "Compares the known state with what IPFS has now; shows \
         differences and errors")
         .args("[CID]", 0, 1) => {
         local: bool = LOCAL,
         [what: Option<String>]
     }
 
-    Recover = command("recover", Faces::PC, Side::Client, "Retries pins that failed")
+    Recover = command("recover", Programs::PC, Side::Client, "Retries pins that failed")
         .args("[CID]", 0, 1) => {
         local: bool = LOCAL,
         [what: Option<String>]
     }
 
-    PeerVersion = command("version", Faces::C, Side::Client, "Shows the version of the contacted peer") => {}
+    PeerVersion = command("version", Programs::C, Side::Client, "Shows the version of the contacted peer") => {}
 
-    HealthGraph = command("graph", Faces::PC, Side::Client, "Writes the connections between peers as a DOT graph") => {
+    HealthGraph = command("graph", Programs::PC, Side::Client, "Writes the connections between peers as a DOT graph") => {
         file: Option<String> = Flag::value("file", &["f"], "FILE", "where to write; standard output by default"),
         all_ipfs_peers: bool = Flag::switch("all-ipfs-peers", &[], "include IPFS nodes that do not belong to the \
             cluster"),
     }
 
-    HealthMetrics = command("metrics", Faces::PC, Side::Client, "Lists metrics, or the latest values of one")
+    HealthMetrics = command("metrics", Programs::PC, Side::Client, "Lists metrics, or the latest values of one")
         .args("[metric name]", 0, 1) => {
         [what: Option<String>]
     }
 
-    HealthAlerts = command("alerts", Faces::PC, Side::Client, "Lists metrics that expired") => {}
+    HealthAlerts = command("alerts", Programs::PC, Side::Client, "Lists metrics that expired") => {}
 
-    HealthBandwidth = command("bandwidth", Faces::PC, Side::Client, "Shows traffic per protocol") => {}
+    HealthBandwidth = command("bandwidth", Programs::PC, Side::Client, "Shows traffic per protocol") => {}
 
-    HealthWorkers = command("workers", Faces::P, Side::Client, "Lists this peer's background jobs") => {}
+    HealthWorkers = command("workers", Programs::P, Side::Client, "Lists this peer's background jobs") => {}
 
-    IpfsGc = command("gc", Faces::PC, Side::Client, "Removes unpinned blocks") => {
+    IpfsGc = command("gc", Programs::PC, Side::Client, "Removes unpinned blocks") => {
         local: bool = LOCAL,
         [what: Option<String>]
     }
 
-    Backup = command("backup", Faces::P, Side::Client, "Saves a snapshot of the running cluster and removes the oldest; \
+    Backup = command("backup", Programs::P, Side::Client, "Saves a snapshot of the running cluster and removes the oldest; \
         with --content, the files too")
         .args("[FOLDER]", 0, 1)
         .completed_by(Values::Folder)
@@ -809,7 +809,7 @@ commands! {
         [folder: Option<String>]
     }
 
-    Restore = command("restore", Faces::P, Side::Client, "Restores what `backup` saved")
+    Restore = command("restore", Programs::P, Side::Client, "Restores what `backup` saved")
         .args("<FOLDER>", 1, 1)
         .completed_by(Values::Folder)
         .details(
@@ -823,14 +823,14 @@ commands! {
         [from: String]
     }
 
-    Notify = command("notify", Faces::P, Side::Local, "Sends a test message as configured in `notifications` of \
+    Notify = command("notify", Programs::P, Side::Local, "Sends a test message as configured in `notifications` of \
         service.json")
         .args("[MESSAGE]", 0, 1) => {
         deliver: bool = Flag::switch("deliver", &[], "for pinfold's own units: send what a peer hands over on standard input").hidden(),
         [message: Option<String>]
     }
 
-    Completion = command("completion", Faces::P, Side::Local, "Prints a completion script for your shell")
+    Completion = command("completion", Programs::P, Side::Local, "Prints a completion script for your shell")
         .text_only()
         .args("SHELL", 1, 1)
         .completed_by(Values::Words(&SHELLS))
@@ -844,7 +844,7 @@ commands! {
         [shell: String]
     }
 
-    Man = command("man", Faces::P, Side::Local, "Prints a manual page")
+    Man = command("man", Programs::P, Side::Local, "Prints a manual page")
         .text_only()
         .args("[PAGE]", 0, 1)
         .completed_by(Values::Words(&PAGES))
@@ -856,8 +856,8 @@ commands! {
         [what: Option<String>]
     }
 
-    Version = command("version", Faces::PS, Side::Local, "Prints the version") => {}
+    Version = command("version", Programs::PS, Side::Local, "Prints the version") => {}
 
-    Commands = command("commands", Faces::PC, Side::Client, "Lists all commands")
+    Commands = command("commands", Programs::PC, Side::Client, "Lists all commands")
         .hidden() => {}
 }

@@ -55,8 +55,8 @@ pub const EXITS: &[Exit] = &[
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cli::face::Face;
     use crate::cli::failure::Failure;
+    use crate::cli::program_name::ProgramName;
     use pinfold_base::error::{Error, Kind};
     use pinfold_base::types::ErrorBody;
 
@@ -99,7 +99,7 @@ mod tests {
             Failure::Found,
             Failure::Pipe,
         ];
-        codes.extend(failures.iter().map(|f| f.exit_code(Face::Pinfold)));
+        codes.extend(failures.iter().map(|f| f.exit_code(ProgramName::Pinfold)));
         codes.extend([0, crate::cli::EXIT_NO_TOPIC]);
         codes.sort_unstable();
         codes.dedup();

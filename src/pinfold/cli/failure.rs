@@ -5,8 +5,8 @@
 //! made go to standard error as `error <doing>: <error>` (exit 1). Local commands speak on standard
 //! error, with the exit code of the error's kind; under the name ipfs-cluster-service it is always 1.
 
-use super::face::Face;
 use super::output::{self, Encoding};
+use super::program_name::ProgramName;
 use pinfold_base::advice::answered;
 use pinfold_base::error::{Error, Kind};
 use pinfold_base::types::ErrorBody;
@@ -46,14 +46,14 @@ impl Failure {
         Failure::Argument(doing.into(), error.to_string())
     }
 
-    pub fn exit_code(&self, face: Face) -> u8 {
+    pub fn exit_code(&self, program_name: ProgramName) -> u8 {
         match self {
-            Failure::Usage(_) => face.usage_exit(),
+            Failure::Usage(_) => program_name.usage_exit(),
             Failure::Argument(..) | Failure::Transport(_) | Failure::Found => 1,
             Failure::Api(_) => 2,
             Failure::Deadline(_) => EXIT_DEADLINE,
             Failure::Local(e) if e.kind() == Kind::Cancelled => EXIT_CANCELLED,
-            Failure::Local(_) if face != Face::Pinfold => 1,
+            Failure::Local(_) if program_name != ProgramName::Pinfold => 1,
             Failure::Local(e) => e.kind().exit_code(),
             Failure::Told(code) => *code,
             Failure::Pipe => EXIT_PIPE,
@@ -61,11 +61,15 @@ impl Failure {
     }
 
     /// Tells the person. Whether that can be written no longer matters: the exit code speaks too.
-    pub fn report(&self, face: Face, encoding: Encoding) {
+    pub fn report(&self, program_name: ProgramName, encoding: Encoding) {
         let body = match self {
             Failure::Pipe | Failure::Found | Failure::Told(_) => return,
             Failure::Usage(text) => {
-                let _ = writeln!(std::io::stderr(), "Incorrect Usage: {text}\nSee {} --help", face.name());
+                let _ = writeln!(
+                    std::io::stderr(),
+                    "Incorrect Usage: {text}\nSee {} --help",
+                    program_name.name()
+                );
                 return;
             }
             Failure::Argument(doing, error) => {
@@ -73,7 +77,7 @@ impl Failure {
                 return;
             }
             Failure::Local(error) => {
-                let _ = writeln!(std::io::stderr(), "{}: {error}", face.name());
+                let _ = writeln!(std::io::stderr(), "{}: {error}", program_name.name());
                 return;
             }
             Failure::Api(body) => ErrorBody { code: body.code, message: answered(&body.message) },

@@ -2,11 +2,11 @@
 
 use super::failure::Failure;
 use super::given::Flags;
-use super::table::{Faces, Flag, Global, Side};
+use super::table::{Flag, Global, Programs, Side};
 
 /// Who shows a flag, which commands take it, and what it is; what it gives as a field of [`Globals`].
 macro_rules! globals {
-    ($( $field:ident: $type:ty = [ $( $faces:expr, $side:expr, $flag:expr; )+ ] )+) => {
+    ($( $field:ident: $type:ty = [ $( $programs:expr, $side:expr, $flag:expr; )+ ] )+) => {
         /// Flags that stand before or after every command.
         #[derive(Clone, Debug, Default, PartialEq)]
         pub struct Globals {
@@ -23,51 +23,51 @@ macro_rules! globals {
 
         /// All of them, as they are shown; those of one name go together.
         pub const GLOBALS: &[&[Global]] = &[
-            $( &[ $( Global { faces: $faces, side: $side, flag: $flag }, )+ ], )+
+            $( &[ $( Global { programs: $programs, side: $side, flag: $flag }, )+ ], )+
         ];
     };
 }
 
 globals! {
     config: Option<String> = [
-        Faces::P, Side::Both, Flag::value("config", &["c"], "FOLDER", "the peer's configuration and data folder").or("~/.pinfold").env("IPFS_CLUSTER_PATH");
-        Faces::S, Side::Both, Flag::value("config", &["c"], "FOLDER", "path to the configuration and data FOLDER").or("~/.ipfs-cluster").env("IPFS_CLUSTER_PATH");
-        Faces::C, Side::Both, Flag::value("config", &["c"], "FOLDER", "take the API address and credentials from \
+        Programs::P, Side::Both, Flag::value("config", &["c"], "FOLDER", "the peer's configuration and data folder").or("~/.pinfold").env("IPFS_CLUSTER_PATH");
+        Programs::S, Side::Both, Flag::value("config", &["c"], "FOLDER", "path to the configuration and data FOLDER").or("~/.ipfs-cluster").env("IPFS_CLUSTER_PATH");
+        Programs::C, Side::Both, Flag::value("config", &["c"], "FOLDER", "take the API address and credentials from \
             this peer's folder");
     ]
     loglevel: Option<String> = [
-        Faces::PS, Side::Local, Flag::value("loglevel", &["l"], "LEVEL", "log level, overall and per facility: info,raft:debug").or("info").env("IPFS_CLUSTER_LOG_LEVEL");
+        Programs::PS, Side::Local, Flag::value("loglevel", &["l"], "LEVEL", "log level, overall and per facility: info,raft:debug").or("info").env("IPFS_CLUSTER_LOG_LEVEL");
     ]
     host: Option<String> = [
-        Faces::PC, Side::Client, Flag::value("host", &["l"], "MULTIADDR", "API address of a peer; several \
+        Programs::PC, Side::Client, Flag::value("host", &["l"], "MULTIADDR", "API address of a peer; several \
             (comma-separated) are tried in order").or("/ip4/127.0.0.1/tcp/9094");
     ]
     secret: Option<String> = [
-        Faces::C, Side::Client, Flag::value("secret", &[], "HEX", "cluster secret, for API addresses that end in /p2p/<peer id>");
+        Programs::C, Side::Client, Flag::value("secret", &[], "HEX", "cluster secret, for API addresses that end in /p2p/<peer id>");
     ]
     https: bool = [
-        Faces::PC, Side::Client, Flag::switch("https", &["s"], "use HTTPS");
+        Programs::PC, Side::Client, Flag::switch("https", &["s"], "use HTTPS");
     ]
     no_check_certificate: bool = [
-        Faces::PC, Side::Client, Flag::switch("no-check-certificate", &[], "do not verify the server's certificate");
+        Programs::PC, Side::Client, Flag::switch("no-check-certificate", &[], "do not verify the server's certificate");
     ]
     encoding: Option<String> = [
-        Faces::PC, Side::Both, Flag::value("encoding", &["enc"], "FORMAT", "output format: text or json").or("text");
+        Programs::PC, Side::Both, Flag::value("encoding", &["enc"], "FORMAT", "output format: text or json").or("text");
     ]
     timeout: Option<u64> = [
-        Faces::PC, Side::Client, Flag::value("timeout", &["t"], "SECONDS", "request timeout; 0 for none").or("0");
+        Programs::PC, Side::Client, Flag::value("timeout", &["t"], "SECONDS", "request timeout; 0 for none").or("0");
     ]
     basic_auth: Option<String> = [
-        Faces::PC, Side::Client, Flag::value("basic-auth", &[], "USER[:PASSWORD]", "credentials; turns HTTPS on unless --force-http").env("CLUSTER_CREDENTIALS");
+        Programs::PC, Side::Client, Flag::value("basic-auth", &[], "USER[:PASSWORD]", "credentials; turns HTTPS on unless --force-http").env("CLUSTER_CREDENTIALS");
     ]
     force_http: bool = [
-        Faces::PC, Side::Client, Flag::switch("force-http", &["f"], "send credentials without encryption");
+        Programs::PC, Side::Client, Flag::switch("force-http", &["f"], "send credentials without encryption");
     ]
     force: bool = [
-        Faces::S, Side::Local, Flag::switch("force", &["f"], "do not ask for confirmation, e.g. before overwriting \
+        Programs::S, Side::Local, Flag::switch("force", &["f"], "do not ask for confirmation, e.g. before overwriting \
             the configuration");
     ]
     debug: bool = [
-        Faces::ALL, Side::Both, Flag::switch("debug", &["d"], "log everything (very verbose)");
+        Programs::ALL, Side::Both, Flag::switch("debug", &["d"], "log everything (very verbose)");
     ]
 }

@@ -3,7 +3,7 @@
 //! The layout (NAME, USAGE, DESCRIPTION, COMMANDS, OPTIONS, GLOBAL OPTIONS) is the one that people of
 //! ipfs-cluster know. No line is longer than [`WIDTH`] columns, whatever the table says.
 
-use super::face::Face;
+use super::program_name::ProgramName;
 use super::table::{self, Command, Flag, Side};
 use std::fmt::Write;
 
@@ -14,22 +14,22 @@ const INDENT: usize = 3;
 /// Names longer than this get a line of their own before their description.
 const NAME_COLUMN: usize = 40;
 
-const ABOUT: [(Face, &str, &str); 3] = [
+const ABOUT: [(ProgramName, &str, &str); 3] = [
     (
-        Face::Pinfold,
+        ProgramName::Pinfold,
         "keeps IPFS content pinned on a cluster of small boards",
         "A few boards agree on which content must be kept, and each holds its share. `pinfold up` starts the first \
          board, `pinfold invite` prints a token, and `pinfold join` starts the others. Then: `pinfold add`, \
          `pinfold pin add`, `pinfold status`.",
     ),
     (
-        Face::Service,
+        ProgramName::Service,
         "IPFS Cluster peer",
         "Runs a peer of the cluster. This is pinfold under the name ipfs-cluster-service: `init` writes service.json \
          and identity.json, `daemon` runs the peer, `state` exports and imports pinsets.",
     ),
     (
-        Face::Ctl,
+        ProgramName::Ctl,
         "tool to manage IPFS Cluster peers",
         "Talks to a peer's HTTP API. This is pinfold under the name ipfs-cluster-ctl, with the same commands, flags, \
          output and exit codes.",
@@ -37,36 +37,37 @@ const ABOUT: [(Face, &str, &str); 3] = [
 ];
 
 /// What a program is, in a few words and in some sentences.
-pub(super) fn about(face: Face) -> (&'static str, &'static str) {
-    ABOUT.iter().find(|(f, ..)| *f == face).map_or(("", ""), |(_, about, details)| (about, details))
+pub(super) fn about(program_name: ProgramName) -> (&'static str, &'static str) {
+    ABOUT.iter().find(|(f, ..)| *f == program_name).map_or(("", ""), |(_, about, details)| (about, details))
 }
 
 /// The help of the program (empty path) or of a command.
-pub fn help(face: Face, path: &[&'static Command]) -> String {
+pub fn help(program_name: ProgramName, path: &[&'static Command]) -> String {
     match path.last() {
-        None => program(face),
-        Some(command) => of_command(face, path, command),
+        None => program(program_name),
+        Some(command) => of_command(program_name, path, command),
     }
 }
 
-fn program(face: Face) -> String {
-    let name = face.name();
-    let (about, details) = about(face);
+fn program(program_name: ProgramName) -> String {
+    let name = program_name.name();
+    let (about, details) = about(program_name);
     let mut out = String::new();
     heading(&mut out, "NAME", &format!("{name} - {about}"));
     heading(&mut out, "USAGE", &format!("{name} [global options] command [command options] [arguments...]"));
     heading(&mut out, "VERSION", pinfold_base::VERSION);
     heading(&mut out, "DESCRIPTION", details);
-    commands(&mut out, face, table::COMMANDS);
-    let mut flags: Vec<Row> = table::globals(face, Side::Both).map(row).collect();
+    commands(&mut out, program_name, table::COMMANDS);
+    let mut flags: Vec<Row> = table::globals(program_name, Side::Both).map(row).collect();
     flags.push(help_row());
     flags.push(("--version, -v".into(), "print the version".into()));
     rows(&mut out, "GLOBAL OPTIONS", &flags);
     out
 }
 
-fn of_command(face: Face, path: &[&'static Command], command: &'static Command) -> String {
-    let name = std::iter::once(face.name()).chain(path.iter().map(|c| c.name)).collect::<Vec<_>>().join(" ");
+fn of_command(program_name: ProgramName, path: &[&'static Command], command: &'static Command) -> String {
+    let name =
+        std::iter::once(program_name.name()).chain(path.iter().map(|c| c.name)).collect::<Vec<_>>().join(" ");
     let mut out = String::new();
     heading(&mut out, "NAME", &format!("{name} - {}", command.about));
     let usage = if command.children.is_empty() {
@@ -81,7 +82,7 @@ fn of_command(face: Face, path: &[&'static Command], command: &'static Command) 
         heading(&mut out, "DESCRIPTION", command.details);
     }
     if !command.children.is_empty() {
-        commands(&mut out, face, command.children);
+        commands(&mut out, program_name, command.children);
     }
     let mut own: Vec<Row> = command.flags.iter().filter(|f| !f.hidden).map(row).collect();
     own.push(help_row());
@@ -89,7 +90,7 @@ fn of_command(face: Face, path: &[&'static Command], command: &'static Command) 
     if command.children.is_empty() {
         // A short name that the command itself uses is not shown for a global flag: it would mislead.
         let taken = |alias: &&str| command.flags.iter().any(|f| f.is(alias));
-        let shown: Vec<Row> = table::globals(face, command.side)
+        let shown: Vec<Row> = table::globals(program_name, command.side)
             .filter(|g| !command.flags.iter().any(|f| f.long == g.long))
             .map(|g| row_with(g, g.aliases.iter().copied().filter(|a| !taken(a))))
             .collect();
@@ -99,12 +100,12 @@ fn of_command(face: Face, path: &[&'static Command], command: &'static Command) 
 }
 
 /// The command lines of `commands`: every command path, one per line.
-pub fn command_lines(face: Face) -> Vec<String> {
+pub fn command_lines(program_name: ProgramName) -> Vec<String> {
     let mut lines = Vec::new();
-    table::walk(face, &mut |path| {
+    table::walk(program_name, &mut |path| {
         let listed = |c: &Command| !c.hidden || c.name == "commands";
         if path.iter().all(|c| listed(c)) {
-            let words = std::iter::once(face.name()).chain(path.iter().map(|c| c.name));
+            let words = std::iter::once(program_name.name()).chain(path.iter().map(|c| c.name));
             lines.push(words.collect::<Vec<_>>().join(" "));
         }
     });
@@ -140,10 +141,10 @@ fn row_with(flag: &Flag, aliases: impl Iterator<Item = &'static str>) -> Row {
     (name, help)
 }
 
-fn commands(out: &mut String, face: Face, commands: &'static [Command]) {
+fn commands(out: &mut String, program_name: ProgramName, commands: &'static [Command]) {
     let shown: Vec<Row> = commands
         .iter()
-        .filter(|c| c.faces.has(face) && !c.hidden)
+        .filter(|c| c.programs.has(program_name) && !c.hidden)
         .map(|c| {
             let names = std::iter::once(c.name).chain(c.aliases.iter().copied()).collect::<Vec<_>>();
             (names.join(", "), c.about.to_string())
@@ -211,13 +212,13 @@ mod tests {
     use super::*;
     use crate::cli::normalise::{normalise, Asked};
 
-    const FACES: [Face; 3] = [Face::Pinfold, Face::Service, Face::Ctl];
+    const PROGRAM_NAMES: [ProgramName; 3] = [ProgramName::Pinfold, ProgramName::Service, ProgramName::Ctl];
 
     #[test]
     fn no_help_text_is_wider_than_the_limit() {
-        for face in FACES {
-            let mut texts = vec![help(face, &[])];
-            table::walk(face, &mut |path| texts.push(help(face, path)));
+        for program_name in PROGRAM_NAMES {
+            let mut texts = vec![help(program_name, &[])];
+            table::walk(program_name, &mut |path| texts.push(help(program_name, path)));
             for line in texts.iter().flat_map(|t| t.lines()) {
                 assert!(line.chars().count() <= WIDTH, "{}: {line}", line.chars().count());
                 assert_eq!(line.trim_end(), line, "no space at the end of a line");
@@ -227,13 +228,13 @@ mod tests {
 
     #[test]
     fn every_line_of_commands_accepts_help() {
-        for face in FACES {
-            for line in command_lines(face) {
+        for program_name in PROGRAM_NAMES {
+            for line in command_lines(program_name) {
                 let words: Vec<String> =
                     line.split(' ').skip(1).chain(["--help"]).map(str::to_string).collect();
-                match normalise(face, &words, &|_| None) {
+                match normalise(program_name, &words, &|_| None) {
                     Ok(Asked::Help(path)) => {
-                        let text = help(face, &path);
+                        let text = help(program_name, &path);
                         assert!(text.contains(&format!("{line} - ")), "{line}: {text}");
                     }
                     _ => panic!("{line}"),
@@ -244,9 +245,9 @@ mod tests {
 
     #[test]
     fn every_flag_is_explained() {
-        for face in FACES {
-            table::walk(face, &mut |path| {
-                let text = help(face, path);
+        for program_name in PROGRAM_NAMES {
+            table::walk(program_name, &mut |path| {
+                let text = help(program_name, path);
                 for flag in path[path.len() - 1].flags.iter().filter(|f| !f.hidden) {
                     assert!(text.contains(&format!("--{}", flag.long)), "{}", flag.long);
                     assert!(!flag.help.is_empty(), "{}", flag.long);
@@ -258,9 +259,9 @@ mod tests {
     #[test]
     fn a_short_name_that_the_command_uses_is_not_shown_for_a_global_flag() {
         let mut checked = false;
-        table::walk(Face::Ctl, &mut |path| {
+        table::walk(ProgramName::Ctl, &mut |path| {
             if path.last().is_some_and(|c| c.name == "add" && path.len() == 1) {
-                let text = help(Face::Ctl, path);
+                let text = help(ProgramName::Ctl, path);
                 assert!(text.contains("--chunker, -s") && text.contains("   --https  "), "{text}");
                 checked = true;
             }

@@ -5,10 +5,10 @@
 //! are the work of `config` and `daemon`.
 
 use super::commands::{self, Parsed};
-use super::face::Face;
 use super::failure::{Failure, Outcome};
 use super::globals::Globals;
 use super::output::Encoding;
+use super::program_name::ProgramName;
 use super::public;
 use super::questions::{ask, must_agree, token, yes};
 use super::{doctor, manual, migrate, open, secrets, service, state};
@@ -31,7 +31,7 @@ use std::time::Duration;
 const ALERT_LIMIT: Duration = Duration::from_secs(180);
 
 /// Runs a local command.
-pub fn run(face: Face, globals: &Globals, command: Parsed, encoding: Encoding) -> Outcome {
+pub fn run(program_name: ProgramName, globals: &Globals, command: Parsed, encoding: Encoding) -> Outcome {
     match &command {
         Parsed::Version(_) => {
             writeln!(encoding.text_out(), "{}", pinfold_base::VERSION)?;
@@ -43,19 +43,23 @@ pub fn run(face: Face, globals: &Globals, command: Parsed, encoding: Encoding) -
         _ => {}
     }
     pinfold_base::log::init(&levels(globals)).map_err(|e| Failure::Usage(e.to_string()))?;
-    let home = if face == Face::Pinfold { config::Face::Pinfold } else { config::Face::IpfsCluster };
+    let home = if program_name == ProgramName::Pinfold {
+        config::ProgramName::Pinfold
+    } else {
+        config::ProgramName::IpfsCluster
+    };
     let folder = Folder::find(globals.config.as_ref().map(Path::new), home)?;
-    face.reader(folder.path()).listens();
+    program_name.reader(folder.path()).listens();
     if let Some(done) = service::on_behalf(&folder, &command, encoding) {
         return done;
     }
     match command {
-        Parsed::Init(args) => init(face, &folder, &args, globals.force, encoding),
+        Parsed::Init(args) => init(program_name, &folder, &args, globals.force, encoding),
         Parsed::Daemon(args) => {
             let bootstrap = addresses("--bootstrap", args.bootstrap.as_deref())?;
             let options = DaemonOptions {
                 bootstrap,
-                must_answer: face == Face::Service,
+                must_answer: program_name == ProgramName::Service,
                 leave: args.leave,
                 upgrade: args.upgrade,
                 insecure_no_secret: args.insecure_no_secret,
@@ -180,7 +184,13 @@ fn fresh(ipfs: Option<&str>, swarm_key: Option<&str>, witness: bool) -> Outcome<
     Ok(FreshOptions { kubo, swarm_key: read_swarm_key(swarm_key)?, witness, ..FreshOptions::default() })
 }
 
-fn init(face: Face, folder: &Folder, args: &commands::Init, force: bool, encoding: Encoding) -> Outcome {
+fn init(
+    program_name: ProgramName,
+    folder: &Folder,
+    args: &commands::Init,
+    force: bool,
+    encoding: Encoding,
+) -> Outcome {
     let consensus =
         args.consensus.as_deref().unwrap_or("raft").parse().map_err(|_| {
             Failure::argument("choosing consensus", "flag value must be set to 'raft' or 'crdt'")
@@ -193,13 +203,13 @@ fn init(face: Face, folder: &Folder, args: &commands::Init, force: bool, encodin
     }
     removable::check_mounted(folder.path())?;
     let kubo = asks_for_kubo(args.ipfs.as_deref())?;
-    let embedded = kubo.map_or(face == Face::Pinfold, |kubo| !kubo);
+    let embedded = kubo.map_or(program_name == ProgramName::Pinfold, |kubo| !kubo);
     let peers = addresses("--peers", args.peers.as_deref())?;
     // A running daemon keeps its folder.
     let _lock = if init::is_fresh(folder) { None } else { Some(folder.lock("init")?) };
     let question = "The configuration file will be overwritten. Continue? [y/n]:";
     // Scripts for ipfs-cluster-service know that it ends with 0.
-    let agrees = if face == Face::Pinfold { must_agree } else { yes };
+    let agrees = if program_name == ProgramName::Pinfold { must_agree } else { yes };
     if init::would_overwrite(folder).is_some() && !args.force && !force && !agrees(question)? {
         return encoding.print_json(&json!({ "changed": false }));
     }

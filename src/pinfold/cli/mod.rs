@@ -8,9 +8,9 @@
 //!
 //! Each command is declared once ([`commands`]), and stands among the others in [`table`]; [`normalise`] understands what was
 //! typed; [`given`] reads it into the command's own struct; [`ctl`] and [`local`] do it; [`failure`] says how it ended. The
-//! executable behaves as the program it is called by ([`face`]).
+//! executable behaves as the program it is called by ([`program_name`]).
 //!
-//! What this room must never do: talk to a peer other than through its HTTP API; keep a listing in
+//! What this module must never do: talk to a peer other than through its HTTP API; keep a listing in
 //! memory; print anything but results on standard output (API errors are results here, as in
 //! ipfs-cluster-ctl); change text or exit codes that scripts rely on.
 
@@ -18,7 +18,6 @@ pub mod client;
 pub mod commands;
 pub mod ctl;
 pub mod exits;
-pub mod face;
 pub mod failure;
 pub mod given;
 pub mod globals;
@@ -28,6 +27,7 @@ pub mod manual;
 pub mod normalise;
 pub mod output;
 mod overview;
+pub mod program_name;
 pub mod progress;
 pub mod table;
 pub mod text;
@@ -72,15 +72,15 @@ mod users;
 mod versions;
 
 use commands::Parsed;
-use face::Face;
 use failure::{Failure, Outcome};
 use given::Given;
 use globals::Globals;
-use normalise::{Asked, Misunderstood};
+use normalise::{Asked, UsageError};
 use output::{Encoding, Output};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::raw;
 use pinfold_config::{self as configuration, Env, Folder};
+use program_name::ProgramName;
 use std::ffi::OsString;
 use std::io::{IsTerminal as _, Write};
 use std::os::unix::ffi::OsStrExt;
@@ -92,7 +92,7 @@ pub(crate) const EXIT_NO_TOPIC: u8 = 3;
 
 /// A command line that was understood.
 pub struct Invocation {
-    pub face: Face,
+    pub program_name: ProgramName,
     pub globals: Globals,
     pub command: Parsed,
     pub side: Side,
@@ -105,35 +105,41 @@ pub struct Invocation {
 /// The exit code.
 pub fn understand(argv: impl IntoIterator<Item = OsString>) -> Result<Invocation, u8> {
     let mut argv = argv.into_iter();
-    let face = Face::of(&argv.next().unwrap_or_default().to_string_lossy());
+    let program_name = ProgramName::of(&argv.next().unwrap_or_default().to_string_lossy());
     let mut words = Vec::new();
     for word in argv {
         words.push(raw::text(word.as_bytes()));
     }
     let env = |name: &str| std::env::var(name).ok();
     let all = words.clone();
-    let asked = match normalise::normalise(face, &words, &env) {
-        Ok(Asked::Nothing) if face == Face::Service => started_plainly(&words, &env),
-        Ok(Asked::Nothing) if face == Face::Pinfold => beside_a_peer(&words, &env),
-        Err(what) => return Err(misunderstood(face, what, pinfolds(face, &words, &env))),
+    let asked = match normalise::normalise(program_name, &words, &env) {
+        Ok(Asked::Nothing) if program_name == ProgramName::Service => started_plainly(&words, &env),
+        Ok(Asked::Nothing) if program_name == ProgramName::Pinfold => beside_a_peer(&words, &env),
+        Err(what) => return Err(misunderstood(program_name, what, pinfolds(program_name, &words, &env))),
         Ok(asked) => asked,
     };
     match asked {
-        Asked::Help(path) => Err(print(face, &help::help(face, &path), 0)),
-        Asked::Version => {
-            Err(print(face, &format!("{} version {}\n", face.name(), pinfold_base::VERSION), 0))
-        }
+        Asked::Help(path) => Err(print(program_name, &help::help(program_name, &path), 0)),
+        Asked::Version => Err(print(
+            program_name,
+            &format!("{} version {}\n", program_name.name(), pinfold_base::VERSION),
+            0,
+        )),
         // Scripts notice a forgotten sub-command of the service by its exit code.
-        Asked::Nothing => Err(print(face, &help::help(face, &[]), u8::from(face == Face::Service))),
+        Asked::Nothing => Err(print(
+            program_name,
+            &help::help(program_name, &[]),
+            u8::from(program_name == ProgramName::Service),
+        )),
         Asked::Run(given) => {
-            let (globals, parsed) = given.read().map_err(|f| end(face, &f))?;
+            let (globals, parsed) = given.read().map_err(|f| end(program_name, &f))?;
             if let Parsed::Commands(_) = parsed {
-                return Err(print(face, &(help::command_lines(face).join("\n") + "\n"), 0));
+                return Err(print(program_name, &(help::command_lines(program_name).join("\n") + "\n"), 0));
             }
             if given.command().is_text_only && globals.encoding.as_deref() == Some("json") {
                 let failure =
                     Failure::Usage("this command has no result to print as JSON: omit --enc".into());
-                return Err(end(face, &failure));
+                return Err(end(program_name, &failure));
             }
             // Names of files and of what is in IPFS are bytes; everything else is text.
             let names = matches!(
@@ -146,9 +152,12 @@ pub fn understand(argv: impl IntoIterator<Item = OsString>) -> Result<Invocation
                     | Parsed::PinRm(_)
             );
             if let Some(odd) = all.iter().find(|word| !names && raw::is_raw(word)) {
-                return Err(end(face, &Failure::Usage(format!("{} is not UTF-8 text", raw::shown(odd)))));
+                return Err(end(
+                    program_name,
+                    &Failure::Usage(format!("{} is not UTF-8 text", raw::shown(odd))),
+                ));
             }
-            Ok(Invocation { face, globals, command: parsed, side: given.command().side })
+            Ok(Invocation { program_name, globals, command: parsed, side: given.command().side })
         }
     }
 }
@@ -156,9 +165,9 @@ pub fn understand(argv: impl IntoIterator<Item = OsString>) -> Result<Invocation
 impl Invocation {
     /// Runs it; gives the exit code.
     pub fn run(self) -> u8 {
-        let face = self.face;
+        let program_name = self.program_name;
         if let Err(error) = Timestamp::can_be_told() {
-            return end(face, &error.into());
+            return end(program_name, &error.into());
         }
         let encoding = match self.globals.encoding.as_deref() {
             None | Some("text") => Encoding::Text,
@@ -168,30 +177,30 @@ impl Invocation {
                     "parsing flags",
                     format!("unsupported encoding \"{other}\": use text or json"),
                 );
-                return end(face, &failure);
+                return end(program_name, &failure);
             }
         };
         let done = if self.side == Side::Client {
             self.ask(encoding)
         } else {
-            local::run(face, &self.globals, self.command, encoding)
+            local::run(program_name, &self.globals, self.command, encoding)
         };
         match done {
             Ok(()) => 0,
             Err(failure) => {
-                failure.report(face, encoding);
-                failure.exit_code(face)
+                failure.report(program_name, encoding);
+                failure.exit_code(program_name)
             }
         }
     }
 
     fn ask(self, encoding: Encoding) -> Outcome {
-        self.face.client_reader(&self.globals).listens();
+        self.program_name.client_reader(&self.globals).listens();
         if let Some(done) = backup::on_behalf(self.globals.config.as_deref(), &self.command, encoding) {
             return done;
         }
-        let client = client::Client::new(self.face, &self.globals, &Env::process())?;
-        let own = self.face == Face::Pinfold;
+        let client = client::Client::new(self.program_name, &self.globals, &Env::process())?;
+        let own = self.program_name == ProgramName::Pinfold;
         let run = |command| {
             if let Parsed::Backup(args) = &command {
                 return backup::run(&client, self.globals.config.as_deref(), args, encoding);
@@ -210,7 +219,7 @@ impl Invocation {
 /// there, and shows the help where there is none.
 fn started_plainly(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> Asked {
     let words: Vec<String> = std::iter::once("daemon".to_owned()).chain(words.iter().cloned()).collect();
-    match normalise::normalise(Face::Service, &words, env) {
+    match normalise::normalise(ProgramName::Service, &words, env) {
         Ok(Asked::Run(run)) if folder_of(&run).is_some_and(|f| f.service_json().exists()) => Asked::Run(run),
         _ => Asked::Nothing,
     }
@@ -220,23 +229,27 @@ fn started_plainly(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> As
 fn beside_a_peer(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> Asked {
     let words: Vec<String> = words.iter().cloned().chain(["overview".to_owned()]).collect();
     let runs = |given: &Given| {
-        let folder = Folder::find(given.folder().map(Path::new), configuration::Face::Pinfold).ok();
+        let folder = Folder::find(given.folder().map(Path::new), configuration::ProgramName::Pinfold).ok();
         let socket = folder.and_then(|folder| folder.api_socket());
         socket.is_some_and(|socket| std::os::unix::net::UnixStream::connect(socket).is_ok())
     };
-    match normalise::normalise(Face::Pinfold, &words, env) {
+    match normalise::normalise(ProgramName::Pinfold, &words, env) {
         Ok(Asked::Run(given)) if std::io::stdout().is_terminal() && runs(&given) => Asked::Run(given),
         _ => Asked::Nothing,
     }
 }
 
 /// The command line for what pinfold can do and the called program cannot.
-fn pinfolds(face: Face, words: &[String], env: &dyn Fn(&str) -> Option<String>) -> Option<String> {
-    let Ok(Asked::Run(run)) = normalise::normalise(Face::Pinfold, words, env) else { return None };
-    let reader = match face {
-        Face::Service => face.reader(folder_of(&run)?.path()),
-        Face::Ctl if run.command().side == Side::Client => {
-            face.client_reader(&Globals::read(&run.globals).ok()?)
+fn pinfolds(
+    program_name: ProgramName,
+    words: &[String],
+    env: &dyn Fn(&str) -> Option<String>,
+) -> Option<String> {
+    let Ok(Asked::Run(run)) = normalise::normalise(ProgramName::Pinfold, words, env) else { return None };
+    let reader = match program_name {
+        ProgramName::Service => program_name.reader(folder_of(&run)?.path()),
+        ProgramName::Ctl if run.command().side == Side::Client => {
+            program_name.client_reader(&Globals::read(&run.globals).ok()?)
         }
         _ => return None,
     };
@@ -246,22 +259,22 @@ fn pinfolds(face: Face, words: &[String], env: &dyn Fn(&str) -> Option<String>) 
 
 /// The folder that a command line for `ipfs-cluster-service` is about.
 fn folder_of(words: &Given) -> Option<Folder> {
-    Folder::find(words.folder().map(Path::new), configuration::Face::IpfsCluster).ok()
+    Folder::find(words.folder().map(Path::new), configuration::ProgramName::IpfsCluster).ok()
 }
 
-fn misunderstood(face: Face, what: Misunderstood, pinfolds: Option<String>) -> u8 {
+fn misunderstood(program_name: ProgramName, what: UsageError, pinfolds: Option<String>) -> u8 {
     let (word, nearest) = match what {
-        Misunderstood::Usage(text) => return end(face, &Failure::Usage(text)),
-        Misunderstood::Command { word, nearest } => (word, nearest),
+        UsageError::Usage(text) => return end(program_name, &Failure::Usage(text)),
+        UsageError::Command { word, nearest } => (word, nearest),
     };
-    let text = match (face, pinfolds, nearest) {
-        (Face::Service, Some(command), _) => {
-            return end(face, &Failure::Usage(format!("this is a command of pinfold: {command}")));
+    let text = match (program_name, pinfolds, nearest) {
+        (ProgramName::Service, Some(command), _) => {
+            return end(program_name, &Failure::Usage(format!("this is a command of pinfold: {command}")));
         }
         // It shows its help instead: that is what ipfs-cluster-service does.
-        (Face::Service, None, _) => return print(face, &help::help(face, &[]), 1),
-        (Face::Ctl, Some(command), _) => format!("This is a command of pinfold: {command}\n"),
-        (Face::Pinfold, _, Some(nearest)) => format!("Did you mean `pinfold {nearest}`?\n"),
+        (ProgramName::Service, None, _) => return print(program_name, &help::help(program_name, &[]), 1),
+        (ProgramName::Ctl, Some(command), _) => format!("This is a command of pinfold: {command}\n"),
+        (ProgramName::Pinfold, _, Some(nearest)) => format!("Did you mean `pinfold {nearest}`?\n"),
         _ => String::new(),
     };
     let text = format!("No help topic for '{}'\n{text}", text::plain(&word));
@@ -269,15 +282,15 @@ fn misunderstood(face: Face, what: Misunderstood, pinfolds: Option<String>) -> u
     EXIT_NO_TOPIC
 }
 
-fn end(face: Face, failure: &Failure) -> u8 {
-    failure.report(face, Encoding::Text);
-    failure.exit_code(face)
+fn end(program_name: ProgramName, failure: &Failure) -> u8 {
+    failure.report(program_name, Encoding::Text);
+    failure.exit_code(program_name)
 }
 
-fn print(face: Face, text: &str, code: u8) -> u8 {
+fn print(program_name: ProgramName, text: &str, code: u8) -> u8 {
     let mut out = std::io::stdout().lock();
     match out.write_all(text.as_bytes()).and_then(|()| out.flush()) {
         Ok(()) => code,
-        Err(e) => end(face, &e.into()),
+        Err(e) => end(program_name, &e.into()),
     }
 }

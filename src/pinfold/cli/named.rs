@@ -15,7 +15,7 @@ use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::{percent, raw};
-use pinfold_base::types::{ConsensusHealth, Meant, Named, NamedPage};
+use pinfold_base::types::{ConsensusHealth, NameMatch, Named, NamedPage};
 use std::borrow::Cow;
 use std::io::Write;
 
@@ -28,15 +28,15 @@ impl Ctl<'_> {
         }
         let word = word.trim_end_matches('/');
         let parts: Vec<String> = word.split('/').map(|part| percent::encode(&raw::bytes(part))).collect();
-        let meant = match self.client.ask::<Vec<Meant>>(&Method::GET, &format!("/names/{}", parts.join("/")))
-        {
-            Ok((meant, _)) => meant,
-            Err(Failure::Api(refusal)) if matches!(refusal.code, 401 | 403) => {
-                return Err(Failure::Api(refusal))
-            }
-            // A peer of an older release does not know the question.
-            Err(_) => return Ok(word.into()),
-        };
+        let meant =
+            match self.client.ask::<Vec<NameMatch>>(&Method::GET, &format!("/names/{}", parts.join("/"))) {
+                Ok((meant, _)) => meant,
+                Err(Failure::Api(refusal)) if matches!(refusal.code, 401 | 403) => {
+                    return Err(Failure::Api(refusal))
+                }
+                // A peer of an older release does not know the question.
+                Err(_) => return Ok(word.into()),
+            };
         let shown = raw::shown(word);
         let shown = plain(&shown);
         match meant.as_slice() {
@@ -53,7 +53,7 @@ impl Ctl<'_> {
                 Ok(format!("{}{}", one.cid, below.unwrap_or_else(below_beginning)).into())
             }
             several => {
-                let line = |one: &Meant| {
+                let line = |one: &NameMatch| {
                     format!("\n    {} {:?}, of {}", plain(&one.cid), plain(&one.name), one.created.plain())
                 };
                 let lines: String = several.iter().map(line).collect();

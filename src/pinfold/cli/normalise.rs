@@ -8,8 +8,8 @@
 //! It decides names, never meanings: whether `5x` is a number is for who reads it ([`super::given`]).
 //! It must never guess: an unknown flag ends in an error that names the nearest known one.
 
-use super::face::Face;
 use super::given::{Flags, Given};
+use super::program_name::ProgramName;
 use super::table::{self, Command, Does, Flag, Side};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::nearest::nearest;
@@ -25,7 +25,7 @@ pub enum Asked {
 
 /// Why a command line cannot be understood.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Misunderstood {
+pub enum UsageError {
     Command {
         word: String,
         nearest: Option<String>,
@@ -37,30 +37,31 @@ pub enum Misunderstood {
 /// Turns the words after the program's name into what they ask for. `env` looks up an environment
 /// variable; it stands in for flags that were not given.
 pub fn normalise(
-    face: Face,
+    program_name: ProgramName,
     words: &[String],
     env: &dyn Fn(&str) -> Option<String>,
-) -> Result<Asked, Misunderstood> {
-    let completed = old_form(face, words);
+) -> Result<Asked, UsageError> {
+    let completed = old_form(program_name, words);
     let words = completed.as_deref().unwrap_or(words);
-    Pass { face, path: Vec::new(), flags: Vec::new(), plain: Vec::new(), help: false, version: false }
+    Pass { program_name, path: Vec::new(), flags: Vec::new(), plain: Vec::new(), help: false, version: false }
         .run(words, env)
 }
 
 /// What people of ipfs-cluster 0.3 type, with the command that it leaves out: the flags of `daemon` alone start the
 /// daemon, and `pin CID` pins. `None` for everything else.
-fn old_form(face: Face, words: &[String]) -> Option<Vec<String>> {
-    let (group, command) = if face == Face::Service { (None, "daemon") } else { (Some("pin"), "add") };
+fn old_form(program_name: ProgramName, words: &[String]) -> Option<Vec<String>> {
+    let (group, command) =
+        if program_name == ProgramName::Service { (None, "daemon") } else { (Some("pin"), "add") };
     let commands = match group {
         None => table::COMMANDS,
-        Some(group) => table::COMMANDS.iter().find(|c| c.is(group, face))?.children,
+        Some(group) => table::COMMANDS.iter().find(|c| c.is(group, program_name))?.children,
     };
-    let own = commands.iter().find(|c| c.is(command, face))?.flags;
+    let own = commands.iter().find(|c| c.is(command, program_name))?.flags;
     let (mut at, mut is_old, mut rest) = (None, false, words.iter().enumerate());
     while let Some((n, word)) = rest.next() {
         if word.len() > 1 && word.starts_with('-') {
             let (name, value) = split(word);
-            let global = table::globals(face, Side::Both).find(|f| f.is(name));
+            let global = table::globals(program_name, Side::Both).find(|f| f.is(name));
             let flag = own.iter().find(|f| f.is(name)).filter(|_| group.is_none() || at.is_some());
             is_old |= group.is_none() && flag.is_some() && global.is_none();
             if flag.or(global)?.value.is_some() && value.is_none() {
@@ -93,7 +94,7 @@ struct GivenFlag {
 }
 
 struct Pass {
-    face: Face,
+    program_name: ProgramName,
     path: Vec<&'static Command>,
     flags: Vec<GivenFlag>,
     plain: Vec<String>,
@@ -102,7 +103,7 @@ struct Pass {
 }
 
 impl Pass {
-    fn run(mut self, words: &[String], env: &dyn Fn(&str) -> Option<String>) -> Result<Asked, Misunderstood> {
+    fn run(mut self, words: &[String], env: &dyn Fn(&str) -> Option<String>) -> Result<Asked, UsageError> {
         // Which side's global flags apply is known only once the command is: find it first, with flags
         // skipped by their arity (which is the same on both sides; a test holds the table to that).
         let command_side = self.find_side(words);
@@ -144,13 +145,16 @@ impl Pass {
             if word.len() > 1 && word.starts_with('-') {
                 let (name, value) = split(word);
                 let takes_value =
-                    table::globals(self.face, Side::Both).any(|f| f.is(name) && f.value.is_some());
+                    table::globals(self.program_name, Side::Both).any(|f| f.is(name) && f.value.is_some());
                 if takes_value && value.is_none() {
                     words.next();
                 }
                 continue;
             }
-            return table::COMMANDS.iter().find(|c| c.is(word, self.face)).map_or(Side::Both, |c| c.side);
+            return table::COMMANDS
+                .iter()
+                .find(|c| c.is(word, self.program_name))
+                .map_or(Side::Both, |c| c.side);
         }
         Side::Both
     }
@@ -165,21 +169,22 @@ impl Pass {
         !self.takes_command() && word[1..].parse::<f64>().is_ok()
     }
 
-    fn command(&mut self, word: &str) -> Result<(), Misunderstood> {
-        let face = self.face;
+    fn command(&mut self, word: &str) -> Result<(), UsageError> {
+        let program_name = self.program_name;
         let commands = self.path.last().map_or(table::COMMANDS, |c| c.children);
         // `pin help add` and `help pin add` are the same.
         let help = (!self.path.is_empty() && matches!(word, "help" | "h"))
             .then(|| table::COMMANDS.iter().find(|c| matches!(c.does, Does::Help)))
             .flatten();
-        match commands.iter().find(|c| c.is(word, face)).or(help) {
+        match commands.iter().find(|c| c.is(word, program_name)).or(help) {
             Some(command) => {
                 self.path.push(command);
                 Ok(())
             }
             None => {
-                let names = commands.iter().filter(|c| c.faces.has(face) && !c.hidden).map(|c| c.name);
-                Err(Misunderstood::Command {
+                let names =
+                    commands.iter().filter(|c| c.programs.has(program_name) && !c.hidden).map(|c| c.name);
+                Err(UsageError::Command {
                     word: word.to_string(),
                     nearest: nearest(word, names)
                         .map(|n| self.path.iter().map(|c| c.name).chain([n]).collect::<Vec<_>>().join(" ")),
@@ -189,7 +194,7 @@ impl Pass {
     }
 
     /// `help`, then the words of a command.
-    fn help_for(mut self, words: &[String]) -> Result<Asked, Misunderstood> {
+    fn help_for(mut self, words: &[String]) -> Result<Asked, UsageError> {
         let help = self.path.pop();
         let mut named = words.iter().filter(|w| !w.starts_with('-')).peekable();
         if named.peek().is_none() && words.iter().any(|w| matches!(w.as_str(), "--help" | "-h" | "-help")) {
@@ -209,14 +214,14 @@ impl Pass {
         word: &str,
         side: Side,
         words: &mut impl Iterator<Item = &'w String>,
-    ) -> Result<(), Misunderstood> {
+    ) -> Result<(), UsageError> {
         let (name, value) = split(word);
         let own = self.path.last().map_or(&[][..], |c| c.flags);
         let found = own
             .iter()
             .find(|f| f.is(name))
             .map(|f| (f, false))
-            .or_else(|| table::globals(self.face, side).find(|f| f.is(name)).map(|f| (f, true)));
+            .or_else(|| table::globals(self.program_name, side).find(|f| f.is(name)).map(|f| (f, true)));
         if let Some((flag, global)) = found {
             return self.take(flag, global, word, value.map(str::to_string), words);
         }
@@ -236,7 +241,7 @@ impl Pass {
                     })
                     .flatten();
                 let Some(letters) = letters else {
-                    return Err(Misunderstood::Usage(self.unknown_flag(word, name, side)));
+                    return Err(UsageError::Usage(self.unknown_flag(word, name, side)));
                 };
                 self.flags.extend(letters.into_iter().map(|flag| GivenFlag {
                     flag,
@@ -250,7 +255,7 @@ impl Pass {
 
     fn unknown_flag(&self, word: &str, name: &str, side: Side) -> String {
         let own = self.path.last().map_or(&[][..], |c| c.flags).iter();
-        let shown = own.chain(table::globals(self.face, side)).filter(|f| !f.hidden);
+        let shown = own.chain(table::globals(self.program_name, side)).filter(|f| !f.hidden);
         let names = shown.flat_map(|f| std::iter::once(f.long).chain(f.aliases.iter().copied()));
         let known = nearest(name, names);
         let word = word.split('=').next().unwrap_or(word);
@@ -268,7 +273,7 @@ impl Pass {
         word: &str,
         value: Option<String>,
         words: &mut impl Iterator<Item = &'w String>,
-    ) -> Result<(), Misunderstood> {
+    ) -> Result<(), UsageError> {
         let value = match (flag.value, value) {
             (None, None) => None,
             (None, Some(text)) => match parse_bool(&text) {
@@ -278,7 +283,7 @@ impl Pass {
                     return Ok(());
                 }
                 None => {
-                    return Err(Misunderstood::Usage(format!(
+                    return Err(UsageError::Usage(format!(
                         "--{} takes true or false, not \"{text}\"",
                         flag.long
                     )))
@@ -289,7 +294,7 @@ impl Pass {
                 words
                     .next()
                     .cloned()
-                    .ok_or_else(|| Misunderstood::Usage(format!("flag needs an argument: {word} {what}")))?,
+                    .ok_or_else(|| UsageError::Usage(format!("flag needs an argument: {word} {what}")))?,
             ),
         };
         if !flag.repeats {
@@ -299,15 +304,15 @@ impl Pass {
         Ok(())
     }
 
-    fn finish(mut self, env: &dyn Fn(&str) -> Option<String>) -> Result<Asked, Misunderstood> {
+    fn finish(mut self, env: &dyn Fn(&str) -> Option<String>) -> Result<Asked, UsageError> {
         let command = self.path.last().copied().expect("finish is called with a command");
         if self.plain.len() < command.min_args {
-            return Err(Misunderstood::Usage(format!("`{}` needs {}", command.name, command.args)));
+            return Err(UsageError::Usage(format!("`{}` needs {}", command.name, command.args)));
         }
         if let Some(extra) = self.plain.get(command.max_args) {
-            return Err(Misunderstood::Usage(format!("`{}` does not take \"{extra}\"", command.name)));
+            return Err(UsageError::Usage(format!("`{}` does not take \"{extra}\"", command.name)));
         }
-        for flag in table::globals(self.face, command.side).filter(|f| !f.env.is_empty()) {
+        for flag in table::globals(self.program_name, command.side).filter(|f| !f.env.is_empty()) {
             let given = self.flags.iter().any(|f| f.global && f.flag.long == flag.long);
             if let (false, Some(value)) = (given, env(flag.env).filter(|v| !v.is_empty())) {
                 self.flags.push(GivenFlag { flag, global: true, value: Some(value) });
@@ -353,8 +358,8 @@ mod tests {
         line.split_whitespace().map(str::to_string).collect()
     }
 
-    fn asked(face: Face, line: &str) -> Result<Asked, Misunderstood> {
-        normalise(face, &words(line), &|_| None)
+    fn asked(program_name: ProgramName, line: &str) -> Result<Asked, UsageError> {
+        normalise(program_name, &words(line), &|_| None)
     }
 
     /// Flags under their long names, each with its value behind it.
@@ -364,8 +369,8 @@ mod tests {
     }
 
     /// `path | globals | own`
-    fn run(face: Face, line: &str) -> String {
-        match asked(face, line) {
+    fn run(program_name: ProgramName, line: &str) -> String {
+        match asked(program_name, line) {
             Ok(Asked::Run(given)) => {
                 let path: Vec<_> = given.path.iter().map(|c| c.name).collect();
                 let own: Vec<_> = [spelt(&given.own), vec!["--".to_owned()], given.arguments].concat();
@@ -406,55 +411,58 @@ mod tests {
             ("daemon -j /ip4/1.2.3.4/tcp/1 -x", "daemon |  | --bootstrap /ip4/1.2.3.4/tcp/1 --leave | --"),
         ] {
             let expected = expected.replace("--leave | --", "--leave --");
-            assert_eq!(run(Face::Pinfold, line), expected, "{line}");
+            assert_eq!(run(ProgramName::Pinfold, line), expected, "{line}");
         }
     }
 
     #[test]
     fn the_forms_of_old_have_their_command() {
         const CID: &str = "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn";
-        for (face, line, expected) in [
-            (Face::Service, "--bootstrap /x -c a", "daemon | --config a | --bootstrap /x --"),
-            (Face::Service, "-l debug -x", "daemon | --loglevel debug | --leave --"),
-            (Face::Service, "init -f", "init |  | --force --"),
-            (Face::Ctl, "pin CID", "pin add |  | -- CID"),
+        for (program_name, line, expected) in [
+            (ProgramName::Service, "--bootstrap /x -c a", "daemon | --config a | --bootstrap /x --"),
+            (ProgramName::Service, "-l debug -x", "daemon | --loglevel debug | --leave --"),
+            (ProgramName::Service, "init -f", "init |  | --force --"),
+            (ProgramName::Ctl, "pin CID", "pin add |  | -- CID"),
             (
-                Face::Ctl,
+                ProgramName::Ctl,
                 "--host h pin -r 2 CID --name x",
                 "pin add | --host h | --replication 2 --name x -- CID",
             ),
-            (Face::Pinfold, "pin /ipfs/CID/a", "pin add |  | -- /ipfs/CID/a"),
-            (Face::Ctl, "pin rm CID", "pin rm |  | -- CID"),
-            (Face::Ctl, "status CID", "status |  | -- CID"),
+            (ProgramName::Pinfold, "pin /ipfs/CID/a", "pin add |  | -- /ipfs/CID/a"),
+            (ProgramName::Ctl, "pin rm CID", "pin rm |  | -- CID"),
+            (ProgramName::Ctl, "status CID", "status |  | -- CID"),
         ] {
-            assert_eq!(run(face, &line.replace("CID", CID)), expected.replace("CID", CID), "{line}");
+            assert_eq!(run(program_name, &line.replace("CID", CID)), expected.replace("CID", CID), "{line}");
         }
-        assert!(matches!(asked(Face::Service, "-c a"), Ok(Asked::Nothing)));
-        assert!(matches!(asked(Face::Service, "--help"), Ok(Asked::Help(_))));
-        assert!(matches!(asked(Face::Ctl, "pin"), Ok(Asked::Help(_))));
-        assert!(asked(Face::Ctl, "pin nosuch").is_err() && asked(Face::Service, "--nosuch").is_err());
+        assert!(matches!(asked(ProgramName::Service, "-c a"), Ok(Asked::Nothing)));
+        assert!(matches!(asked(ProgramName::Service, "--help"), Ok(Asked::Help(_))));
+        assert!(matches!(asked(ProgramName::Ctl, "pin"), Ok(Asked::Help(_))));
+        assert!(
+            asked(ProgramName::Ctl, "pin nosuch").is_err()
+                && asked(ProgramName::Service, "--nosuch").is_err()
+        );
     }
 
     #[test]
     fn a_flag_of_the_command_wins_over_a_global_one() {
         // -f is --file of `health graph`, and --force-http elsewhere.
-        assert_eq!(run(Face::Ctl, "health graph -f x"), "health graph |  | --file x --");
-        assert_eq!(run(Face::Ctl, "-f health graph"), "health graph | --force-http | --");
-        assert_eq!(run(Face::Service, "init -f"), "init |  | --force --");
-        assert_eq!(run(Face::Service, "-f init"), "init | --force | --");
+        assert_eq!(run(ProgramName::Ctl, "health graph -f x"), "health graph |  | --file x --");
+        assert_eq!(run(ProgramName::Ctl, "-f health graph"), "health graph | --force-http | --");
+        assert_eq!(run(ProgramName::Service, "init -f"), "init |  | --force --");
+        assert_eq!(run(ProgramName::Service, "-f init"), "init | --force | --");
     }
 
     #[test]
     fn environment_variables_stand_in_for_flags() {
         let env = |name: &str| (name == "IPFS_CLUSTER_PATH").then(|| "/x".to_string());
-        let of = |face, line: &str| match normalise(face, &words(line), &env) {
+        let of = |program_name, line: &str| match normalise(program_name, &words(line), &env) {
             Ok(Asked::Run(given)) => spelt(&given.globals).join(" "),
             _ => "no command".to_owned(),
         };
-        assert_eq!(of(Face::Service, "daemon"), "--config /x");
-        assert_eq!(of(Face::Service, "-c /y daemon"), "--config /y");
+        assert_eq!(of(ProgramName::Service, "daemon"), "--config /x");
+        assert_eq!(of(ProgramName::Service, "-c /y daemon"), "--config /y");
         // ipfs-cluster-ctl never looked at folders by itself.
-        assert_eq!(of(Face::Ctl, "id"), "");
+        assert_eq!(of(ProgramName::Ctl, "id"), "");
     }
 
     #[test]
@@ -473,7 +481,7 @@ mod tests {
             ("help --help", "help"),
             ("-h status", "status"),
         ] {
-            match asked(Face::Pinfold, line) {
+            match asked(ProgramName::Pinfold, line) {
                 Ok(Asked::Help(path)) => {
                     let path: Vec<_> = path.iter().map(|c| c.name).collect();
                     assert_eq!(path.join(" "), expected, "{line}");
@@ -481,16 +489,16 @@ mod tests {
                 _ => panic!("{line}"),
             }
         }
-        assert!(matches!(asked(Face::Service, "--version"), Ok(Asked::Version)));
-        assert!(matches!(asked(Face::Service, "-v"), Ok(Asked::Version)));
-        assert!(matches!(asked(Face::Service, "-c x"), Ok(Asked::Nothing)));
+        assert!(matches!(asked(ProgramName::Service, "--version"), Ok(Asked::Version)));
+        assert!(matches!(asked(ProgramName::Service, "-v"), Ok(Asked::Version)));
+        assert!(matches!(asked(ProgramName::Service, "-c x"), Ok(Asked::Nothing)));
     }
 
     #[test]
     fn mistakes_name_the_nearest_thing() {
-        let nearest_of = |line: &str| match asked(Face::Pinfold, line) {
-            Err(Misunderstood::Command { nearest, .. }) => nearest.unwrap_or_default(),
-            Err(Misunderstood::Usage(text)) => text,
+        let nearest_of = |line: &str| match asked(ProgramName::Pinfold, line) {
+            Err(UsageError::Command { nearest, .. }) => nearest.unwrap_or_default(),
+            Err(UsageError::Usage(text)) => text,
             Ok(_) => panic!("{line}"),
         };
         assert_eq!(nearest_of("stauts"), "status");
@@ -507,9 +515,9 @@ mod tests {
         ] {
             assert_eq!(nearest_of(line), text, "{line}");
         }
-        // Another face's commands do not exist.
-        assert!(asked(Face::Ctl, "daemon").is_err());
-        assert!(asked(Face::Service, "status").is_err());
+        // Another program's commands do not exist.
+        assert!(asked(ProgramName::Ctl, "daemon").is_err());
+        assert!(asked(ProgramName::Service, "status").is_err());
     }
 
     #[test]
@@ -528,14 +536,14 @@ mod tests {
 
     #[test]
     fn every_flag_of_the_table_is_read() {
-        for face in [Face::Pinfold, Face::Service, Face::Ctl] {
-            table::walk(face, &mut |path| {
+        for program_name in [ProgramName::Pinfold, ProgramName::Service, ProgramName::Ctl] {
+            table::walk(program_name, &mut |path| {
                 let command = path[path.len() - 1];
                 if !matches!(command.does, Does::Run(_)) {
                     return;
                 }
                 let mut flags: Vec<&Flag> = command.flags.iter().collect();
-                flags.extend(table::globals(face, command.side));
+                flags.extend(table::globals(program_name, command.side));
                 for flag in flags {
                     for name in std::iter::once(flag.long).chain(flag.aliases.iter().copied()) {
                         let meant = command.flags.iter().find(|f| f.is(name)).unwrap_or(flag);
@@ -545,7 +553,7 @@ mod tests {
                             line.push("1".into());
                         }
                         line.extend((0..command.min_args.max(1).min(command.max_args)).map(|_| "x".into()));
-                        match normalise(face, &line, &|_| None) {
+                        match normalise(program_name, &line, &|_| None) {
                             Ok(Asked::Run(given)) => {
                                 given.read().unwrap_or_else(|e| panic!("{line:?}: {e:?}"));
                             }

@@ -11,8 +11,8 @@ use pinfold_api::own::OwnApi;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::login::{self, fold};
-use pinfold_base::types::{Certificates, OpenDoor, UserInfo};
-use pinfold_config::{edit, reach, Admits, Config, Env, Folder, DOORS};
+use pinfold_base::types::{Certificates, OpenListener, UserInfo};
+use pinfold_config::{edit, reach, Admits, Config, Env, Folder, LISTENERS};
 use qrcodegen::{QrCode, QrCodeEcc};
 use serde_json::json;
 use std::io::{stderr, stdout, IsTerminal as _, Write as _};
@@ -46,7 +46,7 @@ pub(super) fn rewrite<T>(folder: &Folder, change: impl FnOnce(&mut Config) -> T)
 }
 
 /// Makes the peer's HTTP APIs follow service.json. Those that other machines can reach.
-pub(super) fn reload(peer: &OwnApi) -> Result<Vec<OpenDoor>> {
+pub(super) fn reload(peer: &OwnApi) -> Result<Vec<OpenListener>> {
     peer.typed(&Method::POST, "/doors")
 }
 
@@ -73,10 +73,11 @@ pub(super) fn open(folder: &Folder, args: &Open, encoding: Encoding) -> Outcome 
         before
     })?;
     // With a port that is taken in the file, the peer would not start again.
-    let doors = reload(&peer).or_else(|error| rewrite(folder, |config| *config = before).and(Err(error)))?;
+    let listeners =
+        reload(&peer).or_else(|error| rewrite(folder, |config| *config = before).and(Err(error)))?;
     let is_issued = effective(folder)?.restapi.is_some_and(|api| !api.tls());
     let certificates = is_issued.then(|| peer.typed(&Method::GET, "/certificate")).transpose();
-    show(&doors, certificates.context("the page is open, but has no certificate yet")?, encoding)
+    show(&listeners, certificates.context("the page is open, but has no certificate yet")?, encoding)
 }
 
 fn print_changes(changes: &[String], encoding: Encoding) -> Outcome {
@@ -115,11 +116,13 @@ fn need_user(peer: &OwnApi, args: &Open) -> Outcome {
     Ok(())
 }
 
-fn show(doors: &[OpenDoor], certificates: Option<Certificates>, encoding: Encoding) -> Outcome {
-    let page = doors.iter().find(|door| door.is_page()).ok_or_else(|| overridden("api.restapi"))?;
+fn show(listeners: &[OpenListener], certificates: Option<Certificates>, encoding: Encoding) -> Outcome {
+    let page =
+        listeners.iter().find(|listener| listener.is_page()).ok_or_else(|| overridden("api.restapi"))?;
     if encoding == Encoding::Json {
-        return encoding
-            .print_json(&json!({ "page": page.urls(), "listeners": doors, "certificates": certificates }));
+        return encoding.print_json(
+            &json!({ "page": page.urls(), "listeners": listeners, "certificates": certificates }),
+        );
     }
     let mut out = stdout().lock();
     match page.urls().as_slice() {
@@ -136,8 +139,12 @@ fn show(doors: &[OpenDoor], certificates: Option<Certificates>, encoding: Encodi
         )?;
         writeln!(out, "To stop the warning, install the cluster's authority from the page. Its fingerprint is\n    {authority}\n")?;
     }
-    for known in DOORS.iter().filter(|known| known.for_people && known.section != page.section) {
-        let url = doors.iter().filter(|door| door.section == known.section).flat_map(OpenDoor::urls).next();
+    for known in LISTENERS.iter().filter(|known| known.for_people && known.section != page.section) {
+        let url = listeners
+            .iter()
+            .filter(|listener| listener.section == known.section)
+            .flat_map(OpenListener::urls)
+            .next();
         writeln!(out, "{}: {}", known.name, url.as_deref().unwrap_or("off"))?;
     }
     Ok(writeln!(
@@ -172,14 +179,14 @@ fn overridden(section: &str) -> Error {
 
 pub(super) fn close(folder: &Folder, encoding: Encoding) -> Outcome {
     let config = effective(folder)?;
-    // Without its login such a door would keep the peer from starting.
-    let fixed = config.http_doors().find(|http| {
-        http.door.admits == Admits::Users
+    // Without its login such a listener would keep the peer from starting.
+    let fixed = config.http_listeners().find(|http| {
+        http.listener.admits == Admits::Users
             && http.listen.iter().any(reach::is_beyond)
-            && config.variable(&http.door.path()).is_some()
+            && config.variable(&http.listener.path()).is_some()
     });
     if let Some(http) = fixed {
-        return Err(overridden(http.door.section).into());
+        return Err(overridden(http.listener.section).into());
     }
     let changes = rewrite(folder, reach::close_to_users)?;
     print_changes(&changes, encoding)?;
@@ -190,11 +197,11 @@ pub(super) fn close(folder: &Folder, encoding: Encoding) -> Outcome {
         )?);
     };
     let open = reload(&peer).context("the running peer is still open")?;
-    let admits_users = |open: &&OpenDoor| {
-        DOORS.iter().any(|door| door.section == open.section && door.admits == Admits::Users)
+    let admits_users = |open: &&OpenListener| {
+        LISTENERS.iter().any(|listener| listener.section == open.section && listener.admits == Admits::Users)
     };
-    if let Some(door) = open.iter().find(admits_users) {
-        return Err(overridden(&door.section).into());
+    if let Some(listener) = open.iter().find(admits_users) {
+        return Err(overridden(&listener.section).into());
     }
     Ok(writeln!(stderr(), "The page and the APIs are closed to other machines.")?)
 }

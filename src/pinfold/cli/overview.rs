@@ -153,9 +153,9 @@ mod tests {
         for command in ["peers rm attic", "ls --at-risk", "pinfold ls"] {
             assert!(said.contains(command), "{said}");
         }
-        let mut twins = health.clone();
-        twins.members[2].peername = "attic".into();
-        let said = text(&Overview::of(twins, ContentHealth::default()));
+        let mut duplicate_ids = health.clone();
+        duplicate_ids.members[2].peername = "attic".into();
+        let said = text(&Overview::of(duplicate_ids, ContentHealth::default()));
         assert!(said.contains("attic (id-attic) is silent") && said.contains("peers rm id-attic"), "{said}");
         let alone = ConsensusHealth { members: vec![member("cellar", true)], ..health };
         assert_eq!(Overview::of(alone, ContentHealth::default()).attention[0].command, "pinfold invite");

@@ -3,42 +3,42 @@
 //! Everything that knows commands and flags reads them from here: [`super::normalise`], help texts, `commands`, manual pages and
 //! completions. The commands themselves are declared in [`super::commands`], the flags around them in [`super::globals`].
 //!
-//! One executable has three *faces*, chosen by the name it is started under: `pinfold` shows
+//! One executable has three *program names*, chosen by the name it is started under: `pinfold` shows
 //! everything, `ipfs-cluster-service` and `ipfs-cluster-ctl` show what the programs of that name
-//! show. A command or flag belongs to the faces it lists, and never appears on another one: scripts
+//! show. A command or flag belongs to the programs it lists, and never appears on another one: scripts
 //! that compare the output of `ipfs-cluster-ctl commands` must see no surprise.
 
 use super::commands::*;
-use super::face::Face;
 use super::failure::Failure;
 use super::given::Given;
 use super::globals::GLOBALS;
 use super::manual::values::Values;
+use super::program_name::ProgramName;
 
-/// Which faces show a command or flag.
+/// Which programs show a command or flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Faces(u8);
+pub struct Programs(u8);
 
-impl Faces {
+impl Programs {
     /// `pinfold` only.
-    pub const P: Faces = Faces(1);
+    pub const P: Programs = Programs(1);
     /// `ipfs-cluster-service` only.
-    pub const S: Faces = Faces(2);
+    pub const S: Programs = Programs(2);
     /// `ipfs-cluster-ctl` only.
-    pub const C: Faces = Faces(4);
+    pub const C: Programs = Programs(4);
     /// `pinfold` and `ipfs-cluster-service`.
-    pub const PS: Faces = Faces(3);
+    pub const PS: Programs = Programs(3);
     /// `pinfold` and `ipfs-cluster-ctl`.
-    pub const PC: Faces = Faces(5);
+    pub const PC: Programs = Programs(5);
     /// All three.
-    pub const ALL: Faces = Faces(7);
+    pub const ALL: Programs = Programs(7);
 
-    /// Whether `face` is among them.
-    pub fn has(self, face: Face) -> bool {
-        let bit = match face {
-            Face::Pinfold => 1,
-            Face::Service => 2,
-            Face::Ctl => 4,
+    /// Whether `program_name` is among them.
+    pub fn has(self, program_name: ProgramName) -> bool {
+        let bit = match program_name {
+            ProgramName::Pinfold => 1,
+            ProgramName::Service => 2,
+            ProgramName::Ctl => 4,
         };
         self.0 & bit != 0
     }
@@ -122,7 +122,7 @@ impl Flag {
 #[derive(Clone, Copy, Debug)]
 pub struct Global {
     /// Who shows it.
-    pub faces: Faces,
+    pub programs: Programs,
     /// Which commands take it.
     pub side: Side,
     /// The flag.
@@ -155,7 +155,7 @@ pub struct Command {
     /// Its sub-commands.
     pub children: &'static [Command],
     /// Who shows it.
-    pub faces: Faces,
+    pub programs: Programs,
     /// Where it works.
     pub side: Side,
     /// Accepted, not listed.
@@ -176,7 +176,12 @@ pub enum Does {
 }
 
 /// A command without arguments, for [`super::commands`].
-pub(super) const fn command(name: &'static str, faces: Faces, side: Side, about: &'static str) -> Command {
+pub(super) const fn command(
+    name: &'static str,
+    programs: Programs,
+    side: Side,
+    about: &'static str,
+) -> Command {
     Command {
         does: Does::Group,
         name,
@@ -189,7 +194,7 @@ pub(super) const fn command(name: &'static str, faces: Faces, side: Side, about:
         details: "",
         flags: &[],
         children: &[],
-        faces,
+        programs,
         side,
         hidden: false,
         is_text_only: false,
@@ -198,26 +203,26 @@ pub(super) const fn command(name: &'static str, faces: Faces, side: Side, about:
 
 const fn group(
     name: &'static str,
-    faces: Faces,
+    programs: Programs,
     side: Side,
     about: &'static str,
     children: &'static [Command],
 ) -> Command {
-    let mut group = command(name, faces, side, about);
+    let mut group = command(name, programs, side, about);
     group.children = children;
     group
 }
 
 impl Command {
     /// The same command as other programs show it.
-    const fn on(mut self, faces: Faces) -> Command {
-        self.faces = faces;
+    const fn on(mut self, programs: Programs) -> Command {
+        self.programs = programs;
         self
     }
 
     /// As ipfs-cluster-ctl shows it: without the last flags, which are ours.
     const fn for_ctl(self, ours: usize) -> Command {
-        self.on(Faces::C).details("").flags(self.flags.split_at(self.flags.len() - ours).0)
+        self.on(Programs::C).details("").flags(self.flags.split_at(self.flags.len() - ours).0)
     }
 
     pub(super) const fn read_by(mut self, read: fn(&Given) -> Result<Parsed, Failure>) -> Command {
@@ -262,9 +267,9 @@ impl Command {
         self
     }
 
-    /// Whether `word` names this command on `face`.
-    pub fn is(&self, word: &str, face: Face) -> bool {
-        self.faces.has(face) && (self.name == word || self.aliases.contains(&word))
+    /// Whether `word` names this command on `program_name`.
+    pub fn is(&self, word: &str, program_name: ProgramName) -> bool {
+        self.programs.has(program_name) && (self.name == word || self.aliases.contains(&word))
     }
 }
 
@@ -273,7 +278,7 @@ pub const ANY: usize = usize::MAX;
 
 const HELP: Command = {
     let about = "Shows a list of commands or help for one command";
-    let mut help = command("help", Faces::ALL, Side::Local, about);
+    let mut help = command("help", Programs::ALL, Side::Local, about);
     help.does = Does::Help;
     help.aliases(&["h"]).args("[command]", 0, ANY).completed_by(Values::Commands).text_only()
 };
@@ -294,7 +299,7 @@ pub const COMMANDS: &[Command] = &[
     HashPassword::COMMAND,
     group(
         "state",
-        Faces::PS,
+        Programs::PS,
         Side::Local,
         "Manages the peer's persistent state (pinset); the daemon must be stopped",
         &[
@@ -308,7 +313,7 @@ pub const COMMANDS: &[Command] = &[
     ),
     group(
         "config",
-        Faces::P,
+        Programs::P,
         Side::Local,
         "Checks, changes, explains and upgrades the configuration",
         &[ConfigUpgrade::COMMAND, ConfigCheck::COMMAND, ConfigSet::COMMAND, ConfigKeys::COMMAND],
@@ -317,10 +322,10 @@ pub const COMMANDS: &[Command] = &[
     Id::COMMAND,
     group(
         "peers",
-        Faces::PC,
+        Programs::PC,
         Side::Client,
         "Lists and removes peers",
-        &[PeersLs::COMMAND, PeersAdd::COMMAND, PeersRm::COMMAND, PeersRm::COMMAND.on(Faces::C).flags(&[])],
+        &[PeersLs::COMMAND, PeersAdd::COMMAND, PeersRm::COMMAND, PeersRm::COMMAND.on(Programs::C).flags(&[])],
     ),
     ChangeSecret::COMMAND,
     Drain::COMMAND,
@@ -344,21 +349,21 @@ pub const COMMANDS: &[Command] = &[
     Access::COMMAND,
     group(
         "user",
-        Faces::P,
+        Programs::P,
         Side::Client,
         "Manages who may sign in",
         &[UserAdd::COMMAND, UserLs::COMMAND, UserPassword::COMMAND, UserRole::COMMAND, UserRm::COMMAND],
     ),
     group(
         "token",
-        Faces::P,
+        Programs::P,
         Side::Client,
         "Manages tokens for programs",
         &[TokenAdd::COMMAND, TokenLs::COMMAND, TokenRm::COMMAND],
     ),
     group(
         "pin",
-        Faces::PC,
+        Programs::PC,
         Side::Client,
         "Pins, unpins and lists content",
         &[
@@ -372,12 +377,12 @@ pub const COMMANDS: &[Command] = &[
     ),
     Status::COMMAND,
     Sync::COMMAND,
-    Sync::COMMAND.on(Faces::C).hidden(),
+    Sync::COMMAND.on(Programs::C).hidden(),
     Recover::COMMAND,
     PeerVersion::COMMAND,
     group(
         "health",
-        Faces::PC,
+        Programs::PC,
         Side::Client,
         "Shows the health of the cluster",
         &[
@@ -388,7 +393,7 @@ pub const COMMANDS: &[Command] = &[
             HealthWorkers::COMMAND,
         ],
     ),
-    group("ipfs", Faces::PC, Side::Client, "Manages the IPFS nodes", &[IpfsGc::COMMAND]),
+    group("ipfs", Programs::PC, Side::Client, "Manages the IPFS nodes", &[IpfsGc::COMMAND]),
     Backup::COMMAND,
     Restore::COMMAND,
     Notify::COMMAND,
@@ -399,30 +404,32 @@ pub const COMMANDS: &[Command] = &[
     HELP,
 ];
 
-/// The global flags that `face` shows for commands of `side` ([`Side::Both`]: all of the face).
-pub fn globals(face: Face, side: Side) -> impl Iterator<Item = &'static Flag> {
+/// The global flags that `program_name` shows for commands of `side` ([`Side::Both`]: all of the program).
+pub fn globals(program_name: ProgramName, side: Side) -> impl Iterator<Item = &'static Flag> {
     GLOBALS
         .iter()
         .copied()
         .flatten()
-        .filter(move |g| g.faces.has(face) && (side == Side::Both || g.side == Side::Both || g.side == side))
+        .filter(move |g| {
+            g.programs.has(program_name) && (side == Side::Both || g.side == Side::Both || g.side == side)
+        })
         .map(|g| &g.flag)
 }
 
-/// Calls `visit` with the path of every command and group of a face, in the table's order.
-pub fn walk(face: Face, visit: &mut dyn FnMut(&[&'static Command])) {
+/// Calls `visit` with the path of every command and group of a program, in the table's order.
+pub fn walk(program_name: ProgramName, visit: &mut dyn FnMut(&[&'static Command])) {
     fn inside(
-        face: Face,
+        program_name: ProgramName,
         commands: &'static [Command],
         path: &mut Vec<&'static Command>,
         visit: &mut dyn FnMut(&[&'static Command]),
     ) {
-        for command in commands.iter().filter(|c| c.faces.has(face)) {
+        for command in commands.iter().filter(|c| c.programs.has(program_name)) {
             path.push(command);
             visit(path);
-            inside(face, command.children, path, visit);
+            inside(program_name, command.children, path, visit);
             path.pop();
         }
     }
-    inside(face, COMMANDS, &mut Vec::new(), visit);
+    inside(program_name, COMMANDS, &mut Vec::new(), visit);
 }

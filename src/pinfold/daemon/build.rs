@@ -1,4 +1,4 @@
-//! From the typed configuration to the settings of each room.
+//! From the typed configuration to the settings of each crate.
 
 use pinfold_base::error::Result;
 use pinfold_cluster::{ClusterSettings, Informer, Measure};

@@ -5,7 +5,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::runtime;
 use pinfold_base::tls::CertificateState;
 use pinfold_cluster::Cluster;
-use pinfold_config::{Config, Folder, HttpDoor};
+use pinfold_config::{Config, Folder, HttpListener};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const LOOK: Duration = Duration::from_secs(600);
 
 /// Watches them for as long as it runs; `None` when there are none.
 pub(super) fn watch(cluster: &Cluster, config: &Config, folder: &Folder) -> Option<smol::Task<()>> {
-    let apis = config.http_doors().filter(HttpDoor::tls);
+    let apis = config.http_listeners().filter(HttpListener::tls);
     let pairs =
         apis.map(|api| [api.ssl_cert_file, api.ssl_key_file].map(|file| config.resolve(folder, file)));
     let pairs: Vec<[PathBuf; 2]> = pairs.collect();

@@ -19,13 +19,13 @@ use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
-use pinfold_cluster::founding::{read_record, Desk};
+use pinfold_cluster::founding::{read_record, BootstrapResponder};
 use pinfold_cluster::{self as cluster, JoinRequest};
 use pinfold_config::{Config, Folder, Identity};
 use pinfold_net::rpc::Rpc;
 use pinfold_net::split_p2p;
 use pinfold_raft::founding::{
-    Answer, Belonging, Founder, Founding, Outcome, Plan, Record, Restart, MAX_LISTED,
+    Answer, Founder, Founding, Membership, Outcome, Plan, Record, Restart, MAX_LISTED,
 };
 use pinfold_raft::{membership, Start};
 use pinfold_state::store::{Incarnation, StateStore};
@@ -55,7 +55,7 @@ pub(super) struct Entry<'a> {
     pub incarnation: Incarnation,
     pub state: Arc<dyn StateStore>,
     pub rpc: &'a Rpc,
-    pub desk: &'a Desk,
+    pub responder: &'a BootstrapResponder,
     /// From `--bootstrap` and from an invitation.
     pub told: &'a [Multiaddr],
     /// Whether one of those must answer within `wait_for_leader_timeout`; see [`super::DaemonOptions`].
@@ -94,11 +94,11 @@ impl Entry<'_> {
         }
         if self.incarnation.cluster_id != 0 {
             self.go_on(&list, record.as_ref()).await?;
-            self.desk.remember(self.incarnation.raft_id, list, self.bootstrap()).await?;
+            self.responder.remember(self.incarnation.raft_id, list, self.bootstrap()).await?;
             return Ok(Entered { chosen: record.and_then(|r| r.chosen), ..Start::Restart.into() });
         }
         let entered = self.enter_fresh(&list, record).await?;
-        self.desk.remember(self.incarnation.raft_id, list, self.bootstrap()).await?;
+        self.responder.remember(self.incarnation.raft_id, list, self.bootstrap()).await?;
         forget_removal(self.folder);
         Ok(entered)
     }
@@ -139,7 +139,7 @@ impl Entry<'_> {
             }
         }
         if !told.is_empty() {
-            self.desk.is_fresh().await;
+            self.responder.is_fresh().await;
             let first =
                 if self.must_answer { self.config.consensus.wait_for_leader_timeout } else { JOIN_LIMIT };
             return self.join(&told, first, JOIN_LIMIT).await;
@@ -147,7 +147,7 @@ impl Entry<'_> {
         if !list.is_empty() {
             return self.found(list, record).await;
         }
-        self.desk.is_fresh().await;
+        self.responder.is_fresh().await;
         let mut known = others(&self.config.cluster.bootstrap);
         let remembered = others(&self.folder.read_peerstore().map_or_else(|_| Vec::new(), |(all, _)| all));
         if !known.is_empty() {
@@ -232,7 +232,7 @@ impl Entry<'_> {
         let founding = Founding::new(us, record, raft.max_voters as usize, u64::from_le_bytes(seed));
         let needed = founding.needed();
         log::info!(target: "cluster", "founding a cluster of {} listed peers, {needed} of which must be present", list.len());
-        match self.desk.found(founding, raft.wait_for_leader_timeout).await? {
+        match self.responder.found(founding, raft.wait_for_leader_timeout).await? {
             Outcome::Found(plan) => {
                 log::info!(
                     target: "cluster",
@@ -278,7 +278,7 @@ impl Entry<'_> {
         let members = runtime::unblock(move || Machine::open(state).map(|m| m.members())).await?;
         let mut members: Vec<String> = members.iter().map(|m| m.peer_id.to_string()).collect();
         members.sort_unstable();
-        let own = Belonging {
+        let own = Membership {
             cluster_id: self.incarnation.cluster_id,
             members,
             applied: self.state.applied().index,
@@ -309,7 +309,7 @@ impl Entry<'_> {
         peers.dedup();
         peers.truncate(MAX_ASKED);
         let asked = peers.into_iter().map(|peer| async move {
-            let answer = self.desk.ask(peer, &[], self.incarnation.raft_id).await.ok()?;
+            let answer = self.responder.ask(peer, &[], self.incarnation.raft_id).await.ok()?;
             Some((peer.to_string(), answer))
         });
         futures::future::join_all(asked).await.into_iter().flatten().collect()

@@ -101,7 +101,7 @@ impl Keeper {
     pub(super) async fn run(self, cluster: Cluster) {
         let events = cluster.local().consensus().member_events();
         if let Some((content, _)) = &self.content {
-            content.set_porter(cluster.metrics().content_admission());
+            content.set_admission(cluster.metrics().content_admission());
         }
         let consensus = cluster.local().consensus().downgrade();
         drop(cluster);

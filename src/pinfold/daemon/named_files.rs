@@ -4,12 +4,12 @@ use super::legacy;
 use pinfold_api::http::tls;
 use pinfold_base::durable::folder_of;
 use pinfold_base::error::{Error, Result};
-use pinfold_config::{Config, Env, Folder, HttpDoor, Identity, IpfsSection, SwarmKey};
+use pinfold_config::{Config, Env, Folder, HttpListener, Identity, IpfsSection, SwarmKey};
 
 /// Reads the certificate and its key, that of the private network, and the identity, if there is one yet, and looks for the
 /// folders of the access logs.
 pub fn check_files(config: &Config, folder: &Folder) -> Result<()> {
-    for api in config.http_doors().filter(HttpDoor::tls) {
+    for api in config.http_listeners().filter(HttpListener::tls) {
         let [certificate, key] =
             [api.ssl_cert_file, api.ssl_key_file].map(|name| config.resolve(folder, name));
         tls::check(&certificate, &key)?;

@@ -13,10 +13,10 @@ use parking_lot::Mutex;
 use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_cluster::founding::Desk;
+use pinfold_cluster::founding::BootstrapResponder;
 use pinfold_config::{Env, Folder};
 use pinfold_net::{Host, HostEvent};
-use pinfold_raft::founding::{Answer, Belonging};
+use pinfold_raft::founding::{Answer, Membership};
 use pinfold_raft::WeakConsensus;
 use pinfold_state::RaftId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -39,7 +39,7 @@ const MAX_ATTEMPTS: u32 = 6;
 #[derive(Clone)]
 pub(super) struct Nearby {
     host: Host,
-    desk: Desk,
+    responder: BootstrapResponder,
     heard: Arc<Mutex<BTreeMap<PeerId, Vec<Multiaddr>>>>,
     /// Full when somebody was heard of since the last look; closed at the end of the host.
     news: async_channel::Receiver<()>,
@@ -47,10 +47,10 @@ pub(super) struct Nearby {
 
 impl Nearby {
     /// Listens from now on; discovery tells of each peer once.
-    pub(super) fn listen(host: &Host, desk: &Desk) -> Nearby {
+    pub(super) fn listen(host: &Host, responder: &BootstrapResponder) -> Nearby {
         let (events, heard) = (host.events(), Arc::new(Mutex::new(BTreeMap::new())));
         let (tell, news) = async_channel::bounded(1);
-        let nearby = Nearby { host: host.clone(), desk: desk.clone(), heard: heard.clone(), news };
+        let nearby = Nearby { host: host.clone(), responder: responder.clone(), heard: heard.clone(), news };
         runtime::spawn(async move {
             while let Ok(event) = events.recv().await {
                 if let HostEvent::Discovered(peer, addresses) = event {
@@ -71,11 +71,16 @@ impl Nearby {
     }
 
     /// To which cluster a peer belongs; `None` when it has another secret, or belongs to none yet.
-    async fn belonging(&self, raft_id: RaftId, peer: PeerId, addresses: Vec<Multiaddr>) -> Option<Belonging> {
+    async fn membership(
+        &self,
+        raft_id: RaftId,
+        peer: PeerId,
+        addresses: Vec<Multiaddr>,
+    ) -> Option<Membership> {
         if !self.host.is_connected(&peer) {
             self.host.connect(peer, addresses).await.ok()?;
         }
-        match self.desk.ask(peer, &[], raft_id).await {
+        match self.responder.ask(peer, &[], raft_id).await {
             Ok(Answer::Member(theirs)) => Some(theirs),
             _ => None,
         }
@@ -94,7 +99,7 @@ impl Nearby {
             }
             asked.extend(new.iter().map(|(peer, _)| *peer));
             let answers = new.into_iter().map(|(peer, addresses)| async move {
-                let theirs = self.belonging(raft_id, peer, addresses.clone()).await?;
+                let theirs = self.membership(raft_id, peer, addresses.clone()).await?;
                 Some((theirs.cluster_id, (peer, addresses.into_iter().next())))
             });
             found.extend(futures::future::join_all(answers).await.into_iter().flatten());
@@ -135,7 +140,7 @@ impl Nearby {
                     continue;
                 }
                 *tried += 1;
-                let Some(theirs) = self.belonging(status.raft_id, peer, addresses).await else {
+                let Some(theirs) = self.membership(status.raft_id, peer, addresses).await else {
                     waiting |= *tried < MAX_ATTEMPTS;
                     continue;
                 };

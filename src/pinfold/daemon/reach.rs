@@ -10,7 +10,7 @@ use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::elsewhere;
 use pinfold_base::runtime;
-use pinfold_cluster::founding::Desk;
+use pinfold_cluster::founding::BootstrapResponder;
 use pinfold_config::{Config, Folder};
 use pinfold_net::{split_p2p, Host, HostEvent};
 use pinfold_raft::founding::Answer;
@@ -56,7 +56,7 @@ pub(super) fn known_addresses(
 /// Knocks at all known addresses while there is no leader. Ends with consensus.
 pub(super) async fn knock(
     host: Host,
-    desk: Desk,
+    responder: BootstrapResponder,
     consensus: WeakConsensus,
     known: BTreeMap<PeerId, Vec<Multiaddr>>,
 ) {
@@ -72,7 +72,7 @@ pub(super) async fn knock(
                         continue;
                     }
                 }
-                if let Ok(Answer::Member(theirs)) = desk.ask(*peer, &[], status.raft_id).await {
+                if let Ok(Answer::Member(theirs)) = responder.ask(*peer, &[], status.raft_id).await {
                     if theirs.cluster_id != status.cluster_id && strangers.insert(*peer) {
                         log::error!(
                                                     target: "cluster",

@@ -180,7 +180,7 @@ fn run(held: &Held, look: &Look) -> Result<Done> {
 fn who_answers(look: &Look) -> Vec<(PeerId, SocketAddr)> {
     let own: Vec<&Multiaddr> =
         look.survivor.members.iter().filter(|m| m.peer_id == look.peer).flat_map(|m| &m.addresses).collect();
-    let mut doors: Vec<(PeerId, Vec<SocketAddr>)> = Vec::new();
+    let mut listeners: Vec<(PeerId, Vec<SocketAddr>)> = Vec::new();
     for member in look.others() {
         let mut sockets: Vec<SocketAddr> =
             member.addresses.iter().filter(|a| !own.contains(a)).flat_map(sockets).collect();
@@ -188,9 +188,9 @@ fn who_answers(look: &Look) -> Vec<(PeerId, SocketAddr)> {
         if sockets.iter().any(|s| !s.ip().is_loopback()) {
             sockets.retain(|s| !s.ip().is_loopback());
         }
-        doors.push((member.peer_id, sockets));
+        listeners.push((member.peer_id, sockets));
     }
-    let knocks: Vec<(PeerId, SocketAddr)> = doors
+    let knocks: Vec<(PeerId, SocketAddr)> = listeners
         .into_iter()
         .flat_map(|(peer, sockets)| sockets.into_iter().map(move |socket| (peer, socket)))
         .take(MAX_KNOCKS)

@@ -13,16 +13,16 @@ use super::{
 };
 use libp2p::multiaddr::Protocol;
 use libp2p::PeerId;
-use pinfold_api::{human, Doors};
+use pinfold_api::{human, Listeners};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context, Error, Kind, Result};
 use pinfold_base::runtime;
-use pinfold_base::types::OpenDoor;
+use pinfold_base::types::OpenListener;
 use pinfold_base::types::Scope;
 use pinfold_cluster::accounts::Accounts;
-use pinfold_cluster::founding::Desk;
+use pinfold_cluster::founding::BootstrapResponder;
 use pinfold_cluster::notices;
-use pinfold_cluster::{Cluster, Door, Parts};
+use pinfold_cluster::{Cluster, JoinHandler, Parts};
 use pinfold_config::{self as config, init, Config, Env, Folder, FolderLock, Identity, IpfsSection};
 use pinfold_ipfs::removable::{check_mounted, mounts::in_memory};
 use pinfold_ipfs::Ipfs;
@@ -109,7 +109,7 @@ struct Peer {
     ipfs: Arc<dyn Ipfs>,
     tracker: Tracker,
     cluster: Cluster,
-    doors: Arc<Doors>,
+    listeners: Arc<Listeners>,
     damage: scrub::Damage,
     mounted: place::Mounted,
     _lock: FolderLock,
@@ -216,8 +216,8 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     let host = Host::start(build::host(&config, &identity, Keys::unconfirmed(ring))).await?;
     let members = Arc::new(Members::default());
     let rpc = Rpc::start(host.clone(), members.clone())?;
-    let desk = Desk::open(&rpc, &data);
-    let around = nearby::Nearby::listen(&host, &desk);
+    let responder = BootstrapResponder::open(&rpc, &data);
+    let around = nearby::Nearby::listen(&host, &responder);
     let mut bootstrap = options.bootstrap.clone();
     bootstrap.extend(prepared.invited.iter().cloned());
     let known = reach::known_addresses(&folder, &config, &bootstrap);
@@ -232,7 +232,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
         incarnation: log.incarnation(),
         state: state.clone(),
         rpc: &rpc,
-        desk: &desk,
+        responder: &responder,
         told: &bootstrap,
         must_answer: options.must_answer && !notify::is_heard(),
         around: (!config.cluster.mdns_interval.is_zero() && !secret_is_new).then_some(&around),
@@ -251,8 +251,8 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     )?;
     wire.serve(&consensus);
     let _ = members.consensus.set(consensus.clone());
-    desk.is_member(&consensus, chosen).await;
-    host.keys().set_porter(Arc::new(Door::new(identity.peer_id(), &consensus, state.clone())));
+    responder.is_member(&consensus, chosen).await;
+    host.keys().set_admission(Arc::new(JoinHandler::new(identity.peer_id(), &consensus, state.clone())));
 
     let (me, how, cluster) = (identity.peer_id(), config.pin_tracker.clone(), config.cluster.clone());
     let tracker = match config.consensus.witness {
@@ -273,7 +273,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     members.complete.store(true, Ordering::Release);
     runtime::spawn(reach::listen_to_discovery(host.clone(), consensus.clone())).detach();
     runtime::spawn(around.tell(consensus.downgrade())).detach();
-    runtime::spawn(reach::knock(host.clone(), desk, consensus.downgrade(), known)).detach();
+    runtime::spawn(reach::knock(host.clone(), responder, consensus.downgrade(), known)).detach();
     let keeper = keys::Keeper {
         folder: folder.clone(),
         host: host.clone(),
@@ -289,7 +289,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     runtime::spawn(scrub::watch(state.clone(), consensus.downgrade(), damage.clone())).detach();
     let place = folder.clone();
     let test_alert = Arc::new(move |message| notices::try_out(&place, message));
-    let doors = Doors::open(&config, &folder, &cluster, &ipfs, test_alert).await?;
+    let listeners = Listeners::open(&config, &folder, &cluster, &ipfs, test_alert).await?;
     // A peer of a cluster without a majority serves reads and waits; only a joiner must be let in first.
     let patience = config.consensus.wait_for_leader_timeout;
     // Many may join at once, and each is sent the whole state.
@@ -324,7 +324,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
         ipfs,
         tracker,
         cluster,
-        doors,
+        listeners,
         damage,
         mounted,
         _lock: lock,
@@ -398,20 +398,20 @@ impl Peer {
         if self.config.consensus.witness {
             say("  role    witness: it votes and holds no content");
         }
-        for http in self.config.http_doors() {
+        for http in self.config.http_listeners() {
             let scheme = http.scheme();
-            let addresses = self.doors.with_server(http.door.section, |server| match http.api {
+            let addresses = self.listeners.with_server(http.listener.section, |server| match http.api {
                 // Clients of IPFS are told so where it is.
                 config::Api::Proxy(_) => server.multiaddrs(),
                 _ => server.local_addrs().iter().map(|at| format!("{scheme}://{at}")).collect(),
             });
             for address in addresses.into_iter().flatten() {
-                let purpose = http.door.purpose.replace("ADDRESS", &address);
-                say(format_args!("  {:<7} {address} ({purpose})", http.door.name));
+                let purpose = http.listener.purpose.replace("ADDRESS", &address);
+                say(format_args!("  {:<7} {address} ({purpose})", http.listener.name));
             }
         }
-        let page = self.doors.reachable().into_iter().find(OpenDoor::is_page);
-        if let Some(url) = page.iter().flat_map(OpenDoor::urls).next() {
+        let page = self.listeners.reachable().into_iter().find(OpenListener::is_page);
+        if let Some(url) = page.iter().flat_map(OpenListener::urls).next() {
             say(format_args!("  page    {url} (from other devices)"));
         }
         for address in self.host.addresses() {
@@ -487,10 +487,10 @@ impl Peer {
             }
         }
         // They would keep their connections for ever.
-        self.cluster.events().end_followers();
+        self.cluster.events().end_subscriptions();
         let addresses = reach::member_addresses(self.host.peer_id(), &self.consensus);
         let steps = async {
-            self.doors.close().await;
+            self.listeners.close().await;
             if alive && !left {
                 if let Err(error) = self.consensus.hand_over(HAND_OVER_LIMIT).await {
                     log::debug!(target: "service", "could not hand over leadership: {error}");

@@ -34,7 +34,8 @@ pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
             ),
         ));
     }
-    let needs_users = config.http_doors().any(|http| http.login() != Login::Nobody && !http.users.is_set());
+    let needs_users =
+        config.http_listeners().any(|http| http.login() != Login::Nobody && !http.users.is_set());
     if needs_users
         && users.is_empty()
         && api.typed::<Vec<TokenInfo>>(&Method::GET, "/tokens").is_ok_and(|all| all.is_empty())
@@ -45,7 +46,7 @@ pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
             own("user add NAME"),
         ));
     }
-    if config.http_doors().any(|http| http.issued_tls()) {
+    if config.http_listeners().any(|http| http.issued_tls()) {
         findings.push(match api.typed::<Certificates>(&Method::GET, "/certificate") {
             Ok(issued) => Finding::ok(
                 "certificate",

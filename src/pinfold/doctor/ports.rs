@@ -18,9 +18,9 @@ const LISTENING: &str = "0A";
 
 pub(super) fn look(config: &Config, running: Option<&Running>, findings: &mut Vec<Finding>) {
     let ours = running.map(|running| sockets_of(running.pid)).unwrap_or_default();
-    for (door, addresses) in config.doors() {
+    for (listener, addresses) in config.listeners() {
         for target in addresses.iter().filter_map(host_port).filter(|target| target.port != 0) {
-            findings.push(one(&door.path(), &target, running, &ours));
+            findings.push(one(&listener.path(), &target, running, &ours));
         }
     }
 }

@@ -6,7 +6,7 @@ use pinfold_api::http::tls;
 use pinfold_base::advice::{command, of};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::tls::CertificateState;
-use pinfold_config::{Config, Env, Folder, HttpDoor, Identity, IpfsSection};
+use pinfold_config::{Config, Env, Folder, HttpListener, Identity, IpfsSection};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
@@ -61,7 +61,7 @@ fn modes(folder: &Folder, config: &Config, findings: &mut Vec<Finding>) {
     let mut files: Vec<PathBuf> = vec![folder.service_json(), folder.identity_json()];
     files
         .extend(["content-keys.json", "vault.json", "certificate.json"].map(|name| folder.path().join(name)));
-    for api in config.http_doors().filter(HttpDoor::tls) {
+    for api in config.http_listeners().filter(HttpListener::tls) {
         files.push(config.resolve(folder, api.ssl_key_file));
     }
     if let IpfsSection::Embedded(node) = &config.ipfs {
@@ -143,8 +143,8 @@ fn identity(folder: &Folder, config: &Config, env: &Env, findings: &mut Vec<Find
 }
 
 fn certificates(folder: &Folder, config: &Config, findings: &mut Vec<Finding>) {
-    for api in config.http_doors().filter(HttpDoor::tls) {
-        let section = api.door.section;
+    for api in config.http_listeners().filter(HttpListener::tls) {
+        let section = api.listener.section;
         let (cert, key) =
             (config.resolve(folder, api.ssl_cert_file), config.resolve(folder, api.ssl_key_file));
         let renew = format!(

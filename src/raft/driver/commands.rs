@@ -108,7 +108,7 @@ impl Driver {
         out: &mut dyn Outlet,
     ) -> Result<Vec<Event>> {
         let (id, change) = membership::decode_change(&entry.context)?;
-        let step = self.office.as_mut().and_then(|office| office.queue.applied(id));
+        let step = self.leader_state.as_mut().and_then(|leader_state| leader_state.queue.applied(id));
         let returns = matches!(&change, MemberChange::Put(m) if self.machine.is_removed(m.raft_id));
         let conf = if returns {
             Err("a removed Raft id cannot come back".to_owned())
@@ -167,7 +167,7 @@ impl Driver {
     fn superfluous_up_to(&self) -> u64 {
         let on_disk = if planted::is(Bug::TruncatedTooFar) { self.applied } else { self.durable };
         let upto = on_disk.index.min(self.applied.index).saturating_sub(self.settings.trailing_logs);
-        match self.office.as_ref().and_then(|office| office.outgoing.lowest()) {
+        match self.leader_state.as_ref().and_then(|leader_state| leader_state.outgoing.lowest()) {
             Some(offered) => upto.min(offered.max(upto.saturating_sub(MAX_HELD_FOR_SNAPSHOT))),
             None => upto,
         }

@@ -48,7 +48,7 @@ impl Driver {
                 Error::not_leader("the leader hands over leadership before it is removed")
             }
             Ok(Removal::PromoteFirst) => {
-                self.office.iter_mut().for_each(|office| office.leaving = true);
+                self.leader_state.iter_mut().for_each(|leader_state| leader_state.leaving = true);
                 Error::not_leader("the leader waits for another member to be promoted before it is removed")
             }
             Err(error) => error,
@@ -58,11 +58,11 @@ impl Driver {
 
     pub(super) fn enqueue(&mut self, steps: Vec<MemberChange>, reply: Reply<u64>) {
         let not_leader = self.not_leader();
-        let Some(office) = &mut self.office else {
+        let Some(leader_state) = &mut self.leader_state else {
             let _ = reply.try_send(Err(not_leader));
             return;
         };
-        if !office.queue.has_room() {
+        if !leader_state.queue.has_room() {
             let _ = reply.try_send(Err(Error::unavailable(format!(
                 "{} membership changes are already waiting: try again later",
                 membership::MAX_QUEUED
@@ -75,7 +75,7 @@ impl Driver {
                 true => Waiter::new(reply.clone(), deadline),
                 false => Waiter::nobody(deadline),
             };
-            office.queue.push(Step { change, waiter });
+            leader_state.queue.push(Step { change, waiter });
         }
     }
 
@@ -83,7 +83,9 @@ impl Driver {
         if !self.leads() || self.node.raft.has_pending_conf() || self.node.raft.lead_transferee.is_some() {
             return;
         }
-        while let Some(mut step) = self.office.as_mut().and_then(|office| office.queue.pop()) {
+        while let Some(mut step) =
+            self.leader_state.as_mut().and_then(|leader_state| leader_state.queue.pop())
+        {
             // What was asked twice, or has come true by another way, is done.
             let done = match &step.change {
                 MemberChange::Put(m) => self.members.contains_key(&m.raft_id),
@@ -105,8 +107,8 @@ impl Driver {
             let context = membership::encode_change(self.own_ids, &step.change);
             match self.node.propose_conf_change(context, membership::conf_change(&step.change)) {
                 Ok(()) => {
-                    if let Some(office) = &mut self.office {
-                        office.queue.started(self.own_ids, step);
+                    if let Some(leader_state) = &mut self.leader_state {
+                        leader_state.queue.started(self.own_ids, step);
                     }
                 }
                 Err(error) => step.waiter.answer(&Err(Error::unavailable(format!(
@@ -135,8 +137,8 @@ impl Driver {
         }
         let waiter = Waiter::nobody(step.waiter.deadline());
         let first = Step { change: MemberChange::Remove(old.raft_id), waiter };
-        if let Some(office) = &mut self.office {
-            office.queue.put_back(step);
+        if let Some(leader_state) = &mut self.leader_state {
+            leader_state.queue.put_back(step);
         }
         Some(first)
     }
@@ -159,7 +161,9 @@ impl Driver {
 
     pub(super) fn reach(&self) -> Vec<Reach> {
         let (us, now, election) = (self.settings.raft_id, self.now, self.settings.election_ticks as u64);
-        let answers = |id| self.office.as_ref().is_some_and(|office| office.has_heard(id, now, election));
+        let answers = |id| {
+            self.leader_state.as_ref().is_some_and(|leader_state| leader_state.has_heard(id, now, election))
+        };
         let prs = self.node.raft.prs();
         let mut reach: Vec<Reach> = prs
             .iter()
@@ -177,32 +181,36 @@ impl Driver {
     }
 
     pub(super) fn promote(&mut self) {
-        let Some(office) = self.office.as_ref().filter(|office| !office.queue.is_busy()) else { return };
+        let Some(leader_state) =
+            self.leader_state.as_ref().filter(|leader_state| !leader_state.queue.is_busy())
+        else {
+            return;
+        };
         if self.node.raft.has_pending_conf() {
             return;
         }
-        let limit = self.settings.max_voters.max(if office.leaving { 2 } else { 1 });
+        let limit = self.settings.max_voters.max(if leader_state.leaving { 2 } else { 1 });
         let last = self.node.raft.raft_log.last_index();
         if let Some(id) = membership::next_promotion(&self.reach(), last, limit) {
             let waiter = Waiter::nobody(self.now + self.settings.commit_ticks);
-            if let Some(office) = &mut self.office {
-                office.queue.push(Step { change: MemberChange::SetRole(id, Role::Voter), waiter });
+            if let Some(leader_state) = &mut self.leader_state {
+                leader_state.queue.push(Step { change: MemberChange::SetRole(id, Role::Voter), waiter });
             }
         }
     }
 
     pub(super) fn hand_over(&mut self) {
-        if self.office.as_ref().is_some_and(|office| !office.handing_over.is_empty()) {
+        if self.leader_state.as_ref().is_some_and(|leader_state| !leader_state.handing_over.is_empty()) {
             self.transfer();
         }
     }
 
-    /// A witness that leads gives its office to a voter that holds content, as soon as one has caught up. One that does not
+    /// A witness that leads transfers leadership to a voter that holds content, as soon as one has caught up. One that does not
     /// take it (its messages are lost, it is stopped) is asked again only after a while, so that writes are not kept waiting.
-    pub(super) fn yield_office(&mut self) {
+    pub(super) fn stop_leading(&mut self) {
         let (us, now) = (self.settings.raft_id, self.now);
         let pause = YIELD_AGAIN * self.settings.election_ticks as u64;
-        let asked = self.office.as_ref().and_then(|office| office.yielded);
+        let asked = self.leader_state.as_ref().and_then(|leader_state| leader_state.yielded);
         if !self.members.get(&us).is_some_and(|m| m.witness) || asked.is_some_and(|at| now - at < pause) {
             return;
         }
@@ -213,12 +221,12 @@ impl Driver {
         if let Some(next) = membership::instead_of_witness(&self.reach(), us, last) {
             log::info!(target: crate::LOG, "this peer is a witness: handing leadership to a peer that \
                 holds content");
-            self.office.iter_mut().for_each(|office| office.yielded = Some(now));
+            self.leader_state.iter_mut().for_each(|leader_state| leader_state.yielded = Some(now));
             self.node.transfer_leader(next);
         }
     }
 
-    /// A leader that has just stepped down keeps its office until the end of the turn. Asked then, raft-rs would send the
+    /// A leader that has just stepped down keeps its leader state until the end of the turn. Asked then, raft-rs would send the
     /// transfer to the next leader, in a message that peers do not take.
     fn may_transfer(&self) -> bool {
         self.leads() && self.node.raft.lead_transferee.is_none()
@@ -232,7 +240,7 @@ impl Driver {
         }
     }
 
-    /// raft-rs leaves a leader in office that applied its own removal, and panics when it then counts votes.
+    /// raft-rs keeps a leader that applied its own removal, and panics when it then counts votes.
     pub(super) fn step_down_if_removed(&mut self) {
         let id = self.settings.raft_id;
         if self.leads() && self.node.raft.prs().get(id).is_none() {

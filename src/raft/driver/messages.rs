@@ -19,10 +19,12 @@ impl Driver {
         for message in messages {
             if message.get_msg_type() == MessageType::MsgSnapshot {
                 let (index, now) = (message.get_snapshot().get_metadata().index, self.now);
-                self.office.iter_mut().for_each(|office| office.outgoing.offered(message.to, index, now));
+                self.leader_state
+                    .iter_mut()
+                    .for_each(|leader_state| leader_state.outgoing.offered(message.to, index, now));
             }
             if message.get_msg_type() == MessageType::MsgAppend {
-                self.office.iter_mut().for_each(|office| office.says(message.commit));
+                self.leader_state.iter_mut().for_each(|leader_state| leader_state.says(message.commit));
             }
             let to = message.to;
             let parts = parts(message, self.settings.max_append_entries);
@@ -91,8 +93,8 @@ impl Driver {
                     self.step(message, out)?;
                 }
             }
-            // The pump's business.
-            Body::Rest { .. } => (),
+            // The Raft loop's business.
+            Body::Quiesce { .. } => (),
             // Nothing is to be said to it, or a stranger has no say in this.
             Body::AmIRemoved | Body::Removed | Body::Recovered { .. } | Body::Messages(_) => (),
         }
@@ -111,9 +113,9 @@ impl Driver {
                     self.heard = self.now
                 }
                 MessageType::MsgHeartbeatResponse | MessageType::MsgAppendResponse => {
-                    if let Some(office) = &mut self.office {
+                    if let Some(leader_state) = &mut self.leader_state {
                         if self.members.contains_key(&message.from) {
-                            office.hears(message.from, self.now);
+                            leader_state.hears(message.from, self.now);
                         }
                     }
                     // Nobody can have more of our log than we have.

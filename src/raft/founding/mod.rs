@@ -81,13 +81,13 @@ pub enum Answer {
     Chosen(Plan),
     /// Fresh, but with this other list; an empty one: with none.
     OtherList(Vec<String>),
-    Member(Belonging),
+    Member(Membership),
     /// Starting: ask again.
     Starting,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Belonging {
+pub struct Membership {
     pub cluster_id: u64,
     /// Its members as that peer knows them: peer ids, sorted.
     pub members: Vec<String>,
@@ -99,7 +99,7 @@ pub struct Belonging {
 #[derive(Clone, Debug)]
 enum Seen {
     Fresh,
-    Member(Belonging),
+    Member(Membership),
     OtherList(Vec<String>),
     Starting,
     Failed(String),
@@ -219,17 +219,17 @@ impl Founding {
                 Outcome::Join(plan.founders.iter().map(|f| f.peer.clone()).collect())
             };
         }
-        let belongings: Vec<(&String, &Belonging)> = self
+        let memberships: Vec<(&String, &Membership)> = self
             .recent(now)
             .filter_map(|(peer, seen)| match seen {
-                Seen::Member(belonging) => Some((peer, belonging)),
+                Seen::Member(membership) => Some((peer, membership)),
                 _ => None,
             })
             .collect();
-        let Some((first, freshest)) = belongings.iter().max_by_key(|(_, b)| b.applied) else {
+        let Some((first, freshest)) = memberships.iter().max_by_key(|(_, b)| b.applied) else {
             return Outcome::Open;
         };
-        if let Some((other, b)) = belongings.iter().find(|(_, b)| b.cluster_id != freshest.cluster_id) {
+        if let Some((other, b)) = memberships.iter().find(|(_, b)| b.cluster_id != freshest.cluster_id) {
             return Outcome::Refuse(Error::conflict(elsewhere(format!(
                 "the peers in cluster.peers belong to two clusters: peer {first} to {:016x} and peer {other} to \
                  {:016x}; run `pinfold state cleanup` on the peers of the one to give up, or remove them from \
@@ -240,7 +240,7 @@ impl Founding {
         if freshest.members.iter().any(|m| !self.record.list.contains(m)) {
             return Outcome::Refuse(differs(&self.record.list, freshest, &self.us.peer));
         }
-        Outcome::Join(belongings.iter().map(|(peer, _)| (*peer).clone()).collect())
+        Outcome::Join(memberships.iter().map(|(peer, _)| (*peer).clone()).collect())
     }
 
     /// Time has passed: what is to be asked now.
@@ -283,7 +283,7 @@ impl Founding {
             Ok(Answer::Fresh | Answer::Accepted(_) | Answer::Refused(_) | Answer::Promise(..)) => {
                 Some(Seen::Fresh)
             }
-            Ok(Answer::Member(belonging)) => Some(Seen::Member(belonging.clone())),
+            Ok(Answer::Member(membership)) => Some(Seen::Member(membership.clone())),
             Ok(Answer::OtherList(theirs)) => Some(Seen::OtherList(theirs.clone())),
             Ok(Answer::Starting) => Some(Seen::Starting),
             Ok(Answer::Chosen(_)) => None,
@@ -512,7 +512,7 @@ fn other_list(ours: &[String], theirs: &[String]) -> String {
 }
 
 /// The sentence for a list that is not the membership: the difference, and both ways out. `us` need not be in either.
-pub fn differs(list: &[String], cluster: &Belonging, us: &str) -> Error {
+pub fn differs(list: &[String], cluster: &Membership, us: &str) -> Error {
     let not_us = |all: Vec<&str>| all.into_iter().filter(|p| *p != us).collect::<Vec<_>>().join(", ");
     let missing = not_us(beyond(list, &cluster.members));
     let extra = not_us(beyond(&cluster.members, list));

@@ -13,7 +13,7 @@
 //!   another cluster already.
 
 use super::plan::Record;
-use super::{beyond, differs, Answer, Belonging};
+use super::{beyond, differs, Answer, Membership};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 
@@ -24,7 +24,7 @@ pub struct Restart<'a> {
     pub list: &'a [String],
     pub record: Option<&'a Record>,
     /// Its cluster, as its own state knows it.
-    pub own: &'a Belonging,
+    pub own: &'a Membership,
 }
 
 impl Restart<'_> {
@@ -118,15 +118,15 @@ mod tests {
         all.iter().map(|n| (*n).to_owned()).collect()
     }
 
-    fn cluster(id: u64, members: &[&str], applied: u64) -> Belonging {
-        Belonging { cluster_id: id, members: names(members), applied }
+    fn cluster(id: u64, members: &[&str], applied: u64) -> Membership {
+        Membership { cluster_id: id, members: names(members), applied }
     }
 
     fn judge(
         list: &[&str],
         before: Option<&[&str]>,
         members: &[&str],
-        answers: &[(&str, Belonging)],
+        answers: &[(&str, Membership)],
     ) -> Result<()> {
         let (list, own) = (names(list), cluster(1, members, 10));
         let record = before.map(|list| Record::new(1, names(list)));

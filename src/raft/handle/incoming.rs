@@ -7,7 +7,7 @@ use super::{Consensus, Inner};
 use crate::driver::Input;
 use crate::inbox::{Mail, Refusal};
 use crate::message;
-use crate::snapshot::{self, Chunk, Giver, SnapshotRequest};
+use crate::snapshot::{self, Chunk, SnapshotRequest, SnapshotSender};
 use crate::wire::{MemberRequest, MemberRequestKind, ProposeAnswer, ProposeRequest};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
@@ -126,18 +126,23 @@ impl Consensus {
         }
         let slot = Slot::take(&self.inner)?;
         self.inner.deliver(Input::SnapshotStarted(request.raft_id));
-        let mut giving =
-            Giving { giver: None, to: request.raft_id, good: false, handle: self.clone(), _slot: slot };
+        let mut giving = Giving {
+            snapshot_sender: None,
+            to: request.raft_id,
+            good: false,
+            handle: self.clone(),
+            _slot: slot,
+        };
         let (state, history) = (self.inner.state.clone(), self.inner.shared.history.clone());
-        let giver = runtime::unblock(move || {
+        let snapshot_sender = runtime::unblock(move || {
             let source = state.snapshot()?;
             let at = source.applied();
             let conf = history.lock().at(at.index).ok_or_else(|| {
                 Error::internal(format!("the configuration at entry {} is no longer known", at.index))
             })?;
-            Ok::<_, Error>(Giver::new(source, conf))
+            Ok::<_, Error>(SnapshotSender::new(source, conf))
         });
-        giving.giver = Some(giver.await?);
+        giving.snapshot_sender = Some(snapshot_sender.await?);
         Ok(giving)
     }
 
@@ -185,7 +190,7 @@ impl Drop for Slot {
 
 /// A snapshot on its way to a member. Dropping it early tells Raft that the transfer failed.
 pub struct Giving {
-    giver: Option<Giver>,
+    snapshot_sender: Option<SnapshotSender>,
     to: RaftId,
     good: bool,
     handle: Consensus,
@@ -195,13 +200,13 @@ pub struct Giving {
 impl Giving {
     /// The next chunk; `None` after the end.
     pub async fn next(&mut self) -> Result<Option<Chunk>> {
-        let Some(mut giver) = self.giver.take() else { return Ok(None) };
-        let (giver, chunk) = runtime::unblock(move || {
-            let chunk = giver.next_chunk();
-            (giver, chunk)
+        let Some(mut snapshot_sender) = self.snapshot_sender.take() else { return Ok(None) };
+        let (snapshot_sender, chunk) = runtime::unblock(move || {
+            let chunk = snapshot_sender.next_chunk();
+            (snapshot_sender, chunk)
         })
         .await;
-        self.giver = Some(giver);
+        self.snapshot_sender = Some(snapshot_sender);
         let chunk = chunk?;
         self.good = chunk.is_none();
         Ok(chunk)

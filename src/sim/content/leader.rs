@@ -165,8 +165,8 @@ impl World {
         self.verifications.observe_leaving(self.leaving());
         for content in contents() {
             let Some(pin) = self.counted(content) else { continue };
-            let giver = self.flights.get(&content).copied();
-            if giver.is_none() {
+            let snapshot_sender = self.flights.get(&content).copied();
+            if snapshot_sender.is_none() {
                 let standing = |peer: &PeerId| self.standing_for(peer, self.report_of(peer, content));
                 if !pin.subject().needs_attention(&standing, true) {
                     continue;
@@ -184,14 +184,14 @@ impl World {
                 continue;
             }
             let mut open = std::mem::replace(&mut self.verifications, Verifications::new(0));
-            let agreed = self.consult(&mut open, &pin, |standing, evidence, keeping| match giver {
-                Some(giver) => Some(repin::exchange(giver, &pin.holders, standing)),
+            let agreed = self.consult(&mut open, &pin, |standing, evidence, keeping| match snapshot_sender {
+                Some(snapshot_sender) => Some(repin::exchange(snapshot_sender, &pin.holders, standing)),
                 None => repin::settle(&pin.subject(), standing, &pool, evidence, keeping),
             });
             self.verifications = open;
             if let Some(release) = agreed {
                 self.report.releases += 1;
-                self.report.rebalanced += u64::from(giver.is_some());
+                self.report.rebalanced += u64::from(snapshot_sender.is_some());
                 self.move_to(&pin, release.remaining(&pin.holders))?;
             }
         }

@@ -136,7 +136,7 @@ fn what_exists_is_joined_and_what_does_not_match_is_refused() {
     let list = list_of(3);
     let begin = || Founding::new(founder(&list[0], 1), Record::new(1, list.clone()), 7, 1);
     let member = |cluster_id, members: &[String], applied| {
-        Ok(Answer::Member(Belonging { cluster_id, members: members.to_vec(), applied }))
+        Ok(Answer::Member(Membership { cluster_id, members: members.to_vec(), applied }))
     };
     let mut founding = begin();
     founding.heard(0, &list[1], &AskKind::Hello, Ok(Answer::Fresh));
@@ -161,7 +161,7 @@ fn a_peer_that_has_not_answered_is_asked_again_although_there_is_a_cluster_to_jo
     let list = list_of(3);
     let mut founding = Founding::new(founder(&list[0], 1), Record::new(1, list.clone()), 7, 1);
     let member = |members: &[String]| {
-        Ok(Answer::Member(Belonging { cluster_id: 7, members: members.to_vec(), applied: 9 }))
+        Ok(Answer::Member(Membership { cluster_id: 7, members: members.to_vec(), applied: 9 }))
     };
     assert_eq!(founding.tick(0).len(), 2);
     founding.heard(1, &list[1], &AskKind::Hello, Err("no address is known".into()));

@@ -1,9 +1,9 @@
 //! Command lines, of all three programs.
 
-use super::face::Face;
 use super::failure::Failure;
 use super::help::help;
 use super::normalise::{normalise, Asked};
+use super::program_name::ProgramName;
 use super::table::{self, Command};
 use testkit::fuzz::Input;
 
@@ -27,7 +27,7 @@ fn known_words() -> Vec<String> {
 /// something that was typed wrongly.
 pub(crate) fn arguments(data: &[u8]) {
     let mut input = Input(data);
-    let face = [Face::Pinfold, Face::Service, Face::Ctl][input.below(3)];
+    let program_name = [ProgramName::Pinfold, ProgramName::Service, ProgramName::Ctl][input.below(3)];
     let (known, value) = (known_words(), String::from_utf8_lossy(input.bytes()).into_owned());
     let set = input.flag();
     let mut words = Vec::new();
@@ -39,13 +39,13 @@ pub(crate) fn arguments(data: &[u8]) {
         });
     }
     let env = |_: &str| set.then(|| value.clone());
-    match normalise(face, &words, &env) {
+    match normalise(program_name, &words, &env) {
         Ok(Asked::Run(given)) => match given.read() {
             Ok(_) => {}
             Err(Failure::Usage(text)) => assert!(!text.is_empty()),
             Err(_) => {}
         },
-        Ok(Asked::Help(path)) => assert!(!help(face, &path).is_empty()),
+        Ok(Asked::Help(path)) => assert!(!help(program_name, &path).is_empty()),
         Ok(Asked::Version | Asked::Nothing) | Err(_) => {}
     }
 }

@@ -133,7 +133,7 @@ fn answer(input: &mut Input<'_>) -> Answer {
         3 => Answer::Refused(ballot(input)),
         4 => Answer::Chosen(plan(input)),
         5 => Answer::OtherList(vec![String::from_utf8_lossy(input.bytes()).into_owned()]),
-        6 => Answer::Member(pinfold_raft::founding::Belonging {
+        6 => Answer::Member(pinfold_raft::founding::Membership {
             cluster_id: input.number(),
             members: list().into_iter().take(input.below(4)).collect(),
             applied: input.number(),

@@ -157,12 +157,12 @@ impl Cluster {
     /// The content of a snapshot: of the first other peer that has one which is new enough.
     fn fetch(&mut self, to: usize, request: &SnapshotRequest) -> Event {
         let lie = self.lie.take();
-        let givers = (0..PEERS).filter(|n| *n != to).filter_map(|n| {
-            let giver = &self.peers[n];
-            let source = giver.state.snapshot().ok()?;
-            let history = giver.driver.as_ref()?.history();
+        let snapshot_senders = (0..PEERS).filter(|n| *n != to).filter_map(|n| {
+            let snapshot_sender = &self.peers[n];
+            let source = snapshot_sender.state.snapshot().ok()?;
+            let history = snapshot_sender.driver.as_ref()?.history();
             let conf = history.lock().at(source.applied().index)?;
-            let mut chunks = pinfold_raft::snapshot::Giver::new(source, conf);
+            let mut chunks = pinfold_raft::snapshot::SnapshotSender::new(source, conf);
             let mut receiver =
                 pinfold_raft::snapshot::Receiver::new(&self.peers[to].state, request.at_least).ok()?;
             while let Some(mut chunk) = chunks.next_chunk().ok()? {
@@ -173,7 +173,7 @@ impl Cluster {
             }
             receiver.finish().ok()
         });
-        match { givers }.next() {
+        match { snapshot_senders }.next() {
             Some(fetched) => Event::SnapshotFetched(Box::<Fetched>::new(fetched)),
             None => Event::SnapshotFailed(pinfold_base::Error::unavailable("nobody has it")),
         }

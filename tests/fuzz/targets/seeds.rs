@@ -304,7 +304,7 @@ fn raft_frames() -> Vec<Vec<u8>> {
     let all = [append, snapshot, read, of(MessageType::MsgHeartbeat), of(MessageType::MsgRequestPreVote)];
     let mut out = encode_messages(7, 1, 2, &all);
     out.extend(all.iter().flat_map(|message| encode_messages(7, 1, 2, std::slice::from_ref(message))));
-    let rest = Body::Rest { term: 1, length: std::time::Duration::from_millis(900) };
+    let rest = Body::Quiesce { term: 1, length: std::time::Duration::from_millis(900) };
     let notices = [Body::Removed, Body::AmIRemoved, Body::Prove, Body::Proof([7; 32]), rest];
     out.extend(notices.iter().map(|body| encode_notice(7, 1, 2, body)));
     out.push(change);

@@ -47,8 +47,9 @@ fn whole() -> &'static Whole {
         config.save(&here).expect("saved");
         let options = DaemonOptions::new(here, RunMode::Daemon);
         let peer = block_on(Box::pin(start(&options))).expect("a peer");
-        let port =
-            |section: &str| peer.doors.with_server(section, |server| server.local_addrs()[0]).expect("on");
+        let port = |section: &str| {
+            peer.listeners.with_server(section, |server| server.local_addrs()[0]).expect("on")
+        };
         let (rest, proxy) = (port("api.restapi"), port("api.ipfsproxy"));
         Whole { peer, rest, proxy }
     })

@@ -3,7 +3,7 @@
 use super::routes::{example, rows};
 use crate::support;
 
-use pinfold_config::{Admits, DOORS};
+use pinfold_config::{Admits, LISTENERS};
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpStream};
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE};
@@ -36,7 +36,7 @@ fn every_route_and_door_has_a_row() {
         let decided = matrix().filter(|row| row[0] == door).map(|row| row[1..3].join(" ")).collect();
         assert_eq!(&routes ^ &decided, BTreeSet::new(), "access.txt and the routes of {door} differ");
     }
-    let doors = DOORS.iter().filter(|door| !matches!(door.admits, Admits::Boards | Admits::Strangers));
+    let doors = LISTENERS.iter().filter(|door| !matches!(door.admits, Admits::Boards | Admits::Strangers));
     assert_eq!(matrix().map(|row| row[0]).collect::<BTreeSet<_>>().len(), doors.count());
 }
 

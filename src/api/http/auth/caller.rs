@@ -1,6 +1,6 @@
 //! Someone who has logged in, and for how long that holds.
 //!
-//! Uploads, downloads and event streams outlast the check at the door. Their bodies keep checking through a [`Lease`].
+//! Uploads, downloads and event streams outlast the first check. Their bodies keep checking through a [`Lease`].
 
 use super::token::{self, Claims, Session, Stamp};
 use super::{Account, Logins};

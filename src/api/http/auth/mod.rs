@@ -1,19 +1,19 @@
 //! Who may talk to an API: the cluster's users and named tokens, and the users of the API's own section of service.json.
 //!
 //! A request presents [`credentials`], and becomes a [`Caller`] if they hold. Passwords are compared in constant time, behind a
-//! [`door`] that strangers cannot overrun. Sessions and the tokens of `POST /token` are JWTs ([`token`]) that a change of the
+//! [`throttle`] that strangers cannot overrun. Sessions and the tokens of `POST /token` are JWTs ([`token`]) that a change of the
 //! password revokes.
 //!
 //! It must never: log a password or a token, or let an empty user or password match.
 
 mod caller;
 pub mod credentials;
-mod door;
 #[cfg(feature = "testing")]
 #[path = "../../../../tests/fuzz/targets/tokens.rs"]
 pub mod fuzz;
 mod ipfs_cluster;
 pub mod read_only;
+mod throttle;
 pub mod token;
 
 use super::{Remote, Response, User};
@@ -21,7 +21,6 @@ use caller::Proof;
 pub use caller::{Caller, Lease};
 use credentials::Presented;
 use data_encoding::HEXLOWER;
-use door::{Door, Source, Verdict};
 use hyper::header::{HeaderValue, RETRY_AFTER, WWW_AUTHENTICATE};
 use hyper::StatusCode;
 use ipfs_cluster::ConfiguredUsers;
@@ -38,6 +37,7 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use throttle::{LoginThrottle, Source, Verdict};
 
 /// Challenge for user and password.
 const BASIC: &str = "Basic realm=\"Restricted IPFS Cluster API\"";
@@ -124,14 +124,14 @@ pub struct Logins {
     accounts: Arc<Accounts>,
     /// The cluster's: its secret has a part in the tokens of hashed passwords.
     keys: Keys,
-    door: Door,
+    throttle: LoginThrottle,
     /// Random for each start.
     run: u64,
 }
 
 impl Logins {
     pub fn new(accounts: Arc<Accounts>, keys: Keys) -> Result<Arc<Logins>> {
-        Ok(Arc::new(Logins { accounts, keys, door: Door::new()?, run: random::id()? }))
+        Ok(Arc::new(Logins { accounts, keys, throttle: LoginThrottle::new()?, run: random::id()? }))
     }
 
     fn secret(&self) -> Option<Key> {
@@ -161,7 +161,7 @@ impl Account {
         self.user.as_ref().map_or(0, |user| user.generation)
     }
 
-    /// What the door remembers it by: a changed password is another account.
+    /// What the throttle remembers it by: a changed password is another account.
     fn id(&self) -> String {
         let password = match &self.password {
             Password::Plain(plain) => plain.as_bytes(),
@@ -244,17 +244,17 @@ impl Auth {
     }
 
     async fn password(&self, name: &str, given: &str, remote: Remote) -> Result<Caller, Refusal> {
-        let (door, source) = (&self.logins.door, Source::of(remote.0.map(|address| address.ip())));
+        let (throttle, source) = (&self.logins.throttle, Source::of(remote.0.map(|address| address.ip())));
         let mut accounts = self.accounts(name)?;
-        accounts.sort_by_key(|account| !door.remembers(&account.id(), given));
+        accounts.sort_by_key(|account| !throttle.remembers(&account.id(), given));
         if accounts.is_empty()
-            && door.ask(source, None, given, verifier(self.decoy()?)).await == Verdict::Busy
+            && throttle.ask(source, None, given, verifier(self.decoy()?)).await == Verdict::Busy
         {
             return Err(Refusal::busy());
         }
         for account in accounts {
             let verdict =
-                door.ask(source, Some(&account.id()), given, verifier(account.password.clone())).await;
+                throttle.ask(source, Some(&account.id()), given, verifier(account.password.clone())).await;
             let caller = self.caller(Proof::Password(account));
             match verdict {
                 // The user may have been removed while this stood in line.

@@ -38,7 +38,7 @@ mod swarm;
 mod table;
 pub(super) mod upload;
 
-use crate::http::entrance::viewer;
+use crate::http::access_control::viewer;
 use crate::http::{Request, Response};
 use call::{Form, NodeCall};
 use libp2p::Multiaddr;

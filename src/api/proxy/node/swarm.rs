@@ -54,8 +54,8 @@ struct Peer {
 /// `swarm/peers`. Nobody is `null`, not an empty list: so Kubo says it.
 pub(super) fn peers(node: &Node, call: &NodeCall) -> Result<Reply> {
     let embedded = node.embedded()?;
-    let world = node.cluster.network().world();
-    let hosts = [embedded.host()].into_iter().chain(world.iter().map(|world| world.host()));
+    let public_node = node.cluster.network().public_node();
+    let hosts = [embedded.host()].into_iter().chain(public_node.iter().map(|public_node| public_node.host()));
     let verbose = call.flag("verbose", false);
     let direction = verbose || call.flag("direction", false);
     let identify = verbose || call.flag("identify", false);
@@ -144,8 +144,9 @@ pub(super) async fn connect(node: &Node, call: &NodeCall) -> Result<Reply> {
         }
         let known = split_p2p(&address).map(|(_, rest)| rest).ok().filter(|rest| !rest.is_empty());
         let done = match known {
-            Some(_) => match (host.connect_addr(address.clone()).await, node.cluster.network().world()) {
-                (Err(_), Ok(world)) => world.connect(address).await,
+            Some(_) => match (host.connect_addr(address.clone()).await, node.cluster.network().public_node())
+            {
+                (Err(_), Ok(public_node)) => public_node.connect(address).await,
                 (inside, _) => inside.map(drop),
             },
             // Only the peer's name: its addresses are known or not.

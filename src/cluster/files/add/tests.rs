@@ -123,9 +123,11 @@ fn an_add_that_nobody_stored_fails_with_the_reason() {
 #[test]
 fn a_slow_holder_holds_the_upload_back_if_it_is_the_second_machine() {
     let (node, home) = (Scripted::default(), board());
-    for twins in [0, 1] {
-        let twins = (0..twins).map(|_| stores_on(Board { peer: PeerId::random(), ..home }, &node));
-        let mut spread = spread(twins.chain([hangs(board(), true), stores_on(home, &node)]).collect());
+    for duplicate_ids in [0, 1] {
+        let duplicate_ids =
+            (0..duplicate_ids).map(|_| stores_on(Board { peer: PeerId::random(), ..home }, &node));
+        let mut spread =
+            spread(duplicate_ids.chain([hangs(board(), true), stores_on(home, &node)]).collect());
         let mut sent = 0;
         let stuck = runtime::timeout(Duration::from_millis(300), "the slow holder", async {
             for n in 0..1_000 {

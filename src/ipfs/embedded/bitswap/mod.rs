@@ -13,7 +13,7 @@
 //! it is never held while something waits. Blocks to serve are read from the store (on the blocking pool)
 //! only when the peer's sender can write, while the message before them is on its way.
 //!
-//! What this room must never do: store a block, or hand out one that it did not verify. It fetches what
+//! What this module must never do: store a block, or hand out one that it did not verify. It fetches what
 //! callers wait for, ignores every other block, and drops a peer that sends garbage or floods us
 //! (for [`link::BAN`]). It sets no time limit for a fetch: whoever waits knows how long it is worth.
 

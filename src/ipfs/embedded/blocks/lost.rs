@@ -12,7 +12,7 @@ use crate::unixfs::{hash, is_bare_data, may_link};
 use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::runtime::Bell;
+use pinfold_base::runtime::Notify;
 use pinfold_state::store::record;
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
@@ -57,10 +57,10 @@ pub(crate) struct Losses {
     generation: AtomicU64,
     found: AtomicU64,
     repaired: AtomicU64,
-    /// Rings whenever the list changes.
-    pub(crate) changed: Bell,
-    /// Rings when the pins have to be searched for missing blocks.
-    pub(crate) suspect: Bell,
+    /// Notified whenever the list changes.
+    pub(crate) changed: Notify,
+    /// Notified when the pins have to be searched for missing blocks.
+    pub(crate) suspect: Notify,
 }
 
 impl Losses {
@@ -87,7 +87,7 @@ impl Losses {
 
     pub(super) fn note_damage(&self) {
         self.found.fetch_add(1, SeqCst);
-        self.changed.ring();
+        self.changed.notify();
     }
 
     /// Takes in a committed change of the list.
@@ -97,16 +97,16 @@ impl Losses {
         self.listed.fetch_sub(repaired, SeqCst);
         if added > 0 {
             self.generation.fetch_add(1, SeqCst);
-            self.suspect.ring();
+            self.suspect.notify();
         }
         if added + repaired > 0 {
-            self.changed.ring();
+            self.changed.notify();
         }
     }
 
     pub(super) fn note_cleared(&self) {
         self.listed.store(0, SeqCst);
-        self.changed.ring();
+        self.changed.notify();
     }
 }
 

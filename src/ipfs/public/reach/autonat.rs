@@ -4,7 +4,7 @@
 
 use crate::embedded::bitswap::wire::{read_body, read_length};
 use crate::public::routers::logged;
-use crate::public::World;
+use crate::public::PublicNode;
 use crate::unixfs::proto::{field, put_bytes, put_varint, Value};
 use bytes::Bytes;
 use futures::{AsyncWriteExt as _, StreamExt as _};
@@ -38,7 +38,7 @@ const DATA_RESPONSE: u64 = 4;
 const NONCE_TAG: u8 = 2 << 3 | 1;
 const DIAL_ERROR: Value<'_> = Value::Varint(100);
 
-impl World {
+impl PublicNode {
     /// In random order.
     pub(super) fn testers(&self) -> HashSet<PeerId> {
         let offers_it = |peer: &PeerId| {
@@ -69,7 +69,7 @@ impl World {
 
     async fn test_by(&self, tester: PeerId, address: &Multiaddr) -> Result<Option<bool>> {
         let (nonce, has_arrived) = (random::id()?, &AtomicBool::new(false));
-        self.gate.expect(self.host.peer_info(&tester).and_then(|info| ip_of(&info.address?)));
+        self.limiter.expect(self.host.peer_info(&tester).and_then(|info| ip_of(&info.address?)));
         let listen =
             self.reach.dial_backs.clone().for_each_concurrent(MAX_TESTERS, |(_, mut stream)| async move {
                 if read(&mut stream)

@@ -8,7 +8,7 @@ mod natpmp;
 mod upnp;
 
 use super::routers::logged;
-use super::World;
+use super::PublicNode;
 use libp2p::{Multiaddr, PeerId};
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
@@ -129,31 +129,31 @@ impl State {
     }
 }
 
-pub(super) async fn watch(world: Arc<World>) {
+pub(super) async fn watch(public_node: Arc<PublicNode>) {
     let (interval, given) =
-        (world.settings.public_check_interval, &world.settings.public_announce_multiaddress);
+        (public_node.settings.public_check_interval, &public_node.settings.public_announce_multiaddress);
     if !given.is_empty() {
-        return world.conclude(Verdict::Reachable(given.clone())).await;
+        return public_node.conclude(Verdict::Reachable(given.clone())).await;
     }
     let (mut backoff, mut confirmed) = (Backoff::new(FIRST_RETRY.min(interval), interval), None);
     loop {
         // In this order: a host that has just started knows only the first of its addresses.
-        world.until_testable().await;
-        let mapping = world.map(SHORTEST_LEASE.max(interval * 2)).await;
-        let situation = (world.candidates(mapping), mapping);
+        public_node.until_testable().await;
+        let mapping = public_node.map(SHORTEST_LEASE.max(interval * 2)).await;
+        let situation = (public_node.candidates(mapping), mapping);
         confirmed
             .take_if(|(old, at): &mut (_, Instant)| *old != situation || at.elapsed() >= interval * RETEST);
-        if confirmed.is_none() || world.host.connected().is_empty() {
-            let verdict = world.judge(&situation.0, mapping).await;
+        if confirmed.is_none() || public_node.host.connected().is_empty() {
+            let verdict = public_node.judge(&situation.0, mapping).await;
             confirmed = (!verdict.addresses().is_empty()).then(|| (situation, Instant::now()));
-            world.conclude(verdict).await;
+            public_node.conclude(verdict).await;
         }
         runtime::sleep(if confirmed.is_some() { interval } else { backoff.pause() }).await;
         backoff.note(confirmed.is_some());
     }
 }
 
-impl World {
+impl PublicNode {
     /// Where the host listens on the way to the Internet.
     fn own_addresses(&self) -> [Option<SocketAddr>; 2] {
         let listening: Vec<SocketAddr> = self.host.addresses().iter().filter_map(net::socket_of).collect();

@@ -12,9 +12,9 @@
 pub mod hosts;
 pub mod stream;
 
-use super::face::Face;
 use super::failure::{Failure, Outcome};
 use super::globals::Globals;
+use super::program_name::ProgramName;
 use hyper::Method;
 use pinfold_api::http::endpoint::{Address, Endpoint};
 use pinfold_base::input::percent;
@@ -61,7 +61,7 @@ pub struct Client {
 
 impl Client {
     /// Finds out where the API is and how to log in.
-    pub fn new(face: Face, globals: &Globals, env: &Env) -> Outcome<Client> {
+    pub fn new(program_name: ProgramName, globals: &Globals, env: &Env) -> Outcome<Client> {
         let mut verify = !globals.no_check_certificate;
         let mut authorization = None;
         let mut endpoints = None;
@@ -69,8 +69,8 @@ impl Client {
         // pinfold's own folder is looked at even when nobody names it: `up` may have chosen other ports.
         let folder = globals.config.as_ref().map(PathBuf::from).or_else(|| {
             // For root that is also the folder of the packaged service; others cannot look into it.
-            let known = [Face::Pinfold.default_folder(), PathBuf::from(SERVICE_FOLDER)];
-            let asked = face == Face::Pinfold && globals.host.is_none();
+            let known = [ProgramName::Pinfold.default_folder(), PathBuf::from(SERVICE_FOLDER)];
+            let asked = program_name == ProgramName::Pinfold && globals.host.is_none();
             known.into_iter().find(|folder| asked && folder.join("service.json").is_file())
         });
         if let Some(folder) = folder {
@@ -79,7 +79,7 @@ impl Client {
                     // The daemon's certificate names the board, not 127.0.0.1; and nobody is in between.
                     verify &= !api.endpoints.iter().all(Endpoint::is_this_machine);
                     authorization = api.authorization;
-                    // Who says how to come in means the door for everybody.
+                    // Who says how to come in means the network API.
                     let said = globals.basic_auth.is_some() || globals.https || globals.force_http;
                     let socket = api.socket.filter(|_| !said);
                     endpoints = Some(socket.into_iter().chain(api.endpoints).collect());

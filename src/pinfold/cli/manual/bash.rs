@@ -5,11 +5,11 @@
 
 use super::actions::{action, by_flag};
 use super::{entries, identifier, names, Entry};
-use crate::cli::face::Face;
+use crate::cli::program_name::ProgramName;
 use std::fmt::Write;
 
-pub(super) fn script(face: Face) -> String {
-    let (name, entries) = (face.name(), entries(face));
+pub(super) fn script(program_name: ProgramName) -> String {
+    let (name, entries) = (program_name.name(), entries(program_name));
     let function = format!("_{}", identifier(name));
     let mut out = format!(
         "# bash completion for {name}. Made by `pinfold completion bash --name {name}`; a test keeps it true.\n\n"

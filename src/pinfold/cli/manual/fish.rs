@@ -2,11 +2,11 @@
 
 use super::values::{of_flag, Values};
 use super::{commands, entries, identifier, names, Entry};
-use crate::cli::face::Face;
+use crate::cli::program_name::ProgramName;
 use std::fmt::Write;
 
-pub(super) fn script(face: Face) -> String {
-    let (name, entries) = (face.name(), entries(face));
+pub(super) fn script(program_name: ProgramName) -> String {
+    let (name, entries) = (program_name.name(), entries(program_name));
     let function = format!("__{}", identifier(name));
     let mut out = format!(
         "# fish completion for {name}. Made by `pinfold completion fish --name {name}`; a test keeps it true.\n\n"

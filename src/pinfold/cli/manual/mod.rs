@@ -7,7 +7,7 @@
 //! take the committed copies in `packaging/man` and `packaging/completions`; a test fails when they are not what is
 //! written here, and `UPDATE_GOLDENFILES=1 cargo test --test suite commands::manual` writes them anew.
 //!
-//! What this room must never do: say something that the program does not, ask a clock, or let a shell run what a peer
+//! What this module must never do: say something that the program does not, ask a clock, or let a shell run what a peer
 //! answered.
 
 mod actions;
@@ -19,8 +19,8 @@ mod tables;
 pub(super) mod values;
 mod zsh;
 
-use super::face::Face;
 use super::failure::{Failure, Outcome};
+use super::program_name::ProgramName;
 use super::table::{self, Command, Side};
 use pinfold_base::error::Error;
 use std::io::{IsTerminal, Write};
@@ -32,21 +32,21 @@ pub const NAMES: [&str; 3] = ["pinfold", "ipfs-cluster-service", "ipfs-cluster-c
 /// A manual page as roff, by its name; `None` when there is no such page.
 pub fn page(name: &str) -> Option<String> {
     Some(match name {
-        "pinfold" | "pinfold.1" => pages::program(Face::Pinfold),
+        "pinfold" | "pinfold.1" => pages::program(ProgramName::Pinfold),
         "pinfold.5" => pages::configuration(),
-        "ipfs-cluster-service" | "ipfs-cluster-service.1" => pages::program(Face::Service),
-        "ipfs-cluster-ctl" | "ipfs-cluster-ctl.1" => pages::program(Face::Ctl),
+        "ipfs-cluster-service" | "ipfs-cluster-service.1" => pages::program(ProgramName::Service),
+        "ipfs-cluster-ctl" | "ipfs-cluster-ctl.1" => pages::program(ProgramName::Ctl),
         _ => return None,
     })
 }
 
 /// The completions of a shell for one of the program's names; `None` when either is unknown.
 pub fn script(shell: &str, name: &str) -> Option<String> {
-    let face = NAMES.contains(&name).then(|| Face::of(name))?;
+    let program_name = NAMES.contains(&name).then(|| ProgramName::of(name))?;
     match shell {
-        "bash" => Some(bash::script(face)),
-        "zsh" => Some(zsh::script(face)),
-        "fish" => Some(fish::script(face)),
+        "bash" => Some(bash::script(program_name)),
+        "zsh" => Some(zsh::script(program_name)),
+        "fish" => Some(fish::script(program_name)),
         _ => None,
     }
 }
@@ -92,7 +92,7 @@ fn print(text: &str, hint: &str) -> Outcome {
     Ok(())
 }
 
-/// One command of a face with all the words before it, and the flags that may stand behind it.
+/// One command of a program with all the words before it, and the flags that may stand behind it.
 struct Entry {
     /// The commands from the first word on; empty for the program itself.
     path: Vec<&'static Command>,
@@ -131,22 +131,23 @@ struct Shown {
     names: Vec<String>,
 }
 
-/// Every command that a face shows, in the table's order, after the program itself.
-fn entries(face: Face) -> Vec<Entry> {
-    let top = table::COMMANDS.iter().filter(|c| c.faces.has(face) && !c.hidden).collect();
-    let globals = table::globals(face, Side::Both).map(|flag| shown(flag, &[]));
+/// Every command that a program shows, in the table's order, after the program itself.
+fn entries(program_name: ProgramName) -> Vec<Entry> {
+    let top = table::COMMANDS.iter().filter(|c| c.programs.has(program_name) && !c.hidden).collect();
+    let globals = table::globals(program_name, Side::Both).map(|flag| shown(flag, &[]));
     let mut all = vec![Entry { path: Vec::new(), flags: globals.collect(), children: top }];
-    table::walk(face, &mut |path| {
+    table::walk(program_name, &mut |path| {
         let Some(command) = path.last().filter(|_| path.iter().all(|c| !c.hidden)) else { return };
         let own = command.flags;
         let mut flags: Vec<Shown> = own.iter().filter(|f| !f.hidden).map(|flag| shown(flag, &[])).collect();
         flags.extend(
-            table::globals(face, command.side)
+            table::globals(program_name, command.side)
                 .filter(|global| !(command.is_text_only && global.is("enc")))
                 .filter(|global| !own.iter().any(|f| f.long == global.long))
                 .map(|global| shown(global, own)),
         );
-        let children = command.children.iter().filter(|c| c.faces.has(face) && !c.hidden).collect();
+        let children =
+            command.children.iter().filter(|c| c.programs.has(program_name) && !c.hidden).collect();
         all.push(Entry { path: path.to_vec(), flags, children });
     });
     all

@@ -4,15 +4,15 @@ use super::roff::{bold, italic, Page};
 use super::tables::{examples, FILES, INSTALLED, VARIABLES};
 use super::{entries, Entry, Shown};
 use crate::cli::exits::EXITS;
-use crate::cli::face::Face;
 use crate::cli::help;
+use crate::cli::program_name::ProgramName;
 use crate::cli::table::{Command, Flag};
 use pinfold_base::RELEASE;
 use pinfold_config as config;
 
-pub(super) fn program(face: Face) -> String {
-    let name = face.name();
-    let (about, details) = help::about(face);
+pub(super) fn program(program_name: ProgramName) -> String {
+    let name = program_name.name();
+    let (about, details) = help::about(program_name);
     let mut page = Page::begin(name, 1, RELEASE);
     page.section("NAME");
     page.text(&format!("{name} - {about}"));
@@ -27,13 +27,13 @@ pub(super) fn program(face: Face) -> String {
     ));
     page.section("DESCRIPTION");
     page.paragraph(details);
-    if face == Face::Pinfold {
+    if program_name == ProgramName::Pinfold {
         page.paragraph(
             "Flags may come before or after the command, in any order, with one dash or two; a value follows after a \
              space or an equals sign. Every command has `--help`.",
         );
     }
-    let entries = entries(face);
+    let entries = entries(program_name);
     page.section("GLOBAL OPTIONS");
     for entry in entries.iter().filter(|entry| entry.path.is_empty()) {
         entry.flags.iter().for_each(|shown| option(&mut page, shown));
@@ -45,28 +45,28 @@ pub(super) fn program(face: Face) -> String {
         command(&mut page, name, entry);
     }
     page.section("EXIT STATUS");
-    exit_status(&mut page, face);
+    exit_status(&mut page, program_name);
     page.section("ENVIRONMENT");
     let of_flags = flags_with_variables(&entries);
     for flag in &of_flags {
         page.term(&bold(flag.env), &format!("Used if `--{}` is not given.", flag.long));
     }
-    let client = face == Face::Ctl;
+    let client = program_name == ProgramName::Ctl;
     for (variable, meaning) in VARIABLES.iter().filter(|_| !client) {
         page.term(&bold(variable), meaning);
     }
     if !client {
         page.section("FILES");
-        let home = if face == Face::Pinfold { "~/.pinfold" } else { "~/.ipfs-cluster" };
+        let home = if program_name == ProgramName::Pinfold { "~/.pinfold" } else { "~/.ipfs-cluster" };
         for (n, (file, meaning)) in FILES.iter().enumerate() {
             page.term(&italic(if n == 0 { home } else { file }), meaning);
         }
-        for (file, meaning) in INSTALLED.iter().filter(|_| face == Face::Pinfold) {
+        for (file, meaning) in INSTALLED.iter().filter(|_| program_name == ProgramName::Pinfold) {
             page.term(&italic(file), meaning);
         }
     }
     page.section("EXAMPLES");
-    for (what, lines) in examples(face) {
+    for (what, lines) in examples(program_name) {
         page.paragraph(what);
         page.example(lines);
     }
@@ -135,9 +135,9 @@ fn sentence(text: &str) -> String {
     format!("{first}{}{end}", letters.as_str())
 }
 
-fn exit_status(page: &mut Page, face: Face) {
-    match face {
-        Face::Pinfold => {
+fn exit_status(page: &mut Page, program_name: ProgramName) {
+    match program_name {
+        ProgramName::Pinfold => {
             for exit in EXITS {
                 page.term(&bold(&exit.code.to_string()), exit.meaning);
             }
@@ -148,11 +148,11 @@ fn exit_status(page: &mut Page, face: Face) {
                 helpless.join(", ")
             ));
         }
-        Face::Service => {
+        ProgramName::Service => {
             page.term(&bold("0"), "Success; a peer was stopped by a signal and shut down cleanly.");
             page.term(&bold("1"), "Anything else; see standard error.");
         }
-        Face::Ctl => {
+        ProgramName::Ctl => {
             page.term(&bold("0"), "Done.");
             for code in [1, 2, 62, 125, 141] {
                 let meaning = match code {
@@ -241,9 +241,9 @@ mod tests {
 
     #[test]
     fn every_command_and_flag_that_a_face_shows_is_on_its_page() {
-        for face in [Face::Pinfold, Face::Service, Face::Ctl] {
-            let text = program(face);
-            for entry in entries(face) {
+        for program_name in [ProgramName::Pinfold, ProgramName::Service, ProgramName::Ctl] {
+            let text = program(program_name);
+            for entry in entries(program_name) {
                 let words: Vec<&str> = entry.path.iter().map(|c| c.name).collect();
                 if entry.children.is_empty() {
                     assert!(text.contains(&format!(".SS \"{}\"\n", code(&words.join(" ")))), "{words:?}");
@@ -262,7 +262,9 @@ mod tests {
             assert!(text.contains(&bold(&key.env)), "{}", key.env);
         }
         for exit in EXITS {
-            assert!(program(Face::Pinfold).contains(&format!(".TP\n{}\n", bold(&exit.code.to_string()))));
+            assert!(
+                program(ProgramName::Pinfold).contains(&format!(".TP\n{}\n", bold(&exit.code.to_string())))
+            );
         }
     }
 
@@ -278,7 +280,7 @@ mod tests {
     /// Every variable that the sources read is on a page: as one of a key, of a flag, or of the table.
     #[test]
     fn every_variable_that_the_program_reads_is_explained() {
-        let mut all = program(Face::Pinfold);
+        let mut all = program(ProgramName::Pinfold);
         all.push_str(&configuration());
         let mut found = 0;
         let mut folders = vec![std::path::PathBuf::from(concat!(env!("CARGO_MANIFEST_DIR"), "/src"))];

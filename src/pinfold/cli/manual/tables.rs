@@ -1,6 +1,6 @@
 //! What the manual says beyond the tables of commands, keys and exit codes: files, variables, examples.
 
-use crate::cli::face::Face;
+use crate::cli::program_name::ProgramName;
 
 /// Files and folders below the peer's folder (or with a place of their own), and what they are.
 pub(super) const FILES: &[(&str, &str)] = &[
@@ -77,10 +77,10 @@ pub(super) const VARIABLES: &[(&str, &str)] = &[
     ("BLOCKING_MAX_THREADS", "How many threads may wait for the disk at once."),
 ];
 
-/// Examples of a face: what for, and the commands.
-pub(super) fn examples(face: Face) -> &'static [(&'static str, &'static str)] {
-    match face {
-        Face::Pinfold => &[
+/// Examples of a program: what for, and the commands.
+pub(super) fn examples(program_name: ProgramName) -> &'static [(&'static str, &'static str)] {
+    match program_name {
+        ProgramName::Pinfold => &[
             ("A first board, and a token for the others:", "pinfold up\npinfold invite"),
             ("On the second board:", "pinfold join TOKEN"),
             (
@@ -95,7 +95,7 @@ pub(super) fn examples(face: Face) -> &'static [(&'static str, &'static str)] {
             ("Diagnosing this board:", "pinfold doctor"),
             ("A separate peer with its own folder:", "pinfold -c /srv/second up"),
         ],
-        Face::Service => &[
+        ProgramName::Service => &[
             ("A new peer:", "ipfs-cluster-service init\nipfs-cluster-service daemon"),
             (
                 "Joining the cluster of another peer:",
@@ -106,7 +106,7 @@ pub(super) fn examples(face: Face) -> &'static [(&'static str, &'static str)] {
                 "ipfs-cluster-service state export >pins.json\nipfs-cluster-service state import pins.json",
             ),
         ],
-        Face::Ctl => &[
+        ProgramName::Ctl => &[
             (
                 "Listing the peers of a remote cluster:",
                 "ipfs-cluster-ctl --host /dns4/attic.local/tcp/9094 peers ls",

@@ -82,16 +82,16 @@ pub(super) fn of_flag(flag: &Flag) -> Values {
 mod tests {
     use super::super::entries;
     use super::*;
-    use crate::cli::face::Face;
+    use crate::cli::program_name::ProgramName;
     use pinfold_tracker::{Status, StatusFilter};
 
-    const FACES: [Face; 3] = [Face::Pinfold, Face::Service, Face::Ctl];
+    const PROGRAM_NAMES: [ProgramName; 3] = [ProgramName::Pinfold, ProgramName::Service, ProgramName::Ctl];
 
     #[test]
     fn every_line_is_about_a_flag_that_is_there() {
         for (long, value, _) in OF_FLAGS {
-            let there = FACES.iter().any(|face| {
-                entries(*face)
+            let there = PROGRAM_NAMES.iter().any(|program_name| {
+                entries(*program_name)
                     .iter()
                     .flat_map(|entry| &entry.flags)
                     .any(|shown| shown.flag.long == *long && shown.flag.value == Some(*value))
@@ -102,8 +102,8 @@ mod tests {
 
     #[test]
     fn what_is_said_to_be_a_file_or_one_of_two_words_is_offered() {
-        for face in FACES {
-            for shown in entries(face).iter().flat_map(|entry| &entry.flags) {
+        for program_name in PROGRAM_NAMES {
+            for shown in entries(program_name).iter().flat_map(|entry| &entry.flags) {
                 let flag = shown.flag;
                 let offered = of_flag(flag);
                 if matches!(flag.value, Some("FILE" | "FOLDER" | "PATH")) {

@@ -3,11 +3,11 @@
 
 use super::actions::{action, by_flag};
 use super::{entries, identifier, Entry};
-use crate::cli::face::Face;
+use crate::cli::program_name::ProgramName;
 use std::fmt::Write;
 
-pub(super) fn script(face: Face) -> String {
-    let (name, entries) = (face.name(), entries(face));
+pub(super) fn script(program_name: ProgramName) -> String {
+    let (name, entries) = (program_name.name(), entries(program_name));
     let function = format!("_{}", identifier(name));
     let mut out = format!(
         "#compdef {name}\n# zsh completion for {name}. Made by `pinfold completion zsh --name {name}`; a test keeps it true.\n\n"

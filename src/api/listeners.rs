@@ -4,20 +4,20 @@
 use super::certificate::BoardCertificate;
 use super::rest::{Rest, Uploads};
 use super::{gateway, metrics, pinning, proxy};
+use crate::http::access_control::AccessControl;
 use crate::http::auth::{Logins, ReadOnly};
 use crate::http::encryption::Encryption;
-use crate::http::entrance::Entrance;
-use crate::http::front::Front;
+use crate::http::middleware::Middleware;
 use crate::http::server::{Limits, Server, ServerConfig};
 use crate::http::tls::Tls;
 use parking_lot::Mutex;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::runtime;
-use pinfold_base::types::OpenDoor;
+use pinfold_base::types::OpenListener;
 use pinfold_cluster::accounts::authority::Issued;
 use pinfold_cluster::Cluster;
-use pinfold_config::{host_port, Api, Config, Door, Env, Folder, HttpDoor, RestApiConfig};
+use pinfold_config::{host_port, Api, Config, Env, Folder, HttpListener, Listener, RestApiConfig};
 use pinfold_ipfs::Ipfs;
 use pinfold_net::lan::{self, LocalName};
 use std::net::SocketAddr;
@@ -26,13 +26,13 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// How long running requests may take to finish when their door closes.
+/// How long running requests may take to finish when their listener closes.
 const DRAIN_LIMIT: Duration = Duration::from_millis(500);
 
 /// Sends a test alert with this message. It blocks.
 pub type TestAlert = Arc<dyn Fn(String) -> Result<()> + Send + Sync>;
 
-pub struct Doors {
+pub struct Listeners {
     folder: Folder,
     cluster: Cluster,
     ipfs: Arc<dyn Ipfs>,
@@ -40,7 +40,7 @@ pub struct Doors {
     logins: Arc<Logins>,
     certificate: Arc<BoardCertificate>,
     uploads: Uploads,
-    /// What the open doors go by; locked while they change.
+    /// What the open listeners go by; locked while they change.
     config: smol::lock::Mutex<Config>,
     open: Mutex<Vec<Open>>,
     /// The REST API in the peer's folder. It stays open throughout, since reloads are asked for there.
@@ -48,7 +48,7 @@ pub struct Doors {
 }
 
 struct Open {
-    door: &'static Door,
+    listener: &'static Listener,
     server: Server,
     scheme: &'static str,
     issued_tls: bool,
@@ -62,37 +62,41 @@ pub(super) struct Backend<'p> {
     pub folder: &'p Folder,
     pub cluster: &'p Cluster,
     pub ipfs: &'p Arc<dyn Ipfs>,
-    doors: &'p Arc<Doors>,
+    listeners: &'p Arc<Listeners>,
 }
 
 impl Backend<'_> {
-    /// The way in at a door, and how to serve there. `what` is what messages call it.
-    pub(super) async fn entrance(&self, what: &str, http: &HttpDoor<'_>) -> Result<(Entrance, ServerConfig)> {
+    /// The access control of a listener, and how to serve there. `what` is what messages call it.
+    pub(super) async fn access_control(
+        &self,
+        what: &str,
+        http: &HttpListener<'_>,
+    ) -> Result<(AccessControl, ServerConfig)> {
         let configured = Tls::of(what, self.folder, http.ssl_cert_file, http.ssl_key_file).await?;
         let issued = http.issued_tls().then(|| {
             if http.listen.iter().filter_map(|address| host_port(address)?.ip()).any(|ip| ip.is_ipv6()) {
-                self.doors.certificate.include_ipv6();
+                self.listeners.certificate.include_ipv6();
             }
-            Encryption::Issued(self.doors.certificate.clone())
+            Encryption::Issued(self.listeners.certificate.clone())
         });
-        // Whom the REST API lets only read is a reader at every door that knows him.
+        // Whom the REST API lets only read is a reader at every listener that knows him.
         let readers = ReadOnly::of(self.config.restapi.as_ref());
-        let entrance = Entrance::of(http, self.folder, self.doors.logins.clone(), &readers)?;
+        let access_control = AccessControl::of(http, self.folder, self.listeners.logins.clone(), &readers)?;
         let listen = http.listen.iter().map(ToString::to_string).collect();
         let tls = configured.map(Encryption::Configured).or(issued);
-        Ok((entrance, ServerConfig { listen, tls, limits: Limits::of(&http.limits) }))
+        Ok((access_control, ServerConfig { listen, tls, limits: Limits::of(&http.limits) }))
     }
 }
 
-impl Doors {
-    /// Opens every door that speaks HTTP.
+impl Listeners {
+    /// Opens every listener that speaks HTTP.
     pub async fn open(
         config: &Config,
         folder: &Folder,
         cluster: &Cluster,
         ipfs: &Arc<dyn Ipfs>,
         test_alert: TestAlert,
-    ) -> Result<Arc<Doors>> {
+    ) -> Result<Arc<Listeners>> {
         if config.restapi.is_none() {
             log::warn!(
                 target: "cluster",
@@ -100,7 +104,7 @@ impl Doors {
                 here("`pinfold config set api.restapi.http_listen_multiaddress=/ip4/127.0.0.1/tcp/9094` adds one")
             );
         }
-        let doors = Arc::new(Doors {
+        let listeners = Arc::new(Listeners {
             folder: folder.clone(),
             cluster: cluster.clone(),
             ipfs: ipfs.clone(),
@@ -112,11 +116,11 @@ impl Doors {
             open: Mutex::default(),
             socket: Mutex::default(),
         });
-        doors.change(config, &*doors.config.lock().await).await?;
-        Ok(doors)
+        listeners.change(config, &*listeners.config.lock().await).await?;
+        Ok(listeners)
     }
 
-    /// Reopens the doors whose sections have changed in service.json. If that fails, all stay as they were.
+    /// Reopens the listeners whose sections have changed in service.json. If that fails, all stay as they were.
     pub(super) async fn reload(self: Arc<Self>) -> Result<()> {
         let mut config = self.config.lock().await;
         let folder = self.folder.clone();
@@ -134,23 +138,26 @@ impl Doors {
     }
 
     async fn change(self: &Arc<Self>, old: &Config, new: &Config) -> Result<()> {
-        fn api<'c>(config: &'c Config, door: &Door) -> Option<(Api<'c>, Option<&'c Vec<String>>)> {
-            let http = config.http_doors().find(|http| http.door.section == door.section)?;
+        fn api<'c>(config: &'c Config, listener: &Listener) -> Option<(Api<'c>, Option<&'c Vec<String>>)> {
+            let http = config.http_listeners().find(|http| http.listener.section == listener.section)?;
             Some((http.api, config.restapi.as_ref().map(|api| &api.read_only_users)))
         }
-        let changed: Vec<Open> =
-            self.open.lock().extract_if(.., |open| api(old, open.door) != api(new, open.door)).collect();
+        let changed: Vec<Open> = self
+            .open
+            .lock()
+            .extract_if(.., |open| api(old, open.listener) != api(new, open.listener))
+            .collect();
         close(changed.into_iter().map(|open| open.server)).await;
-        for http in new.http_doors().collect::<Vec<_>>() {
-            let (door, section) = (http.door, http.door.section);
+        for http in new.http_listeners().collect::<Vec<_>>() {
+            let (listener, section) = (http.listener, http.listener.section);
             if self.with_server(section, |_| ()).is_some() {
                 continue;
             }
             match self.open_one(&http, new).await {
                 Ok(open) => self.open.lock().push(open),
-                Err(error) if door.is_needed => return Err(error.context(section)),
+                Err(error) if listener.is_needed => return Err(error.context(section)),
                 Err(error) => {
-                    let key = door.path();
+                    let key = listener.path();
                     let fix = match new.variable(&key) {
                         Some(variable) => {
                             format!("{variable}=/ip4/127.0.0.1/tcp/PORT moves it to another port")
@@ -166,9 +173,14 @@ impl Doors {
         Ok(())
     }
 
-    async fn open_one(self: &Arc<Self>, http: &HttpDoor<'_>, config: &Config) -> Result<Open> {
-        let backend =
-            &Backend { config, folder: &self.folder, cluster: &self.cluster, ipfs: &self.ipfs, doors: self };
+    async fn open_one(self: &Arc<Self>, http: &HttpListener<'_>, config: &Config) -> Result<Open> {
+        let backend = &Backend {
+            config,
+            folder: &self.folder,
+            cluster: &self.cluster,
+            ipfs: &self.ipfs,
+            listeners: self,
+        };
         let server = match http.api {
             Api::Rest(section) => start_rest(http, section, backend).await,
             Api::Proxy(section) => proxy::start(http, section, backend).await,
@@ -181,16 +193,22 @@ impl Doors {
         let everywhere = server.local_addrs().into_iter().find(|at| is_announced && at.ip().is_unspecified());
         let name =
             everywhere.and_then(|at| LocalName::announce(&lan::label(&config.cluster.peername), at.port()));
-        Ok(Open { door: http.door, server, scheme: http.scheme(), issued_tls: http.issued_tls(), name })
+        Ok(Open {
+            listener: http.listener,
+            server,
+            scheme: http.scheme(),
+            issued_tls: http.issued_tls(),
+            name,
+        })
     }
 
     /// Looks at the server of a section, if it is open.
     pub fn with_server<T>(&self, section: &str, look: impl FnOnce(&Server) -> T) -> Option<T> {
-        self.open.lock().iter().find(|open| open.door.section == section).map(|open| look(&open.server))
+        self.open.lock().iter().find(|open| open.listener.section == section).map(|open| look(&open.server))
     }
 
-    /// The doors that listen on the network.
-    pub fn reachable(&self) -> Vec<OpenDoor> {
+    /// The listeners that listen on the network.
+    pub fn reachable(&self) -> Vec<OpenListener> {
         let (ips, all) = (lan::addresses(), self.open.lock());
         let name = all.iter().find_map(|open| open.name.as_ref());
         let concrete = |at: &SocketAddr| match at.ip().is_unspecified() {
@@ -201,12 +219,12 @@ impl Doors {
                 .collect(),
             false => vec![*at],
         };
-        let shown = |Open { door, server, scheme, .. }: &Open| {
+        let shown = |Open { listener, server, scheme, .. }: &Open| {
             let beyond: Vec<SocketAddr> =
                 server.local_addrs().into_iter().filter(|at| !at.ip().is_loopback()).collect();
             let port = beyond.first()?.port();
-            Some(OpenDoor {
-                section: door.section.to_owned(),
+            Some(OpenListener {
+                section: listener.section.to_owned(),
                 by_name: name.map(|local| format!("{scheme}://{}:{port}", local.name)),
                 by_address: beyond.iter().flat_map(concrete).map(|at| format!("{scheme}://{at}")).collect(),
             })
@@ -214,7 +232,7 @@ impl Doors {
         all.iter().filter_map(shown).collect()
     }
 
-    /// The certificate from the cluster, if a door shows it.
+    /// The certificate from the cluster, if a listener shows it.
     pub(super) async fn certificate(&self) -> Result<Issued> {
         if !self.open.lock().iter().any(|open| open.issued_tls) {
             return Err(Error::not_found("this board uses no certificate from the cluster"));
@@ -236,11 +254,15 @@ fn close(servers: impl Iterator<Item = Server>) -> impl std::future::Future<Outp
 }
 
 /// Starts the REST API on its addresses, and the first time also in the peer's folder.
-async fn start_rest(http: &HttpDoor<'_>, config: &RestApiConfig, backend: &Backend<'_>) -> Result<Server> {
-    let doors = backend.doors;
-    let (entrance, served) = backend.entrance("REST API", http).await?;
-    let front = Front::new(http.door.section, config, entrance)?;
-    if front.is_open() {
+async fn start_rest(
+    http: &HttpListener<'_>,
+    config: &RestApiConfig,
+    backend: &Backend<'_>,
+) -> Result<Server> {
+    let listeners = backend.listeners;
+    let (access_control, served) = backend.access_control("REST API", http).await?;
+    let middleware = Middleware::new(http.listener.section, config, access_control)?;
+    if middleware.is_open() {
         log::warn!(
             target: "restapi",
             "{}",
@@ -251,19 +273,21 @@ async fn start_rest(http: &HttpDoor<'_>, config: &RestApiConfig, backend: &Backe
             )
         );
     }
-    let rest = |front| Rest::new(doors.cluster.clone(), front, doors.uploads.clone(), Arc::downgrade(doors));
-    let own = doors.folder.api_socket().filter(|_| doors.socket.lock().is_none());
-    let own = own.map(|path| (path, rest(front.for_owner())));
+    let rest = |middleware| {
+        Rest::new(listeners.cluster.clone(), middleware, listeners.uploads.clone(), Arc::downgrade(listeners))
+    };
+    let own = listeners.folder.api_socket().filter(|_| listeners.socket.lock().is_none());
+    let own = own.map(|path| (path, rest(middleware.for_owner())));
     let limits = served.limits.clone();
-    let server = Server::bind(served, Arc::new(rest(front))).await?;
+    let server = Server::bind(served, Arc::new(rest(middleware))).await?;
     if let Some((path, rest)) = own {
         let socket = start_own(&path, rest, limits).await;
-        *doors.socket.lock() = socket;
+        *listeners.socket.lock() = socket;
     }
     Ok(server)
 }
 
-/// Serves the REST API on the socket of the peer's folder, to which the folder itself keeps the door: nobody is asked for a
+/// Serves the REST API on the socket of the peer's folder, to which the folder itself controls access: nobody is asked for a
 /// password there. Where no socket can be made the commands take the way of all others.
 async fn start_own(path: &Path, rest: Rest, limits: Limits) -> Option<Server> {
     let listen = vec![format!("/unix{}", path.display())];

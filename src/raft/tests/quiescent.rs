@@ -15,9 +15,9 @@ fn idle_cluster(switch: &Arc<Switch>, current: usize) -> Vec<Peer> {
 }
 
 /// Waits until the leader has announced so many more rests to both followers.
-fn wait_rests(switch: &Switch, rests: usize) {
-    let before = switch.rests.load(Ordering::Relaxed);
-    until("the cluster rests", || switch.rests.load(Ordering::Relaxed) >= before + 2 * rests);
+fn wait_quiesces(switch: &Switch, quiesces: usize) {
+    let before = switch.quiesces.load(Ordering::Relaxed);
+    until("the cluster rests", || switch.quiesces.load(Ordering::Relaxed) >= before + 2 * quiesces);
 }
 
 fn leader(peers: &[Peer]) -> &Peer {
@@ -30,10 +30,10 @@ fn leader(peers: &[Peer]) -> &Peer {
 fn an_idle_cluster_rests_without_an_election_and_wakes_for_a_write() {
     let switch = Arc::new(Switch::default());
     let peers = idle_cluster(&switch, 3);
-    wait_rests(&switch, 2);
+    wait_quiesces(&switch, 2);
     let steps = || peers.iter().map(|peer| peer.consensus.beats()).collect::<Vec<_>>();
     let (term, steps_before, began) = (peers[0].consensus.status().term, steps(), Instant::now());
-    wait_rests(&switch, 4);
+    wait_quiesces(&switch, 4);
     assert!(began.elapsed() > Duration::from_secs(2), "a rest is as long as announced");
     for (before, after) in steps_before.into_iter().zip(steps()) {
         // Awake, a peer would turn twenty times in each of the four intervals.
@@ -49,12 +49,12 @@ fn an_idle_cluster_rests_without_an_election_and_wakes_for_a_write() {
 fn a_leader_that_falls_silent_while_resting_is_replaced_and_nobody_else_can_prolong_its_rest() {
     let switch = Arc::new(Switch::default());
     let peers = idle_cluster(&switch, 3);
-    wait_rests(&switch, 1);
+    wait_quiesces(&switch, 1);
     let old = leader(&peers);
     let Status { cluster_id, term, .. } = old.consensus.status();
     switch.deaf.lock().insert(old.id);
     let others: Vec<&Peer> = peers.iter().filter(|peer| peer.id != old.id).collect();
-    let rest = Body::Rest { term, length: Duration::from_secs(3_600) };
+    let rest = Body::Quiesce { term, length: Duration::from_secs(3_600) };
     until("another one leads", || {
         for (from, to) in [(others[0], others[1]), (others[1], others[0])] {
             for claimed in [from.raft_id, old.raft_id] {
@@ -75,7 +75,7 @@ fn a_cluster_rests_although_a_follower_is_off() {
     let off = peers.iter().find(|peer| peer.id != leader(&peers).id).expect("a follower");
     switch.deaf.lock().insert(off.id);
     block_on(leader(&peers).consensus.propose(pin(1))).unwrap();
-    wait_rests(&switch, 2);
+    wait_quiesces(&switch, 2);
     switch.deaf.lock().clear();
     until("it has caught up", || count(off) == 1);
 }
@@ -87,5 +87,5 @@ fn a_cluster_with_a_member_of_an_older_release_does_not_rest() {
     // Each heartbeat is four frames, and a rest would follow the sixtieth.
     let before = switch.frames.load(Ordering::Relaxed);
     until("many heartbeats", || switch.frames.load(Ordering::Relaxed) > before + 4 * 100);
-    assert_eq!(switch.rests.load(Ordering::Relaxed), 0);
+    assert_eq!(switch.quiesces.load(Ordering::Relaxed), 0);
 }

@@ -1,4 +1,4 @@
-//! The pump: the task that feeds the driver and lets it turn, and the one that speaks for it meanwhile.
+//! The Raft loop: the task that feeds the driver and lets it turn, and the one that speaks for it meanwhile.
 //!
 //! It waits for the first input or the next tick, takes everything that has arrived since, and only then turns
 //! the driver once. That *is* the group commit: while one batch is being flushed, the next one gathers.
@@ -12,7 +12,7 @@
 use super::driver::{Driver, Input, Outlet, NEWS_WAIT};
 use super::inbox::{Inbox, Mail};
 use super::presence::{Presence, Watch};
-use super::rest::{self, Idleness};
+use super::quiescence::{self, Idleness};
 use super::settings::RaftSettings;
 use super::snapshot::{self, SnapshotRequest};
 use super::storage::Failure;
@@ -28,7 +28,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-pub(super) struct Pump {
+pub(super) struct RaftLoop {
     driver: Driver,
     inbox: Arc<Inbox>,
     pipes: Pipes,
@@ -38,17 +38,17 @@ pub(super) struct Pump {
     /// Whether the driver has more to do without any input.
     more: bool,
     idleness: Idleness,
-    /// The rest that is under way: who announced it, and when the heartbeat after it is overdue.
-    rest: Option<(RaftId, Instant)>,
+    /// The quiescence that is under way: who announced it, and when the heartbeat after it is overdue.
+    quiescence: Option<(RaftId, Instant)>,
 }
 
-/// Closed when the state is flushed, for whoever asked the pump to stop.
+/// Closed when the state is flushed, for whoever asked the Raft loop to stop.
 type Stopped = async_channel::Sender<()>;
 
-impl Pump {
-    pub(super) fn new(driver: Driver, settings: &RaftSettings, inner: &Arc<Inner>) -> Pump {
+impl RaftLoop {
+    pub(super) fn new(driver: Driver, settings: &RaftSettings, inner: &Arc<Inner>) -> RaftLoop {
         let (shared, state) = (inner.shared.clone(), inner.state.clone());
-        Pump {
+        RaftLoop {
             driver,
             inbox: inner.inbox.clone(),
             pipes: Pipes { inner: Arc::downgrade(inner), shared, state },
@@ -57,14 +57,14 @@ impl Pump {
             next_tick: Instant::now() + settings.tick,
             more: true,
             idleness: Idleness::new(settings),
-            rest: None,
+            quiescence: None,
         }
     }
 
     /// Runs until it is stopped, fails, or nobody holds a handle any more.
     pub(super) async fn run(mut self, failure: Failure) {
-        let ended = AssertUnwindSafe(self.pump()).catch_unwind().await;
-        let Pump { mut driver, inbox, pipes: Pipes { shared, state, .. }, .. } = self;
+        let ended = AssertUnwindSafe(self.raft_loop()).catch_unwind().await;
+        let RaftLoop { mut driver, inbox, pipes: Pipes { shared, state, .. }, .. } = self;
         let kept = failure.lock().take();
         let ended = match (ended, kept) {
             (Ok(Err(error)), _) | (Err(_), Some(error)) => Err(error),
@@ -75,7 +75,7 @@ impl Pump {
         };
         // Nobody speaks for a driver that does not come back.
         shared.step(Presence::default());
-        shared.set_resting(false);
+        shared.set_quiescent(false);
         runtime::unblock(move || {
             let (error, stopped) = match ended {
                 Ok(stopped) => match state.flush() {
@@ -97,7 +97,7 @@ impl Pump {
         .await;
     }
 
-    async fn pump(&mut self) -> Result<Option<Stopped>> {
+    async fn raft_loop(&mut self) -> Result<Option<Stopped>> {
         // A lone voter commits its first entry in this turn. A read that came before it would be dropped by raft-rs, and
         // repeated only some ticks later.
         runtime::in_place(|| self.work(1, Vec::new()))?;
@@ -124,7 +124,7 @@ impl Pump {
         let mut until = self.next_tick + self.tick * (ticks - 1);
         if owes_news {
             until = until.min(Instant::now() + NEWS_WAIT);
-        } else if let Some((_, overdue)) = self.rest.filter(|_| !self.driver.leads()) {
+        } else if let Some((_, overdue)) = self.quiescence.filter(|_| !self.driver.leads()) {
             // The leader's heartbeat wakes us anyway.
             until = until.max(overdue);
         }
@@ -149,7 +149,7 @@ impl Pump {
         for letter in mail {
             match letter {
                 Mail::Input(input) => {
-                    if rest::ends_rest(&input, status.raft_id, status.leader) {
+                    if quiescence::ends_quiescence(&input, status.raft_id, status.leader) {
                         announced = None;
                         self.end_rest();
                     } else if let Input::Frame(sender, frame) = &input {
@@ -166,17 +166,17 @@ impl Pump {
         let now = Instant::now();
         if now >= self.next_tick {
             self.pass_tick()?;
-            // A pump that slept too long (a paused machine, a slow disk) does not make up for lost ticks:
+            // A loop that slept too long (a paused machine, a slow disk) does not make up for lost ticks:
             // a burst of them would look like a leader's silence.
             self.next_tick = self.next_tick.max(now);
         }
         self.more = self.driver.turn(&mut self.pipes)?;
         self.pipes.shared.publish(&self.driver);
         if self.next_tick > first_tick && self.driver.has_just_beaten() {
-            announced = self.idleness.heartbeat(self.driver.calm());
+            announced = self.idleness.heartbeat(self.driver.idle_state());
             match announced {
                 Some(length) => self.driver.announce_rest(length, &mut self.pipes),
-                None => self.set_rest(None),
+                None => self.set_quiescence(None),
             }
         }
         self.note_rest(announced.zip(status.leader), now);
@@ -191,30 +191,30 @@ impl Pump {
         Ok(())
     }
 
-    /// Begins the rest that this leader has just announced, and ends one that is over or whose leader is gone.
+    /// Begins the quiescence that this leader has just announced, and ends one that is over or whose leader is gone.
     fn note_rest(&mut self, announced: Option<(Duration, RaftId)>, now: Instant) {
         if let Some((length, leader)) = announced {
-            let end = now + length.min(rest::LONGEST);
+            let end = now + length.min(quiescence::LONGEST);
             self.next_tick = end + self.tick;
-            self.set_rest(Some((leader, end + 2 * self.heartbeat)));
+            self.set_quiescence(Some((leader, end + 2 * self.heartbeat)));
         }
         let is_over = |(leader, overdue)| now >= overdue || Some(leader) != self.driver.status().leader;
-        if self.rest.is_some_and(is_over) {
+        if self.quiescence.is_some_and(is_over) {
             self.end_rest();
         }
     }
 
     fn end_rest(&mut self) {
         self.idleness.end();
-        if self.rest.is_some() {
+        if self.quiescence.is_some() {
             self.next_tick = self.next_tick.min(Instant::now() + self.tick);
-            self.set_rest(None);
+            self.set_quiescence(None);
         }
     }
 
-    fn set_rest(&mut self, rest: Option<(RaftId, Instant)>) {
-        self.rest = rest;
-        self.pipes.shared.set_resting(rest.is_some());
+    fn set_quiescence(&mut self, quiescence: Option<(RaftId, Instant)>) {
+        self.quiescence = quiescence;
+        self.pipes.shared.set_quiescent(quiescence.is_some());
     }
 }
 

@@ -1,7 +1,7 @@
-//! The table of doors: every port that a peer opens, and who may come in by it.
+//! The table of listeners: every port that a peer opens, and who may come in by it.
 //!
 //! Ports for a fresh folder, the checks of service.json, the doctor, the watch over certificates, the daemon that opens them
-//! and `docs/api.md` read this table. A new door is a row here and an [`Api`] behind it.
+//! and `docs/api.md` read this table. A new listener is a row here and an [`Api`] behind it.
 
 use super::keys::{GatewayConfig, IpfsProxyConfig, IpfsSection, MetricsSection, RestApiConfig};
 use super::reach::is_local;
@@ -38,7 +38,7 @@ impl Admits {
     }
 }
 
-/// Who has to log in at a door.
+/// Who has to log in at a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Login {
     Nobody,
@@ -63,7 +63,7 @@ macro_rules! login_keys {
     };
 }
 
-pub struct Door {
+pub struct Listener {
     /// Its section of service.json.
     pub section: &'static str,
     /// The key of its addresses in there.
@@ -88,8 +88,8 @@ pub struct Door {
 }
 
 /// All of them, in the order in which they are opened and told.
-pub static DOORS: [Door; 8] = [
-    Door {
+pub static LISTENERS: [Listener; 8] = [
+    Listener {
         section: "cluster",
         key: "listen_multiaddress",
         port: 9096,
@@ -103,7 +103,7 @@ pub static DOORS: [Door; 8] = [
         api: |_| None,
         login_keys: |_| None,
     },
-    Door {
+    Listener {
         section: "api.restapi",
         key: "http_listen_multiaddress",
         port: 9094,
@@ -117,7 +117,7 @@ pub static DOORS: [Door; 8] = [
         api: |config| config.restapi.as_ref().map(Api::Rest),
         login_keys: |config| login_keys!(config.restapi.as_mut()),
     },
-    Door {
+    Listener {
         section: "api.ipfsproxy",
         key: "listen_multiaddress",
         port: 9095,
@@ -131,7 +131,7 @@ pub static DOORS: [Door; 8] = [
         api: |config| config.ipfsproxy.as_ref().map(Api::Proxy),
         login_keys: |config| login_keys!(config.ipfsproxy.as_mut()),
     },
-    Door {
+    Listener {
         section: "api.gateway",
         key: "http_listen_multiaddress",
         port: 8080,
@@ -145,7 +145,7 @@ pub static DOORS: [Door; 8] = [
         api: |config| config.gateway.as_ref().map(Api::Gateway),
         login_keys: |config| login_keys!(config.gateway.as_mut()),
     },
-    Door {
+    Listener {
         section: "api.pinsvcapi",
         key: "http_listen_multiaddress",
         port: 9097,
@@ -159,7 +159,7 @@ pub static DOORS: [Door; 8] = [
         api: |config| config.pinsvcapi.as_ref().map(Api::Pinning),
         login_keys: |config| login_keys!(config.pinsvcapi.as_mut()),
     },
-    Door {
+    Listener {
         section: "observations.metrics",
         key: "prometheus_endpoint",
         port: 8888,
@@ -179,7 +179,7 @@ pub static DOORS: [Door; 8] = [
         },
         login_keys: |config| login_keys!(Some(&mut config.observations.metrics)),
     },
-    Door {
+    Listener {
         section: "ipfs_connector.embedded",
         key: "listen_multiaddress",
         port: 4001,
@@ -196,7 +196,7 @@ pub static DOORS: [Door; 8] = [
         api: |_| None,
         login_keys: |_| None,
     },
-    Door {
+    Listener {
         section: "ipfs_connector.embedded",
         key: "public_listen_multiaddress",
         port: 4002,
@@ -217,7 +217,7 @@ pub static DOORS: [Door; 8] = [
     },
 ];
 
-impl Door {
+impl Listener {
     /// The whole name of the key of its addresses.
     pub fn path(&self) -> String {
         format!("{}.{}", self.section, self.key)
@@ -229,7 +229,7 @@ impl Door {
     }
 }
 
-/// What answers behind a door that speaks HTTP, with its section of service.json.
+/// What answers behind a listener that speaks HTTP, with its section of service.json.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Api<'c> {
     Rest(&'c RestApiConfig),
@@ -239,10 +239,10 @@ pub enum Api<'c> {
     Figures(&'c MetricsSection),
 }
 
-/// A door that speaks HTTP, and what all their sections say alike.
+/// A listener that speaks HTTP, and what all their sections say alike.
 #[derive(Clone, Copy)]
-pub struct HttpDoor<'c> {
-    pub door: &'static Door,
+pub struct HttpListener<'c> {
+    pub listener: &'static Listener,
     pub api: Api<'c>,
     pub listen: &'c [Multiaddr],
     /// Its certificate; empty without TLS.
@@ -263,7 +263,7 @@ pub struct HttpDoor<'c> {
     pub limits: HttpLimits,
 }
 
-/// How much a door that speaks HTTP puts up with. Zero times stand for the usual ones.
+/// How much a listener that speaks HTTP puts up with. Zero times stand for the usual ones.
 #[derive(Clone, Copy, Debug)]
 pub struct HttpLimits {
     pub max_connections: u32,
@@ -301,11 +301,11 @@ macro_rules! limits {
     };
 }
 
-impl<'c> HttpDoor<'c> {
-    fn of(door: &'static Door, api: Api<'c>) -> HttpDoor<'c> {
+impl<'c> HttpListener<'c> {
+    fn of(listener: &'static Listener, api: Api<'c>) -> HttpListener<'c> {
         match api {
-            Api::Rest(section) | Api::Pinning(section) => HttpDoor {
-                door,
+            Api::Rest(section) | Api::Pinning(section) => HttpListener {
+                listener,
                 api,
                 listen: &section.http_listen_multiaddress,
                 ssl_cert_file: &section.ssl_cert_file,
@@ -319,8 +319,8 @@ impl<'c> HttpDoor<'c> {
                 log_file: &section.http_log_file,
                 limits: limits!(section, section.read_timeout),
             },
-            Api::Proxy(section) => HttpDoor {
-                door,
+            Api::Proxy(section) => HttpListener {
+                listener,
                 api,
                 listen: &section.listen_multiaddress,
                 ssl_cert_file: "",
@@ -334,8 +334,8 @@ impl<'c> HttpDoor<'c> {
                 log_file: &section.log_file,
                 limits: limits!(section, section.read_timeout),
             },
-            Api::Gateway(section) => HttpDoor {
-                door,
+            Api::Gateway(section) => HttpListener {
+                listener,
                 api,
                 listen: &section.http_listen_multiaddress,
                 ssl_cert_file: &section.ssl_cert_file,
@@ -350,8 +350,8 @@ impl<'c> HttpDoor<'c> {
                 log_file: &section.http_log_file,
                 limits: limits!(section, Duration::ZERO),
             },
-            Api::Figures(section) => HttpDoor {
-                door,
+            Api::Figures(section) => HttpListener {
+                listener,
                 api,
                 listen: &section.prometheus_endpoint,
                 ssl_cert_file: &section.ssl_cert_file,
@@ -399,26 +399,26 @@ impl<'c> HttpDoor<'c> {
 }
 
 impl Config {
-    /// Whether this peer opens a door for which it has a section.
-    fn opens(&self, door: &Door) -> bool {
-        door.on_witness || !self.consensus.witness
+    /// Whether this peer opens a listener for which it has a section.
+    fn opens(&self, listener: &Listener) -> bool {
+        listener.on_witness || !self.consensus.witness
     }
 
-    /// The doors that this peer opens, with their addresses.
-    pub fn doors(&self) -> Vec<(&'static Door, Vec<Multiaddr>)> {
+    /// The listeners that this peer opens, with their addresses.
+    pub fn listeners(&self) -> Vec<(&'static Listener, Vec<Multiaddr>)> {
         let mut config = self.clone();
-        let open = DOORS.iter().filter(|door| self.opens(door));
-        open.filter_map(|door| Some((door, door.addresses(&mut config)?.clone()))).collect()
+        let open = LISTENERS.iter().filter(|listener| self.opens(listener));
+        open.filter_map(|listener| Some((listener, listener.addresses(&mut config)?.clone()))).collect()
     }
 
-    /// The doors that have a section and speak HTTP.
-    pub(super) fn http_sections(&self) -> impl Iterator<Item = HttpDoor<'_>> {
-        DOORS.iter().filter_map(|door| Some(HttpDoor::of(door, (door.api)(self)?)))
+    /// The listeners that have a section and speak HTTP.
+    pub(super) fn http_sections(&self) -> impl Iterator<Item = HttpListener<'_>> {
+        LISTENERS.iter().filter_map(|listener| Some(HttpListener::of(listener, (listener.api)(self)?)))
     }
 
     /// Those of them that this peer opens.
-    pub fn http_doors(&self) -> impl Iterator<Item = HttpDoor<'_>> {
-        self.http_sections().filter(|http| self.opens(http.door))
+    pub fn http_listeners(&self) -> impl Iterator<Item = HttpListener<'_>> {
+        self.http_sections().filter(|http| self.opens(http.listener))
     }
 }
 
@@ -439,14 +439,14 @@ mod tests {
             ..Config::default()
         };
         config.observations.metrics.enable_stats = true;
-        for door in &DOORS {
-            let addresses = door.addresses(&mut config).expect(door.section);
-            assert_eq!(host_port(&addresses[0]).expect("TCP").port, door.port, "{}", door.section);
-            assert!(keys().iter().any(|key| key.path == door.path()), "{}", door.path());
+        for listener in &LISTENERS {
+            let addresses = listener.addresses(&mut config).expect(listener.section);
+            assert_eq!(host_port(&addresses[0]).expect("TCP").port, listener.port, "{}", listener.section);
+            assert!(keys().iter().any(|key| key.path == listener.path()), "{}", listener.path());
         }
-        assert_eq!(config.doors().len(), DOORS.len());
+        assert_eq!(config.listeners().len(), LISTENERS.len());
         config.consensus.witness = true;
-        let open: Vec<&str> = config.doors().iter().map(|(door, _)| door.name).collect();
+        let open: Vec<&str> = config.listeners().iter().map(|(listener, _)| listener.name).collect();
         assert_eq!(open, ["cluster", "API", "pinning", "metrics"]);
     }
 }

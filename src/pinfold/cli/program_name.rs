@@ -13,7 +13,7 @@ use std::path::{Path, PathBuf};
 
 /// One of the three programs this executable can be.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Face {
+pub enum ProgramName {
     /// `pinfold`: everything.
     Pinfold,
     /// `ipfs-cluster-service`.
@@ -22,34 +22,34 @@ pub enum Face {
     Ctl,
 }
 
-impl Face {
-    pub fn of(argv0: &str) -> Face {
+impl ProgramName {
+    pub fn of(argv0: &str) -> ProgramName {
         match Path::new(argv0).file_name().and_then(|n| n.to_str()) {
-            Some("ipfs-cluster-service") => Face::Service,
-            Some("ipfs-cluster-ctl") => Face::Ctl,
-            _ => Face::Pinfold,
+            Some("ipfs-cluster-service") => ProgramName::Service,
+            Some("ipfs-cluster-ctl") => ProgramName::Ctl,
+            _ => ProgramName::Pinfold,
         }
     }
 
     pub fn name(self) -> &'static str {
         match self {
-            Face::Pinfold => "pinfold",
-            Face::Service => "ipfs-cluster-service",
-            Face::Ctl => "ipfs-cluster-ctl",
+            ProgramName::Pinfold => "pinfold",
+            ProgramName::Service => "ipfs-cluster-service",
+            ProgramName::Ctl => "ipfs-cluster-ctl",
         }
     }
 
     /// The folder that is used when none is named: in the home folder, as `$HOME` says.
     pub fn default_folder(self) -> PathBuf {
         let home = std::env::var_os("HOME").map_or_else(|| PathBuf::from("."), PathBuf::from);
-        home.join(if self == Face::Pinfold { ".pinfold" } else { ".ipfs-cluster" })
+        home.join(if self == ProgramName::Pinfold { ".pinfold" } else { ".ipfs-cluster" })
     }
 
     /// Where a command works that names no folder, neither itself nor by a variable (as [`pinfold_config::Folder::find`]
     /// has it).
     fn usual_folder(self) -> PathBuf {
         let (own, service) = (self.default_folder(), Path::new(SERVICE_FOLDER));
-        match self == Face::Pinfold && service.is_dir() && !own.join("service.json").exists() {
+        match self == ProgramName::Pinfold && service.is_dir() && !own.join("service.json").exists() {
             true => service.to_owned(),
             false => own,
         }
@@ -57,20 +57,22 @@ impl Face {
 
     /// Whoever called this program for the peer in `folder`, as messages address him.
     pub fn reader(self, folder: &Path) -> Reader {
-        let usual = |face: Face| Some(Place::folder(&std::path::absolute(face.usual_folder()).ok()?));
-        self.reads(usual(self), usual(Face::Pinfold), Place::folder(folder))
+        let usual = |program_name: ProgramName| {
+            Some(Place::folder(&std::path::absolute(program_name.usual_folder()).ok()?))
+        };
+        self.reads(usual(self), usual(ProgramName::Pinfold), Place::folder(folder))
     }
 
     /// The same for a command that asks a peer.
     pub fn client_reader(self, globals: &Globals) -> Reader {
-        let folder = Face::Pinfold.usual_folder();
+        let folder = ProgramName::Pinfold.usual_folder();
         let default = Place::Host(DEFAULT_HOST.into());
         let pinfolds = match folder.join("service.json").is_file() {
             true => Place::folder(&folder),
             false => default.clone(),
         };
         // ipfs-cluster-ctl looks into no folder that is not named.
-        let usual = if self == Face::Pinfold { pinfolds.clone() } else { default };
+        let usual = if self == ProgramName::Pinfold { pinfolds.clone() } else { default };
         let place = match (&globals.host, &globals.config) {
             (Some(host), _) => {
                 let https = if globals.https { " --https" } else { "" };
@@ -86,12 +88,13 @@ impl Face {
 
     fn reads(self, usual: Option<Place>, pinfolds: Option<Place>, place: Place) -> Reader {
         let has: fn(&str) -> bool = match self {
-            Face::Pinfold => |_| true,
-            Face::Service => |words| Face::Service.find(words).is_some(),
-            Face::Ctl => |words| Face::Ctl.find(words).is_some(),
+            ProgramName::Pinfold => |_| true,
+            ProgramName::Service => |words| ProgramName::Service.find(words).is_some(),
+            ProgramName::Ctl => |words| ProgramName::Ctl.find(words).is_some(),
         };
-        let asks =
-            |words: &str| Face::Pinfold.find(words).is_some_and(|command| command.side == Side::Client);
+        let asks = |words: &str| {
+            ProgramName::Pinfold.find(words).is_some_and(|command| command.side == Side::Client)
+        };
         Reader { program: self.name(), has, asks, usual, pinfolds, place }
     }
 
@@ -109,7 +112,7 @@ impl Face {
 
     /// The exit code for a command line that cannot be understood.
     pub fn usage_exit(self) -> u8 {
-        if self == Face::Pinfold {
+        if self == ProgramName::Pinfold {
             2
         } else {
             1
@@ -123,17 +126,19 @@ mod tests {
 
     #[test]
     fn a_program_has_the_commands_of_its_table() {
-        let has = |face: Face, words: &str| face.find(words).is_some();
+        let has = |program_name: ProgramName, words: &str| program_name.find(words).is_some();
         for words in ["state cleanup", "state import pins.json", "daemon --bootstrap ADDRESS"] {
             assert!(
-                has(Face::Service, words) && has(Face::Pinfold, words) && !has(Face::Ctl, words),
+                has(ProgramName::Service, words)
+                    && has(ProgramName::Pinfold, words)
+                    && !has(ProgramName::Ctl, words),
                 "{words}"
             );
         }
         for words in ["state", "state recover", "join TOKEN", "config check", ""] {
-            assert!(!has(Face::Service, words), "{words}");
+            assert!(!has(ProgramName::Service, words), "{words}");
         }
-        assert!(has(Face::Ctl, "peers rm 12D3") && !has(Face::Ctl, "drain 12D3"));
+        assert!(has(ProgramName::Ctl, "peers rm 12D3") && !has(ProgramName::Ctl, "drain 12D3"));
     }
 
     #[test]
@@ -143,22 +148,30 @@ mod tests {
             config: config.map(str::to_owned),
             ..Globals::default()
         };
-        let own = |face: Face, globals: &Globals, words: &str| face.client_reader(globals).own(words);
+        let own = |program_name: ProgramName, globals: &Globals, words: &str| {
+            program_name.client_reader(globals).own(words)
+        };
         let attic = Globals { https: true, ..asked(Some("attic"), Some("/x")) };
-        assert_eq!(own(Face::Pinfold, &attic, "peers rm p1"), "pinfold --host attic --https peers rm p1");
-        assert_eq!(own(Face::Pinfold, &attic, "invite"), "pinfold invite");
-        assert_eq!(own(Face::Ctl, &asked(None, Some("/x")), "drain p1"), "pinfold -c /x drain p1");
-        assert_eq!(own(Face::Ctl, &asked(None, Some("/x")), "status"), "ipfs-cluster-ctl -c /x status");
-        assert_eq!(own(Face::Ctl, &asked(None, None), "status"), "ipfs-cluster-ctl status");
-        assert_eq!(own(Face::Pinfold, &asked(None, None), "ls"), "pinfold ls");
+        assert_eq!(
+            own(ProgramName::Pinfold, &attic, "peers rm p1"),
+            "pinfold --host attic --https peers rm p1"
+        );
+        assert_eq!(own(ProgramName::Pinfold, &attic, "invite"), "pinfold invite");
+        assert_eq!(own(ProgramName::Ctl, &asked(None, Some("/x")), "drain p1"), "pinfold -c /x drain p1");
+        assert_eq!(
+            own(ProgramName::Ctl, &asked(None, Some("/x")), "status"),
+            "ipfs-cluster-ctl -c /x status"
+        );
+        assert_eq!(own(ProgramName::Ctl, &asked(None, None), "status"), "ipfs-cluster-ctl status");
+        assert_eq!(own(ProgramName::Pinfold, &asked(None, None), "ls"), "pinfold ls");
     }
 
     #[test]
     fn the_face_is_the_last_part_of_the_program_name() {
-        assert_eq!(Face::of("/usr/bin/ipfs-cluster-ctl"), Face::Ctl);
-        assert_eq!(Face::of("ipfs-cluster-service"), Face::Service);
+        assert_eq!(ProgramName::of("/usr/bin/ipfs-cluster-ctl"), ProgramName::Ctl);
+        assert_eq!(ProgramName::of("ipfs-cluster-service"), ProgramName::Service);
         for other in ["pinfold", "./target/debug/pinfold", "ipfs-cluster-follow", ""] {
-            assert_eq!(Face::of(other), Face::Pinfold, "{other}");
+            assert_eq!(ProgramName::of(other), ProgramName::Pinfold, "{other}");
         }
     }
 }

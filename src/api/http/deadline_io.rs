@@ -1,18 +1,18 @@
-//! The gate between a socket and hyper: the deadlines hyper does not keep, and trailers for everybody.
+//! The layer between a socket and hyper: the deadlines hyper does not keep, and trailers for everybody.
 //!
 //! *Deadlines.* A connection that sends nothing, half a request head, or does not read its answer must not
-//! hold its place for ever. The gate knows whether a head is under way because it watches the bytes go by:
+//! hold its place for ever. This layer knows whether a head is under way because it watches the bytes go by:
 //! the first byte of a head starts the head deadline, silence between requests is bounded by the idle
 //! deadline, and a blocked write by the write deadline. (Silence inside a body is [`Body`](super::Body)'s.)
 //!
 //! *Trailers.* hyper sends a declared trailer only to clients whose request said `TE: trailers`. ipfs-cluster
-//! sends `X-Stream-Error` to all, and its clients never ask. So the gate adds that header line after each
+//! sends `X-Stream-Error` to all, and its clients never ask. So this layer adds that header line after each
 //! request line. To find the next request line it follows `Content-Length`; a chunked or otherwise unusual
 //! request makes it stop looking ([`Connection::is_opaque`]), and the server then closes the connection after
-//! that answer. A client that confuses the gate confuses only the reading of its own stream: hyper stays the
+//! that answer. A client that confuses this layer confuses only the reading of its own stream: hyper stays the
 //! only one that decides where a request ends.
 //!
-//! *Long queries.* Where a server takes them, the gate takes out of a request line what is too long for hyper, see
+//! *Long queries.* Where a server takes them, this layer takes out of a request line what is too long for hyper, see
 //! [`long`](super::long).
 //!
 //! It must never: change, hold back or drop any other byte of what the client sent.
@@ -118,7 +118,7 @@ impl Connection {
         self.opaque.store(true, Ordering::Relaxed);
     }
 
-    /// Whether the gate lost sight of where the next request begins.
+    /// Whether this layer lost sight of where the next request begins.
     pub(super) fn is_opaque(&self) -> bool {
         self.opaque.load(Ordering::Relaxed)
     }
@@ -139,7 +139,7 @@ enum Phase {
     Opaque,
 }
 
-/// Why the gate stops at a byte.
+/// Why this layer stops at a byte.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stop {
     /// A request line has ended.
@@ -174,12 +174,12 @@ impl Scanner {
         }
     }
 
-    /// Follows `bytes` up to where the gate has to do something and returns the offset of that, or to the end.
+    /// Follows `bytes` up to where this layer has to do something and returns the offset of that, or to the end.
     fn scan(&mut self, bytes: &[u8]) -> Option<(usize, Stop)> {
         let mut at = 0;
         while let Some(&byte) = bytes.get(at) {
             match self.phase {
-                // The gate takes the rest of a line by itself.
+                // This layer takes the rest of a line by itself.
                 Phase::Opaque | Phase::Rest => return None,
                 Phase::Body(left) => {
                     let here = (bytes.len() - at) as u64;
@@ -278,7 +278,7 @@ impl Deadline {
     }
 }
 
-pub(super) struct Gate {
+pub(super) struct DeadlineIo {
     inner: Box<dyn Duplex>,
     connection: Arc<Connection>,
     patience: Patience,
@@ -298,7 +298,7 @@ pub(super) struct Gate {
     writing: Deadline,
 }
 
-impl Gate {
+impl DeadlineIo {
     pub(super) fn new(
         inner: Box<dyn Duplex>,
         connection: Arc<Connection>,
@@ -306,7 +306,7 @@ impl Gate {
         room: Option<Arc<Room>>,
     ) -> Self {
         let shown = if room.is_some() { SHOWN } else { usize::MAX };
-        Gate {
+        DeadlineIo {
             inner,
             connection,
             patience,
@@ -387,7 +387,7 @@ impl Gate {
         }
     }
 
-    /// Puts back the end of what [`Gate::poll_raw`] gave last.
+    /// Puts back the end of what [`DeadlineIo::poll_raw`] gave last.
     fn put_back(&mut self, bytes: &[u8]) {
         if self.raw.is_empty() {
             self.raw = bytes.to_vec();
@@ -466,7 +466,7 @@ fn timed_out(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, what.to_owned())
 }
 
-impl AsyncRead for Gate {
+impl AsyncRead for DeadlineIo {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut [u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         if buf.is_empty() {
@@ -487,7 +487,7 @@ impl AsyncRead for Gate {
     }
 }
 
-impl AsyncWrite for Gate {
+impl AsyncWrite for DeadlineIo {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         let this = self.get_mut();
         let result = Pin::new(&mut this.inner).poll_write(cx, buf);
@@ -584,10 +584,10 @@ mod tests {
             let minute = Duration::from_secs(60);
             let patience = Patience { head: minute, idle: minute, write: minute };
             let client = Box::new(futures::io::Cursor::new(sent.clone().into_bytes()));
-            let mut gate = Gate::new(client, connection.clone(), patience, Some(Room::new()));
+            let mut deadline_io = DeadlineIo::new(client, connection.clone(), patience, Some(Room::new()));
             let (mut got, mut queries, mut piece) = (Vec::new(), Vec::new(), vec![0; size]);
             loop {
-                let read = pinfold_base::runtime::block_on(gate.read(&mut piece)).expect("bytes");
+                let read = pinfold_base::runtime::block_on(deadline_io.read(&mut piece)).expect("bytes");
                 got.extend_from_slice(&piece[..read]);
                 queries.extend(connection.long_query());
                 if read == 0 {

@@ -17,7 +17,7 @@ const SOURCE_SHARE: usize = 6;
 /// Exceptions that are remembered.
 const MAX_ALLOWED: usize = 64;
 
-pub struct Gate {
+pub struct ConnectionLimiter {
     per_minute: usize,
     state: Mutex<State>,
 }
@@ -43,10 +43,10 @@ impl Window {
     }
 }
 
-impl Gate {
+impl ConnectionLimiter {
     /// Allows this many new connections in any minute, in each direction.
-    pub fn new(per_minute: usize) -> Gate {
-        Gate { per_minute, state: Mutex::default() }
+    pub fn new(per_minute: usize) -> ConnectionLimiter {
+        ConnectionLimiter { per_minute, state: Mutex::default() }
     }
 
     /// Makes an exception for a local address that the owner named.
@@ -156,8 +156,8 @@ mod tests {
 
     #[test]
     fn strangers_cannot_point_into_the_home_network() {
-        let gate = Gate::new(100);
-        let dials = |to: &str| gate.dial(at(to), Instant::now()).is_ok();
+        let limiter = ConnectionLimiter::new(100);
+        let dials = |to: &str| limiter.dial(at(to), Instant::now()).is_ok();
         for local in [
             "192.168.1.1:80",
             "127.0.0.1:9094",
@@ -169,8 +169,8 @@ mod tests {
         ] {
             assert!(!dials(local), "{local}");
         }
-        gate.allow(at("10.0.0.1:0"));
-        (1..=100).for_each(|port| gate.allow(at(&format!("192.168.1.1:{port}"))));
+        limiter.allow(at("10.0.0.1:0"));
+        (1..=100).for_each(|port| limiter.allow(at(&format!("192.168.1.1:{port}"))));
         assert_eq!(
             ["21.1.0.1:1", "10.0.0.1:7", "192.168.1.1:100", "192.168.1.1:101"].map(dials),
             [true, true, true, false]
@@ -179,13 +179,13 @@ mod tests {
 
     #[test]
     fn no_minute_has_more_new_connections_than_the_limit() {
-        let (gate, start) = (Gate::new(30), Instant::now());
+        let (limiter, start) = (ConnectionLimiter::new(30), Instant::now());
         let dialled = (0..120)
-            .filter(|second| gate.dial(at("21.1.0.1:1"), start + Duration::from_secs(*second)).is_ok());
+            .filter(|second| limiter.dial(at("21.1.0.1:1"), start + Duration::from_secs(*second)).is_ok());
         assert!(dialled.eq((0..30).chain(60..90)));
-        let accepted = |host: u8| (0..10).filter(|_| gate.accept([21, 1, 0, host].into(), start)).count();
+        let accepted = |host: u8| (0..10).filter(|_| limiter.accept([21, 1, 0, host].into(), start)).count();
         assert_eq!([1, 2, 3, 4, 5, 6, 7].map(accepted), [5, 5, 5, 5, 5, 5, 0]);
-        gate.expect(Some([21, 1, 0, 7].into()));
+        limiter.expect(Some([21, 1, 0, 7].into()));
         assert_eq!(accepted(7), 1);
     }
 }

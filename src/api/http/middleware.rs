@@ -1,12 +1,12 @@
-//! What stands before the routes of the REST and the pinning service API: a request passes the way in ([`Entrance`]), then CORS,
+//! What stands before the routes of the REST and the pinning service API: a request passes access control ([`AccessControl`]), then CORS,
 //! then the removal of trailing slashes, in that order, as in ipfs-cluster. What it may do, and which pages may ask it, says
 //! its route.
 
 use super::access::AccessFile;
+use super::access_control::{AccessControl, Who};
 use super::auth::Caller;
 use super::browsers::{Pages, Reads};
 use super::cors::Cors;
-use super::entrance::{Entrance, Who};
 use super::query::{decode, Query};
 use super::routes::{Known, On, Route, Routes};
 use super::{empty, full, is_https, prefix, Body, Remote, Request, Response};
@@ -90,8 +90,8 @@ pub fn json<T: Serialize + ?Sized>(status: StatusCode, value: &T) -> Result<Resp
     Ok(response)
 }
 
-pub struct Front {
-    entrance: Entrance,
+pub struct Middleware {
+    access_control: AccessControl,
     cors: Cors,
     /// For routes that only pages may ask which the configuration names.
     cors_of_named: Cors,
@@ -99,9 +99,9 @@ pub struct Front {
     headers: Vec<(HeaderName, HeaderValue)>,
 }
 
-impl Front {
+impl Middleware {
     /// As a section of the configuration says.
-    pub fn new(section: &str, config: &RestApiConfig, entrance: Entrance) -> Result<Front> {
+    pub fn new(section: &str, config: &RestApiConfig, access_control: AccessControl) -> Result<Middleware> {
         let headers =
             config.headers.iter().flat_map(|(name, values)| values.iter().map(move |value| (name, value)));
         let headers = headers
@@ -113,28 +113,28 @@ impl Front {
             })
             .collect::<Result<_>>()?;
         let cors = Cors::of(config);
-        Ok(Front { entrance, cors_of_named: cors.for_named_pages(), cors, headers })
+        Ok(Middleware { access_control, cors_of_named: cors.for_named_pages(), cors, headers })
     }
 
     /// The same for whoever may open the peer's folder, whom nobody need ask.
     #[must_use]
-    pub fn for_owner(&self) -> Front {
+    pub fn for_owner(&self) -> Middleware {
         let cors = Cors::default();
-        let entrance = self.entrance.for_owner();
-        Front { entrance, cors_of_named: cors.for_named_pages(), cors, headers: Vec::new() }
+        let access_control = self.access_control.for_owner();
+        Middleware { access_control, cors_of_named: cors.for_named_pages(), cors, headers: Vec::new() }
     }
 
     /// Whether every web page that is open on this machine may read what ipfs-cluster's API has.
     pub fn is_open(&self) -> bool {
-        !self.entrance.asks() && self.cors.is_open()
+        !self.access_control.asks() && self.cors.is_open()
     }
 
     pub fn access_file(&self) -> Option<&AccessFile> {
-        self.entrance.access_file()
+        self.access_control.access_file()
     }
 
-    pub fn entrance(&self) -> &Entrance {
-        &self.entrance
+    pub fn access_control(&self) -> &AccessControl {
+        &self.access_control
     }
 
     /// Answers a request, by its route if it may come so far.
@@ -156,7 +156,7 @@ impl Front {
         let who = route.map_or(Who::Owner, |route| route.who);
         // Where it leads says who may go there.
         let who = if redirect.is_some() { who.min(Who::Reader) } else { who };
-        let caller = match self.entrance.admit(&mut request, who, Some(&Pages { cors, reads })).await {
+        let caller = match self.access_control.admit(&mut request, who, Some(&Pages { cors, reads })).await {
             Ok(caller) => caller,
             Err(refusal) => {
                 let mut response = self.dressed(api.failed(refusal.status, &refusal.error));
@@ -231,7 +231,7 @@ async fn respond<A: Routed>(
     }
     let (head, remote) =
         (parts.method == Method::HEAD, parts.extensions.get::<Remote>().copied().unwrap_or(Remote(None)));
-    let viewer = super::entrance::viewer(&parts.extensions);
+    let viewer = super::access_control::viewer(&parts.extensions);
     api.respond(
         route,
         Call { path, query, headers: parts.headers, head, caller, viewer, remote, https, body },

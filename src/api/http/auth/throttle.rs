@@ -1,8 +1,8 @@
-//! The door: how fast strangers can try passwords, and how much work they can make us do by it.
+//! The login throttle: how fast strangers can try passwords, and how much work they can make us do by it.
 //!
 //! Checking a hashed password takes half a second of a core, on purpose; comparing a plain one takes nothing, so that a
 //! machine could try thousands in a second. Both stand in one line, one check at a time, and a wrong password keeps the
-//! door closed for as long again as it took, [`PAUSE`] at least.
+//! throttle closed for as long again as it took, [`PAUSE`] at least.
 //!
 //! The line is fair by address: each that waits has its turn before another has two. When there is no room for one more
 //! address, the newcomer takes the place of the one that has been wrong most often. So a flood of guesses delays whoever
@@ -26,12 +26,12 @@ use std::time::{Duration, Instant};
 pub(super) const PER_ADDRESS: usize = 16;
 /// Addresses that may stand in line.
 const MAX_ADDRESSES: usize = 32;
-/// The door stays closed at least so long after a wrong password.
+/// The throttle stays closed at least so long after a wrong password.
 const PAUSE: Duration = Duration::from_millis(250);
 /// Addresses of which it is remembered how often they were wrong.
 const REMEMBERED: usize = 1_024;
 
-/// What came of asking at the door.
+/// What came of asking the throttle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Verdict {
     Right,
@@ -116,19 +116,19 @@ impl Line {
     }
 }
 
-pub(super) struct Door {
+pub(super) struct LoginThrottle {
     /// Of whom we know that he was right. One digest per user and password, [`REMEMBERED`] at most.
     known: Mutex<BTreeMap<String, [u8; 32]>>,
     key: hmac::Key,
     line: Arc<Mutex<Line>>,
 }
 
-impl Door {
-    /// A door that knows nobody yet.
-    pub(super) fn new() -> pinfold_base::Result<Door> {
+impl LoginThrottle {
+    /// A throttle that knows nobody yet.
+    pub(super) fn new() -> pinfold_base::Result<LoginThrottle> {
         let key: [u8; 32] = random::bytes()?;
         let key = hmac::Key::new(hmac::HMAC_SHA256, &key);
-        Ok(Door { known: Mutex::default(), key, line: Arc::default() })
+        Ok(LoginThrottle { known: Mutex::default(), key, line: Arc::default() })
     }
 
     /// Whether `given` is the password of `user`, which `is_right` knows. Without `user` the answer is never "right": the
@@ -227,47 +227,47 @@ mod tests {
     }
 
     /// Puts checks into the line whose clients have hung up.
-    fn crowd(door: &Door, source: Source, count: usize) {
+    fn crowd(throttle: &LoginThrottle, source: Source, count: usize) {
         for _ in 0..count {
             let check = Check { is_right: Box::new(|| false), tell: oneshot::channel().0 };
-            door.line.lock().add(source, check);
+            throttle.line.lock().add(source, check);
         }
     }
 
     #[test]
     fn who_was_right_once_passes_without_a_check() {
         runtime::block_on(async {
-            let door = Door::new().expect("door");
-            assert_eq!(door.ask(HERE, Some("ann"), "wrong", is_secret).await, Verdict::Wrong);
-            assert_eq!(door.ask(HERE, Some("ann"), "secret", is_secret).await, Verdict::Right);
+            let throttle = LoginThrottle::new().expect("door");
+            assert_eq!(throttle.ask(HERE, Some("ann"), "wrong", is_secret).await, Verdict::Wrong);
+            assert_eq!(throttle.ask(HERE, Some("ann"), "secret", is_secret).await, Verdict::Right);
             // Who served the line may still be on the way home.
-            while door.line.lock().served {
+            while throttle.line.lock().served {
                 runtime::sleep(std::time::Duration::from_millis(1)).await;
             }
             // Nobody serves the line from here on, and ann does not stand in it.
-            door.line.lock().served = true;
-            crowd(&door, HERE, PER_ADDRESS);
-            assert_eq!(door.ask(HERE, Some("ann"), "secret", is_secret).await, Verdict::Right);
-            assert_eq!(door.ask(HERE, Some("ann"), "wrong", is_secret).await, Verdict::Busy);
-            assert_eq!(door.ask(HERE, Some("bob"), "secret", is_secret).await, Verdict::Busy);
+            throttle.line.lock().served = true;
+            crowd(&throttle, HERE, PER_ADDRESS);
+            assert_eq!(throttle.ask(HERE, Some("ann"), "secret", is_secret).await, Verdict::Right);
+            assert_eq!(throttle.ask(HERE, Some("ann"), "wrong", is_secret).await, Verdict::Busy);
+            assert_eq!(throttle.ask(HERE, Some("bob"), "secret", is_secret).await, Verdict::Busy);
         });
     }
 
     #[test]
     fn an_unknown_user_is_never_right_and_never_remembered() {
         runtime::block_on(async {
-            let door = Door::new().expect("door");
-            assert_eq!(door.ask(HERE, None, "secret", is_secret).await, Verdict::Wrong);
-            assert!(door.known.lock().is_empty());
+            let throttle = LoginThrottle::new().expect("door");
+            assert_eq!(throttle.ask(HERE, None, "secret", is_secret).await, Verdict::Wrong);
+            assert!(throttle.known.lock().is_empty());
         });
     }
 
     #[test]
     fn a_flood_from_one_address_delays_the_others_by_one_turn() {
-        let door = Door::new().expect("door");
-        crowd(&door, at(1), 3 * PER_ADDRESS);
-        crowd(&door, at(2), 1);
-        let mut line = door.line.lock();
+        let throttle = LoginThrottle::new().expect("door");
+        crowd(&throttle, at(1), 3 * PER_ADDRESS);
+        crowd(&throttle, at(2), 1);
+        let mut line = throttle.line.lock();
         assert_eq!(line.waiting[0].1.len(), PER_ADDRESS, "those beyond are sent away");
         let turns: Vec<Source> = (0..4).filter_map(|_| line.next()).map(|(source, _)| source).collect();
         assert_eq!(turns, [at(1), at(2), at(1), at(1)]);
@@ -276,25 +276,25 @@ mod tests {
     #[test]
     fn who_guesses_makes_room_for_who_does_not() {
         runtime::block_on(async {
-            let door = Door::new().expect("door");
+            let throttle = LoginThrottle::new().expect("door");
             for n in 0..MAX_ADDRESSES as u8 {
-                crowd(&door, at(n), 1);
+                crowd(&throttle, at(n), 1);
             }
             assert_eq!(
-                door.ask(at(200), Some("ann"), "secret", is_secret).await,
+                throttle.ask(at(200), Some("ann"), "secret", is_secret).await,
                 Verdict::Busy,
                 "all are alike"
             );
-            let door = Door::new().expect("door");
+            let throttle = LoginThrottle::new().expect("door");
             for n in 0..MAX_ADDRESSES as u8 {
-                door.line.lock().judged(at(n), false);
-                crowd(&door, at(n), 1);
+                throttle.line.lock().judged(at(n), false);
+                crowd(&throttle, at(n), 1);
             }
-            door.line.lock().judged(at(7), false);
-            door.line.lock().served = true;
+            throttle.line.lock().judged(at(7), false);
+            throttle.line.lock().served = true;
             let (tell, _told) = oneshot::channel();
-            door.line.lock().add(at(200), Check { is_right: Box::new(|| true), tell });
-            let line = door.line.lock();
+            throttle.line.lock().add(at(200), Check { is_right: Box::new(|| true), tell });
+            let line = throttle.line.lock();
             let waits = |source| line.waiting.iter().any(|(known, _)| *known == source);
             assert!(waits(at(200)) && !waits(at(7)) && waits(at(8)));
         });

@@ -1,4 +1,4 @@
-//! The way in, the same at every door. Before an API sees a request, it passes, in this order:
+//! Access control, the same at every listener. Before an API sees a request, it passes, in this order:
 //!
 //! 1. the rules for browsers: under which name the API was asked, and which web page asks ([`super::browsers`]),
 //! 2. credentials ([`super::auth`]),
@@ -6,7 +6,7 @@
 //!
 //! What a call asks of its caller is said by [`Who`]; routes have to say it ([`super::routes`]).
 //!
-//! It must never: let somebody do more because of the door that he came to.
+//! It must never: let somebody do more because of the listener that they came to.
 
 use super::access::AccessFile;
 use super::auth::credentials::Presented;
@@ -18,7 +18,7 @@ use hyper::{HeaderMap, Method};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_config::{Api, Folder, HttpDoor, Login};
+use pinfold_config::{Api, Folder, HttpListener, Login};
 use pinfold_state::tree::Viewer;
 use std::sync::Arc;
 
@@ -51,7 +51,7 @@ impl Who {
     }
 }
 
-pub struct Entrance {
+pub struct AccessControl {
     /// `None` on the folder's socket, where credentials mean nothing.
     auth: Option<Auth>,
     login: Login,
@@ -62,17 +62,17 @@ pub struct Entrance {
     access_file: Option<AccessFile>,
 }
 
-impl Entrance {
-    /// As the section of a door says. `readers` are the users whom other sections let only read.
+impl AccessControl {
+    /// As the section of a listener says. `readers` are the users whom other sections let only read.
     pub fn of(
-        http: &HttpDoor<'_>,
+        http: &HttpListener<'_>,
         folder: &Folder,
         logins: Arc<Logins>,
         readers: &ReadOnly,
-    ) -> Result<Entrance> {
-        let (section, login) = (http.door.section, http.login());
+    ) -> Result<AccessControl> {
+        let (section, login) = (http.listener.section, http.login());
         let listen: Vec<String> = http.listen.iter().map(ToString::to_string).collect();
-        Ok(Entrance {
+        Ok(AccessControl {
             auth: Some(Auth::new(http.users.0.clone().unwrap_or_default(), logins)?),
             login,
             has_sessions: matches!(http.api, Api::Rest(_)),
@@ -84,8 +84,8 @@ impl Entrance {
 
     /// The same for whoever may open the peer's folder, whom nobody need ask.
     #[must_use]
-    pub fn for_owner(&self) -> Entrance {
-        Entrance {
+    pub fn for_owner(&self) -> AccessControl {
+        AccessControl {
             auth: None,
             login: Login::Nobody,
             has_sessions: false,
@@ -211,7 +211,7 @@ pub async fn is_peers_user(headers: &HeaderMap, remote: Remote) -> bool {
     }
 }
 
-/// As whom a request that was [admitted](Entrance::admit) uses the file tree.
+/// As whom a request that was [admitted](AccessControl::admit) uses the file tree.
 pub fn viewer(request: &hyper::http::Extensions) -> Viewer {
     request.get().cloned().unwrap_or(Viewer::Other)
 }

@@ -1,7 +1,7 @@
 //! What a leader owes the others beyond raft-rs: to go when it has lost them, and to tell again what was lost.
 //!
 //! raft-rs looks for a majority once per election timeout, so that a leader without one may stay for nearly two.
-//! Here its last word from each voter is kept, and the office ends when the lease does (never before one election
+//! Here its last word from each voter is kept, and its leadership ends when the lease does (never before one election
 //! timeout: a disk that stalls for less must not cost an election).
 //!
 //! Followers hear of a commit with the entries that come after it. When none do for a moment ([`NEWS_WAIT`]), or somebody
@@ -24,12 +24,12 @@ pub const NEWS_WAIT: Duration = Duration::from_millis(1);
 
 /// What a peer has only while it leads.
 #[derive(Default)]
-pub(super) struct Office {
+pub(super) struct LeaderState {
     /// Changes of the membership, one after the other.
     pub(super) queue: Queue,
     /// Snapshots that others were offered.
     pub(super) outgoing: Outgoing,
-    /// Whoever asked it to hand the office over.
+    /// Whoever asked it to hand over leadership.
     pub(super) handing_over: Vec<Waiter<()>>,
     /// It is to be removed as soon as another member votes.
     pub(super) leaving: bool,
@@ -47,14 +47,14 @@ pub(super) struct Office {
     noted: Option<(u64, u64)>,
 }
 
-impl Office {
+impl LeaderState {
     /// A message with this commit index is on its way.
     pub(super) fn says(&mut self, commit: u64) {
         self.said = self.said.max(commit);
     }
 
     pub(super) fn taken_at(now: u64) -> Self {
-        Office { since: now, ..Office::default() }
+        LeaderState { since: now, ..LeaderState::default() }
     }
 
     /// Another term: whoever was heard before does not count, and nobody was told anything.
@@ -89,11 +89,11 @@ impl Office {
 
 impl Driver {
     /// Steps down when no majority was heard for the lease.
-    pub(super) fn keep_office(&mut self) {
+    pub(super) fn keep_leading(&mut self) {
         let (us, now, lease) = (self.settings.raft_id, self.now, self.settings.lease_ticks);
         let voters = || self.members.iter().filter(|(_, member)| member.role == Role::Voter);
-        let Some(office) = &self.office else { return };
-        let with_us = voters().filter(|(id, _)| **id == us || now - office.last(**id) < lease).count();
+        let Some(leader_state) = &self.leader_state else { return };
+        let with_us = voters().filter(|(id, _)| **id == us || now - leader_state.last(**id) < lease).count();
         if with_us > voters().count() / 2 || voters().next().is_none() {
             return;
         }
@@ -106,38 +106,38 @@ impl Driver {
     /// Whether there are commits that no message has told of.
     pub fn owes_news(&self) -> bool {
         let committed = self.node.raft.raft_log.committed;
-        self.leads() && self.office.as_ref().is_some_and(|office| committed > office.said)
+        self.leads() && self.leader_state.as_ref().is_some_and(|leader_state| committed > leader_state.said)
     }
 
     /// Notes a commit of this turn, unless an earlier one is still being looked after.
     pub(super) fn note_commit(&mut self) {
         let committed = self.node.raft.raft_log.committed;
-        if let Some(office) = &mut self.office {
-            if office.noted.is_none() && committed > office.told {
-                office.noted = Some((committed, self.now));
+        if let Some(leader_state) = &mut self.leader_state {
+            if leader_state.noted.is_none() && committed > leader_state.told {
+                leader_state.noted = Some((committed, self.now));
             }
         }
     }
 
     /// Tells followers that have an entry and do not know after `commit_timeout` that it is committed.
     pub(super) fn repeat_commits(&mut self) {
-        let Some(office) = &mut self.office else { return };
-        let Some((index, at)) = office.noted else { return };
+        let Some(leader_state) = &mut self.leader_state else { return };
+        let Some((index, at)) = leader_state.noted else { return };
         if self.now - at < self.settings.tell_ticks {
             return;
         }
         let (us, election) = (self.settings.raft_id, self.settings.election_ticks as u64);
         let unaware = self.node.raft.prs().iter().any(|(id, progress)| {
             *id != us
-                && office.has_heard(*id, self.now, election)
+                && leader_state.has_heard(*id, self.now, election)
                 && progress.matched >= index
                 && progress.committed_index < index
         });
         if unaware {
             self.node.raft.ping();
-            office.noted = Some((index, self.now));
+            leader_state.noted = Some((index, self.now));
         } else {
-            (office.told, office.noted) = (index, None);
+            (leader_state.told, leader_state.noted) = (index, None);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! What the pump asks before it lets a driver [rest](crate::rest). Nothing here changes the driver.
+//! What the Raft loop asks before it lets a driver [quiesce](crate::quiescence). Nothing here changes the driver.
 
 use super::{Driver, Outlet};
 use crate::message::{Body, Frame};
@@ -9,7 +9,7 @@ use std::time::Duration;
 
 /// A cluster with nothing to do, as its leader sees it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Calm {
+pub struct IdleState {
     pub term: u64,
     /// The end of the log.
     pub last: u64,
@@ -24,36 +24,37 @@ impl Driver {
     }
 
     /// `None` unless this peer leads, a majority answers, all who answer have the whole log, nothing waits for a tick,
-    /// and every member knows what a rest is.
-    pub fn calm(&self) -> Option<Calm> {
-        let (raft, office) = (&self.node.raft, self.office.as_ref()?);
+    /// and every member knows quiescence.
+    pub fn idle_state(&self) -> Option<IdleState> {
+        let (raft, leader_state) = (&self.node.raft, self.leader_state.as_ref()?);
         let (us, last) = (self.settings.raft_id, raft.raft_log.last_index());
-        let answers = |id: &RaftId| office.has_heard(*id, self.now, self.settings.heartbeat_ticks as u64 + 1);
+        let answers =
+            |id: &RaftId| leader_state.has_heard(*id, self.now, self.settings.heartbeat_ticks as u64 + 1);
         let answering: Vec<RaftId> = self.members.keys().copied().filter(answers).collect();
         let voters = || self.members.values().filter(|member| member.role == Role::Voter);
         let present = voters().filter(|voter| voter.raft_id == us || answering.contains(&voter.raft_id));
-        let is_calm = present.count() > voters().count() / 2
+        let is_idle = present.count() > voters().count() / 2
             && answering.iter().all(|id| raft.prs().get(*id).is_some_and(|peer| peer.matched == last))
             && self.durable.index == last
             && self.superfluous() < self.settings.snapshot_threshold.max(1)
-            && !office.queue.is_busy()
-            && office.handing_over.is_empty()
-            && office.outgoing.lowest().is_none()
-            && self.members.values().all(|member| version::rests(&member.version));
-        is_calm.then_some(Calm { term: raft.term, last, answering })
+            && !leader_state.queue.is_busy()
+            && leader_state.handing_over.is_empty()
+            && leader_state.outgoing.lowest().is_none()
+            && self.members.values().all(|member| version::can_quiesce(&member.version));
+        is_idle.then_some(IdleState { term: raft.term, last, answering })
     }
 
     /// Tells the followers that the next heartbeat comes so much later.
     pub fn announce_rest(&self, length: Duration, out: &mut dyn Outlet) {
-        let rest = Body::Rest { term: self.node.raft.term, length };
+        let quiescence = Body::Quiesce { term: self.node.raft.term, length };
         for (id, member) in self.members.iter().filter(|(id, _)| **id != self.settings.raft_id) {
-            self.notice(member, *id, &rest, out);
+            self.notice(member, *id, &quiescence, out);
         }
     }
 
-    /// The rest that this frame announces, if it comes from the leader that this peer follows.
+    /// The quiescence that this frame announces, if it comes from the leader that this peer follows.
     pub fn announced_rest(&self, sender: &PeerId, frame: &Frame) -> Option<Duration> {
-        let (raft, &Body::Rest { term, length }) = (&self.node.raft, &frame.body) else { return None };
+        let (raft, &Body::Quiesce { term, length }) = (&self.node.raft, &frame.body) else { return None };
         let is_ours = frame.cluster_id == self.settings.cluster_id && frame.to == self.settings.raft_id;
         let is_leader = (raft.state, raft.term, raft.leader_id) == (StateRole::Follower, term, frame.from)
             && self.members.get(&frame.from).is_some_and(|leader| leader.peer_id == *sender);
