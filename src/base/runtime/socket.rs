@@ -41,16 +41,17 @@ struct Readiness {
     events: u64,
     /// Their number when an attempt last found that it would have to wait.
     exhausted_at: Option<u64>,
-    /// The stream has ended or failed, and no further event will say so.
-    closed: bool,
+    /// A short read no longer proves that another would have to wait: the stream has ended or failed, or has urgent data,
+    /// at which the kernel cuts reads short. No further event will say so.
+    must_drain: bool,
     waker: Option<Waker>,
 }
 
 impl Way {
-    fn report(&self, closed: bool) {
+    fn report(&self, must_drain: bool) {
         let mut state = self.0.lock();
         state.events += 1;
-        state.closed |= closed;
+        state.must_drain |= must_drain;
         let waker = state.waker.take();
         drop(state);
         waker.into_iter().for_each(Waker::wake);
@@ -84,7 +85,7 @@ impl Way {
                 Err(Errno::INTR) => (),
                 Ok(moved) if 0 < moved && moved < wanted => {
                     let mut state = self.0.lock();
-                    state.exhausted_at = Some(events).filter(|_| !state.closed);
+                    state.exhausted_at = Some(events).filter(|_| !state.must_drain);
                     return Poll::Ready(Ok(moved));
                 }
                 result => return Poll::Ready(Ok(result?)),
@@ -99,8 +100,9 @@ pub(super) fn dispatch(events: &mut Vec<Event>) {
         let Some(ways) = REGISTRY.lock().sockets.get(&data.u64()).cloned() else { continue };
         let broken = flags.intersects(EventFlags::HUP | EventFlags::ERR);
         let ended = broken || flags.contains(EventFlags::RDHUP);
-        if ended || flags.contains(EventFlags::IN) {
-            ways.reading.report(ended);
+        let must_drain = ended || flags.contains(EventFlags::PRI);
+        if must_drain || flags.contains(EventFlags::IN) {
+            ways.reading.report(must_drain);
         }
         if broken || flags.contains(EventFlags::OUT) {
             ways.writing.report(broken);
@@ -128,7 +130,8 @@ impl Socket {
             key
         };
         let socket = Socket { descriptor: stream.into(), key, ways };
-        POLLER.register(&socket.descriptor, key, EventFlags::IN | EventFlags::OUT | EventFlags::RDHUP)?;
+        let events = EventFlags::IN | EventFlags::OUT | EventFlags::RDHUP | EventFlags::PRI;
+        POLLER.register(&socket.descriptor, key, events)?;
         Ok(socket)
     }
 
@@ -218,12 +221,35 @@ mod tests {
         from.shutdown(Shutdown::Write).unwrap();
         let mut to = Socket::new(to).unwrap();
         let deadline = Instant::now() + LIMIT;
-        while !to.ways.reading.0.lock().closed {
+        while !to.ways.reading.0.lock().must_drain {
             testkit::assert_in_time!(Instant::now() < deadline, "the end is reported");
             std::thread::yield_now();
         }
         assert_eq!(block_on(to.peek()).unwrap(), Some(b'l'));
         assert_eq!(read_all(&mut to), b"last words");
+    }
+
+    #[test]
+    fn bytes_behind_an_urgent_one_are_read() {
+        let (mut from, to) = tcp();
+        from.set_nodelay(true).unwrap();
+        from.write_all(b"before").unwrap();
+        net::send(&from, b"!", SendFlags::OOB).unwrap();
+        from.write_all(b", after").unwrap();
+        let mut to = Socket::new(to).unwrap();
+        // The one event for all of it comes first, so that none follows the short read.
+        let deadline = Instant::now() + LIMIT;
+        while to.ways.reading.0.lock().events == 0 {
+            testkit::assert_in_time!(Instant::now() < deadline, "the bytes are reported");
+            std::thread::yield_now();
+        }
+        let mut text = Vec::new();
+        while text != b"before, after" {
+            let mut room = [0; 64];
+            let read = async { Ok(futures::AsyncReadExt::read(&mut to, &mut room).await?) };
+            let read = block_on(crate::runtime::timeout(LIMIT, "the socket", read)).unwrap();
+            text.extend(&room[..read]);
+        }
     }
 
     #[test]
