@@ -10,7 +10,6 @@ mod build;
 mod certificates;
 mod enter;
 
-mod footprint;
 mod fresh;
 mod import;
 mod invite;

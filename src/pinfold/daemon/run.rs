@@ -8,7 +8,7 @@ use super::enter::{self, Entered, Entry};
 use super::signals::Stop;
 use super::upgrade::{self, Upgraded};
 use super::{
-    build, certificates, footprint, fresh, keys, legacy, name, nearby, notify, place, process, pulse, reach,
+    build, certificates, fresh, keys, legacy, name, nearby, notify, place, process, pulse, reach,
     say, scrub, DaemonOptions, RunMode, STOP_LIMIT,
 };
 use libp2p::multiaddr::Protocol;
@@ -285,7 +285,6 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     let keep = reach::keep_peerstore(folder.clone(), identity.peer_id(), consensus.downgrade());
     runtime::spawn(keep).detach();
     let damage = scrub::Damage::default();
-    runtime::spawn(footprint::keep_small()).detach();
     runtime::spawn(scrub::watch(state.clone(), consensus.downgrade(), damage.clone())).detach();
     let place = folder.clone();
     let test_alert = Arc::new(move |message| notices::try_out(&place, message));
