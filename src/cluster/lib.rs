@@ -44,6 +44,8 @@ mod placement;
 mod publishing;
 mod rpc;
 mod settings;
+#[cfg(test)]
+mod tests;
 
 pub use accounts::users::AccountService;
 pub use backup::BackupService;

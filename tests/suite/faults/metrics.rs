@@ -401,3 +401,17 @@ fn who_could_not_take_a_round_is_told_again_before_the_next() {
     });
     testkit::assert_in_time!(again < ROUND / 2, "{again:?}");
 }
+
+#[test]
+fn the_workers_are_listed_with_their_status() {
+    let cluster = Cluster::with(1, |_, _| {});
+    let peer = &cluster.peers[0];
+    let workers = peer.json("GET", "/health/workers");
+    let listed = ok(peer.ctl(&["health", "workers"]));
+    assert_eq!(listed.lines().count(), workers.as_array().expect("a list").len(), "{listed}");
+    for name in ["ping", "repin", "scrub", "tree-expiry", "vault-sync"] {
+        assert!(listed.lines().any(|line| line.split(' ').next() == Some(name)), "{name}: {listed}");
+    }
+    let ping = workers.as_array().into_iter().flatten().find(|worker| worker["name"] == "ping").expect("ping");
+    assert!(ping["errors"] == 0 && ping["last_error"] == "" && ping["last_error_at"].is_null(), "{ping}");
+}

@@ -1,0 +1,96 @@
+//! The services of a cluster of one, in process: real Raft and calls, stores in memory, and a scripted IPFS node.
+
+mod fixture;
+
+use crate::{Holding, PinOptions};
+use fixture::{cid, until, Fixture};
+use futures::TryStreamExt as _;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::input::path::TreePath;
+use pinfold_base::runtime::block_on;
+use pinfold_base::types::{Scope, WorkerState};
+use pinfold_base::Kind;
+use pinfold_state::tree::Viewer;
+use std::time::Duration;
+
+fn one_copy() -> PinOptions {
+    PinOptions { replication_min: 1, replication_max: 1, ..PinOptions::default() }
+}
+
+#[test]
+fn a_pin_is_allocated_and_held_until_it_is_unpinned() {
+    let Fixture { cluster, ipfs, .. } = &Fixture::start();
+    let pin = block_on(cluster.pins().pin(cid(1), one_copy())).unwrap();
+    assert_eq!(pin.allocations, [cluster.local().me()]);
+    until("it is held", || matches!(block_on(cluster.pins().holding(&cid(1))), Ok(Some((_, Holding::Held)))));
+
+    block_on(cluster.pins().unpin(cid(1))).unwrap();
+    until("the node has let it go", || ipfs.script().pins.is_empty());
+    assert_eq!(block_on(cluster.pins().unpin(cid(1))).unwrap_err().kind(), Kind::NotFound);
+}
+
+#[test]
+fn only_the_pin_that_has_expired_is_removed() {
+    let Fixture { cluster, .. } = &Fixture::start();
+    for (n, seconds) in [(1, 2), (2, 3_600)] {
+        let expire_at = Some(Timestamp::now().plus(Duration::from_secs(seconds)));
+        block_on(cluster.pins().pin(cid(n), PinOptions { expire_at, ..one_copy() })).unwrap();
+    }
+    until("the first has expired", || cluster.local().find(&cid(1)).unwrap().is_none());
+    assert!(cluster.local().find(&cid(2)).unwrap().is_some());
+}
+
+#[test]
+fn a_drained_peer_is_no_candidate() {
+    let Fixture { cluster, .. } = &Fixture::start();
+    let drain = |undo| {
+        let progress = cluster.placement().drain(cluster.local().me(), undo).unwrap();
+        block_on(progress.try_collect::<Vec<_>>()).unwrap();
+    };
+    drain(false);
+    assert!(cluster.metrics().candidates().is_empty());
+    drain(true);
+    assert_eq!(cluster.metrics().candidates().len(), 1);
+}
+
+#[test]
+fn a_new_user_gets_a_folder_that_others_do_not_see() {
+    let Fixture { cluster, .. } = &Fixture::start();
+    block_on(cluster.accounts().add_user("ann", "a long enough password", false)).unwrap();
+    assert_eq!(cluster.accounts().users().unwrap().len(), 1);
+    let home = TreePath::parse("ann").unwrap();
+    assert!(cluster.files().view(Viewer::Board).find(&home).unwrap().is_some());
+    assert!(cluster.files().view(Viewer::Other).find(&home).unwrap().is_none());
+}
+
+#[test]
+fn an_invitation_is_open_until_it_is_ended() {
+    let Fixture { cluster, .. } = &Fixture::start();
+    let membership = cluster.membership();
+    let invitation = block_on(membership.invite(1, Duration::from_secs(3_600), false)).unwrap();
+    let open = || membership.invitations().unwrap().iter().filter(|known| known.open).count();
+    assert_eq!(open(), 1);
+    block_on(membership.end_invitation(u64::from_str_radix(&invitation.id, 16).unwrap())).unwrap();
+    assert_eq!(open(), 0);
+}
+
+#[test]
+fn a_board_that_cannot_become_public_stays_private() {
+    let Fixture { cluster, .. } = &Fixture::start();
+    block_on(cluster.publishing().switch_public(Scope::Marked)).unwrap_err();
+    assert_eq!(cluster.network().public_status().board.scope, Scope::Off);
+}
+
+#[test]
+fn a_worker_fails_while_the_node_is_down_and_recovers() {
+    let Fixture { cluster, ipfs, .. } = &Fixture::start();
+    let informer = || {
+        let all = cluster.local().workers().statuses();
+        all.into_iter().find(|worker| worker.name == "informer-disk").unwrap()
+    };
+    ipfs.script().down = true;
+    until("it fails", || informer().status == WorkerState::Failing);
+    ipfs.script().down = false;
+    until("it works again", || informer().status == WorkerState::Idle);
+    assert!(informer().errors > 0 && !informer().last_error.is_empty());
+}
