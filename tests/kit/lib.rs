@@ -1,7 +1,8 @@
-//! What the tests of all crates share: deadlines, seeded randomness, skipped tests and the input of fuzz targets.
+//! What the tests of all crates share: deadlines, seeded randomness, skipped tests, a fake daemon and fuzzing.
 
 pub mod deadline;
 pub mod dice;
+pub mod fake_kubo;
 pub mod fuzz;
 pub mod skipped;
 

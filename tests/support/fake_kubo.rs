@@ -1,15 +1,12 @@
 //! An IPFS daemon as scripted by the test: good, or bad in one of the ways daemons are, changing while it runs.
-//!
-//! tiny_http never hangs up by itself, so a small relay stands in front of it that does: for answers that are cut, and
-//! for the end of the daemon, which its clients see as they see that of a real one.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::io::Write;
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::net::{SocketAddr, TcpListener};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use tiny_http::{Header, Request, Response, Server};
+use testkit::fake_kubo::{FakeServer, Relay};
+use tiny_http::{Header, Request, Response};
 
 /// How it behaves.
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -77,23 +74,18 @@ struct Store {
     asked: Vec<String>,
 }
 
-/// Client connections by the port that the relay uses towards tiny_http.
-type Relayed = Arc<Mutex<HashMap<u16, TcpStream>>>;
-
-/// What the threads share.
-#[derive(Clone)]
+/// What the server's threads share.
+#[derive(Default)]
 struct Shared {
-    store: Arc<Mutex<Store>>,
-    relayed: Relayed,
-    over: Arc<AtomicBool>,
+    store: Mutex<Store>,
+    /// Requests that are never answered are kept until the end, as their drop would answer.
+    unanswered: Mutex<Vec<Request>>,
 }
 
 /// A running fake; its port is free again after the drop.
 pub struct FakeKubo {
-    server: Arc<Server>,
-    front: SocketAddr,
-    shared: Shared,
-    threads: Vec<std::thread::JoinHandle<()>>,
+    server: FakeServer,
+    shared: Arc<Shared>,
 }
 
 /// A port that nobody listens on at this moment.
@@ -109,24 +101,16 @@ impl FakeKubo {
         let listener = super::wait_for("the port", Duration::from_secs(20), || {
             TcpListener::bind(at).map_err(|e| e.to_string())
         });
-        let server = Arc::new(Server::http("127.0.0.1:0").expect("a server"));
-        let back = server.server_addr().to_ip().expect("tcp");
         let store = Store {
             mood: Some(mood),
             id: "12D3KooWKktuUeZrGSw2Wfnuy2o71D6gtixmoKurfwrsqALUmtct".into(),
             ..Store::default()
         };
-        let shared =
-            Shared { store: Arc::new(Mutex::new(store)), relayed: Relayed::default(), over: Arc::default() };
-        let mut threads: Vec<_> = (0..THREADS)
-            .map(|_| {
-                let (server, shared) = (server.clone(), shared.clone());
-                std::thread::spawn(move || shared.serve(&server))
-            })
-            .collect();
-        let relay = shared.clone();
-        threads.push(std::thread::spawn(move || relay.relay(&listener, back)));
-        FakeKubo { server, front: at, shared, threads }
+        let shared = Arc::new(Shared { store: Mutex::new(store), ..Shared::default() });
+        let serving = shared.clone();
+        let server =
+            FakeServer::start(listener, THREADS, move |request, relay| serving.serve(request, relay));
+        FakeKubo { server, shared }
     }
 
     fn store(&self) -> std::sync::MutexGuard<'_, Store> {
@@ -157,9 +141,7 @@ impl FakeKubo {
 
     /// Closes all connections.
     pub fn hang_up(&self) {
-        for (_, client) in self.shared.relayed.lock().expect("lock").drain() {
-            let _ = client.shutdown(Shutdown::Both);
-        }
+        self.server.hang_up();
     }
 
     pub fn pins(&self) -> BTreeSet<String> {
@@ -188,88 +170,57 @@ impl FakeKubo {
 }
 
 impl Shared {
-    fn relay(&self, listener: &TcpListener, back: SocketAddr) {
-        for client in listener.incoming() {
-            if self.over.load(Ordering::SeqCst) {
-                return;
+    fn serve(&self, request: Request, relay: &Relay) {
+        let asked = request.url().trim_start_matches("/api/v0/").to_string();
+        let mood = {
+            let mut store = self.store.lock().expect("lock");
+            store.asked.push(asked.clone());
+            store.mood.expect("a mood")
+        };
+        let pin = asked.strip_prefix("pin/add?");
+        match (mood, pin) {
+            (Mood::Silent, _) => self.unanswered.lock().expect("lock").push(request),
+            (Mood::Cut, _) => {
+                let half = "{\"Progress\":1}\n{\"Ci";
+                let _ = relay.cut_after(request, |request| pieces(request, relay, half, 1, Duration::ZERO));
             }
-            let (Ok(client), Ok(server)) = (client, TcpStream::connect(back)) else { continue };
-            // Answers are small and waited for.
-            client.set_nodelay(true).and_then(|()| server.set_nodelay(true)).expect("TCP");
-            let port = server.local_addr().expect("connected").port();
-            self.relayed.lock().expect("lock").insert(port, client.try_clone().expect("clone"));
-            let one_way = |from: &TcpStream, to: &TcpStream| {
-                let (mut from, mut to) = (from.try_clone().expect("clone"), to.try_clone().expect("clone"));
-                std::thread::spawn(move || {
-                    let _ = std::io::copy(&mut from, &mut to);
-                    let _ = (from.shutdown(Shutdown::Both), to.shutdown(Shutdown::Both));
-                })
-            };
-            one_way(&client, &server);
-            one_way(&server, &client);
-        }
-    }
-
-    fn serve(&self, server: &Server) {
-        // Those never answered are kept until the end, as their drop would answer.
-        let mut kept = Vec::new();
-        while let Ok(request) = server.recv() {
-            let asked = request.url().trim_start_matches("/api/v0/").to_string();
-            let mood = {
-                let mut store = self.store.lock().expect("lock");
-                store.asked.push(asked.clone());
-                store.mood.expect("a mood")
-            };
-            let pin = asked.strip_prefix("pin/add?");
-            match (mood, pin) {
-                (Mood::Silent, _) => kept.push(request),
-                (Mood::Cut, _) => {
-                    let port = request.remote_addr().map_or(0, SocketAddr::port);
-                    let _ = self.pieces(request, "{\"Progress\":1}\n{\"Ci", 1, Duration::ZERO);
-                    // What was written must get through first: the relay flushes as it reads.
-                    std::thread::sleep(Duration::from_millis(50));
-                    if let Some(client) = self.relayed.lock().expect("lock").remove(&port) {
-                        let _ = client.shutdown(Shutdown::Both);
-                    }
-                }
-                (Mood::EndlessLine, _) => {
-                    let _ = self.pieces(request, &"x".repeat(16 << 10), u32::MAX, Duration::ZERO);
-                }
-                (Mood::EndlessProgress, Some(_)) => {
-                    let _ = self.pieces(request, "{}\n{\"Progress\":0}\n", u32::MAX, Duration::ZERO);
-                }
-                (Mood::Searching, Some(_)) => {
-                    self.count(1);
-                    let _ = self.pieces(request, "{}\n", u32::MAX, Duration::from_millis(500));
-                    self.count(-1);
-                }
-                (Mood::Slow, Some(query)) => {
-                    let _ = self.steps(request, &argument(query, "arg"));
-                }
-                (Mood::TrailerError, Some(_)) => {
-                    let mut out = request.into_writer();
-                    let words = "pin: the content is gone";
-                    let _ = write!(
+            (Mood::EndlessLine, _) => {
+                let _ = pieces(request, relay, &"x".repeat(16 << 10), u32::MAX, Duration::ZERO);
+            }
+            (Mood::EndlessProgress, Some(_)) => {
+                let _ = pieces(request, relay, "{}\n{\"Progress\":0}\n", u32::MAX, Duration::ZERO);
+            }
+            (Mood::Searching, Some(_)) => {
+                self.count(1);
+                let _ = pieces(request, relay, "{}\n", u32::MAX, Duration::from_millis(500));
+                self.count(-1);
+            }
+            (Mood::Slow, Some(query)) => {
+                let _ = self.steps(request, &argument(query, "arg"));
+            }
+            (Mood::TrailerError, Some(_)) => {
+                let mut out = request.into_writer();
+                let words = "pin: the content is gone";
+                let _ = write!(
                         out,
                         "{HEAD}Trailer: X-Stream-Error\r\n\r\n11\r\n{{\"Progress\":  1}}\n\r\n0\r\nX-Stream-Error: {words}\r\n\r\n"
                     );
-                    let _ = out.flush();
+                let _ = out.flush();
+            }
+            _ => {
+                let late = match asked.split('?').next() {
+                    Some("pin/add") if mood == Mood::Late => Some(LATE.0),
+                    Some("pin/rm") if mood == Mood::Late => Some(LATE.1),
+                    _ => None,
+                };
+                if let Some(late) = late {
+                    self.count(1);
+                    std::thread::sleep(late);
+                    self.count(-1);
                 }
-                _ => {
-                    let late = match asked.split('?').next() {
-                        Some("pin/add") if mood == Mood::Late => Some(LATE.0),
-                        Some("pin/rm") if mood == Mood::Late => Some(LATE.1),
-                        _ => None,
-                    };
-                    if let Some(late) = late {
-                        self.count(1);
-                        std::thread::sleep(late);
-                        self.count(-1);
-                    }
-                    let url = request.url().to_owned();
-                    let (status, body) = answer(&url, mood, &mut self.store.lock().expect("lock"));
-                    respond(request, mood, status, body);
-                }
+                let url = request.url().to_owned();
+                let (status, body) = answer(&url, mood, &mut self.store.lock().expect("lock"));
+                respond(request, mood, status, body);
             }
         }
     }
@@ -279,21 +230,6 @@ impl Shared {
         let (now, most) = &mut self.store.lock().expect("lock").running;
         *now = now.checked_add_signed(change).expect("counted");
         *most = (*most).max(*now);
-    }
-
-    /// The head of a good answer, and a piece of body again and again, until the client goes.
-    fn pieces(&self, request: Request, piece: &str, times: u32, pause: Duration) -> std::io::Result<()> {
-        let mut out = request.into_writer();
-        write!(out, "{HEAD}\r\n")?;
-        for _ in 0..times {
-            if self.over.load(Ordering::SeqCst) {
-                break;
-            }
-            write!(out, "{:x}\r\n{piece}\r\n", piece.len())?;
-            out.flush()?;
-            std::thread::sleep(pause);
-        }
-        Ok(())
     }
 
     /// A pin that takes its time.
@@ -422,16 +358,17 @@ fn respond(request: Request, mood: Mood, status: u16, body: String) {
     let _ = request.respond(response);
 }
 
-impl Drop for FakeKubo {
-    fn drop(&mut self) {
-        self.shared.over.store(true, Ordering::SeqCst);
-        self.hang_up();
-        for _ in &self.threads {
-            self.server.unblock();
+/// The head of a good answer, and a piece of body again and again, until the client goes.
+fn pieces(request: Request, relay: &Relay, piece: &str, times: u32, pause: Duration) -> std::io::Result<()> {
+    let mut out = request.into_writer();
+    write!(out, "{HEAD}\r\n")?;
+    for _ in 0..times {
+        if relay.is_over() {
+            break;
         }
-        let _ = TcpStream::connect(self.front);
-        for thread in self.threads.drain(..) {
-            let _ = thread.join();
-        }
+        write!(out, "{:x}\r\n{piece}\r\n", piece.len())?;
+        out.flush()?;
+        std::thread::sleep(pause);
     }
+    Ok(())
 }

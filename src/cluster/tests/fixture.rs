@@ -42,7 +42,8 @@ impl Fixture {
         let state: Arc<dyn StateStore> = Arc::new(MemoryState::new());
         let wire = RpcWire::new(rpc.clone());
         let log = Box::new(MemoryLog::new(1));
-        let consensus = Consensus::start(raft_config(me), Start::Found, log, state.clone(), wire.clone()).unwrap();
+        let consensus =
+            Consensus::start(raft_config(me), Start::Found, log, state.clone(), wire.clone()).unwrap();
         wire.serve(&consensus);
         let ipfs = Scripted::default();
         let tracker = Tracker::start(

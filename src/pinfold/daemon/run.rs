@@ -8,8 +8,8 @@ use super::enter::{self, Entered, Entry};
 use super::signals::Stop;
 use super::upgrade::{self, Upgraded};
 use super::{
-    build, certificates, fresh, keys, legacy, name, nearby, notify, place, process, pulse, reach,
-    say, scrub, DaemonOptions, RunMode, STOP_LIMIT,
+    build, certificates, fresh, keys, legacy, name, nearby, notify, place, process, pulse, reach, say, scrub,
+    DaemonOptions, RunMode, STOP_LIMIT,
 };
 use libp2p::multiaddr::Protocol;
 use libp2p::PeerId;

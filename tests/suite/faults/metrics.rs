@@ -412,6 +412,7 @@ fn the_workers_are_listed_with_their_status() {
     for name in ["ping", "repin", "scrub", "tree-expiry", "vault-sync"] {
         assert!(listed.lines().any(|line| line.split(' ').next() == Some(name)), "{name}: {listed}");
     }
-    let ping = workers.as_array().into_iter().flatten().find(|worker| worker["name"] == "ping").expect("ping");
+    let ping =
+        workers.as_array().into_iter().flatten().find(|worker| worker["name"] == "ping").expect("ping");
     assert!(ping["errors"] == 0 && ping["last_error"] == "" && ping["last_error_at"].is_null(), "{ping}");
 }
