@@ -1,4 +1,27 @@
-//! What fuzz targets make of their input.
+//! The corpus of the fuzz targets, and what they make of their input.
+//!
+//! `tests/fuzz/corpus/TARGET.hex` has what the fuzzer has learnt, one input per line. Inputs that were given a name, such as
+//! findings, are files in the folder `TARGET` beside it.
+
+use std::path::{Path, PathBuf};
+
+pub fn corpus_folder() -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("../fuzz/corpus")
+}
+
+/// A target's inputs, each with where it is from.
+pub fn corpus(target: &str) -> Vec<(String, Vec<u8>)> {
+    let folder = corpus_folder().join(target);
+    let packed = std::fs::read_to_string(folder.with_extension("hex")).expect("a corpus");
+    let decode = |line: &str| data_encoding::HEXLOWER.decode(line.as_bytes()).expect("hexadecimal digits");
+    let learnt =
+        packed.lines().zip(1..).map(|(line, number)| (format!("{target}.hex:{number}"), decode(line)));
+    let entries = std::fs::read_dir(&folder).into_iter().flatten();
+    let mut files: Vec<PathBuf> = entries.map(|entry| entry.expect("an entry").path()).collect();
+    files.sort();
+    let named = files.iter().map(|file| (file.display().to_string(), std::fs::read(file).expect("an input")));
+    learnt.chain(named).collect()
+}
 
 /// Bytes, taken from the front: decisions first, text last. At the end everything is zero.
 pub struct Input<'a>(pub &'a [u8]);
@@ -76,13 +99,13 @@ pub fn pieces<E>(data: &[u8], seed: u8) -> Vec<Result<bytes::Bytes, E>> {
 }
 
 /// Where the inputs of this process have their folders: in memory, where `tests/fuzz/run` finds a place for that.
-pub fn folders() -> std::path::PathBuf {
+pub fn folders() -> PathBuf {
     let base = std::env::var_os("PINFOLD_FUZZ_DIR").map_or_else(std::env::temp_dir, Into::into);
     base.join(format!("pinfold-fuzz-{}", std::process::id()))
 }
 
 /// An empty folder, made anew for each input.
-pub fn folder(name: &str) -> std::path::PathBuf {
+pub fn folder(name: &str) -> PathBuf {
     let folder = folders().join(name);
     let _ = std::fs::remove_dir_all(&folder);
     std::fs::create_dir_all(&folder).expect("a folder for an input");

@@ -25,7 +25,7 @@ fn main() {
 mod fuzzer {
     use super::{memory, mutants};
     use libfuzzer_sys::fuzz_target;
-    use pinfold::fuzz::{seeds, Target, TARGETS};
+    use pinfold::fuzz::{Target, TARGETS};
     use std::io::Write as _;
     use std::path::{Path, PathBuf};
     use std::sync::OnceLock;
@@ -53,7 +53,7 @@ mod fuzzer {
         for target in TARGETS {
             let folder = base.join(target.name);
             std::fs::create_dir_all(&folder)?;
-            for (n, seed) in seeds(target.name).into_iter().enumerate() {
+            for (n, seed) in mutants::originals(target).into_iter().enumerate() {
                 std::fs::write(folder.join(format!("seed-{n:02}")), &seed)?;
             }
         }

@@ -17,8 +17,7 @@ const AWKWARD: &[u8] = b"\x00\x01\x7f\x80\xff09\n \"%,./:\\";
 
 /// Writes the target's corpus, its seeds and `count` mutants of them into `folder`; returns the files in that order.
 pub fn write(target: &Target, count: usize, seed: u64, folder: &Path) -> io::Result<Vec<PathBuf>> {
-    let mut originals = corpus(target)?;
-    originals.extend(seeds(target.name));
+    let originals = originals(target);
     let mut dice = Dice::of(seed);
     let mutants = (0..count).map(|_| {
         let mut input = dice.pick(&originals).clone();
@@ -37,12 +36,10 @@ pub fn write(target: &Target, count: usize, seed: u64, folder: &Path) -> io::Res
     originals.iter().cloned().chain(mutants).enumerate().map(write).collect()
 }
 
-fn corpus(target: &Target) -> io::Result<Vec<Vec<u8>>> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("corpus").join(target.name);
-    let mut files =
-        std::fs::read_dir(folder)?.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
-    files.sort();
-    files.iter().map(std::fs::read).collect()
+/// What fuzzing begins with: the target's corpus and its seeds.
+pub fn originals(target: &Target) -> Vec<Vec<u8>> {
+    let corpus = testkit::fuzz::corpus(target.name).into_iter().map(|(_, input)| input);
+    corpus.chain(seeds(target.name)).collect()
 }
 
 /// Changes `input` in one place, perhaps with a piece of `other`.

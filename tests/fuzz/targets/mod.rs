@@ -6,7 +6,7 @@
 //!
 //! The same functions run in two ways: behind libFuzzer (`tests/fuzz/run`, which compiles this crate with
 //! `--cfg fuzzing`), and over the corpus in `tests/fuzz/corpus` with every `cargo test` ([`replay`]). This module is
-//! compiled for these two and is in no release. Targets that need what is private to a room are modules of that room
+//! compiled for these two and is in no release. Targets that need what is private to a crate are modules of that crate
 //! (`mod fuzz` there), so that nothing is made public for their sake; their text stands here all the same.
 
 mod cluster;

@@ -1,24 +1,13 @@
 //! The corpus with every `cargo test`: each input that ever taught the fuzzers something, and each that ever failed.
 
-use super::{Target, TARGETS};
+use super::TARGETS;
 use std::panic::{catch_unwind, AssertUnwindSafe};
-use std::path::{Path, PathBuf};
-use testkit::fuzz::folders;
+use testkit::fuzz::{corpus, corpus_folder, folders};
 
 /// Bytes of all inputs together: they live in the repository.
 const MAX_CORPUS: u64 = 2 << 20;
 /// The fewest inputs of a target: with less nobody has fuzzed it.
 const FEWEST: usize = 4;
-
-fn corpus(target: &Target) -> Vec<PathBuf> {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus").join(target.name);
-    let mut files: Vec<PathBuf> = std::fs::read_dir(&folder)
-        .unwrap_or_else(|e| panic!("{}: {e}", folder.display()))
-        .map(|entry| entry.expect("an entry").path())
-        .collect();
-    files.sort();
-    files
-}
 
 /// Takes the folders of the inputs away, however the test ends.
 struct Tidy;
@@ -35,13 +24,12 @@ fn every_input_of_the_corpus_holds() {
     let (mut bytes, mut failed) = (0, Vec::new());
     for target in TARGETS {
         (target.run)(&[]);
-        let files = corpus(target);
-        assert!(files.len() >= FEWEST, "{}: a corpus of {} inputs", target.name, files.len());
-        for file in files {
-            let input = std::fs::read(&file).expect("an input");
+        let inputs = corpus(target.name);
+        assert!(inputs.len() >= FEWEST, "{}: a corpus of {} inputs", target.name, inputs.len());
+        for (origin, input) in inputs {
             bytes += input.len() as u64;
             if catch_unwind(AssertUnwindSafe(|| (target.run)(&input))).is_err() {
-                failed.push(file.display().to_string());
+                failed.push(origin);
             }
         }
     }
@@ -56,9 +44,8 @@ fn targets_differ_in_name_and_each_corpus_has_one() {
     let all = names.len();
     names.dedup();
     assert_eq!(names.len(), all, "a name twice");
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/fuzz/corpus");
-    for entry in std::fs::read_dir(folder).expect("the corpus") {
+    for entry in std::fs::read_dir(corpus_folder()).expect("the corpus") {
         let name = entry.expect("an entry").file_name().into_string().expect("text");
-        assert!(names.contains(&name.as_str()), "no target for the corpus {name}");
+        assert!(names.contains(&name.trim_end_matches(".hex")), "no target for the corpus {name}");
     }
 }
