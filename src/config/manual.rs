@@ -22,6 +22,15 @@ how a file is read, `pinfold config upgrade` rewrites it in the current format, 
 changes keys: all of them or none, and only if a peer would start with the result.
 ";
 
+const WITHOUT_EFFECT: &str = "
+## Keys without effect
+
+These are accepted so that ipfs-cluster's files load. `pinfold config keys` has their types, defaults and variables.
+
+| key | why |
+|---|---|
+";
+
 /// The keys as they are shown in a terminal: one paragraph each.
 pub fn plain(keys: &[&Key]) -> String {
     let mut out = String::new();
@@ -35,10 +44,11 @@ pub fn plain(keys: &[&Key]) -> String {
     out
 }
 
-/// The keys as a page: one table for each section, in the order in which a fresh file has them.
+/// The keys as a page: one table for each section, in the order in which a fresh file has them, and one for the keys
+/// without effect.
 pub fn page(keys: &[&Key]) -> String {
     let mut sections: Vec<(&str, Vec<(&str, &Key)>)> = Vec::new();
-    for key in keys {
+    for key in keys.iter().filter(|key| key.no_effect.is_none()) {
         let (section, name) = key.path.rsplit_once('.').unwrap_or(("", &key.path));
         match sections.iter_mut().find(|(known, _)| *known == section) {
             Some((_, rows)) => rows.push((name, key)),
@@ -52,13 +62,18 @@ pub fn page(keys: &[&Key]) -> String {
             "\n## {section}\n\n| key | meaning | type | default | variable |\n|---|---|---|---|---|"
         );
         for (name, key) in rows {
-            let mut meaning = cell(&key.meaning);
-            if let Some(why) = key.no_effect {
-                let _ = write!(meaning, " *No effect: {}.*", cell(why));
-            }
-            let (kind, default) = (cell(&kind(key)), default(key));
+            let meaning = cell(&key.meaning);
+            let kind = cell(&kind(key));
+            let default = default(key);
             let _ = writeln!(out, "| `{name}` | {meaning} | {kind} | {default} | `{}` |", key.env);
         }
+    }
+    let ignored: Vec<_> = keys.iter().filter_map(|key| Some((&key.path, key.no_effect?))).collect();
+    if !ignored.is_empty() {
+        out += WITHOUT_EFFECT;
+    }
+    for (path, why) in ignored {
+        let _ = writeln!(out, "| `{path}` | {} |", cell(why));
     }
     out
 }

@@ -243,7 +243,7 @@ mod tests {
             testkit::assert_in_time!(Instant::now() < deadline, "the bytes are reported");
             std::thread::yield_now();
         }
-        let mut text = Vec::new();
+        let mut text = Vec::<u8>::new();
         while text != b"before, after" {
             let mut room = [0; 64];
             let read = async { Ok(futures::AsyncReadExt::read(&mut to, &mut room).await?) };
