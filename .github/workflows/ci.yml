@@ -1,0 +1,37 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  gate:
+    runs-on: ubuntu-latest
+    timeout-minutes: 90
+    # The tests make network namespaces and mount loop devices, and the gate installs Debian's packages.
+    container:
+      image: rust:1.95-bookworm
+      options: --privileged --init --volume /dev:/dev
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # The upgrade tests build earlier releases from the history.
+          fetch-depth: 0
+      - uses: actions/setup-go@v5
+        with:
+          go-version-file: tests/peers/go.mod
+          cache: false
+      - uses: actions/cache@v4
+        with:
+          path: ~/.cache/pinfold-*
+          key: gate-${{ hashFiles('Cargo.lock', 'cross/versions', 'tests/peers/go.sum', 'tests/old_build.sh') }}
+          restore-keys: gate-
+      - name: Prepare
+        run: |
+          apt-get update && apt-get install -y --no-install-recommends python3-venv
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: .ci/run
