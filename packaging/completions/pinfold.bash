@@ -174,7 +174,7 @@ _pinfold_at() {
     'recover')
         flags='--local --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'health')
-        children='graph metrics alerts bandwidth'
+        children='graph metrics alerts bandwidth workers'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'health graph')
         flags='--file -f --all-ipfs-peers --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http --debug -d --help -h' ;;
@@ -183,6 +183,8 @@ _pinfold_at() {
     'health alerts')
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'health bandwidth')
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'health workers')
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'ipfs')
         children='gc'
@@ -364,6 +366,8 @@ _pinfold_value() {
     'health alerts:c' | \
     'health bandwidth:config' | \
     'health bandwidth:c' | \
+    'health workers:config' | \
+    'health workers:c' | \
     'ipfs:config' | \
     'ipfs:c' | \
     'ipfs gc:config' | \
@@ -782,6 +786,11 @@ _pinfold_value() {
     'health bandwidth:timeout' | \
     'health bandwidth:t' | \
     'health bandwidth:basic-auth' | \
+    'health workers:host' | \
+    'health workers:l' | \
+    'health workers:timeout' | \
+    'health workers:t' | \
+    'health workers:basic-auth' | \
     'ipfs:host' | \
     'ipfs:l' | \
     'ipfs:timeout' | \
@@ -947,6 +956,8 @@ _pinfold_value() {
     'health alerts:enc' | \
     'health bandwidth:encoding' | \
     'health bandwidth:enc' | \
+    'health workers:encoding' | \
+    'health workers:enc' | \
     'ipfs:encoding' | \
     'ipfs:enc' | \
     'ipfs gc:encoding' | \

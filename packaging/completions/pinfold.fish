@@ -18,7 +18,7 @@ function __pinfold_children
         case 'pin'
             string split ' ' 'add rm update import ls'
         case 'health'
-            string split ' ' 'graph metrics alerts bandwidth'
+            string split ' ' 'graph metrics alerts bandwidth workers'
         case 'ipfs'
             string split ' ' 'gc'
     end
@@ -174,6 +174,8 @@ function __pinfold_valued
         case 'health alerts'
             string split ' ' 'config c host l encoding enc timeout t basic-auth'
         case 'health bandwidth'
+            string split ' ' 'config c host l encoding enc timeout t basic-auth'
+        case 'health workers'
             string split ' ' 'config c host l encoding enc timeout t basic-auth'
         case 'ipfs'
             string split ' ' 'config c host l encoding enc timeout t basic-auth'
@@ -1219,6 +1221,7 @@ complete -c pinfold -n "__pinfold_at 'health'" -a graph -d 'Writes the connectio
 complete -c pinfold -n "__pinfold_at 'health'" -a metrics -d 'Lists metrics, or the latest values of one'
 complete -c pinfold -n "__pinfold_at 'health'" -a alerts -d 'Lists metrics that expired'
 complete -c pinfold -n "__pinfold_at 'health'" -a bandwidth -d 'Shows traffic per protocol'
+complete -c pinfold -n "__pinfold_at 'health'" -a workers -d 'Lists this peer\'s background jobs'
 complete -c pinfold -n "__pinfold_at 'health'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
 complete -c pinfold -n "__pinfold_at 'health'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
 complete -c pinfold -n "__pinfold_at 'health'" -l https -s s -d 'use HTTPS'
@@ -1279,6 +1282,18 @@ complete -c pinfold -n "__pinfold_at 'health bandwidth'" -l basic-auth -x -d 'cr
 complete -c pinfold -n "__pinfold_at 'health bandwidth'" -l force-http -s f -d 'send credentials without encryption'
 complete -c pinfold -n "__pinfold_at 'health bandwidth'" -l debug -s d -d 'log everything (very verbose)'
 complete -c pinfold -n "__pinfold_at 'health bandwidth'" -l help -s h -d 'show help'
+
+# health workers
+complete -c pinfold -n "__pinfold_at 'health workers'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
+complete -c pinfold -n "__pinfold_at 'health workers'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
+complete -c pinfold -n "__pinfold_at 'health workers'" -l https -s s -d 'use HTTPS'
+complete -c pinfold -n "__pinfold_at 'health workers'" -l no-check-certificate -d 'do not verify the server\'s certificate'
+complete -c pinfold -n "__pinfold_at 'health workers'" -l encoding -l enc -x -a 'text json' -d 'output format: text or json'
+complete -c pinfold -n "__pinfold_at 'health workers'" -l timeout -s t -x -d 'request timeout; 0 for none'
+complete -c pinfold -n "__pinfold_at 'health workers'" -l basic-auth -x -d 'credentials; turns HTTPS on unless --force-http'
+complete -c pinfold -n "__pinfold_at 'health workers'" -l force-http -s f -d 'send credentials without encryption'
+complete -c pinfold -n "__pinfold_at 'health workers'" -l debug -s d -d 'log everything (very verbose)'
+complete -c pinfold -n "__pinfold_at 'health workers'" -l help -s h -d 'show help'
 
 # ipfs
 complete -c pinfold -n "__pinfold_at 'ipfs'" -a gc -d 'Removes unpinned blocks'
