@@ -143,6 +143,7 @@ impl Calendar {
         self.look = (!sync.is_zero()).then(|| now + sync);
         match done {
             Ok(()) => {
+                log::debug!(target: "pintracker", "compared the pins with IPFS");
                 self.again.reset();
                 if repairs {
                     (self.repair, self.repaired) = (now + recover, Some(now));
