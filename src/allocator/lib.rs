@@ -6,7 +6,9 @@
 //! Before all metrics, copies go to different machines where that is possible.
 //! [`repin`] decides what moves when holders die, return or leave, [`rebalance`] what moves for evenness' sake,
 //! and [`guard`] whether a copy may be given up.
-//! The function reads no clock, no network and no state: whoever proposes a pin gathers the
+//!
+//! # Invariants
+//! It has no tasks, and reads no clock, no network and no state: whoever proposes a pin gathers the
 //! [`Candidate`]s and commits the answer, so that every peer stores the same allocations.
 
 pub mod guard;

@@ -1,4 +1,4 @@
-//! The APIs that the server of [`crate::http`] serves.
+//! The HTTP server ([`http`]) and the APIs that it serves.
 //!
 //! | file | keeps |
 //! |---|---|
@@ -17,8 +17,12 @@
 //! | `metrics` | figures for Prometheus |
 //! | `rest` | the routes of ipfs-cluster's REST API, and pinfold's own reading of content |
 //!
+//! # Invariants
 //! Everything that a client sends is checked in this crate, so that [`Cluster`](pinfold_cluster::Cluster) only sees values of
 //! the right type and size. Errors are said in the form of the API that is being spoken.
+//!
+//! # Tasks
+//! One for each listener and each connection, and one for each resumable upload.
 
 mod certificate;
 mod dav;

@@ -1,4 +1,22 @@
 //! What every other crate builds on. It knows nothing of clusters, Raft or IPFS nodes.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`error`], [`advice`] | errors with a kind and a message; the commands that messages suggest |
+//! | [`runtime`], [`worker`] | the event loop, its sockets and timers; background jobs |
+//! | [`clock`], [`log`], [`meter`] | times; logging; counters for Prometheus |
+//! | [`types`] | what server, command line and peers exchange as JSON |
+//! | [`input`] | one parser for each kind of user input, shared by all interfaces |
+//! | [`durable`] | files and folders that survive a power failure |
+//! | [`tls`], [`web`], [`password`], [`random`] | certificates; third-party web servers; password hashes; random bytes |
+//! | [`planted`] | deliberate bugs, which the tests must find |
+//!
+//! # Invariants
+//! - There is one runtime in the process, and its timers are monotonic.
+//! - The JSON of [`types`] is an interface: fields are added, never renamed or removed.
+//!
+//! # Tasks
+//! The threads of the event loop and of the blocking pool, which start on first use.
 
 pub mod advice;
 pub mod clock;

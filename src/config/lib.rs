@@ -4,7 +4,7 @@
 //! service.json, in ipfs-cluster's shape, typed; [`Identity`] its libp2p key; [`init`] makes a new one;
 //! [`Invite`] is what a second peer needs to know of the first.
 //!
-//! Invariants:
+//! # Invariants
 //! - Loading is a function of the file's text and an [`Env`]: defaults, then the file, then the variables,
 //!   then checks. It prints nothing: what is worth a word comes back as a list of warnings.
 //! - Every message names the key, the value and the fix; secrets appear in none, nor in any `Debug`.
@@ -12,8 +12,8 @@
 //! - Files with secrets are 0600 from their first byte, and replaced whole or not at all. An identity is
 //!   never overwritten.
 //!
-//! This room uses no other room but the error, the clock and the runtime-free parts of libp2p, and it
-//! never opens a connection.
+//! # Tasks
+//! None, and it never opens a connection.
 
 pub mod address;
 mod content_keys;

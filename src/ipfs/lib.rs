@@ -1,9 +1,16 @@
 //! The IPFS side behind one trait: Kubo over HTTP ([`kubo`]) or the node inside this process ([`embedded`]); a witness
 //! has [none]. A peer's embedded node is [removable]: its disk may go and come.
 //!
-//! The tracker, the API and the cluster room see only [`Ipfs`]. Both implementations pass the same acceptance
+//! [`public`] puts the embedded node on the public network.
+//!
+//! # Invariants
+//! The tracker, the API and the cluster see only [`Ipfs`]. Both implementations pass the same acceptance
 //! tests (`tests/suite/library/ipfs.rs`). Whatever comes back from either is untrusted: sizes, hashes and shapes are
 //! checked here. No call waits for ever: pinning is bounded by time *without progress*.
+//!
+//! # Tasks
+//! The embedded node has a thread that writes blocks, and tasks for Bitswap, repair, garbage collection and watching its disk. A
+//! public node also searches and announces.
 
 pub mod car;
 mod damage;

@@ -3,9 +3,15 @@
 //! One [`Host`] is one libp2p swarm on our own TCP transport (`transport`): optional pre-shared key, encryption,
 //! yamux, identify, ping, and raw streams by protocol name. The cluster runs one host (protocols
 //! `/pinfold/rpc/1`, `/pinfold/raft/1`), the embedded IPFS node another (Bitswap). [`rpc::Rpc`] adds
-//! calls, streams, limits and authorisation on top of a host. The room knows nothing of Raft or pins.
+//! calls, streams, limits and authorisation on top of a host. The crate knows nothing of Raft or pins.
 //!
-//! Every failure to reach a peer becomes one plain sentence that names the address and the likely cause.
+//! # Invariants
+//! - Connections, frames and calls under way are bounded, and every call has a time limit.
+//! - Only members may make a call, unless it is declared open.
+//! - Every failure to reach a peer becomes one plain sentence that names the address and the likely cause.
+//!
+//! # Tasks
+//! One for each host drives its swarm; each connection and each incoming call has its own.
 
 mod behaviour;
 mod book;

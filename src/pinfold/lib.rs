@@ -1,4 +1,21 @@
-//! The executable's own code.
+//! The executable: a few small boards agree, by Raft, on which IPFS content must stay alive, and each makes it so.
+//! `docs/architecture.md` is the map of all crates.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`cli`] | commands, flags, help, output, the HTTP client |
+//! | [`daemon`] | wiring, startup and shutdown, signals, systemd, offline commands |
+//! | [`doctor`], [`check`] | what a peer needs; whether its data is what was written |
+//! | [`card`] | the role `pinfold-card` |
+//!
+//! # Invariants
+//! - Commands reach a running peer only through its HTTP API.
+//! - One daemon or offline command uses a folder's data at a time.
+//! - This library is no interface: it is public for the project's own tests.
+//!
+//! # Tasks
+//! The daemon keeps the peerstore and the keys current, checks the state once a day, watches its
+//! disk and certificates, and feeds systemd's watchdog.
 
 pub mod card;
 pub mod check;

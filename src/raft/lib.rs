@@ -22,9 +22,14 @@
 //!
 //! Read in this order: `driver`, `proposals`, `reads`, `membership`, `snapshot`, `bootstrap`, `raft_loop`, `quiescence`, `presence`, `handle`.
 //!
-//! What holds: a command is answered only when a majority has it durably and this peer has applied it; every
+//! # Invariants
+//! A command is answered only when a majority has it durably and this peer has applied it; every
 //! queue is bounded and refuses when full; nothing waits for ever; a disk error ends this peer's consensus
 //! with a sentence and is never tried again; an idle cluster writes nothing.
+//!
+//! # Tasks
+//! The Raft loop, which alone touches the driver; one that sends heartbeats while that waits for the disk; an outbox for each
+//! member; and transfers of snapshots.
 
 pub mod bootstrap;
 pub mod driver;

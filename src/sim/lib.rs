@@ -18,7 +18,8 @@
 //!
 //! [`content`] simulates what lies above the log: copies, damage, and the commands that give copies up.
 //!
-//! It must never use a clock, a thread, a socket or a source of randomness of its own, nor let the order of a hash
+//! # Invariants
+//! It has no tasks. It must never use a clock, a thread, a socket or a source of randomness of its own, nor let the order of a hash
 //! table decide anything.
 
 mod aftermath;

@@ -6,8 +6,14 @@
 //! no network, no disk but the store that is handed in. Two peers with the same applied index have the
 //! same state, which the rolling [`digest`](Machine::digest) lets anybody check.
 //!
-//! It must never: read a clock, look at local configuration, depend on iteration order of a hash map,
+//! [`store`] keeps the state and the Raft log, in two LMDB environments.
+//!
+//! # Invariants
+//! Every command and row has a frozen encoding and a format version. Applying must never read a clock, look at local configuration, depend on iteration order of a hash map,
 //! or let an error that another peer might not meet become a command's result.
+//!
+//! # Tasks
+//! None: whoever applies or reads does so on their own thread.
 
 mod claims;
 pub mod codec;

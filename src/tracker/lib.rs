@@ -3,9 +3,15 @@
 //! [`plan`] says from three facts (pin, whether it belongs here, local record) what is to be done; [`queue`] says
 //! in which order and when again; [`Tracker`] does it; `keeper` decides when everything is compared with IPFS,
 //! `presence` knows whether that answers at all, `damage` has damaged copies repaired.
+//!
+//! # Invariants
 //! The local record of each CID lives in the state environment and
 //! survives restarts, errors included. The tracker must never touch what it did not pin: pins made in IPFS by hand are
 //! left alone; and it must never block the log: it follows the state, the state never waits for it.
+//!
+//! # Tasks
+//! They follow the state's events, dispatch the queue, compare with the state and with IPFS, flush records, and listen for damage.
+//! Each running pin or unpin is a task too.
 
 mod damage;
 mod intents;

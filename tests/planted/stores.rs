@@ -1,7 +1,7 @@
 //! The real stores on LMDB beside plain maps: random writes, flushes, snapshots and new starts, each looked at from
 //! every side.
 //!
-//! For the planted bugs that the simulator meets in the memory stores: here their twins in `store/lmdb` are met. What
+//! For the planted bugs that the simulator meets in the memory stores: here their twins in `state/store/lmdb` are met. What
 //! a power cut does to LMDB's files is the crash images' business; here a peer is only killed, so that what was
 //! flushed must be there, and of the rest a beginning.
 

@@ -82,7 +82,7 @@ impl Dialer {
     }
 
     /// How many addresses there are, at least one.
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.targets.len()
     }
 

@@ -97,7 +97,7 @@ impl<B> Pool<B> {
     }
 
     #[cfg(test)]
-    pub fn len(&self) -> usize {
+    pub(super) fn len(&self) -> usize {
         self.idle.lock().len()
     }
 }

@@ -1,6 +1,6 @@
 //! Both ends of an invitation: the token that lets a board in, and what the board that has it asks for.
 //!
-//! The running peer keeps the invitations ([`Cluster::invite`](pinfold_cluster::Cluster::invite)); the token is put together
+//! The running peer keeps the invitations ([`Cluster::invite`](pinfold_cluster::MembershipService::invite)); the token is put together
 //! here, with the secret of service.json, which no API gives away. While a member runs a release that knows no invitations
 //! the token has to carry that secret itself, as theirs does.
 

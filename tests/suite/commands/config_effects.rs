@@ -1,5 +1,5 @@
 //! What keys of service.json do, seen from outside: each is changed, and the peer behaves otherwise. (What can only be
-//! seen inside is tested there: `tests/suite/library/consensus_settings.rs`, `src/consensus/tests.rs`.)
+//! seen inside is tested there: `tests/suite/library/consensus_settings.rs`, `src/raft/tests.rs`.)
 
 use crate::support;
 

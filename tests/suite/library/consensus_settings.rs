@@ -1,5 +1,5 @@
 //! What the settings of `consensus.raft` do, on virtual time, network and disk: each is changed, and the difference
-//! is measured in ticks. (Those that need threads are tested in `src/consensus/tests.rs`, those that can be seen
+//! is measured in ticks. (Those that need threads are tested in `src/raft/tests.rs`, those that can be seen
 //! from outside a process in `tests/suite/commands/config_effects.rs`.)
 
 use pinfold_raft::ConsensusConfig;
