@@ -206,9 +206,10 @@ impl Subscription {
             let mut heard = Vec::new();
             let service = self.service.clone();
             let journal = service.local.consensus.journal();
-            let changes = match std::mem::take(&mut self.missed) {
-                true => Behind::Unknown(journal.end()),
-                false => journal.behind(self.place, PAGE),
+            let changes = if std::mem::take(&mut self.missed) {
+                Behind::Unknown(journal.end())
+            } else {
+                journal.behind(self.place, PAGE)
             };
             match changes {
                 Behind::Changes(changes) => {

@@ -116,9 +116,10 @@ impl Authority {
     ) -> Result<Option<Issued>> {
         // A board without a clock starts in 1970. It knows that it is at least as late as its release and its certificate.
         let released = Timestamp::released().secs;
-        let now = match now < Timestamp::EARLIEST {
-            true => current.map_or(released, |current| released.max(current.valid_from + BACKDATE)),
-            false => now.secs,
+        let now = if now < Timestamp::EARLIEST {
+            current.map_or(released, |current| released.max(current.valid_from + BACKDATE))
+        } else {
+            now.secs
         };
         let will_do = |current: &Issued| {
             current.authority == self.certificate

@@ -157,7 +157,8 @@ impl SecretService {
     /// Fetches the secrets that are missing here, and forgets those that nothing refers to.
     async fn sync_vault(&self) -> Result<()> {
         let vault = &self.local.accounts().vault;
-        let (wanted, known) = (self.wanted_secrets()?, vault.fingerprints());
+        let wanted = self.wanted_secrets()?;
+        let known = vault.fingerprints();
         let fetched = self.fetch_secrets(&wanted - &known).await;
         self.save_vault().await?;
         if !known.is_subset(&wanted) {

@@ -33,7 +33,8 @@ pub fn hash(token: &str) -> String {
 impl Accounts {
     /// The token whose [`hash`] has this fingerprint, if it is valid now.
     pub fn token(&self, secret: &Fingerprint) -> Result<Token> {
-        let (roster, now) = (self.roster()?, Timestamp::now());
+        let roster = self.roster()?;
+        let now = Timestamp::now();
         let token = roster.tokens.values().find(|token| token.secret == *secret);
         let token = token.ok_or_else(|| Error::unauthorized("unauthorized: invalid token"))?;
         match token.expires {

@@ -75,7 +75,8 @@ impl AccountService {
 
     async fn add_hashed(&self, name: String, hash: String, read_only: bool) -> Result<()> {
         self.local.check_writable()?;
-        let (key, created) = (fold(&name), Timestamp::now().secs);
+        let key = fold(&name);
+        let created = Timestamp::now().secs;
         let user = |password| User { name: name.clone(), read_only, password, generation: 0, created };
         self.secrets.add_secret(hash, |password| RosterChange::AddUser { key, user: user(password) }).await?;
         log::info!(target: "accounts", "user {name:?} was added");
@@ -88,7 +89,8 @@ impl AccountService {
     /// Takes over a user of service.json, whose tokens stay valid. `written` is the password as it stands there. Several boards
     /// may bring the same user.
     pub async fn import_user(&self, name: &str, written: &str, read_only: bool) -> Result<()> {
-        let (name, given) = (login::name(name)?, Password::parse(written)?);
+        let name = login::name(name)?;
+        let given = Password::parse(written)?;
         let key = fold(&name);
         self.local.consensus().majority().await?;
         if !self.local.accounts().roster()?.users.contains_key(&key) {
@@ -190,7 +192,9 @@ impl AccountService {
                 "a token must be valid for between a second and ten years, or have no limit",
             ));
         }
-        let (name, word, now) = (login::name(name)?, tokens::generate()?, Timestamp::now());
+        let name = login::name(name)?;
+        let word = tokens::generate()?;
+        let now = Timestamp::now();
         let hash = tokens::hash(&word);
         let token = Token {
             name,

@@ -41,7 +41,8 @@ pub(super) fn saved(tree: &Tree) -> Result<Vec<SavedLink>> {
 
 /// The entries of links to files.
 pub(super) fn entries(tree: &Tree) -> impl Iterator<Item = Result<Extra>> + Send {
-    let (walk, tree) = (tree.walk(LINKED), tree.clone());
+    let walk = tree.walk(LINKED);
+    let tree = tree.clone();
     // The files of a folder share its pin, which is judged once for all of them.
     let mut judged = None;
     walk.flat_map(move |found| match found.and_then(|(_, node)| extras(&tree, node, &mut judged)) {

@@ -1,4 +1,4 @@
-//! A backup of the replicated state, and its way back. The command line stores it (`cli/backup`). See decision 37.
+//! A backup of the replicated state, and its way back. The command line stores it (`pinfold/cli/backup`). See decision 37.
 //!
 //! | file | contents |
 //! |---|---|

@@ -70,29 +70,30 @@ impl Files {
                 "this cannot be done to the top folder itself: name something in it",
             ));
         }
-        match self.viewer.owns(what.node.access()) {
-            true => Ok(()),
-            false => {
-                Err(Error::forbidden(format!("only the owner of {:?} may do this: ask them", what.node.name)))
-            }
+        if self.viewer.owns(what.node.access()) {
+            Ok(())
+        } else {
+            Err(Error::forbidden(format!("only the owner of {:?} may do this: ask them", what.node.name)))
         }
     }
 
     pub(super) fn check_removable(&self, what: &Trail) -> Result<()> {
         self.check_owner(what)?;
-        match self.is_home(&what.node)? {
-            true => Err(Error::forbidden(format!(
+        if self.is_home(&what.node)? {
+            Err(Error::forbidden(format!(
                 "{:?} is a private folder, which stays as long as its user does: move or remove what is in it",
                 what.node.name
-            ))),
-            false => Ok(()),
+            )))
+        } else {
+            Ok(())
         }
     }
 
     /// Permissions as they are stored: for existing users, and with an owner who does not lock themselves out.
     pub(super) fn checked_access(&self, folder: &Trail, wanted: Option<Access>) -> Result<Option<Access>> {
         self.check_owner(folder)?;
-        let (roster, old) = (self.service.local.accounts().roster()?, folder.node.access());
+        let roster = self.service.local.accounts().roster()?;
+        let old = folder.node.access();
         let is_named = |key: &String| old.is_some_and(|old| old.users.contains_key(key));
         let known = |name: &String| match fold(name) {
             key if is_named(&key) => Ok(key),

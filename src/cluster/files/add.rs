@@ -177,9 +177,10 @@ impl FileService {
         let filing = Filing::of(self, &mut options)?;
         // A folder that demands several boards overrules the client.
         options.local &= options.pin.min_boards <= 1;
-        let (holders, allocations) = match options.only_hash {
-            true => (Vec::new(), Vec::new()),
-            false => self.holders(&options.pin, options.local).await?,
+        let (holders, allocations) = if options.only_hash {
+            (Vec::new(), Vec::new())
+        } else {
+            self.holders(&options.pin, options.local).await?
         };
         // Asked before the upload: who looked at the same version and is faster has the name.
         if options.pin.keep.name && !options.pin.name.is_empty() && !self.pins.can_replace() {
@@ -217,10 +218,8 @@ impl FileService {
             roots: Vec::new(),
         };
         runtime::spawn(async move {
-            let done = match import.options.archive {
-                true => import.archive(parts).await,
-                false => import.run(parts).await,
-            };
+            let done =
+                if import.options.archive { import.archive(parts).await } else { import.run(parts).await };
             if let Err(error) = done {
                 let _ = lines.send(Err(error)).await;
             }
@@ -479,10 +478,8 @@ impl Import {
         Box::pin(async move {
             let Folder { attributes, folders, mut entries } = folder;
             for (name, inner) in folders {
-                let inner_path: BString = match path.is_empty() {
-                    true => name.clone(),
-                    false => [&path[..], b"/", &name].concat().into(),
-                };
+                let inner_path: BString =
+                    if path.is_empty() { name.clone() } else { [&path[..], b"/", &name].concat().into() };
                 let target = self.build(inner, inner_path.clone()).await?;
                 self.tell(self.line(inner_path.as_ref(), &target)).await?;
                 entries.add(name.as_ref(), &target)?;

@@ -250,9 +250,12 @@ impl FileService {
         S: Stream<Item = Result<Entry>> + Unpin,
     {
         let mut reader = Batches::of(entries);
-        let (mut refused, mut lines, mut clocks) = (0, 0, false);
+        let mut refused = 0;
+        let mut lines = 0;
+        let mut clocks = false;
         while let Some(batch) = reader.next().await? {
-            let (last, batch) = (batch.last().map_or(0, Entry::line), Arc::new(self.looked_up(batch).await));
+            let last = batch.last().map_or(0, Entry::line);
+            let batch = Arc::new(self.looked_up(batch).await);
             let mut checked = self.check_lines(batch.clone(), importer.clone()).await?;
             if flights.have(&checked) {
                 // What those bring must be seen first.
@@ -312,8 +315,10 @@ impl FileService {
 
     fn check_now(&self, batch: &[Entry], importer: &Importer) -> Result<Checked> {
         let Importer { files, options } = importer;
-        let (members, candidates) = (self.local.holder_ids(), self.metrics.candidates());
-        let (keeps, now) = (options.keep != Keep::default(), Timestamp::now());
+        let members = self.local.holder_ids();
+        let candidates = self.metrics.candidates();
+        let keeps = options.keep != Keep::default();
+        let now = Timestamp::now();
         let mut checked = Checked { ready: Vec::with_capacity(batch.len()), ..Checked::default() };
         // What earlier lines of this batch bring, by position in `ready`.
         let mut drafted: HashMap<Cid, usize> = HashMap::with_capacity(batch.len());
@@ -352,7 +357,8 @@ impl FileService {
                 // Not this line's fault: the state cannot be read.
                 None => self.local.find_plain(&pin.cid)?,
             };
-            let (cid, new) = (pin.cid, existing.is_none());
+            let cid = pin.cid;
+            let new = existing.is_none();
             // The line is there for the entries that follow it.
             if is_for_files && existing.as_ref().is_some_and(|old| old.mode == PinMode::Recursive) {
                 checked.told.unchanged += 1;
@@ -517,9 +523,10 @@ impl FileService {
 
 impl Imported {
     fn count(&mut self, ready: &Ready) {
-        match ready.new {
-            true => self.added += 1,
-            false => self.changed += 1,
+        if ready.new {
+            self.added += 1
+        } else {
+            self.changed += 1
         }
     }
 }
@@ -585,7 +592,8 @@ fn allocated(
     preferred: &[PeerId],
     candidates: &[Candidate],
 ) -> Result<()> {
-    let (min, max) = (pin.replication_min, pin.replication_max);
+    let min = pin.replication_min;
+    let max = pin.replication_max;
     pin.allocations = allocator::allocate(&Request { min, max, current, preferred, candidates })?;
     Ok(())
 }
@@ -628,24 +636,24 @@ impl<S: Stream<Item = Result<Entry>> + Unpin> Batches<S> {
 
     /// The next batch; `None` at the end.
     async fn next(&mut self) -> Result<Option<Vec<Entry>>> {
-        let (mut batch, mut bytes) = (Vec::new(), 0);
+        let mut batch = Vec::new();
+        let mut bytes = 0;
         if let Some(entry) = self.carried.take() {
             bytes += weight(&entry);
             batch.push(entry);
         }
         while !self.done && batch.len() < Command::MAX_BATCH {
-            let next = match batch.is_empty() {
-                true => self.entries.next().await,
-                false => {
-                    let linger = async {
-                        runtime::sleep(LINGER).await;
-                        None
-                    };
-                    let entry = async { Some(self.entries.next().await) };
-                    match smol::future::or(entry, linger).await {
-                        Some(next) => next,
-                        None => break,
-                    }
+            let next = if batch.is_empty() {
+                self.entries.next().await
+            } else {
+                let linger = async {
+                    runtime::sleep(LINGER).await;
+                    None
+                };
+                let entry = async { Some(self.entries.next().await) };
+                match smol::future::or(entry, linger).await {
+                    Some(next) => next,
+                    None => break,
                 }
             };
             match next {

@@ -75,7 +75,8 @@ impl Files {
             if let Some(Content { cid, dag_size }) = node.content {
                 return Ok(Imported { cid: cid.0, dag_size, file_size: node.size });
             }
-            let (mut entries, mut nodes) = (Entries::default(), self.list(node));
+            let mut entries = Entries::default();
+            let mut nodes = self.list(node);
             while let Some((name, inner)) = nodes.try_next().await? {
                 entries.add(raw::bytes(&name).as_ref(), &self.build(&inner, sink).await?)?;
             }
@@ -128,7 +129,8 @@ impl Files {
                 }
                 // Listings continue by time, so no two entries get the same.
                 since = since.saturating_add(1);
-                let (cid, entry) = (found.cid, listed(found, dag_size, since)?);
+                let cid = found.cid;
+                let entry = listed(found, dag_size, since)?;
                 folders.extend(entry.is_folder().then_some((cid, entry.id, depth + 1)));
                 outline.add(folder, entry)?;
             }

@@ -40,9 +40,10 @@ impl Files {
     }
 
     pub async fn rename(&self, from: Trail, to: &Target) -> Result<Placed> {
-        match from.node.folder == to.folder {
-            true => self.check_owner(&from)?,
-            false => self.check_removable(&from)?,
+        if from.node.folder == to.folder {
+            self.check_owner(&from)?
+        } else {
+            self.check_removable(&from)?
         }
         let first = self.check_way(&from, to)?;
         self.place(&first, &Arrival::moved(from.node), to).await

@@ -20,9 +20,10 @@ const ID: usize = 8;
 const PROOF: usize = 16;
 
 pub(crate) fn check_life(life: Duration) -> Result<()> {
-    match life.is_zero() || life > MAX_LIFE {
-        true => Err(Error::invalid("a link must be valid for between a second and ten years")),
-        false => Ok(()),
+    if life.is_zero() || life > MAX_LIFE {
+        Err(Error::invalid("a link must be valid for between a second and ten years"))
+    } else {
+        Ok(())
     }
 }
 

@@ -28,15 +28,17 @@ impl Files {
         }
         self.check_room_for_link()?;
         // Random, because logs tell links apart by their first characters, and lower than the ids of its contents.
-        let (id, mut outline) =
-            (FIRST_ID + random::id()? % new_id()?.saturating_sub(FIRST_ID).max(1), Outline::default());
-        match follow {
-            true => *outline.top = Entry::new(id, &what.node.name, Body::Pointer(self.viewer.clone()), now()),
-            false => outline = self.outline_of(&what.node, id, true).await?,
+        let id = FIRST_ID + random::id()? % new_id()?.saturating_sub(FIRST_ID).max(1);
+        let mut outline = Outline::default();
+        if follow {
+            *outline.top = Entry::new(id, &what.node.name, Body::Pointer(self.viewer.clone()), now())
+        } else {
+            outline = self.outline_of(&what.node, id, true).await?
         }
         outline.top.origin = Some(what.origin(now(), false));
         outline.top.expires = Some(Timestamp::now().plus(life).unix_nanos());
-        let (link, mut batch) = (outline.kept_top(), Batch::default());
+        let link = outline.kept_top();
+        let mut batch = Batch::default();
         self.stage(&mut batch, outline).await?;
         batch.push([Op::moving(&link, LINKED, Name::new(&link.name)?)]);
         self.commit(batch.take()).await?;

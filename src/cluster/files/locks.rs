@@ -94,7 +94,8 @@ impl LockTable {
                 }
                 let own = TreePath::parse(&lock.path)?;
                 let conflicts = |held: &Held| {
-                    let (below, above) = (own.is_within(&held.path), held.path.is_within(&own));
+                    let below = own.is_within(&held.path);
+                    let above = held.path.is_within(&own);
                     (below && (above || held.lock.deep) || above && lock.deep)
                         && !(lock.shared && held.lock.shared)
                 };

@@ -183,12 +183,10 @@ impl Files {
     }
 
     pub fn check_write(&self, trail: &Trail) -> Result<()> {
-        match self.may_write(trail)? {
-            true => Ok(()),
-            false => Err(Error::forbidden(format!(
-                "you may not change {:?}: ask the folder's owner",
-                trail.path()
-            ))),
+        if self.may_write(trail)? {
+            Ok(())
+        } else {
+            Err(Error::forbidden(format!("you may not change {:?}: ask the folder's owner", trail.path())))
         }
     }
 
@@ -209,9 +207,10 @@ impl Files {
     /// Adds to a batch, and commits that if it is full.
     async fn push(&self, batch: &mut Batch, item: Vec<Op>) -> Result<()> {
         batch.push(item);
-        match batch.is_full() {
-            true => self.commit(batch.take()).await,
-            false => Ok(()),
+        if batch.is_full() {
+            self.commit(batch.take()).await
+        } else {
+            Ok(())
         }
     }
 }

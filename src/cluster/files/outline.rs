@@ -71,7 +71,8 @@ impl Files {
         if node.is_folder() && !deep {
             (outline.top.content, outline.top.keeper) = (None, None);
         } else if node.is_folder() {
-            let (mut folders, mut below) = (HashMap::from([(node.id, outline.top.id)]), self.walk(node));
+            let mut folders = HashMap::from([(node.id, outline.top.id)]);
+            let mut below = self.walk(node);
             while let Some((_, node)) = below.try_next().await? {
                 let entry = copy(&node)?;
                 folders.extend(node.is_folder().then_some((node.id, entry.id)));

@@ -172,7 +172,8 @@ impl Files {
         target: &Target,
         beside: Option<Id>,
     ) -> Result<(Vec<Op>, Placed)> {
-        let (folder, mut entry) = (self.folder_of(target)?, arrival.entry.clone());
+        let folder = self.folder_of(target)?;
+        let mut entry = arrival.entry.clone();
         let wanted = target.name.clone().map_or_else(|| Name::new(&entry.name), Ok)?;
         let repeats = |node: &Node| arrival.repeats(node) && self.viewer.sees(node.access());
         let (name, old) = choose_name(&self.tree, &entry, &wanted, target, beside, repeats)?;
@@ -192,7 +193,9 @@ impl Files {
             _ => {}
         }
         let mut is_private = folder.access().is_some();
-        let (mut ops, mut settings, existed) = (Vec::new(), Vec::new(), old.is_some());
+        let mut ops = Vec::new();
+        let mut settings = Vec::new();
+        let existed = old.is_some();
         if let Some(old) = old {
             let old = folder.down(old);
             if repeats(&old.node) {
@@ -212,9 +215,10 @@ impl Files {
             settings = inherit(&mut entry, &old.node, arrival);
         }
         entry.name.clone_from(&name.text);
-        ops.push(match arrival.is_new {
-            true => Op::Put { folder: target.folder, key: name.key, entry: entry.clone(), rebuilds: false },
-            false => Op::moving(&entry, target.folder, name),
+        ops.push(if arrival.is_new {
+            Op::Put { folder: target.folder, key: name.key, entry: entry.clone(), rebuilds: false }
+        } else {
+            Op::moving(&entry, target.folder, name)
         });
         ops.extend(settings.into_iter().map(|setting| Op::Set(entry.id, setting)));
         if let Some(added) = entry.terms.claim.added().filter(|_| arrival.is_upload) {
@@ -234,7 +238,8 @@ impl Files {
     /// Moves the contents of a staged folder into an existing one.
     pub(super) async fn merge(&self, staged: Id, into: Id, taken: Taken) -> Result<()> {
         let taken = if matches!(taken, Taken::Expect(_)) { Taken::Replace } else { taken };
-        let (mut pairs, mut batch) = (vec![(staged, into)], Batch::default());
+        let mut pairs = vec![(staged, into)];
+        let mut batch = Batch::default();
         let mut lost = HashMap::new();
         while let Some((from, folder)) = pairs.pop() {
             let mut nodes = self.visible(self.tree.list(from));

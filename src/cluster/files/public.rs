@@ -48,12 +48,13 @@ impl Files {
                 what.node.name
             )));
         }
-        match self.service.network.shares_everything() && Viewer::Other.sees(what.access()) {
-            true => Err(Error::conflict(format!(
+        if self.service.network.shares_everything() && Viewer::Other.sees(what.access()) {
+            Err(Error::conflict(format!(
                 "this cluster shares all its content: move {:?} to a private folder",
                 what.node.name
-            ))),
-            false => Ok(()),
+            )))
+        } else {
+            Ok(())
         }
     }
 

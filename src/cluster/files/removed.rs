@@ -182,8 +182,10 @@ impl Files {
         let to = to.unix_nanos();
         let mut then = self.removed_since(to).await?;
         let mut newer_folders = self.newer_folders_with(&then, to).await?;
-        let (mut done, mut batch) = (Rewound::default(), Batch::default());
-        let (mut open, mut newer) = (vec![folder.node.id], Vec::new());
+        let mut done = Rewound::default();
+        let mut batch = Batch::default();
+        let mut open = vec![folder.node.id];
+        let mut newer = Vec::new();
         while let Some(folder) = open.pop() {
             let returning = then.remove(&folder).unwrap_or_default();
             let has_returns = !returning.is_empty();
@@ -261,7 +263,8 @@ impl Files {
         let mut removed = self.set_aside(REMOVED, Right::Write);
         while let Some((origin, node)) = removed.try_next().await? {
             if (node.created..origin.at).contains(&time) && !node.terms.claim.is_unpinned() {
-                let (folder, key) = (found.entry(origin.folder).or_default(), Name::new(&node.name)?.key);
+                let folder = found.entry(origin.folder).or_default();
+                let key = Name::new(&node.name)?.key;
                 if folder.get(&key).is_none_or(|other| other.created < node.created) {
                     folder.insert(key, node);
                 }

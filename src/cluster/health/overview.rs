@@ -215,13 +215,15 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
     }
     for member in &health.members {
         let Some(ends) = member.certificate_ends else { continue };
-        let (name, day) = (member.label(), ends.plain());
-        let what = match ends < Timestamp::now() {
-            true => format!(
+        let name = member.label();
+        let day = ends.plain();
+        let what = if ends < Timestamp::now() {
+            format!(
                 "the certificate of {name} expired on {day} UTC, so browsers and programs reject it: \
                 renew it"
-            ),
-            false => format!("the certificate of {name} expires on {day} UTC: renew it before then"),
+            )
+        } else {
+            format!("the certificate of {name} expires on {day} UTC: renew it before then")
         };
         add(Concern::Certificate, &member.peer, what, "doctor");
     }

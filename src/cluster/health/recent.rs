@@ -42,7 +42,8 @@ impl HealthService {
     /// for one look.
     pub async fn content_health(&self) -> Result<ContentHealth> {
         let mut last = self.last_look.lock().await;
-        let (consensus, begun) = (&self.local.consensus, Instant::now());
+        let consensus = &self.local.consensus;
+        let begun = Instant::now();
         let boards = consensus.members().iter().map(|m| (m.peer_id, consensus.answers(m))).collect();
         let seen = Seen { applied: consensus.status().applied, boards };
         if let Some(look) = last.as_ref().filter(|look| look.is_good(&seen, begun)) {

@@ -24,8 +24,8 @@ impl LocalPeer {
     pub async fn sizes_of(&self, wanted: &[(Cid, bool)]) -> Vec<Option<u64>> {
         let until = Instant::now() + FIRST_BLOCKS;
         let size = |cid: Cid, fetch: bool| async move {
-            let (left, block) =
-                (until.saturating_duration_since(Instant::now()), self.ipfs.get_block(&cid, fetch));
+            let left = until.saturating_duration_since(Instant::now());
+            let block = self.ipfs.get_block(&cid, fetch);
             let block = runtime::timeout(left, "the first block", block).await.ok()?;
             unixfs::size(&cid, &block).ok()
         };

@@ -53,7 +53,8 @@ impl LocalPeer {
         if expire_at.is_none_or(Timestamp::is_zero) {
             return Ok(());
         }
-        let (theirs, ours) = (self.time().await, Timestamp::now());
+        let theirs = self.time().await;
+        let ours = Timestamp::now();
         if theirs.secs.abs_diff(ours.secs) <= TOLERANCE.unsigned_abs() {
             return Ok(());
         }

@@ -170,7 +170,8 @@ impl BootstrapResponder {
     /// decide; what the disk says.
     pub async fn found(&self, founding: Founding, limit: Duration) -> Result<Outcome> {
         *self.inner.stage.lock().await = Stage::Founding(Box::new(founding));
-        let (deadline, mut told) = (Instant::now() + limit, Instant::now());
+        let deadline = Instant::now() + limit;
+        let mut told = Instant::now();
         let mut joining: Option<Instant> = None;
         loop {
             let (outcome, mail, state, unheard) = {
@@ -197,9 +198,12 @@ impl BootstrapResponder {
             let (present, needed, missing) = state;
             let late = if present < needed { deadline } else { deadline + ALMOST };
             let words = || {
-                let named = |(peer, why): &(String, String)| match why.contains(peer) {
-                    true => why.clone(),
-                    false => format!("{peer}: {why}"),
+                let named = |(peer, why): &(String, String)| {
+                    if why.contains(peer) {
+                        why.clone()
+                    } else {
+                        format!("{peer}: {why}")
+                    }
                 };
                 let missing: Vec<String> = missing.iter().map(named).collect();
                 let list = present + missing.len();

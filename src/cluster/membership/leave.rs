@@ -101,7 +101,7 @@ impl MembershipService {
     /// Leaves the cluster (`leave_on_shutdown`); whether it did. The last member never does.
     ///
     /// # Errors
-    /// As [`Cluster::peer_remove`]; then this peer is still a member, and nothing goes on.
+    /// As [`MembershipService::peer_remove`]; then this peer is still a member, and nothing goes on.
     pub async fn leave(&self) -> Result<bool> {
         let me = self.local.me;
         if self.local.member_ids().len() < 2 {

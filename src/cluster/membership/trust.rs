@@ -180,7 +180,7 @@ impl MembershipService {
     /// afterwards: nothing is waited for while somebody has the key.
     ///
     /// # Errors
-    /// As [`Cluster::change_secret`]; [`Kind::NotFound`] for who is no member; [`Kind::Conflict`] for this peer itself.
+    /// As [`MembershipService::change_secret`]; [`Kind::NotFound`] for who is no member; [`Kind::Conflict`] for this peer itself.
     pub async fn peer_stolen(&self, peer: PeerId) -> Result<()> {
         if peer == self.local.me {
             return Err(Error::conflict("this is the peer to be removed: run the command on another board"));

@@ -68,7 +68,8 @@ impl MembershipService {
     /// The highest version that every member speaks; `None` while one of them has not been heard of.
     fn spoken_by_all(&self) -> Option<u16> {
         let readings = &self.metrics.readings;
-        let (monitor, now) = (readings.lock(), readings.now_ms());
+        let monitor = readings.lock();
+        let now = readings.now_ms();
         let spoken = self.local.member_ids().into_iter().map(|peer| {
             monitor.reading(PING, &peer, now)?;
             Some(monitor.last_ping(&peer)?.speaks.max(version::FIRST))

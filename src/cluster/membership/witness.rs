@@ -1,14 +1,14 @@
 //! Witnesses: members that vote and hold no content. The tie-breaker of a home with two boards.
 //!
 //! A witness is told from the others by a trait of its replicated record ([`Member::witness`]); what that means for
-//! content is said at each place that asks who holds what ([`Member::is_to_hold`], [`Cluster::holder_ids`]). Here are
+//! content is said at each place that asks who holds what ([`Member::is_to_hold`], [`holder_ids`](crate::LocalPeer::holder_ids)). Here are
 //! the ways to become one: the call [`JOIN_AS`], beside the join of older releases, which has no room for a trait; and
 //! the sentence that says which peers must be upgraded before a cluster can have one.
 //!
 //! What must hold: a record with the trait is in the log only from cluster version [`version::WITNESS`] on; whether a
 //! member is a witness is decided by that member's own configuration and by nobody else; a witness is never asked
 //! about content, for it has no IPFS node that could answer; the others accept no change from it
-//! ([`Method::of_holders`], `consensus/handle/incoming.rs`).
+//! ([`Method::of_holders`], `raft/handle/incoming.rs`).
 
 use super::joining::{self, JoinReply, JoinRequest};
 use super::{version as versions, MembershipService};
@@ -76,7 +76,8 @@ impl MembershipService {
     /// [`Kind::Version`](pinfold_base::Kind::Version) naming the peers that must be upgraded; [`Kind::Unavailable`](pinfold_base::Kind::Unavailable) when all are and only the
     /// cluster has not noticed yet.
     fn can_have_witness(&self) -> Result<()> {
-        let (speaks, needed) = (self.local.cluster_version(), version::WITNESS);
+        let speaks = self.local.cluster_version();
+        let needed = version::WITNESS;
         if speaks >= needed {
             return Ok(());
         }
@@ -98,7 +99,8 @@ impl MembershipService {
     /// The members that do not speak this version, as far as is known, with what they run.
     fn speak_less_than(&self, needed: u16) -> Vec<String> {
         let readings = &self.metrics.readings;
-        let (monitor, now) = (readings.lock(), readings.now_ms());
+        let monitor = readings.lock();
+        let now = readings.now_ms();
         let told = |m: &Member| {
             // What a living peer says counts more than what it once told the cluster.
             let ping = monitor.reading(PING, &m.peer_id, now).and(monitor.last_ping(&m.peer_id));

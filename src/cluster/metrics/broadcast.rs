@@ -179,16 +179,18 @@ impl MetricsService {
     }
 
     pub(crate) fn failed_logins(&self, member: &PeerId) -> Option<FailedLogins> {
-        match *member == self.local.me {
-            true => self.local.accounts().failures.alarm(),
-            false => self.readings.lock().last_ping(member)?.failed_logins,
+        if *member == self.local.me {
+            self.local.accounts().failures.alarm()
+        } else {
+            self.readings.lock().last_ping(member)?.failed_logins
         }
     }
 
     /// The other members that run and send notices, with what those have told.
     pub fn tellers(&self) -> Vec<(PeerId, Told)> {
         let readings = &self.readings;
-        let (monitor, now) = (readings.lock(), readings.now_ms());
+        let monitor = readings.lock();
+        let now = readings.now_ms();
         let alive = |peer: &PeerId| *peer != self.local.me && monitor.reading(PING, peer, now).is_some();
         let told = |peer: PeerId| Some((peer, monitor.last_ping(&peer)?.told?));
         self.local.member_ids().into_iter().filter(alive).filter_map(told).collect()
@@ -214,7 +216,9 @@ impl MetricsService {
         if readings.started.elapsed() < SETTLE {
             return true;
         }
-        let (monitor, now, host) = (readings.lock(), readings.now_ms(), self.local.rpc.host());
+        let monitor = readings.lock();
+        let now = readings.now_ms();
+        let host = self.local.rpc.host();
         // It answers, so that what has just run out will be renewed in a moment; what ran out long ago it does not tell any
         // more, as one whose store is full.
         let late = |name: &str, peer: &PeerId| {

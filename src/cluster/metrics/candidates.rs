@@ -15,14 +15,16 @@ impl MetricsService {
         preferred: &[PeerId],
     ) -> Result<Vec<PeerId>> {
         let candidates = if pin.is_everywhere() { Vec::new() } else { self.candidates() };
-        let (min, max) = (pin.replication_min, pin.replication_max);
+        let min = pin.replication_min;
+        let max = pin.replication_max;
         allocator::allocate(&Request { min, max, current, preferred, candidates: &candidates })
     }
 
     /// The members that may get a pin: alive, neither drained nor full, no witnesses, their content at hand, with every metric.
     pub(crate) fn candidates(&self) -> Vec<Candidate> {
         let readings = &self.readings;
-        let (monitor, now) = (readings.lock(), readings.now_ms());
+        let monitor = readings.lock();
+        let now = readings.now_ms();
         let names = &self.local.settings.allocate_by;
         self.local
             .holder_ids()

@@ -29,7 +29,8 @@ impl MetricsService {
         }
         let members = self.local.consensus.members();
         let readings = &self.readings;
-        let (monitor, now) = (readings.lock(), readings.now_ms());
+        let monitor = readings.lock();
+        let now = readings.now_ms();
         members
             .iter()
             .filter(|m| m.peer_id != self.local.me && monitor.reading(PING, &m.peer_id, now).is_some())

@@ -133,7 +133,8 @@ impl MetricsService {
     /// Members that hold content and whose ping has not expired, and this one if it holds any.
     pub(crate) fn alive(&self) -> Vec<PeerId> {
         let readings = &self.readings;
-        let (monitor, now) = (readings.lock(), readings.now_ms());
+        let monitor = readings.lock();
+        let now = readings.now_ms();
         let alive =
             |p: &PeerId| *p == self.local.me || monitor.reading(crate::monitor::PING, p, now).is_some();
         self.local.holder_ids().into_iter().filter(alive).collect()
@@ -142,7 +143,8 @@ impl MetricsService {
     /// Bytes that this peer has left for content, as it last told the others.
     pub fn free_space(&self) -> Option<u64> {
         let readings = &self.readings;
-        let (monitor, now) = (readings.lock(), readings.now_ms());
+        let monitor = readings.lock();
+        let now = readings.now_ms();
         monitor.reading("freespace", &self.local.me, now)?.value.parse().ok()
     }
 }

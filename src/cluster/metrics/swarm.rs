@@ -27,8 +27,11 @@ impl MetricsService {
         let connected = runtime::timeout(ASK_IPFS, "the IPFS daemon", self.local.ipfs.swarm_peers()).await?;
         let (present, missing, unknown) = {
             let readings = &self.readings;
-            let (monitor, now) = (readings.lock(), readings.now_ms());
-            let (mut present, mut missing, mut unknown) = (Vec::new(), Vec::new(), false);
+            let monitor = readings.lock();
+            let now = readings.now_ms();
+            let mut present = Vec::new();
+            let mut missing = Vec::new();
+            let mut unknown = false;
             let own = monitor.last_ping(&self.local.me).and_then(|ping| ping.ipfs_id.parse::<PeerId>().ok());
             for peer in self.local.member_ids().into_iter().filter(|p| *p != self.local.me) {
                 if monitor.reading(PING, &peer, now).is_none() {

@@ -49,19 +49,20 @@ pub fn try_out(folder: &Folder, message: String) -> Result<()> {
             command(folder.path(), "config set --stdin")
         ))
     })?;
-    let message = match message.is_empty() {
-        true => format!("{} can reach you", config.cluster.peername),
-        false => message,
-    };
+    let message =
+        if message.is_empty() { format!("{} can reach you", config.cluster.peername) } else { message };
     send(&how, &Notice::test(message)).into_result()
 }
 
 /// Watches the cluster and tells people, and who follows its events, for as long as it runs. Without either it sleeps.
 pub async fn watch(cluster: Cluster, how: NotificationsSection, file: PathBuf) {
     let mut people = how.reaches_somebody().then(|| Audience::remembered(file));
-    let (mut subscribers, mut content) = (None, ContentHealth::default());
-    let (mut again, mut closed_until) = (Backoff::new(FIRST_AGAIN, LAST_AGAIN), Duration::ZERO);
-    let (started, pause) = (Instant::now(), (how.delay / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE));
+    let mut subscribers = None;
+    let mut content = ContentHealth::default();
+    let mut again = Backoff::new(FIRST_AGAIN, LAST_AGAIN);
+    let mut closed_until = Duration::ZERO;
+    let started = Instant::now();
+    let pause = (how.delay / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
     loop {
         match &people {
             Some(people) => cluster.metrics().share_told(people.told(started.elapsed())),
@@ -69,9 +70,10 @@ pub async fn watch(cluster: Cluster, how: NotificationsSection, file: PathBuf) {
         }
         runtime::sleep(pause).await;
         let tells = people.as_mut().is_some_and(|people| is_on_us(&cluster, people, started.elapsed()));
-        match cluster.events().has_subscribers() {
-            true => _ = subscribers.get_or_insert_with(|| Audience::from_now(&cluster.events().expired())),
-            false => subscribers = None,
+        if cluster.events().has_subscribers() {
+            _ = subscribers.get_or_insert_with(|| Audience::from_now(&cluster.events().expired()))
+        } else {
+            subscribers = None
         }
         if !tells && subscribers.is_none() {
             continue;
@@ -82,8 +84,8 @@ pub async fn watch(cluster: Cluster, how: NotificationsSection, file: PathBuf) {
             Ok(_) => {}
             Err(error) => log::debug!(target: "notices", "cannot check the content: {error}"),
         }
-        let (now, expired) =
-            (Overview::of(cluster.health().consensus_health(), content.clone()), cluster.events().expired());
+        let now = Overview::of(cluster.health().consensus_health(), content.clone());
+        let expired = cluster.events().expired();
         if let Some(subscribers) = &mut subscribers {
             for (change, notice) in subscribers.news(&now, &expired, started.elapsed(), how.delay) {
                 let notice = notice.and_then(|notice| serde_json::to_value(notice).ok());

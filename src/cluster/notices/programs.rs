@@ -39,7 +39,8 @@ type Answer = Vec<(String, String)>;
 
 /// Sends a notice in those of the two ways that are configured.
 pub(super) fn tell(how: &NotificationsSection, notice: &Notice) -> Vec<(String, Result<()>)> {
-    let (command, mail_to) = (how.command.clone(), how.mail_to.clone());
+    let command = how.command.clone();
+    let mail_to = how.mail_to.clone();
     if command.is_empty() && mail_to.is_empty() {
         return Vec::new();
     }

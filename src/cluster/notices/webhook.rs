@@ -68,7 +68,8 @@ fn next(from: &str, headers: &HeaderMap) -> Result<String, String> {
     const CORRECT: &str = "correct the address";
     let to = headers.get(LOCATION).and_then(|value| value.to_str().ok()).unwrap_or_default();
     let from: Uri = from.parse().map_err(|_| format!("it is no address: {CORRECT}"))?;
-    let (scheme, here) = (from.scheme_str().unwrap_or_default(), from.authority());
+    let scheme = from.scheme_str().unwrap_or_default();
+    let here = from.authority();
     if to.starts_with('/') && !to.starts_with("//") {
         return Ok(format!("{scheme}://{}{to}", here.map_or("", |here| here.as_str())));
     }

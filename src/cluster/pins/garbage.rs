@@ -64,7 +64,8 @@ impl Wanted for WantedHere {
                 "nothing was collected: this peer is not a member of its cluster yet",
             ));
         };
-        let (policy, folders) = (service.network.policy(), service.network.public_folders());
+        let policy = service.network.policy();
+        let folders = service.network.public_folders();
         let here = Pins::new(local.state.clone()).stream().filter_map(move |pin| {
             let wanted = match pin {
                 Ok(pin) if me.is_to_hold(&pin) || policy.stands_in_for(&pin) => Some(Ok((pin.cid, pin.mode))),
@@ -99,7 +100,8 @@ impl PinService {
 
     /// Waits until the tracker has nothing more to do of these kinds, but not for ever.
     async fn wait_until_none(&self, statuses: &str) -> Result<()> {
-        let (filter, deadline) = (StatusFilter::parse(statuses)?, Instant::now() + SETTLING);
+        let filter = StatusFilter::parse(statuses)?;
+        let deadline = Instant::now() + SETTLING;
         while self.has_any(filter).await? && Instant::now() < deadline {
             runtime::sleep(LOOK).await;
         }

@@ -64,7 +64,9 @@ struct Part {
 
 /// Puts together what the holders say: name, status and error of each.
 fn judge<'a>(fewest: i32, holders: impl Iterator<Item = (&'a str, Status, &'a str)>) -> Holding {
-    let (mut held, mut waiting, mut silent) = (0, 0, None);
+    let mut held = 0;
+    let mut waiting = 0;
+    let mut silent = None;
     let mut failed: Option<String> = None;
     for (name, status, error) in holders {
         match status {
@@ -166,10 +168,12 @@ impl PinService {
 
     /// Follows a pin; errors that are in `before` count only when they are still there after a while.
     fn watch_pin(self: &Arc<Self>, cid: Cid, before: Vec<Part>) -> BoxStream<'static, Result<u64>> {
-        let (begun, service) = (Instant::now(), self.clone());
+        let begun = Instant::now();
+        let service = self.clone();
         let first = (Some(FIRST_REPORT), 0);
         stream::unfold(first, move |(wait, reached)| {
-            let (service, before) = (service.clone(), before.clone());
+            let service = service.clone();
+            let before = before.clone();
             async move {
                 let due = Instant::now() + wait?;
                 let seen = loop {
@@ -207,10 +211,12 @@ impl PinService {
 
     /// Asks every holder at once.
     async fn parts(&self, pin: &Pin) -> Vec<Part> {
-        let (alive, key) = (self.metrics.alive(), pin.cid.to_bytes());
+        let alive = self.metrics.alive();
+        let key = pin.cid.to_bytes();
         let holders = self.local.consensus.members().into_iter().filter(|m| m.is_to_hold(pin));
         let asked = holders.map(|member| {
-            let (key, alive) = (&key, alive.contains(&member.peer_id));
+            let key = &key;
+            let alive = alive.contains(&member.peer_id);
             async move {
                 let silent = Part { peer: member.peer_id, name: member.name, row: None, blocks: 0 };
                 if !alive {

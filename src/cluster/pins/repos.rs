@@ -45,7 +45,8 @@ pub(crate) fn answers(calls: &Calls<'_, PinService>) {
 async fn serve_gc(service: &PinService, mut out: Out<'_, Vec<String>>) -> Result<()> {
     out.set_idle(GC_IDLE);
     let mut removed = service.collect_here().await?;
-    let (mut batch, mut failed) = (Vec::new(), Failures::default());
+    let mut batch = Vec::new();
+    let mut failed = Failures::default();
     while let Some(cid) = removed.next().await {
         match cid {
             Ok(cid) => batch.push(cid.to_string()),
@@ -135,7 +136,8 @@ impl PinService {
     /// The same, whole, for all peers or this one; errors inside.
     pub async fn gc(self: &Arc<Self>, local: bool) -> GlobalRepoGc {
         let of = |member: &Member| {
-            let (peer, peername) = (member.peer_id.to_string(), member.name.clone());
+            let peer = member.peer_id.to_string();
+            let peername = member.name.clone();
             (peer.clone(), RepoGc { peer, peername, keys: Vec::new(), error: String::new() })
         };
         let mut all = GlobalRepoGc { peer_map: self.collectors(local).iter().map(of).collect() };

@@ -14,7 +14,7 @@ impl PinService {
     /// that was there already, when a client only says the same again.
     ///
     /// # Errors
-    /// As [`Cluster::pin`]; NotFound when `instead_of` has ended.
+    /// As [`PinService::pin`]; NotFound when `instead_of` has ended.
     pub(crate) async fn request(
         &self,
         cid: Cid,

@@ -339,9 +339,10 @@ impl Merge {
             .iter()
             .filter_map(|rows| rows.error.as_ref().map(|error| format!("{}: {error}", rows.member.name)));
         let silent: Vec<String> = silent.collect();
-        match silent.len() < self.peers.iter().filter(|rows| !rows.member.witness).count() {
-            true => Ok(None),
-            false => Err(Error::unavailable(silent.join("; "))),
+        if silent.len() < self.peers.iter().filter(|rows| !rows.member.witness).count() {
+            Ok(None)
+        } else {
+            Err(Error::unavailable(silent.join("; ")))
         }
     }
 
@@ -434,7 +435,8 @@ impl PinService {
         let me = self.local.me;
         let asked =
             self.local.consensus.members().into_iter().filter(|m| !local || m.peer_id == me).map(|member| {
-                let (key, pin) = (key.clone(), pin.as_ref());
+                let key = key.clone();
+                let pin = pin.as_ref();
                 async move {
                     // Who holds nothing need not be asked; a witness has nobody to ask.
                     let concerned =
@@ -470,21 +472,21 @@ impl PinService {
     /// What each member says of all pins. One that knows all that this peer knows sends only those that it does not have,
     /// so that a healthy cluster sends next to nothing. One that is behind has not heard of some: it has what it says.
     pub(super) async fn rows_of_each(&self) -> Result<Vec<Rows>> {
-        let (missing, applied) = (StatusFilter::parse(MISSING)?, self.local.consensus.status().applied);
+        let missing = StatusFilter::parse(MISSING)?;
+        let applied = self.local.consensus.status().applied;
         let asked = self.local.consensus.members().into_iter().map(|member| async move {
             // A release without this call is asked for everything, too.
             let is_behind = self.local.rpc.ask(member.peer_id, &HAS_APPLIED, &applied).await.is_err();
-            let (filter, unsaid) = match is_behind {
-                true => (StatusFilter::ALL, Status::Unpinned),
-                false => (missing, Status::Pinned),
-            };
+            let (filter, unsaid) =
+                if is_behind { (StatusFilter::ALL, Status::Unpinned) } else { (missing, Status::Pinned) };
             Rows { unsaid, ..self.rows_of(member, &STATUS, &filter).await }
         });
         Ok(futures::future::join_all(asked).await)
     }
 
     fn merge(&self, filter: StatusFilter, peers: Vec<Rows>, pins: Option<PinWalk>) -> Merge {
-        let (state, readings) = (self.local.state.clone(), self.metrics.readings.clone());
+        let state = self.local.state.clone();
+        let readings = self.metrics.readings.clone();
         Merge { state, readings, filter, peers, pins, complain: false }
     }
 

@@ -118,7 +118,8 @@ impl PinService {
         all.sort_by_key(|(_, request)| {
             (request.is_replaced(), std::cmp::Reverse((request.replaced, request.created)))
         });
-        let (mut versions, mut contents) = (Vec::new(), Vec::new());
+        let mut versions = Vec::new();
+        let mut contents = Vec::new();
         for (cid, request) in all {
             let Some(pin) = self.local.find(&cid)? else { continue };
             let stand = self.replica_summary(&pin, &self.status(&cid, false).await?);

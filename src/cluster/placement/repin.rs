@@ -276,9 +276,10 @@ impl PlacementService {
             let monitor = readings.lock();
             // A witness is none here: what is allocated to it (by an older wish) is to be somewhere else.
             for peer in self.local.holder_ids() {
-                let presence = match peer == self.local.me {
-                    true => Presence::Live,
-                    false => liveness.presence(monitor.valid_until(PING, &peer)),
+                let presence = if peer == self.local.me {
+                    Presence::Live
+                } else {
+                    liveness.presence(monitor.valid_until(PING, &peer))
                 };
                 // It lives and votes, but its copies are as good as those of a dead one.
                 let presence = match (presence, self.copies_of(&monitor, &peer, now)) {

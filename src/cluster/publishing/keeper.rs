@@ -91,8 +91,11 @@ impl Keeper {
     async fn work(self: &Arc<Self>) {
         loop {
             let decided = self.decide().await;
-            let (policy, built) = (self.service.network.policy(), self.build_folders().await);
-            let (began, keeper, rules) = (Instant::now(), self.clone(), policy.clone());
+            let policy = self.service.network.policy();
+            let built = self.build_folders().await;
+            let began = Instant::now();
+            let keeper = self.clone();
+            let rules = policy.clone();
             let done = runtime::unblock(move || keeper.review(&rules)).await.and(built).and(decided);
             if let Err(error) = &done {
                 log::warn!(target: "public", "not all public content can be served yet: {error}");
@@ -130,7 +133,8 @@ impl Keeper {
 
     /// One that cannot be built is left out: its previous version may contain what was removed.
     async fn build_folders(&self) -> Result<()> {
-        let (service, folders) = (&self.service, &self.service.network.folders);
+        let service = &self.service;
+        let folders = &self.service.network.folders;
         let (marks, mut done) =
             (service.local.publicity().map(|row| row.entries).unwrap_or_default(), Ok(()));
         folders.lock().retain(|id, _| marks.contains(id));
@@ -166,12 +170,12 @@ impl Keeper {
     }
 
     fn review(&self, policy: &Policy) -> Result<()> {
-        let (pins, tree, alarms) =
-            (Pins::new(self.service.local.state.clone()), self.service.local.tree(), *self.alarms.lock());
-        let (mut everything, mut following) = (
-            self.service.network.scope() == Scope::All && has_restricted_files(&tree) == Ok(false),
-            Vec::new(),
-        );
+        let pins = Pins::new(self.service.local.state.clone());
+        let tree = self.service.local.tree();
+        let alarms = *self.alarms.lock();
+        let mut everything =
+            self.service.network.scope() == Scope::All && has_restricted_files(&tree) == Ok(false);
+        let mut following = Vec::new();
         for pin in &pins {
             everything &= pin.as_ref().is_ok_and(|pin| pin.mark() != Some(false));
             following.extend(pin.ok().filter(|pin| pin.metadata.contains_key(FOLLOW_KEY)).map(|pin| pin.cid));

@@ -124,7 +124,8 @@ impl PublishingService {
 
     async fn check_public(self: &Arc<Self>, path: &str) -> Result<()> {
         let root = ContentPath::parse(path).map_err(|why| Error::invalid(why.to_string()))?.root_cid();
-        let (service, public_node) = (self.clone(), self.network.public_node()?);
+        let service = self.clone();
+        let public_node = self.network.public_node()?;
         match runtime::unblock(move || {
             root.filter(|root| !public_node.serves(root) && !service.network.is_public(root))
         })

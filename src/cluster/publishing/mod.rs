@@ -1,4 +1,4 @@
-//! The cluster's side of the public network.
+//! The cluster's side of the public network: [`PublicNetwork`] knows, and [`PublishingService`] acts.
 //!
 //! | file | contents |
 //! |---|---|
@@ -102,14 +102,13 @@ impl PublicNetwork {
         self.local.consensus().propose(Command::Public(change)).await.map(drop)
     }
 
-    /// Sets what [`Cluster::settle_node`] works towards; what it was before.
+    /// Sets what [`PublishingService::settle_node`] works towards; what it was before.
     fn wish_public(&self, settings: Option<Box<EmbeddedSection>>) -> Option<Box<EmbeddedSection>> {
-        let public = &self;
         let before = std::mem::replace(
-            &mut *public.wish.lock(),
+            &mut *self.wish.lock(),
             settings.filter(|settings| settings.public != Scope::Off),
         );
-        public.switched.notify();
+        self.switched.notify();
         before
     }
 
@@ -129,7 +128,8 @@ impl PublicNetwork {
     }
 
     pub fn public_status(&self) -> PublicStatus {
-        let (scope, public_node) = (self.scope(), self.public_node.lock().clone());
+        let scope = self.scope();
+        let public_node = self.public_node.lock().clone();
         let (reach, testing) = match public_node {
             _ if scope == Scope::Off => return PublicStatus::default(),
             Some(Ok(public_node)) => return public_node.status(scope),
@@ -145,16 +145,17 @@ impl PublicNetwork {
 
     /// `None` for a private board.
     pub(crate) fn public_board(&self, member: &PeerId) -> Option<PublicBoard> {
-        match *member == self.local.me() {
-            true => Some(self.public_status().board).filter(|board| board.scope != Scope::Off),
-            false => self.metrics.readings.lock().last_ping(member)?.public,
+        if *member == self.local.me() {
+            Some(self.public_status().board).filter(|board| board.scope != Scope::Off)
+        } else {
+            self.metrics.readings.lock().last_ping(member)?.public
         }
     }
 
     /// Those that are running, in the same order on every board.
     fn public_boards(&self) -> Vec<(PeerId, PublicBoard)> {
-        let (host, holders) =
-            (self.local.rpc.host(), std::collections::BTreeSet::from_iter(self.local.holder_ids()));
+        let host = self.local.rpc.host();
+        let holders = std::collections::BTreeSet::from_iter(self.local.holder_ids());
         let running = holders.into_iter().filter(|peer| *peer == self.local.me() || host.is_connected(peer));
         running.filter_map(|peer| Some((peer, self.public_board(&peer)?))).collect()
     }

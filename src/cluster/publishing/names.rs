@@ -107,7 +107,8 @@ impl PublicNetwork {
 
     /// Takes in a record that was signed elsewhere, and unless `offline` passes it on.
     pub async fn import_record(&self, name: &PeerId, record: Vec<u8>, offline: bool) -> Result<()> {
-        let (pointer, imported) = (Pointer::of(name, record)?, &self.imported);
+        let pointer = Pointer::of(name, record)?;
+        let imported = &self.imported;
         let known = imported.get(&ipns::text(name)).map(|(known, _)| known.record);
         if !ipns::may_replace(&ipns::key(name), &pointer.record, known.as_deref()) {
             return Err(Error::conflict("this board already has a newer record of that name"));
@@ -122,7 +123,8 @@ impl PublicNetwork {
     /// Follows names until a CID is reached.
     pub fn target(&self, mut path: ContentPath, fresh: bool) -> BoxFuture<'_, Result<Target>> {
         Box::pin(async move {
-            let (mut ttl, mut is_foreign) = (Duration::MAX, false);
+            let mut ttl = Duration::MAX;
+            let mut is_foreign = false;
             let mut sequences = Vec::new();
             for _ in 0..MAX_DEPTH {
                 let name = match &path.root {

@@ -21,7 +21,8 @@ pub(crate) struct Policy {
 
 impl PublicNetwork {
     pub(crate) fn policy(&self) -> Policy {
-        let (scope, mut boards) = (self.scope(), self.public_boards());
+        let scope = self.scope();
+        let mut boards = self.public_boards();
         boards.retain(|(_, board)| board.scope == scope);
         if boards.iter().any(|(_, board)| !board.addresses.is_empty()) {
             boards.retain(|(_, board)| !board.addresses.is_empty());

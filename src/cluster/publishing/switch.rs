@@ -50,10 +50,11 @@ impl PublishingService {
     /// Opens, reopens or closes the public node, as the wish and the node require.
     fn settle_node<'a>(self: &'a Arc<Self>) -> futures::future::BoxFuture<'a, Result<()>> {
         Box::pin(async {
-            let public = &self.network;
+            let network = &self.network;
             let mut tasks = self.tasks.lock().await;
-            let (wish, node) = (public.wish.lock().clone(), self.local.ipfs().embedded());
-            if let Ok(public_node) = self.network.public_node() {
+            let wish = network.wish.lock().clone();
+            let node = self.local.ipfs().embedded();
+            if let Ok(public_node) = network.public_node() {
                 if wish.as_deref() == Some(&public_node.settings)
                     && node.as_ref().is_some_and(|node| public_node.is_on(node))
                 {
@@ -61,9 +62,9 @@ impl PublishingService {
                 }
                 tasks.clear();
                 public_node.close().await;
-                public.folders.lock().clear();
+                network.folders.lock().clear();
             }
-            *public.public_node.lock() = None;
+            *network.public_node.lock() = None;
             if let Some(node) = &node {
                 // Without a key, the node's own port would serve everything to whoever has learnt the board's address.
                 node.host().keys().set_admission(self.metrics.content_admission());
@@ -71,13 +72,13 @@ impl PublishingService {
             }
             let Some(settings) = wish else { return Ok(()) };
             let folder = self.local.settings.folder.path().join("public");
-            let network = self.network.clone();
-            let policy = Box::new(move |cid: &Cid| network.is_public(cid));
+            let judge = network.clone();
+            let policy = Box::new(move |cid: &Cid| judge.is_public(cid));
             let opened = match node {
                 Some(node) => PublicNode::open(*settings, folder, node, policy).await,
                 None => Err(Error::unavailable("the disk with the blocks is missing")),
             };
-            *public.public_node.lock() = Some(opened.clone());
+            *network.public_node.lock() = Some(opened.clone());
             let public_node = opened?;
             let workers = &self.local.workers;
             *tasks = vec![

@@ -50,7 +50,8 @@ impl Import {
         let mut missing: HashSet<Cid> =
             roots.iter().filter(|root| inline_content(root).is_none()).copied().collect();
         let mut outline = Outline::default();
-        let (mut bytes, mut sizes) = (0, vec![0; roots.len()]);
+        let mut bytes = 0;
+        let mut sizes = vec![0; roots.len()];
         while let Some(block) = archive.next().await? {
             bytes += block.data.len() as u64;
             let inline = inline_content(&block.cid).is_some();

@@ -32,9 +32,10 @@ impl Filing {
     /// Gives the options their folder's number of copies. `None` for an upload that is only pinned.
     pub(super) fn of(service: &Arc<FileService>, options: &mut AddOptions) -> Result<Option<Box<Filing>>> {
         let Some((viewer, target)) = options.into.take() else { return Ok(None) };
-        let (files, pin) = (service.view(viewer), &mut options.pin);
-        let (inherited, has_copies) =
-            (files.pin_options(&target)?, (pin.replication_min, pin.replication_max) != (0, 0));
+        let files = service.view(viewer);
+        let pin = &mut options.pin;
+        let inherited = files.pin_options(&target)?;
+        let has_copies = (pin.replication_min, pin.replication_max) != (0, 0);
         if !has_copies {
             (pin.replication_min, pin.replication_max) =
                 (inherited.replication_min, inherited.replication_max);

@@ -202,9 +202,10 @@ pub(super) async fn store_there(
             Next::Beat => (Batch(Vec::new()), true),
             Next::End => break,
         };
-        match older {
-            true => call.send(&batch).await?,
-            false => call.send(&Step::Store(batch)).await?,
+        if older {
+            call.send(&batch).await?
+        } else {
+            call.send(&Step::Store(batch)).await?
         }
         if beat {
             call.flush().await?;

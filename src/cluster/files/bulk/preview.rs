@@ -23,7 +23,7 @@ pub enum Planned {
 }
 
 impl FileService {
-    /// The same as [`Cluster::import`], but nothing is committed.
+    /// The same as [`FileService::import`], but nothing is committed.
     pub async fn preview<S>(
         self: &Arc<Self>,
         viewer: Viewer,
@@ -39,7 +39,8 @@ impl FileService {
         let importer = Arc::new(Importer { files: self.view(viewer), options });
         let begin = Some((Batches::of(lines), Imported::default()));
         let planned = stream::try_unfold(begin, move |state| {
-            let (service, importer) = (service.clone(), importer.clone());
+            let service = service.clone();
+            let importer = importer.clone();
             async move {
                 let Some((mut batches, mut sum)) = state else { return Ok(None) };
                 let Some(batch) = batches.next().await? else {

@@ -1,6 +1,6 @@
 //! `sync`: every peer compares with its IPFS node now and says what that changed.
 //!
-//! The verb of ipfs-cluster up to 0.11: [`Cluster::sync`] answers one CID, [`Cluster::sync_all`] what the comparison
+//! The verb of ipfs-cluster up to 0.11: [`PinService::sync`] answers one CID, [`PinService::sync_all`] what the comparison
 //! changed and what is in error. It repairs nothing (`recover` does). A peer that cannot compare, as its IPFS does not answer,
 //! is a `cluster_error` with each pin that it should hold; when none can, that is an error: the question was what IPFS has
 //! *now*.

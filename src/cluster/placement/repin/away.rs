@@ -40,9 +40,10 @@ fn reading(away: &Away, ttl_ms: u64) -> Reading {
 }
 
 fn presence(away: Duration, grace: Duration) -> Presence {
-    match away >= grace {
-        true => Presence::Gone,
-        false => Presence::Silent,
+    if away >= grace {
+        Presence::Gone
+    } else {
+        Presence::Silent
     }
 }
 

@@ -95,7 +95,8 @@ impl PlacementService {
     /// what to do about them.
     async fn with_those_everywhere(&self, mut last: MoveProgress) -> Result<MoveProgress> {
         let count = |pins: Vec<Pin>| pins.iter().filter(|pin| pin.is_everywhere()).count() as u64;
-        let (mut pages, mut stay) = (self.local.pages_of_pins(PAGE, count), 0);
+        let mut pages = self.local.pages_of_pins(PAGE, count);
+        let mut stay = 0;
         while let Some(some) = pages.next().await.transpose()? {
             stay += some;
         }

@@ -21,7 +21,7 @@ use pinfold_state::{Pin, PinMode};
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
 
-/// How long [`Cluster::until_agreed`] waits while nothing is being copied or verified.
+/// How long [`PlacementService::until_agreed`] waits while nothing is being copied or verified.
 const PATIENCE: Duration = Duration::from_secs(15);
 /// The shortest and the longest pause between two of its rounds.
 const SOON: Duration = Duration::from_millis(100);

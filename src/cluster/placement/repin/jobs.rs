@@ -122,13 +122,13 @@ impl PlacementService {
     /// holders of a dead one's pins get them from whoever else has them. Returns when nothing is left that can
     /// be moved, with what is left in the last word ([`MoveProgress::left`]: no other peer can hold these, or
     /// their new holders could not get the content for a minute without any progress). New pins may
-    /// come to the peer as long as it is a member and not [drained](Cluster::drain). Says how it goes to `tell`; ends
+    /// come to the peer as long as it is a member and not [drained](PlacementService::drain). Says how it goes to `tell`; ends
     /// early when nobody listens there any more.
     pub async fn vacate(&self, peer: PeerId, tell: Option<Sender<MoveProgress>>) -> Result<MoveProgress> {
         self.follow(&Job::Vacate(peer.to_bytes()), tell.as_ref()).await
     }
 
-    /// [`Cluster::vacate`] and [`Cluster::rebalance`], wherever the leader is.
+    /// [`PlacementService::vacate`] and [`PlacementService::rebalance`], wherever the leader is.
     pub(super) async fn follow(
         &self,
         job: &Job,
@@ -189,7 +189,8 @@ impl PlacementService {
         let before = shared.moved.lock().get(&peer).copied().unwrap_or(0);
         let _mark = Vacating::begin(shared, peer);
         let mut progress = MoveProgress::default();
-        let (mut fewest, mut moving) = (u64::MAX, Instant::now());
+        let mut fewest = u64::MAX;
+        let mut moving = Instant::now();
         loop {
             let watch = shared.watch();
             if !self.local.leads() {

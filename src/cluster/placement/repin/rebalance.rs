@@ -93,7 +93,7 @@ impl PlacementService {
         })
     }
 
-    /// See [`Cluster::rebalance`]; the leader's side.
+    /// See [`PlacementService::rebalance`]; the leader's side.
     pub(super) async fn even_out(&self, dry_run: bool, tell: &Sender<MoveProgress>) -> Result<MoveProgress> {
         self.local.can_reallocate()?;
         let shared = &self.repin;
@@ -160,10 +160,8 @@ impl PlacementService {
         let slots = view.candidates.iter().map(|candidate| {
             let held = copies.get(&candidate.peer).copied().unwrap_or(0);
             async move {
-                let capacity = match by_space {
-                    true => self.local.rpc.ask(candidate.peer, &CAPACITY, &()).await,
-                    false => Ok(1),
-                };
+                let capacity =
+                    if by_space { self.local.rpc.ask(candidate.peer, &CAPACITY, &()).await } else { Ok(1) };
                 let what = |e: Error| {
                     e.context(format!("asking {} for its capacity", self.local.describe(&candidate.peer)))
                 };
@@ -197,8 +195,10 @@ impl PlacementService {
     ) -> Result<()> {
         let mut flights: BTreeMap<Cid, Flight> = BTreeMap::new();
         let verifications = guard::verifications();
-        let (mut walk, mut walking) = (Walk::new(self), true);
-        let (mut backoff, mut told) = (Backoff::new(LOOK, LOOK_LATE), None::<Instant>);
+        let mut walk = Walk::new(self);
+        let mut walking = true;
+        let mut backoff = Backoff::new(LOOK, LOOK_LATE);
+        let mut told = None::<Instant>;
         loop {
             if !self.local.leads() {
                 return Err(Error::not_leader("another peer is now the leader"));
@@ -311,12 +311,13 @@ impl PlacementService {
     fn left_out(&self, view: &View) -> String {
         let out = view.standing.keys().filter(|p| !view.candidates.iter().any(|c| c.peer == **p));
         let names: Vec<String> = out.map(|p| self.local.describe(p)).collect();
-        match names.is_empty() {
-            true => String::new(),
-            false => format!(
+        if names.is_empty() {
+            String::new()
+        } else {
+            format!(
                 "; skipped, because they do not answer, are drained or do not report the required metrics: {}",
                 names.join(", ")
-            ),
+            )
         }
     }
 

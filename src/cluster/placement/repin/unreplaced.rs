@@ -47,11 +47,14 @@ impl PlacementService {
     async fn short_without(&self, peer: PeerId) -> Result<(u64, Option<Cid>)> {
         let live: Vec<PeerId> = {
             let readings = &self.metrics.readings;
-            let (monitor, now) = (readings.lock(), readings.now_ms());
+            let monitor = readings.lock();
+            let now = readings.now_ms();
             let lives = |p: &PeerId| *p == self.local.me || monitor.reading(PING, p, now).is_some();
             self.local.holder_ids().into_iter().filter(lives).collect()
         };
-        let (mut walk, mut count, mut example) = (Walk::new(self), 0, None);
+        let mut walk = Walk::new(self);
+        let mut count = 0;
+        let mut example = None;
         loop {
             let live = live.clone();
             let is_short = move |pin: &super::pass::MovablePin| {
