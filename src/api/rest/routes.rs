@@ -209,7 +209,8 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.files_at_risk(&call).await;
         GET "/health/consensus" Reader Pinfold AllPeers "The leader, the voters and the position in the log.",
             |api, _| answer(&api.cluster.health().consensus_health());
-        GET "/health/workers" Owner Pinfold AllPeers "This peer's background jobs, each with its status and last error.",
+        // Like the log, an error may name private content.
+        GET "/health/workers" Socket Pinfold AllPeers "This peer's background jobs, each with its status and last error.",
             |api, _| answer(&api.cluster.local().workers().statuses());
         POST "/token" Reader IpfsCluster AllPeers "Issues a token for the user; `expire-in` limits its life.",
             |api, call| api.middleware.token(&call);

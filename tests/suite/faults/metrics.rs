@@ -406,7 +406,8 @@ fn who_could_not_take_a_round_is_told_again_before_the_next() {
 fn the_workers_are_listed_with_their_status() {
     let cluster = Cluster::with(1, |_, _| {});
     let peer = &cluster.peers[0];
-    let workers = peer.json("GET", "/health/workers");
+    let json = ok(peer.ctl(&["--enc", "json", "health", "workers"]));
+    let workers: Value = serde_json::from_str(&json).expect("JSON");
     let listed = ok(peer.ctl(&["health", "workers"]));
     assert_eq!(listed.lines().count(), workers.as_array().expect("a list").len(), "{listed}");
     for name in ["ping", "repin", "scrub", "tree-expiry", "vault-sync"] {
