@@ -371,6 +371,8 @@ fn two_kubos_with_one_identity_are_told_and_do_no_harm() {
     let said = ok(fold.peer(0).ctl(&["peers", "ls"]));
     assert!(said.contains("same identity"), "{said}");
     assert_eq!(fold.peer(0).json("GET", "/id")["ipfs"]["error"], "", "the third is not concerned");
+    // The peer whose Kubo was restarted may not have looked for it again yet.
+    fold.peer(0).wait_status(&cid, "pinned", 3);
     // What is there stays, and nothing comes and goes. (What is new may reach this one or that one.)
     let new = fold.put(0, b"with twins around");
     fold.peer(0).json("POST", &format!("/pins/{new}"));
