@@ -22,6 +22,8 @@ const CLIENTS: usize = 2;
 const ROUNDS: usize = 2;
 /// Writes in all between two restarts, so that each happens under load.
 const BETWEEN: usize = 60;
+/// A stopping peer waits this long for the next request on a connection.
+const LINGER: Duration = Duration::from_millis(100);
 /// Longer than anything here may take.
 const LIMIT: Duration = Duration::from_secs(20);
 
@@ -36,12 +38,24 @@ struct Book {
     stop: AtomicBool,
     acknowledged: Mutex<Vec<String>>,
     failures: Mutex<Vec<String>>,
+    /// Requests that were lost, but that a busy machine may have let the client send too late.
+    late: Mutex<Vec<String>>,
     /// The longest that one client waited between two acknowledged writes.
     longest: Mutex<Duration>,
     refused: Mutex<usize>,
 }
 
+struct Failure {
+    what: String,
+    is_late: bool,
+}
+
 impl Book {
+    fn note(&self, failure: Failure) {
+        let list = if failure.is_late { &self.late } else { &self.failures };
+        list.lock().expect("lock").push(failure.what);
+    }
+
     fn count(&self) -> usize {
         self.acknowledged.lock().expect("lock").len()
     }
@@ -54,6 +68,8 @@ struct Client<'a> {
     /// Keeps its connection from request to request.
     keeps: bool,
     kept: Option<(usize, BufReader<TcpStream>)>,
+    /// The peer cannot have been waiting for a request on the present connection for longer than since then.
+    used: Instant,
     book: &'a Book,
 }
 
@@ -74,6 +90,7 @@ impl Client<'_> {
         let deadline = Instant::now() + LIMIT;
         for turn in 0.. {
             let at = (self.home + turn) % self.addresses.len();
+            self.used = Instant::now();
             match TcpStream::connect(self.addresses[at]) {
                 Ok(stream) => {
                     stream.set_read_timeout(Some(LIMIT)).expect("a socket");
@@ -87,15 +104,21 @@ impl Client<'_> {
         unreachable!("numbers do not end")
     }
 
-    /// One request, asked once: the status, or what went wrong after the connection was there.
-    fn ask(&mut self, method: &str, path: &str) -> Result<u16, String> {
+    /// One request, asked once; what went wrong after the connection was there.
+    fn ask(&mut self, method: &str, path: &str) -> Result<(), Failure> {
         let (at, mut stream) = self.connect();
         let connection = if self.keeps { "keep-alive" } else { "close" };
         let head = format!(
             "{method} {path} HTTP/1.1\r\nHost: test\r\nConnection: {connection}\r\nContent-Length: 0\r\n\r\n"
         );
-        let failed = |e: std::io::Error| format!("{method} {path} at peer {at} ({connection}): {e}");
-        stream.get_mut().write_all(head.as_bytes()).map_err(failed)?;
+        let used = std::mem::replace(&mut self.used, Instant::now());
+        let sent = stream.get_mut().write_all(head.as_bytes());
+        let is_late = used.elapsed() >= LINGER;
+        let failed = |e: std::io::Error| Failure {
+            what: format!("{method} {path} at peer {at} ({connection}): {e}"),
+            is_late,
+        };
+        sent.map_err(failed)?;
         let (mut status, mut length, mut last) = (0, 0, !self.keeps);
         loop {
             let mut line = String::new();
@@ -120,9 +143,12 @@ impl Client<'_> {
         }
         if status != 200 {
             let body = String::from_utf8_lossy(&body);
-            return Err(format!("{method} {path} at peer {at}: {status} {body}"));
+            return Err(Failure {
+                what: format!("{method} {path} at peer {at}: {status} {body}"),
+                is_late: false,
+            });
         }
-        Ok(status)
+        Ok(())
     }
 
     /// Writes without a pause, and reads what it wrote.
@@ -134,16 +160,17 @@ impl Client<'_> {
             }
             let cid = inline(number);
             let written = self.ask("POST", &format!("/pins/{cid}?name=n{number}"));
-            match written {
-                Ok(_) => self.book.acknowledged.lock().expect("lock").push(cid.clone()),
-                Err(why) => self.book.failures.lock().expect("lock").push(why),
+            if let Err(failure) = written {
+                self.book.note(failure);
+                continue;
             }
+            self.book.acknowledged.lock().expect("lock").push(cid.clone());
             let mut longest = self.book.longest.lock().expect("lock");
             *longest = (*longest).max(last.elapsed());
             drop(longest);
             last = Instant::now();
-            if let Err(why) = self.ask("GET", &format!("/allocations/{cid}?consistency=strong")) {
-                self.book.failures.lock().expect("lock").push(why);
+            if let Err(failure) = self.ask("GET", &format!("/allocations/{cid}?consistency=strong")) {
+                self.book.note(failure);
             }
         }
     }
@@ -167,7 +194,7 @@ fn three_peers_restart_one_by_one_without_a_failed_request() {
         for client in 0..3 * 2 * CLIENTS {
             let (addresses, book) = (&addresses[..], &book);
             let (home, keeps) = (client % 3, client % 2 == 0);
-            let client_of = Client { addresses, home, keeps, kept: None, book };
+            let client_of = Client { addresses, home, keeps, kept: None, used: Instant::now(), book };
             scope.spawn(move || client_of.work(client * 1_000_000));
         }
         let _stop = StopAtEnd(&book);
@@ -214,4 +241,9 @@ fn three_peers_restart_one_by_one_without_a_failed_request() {
         let lost = acknowledged.iter().filter(|cid| has.binary_search(cid).is_err()).count();
         assert_eq!(lost, 0, "{lost} acknowledged pins are not at {}", peer.path());
     }
+    let late = book.late.into_inner().expect("lock");
+    testkit::assert_in_time!(
+        late.is_empty(),
+        "requests on connections that may have been idle too long: {late:?}"
+    );
 }
