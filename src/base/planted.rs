@@ -38,7 +38,7 @@ macro_rules! bugs {
 }
 
 bugs! {
-    // --- what is durable before it is said (consensus/driver.rs)
+    // --- what is durable before it is said (raft/driver.rs)
     /// The term is written with the log, but the vote is not: after a power failure, the peer votes again.
     VoteNotFlushed,
     /// The hard state is written only after the messages that depend on it have been sent.
@@ -50,7 +50,7 @@ bugs! {
     /// Heartbeats sent while the leader's disk is busy announce commits even to followers without the entries.
     PresenceTellsCommit,
 
-    // --- elections, logs, reads (consensus/driver, reads.rs, settings.rs)
+    // --- elections, logs, reads (raft/driver, reads.rs, settings.rs)
     /// A follower accepts entries without comparing the term of the preceding entry.
     TermNotChecked,
     /// A leader treats everything on its own disk as committed.
@@ -66,7 +66,7 @@ bugs! {
     /// The leader forgets that it offered a snapshot, and waits forever for the peer to install it.
     SnapshotOfferForgotten,
 
-    // --- membership (consensus/membership.rs, driver/commands.rs)
+    // --- membership (raft/membership.rs, driver/commands.rs)
     /// A configuration entry takes effect when it is appended, and again when it is committed.
     ConfChangeAtAppend,
     /// A new member votes and counts towards the majority immediately, with an empty log.
@@ -80,7 +80,7 @@ bugs! {
     /// The configuration is stored in hash table order.
     HashOrder,
 
-    // --- snapshots and truncation (consensus/snapshot.rs, driver.rs, store)
+    // --- snapshots and truncation (raft/snapshot.rs, driver.rs, store)
     /// The rows of a snapshot are added to the existing ones instead of replacing them.
     SnapshotOnTop,
     /// A snapshot is sent with the previous configuration.
@@ -116,7 +116,7 @@ bugs! {
     /// An upload is accepted into a folder that was removed meanwhile.
     PutIntoRemovedFolder,
 
-    // --- the founding (consensus/founding)
+    // --- the founding (raft/founding)
     /// A promise is made but not saved: after a power failure, the peer makes a different one.
     PromiseNotSaved,
     /// A proposer prefers its own plan to one that may already have been chosen.
