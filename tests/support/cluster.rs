@@ -179,6 +179,17 @@ impl Peer {
         });
     }
 
+    /// Restarts the peer and waits for the comparison with IPFS that follows every start. That comparison retries failed
+    /// pins and repairs missing ones, which would disturb a test that does either by itself.
+    pub fn restart_past_first_comparison(&mut self) {
+        self.stop();
+        self.start(&["daemon", "--loglevel", "info,pintracker:debug"]);
+        wait_for("the first comparison", PATIENCE, || match self.log() {
+            log if log.contains("compared the pins with IPFS") => Ok(()),
+            log => Err(log),
+        });
+    }
+
     pub fn pid(&self) -> u32 {
         self.child.as_ref().expect("running").id()
     }
@@ -328,18 +339,19 @@ impl Peer {
         cids
     }
 
-    /// Statuses of a CID by peer name, once they are all `wanted`.
-    pub fn wait_status(&self, cid: &str, wanted: &str, how_many: usize) {
+    /// Waits until this many peers report the status for a CID, and returns that report. A second request may get
+    /// another: failed pins are retried at any time.
+    pub fn wait_status(&self, cid: &str, wanted: &str, how_many: usize) -> Value {
         wait_for(&format!("{cid} {wanted} on {how_many}"), PATIENCE, || {
             let info = self.json("GET", &format!("/pins/{cid}"));
             let map = info["peer_map"].as_object().expect("peer_map").clone();
             let count = map.values().filter(|p| p["status"] == wanted).count();
             if count == how_many {
-                Ok(())
+                Ok(info)
             } else {
                 Err(info.to_string())
             }
-        });
+        })
     }
 
     /// Waits until this peer knows of `n` members.

@@ -157,15 +157,9 @@ fn a_kubo_whose_pin_stalls_is_connected_anew() {
 #[test]
 fn what_others_do_in_kubo_is_noticed_or_left_alone() {
     let Some(mut fold) = Fold::of(1, NEVER) else { return };
-    fold.cluster.peers[0].stop();
-    fold.cluster.peers[0].start(&["daemon", "--loglevel", "info,pintracker:debug"]);
+    fold.cluster.peers[0].restart_past_first_comparison();
     let (peer, kubo) = (fold.peer(0), &fold.kubos[0]);
     peer.wait_candidates(1);
-    // It follows every start, and would repair what is unpinned below.
-    wait_for("the first comparison", PATIENCE, || match peer.log() {
-        log if log.contains("compared the pins with IPFS") => Ok(()),
-        log => Err(log),
-    });
     // Kubo remembers what it was asked for long enough.
     kubo.ok(&["diag", "cmds", "set-time", "10m"]);
 

@@ -457,8 +457,7 @@ fn a_pin_beyond_the_storage_limit_says_so_and_comes_when_there_is_room() {
     fold.peer(0).json("POST", &format!("/pins/{first}"));
     fold.peer(0).wait_status(&first, "pinned", 2);
     fold.peer(0).json("POST", &format!("/pins/{second}"));
-    fold.peer(0).wait_status(&second, "pin_error", 1);
-    let error = error_of(&fold.peer(0).json("GET", &format!("/pins/{second}")), fold.peer(1));
+    let error = error_of(&fold.peer(0).wait_status(&second, "pin_error", 1), fold.peer(1));
     assert!(error.contains("full") && error.contains("storage_max"), "{error}");
     fold.peer(0).json("DELETE", &format!("/pins/{first}"));
     fold.peer(0).wait_status(&first, "unpinned", 2);
