@@ -141,9 +141,25 @@ impl OwnApi {
 
     /// The same with any method. Blocks.
     pub fn send_body(&self, method: &Method, path: &str, body: Bytes) -> Result<Value> {
+        let (status, body) = self.request(method, path, body)?;
+        self.decode(path, status, &body)
+    }
+
+    /// Like [`OwnApi::send`], but `None` if the daemon is too old to have the route. Blocks.
+    pub fn send_if_known(&self, method: &Method, path: &str) -> Result<Option<Value>> {
+        match self.request(method, path, Bytes::new())? {
+            (StatusCode::NOT_FOUND, _) => Ok(None),
+            (status, body) => self.decode(path, status, &body).map(Some),
+        }
+    }
+
+    fn request(&self, method: &Method, path: &str, body: Bytes) -> Result<(StatusCode, Bytes)> {
         let asking = runtime::timeout(self.limit, "asking the daemon", self.exchange(method, path, body));
-        let (status, body) = runtime::block_on(asking).map_err(|e| Error::unavailable(e.to_string()))?;
-        let body = String::from_utf8_lossy(&body);
+        runtime::block_on(asking).map_err(|e| Error::unavailable(e.to_string()))
+    }
+
+    fn decode(&self, path: &str, status: StatusCode, body: &[u8]) -> Result<Value> {
+        let body = String::from_utf8_lossy(body);
         if status.as_u16() >= 400 {
             let said: Option<ErrorBody> = serde_json::from_str(&body).ok();
             let said = said.map_or_else(

@@ -5,6 +5,7 @@
 //! changes only what it knows: a section or key that this program has never heard of stays where it was.
 
 use super::env::Env;
+use super::old::{self, Change};
 use super::schema::{env_name, insert, lookup, Flag, KeyAt, Section, Visitor};
 use super::setting::Setting;
 use super::Key;
@@ -95,6 +96,8 @@ pub(super) fn one_line(text: &str, most: usize) -> String {
 /// Walks a file (and the environment) into the configuration.
 pub(super) struct Reader<'a> {
     pub(super) tree: &'a Value,
+    /// What became of the file's keys of older versions.
+    pub(super) changes: &'a [Change],
     pub(super) env: &'a Env,
     pub(super) warnings: &'a mut Vec<String>,
 }
@@ -138,7 +141,7 @@ impl Reader<'_> {
 
 impl Visitor for Reader<'_> {
     fn leaf<T: Setting>(&mut self, at: &KeyAt, value: &mut T, default: &T) -> Result<()> {
-        *value = self.in_file(at, default)?;
+        *value = self.in_file(at, default).map_err(|error| old::explain(error, self.changes))?;
         let name = env_name(&at.path);
         if let Some(text) = self.env.get(&name) {
             let raw = Value::String(text.to_owned());

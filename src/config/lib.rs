@@ -256,24 +256,30 @@ impl Config {
         let mut modern = raw.clone();
         let old::Old { changes, identity } = old::modernise(&mut modern, &mut warnings);
         let mut config = Config { old_identity: identity, raw: Raw(raw), ..Config::default() };
-        let filled = config.fill(&modern, env, &mut warnings);
-        filled.map_err(|error| old::explain(error, &changes)).context(name)?;
+        config.fill(&modern, &changes, env, &mut warnings).context(name)?;
         Ok(Reading { config, warnings, changes, modern })
     }
 
     /// Takes over a tree of present keys and the variables, and checks the whole.
-    fn fill(&mut self, tree: &Value, env: &Env, warnings: &mut Vec<String>) -> Result<()> {
-        validate::shape(tree)?;
+    fn fill(
+        &mut self,
+        tree: &Value,
+        changes: &[Change],
+        env: &Env,
+        warnings: &mut Vec<String>,
+    ) -> Result<()> {
+        validate::shape(tree).map_err(|error| old::explain(error, changes))?;
         unknown::warn(tree, env, keys(), warnings);
         self.by_variable = keys().iter().filter(|key| env.get(&key.env).is_some()).collect();
-        self.visit(&mut Reader { tree, env, warnings })?;
+        self.visit(&mut Reader { tree, changes, env, warnings })?;
         validate::fill_gaps(self, tree, warnings);
         let known = warnings.len();
         let checked = validate::check(self, warnings);
         for warning in warnings.iter_mut().skip(known) {
             *warning = self.sourced(warning);
         }
-        checked.map_err(|error| Error::new(error.kind(), self.sourced(error.message())))
+        checked
+            .map_err(|error| old::explain(Error::new(error.kind(), self.sourced(error.message())), changes))
     }
 
     /// Whether both say the same, whatever their files look like.

@@ -44,7 +44,7 @@ pub fn own_api(name: &str, text: &str, env: &Env) -> Result<OwnApiKeys> {
         }
     }
     let mut api = RestApiConfig::default();
-    let mut reader = Reader { tree: &needed, env, warnings: &mut Vec::new() };
+    let mut reader = Reader { tree: &needed, changes: &[], env, warnings: &mut Vec::new() };
     api.visit(&KeyAt::section(section), &RestApiConfig::default(), &mut reader)?;
     let written = lookup(&tree, "cluster.secret").and_then(Value::as_str);
     let secret = env.get("CLUSTER_SECRET").filter(|text| !text.is_empty()).or(written);

@@ -97,6 +97,20 @@ pub struct PeerInfo {
     pub protocols: Vec<String>,
 }
 
+/// Why a peer could not be reached.
+#[derive(Clone, Debug)]
+pub struct DialFailure {
+    pub error: Error,
+    /// The two sides probably disagree about the cluster secret.
+    pub secrets_differ: bool,
+}
+
+impl From<Error> for DialFailure {
+    fn from(error: Error) -> Self {
+        DialFailure { error, secrets_differ: false }
+    }
+}
+
 /// What happens on a host. Slow subscribers lose the oldest events.
 #[derive(Clone, Debug)]
 pub enum HostEvent {
@@ -267,8 +281,13 @@ impl Host {
     /// refused, timeout, version mismatch, no addresses. Wrong secret and wrong peer id are
     /// [`pinfold_base::Kind::Conflict`]: waiting does not cure them.
     pub async fn connect(&self, peer: PeerId, extra: Vec<Multiaddr>) -> Result<()> {
+        self.try_connect(peer, extra).await.map_err(|failure| failure.error)
+    }
+
+    /// Like [`Host::connect`], for callers that give advice by the cause.
+    pub async fn try_connect(&self, peer: PeerId, extra: Vec<Multiaddr>) -> Result<(), DialFailure> {
         if peer == self.inner.peer {
-            return Err(Error::invalid(format!("cannot connect to {peer}: that is this peer itself")));
+            return Err(Error::invalid(format!("cannot connect to {peer}: that is this peer itself")).into());
         }
         if self.is_connected(&peer) {
             return Ok(());
@@ -281,7 +300,7 @@ impl Host {
             }
         }
         if let (true, Some(address)) = (addresses.is_empty(), first) {
-            return Err(not_dialable(&address));
+            return Err(not_dialable(&address).into());
         }
         self.dial(Some(peer), addresses).await.map(drop)
     }
@@ -296,10 +315,10 @@ impl Host {
         if clean.is_empty() {
             return Err(not_dialable(&address));
         }
-        self.dial(peer, clean).await
+        self.dial(peer, clean).await.map_err(|failure| failure.error)
     }
 
-    async fn dial(&self, peer: Option<PeerId>, addresses: Vec<Multiaddr>) -> Result<PeerId> {
+    async fn dial(&self, peer: Option<PeerId>, addresses: Vec<Multiaddr>) -> Result<PeerId, DialFailure> {
         let gone = |_| Error::unavailable("the network of this peer is shut down");
         let (reply, answer) = oneshot::channel();
         let command = Command::Connect { peer, addresses, reply };
@@ -307,9 +326,9 @@ impl Host {
         let limit = self.inner.dial_timeout * 2 + ANSWER_SLACK;
         runtime::timeout(limit, "connecting", async {
             self.inner.commands.send(command).await.map_err(|e| gone(e.to_string()))?;
-            answer.await.map_err(|e| gone(e.to_string()))?
+            answer.await.map_err(|e| gone(e.to_string()))
         })
-        .await
+        .await?
     }
 
     pub fn connected(&self) -> Vec<PeerId> {

@@ -77,6 +77,23 @@ fn kind(failure: &Failure) -> Kind {
     }
 }
 
+/// Whether the two sides probably disagree about the cluster secret.
+pub(super) fn secrets_differ(error: &DialError) -> bool {
+    let DialError::Transport(attempts) = error else { return false };
+    attempts.iter().any(|(_, error)| {
+        let TransportError::Other(error) = error else { return false };
+        matches!(
+            inner(error),
+            Some(
+                Failure::Foreign { .. }
+                    | Failure::Closed { step: Step::Secret | Step::Noise, .. }
+                    | Failure::Former(_)
+                    | Failure::NotLetIn
+            )
+        )
+    })
+}
+
 /// Our own failure inside what the boxed transport reports.
 fn inner(error: &io::Error) -> Option<&Failure> {
     error.get_ref()?.downcast_ref::<Failure>()

@@ -16,7 +16,7 @@ use super::keys::Keys;
 use super::strangers::{ip_of, Backlog, Dht, Kademlia, Order};
 use super::streams::Registry;
 use super::version::{self, Spoken};
-use super::{book, sentences, transport, HostEvent};
+use super::{book, sentences, transport, DialFailure, HostEvent};
 use futures::channel::oneshot;
 use futures::StreamExt;
 use libp2p::core::transport::ListenerId;
@@ -52,7 +52,7 @@ pub(super) enum Command {
     Connect {
         peer: Option<PeerId>,
         addresses: Vec<Multiaddr>,
-        reply: oneshot::Sender<Result<PeerId>>,
+        reply: oneshot::Sender<Result<PeerId, DialFailure>>,
     },
     Dht(Order),
     /// Close everything and end.
@@ -213,7 +213,7 @@ impl Shared {
 struct Dial {
     peer: Option<PeerId>,
     addresses: Vec<Multiaddr>,
-    waiting: Vec<oneshot::Sender<Result<PeerId>>>,
+    waiting: Vec<oneshot::Sender<Result<PeerId, DialFailure>>>,
 }
 
 enum Turn {
@@ -400,7 +400,7 @@ impl Task {
         &mut self,
         peer: Option<PeerId>,
         addresses: Vec<Multiaddr>,
-        reply: Option<oneshot::Sender<Result<PeerId>>>,
+        reply: Option<oneshot::Sender<Result<PeerId, DialFailure>>>,
     ) {
         if let Some(peer) = peer {
             if self.swarm.is_connected(&peer) {
@@ -428,7 +428,7 @@ impl Task {
                 Some(address) => DialOpts::unknown_peer_id().address(address.clone()).build(),
                 None => {
                     if let Some(reply) = reply {
-                        let _ = reply.send(Err(sentences::no_addresses(None)));
+                        let _ = reply.send(Err(sentences::no_addresses(None).into()));
                     }
                     return;
                 }
@@ -446,6 +446,7 @@ impl Task {
 
     fn dial_failed(&mut self, id: ConnectionId, error: &libp2p::swarm::DialError) {
         let Some(dial) = self.dials.under_way.remove(&id) else { return };
+        let secrets_differ = sentences::secrets_differ(error);
         let error = sentences::dial(dial.peer, error);
         if let Some(peer) = dial.peer {
             // Another connection may have come up meanwhile (both dialled at once): then all is well.
@@ -458,7 +459,8 @@ impl Task {
                 log::warn!("{sentence}; trying again");
             }
         }
-        dial.waiting.into_iter().for_each(|reply| drop(reply.send(Err(error.clone()))));
+        let failure = DialFailure { error, secrets_differ };
+        dial.waiting.into_iter().for_each(|reply| drop(reply.send(Err(failure.clone()))));
     }
 
     fn on_event(&mut self, event: SwarmEvent<BehaviourEvent>) {
@@ -668,13 +670,13 @@ impl Task {
         let gone = || Error::unavailable("the network of this peer is shutting down");
         while let Ok(command) = self.commands.try_recv() {
             match command {
-                Command::Connect { reply, .. } => drop(reply.send(Err(gone()))),
+                Command::Connect { reply, .. } => drop(reply.send(Err(gone().into()))),
                 Command::Dht(_) => {}
                 Command::Close { reply } => drop(reply.send(())),
             }
         }
         for dial in self.dials.under_way.drain().map(|(_, dial)| dial) {
-            dial.waiting.into_iter().for_each(|reply| drop(reply.send(Err(gone()))));
+            dial.waiting.into_iter().for_each(|reply| drop(reply.send(Err(gone().into()))));
         }
         self.discovery = None;
         self.registry.close();

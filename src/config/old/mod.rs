@@ -253,11 +253,8 @@ pub(super) fn warn(changes: &[Change], warnings: &mut Vec<String>) {
 
 /// Names the key as the file has it, when the message speaks of the one that it became.
 pub(super) fn explain(error: Error, changes: &[Change]) -> Error {
-    let of_a_variable = error.message().starts_with("the environment variable ");
     let from = changes.iter().find_map(|change| match change {
-        Change::Moved { from, to } if !of_a_variable && mentions(error.message(), to).next().is_some() => {
-            Some(from.as_str())
-        }
+        Change::Moved { from, to } if mentions(error.message(), to).next().is_some() => Some(from.as_str()),
         _ => None,
     });
     match from {

@@ -113,14 +113,28 @@ impl Client {
         limit: Duration,
     ) -> Result<Reply> {
         self.wait_for_turn().await?;
-        self.send(path, body, limit, true).await
+        self.send(path, body, limit, true).await?.checked(limit).await
+    }
+
+    /// Like [`Client::call`], but `None` if the daemon does not have the command.
+    pub(super) async fn call_if_known(
+        self: &Arc<Self>,
+        path: &str,
+        limit: Duration,
+    ) -> Result<Option<Reply>> {
+        self.wait_for_turn().await?;
+        let reply = self.send(path, None, limit, true).await?;
+        if reply.response.status() == StatusCode::NOT_FOUND {
+            return Ok(None);
+        }
+        reply.checked(limit).await.map(Some)
     }
 
     /// The same for a pin, which may take for ever: it does not count among [`MAX_CONNECTIONS`], or pins that nobody
     /// has would keep every other call waiting. Whoever calls bounds their number.
     pub(super) async fn call_long(self: &Arc<Self>, path: &str, limit: Duration) -> Result<Reply> {
         self.wait_for_turn().await?;
-        self.send(path, None, limit, false).await
+        self.send(path, None, limit, false).await?.checked(limit).await
     }
 
     async fn send(
@@ -149,7 +163,7 @@ impl Client {
         match answered {
             Some(Ok(reply)) => {
                 self.is_up();
-                reply.checked(limit).await
+                Ok(reply)
             }
             Some(Err(error)) => {
                 if error.kind() == Kind::Unavailable {
@@ -296,7 +310,7 @@ fn cause(error: &hyper::Error) -> String {
     inner.to_string()
 }
 
-/// An answer whose head has come and is 200.
+/// An answer whose head has come. Only one with the status 200 leaves this module.
 pub(super) struct Reply {
     client: Arc<Client>,
     path: String,

@@ -89,15 +89,11 @@ impl Kubo {
         /// The empty block, inlined: every daemon has it.
         const EMPTY: &str = "bafkqaaa";
         let limit = self.config.ipfs_request_timeout;
-        match self.client.call(&format!("block/get?{}&offline=true", arg("arg", EMPTY)), limit).await {
-            Ok(reply) => {
-                let is_cluster = reply.is_from_cluster();
-                reply.bytes(super::MAX_BLOCK, limit).await?;
-                Ok(!is_cluster)
-            }
-            Err(error) if error.message().contains("Code: 404") => Ok(false),
-            Err(error) => Err(error),
-        }
+        let path = format!("block/get?{}&offline=true", arg("arg", EMPTY));
+        let Some(reply) = self.client.call_if_known(&path, limit).await? else { return Ok(false) };
+        let is_cluster = reply.is_from_cluster();
+        reply.bytes(super::MAX_BLOCK, limit).await?;
+        Ok(!is_cluster)
     }
 
     async fn stored(&self, cid: &Cid) -> Result<Stored> {

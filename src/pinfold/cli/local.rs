@@ -131,14 +131,15 @@ fn notify(folder: &Folder, message: Option<String>, encoding: Encoding) -> Outco
     let (config, _) = Config::load(folder, &Env::process())?;
     let path = format!("/alerts/test?message={}", percent::encode(message.as_bytes()));
     let is_wanted = config.notifications.as_ref().is_some_and(NotificationsSection::reaches_somebody);
-    let asked = OwnApi::of(folder, &config, ALERT_LIMIT).and_then(|api| api.send(&Method::POST, &path));
+    let asked =
+        OwnApi::of(folder, &config, ALERT_LIMIT).and_then(|api| api.send_if_known(&Method::POST, &path));
     match asked {
-        Err(error) if is_wanted && error.kind() == Kind::Conflict && error.message() != "not found" => {
+        Err(error) if is_wanted && error.kind() == Kind::Conflict => {
             return Err(Error::unavailable(error.message()).into());
         }
-        Ok(_) => {}
-        // It does not run, or it is an older one.
-        Err(_) => notices::try_out(folder, message)?,
+        Ok(Some(_)) => {}
+        // It is an older one, or it does not run.
+        Ok(None) | Err(_) => notices::try_out(folder, message)?,
     }
     writeln!(encoding.text_out(), "sent")?;
     encoding.print_json(&json!({ "sent": true }))

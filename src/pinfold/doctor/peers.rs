@@ -9,9 +9,9 @@ use super::{quoted, Finding};
 use futures::stream::{self, StreamExt};
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::command;
-use pinfold_base::error::{Error, Kind};
+use pinfold_base::error::Kind;
 use pinfold_config::{Config, Env, Folder, Identity};
-use pinfold_net::{split_p2p, Host, HostConfig};
+use pinfold_net::{split_p2p, DialFailure, Host, HostConfig};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -86,20 +86,19 @@ pub(super) async fn look(folder: &Folder, config: &Config, env: &Env, told: Opti
     };
     let dials = known.into_iter().take(MAX_PEERS).map(|(peer, addresses)| {
         let host = host.clone();
-        async move { judge(folder, peer, host.connect(peer, addresses).await) }
+        async move { judge(folder, peer, host.try_connect(peer, addresses).await) }
     });
     findings.extend(stream::iter(dials).buffered(AT_ONCE).collect::<Vec<_>>().await);
     host.close().await;
     findings
 }
 
-fn judge(folder: &Folder, peer: PeerId, dialled: pinfold_base::Result<()>) -> Finding {
-    let error: Error = match dialled {
+fn judge(folder: &Folder, peer: PeerId, dialled: Result<(), DialFailure>) -> Finding {
+    let DialFailure { error, secrets_differ } = match dialled {
         Ok(()) => return Finding::ok("peers", format!("{peer} answers, with our secret")),
-        Err(error) => error,
+        Err(failure) => failure,
     };
-    let text = error.message();
-    let fix = if text.contains("secret") {
+    let fix = if secrets_differ {
         "use the same cluster.secret in service.json of every peer, and restart them".to_owned()
     } else if error.kind() == Kind::Conflict {
         let remove = command(folder.path(), &format!("peers rm {peer}"));
@@ -108,5 +107,5 @@ fn judge(folder: &Folder, peer: PeerId, dialled: pinfold_base::Result<()>) -> Fi
         "start the daemon there; is the board on, the cable plugged in, port 9096 open in its firewall?"
             .to_owned()
     };
-    Finding::fail("peers", text, fix)
+    Finding::fail("peers", error.message(), fix)
 }
