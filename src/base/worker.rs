@@ -8,6 +8,7 @@ use crate::types::{WorkerState, WorkerStatus};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use smol::channel::Receiver;
+use std::future::Future;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -37,11 +38,16 @@ pub struct Workers(Mutex<Vec<Weak<Mutex<WorkerStatus>>>>);
 impl Workers {
     /// Runs a worker until the task is dropped, which also takes it off the list.
     pub fn start(&self, worker: impl Worker) -> smol::Task<()> {
+        runtime::spawn(self.enlist(worker))
+    }
+
+    /// The same as a future, for a worker that shares its task with other work.
+    pub fn enlist(&self, worker: impl Worker) -> impl Future<Output = ()> + Send + 'static {
         let status = Arc::new(Mutex::new(WorkerStatus { name: worker.name(), ..WorkerStatus::default() }));
         let mut all = self.0.lock();
         all.retain(|status| status.strong_count() > 0);
         all.push(Arc::downgrade(&status));
-        runtime::spawn(run(Box::new(worker), status))
+        run(Box::new(worker), status)
     }
 
     /// Sorted by name.

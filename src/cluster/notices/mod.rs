@@ -16,11 +16,13 @@ mod webhook;
 pub use programs::deliver;
 use sending::{send, Notice};
 
-use crate::{Cluster, ContentHealth, Overview};
+use crate::{Cluster, ContentHealth, Expired, Overview};
+use async_trait::async_trait;
 use audience::Audience;
 use pinfold_base::advice::{command, of};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::worker::{Round, Worker};
 use pinfold_config::{Config, Env, Folder, NotificationsSection};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -54,73 +56,123 @@ pub fn try_out(folder: &Folder, message: String) -> Result<()> {
     send(&how, &Notice::test(message)).into_result()
 }
 
-/// Watches the cluster and tells people, and who follows its events, for as long as it runs. Without either it sleeps.
-pub async fn watch(cluster: Cluster, how: NotificationsSection, file: PathBuf) {
-    let mut people = how.reaches_somebody().then(|| Audience::remembered(file));
-    let mut subscribers = None;
-    let mut content = ContentHealth::default();
-    let mut again = Backoff::new(FIRST_AGAIN, LAST_AGAIN);
-    let mut closed_until = Duration::ZERO;
-    let started = Instant::now();
-    let pause = (how.delay / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE);
-    loop {
-        match &people {
-            Some(people) => cluster.metrics().share_told(people.told(started.elapsed())),
-            None => cluster.events().until_subscribed().await,
+/// Watches the cluster, and tells people and the subscribers of its events. Without either it sleeps.
+pub struct Notifier {
+    cluster: Cluster,
+    how: NotificationsSection,
+    people: Option<Audience>,
+    subscribers: Option<Audience>,
+    /// The last complete check.
+    content: ContentHealth,
+    started: Instant,
+    again: Backoff,
+    /// Why the last alert was not delivered, and the time since the start before which no other is sent.
+    undelivered: Option<(Error, Duration)>,
+}
+
+impl Notifier {
+    /// `file` keeps what people know.
+    pub fn new(cluster: Cluster, how: NotificationsSection, file: PathBuf) -> Notifier {
+        Notifier {
+            cluster,
+            people: how.reaches_somebody().then(|| Audience::remembered(file)),
+            how,
+            subscribers: None,
+            content: ContentHealth::default(),
+            started: Instant::now(),
+            again: Backoff::new(FIRST_AGAIN, LAST_AGAIN),
+            undelivered: None,
         }
-        runtime::sleep(pause).await;
-        let tells = people.as_mut().is_some_and(|people| is_on_us(&cluster, people, started.elapsed()));
-        if cluster.events().has_subscribers() {
-            _ = subscribers.get_or_insert_with(|| Audience::from_now(&cluster.events().expired()))
-        } else {
-            subscribers = None
+    }
+
+    fn tell_subscribers(&mut self, now: &Overview, expired: &Expired) {
+        let Some(subscribers) = &mut self.subscribers else { return };
+        for (change, notice) in subscribers.news(now, expired, self.started.elapsed(), self.how.delay) {
+            let notice = notice.and_then(|notice| serde_json::to_value(notice).ok());
+            self.cluster.events().tell_subscribers(change.name(), change.lasts(), notice);
+            subscribers.told_of(&change, expired, self.started.elapsed());
         }
-        if !tells && subscribers.is_none() {
-            continue;
+    }
+
+    /// Fails if an alert is left undelivered.
+    async fn tell_people(&mut self, now: &Overview, expired: &Expired) -> Result<()> {
+        let Some(people) = &mut self.people else { return Ok(()) };
+        let mut outcome = Ok(());
+        for (change, notice) in people.news(now, expired, self.started.elapsed(), self.how.delay) {
+            if let Some(notice) = notice {
+                if let Err(error) = self.deliver(notice).await {
+                    outcome = Err(error);
+                    continue;
+                }
+            }
+            if let Some(people) = &mut self.people {
+                people.told_of(&change, expired, self.started.elapsed());
+                self.cluster.metrics().share_told(people.told(self.started.elapsed()));
+            }
+            // At once: who takes over a moment later must not tell it again.
+            self.cluster.health().ping_all().await;
+        }
+        outcome
+    }
+
+    async fn deliver(&mut self, notice: Notice) -> Result<()> {
+        if let Some((error, _)) =
+            self.undelivered.as_ref().filter(|(_, until)| self.started.elapsed() < *until)
+        {
+            return Err(error.clone());
+        }
+        let how = self.how.clone();
+        let delivery = runtime::unblock(move || send(&how, &notice)).await;
+        self.cluster.metrics().share_undelivered(&delivery.failed.join("; "));
+        let pause = self.again.pause().max(delivery.wait.unwrap_or_default());
+        let delivered = delivery.into_result();
+        self.again.note(delivered.is_ok());
+        delivered.inspect_err(|error| {
+            log::warn!(target: "notices", "an alert could not be delivered, next attempt in {pause:?}: {error}");
+            self.undelivered = Some((error.clone(), self.started.elapsed() + pause));
+        })
+    }
+}
+
+#[async_trait]
+impl Worker for Notifier {
+    fn name(&self) -> String {
+        "notifier".into()
+    }
+
+    async fn wait(&mut self, _: Option<Round>) {
+        match &self.people {
+            Some(people) => self.cluster.metrics().share_told(people.told(self.started.elapsed())),
+            None => self.cluster.events().until_subscribed().await,
+        }
+        runtime::sleep((self.how.delay / 4).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)).await;
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let cluster = self.cluster.clone();
+        let tells =
+            self.people.as_mut().is_some_and(|people| is_on_us(&cluster, people, self.started.elapsed()));
+        if !cluster.events().has_subscribers() {
+            self.subscribers = None;
+        } else if self.subscribers.is_none() {
+            self.subscribers = Some(Audience::from_now(&cluster.events().expired()));
+        }
+        if !tells && self.subscribers.is_none() {
+            return Ok(());
         }
         match cluster.health().content_health().await {
             // Half a look would say that something is well again because it was not looked at.
-            Ok(looked) if looked.complete => content = looked,
+            Ok(looked) if looked.complete => self.content = looked,
             Ok(_) => {}
             Err(error) => log::debug!(target: "notices", "cannot check the content: {error}"),
         }
-        let now = Overview::of(cluster.health().consensus_health(), content.clone());
+        let now = Overview::of(cluster.health().consensus_health(), self.content.clone());
         let expired = cluster.events().expired();
-        if let Some(subscribers) = &mut subscribers {
-            for (change, notice) in subscribers.news(&now, &expired, started.elapsed(), how.delay) {
-                let notice = notice.and_then(|notice| serde_json::to_value(notice).ok());
-                cluster.events().tell_subscribers(change.name(), change.lasts(), notice);
-                subscribers.told_of(&change, &expired, started.elapsed());
-            }
+        self.tell_subscribers(&now, &expired);
+        if tells {
+            self.tell_people(&now, &expired).await?;
         }
-        let Some(people) = people.as_mut().filter(|_| tells) else { continue };
-        for (change, notice) in people.news(&now, &expired, started.elapsed(), how.delay) {
-            if let Some(notice) = notice {
-                if started.elapsed() < closed_until {
-                    continue;
-                }
-                let to = how.clone();
-                let delivery = runtime::unblock(move || send(&to, &notice)).await;
-                cluster.metrics().share_undelivered(&delivery.failed.join("; "));
-                let wait = delivery.wait;
-                let told = delivery.into_result();
-                if let Err(error) = told {
-                    let pause = again.pause().max(wait.unwrap_or_default());
-                    log::warn!(
-                        target: "notices",
-                        "an alert could not be delivered, next attempt in {pause:?}: {error}"
-                    );
-                    closed_until = started.elapsed() + pause;
-                    again.failed();
-                    continue;
-                }
-                again.reset();
-            }
-            people.told_of(&change, &expired, started.elapsed());
-            cluster.metrics().share_told(people.told(started.elapsed()));
-            // At once: who takes over a moment later must not tell it again.
-            cluster.health().ping_all().await;
-        }
+        Ok(())
     }
 }
 

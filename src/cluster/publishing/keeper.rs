@@ -2,12 +2,14 @@
 
 use super::policy::{has_restricted_files, Policy};
 use super::{PublicNetwork, PublishingService};
+use async_trait::async_trait;
 use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::{Scope, FOLLOW_KEY};
+use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::public::{Offer, PublicNode};
 use pinfold_ipfs::PinTask;
 use pinfold_state::public::PublicChange;
@@ -53,7 +55,51 @@ pub(super) async fn run(service: Arc<PublishingService>, public_node: Arc<Public
             keeper.hear(&event);
         }
     };
-    smol::future::or(listen, keeper.work()).await;
+    let policy = keeper.service.network.policy();
+    let reviewer = Reviewer { keeper: keeper.clone(), policy, took: Duration::ZERO };
+    smol::future::or(listen, keeper.service.local.workers.enlist(reviewer)).await;
+}
+
+struct Reviewer {
+    keeper: Arc<Keeper>,
+    /// What the last review went by.
+    policy: Policy,
+    /// How long it read the pins.
+    took: Duration,
+}
+
+#[async_trait]
+impl Worker for Reviewer {
+    fn name(&self) -> String {
+        "public-review".into()
+    }
+
+    async fn wait(&mut self, last: Option<Round>) {
+        let Some(last) = last else { return };
+        let keeper = &self.keeper;
+        let rest = if last.failed { REST.2 } else { (self.took * REST.0).clamp(REST.1, REST.2) };
+        smol::future::or(keeper.urgent.wait(), runtime::sleep(rest)).await;
+        let unchanged = async {
+            while !last.failed && keeper.service.network.policy() == self.policy {
+                runtime::sleep(LOOK).await;
+            }
+        };
+        smol::future::or(keeper.public_node.stale.wait(), unchanged).await;
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let decided = self.keeper.decide().await;
+        self.policy = self.keeper.service.network.policy();
+        let built = self.keeper.build_folders().await;
+        let began = Instant::now();
+        let keeper = self.keeper.clone();
+        let policy = self.policy.clone();
+        let reviewed = runtime::unblock(move || keeper.review(&policy)).await;
+        self.took = began.elapsed();
+        reviewed.and(built).and(decided).inspect_err(|error| {
+            log::warn!(target: "public", "not all public content can be served yet: {error}");
+        })
+    }
 }
 
 impl PublicNetwork {
@@ -86,29 +132,6 @@ impl Keeper {
             self.urgent.notify();
         }
         self.public_node.stale.notify();
-    }
-
-    async fn work(self: &Arc<Self>) {
-        loop {
-            let decided = self.decide().await;
-            let policy = self.service.network.policy();
-            let built = self.build_folders().await;
-            let began = Instant::now();
-            let keeper = self.clone();
-            let rules = policy.clone();
-            let done = runtime::unblock(move || keeper.review(&rules)).await.and(built).and(decided);
-            if let Err(error) = &done {
-                log::warn!(target: "public", "not all public content can be served yet: {error}");
-            }
-            let rest = if done.is_ok() { (began.elapsed() * REST.0).clamp(REST.1, REST.2) } else { REST.2 };
-            smol::future::or(self.urgent.wait(), runtime::sleep(rest)).await;
-            let unchanged = async {
-                while done.is_ok() && self.service.network.policy() == policy {
-                    runtime::sleep(LOOK).await;
-                }
-            };
-            smol::future::or(self.public_node.stale.wait(), unchanged).await;
-        }
     }
 
     /// `public: all` in service.json speaks for the cluster only while the board is alone in it.

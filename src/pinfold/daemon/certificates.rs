@@ -1,9 +1,12 @@
 //! Looks when the certificates of this peer's HTTP APIs end, so that the cluster can tell people in time.
 
+use async_trait::async_trait;
 use pinfold_api::http::tls;
 use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::tls::CertificateState;
+use pinfold_base::worker::{Round, Worker};
 use pinfold_cluster::Cluster;
 use pinfold_config::{Config, Folder, HttpListener};
 use std::path::PathBuf;
@@ -18,16 +21,33 @@ pub(super) fn watch(cluster: &Cluster, config: &Config, folder: &Folder) -> Opti
     let pairs =
         apis.map(|api| [api.ssl_cert_file, api.ssl_key_file].map(|file| config.resolve(folder, file)));
     let pairs: Vec<[PathBuf; 2]> = pairs.collect();
-    let cluster = cluster.clone();
-    (!pairs.is_empty()).then(|| {
-        runtime::spawn(async move {
-            loop {
-                let files = pairs.clone();
-                cluster.metrics().share_certificate_end(runtime::unblock(move || first_end(&files)).await);
-                runtime::sleep(LOOK).await;
-            }
-        })
-    })
+    let check = ExpiryCheck { cluster: cluster.clone(), pairs };
+    (!check.pairs.is_empty()).then(|| cluster.local().workers().start(check))
+}
+
+struct ExpiryCheck {
+    cluster: Cluster,
+    /// The files of each certificate and its key.
+    pairs: Vec<[PathBuf; 2]>,
+}
+
+#[async_trait]
+impl Worker for ExpiryCheck {
+    fn name(&self) -> String {
+        "certificate-expiry".into()
+    }
+
+    async fn wait(&mut self, last: Option<Round>) {
+        if last.is_some() {
+            runtime::sleep(LOOK).await;
+        }
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let pairs = self.pairs.clone();
+        self.cluster.metrics().share_certificate_end(runtime::unblock(move || first_end(&pairs)).await);
+        Ok(())
+    }
 }
 
 /// When the first of them ends, if that is soon or was.

@@ -92,7 +92,7 @@ pub fn run(options: DaemonOptions) -> Result<()> {
             _ => peer.wait(&mut stop).await,
         };
         notify::notify("STOPPING=1");
-        peer.pulse.clear();
+        peer.tasks.clear();
         let insist = runtime::spawn(stop.insist());
         let result = Box::pin(peer.stop(&ending, options.leave)).await;
         insist.cancel().await;
@@ -113,8 +113,8 @@ struct Peer {
     damage: scrub::Damage,
     mounted: place::Mounted,
     _lock: FolderLock,
-    /// Tell systemd that the peer lives and how it is, and people what is wrong.
-    pulse: Vec<smol::Task<()>>,
+    /// What watches the peer, and tells systemd and people how it is. It ends first.
+    tasks: Vec<smol::Task<()>>,
 }
 
 /// Members as the calls see them. Calls are served before consensus runs (it needs them), so it is filled later.
@@ -285,7 +285,8 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     let keep = reach::keep_peerstore(folder.clone(), identity.peer_id(), consensus.downgrade());
     runtime::spawn(keep).detach();
     let damage = scrub::Damage::default();
-    runtime::spawn(scrub::watch(state.clone(), consensus.downgrade(), damage.clone())).detach();
+    let workers = cluster.local().workers();
+    let state_check = workers.start(scrub::StateCheck { state: state.clone(), damage: damage.clone() });
     let place = folder.clone();
     let test_alert = Arc::new(move |message| notices::try_out(&place, message));
     let listeners = Listeners::open(&config, &folder, &cluster, &ipfs, test_alert).await?;
@@ -312,7 +313,8 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     let disk = pulse::Disk::of(&data.join("log").join("data.mdb"))?;
     let watchdog = pulse::feed(consensus.clone(), state.clone(), disk, move |error| gone.set(error));
     let how = config.notifications.clone().unwrap_or_default();
-    let telling = runtime::spawn(notices::watch(cluster.clone(), how, folder.path().join(notices::FILE)));
+    let telling =
+        workers.start(notices::Notifier::new(cluster.clone(), how, folder.path().join(notices::FILE)));
     let certificates = certificates::watch(&cluster, &config, &folder);
     let mut peer = Peer {
         folder,
@@ -327,13 +329,17 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
         damage,
         mounted,
         _lock: lock,
-        pulse: watchdog.into_iter().chain([runtime::spawn(watch), telling]).chain(certificates).collect(),
+        tasks: watchdog
+            .into_iter()
+            .chain([runtime::spawn(watch), telling, state_check])
+            .chain(certificates)
+            .collect(),
     };
     if !peer.consensus.status().removed {
         let holds = matches!(peer.config.ipfs, IpfsSection::Embedded(_)) && !peer.config.consensus.witness;
         let stat = if holds { peer.ipfs.repo_stat().await.ok() } else { None };
         peer.announce(&identity, stat.map(|stat| stat.storage_max.saturating_sub(stat.repo_size)));
-        peer.pulse.extend(pulse::show(me, peer.cluster.clone(), peer.state.clone()));
+        peer.tasks.extend(pulse::show(me, peer.cluster.clone(), peer.state.clone()));
     }
     Ok(peer)
 }

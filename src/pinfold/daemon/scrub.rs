@@ -7,15 +7,16 @@
 //!
 //! A peer whose state is not what was written stops with a sentence: the others go on without it, and answer right.
 
+use async_trait::async_trait;
 use pinfold_base::advice::here;
-use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_base::runtime;
-use pinfold_raft::WeakConsensus;
+use pinfold_base::worker::{Round, Worker};
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::{digest, Machine};
 use smol::lock::OnceCell;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// States of up to this many pins are read before the start: some tens of milliseconds.
 const SMALL: u64 = 20_000;
@@ -23,8 +24,6 @@ const SMALL: u64 = 20_000;
 const FIRST: Duration = Duration::from_secs(10);
 /// Between two readings.
 const AGAIN: Duration = Duration::from_secs(24 * 3_600);
-/// How often is looked whether the peer still runs.
-const LOOK: Duration = Duration::from_secs(5);
 /// Bytes of rows read at once.
 const BYTES: usize = 1 << 20;
 /// Between two pages of rows: the disk and the processor are others' first.
@@ -49,7 +48,7 @@ impl Damage {
 /// Reads a small state before anything is answered from it.
 ///
 /// # Errors
-/// [`pinfold_base::Kind::Corrupt`] when it is not what was written.
+/// [`Kind::Corrupt`] when it is not what was written.
 pub(super) fn before_start(state: &Arc<dyn StateStore>) -> Result<()> {
     if state.count(Table::Pins) > SMALL {
         return Ok(());
@@ -57,31 +56,36 @@ pub(super) fn before_start(state: &Arc<dyn StateStore>) -> Result<()> {
     Machine::open(state.clone())?.verify()
 }
 
-/// Reads the state now and then, until the peer stops.
-pub(super) async fn watch(state: Arc<dyn StateStore>, consensus: WeakConsensus, damage: Damage) {
-    let mut wait = if state.count(Table::Pins) > SMALL { FIRST } else { AGAIN };
-    loop {
-        let began = Instant::now();
-        while began.elapsed() < wait {
-            runtime::doze(LOOK).await;
-            if consensus.upgrade().is_none() {
-                return;
-            }
-        }
-        match read(&state, &consensus).await {
-            Ok(()) => wait = AGAIN,
-            // The map had to grow under the snapshot: soon again.
-            Err(error) if error.kind() == pinfold_base::Kind::Unavailable => wait = FIRST,
-            Err(error) => {
+/// Reads the state now and then, and ends the peer if it is damaged.
+pub(super) struct StateCheck {
+    pub state: Arc<dyn StateStore>,
+    pub damage: Damage,
+}
+
+#[async_trait]
+impl Worker for StateCheck {
+    fn name(&self) -> String {
+        "state-check".into()
+    }
+
+    async fn wait(&mut self, last: Option<Round>) {
+        let soon = last.map_or_else(|| self.state.count(Table::Pins) > SMALL, |last| last.failed);
+        runtime::sleep(if soon { FIRST } else { AGAIN }).await;
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        read(&self.state).await.inspect_err(|error| {
+            // A map that has to grow ends the snapshot, which is no damage.
+            if error.kind() != Kind::Unavailable {
                 log::error!(target: "service", "{error}");
-                return damage.set(&error);
+                self.damage.set(error);
             }
-        }
+        })
     }
 }
 
 /// Reads all replicated rows from one snapshot and adds up their digest.
-async fn read(state: &Arc<dyn StateStore>, consensus: &WeakConsensus) -> Result<()> {
+async fn read(state: &Arc<dyn StateStore>) -> Result<()> {
     let store = state.clone();
     let mut source = runtime::unblock(move || store.snapshot()).await?;
     let mut sum = digest::Sum::default();
@@ -93,7 +97,7 @@ async fn read(state: &Arc<dyn StateStore>, consensus: &WeakConsensus) -> Result<
         .await;
         source = back;
         let rows = rows?;
-        if rows.is_empty() || consensus.upgrade().is_none() {
+        if rows.is_empty() {
             break;
         }
         for (table, key, value) in rows {
@@ -101,8 +105,7 @@ async fn read(state: &Arc<dyn StateStore>, consensus: &WeakConsensus) -> Result<
         }
         runtime::sleep(PAUSE).await;
     }
-    let Some(wanted) = sum.stored.filter(|wanted| consensus.upgrade().is_some() && *wanted != sum.digest)
-    else {
+    let Some(wanted) = sum.stored.filter(|wanted| *wanted != sum.digest) else {
         return Ok(());
     };
     Err(Error::corrupt(here(format!(
@@ -136,6 +139,6 @@ mod tests {
         before_start(&store).expect("as it was written");
         let other = vec![(Table::Pins, b"k".to_vec(), Some(b"w".to_vec()))];
         state.write(WriteBatch::new(other, None)).expect("a flipped bit");
-        assert_eq!(before_start(&store).expect_err("damaged").kind(), pinfold_base::Kind::Corrupt);
+        assert_eq!(before_start(&store).expect_err("damaged").kind(), Kind::Corrupt);
     }
 }
