@@ -208,6 +208,5 @@ fn as_json(mut response: Response) -> Response {
 
 /// The major and minor version of the pinfold command that has sent a request.
 fn client_release(headers: &HeaderMap) -> Option<(u64, u64)> {
-    let mut numbers = headers.get(USER_AGENT)?.to_str().ok()?.strip_prefix("pinfold/")?.split('.');
-    Some((numbers.next()?.parse().ok()?, numbers.next()?.parse().ok()?))
+    pinfold_base::major_minor(headers.get(USER_AGENT)?.to_str().ok()?.strip_prefix("pinfold/")?)
 }

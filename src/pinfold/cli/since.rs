@@ -7,6 +7,7 @@ use super::client::Client;
 use super::commands::Parsed;
 use super::failure::{Failure, Outcome};
 use hyper::{Method, StatusCode};
+use pinfold_base::major_minor;
 use pinfold_base::types::{ErrorBody, Version};
 
 /// A release: major and minor.
@@ -26,15 +27,10 @@ fn ignored(command: &Parsed) -> Option<Release> {
     }
 }
 
-fn release(version: &str) -> Option<Release> {
-    let mut numbers = version.split(['.', '-', '+']).map(|number| number.parse().ok());
-    Some((numbers.next()??, numbers.next()??))
-}
-
 /// What the board runs, if that is a pinfold before `release`. ipfs-cluster's versions begin with 1.
 fn older(client: &Client, than: Release) -> Option<String> {
     let (there, _) = client.ask::<Version>(&Method::GET, "/version").ok()?;
-    release(&there.version).is_some_and(|there| there < than).then_some(there.version)
+    major_minor(&there.version).is_some_and(|there| there < than).then_some(there.version)
 }
 
 fn refusal(version: &str) -> Failure {
@@ -57,7 +53,7 @@ pub(super) fn run(client: &Client, command: Parsed, run: impl FnOnce(Parsed) -> 
     if error.code != StatusCode::NOT_FOUND.as_u16() || !error.message.to_lowercase().ends_with("not found") {
         return outcome;
     }
-    match release(pinfold_base::VERSION).and_then(|ours| older(client, ours)) {
+    match major_minor(pinfold_base::VERSION).and_then(|ours| older(client, ours)) {
         Some(version) => Err(refusal(&version)),
         None => outcome,
     }
@@ -69,9 +65,9 @@ mod tests {
 
     #[test]
     fn releases_are_read_from_versions() {
-        assert_eq!(release("0.4.0"), Some((0, 4)));
-        assert_eq!(release("0.10.2-rc1"), Some((0, 10)));
-        assert_eq!(release("1.1.6+git"), Some((1, 1)));
-        assert_eq!((release(""), release("x.y")), (None, None));
+        assert_eq!(major_minor("0.4.0"), Some((0, 4)));
+        assert_eq!(major_minor("0.10.2-rc1"), Some((0, 10)));
+        assert_eq!(major_minor("1.1.6+git"), Some((1, 1)));
+        assert_eq!((major_minor(""), major_minor("x.y")), (None, None));
     }
 }
