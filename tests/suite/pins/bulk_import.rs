@@ -59,12 +59,19 @@ fn tens_of_thousands_of_pins_in_one_request_reach_every_peer() {
     assert_eq!((&pin["name"], &pin["metadata"]["from"]), (&json!("bulk"), &json!("list")));
     assert_eq!(pin["allocations"].as_array().expect("allocations").len(), 2);
     // A thousand pins are one entry of the log.
-    let health = cluster.peers[0].consensus();
-    assert!(health["applied"].as_u64().expect("applied") < PINS / 100, "{health}");
+    let position = || {
+        let health = cluster.peers[0].json("GET", "/health/consensus?consistency=strong");
+        ["applied", "term"].map(|key| health[key].as_u64().expect(key))
+    };
+    let [applied, term] = position();
+    assert!(applied < PINS / 100, "{applied} entries");
     // Sent again it changes nothing, and writes nothing.
     let again = import(&cluster.peers[0], "?name=bulk&meta-from=list&replication=2", &list(0..PINS));
     assert_eq!(counts(&again), (PINS, 0, 0, PINS, 0), "{again}");
-    assert_eq!(cluster.peers[0].consensus()["applied"], health["applied"]);
+    // Each new leader writes one empty entry.
+    let [applied_after, term_after] = position();
+    let (entries, elections) = (applied_after - applied, term_after - term);
+    assert!(entries <= elections, "{entries} entries in {elections} new terms");
 }
 
 #[test]
@@ -397,8 +404,9 @@ fn a_list_in_drops_is_not_held_back() {
 #[test]
 fn without_a_majority_in_the_middle_it_says_how_far_it_came_and_can_be_repeated() {
     let mut cluster = Cluster::with(3, |_, config| {
-        config["consensus"]["raft"]["network_timeout"] = "2s".into();
-        config["consensus"]["raft"]["wait_for_leader_timeout"] = "2s".into();
+        // The first half has to be committed within these, too.
+        config["consensus"]["raft"]["network_timeout"] = "6s".into();
+        config["consensus"]["raft"]["wait_for_leader_timeout"] = "6s".into();
     });
     let leader = cluster.leader();
     let to = cluster.peers[leader].rest();

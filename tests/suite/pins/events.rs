@@ -7,7 +7,7 @@ use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 use support::cluster::{cid_of, Cluster, Peer, PATIENCE};
-use support::wait_for;
+use support::{deadline, wait_for};
 
 /// As many as may follow one board.
 const MOST: usize = 32;
@@ -45,8 +45,11 @@ impl Reader {
         let mut event = Event { id: None, name: String::new(), data: Value::Null };
         loop {
             let mut line = String::new();
-            if self.0.read_line(&mut line).expect("a line") == 0 {
-                return None;
+            match self.0.read_line(&mut line).map_err(ureq::Error::from) {
+                Ok(0) => return None,
+                Ok(_) => {}
+                Err(error @ ureq::Error::Timeout(_)) => deadline::missed(format!("the next event: {error}")),
+                Err(error) => panic!("no line: {error}"),
             }
             match line.trim_end_matches('\n').split_once(": ") {
                 Some(("id", id)) => event.id = Some(id.to_owned()),
@@ -87,7 +90,8 @@ fn changes_of_pins_are_told_by_name_and_a_reader_goes_on_at_another_board() {
     other.json("DELETE", &format!("/pins/{}", cid_of(1)));
     let removed = reader.expect("removed");
     assert_eq!((&removed.data["name"], removed.data.get("expired")), (&"holiday".into(), None));
-    pin(other, 2, "?name=concert&expire-in=1s");
+    // It is refused if it expires while the boards compare their clocks.
+    pin(other, 2, "?name=concert&expire-in=4s");
     let put_again = reader.expect("put");
     let expired = reader.expect("removed");
     assert_eq!((&expired.data["name"], &expired.data["expired"]), (&"concert".into(), &true.into()));

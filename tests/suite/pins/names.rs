@@ -33,6 +33,9 @@ fn content_goes_by_the_name_of_its_file() {
     // Adding it again changes no name that it has.
     assert_eq!(add(&["holiday", "--name", "Crete"]), holiday);
     add(&["holiday"]);
+    // `ls` shows what the other board has applied and pinned so far.
+    other.json("GET", "/allocations?consistency=strong");
+    other.wait_status(&film, "pinned", 2);
     let listed = ok(other.ctl(&["ls"]));
     assert!(
         listed.contains("Crete ") && listed.contains("a \"film\"\\n.mp4 ") && listed.contains("  2/2"),

@@ -75,10 +75,9 @@ fn a_timeout_counts_from_the_last_progress_and_the_error_says_what_was_waited_fo
     daemon.turn(Mood::Searching);
     let began = Instant::now();
     peer.json("POST", &format!("/pins/{}", cid_of(2)));
-    peer.wait_status(&cid_of(2), "pin_error", 1);
+    let item = peer.wait_status(&cid_of(2), "pin_error", 1);
     assert!(began.elapsed() >= limit);
     testkit::assert_in_time!(began.elapsed() < limit + Duration::from_secs(10));
-    let item = peer.json("GET", &format!("/pins/{}", cid_of(2)));
     let error = error_of(&item, peer);
     assert!(
         error.contains("no provider found") && error.contains("1.5s") && error.contains(&cid_of(2)),
@@ -160,8 +159,7 @@ fn a_restart_goes_on(node: Node) {
     for cid in &cids {
         fold.peer(0).json("POST", &format!("/pins/{cid}?name=kept"));
     }
-    fold.peer(0).wait_status(&cids[0], "pin_error", 2);
-    let before = error_of(&fold.peer(1).json("GET", &format!("/pins/{}", cids[0])), fold.peer(1));
+    let before = error_of(&fold.peer(0).wait_status(&cids[0], "pin_error", 2), fold.peer(1));
     fold.cluster.peers[1].kill();
     fold.cluster.peers[1].start(&["daemon"]);
     let peer = fold.peer(1);
@@ -203,7 +201,7 @@ fn a_restart_in_the_middle_goes_on_in_kubo() {
 
 /// The peers that the shared list names for a pin, by number; all of them for a pin that is everywhere.
 fn allocated(fold: &Fold, cid: &str) -> Vec<usize> {
-    let pin = fold.peer(0).json("GET", &format!("/allocations/{cid}"));
+    let pin = stored(fold.peer(0), cid);
     let named: Vec<&str> =
         pin["allocations"].as_array().expect("a list").iter().filter_map(Value::as_str).collect();
     let all = 0..fold.cluster.peers.len();
@@ -348,7 +346,8 @@ fn what_is_young_and_did_not_fail_often_has_priority() {
         other => Err(other.to_string()),
     });
     // Failed more often than allowed: asked again by hand, it is one among many.
-    let (failed, _c) = lone("24h", 1);
+    let (mut failed, _c) = lone("24h", 1);
+    failed.peers[0].restart_past_first_comparison();
     let peer = &failed.peers[0];
     peer.json("POST", &format!("/pins/{first}"));
     for attempt in 1..=2 {
@@ -379,8 +378,7 @@ fn unpinning_can_be_refused() {
     fold.peer(0).json("POST", &format!("/pins/{cid}"));
     fold.peer(0).wait_status(&cid, "pinned", 1);
     ok(fold.peer(0).ctl(&["pin", "rm", "--no-status", &cid]));
-    fold.peer(0).wait_status(&cid, "unpin_error", 1);
-    let item = fold.peer(0).json("GET", &format!("/pins/{cid}"));
+    let item = fold.peer(0).wait_status(&cid, "unpin_error", 1);
     assert!(error_of(&item, fold.peer(0)).contains("unpin_disable"), "{item}");
     assert!(fold.kubos[0].has_pinned(&cid, "recursive"));
     assert!(fold.peer(0).pinned_cids().is_empty());
@@ -400,7 +398,8 @@ fn errors_tell_their_cause(node: Node) {
     let Some(fold) = Fold::of(1, node, |_, config| {
         for connector in ["embedded", "ipfshttp"] {
             if let Some(section) = config["ipfs_connector"].get_mut(connector) {
-                section["pin_timeout"] = "1s".into();
+                // A busy node must have time to read the block that is no folder.
+                section["pin_timeout"] = "3s".into();
             }
         }
     }) else {
@@ -409,8 +408,7 @@ fn errors_tell_their_cause(node: Node) {
     let peer = fold.peer(0);
     let error = |cid: &str| {
         peer.json("POST", &format!("/pins/{cid}"));
-        peer.wait_status(cid, "pin_error", 1);
-        error_of(&peer.json("GET", &format!("/pins/{cid}")), peer)
+        error_of(&peer.wait_status(cid, "pin_error", 1), peer)
     };
     let nobody = error(&cid_of(1));
     assert!(nobody.contains("no provider found") && nobody.contains("start or connect"), "{nobody}");
@@ -521,7 +519,8 @@ fn what_is_not_given_stays_as_it_is() {
         let pin = stored(peer, cid);
         assert_eq!((&pin["name"], &pin["replication_factor_max"]), (&json!("photos"), &json!(1)), "{pin}");
         assert_eq!(pin["metadata"], json!({"a": "1", "b": "2"}));
-        assert_eq!(pin["allocations"].as_array().map(Vec::len), Some(1), "{pin}");
+        // The surplus copy goes once the other one is verified.
+        becomes(Some(1), || stored(peer, cid)["allocations"].as_array().map(Vec::len));
         let end = pin["expire_at"].clone();
         assert_ne!(end, json!("0001-01-01T00:00:00Z"));
 

@@ -8,6 +8,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 use support::cluster::{Cluster, Peer, PATIENCE, SECRET};
+use support::files::becomes;
 use support::http::{multipart, send, Answer};
 use support::wait_for;
 
@@ -78,12 +79,17 @@ fn outcome(peer: &Peer, place: &str) -> Answer {
     })
 }
 
-/// How many blocks a collection of garbage leaves on a board.
-fn blocks_left(peer: &Peer) -> usize {
-    peer.json("POST", "/ipfs/gc?local=true");
+/// How many blocks a board has.
+fn blocks(peer: &Peer) -> usize {
     let answer = send(peer.proxy(), "POST", "/api/v0/refs/local", &[], None).expect("an answer");
     assert_eq!(answer.status, 200, "{}", answer.text());
     answer.text().lines().count()
+}
+
+/// How many blocks a collection of garbage leaves on a board.
+fn blocks_left(peer: &Peer) -> usize {
+    peer.json("POST", "/ipfs/gc?local=true");
+    blocks(peer)
 }
 
 fn wait_empty(peer: &Peer) {
@@ -216,38 +222,42 @@ fn whoever_comes_back_need_not_wait_for_the_end_of_a_dead_connection() {
 
 #[test]
 fn what_nobody_goes_on_with_is_garbage() {
-    let mut cluster = Cluster::with(2, |_, config| {
-        config["api"]["restapi"]["upload_idle_timeout"] = "3s".into();
-    });
+    let mut cluster = Cluster::of(2);
     let peer = &cluster.peers[0];
     let (kind, body) = form(&[("f", &noise(1, 9_000_000))]);
     let most = body.len() - 100;
-    let begun = || {
+    let begun = |peer: &Peer| {
         let place = begin(peer, "", &kind, body.len());
         assert_eq!(patch(peer, &place, 0, &body[..most]).status, 204);
-        assert!(blocks_left(peer) > 0, "a running upload keeps its blocks");
+        // A piece is answered before its blocks are stored.
+        becomes(true, || blocks(peer) > 0);
         place
     };
     // Given up.
-    let place = begun();
+    let place = begun(peer);
+    assert!(blocks_left(peer) > 0, "a running upload keeps its blocks");
     assert_eq!(ask(peer, "DELETE", &place, &[], None).status, 204);
     for (method, body) in [("GET", None), ("HEAD", None), ("DELETE", None)] {
         assert_eq!(ask(peer, method, &place, &[], body).status, 404, "{method}");
     }
     cluster.peers.iter().for_each(wait_empty);
-    // Left alone. Asking about it would keep it.
-    let place = begun();
-    cluster.peers.iter().for_each(wait_empty);
-    let gone = patch(peer, &place, most, &body[most..]);
-    assert!(gone.status == 404 && gone.text().contains("start the upload again"), "{}", gone.text());
     // Killed with its peer.
-    let place = begun();
+    let place = begun(peer);
+    assert!(blocks_left(peer) > 0, "a running upload keeps its blocks");
     cluster.peers[0].kill();
+    // Not earlier, because a collection may take longer than this.
+    cluster.peers[0].edit(|config| config["api"]["restapi"]["upload_idle_timeout"] = "3s".into());
     cluster.peers[0].start(&["daemon"]);
     cluster.peers.iter().for_each(wait_empty);
     let peer = &cluster.peers[0];
     assert_eq!(patch(peer, &place, most, &body[most..]).status, 404);
     peer.wait_candidates(2);
+    // Left alone. Asking about it would keep it.
+    let place = begun(peer);
+    cluster.peers.iter().for_each(wait_empty);
+    let gone = patch(peer, &place, most, &body[most..]);
+    assert!(gone.status == 404 && gone.text().contains("start the upload again"), "{}", gone.text());
+    // The same content still goes through.
     let place = begin(peer, "", &kind, body.len());
     assert_eq!(patch(peer, &place, 0, &body).status, 204);
     assert_eq!(outcome(peer, &place).status, 200);

@@ -16,6 +16,18 @@ use support::wait_for;
 /// What an item of a peer says that IPFS lost.
 const LOST: &str = "unexpectedly_unpinned";
 
+/// How often a daemon was asked to list its pins, which only a comparison does.
+fn lists(daemon: &FakeKubo) -> usize {
+    daemon.asked("pin/ls").iter().filter(|query| !query.contains("arg=")).count()
+}
+
+fn wait_first_comparison(daemon: &FakeKubo) {
+    wait_for("the first comparison", PATIENCE, || match lists(daemon) {
+        0 => Err("not yet".into()),
+        _ => Ok(()),
+    });
+}
+
 #[test]
 fn the_shared_list_is_read_from_any_peer_and_the_statuses_from_all() {
     let mut cluster = Cluster::of(3);
@@ -59,15 +71,14 @@ fn the_shared_list_is_read_from_any_peer_and_the_statuses_from_all() {
 
 #[test]
 fn sync_compares_with_ipfs_now_and_recover_repairs() {
-    let Some(fold) = Fold::of(2, Node::Kubo, |_, _| {}) else { return };
+    let Some(mut fold) = Fold::of(2, Node::Kubo, |_, _| {}) else { return };
+    fold.cluster.peers[0].restart_past_first_comparison();
     let (peer, other, kubo) = (fold.peer(0), fold.peer(1), &fold.kubos[0]);
     let [one, two, kept] = ["one", "two", "kept"].map(|text| fold.put(0, text.as_bytes()));
     for cid in [&one, &two, &kept] {
         peer.json("POST", &format!("/pins/{cid}"));
         peer.wait_status(cid, "pinned", 2);
     }
-    // Past the comparison that follows the start, which repairs.
-    std::thread::sleep(Duration::from_secs(3));
     assert_eq!(posted(peer, "/pins/sync"), Vec::<Value>::new(), "nothing differs");
     let hand = kubo.add(b"by hand", &[]);
     kubo.ok(&["pin", "rm", &one]);
@@ -175,16 +186,18 @@ fn each_interval_does_its_part() {
         ("pin_recover_interval", lone(1, "pin_recover_interval")),
         ("state_sync_interval", lone(2, "state_sync_interval")),
     ];
+    // The comparison that follows the start repairs, whatever the intervals are.
+    for (_, daemon) in &daemons {
+        wait_first_comparison(daemon);
+    }
     let (cid, short) = (cid_of(1), cid_of(2));
     for (_, cluster) in &folds {
         let peer = &cluster.peers[0];
         peer.json("POST", &format!("/pins/{cid}"));
-        peer.json("POST", &format!("/pins/{short}?expire-in=2s"));
+        peer.json("POST", &format!("/pins/{short}?expire-in=5s"));
         peer.wait_status(&cid, "pinned", 1);
         peer.wait_status(&short, "pinned", 1);
     }
-    // Past the comparison that follows the start.
-    std::thread::sleep(Duration::from_secs(3));
     for (_, daemon) in &daemons {
         daemon.forget(&cid);
     }
@@ -221,11 +234,7 @@ fn a_daemon_that_tells_another_start_or_identity_is_compared_with_at_once() {
     let cid = cid_of(1);
     peer.json("POST", &format!("/pins/{cid}"));
     peer.wait_status(&cid, "pinned", 1);
-    wait_for("the first comparison", PATIENCE, || match daemon.asked("pin/ls").is_empty() {
-        true => Err("not yet".into()),
-        false => Ok(()),
-    });
-    let lists = |daemon: &FakeKubo| daemon.asked("pin/ls").iter().filter(|q| !q.contains("arg=")).count();
+    wait_first_comparison(&daemon);
     let back = |what: &str| {
         wait_for(what, PATIENCE, || match daemon.pins().contains(&cid) {
             true => Ok(()),

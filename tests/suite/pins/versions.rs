@@ -32,6 +32,8 @@ fn a_name_goes_from_version_to_version_and_back() {
         "the same once more changes nothing"
     );
 
+    // Commands read what their board has applied so far.
+    other.json("GET", "/allocations?consistency=strong");
     for peer in [peer, other] {
         assert_eq!(ok(peer.ctl(&["cat", "notes.txt"])), "three");
         assert_eq!(ok(peer.ctl(&["ls"])).lines().count(), 1, "older versions are on no list");
