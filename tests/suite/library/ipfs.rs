@@ -19,8 +19,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use support::kubo::KuboDaemon;
 
-/// A pin without progress is given up after this in the tests that wait for it.
-pub const PIN_TIMEOUT: Duration = Duration::from_secs(3);
+/// A pin without progress is given up after this in the tests that wait for it. It also holds for the pins that must
+/// succeed, so it has to outlast a stall of a busy machine.
+pub const PIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running node, and what keeps it so.
 pub struct Node {

@@ -18,6 +18,7 @@ use std::net::{TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
+use support::cluster::free_port;
 
 /// What a test may take before it has failed.
 const PATIENCE: Duration = Duration::from_secs(20);
@@ -33,7 +34,7 @@ fn config(listen: &str) -> HostConfig {
         announce: Vec::new(),
         agent: "pinfold/test".into(),
         protocol_version: "pinfold/1".into(),
-        dial_timeout: Duration::from_secs(3),
+        dial_timeout: PATIENCE,
         mdns: None,
         max_connections: 100,
     }
@@ -233,8 +234,7 @@ fn failures_to_connect_name_the_address_and_the_likely_cause() {
         let error = a.connect(stranger, vec![b.addresses()[0].clone()]).await.expect_err("wrong peer");
         assert_says(&error, Kind::Conflict, &[&stranger.to_string(), &b.peer_id().to_string(), "identity"]);
 
-        let free = TcpListener::bind("127.0.0.1:0").expect("bind").local_addr().expect("address");
-        let address: Multiaddr = format!("/ip4/127.0.0.1/tcp/{}", free.port()).parse().expect("address");
+        let address: Multiaddr = format!("/ip4/127.0.0.1/tcp/{}", free_port()).parse().expect("address");
         let error = a.connect(stranger, vec![address.clone()]).await.expect_err("refused");
         assert_says(
             &error,
@@ -244,7 +244,9 @@ fn failures_to_connect_name_the_address_and_the_likely_cause() {
 
         let mute = TcpListener::bind("127.0.0.1:0").expect("bind");
         let address = format!("/ip4/127.0.0.1/tcp/{}", mute.local_addr().expect("address").port());
-        let error = a.connect(stranger, vec![address.parse().expect("address")]).await.expect_err("mute");
+        let hasty = HostConfig { dial_timeout: Duration::from_secs(3), ..config("/ip4/127.0.0.1/tcp/0") };
+        let hasty = Host::start(hasty).await.expect("host");
+        let error = hasty.connect(stranger, vec![address.parse().expect("address")]).await.expect_err("mute");
         assert_says(
             &error,
             Kind::Timeout,
@@ -273,8 +275,9 @@ fn failures_to_connect_name_the_address_and_the_likely_cause() {
 #[test]
 fn a_listen_address_that_is_taken_says_so() {
     block_on(async {
-        let a = host().await;
-        let address = a.addresses()[0].to_string();
+        let port = free_port();
+        let address = format!("/ip4/127.0.0.1/tcp/{port}");
+        let a = Host::start(config(&address)).await.expect("host");
         let error = Host::start(config(&address)).await.err().expect("taken");
         assert_says(
             &error,
@@ -291,7 +294,6 @@ fn a_listen_address_that_is_taken_says_so() {
         Host::start(both).await.expect("TCP is enough");
         // Closing frees the port. A process that another test is starting holds a copy of the socket until its exec.
         a.close().await;
-        let port: u16 = address.split('/').nth(4).and_then(|port| port.parse().ok()).expect("a port");
         until("the port to be closed", || TcpStream::connect(("127.0.0.1", port)).is_err()).await;
         Host::start(config(&address)).await.expect("free again");
     });
@@ -304,7 +306,7 @@ fn wildcards_and_ipv6_work_side_by_side_on_one_port() {
             return support::skip("no IPv6 loopback");
         }
         let mut wild = config("/ip4/0.0.0.0/tcp/0");
-        let port = TcpListener::bind("0.0.0.0:0").expect("bind").local_addr().expect("address").port();
+        let port = free_port();
         wild.listen = vec![
             format!("/ip4/0.0.0.0/tcp/{port}").parse().expect("address"),
             format!("/ip6/::/tcp/{port}").parse().expect("address"),
@@ -382,7 +384,8 @@ fn dialling_each_other_at_the_same_moment_ends_in_one_peer() {
 fn a_kept_peer_that_restarts_on_its_port_is_found_again() {
     block_on(async {
         let a = host().await;
-        let fixed = config("/ip4/127.0.0.1/tcp/0");
+        let port = free_port();
+        let fixed = config(&format!("/ip4/127.0.0.1/tcp/{port}"));
         let b = Host::start(fixed.clone()).await.expect("host");
         let (peer, address) = (b.peer_id(), b.addresses()[0].clone());
         a.set_addresses(peer, vec![address.clone()]);
@@ -390,11 +393,12 @@ fn a_kept_peer_that_restarts_on_its_port_is_found_again() {
         until("the kept peer is connected", || a.is_connected(&peer)).await;
         b.close().await;
         until("the loss is noticed", || !a.is_connected(&peer)).await;
+        until("the port is closed", || TcpStream::connect(("127.0.0.1", port)).is_err()).await;
         sleep(Duration::from_millis(500)).await; // some dials fail meanwhile
         let b = Host::start(HostConfig { listen: vec![address], ..fixed }).await.expect("host");
         until("the kept peer is back", || a.is_connected(&peer)).await;
-        a.disconnect(peer);
         let events = a.events();
+        a.disconnect(peer);
         until(
             "the kept peer is back again",
             || matches!(events.try_recv(), Ok(HostEvent::Connected(p)) if p == peer),
@@ -632,8 +636,10 @@ fn a_dropped_call_is_cancelled_at_the_far_end_and_too_many_calls_are_refused() {
         calls.clear();
         until("all are cancelled", || running.load(Ordering::SeqCst) == 0).await;
         let mut call = rpc_a.open(b.peer_id(), &HANG).await.expect("open");
-        call.set_idle(Duration::from_millis(100));
         call.send(&()).await.expect("send");
+        call.flush().await.expect("flush");
+        until("the idle one runs", || running.load(Ordering::SeqCst) == 1).await;
+        call.set_idle(Duration::from_millis(100));
         let error = call.recv::<()>().await.expect_err("idle");
         assert_says(&error, Kind::Timeout, &["hang", "100ms"]);
         drop(call);

@@ -7,9 +7,10 @@ use std::collections::HashSet;
 use std::os::linux::net::SocketAddrExt;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::os::unix::process::ExitStatusExt;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE, SECRET};
+use support::files::becomes;
 use support::wait_for;
 
 fn one(tmp: &tempfile::TempDir) -> Peer {
@@ -43,6 +44,13 @@ impl Systemd {
             }
         }
     }
+
+    /// Discards the messages that are waiting.
+    fn drain(&self) {
+        self.0.set_nonblocking(true).expect("a mode");
+        while self.0.recv(&mut [0; 4096]).is_ok() {}
+        self.0.set_nonblocking(false).expect("a mode");
+    }
 }
 
 #[test]
@@ -61,6 +69,7 @@ fn systemd_hears_ready_the_watchdog_and_stopping() {
     // Ready means ready: whoever systemd starts next finds an API that answers.
     peer.json("POST", &format!("/pins/{}", cid_of(1)));
     let fed = Instant::now();
+    systemd.drain();
     for _ in 0..4 {
         systemd.until("WATCHDOG=1");
     }
@@ -131,6 +140,8 @@ fn the_ready_lines_name_the_other_peers() {
     let mut cluster = Cluster::of(2);
     cluster.peers[1].stop();
     cluster.peers[1].start(&["daemon"]);
+    // The last of the ready lines.
+    becomes(true, || cluster.peers[1].log().contains("  next    "));
     let log = cluster.peers[1].log();
     let list = log.split("Cluster Peers").nth(1).expect("a list of peers");
     assert!(list.contains(&cluster.peers[0].id()), "{log}");
@@ -212,13 +223,15 @@ impl Up {
     }
 
     fn spawn(&self, peer: &mut Peer) {
+        peer.spawn_with(&["up"], |c| self.set_ports(c));
+    }
+
+    fn set_ports(&self, c: &mut Command) {
         let [cluster, rest, proxy, ipfs] = &self.0;
-        peer.spawn_with(&["up"], |c| {
-            c.env("CLUSTER_LISTENMULTIADDRESS", cluster);
-            c.env("CLUSTER_RESTAPI_HTTPLISTENMULTIADDRESS", rest);
-            c.env("CLUSTER_IPFSPROXY_LISTENMULTIADDRESS", proxy);
-            c.env("CLUSTER_EMBEDDED_LISTENMULTIADDRESS", ipfs);
-        });
+        c.env("CLUSTER_LISTENMULTIADDRESS", cluster);
+        c.env("CLUSTER_RESTAPI_HTTPLISTENMULTIADDRESS", rest);
+        c.env("CLUSTER_IPFSPROXY_LISTENMULTIADDRESS", proxy);
+        c.env("CLUSTER_EMBEDDED_LISTENMULTIADDRESS", ipfs);
     }
 }
 
@@ -324,6 +337,7 @@ fn output_that_nobody_reads_ends_nothing() {
     // What a first start tells, too.
     let mut fresh = Peer::fresh(tmp.path().join("fresh"));
     fresh.spawn_with(&["up"], |c| {
+        Up::new().set_ports(c);
         c.stdout(full());
     });
     wait_for("its API", PATIENCE, || {
@@ -368,7 +382,7 @@ fn few_file_descriptors_cost_a_pause_and_no_pin() {
     let (folder, log) = (peer.path().to_owned(), std::fs::File::create(tmp.path().join("log")).expect("log"));
     let few = "ulimit -n 64; exec \"$0\" -c \"$1\" daemon";
     let program = pinfold().get_program().to_owned();
-    let mut shell = std::process::Command::new("sh");
+    let mut shell = Command::new("sh");
     shell
         .args(["-c", few])
         .arg(program)

@@ -5,7 +5,7 @@
 
 use crate::support;
 
-use pinfold_state::version::{first_release, spoken_by, REALLOCATE, SPOKEN};
+use pinfold_state::version::{first_release, spoken_by, FILES, REALLOCATE, SPOKEN};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Output;
@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use support::cluster::{cid_of, ok, under_test, Peer, PATIENCE, SECRET};
+use support::files::becomes;
 use support::{older_build, wait_for};
 
 /// The longest that writing may be impossible while peers come and go: an election, and a machine that compiles.
@@ -140,6 +141,16 @@ fn wait_raised(peers: &[Peer]) {
     }
 }
 
+/// Whether one peer says that it is connected to another.
+fn sees(peer: &Peer, other: &Peer) -> bool {
+    let (health, id) = (peer.consensus(), other.id());
+    health["members"]
+        .as_array()
+        .expect("members")
+        .iter()
+        .any(|m| m["peer"] == id.as_str() && m["connected"] == true)
+}
+
 /// Asks everything that one peer asks another, at this peer: builds that differ must understand each other.
 fn every_call(peer: &Peer, peers: usize, known: &str, file: &Path) {
     let ids = peer.lines("/peers");
@@ -214,6 +225,7 @@ fn upgrade_one_by_one(old: &Old) {
     }
     for peer in &peers {
         peer.wait_members(3);
+        peer.wait_voters(3);
         peer.wait_candidates(3);
         assert_eq!(peer.json("GET", "/version")["version"], old.release);
     }
@@ -253,6 +265,10 @@ fn upgrade_one_by_one(old: &Old) {
             (writer.count() > before + 20).then_some(()).ok_or_else(String::new)
         });
         if turn < 2 {
+            // A peer is ready as soon as it has found the leader.
+            for other in [(n + 1) % 3, (n + 2) % 3] {
+                becomes(true, || sees(&peers[n], &peers[other]) && sees(&peers[other], &peers[n]));
+            }
             // Whoever is old and whoever is new, each asks each.
             for (n, peer) in peers.iter().enumerate() {
                 let file = tmp.path().join(format!("file-{turn}-{n}"));
@@ -272,7 +288,7 @@ fn upgrade_one_by_one(old: &Old) {
     wait_raised(&peers);
     // What the first release could not do works now.
     ok(peers[0].ctl(&["drain", &holder]));
-    let pin = peers[1].json("GET", &format!("/allocations/{single}"));
+    let pin = peers[1].json("GET", &format!("/allocations/{single}?consistency=strong"));
     let now = pin["allocations"].as_array().cloned().unwrap_or_default();
     assert!(now.len() == 1 && now[0] != holder.as_str(), "{pin}");
     peers[1].wait_status(&single, "pinned", 1);
@@ -307,6 +323,7 @@ fn upgrade_one_by_one(old: &Old) {
 fn upgrade_data(old: &Old, peer: &Peer, next: Option<&Peer>) {
     // Without both there is no majority.
     if let Some(next) = next {
+        becomes(false, || sees(next, peer));
         let early = next.ctl(&["state", "upgrade", "--turn", "1s"]);
         assert_eq!(early.status.code(), Some(6), "{}", said(&early));
         let name = peer.folder.file_name().and_then(|name| name.to_str()).expect("UTF-8");
@@ -416,7 +433,12 @@ fn mix(old: &Old) {
         peer.wait_ready();
     }
     wait_raised(&peers);
+    // The leader converts named pins in the background, and a peer that stops first would miss that.
+    if old.speaks < FILES {
+        becomes(true, || peers.iter().any(|peer| peer.log().contains("named pins are now in the file tree")));
+    }
     for peer in &peers {
+        peer.json("GET", "/id?consistency=strong");
         wait_for("the same pins everywhere", PATIENCE, || {
             let has = peer.pinned_cids();
             (has == everything).then_some(()).ok_or_else(|| format!("{} pins", has.len()))

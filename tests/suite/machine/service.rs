@@ -3,6 +3,7 @@
 
 use crate::support;
 
+use std::collections::HashMap;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use std::process::{Command, Output};
@@ -75,11 +76,16 @@ fn a_predecessor_that_was_killed_and_hangs_in_its_disk_is_waited_for() {
     // Nobody answers it.
     let write = std::thread::spawn(move || drop(ureq::post(&url).send_empty()));
     let status = format!("/proc/{}/task", first.pid());
+    // Any busy disk puts a thread into that state for a moment. One that hangs stays in it and is never scheduled.
+    let mut since = HashMap::new();
     wait_for("a thread that hangs in the disk", PATIENCE, || {
         let threads = std::fs::read_dir(&status).expect("threads").flatten();
         let hangs = |thread: std::fs::DirEntry| {
             let text = std::fs::read_to_string(thread.path().join("status")).unwrap_or_default();
+            let switches = text.lines().find(|line| line.starts_with("voluntary_ctxt_switches"));
+            let wait = (thread.file_name(), switches.map(str::to_owned));
             text.contains("State:\tD")
+                && since.entry(wait).or_insert_with(Instant::now).elapsed() > Duration::from_secs(3)
         };
         threads.into_iter().any(hangs).then_some(()).ok_or_else(String::new)
     });
@@ -101,7 +107,12 @@ fn a_predecessor_that_was_killed_and_hangs_in_its_disk_is_waited_for() {
         c.env("NOTIFY_SOCKET", &path);
     });
     let mut buffer = [0; 4096];
-    let n = socket.recv(&mut buffer).expect("a message");
+    let n = match socket.recv(&mut buffer) {
+        Err(error) if error.kind() == std::io::ErrorKind::WouldBlock => {
+            support::deadline::missed("no message")
+        }
+        received => received.expect("a message"),
+    };
     let message = String::from_utf8_lossy(&buffer[..n]);
     assert!(message.starts_with("STATUS=waiting: ") && message.contains(&whom), "{message}");
     assert!(message.contains("EXTEND_TIMEOUT_USEC="), "{message}");
@@ -122,7 +133,10 @@ fn on_a_share(peer: &Peer, args: &[&str]) -> Output {
     let mut command = Command::new("timeout");
     command.args(["-s", "TERM", "10", "unshare", "-m", "sh", "-c", script, "sh"]).arg(&fake);
     command.arg(support::executable::executable()).args(["-c", peer.path()]).args(args);
-    command.env("CLUSTER_MDNSINTERVAL", "0s").output().expect("unshare")
+    let output = command.env("CLUSTER_MDNSINTERVAL", "0s").output().expect("unshare");
+    let timed_out = output.status.code() == Some(124);
+    testkit::assert_in_time!(!timed_out || said(&output).contains("is READY"), "{args:?}: {}", said(&output));
+    output
 }
 
 #[test]

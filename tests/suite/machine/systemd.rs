@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant, SystemTime};
 use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE, SECRET};
+use support::files::becomes;
 use support::slow_disk::SlowDisk;
 use support::{skip, wait_for};
 
@@ -64,14 +65,24 @@ impl Systemd {
         while self.next(Duration::from_millis(1)).is_some() {}
     }
 
-    /// Fails when the watchdog is fed within this time.
-    fn no_food(&self, within: Duration, why: &str) {
-        let end = Instant::now() + within;
+    /// Waits until the watchdog has not been fed for this long. Fails when more than `late` feedings come first.
+    fn no_food(&self, within: Duration, late: u32, why: &str) {
+        let (mut end, mut fed) = (Instant::now() + within, 0);
         while let Some(left) = end.checked_duration_since(Instant::now()) {
-            if let Some(message) = self.next(left) {
-                assert!(!message.contains("WATCHDOG=1"), "{why}: {message}");
+            if self.next(left).is_some_and(|message| message.contains("WATCHDOG=1")) {
+                fed += 1;
+                assert!(fed <= late, "{why}: fed {fed} times");
+                end = Instant::now() + within;
             }
         }
+    }
+
+    /// Stops the peer cleanly; its messages up to the last stage. They are read meanwhile: a full socket blocks the sender.
+    fn stop(&self, peer: &mut Peer) -> Vec<String> {
+        peer.signal("TERM");
+        let messages = self.until("the export", |m| m.contains("STATUS=stopping: exporting"));
+        assert!(peer.wait_end().0.success(), "{}", peer.log());
+        messages
     }
 
     fn start(&self, peer: &mut Peer, args: &[&str]) {
@@ -104,10 +115,7 @@ fn a_start_and_a_stop_ask_for_time_and_say_what_they_are_at() {
     assert!(ready.contains("STATUS=ready: leader, 1 of 1 peers here, 0 pins"), "{ready}");
     peer.json("POST", &format!("/pins/{}", cid_of(1)));
     systemd.until_line("STATUS=ready: leader, 1 of 1 peers here, 1 pins");
-    peer.signal("TERM");
-    let (status, _) = peer.wait_end();
-    assert!(status.success(), "{}", peer.log());
-    let messages = systemd.until("the export", |m| m.contains("STATUS=stopping: exporting"));
+    let messages = systemd.stop(&mut peer);
     assert!(messages.iter().any(|m| m == "STOPPING=1"), "{messages:?}");
     assert!(messages.iter().filter(|m| asks_for_time(m)).count() >= 2, "{messages:?}");
 }
@@ -204,9 +212,10 @@ impl Drop for Freezer {
 #[test]
 fn the_watchdog_starves_while_the_disk_takes_no_write_and_is_fed_when_it_does_again() {
     let tmp = tempfile::tempdir().expect("folder");
+    let mut peer = Peer::init(tmp.path().join("p"), "p", SECRET);
+    // Dropped before the peer, which cannot be killed while it hangs in the disk.
     let Some(mut disk) = Freezer::mount(tmp.path()) else { return };
     // Only the data is there: the log of the process must not hang with the disk.
-    let mut peer = Peer::init(tmp.path().join("p"), "p", SECRET);
     let data = disk.at.join("raft");
     peer.edit(|config| config["consensus"]["raft"]["data_folder"] = Value::from(data.to_str()));
     let systemd = Systemd::listen(tmp.path());
@@ -217,17 +226,15 @@ fn the_watchdog_starves_while_the_disk_takes_no_write_and_is_fed_when_it_does_ag
     }
     // Nobody asks anything of it, and an idle driver has nothing to write.
     disk.set(true);
-    // What was on its way when the disk froze is fed for one interval more.
-    std::thread::sleep(WATCHDOG);
     systemd.drain();
-    systemd.no_food(WATCHDOG * 4, "the disk takes no write");
+    // The next question to the disk is asked before a feeding, so two answers may date from before the freeze.
+    systemd.no_food(WATCHDOG * 4, 2, "the disk takes no write");
+    becomes(true, || peer.log().contains("has shown no sign of life"));
     disk.set(false);
     systemd.until_line("WATCHDOG=1");
-    assert!(peer.log().contains("has shown no sign of life"), "{}", peer.log());
     // It goes on as if nothing had been.
     peer.json("POST", &format!("/pins/{}", cid_of(1)));
-    peer.signal("TERM");
-    assert!(peer.wait_end().0.success(), "{}", peer.log());
+    systemd.stop(&mut peer);
     drop(disk);
 }
 

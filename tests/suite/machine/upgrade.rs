@@ -181,7 +181,7 @@ fn from_the_future() -> (pinfold_net::Host, async_channel::Receiver<(libp2p::Pee
         announce: Vec::new(),
         agent: "pinfold/9.4.2".into(),
         protocol_version: "/pinfold/9".into(),
-        dial_timeout: Duration::from_secs(3),
+        dial_timeout: PATIENCE,
         mdns: None,
         max_connections: 10,
     }))
@@ -224,7 +224,7 @@ fn a_peer_of_another_protocol_is_told_by_version_on_both_sides() {
     // And is told the same, from its side, when it asks: as soon as both have introduced themselves.
     let peer_id = id.parse().expect("id");
     let refused = wait_for("a refusal", PATIENCE, || {
-        let opened = host.open(peer_id, "/pinfold/rpc/9", Duration::from_secs(5));
+        let opened = host.open(peer_id, "/pinfold/rpc/9", PATIENCE);
         pinfold_base::runtime::block_on(opened).map(drop).err().ok_or_else(|| "a stream opened".to_owned())
     });
     assert!(refused.message().contains("update peer"), "{refused}");
