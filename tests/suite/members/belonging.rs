@@ -7,7 +7,7 @@ use pinfold_config::{Invite, Opener};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE};
 use support::http::send;
@@ -70,9 +70,11 @@ fn an_invitation_is_good_for_those_who_were_meant_and_says_who_came() {
     ok(host.ctl(&["invite", "rm", id.expect("an id")]));
     refused(&join(&cellar, &witness, &["--witness"]), "does not accept this invitation");
     // Whatever has become of that token.
+    let old = secret(host);
     ok(host.ctl(&["change-secret"]));
     wait_for("the new secret", PATIENCE, || {
-        (secret(&attic) == secret(host)).then_some(()).ok_or_else(|| secret(host))
+        let new = secret(host);
+        (new != old && secret(&attic) == new).then_some(()).ok_or(new)
     });
     assert!(attic.stop().0.success());
     attic.start(&["join", &token]);
@@ -92,23 +94,22 @@ fn a_board_in_wrong_hands_is_out_and_those_that_were_off_come_back() {
     let stolen = cluster.peers[3].id();
     cluster.peers[3].kill();
 
-    let (written, done) = (AtomicU64::new(0), AtomicBool::new(false));
+    let written = AtomicU64::new(0);
     std::thread::scope(|scope| {
-        scope.spawn(|| {
-            while !done.load(Ordering::Relaxed) {
-                let next = written.load(Ordering::Relaxed);
-                cluster.peers[1].json("POST", &format!("/pins/{}", cid_of(next)));
-                written.store(next + 1, Ordering::Relaxed);
-            }
+        let removal = scope.spawn(|| {
+            let said = ok(cluster.peers[0].ctl(&["peers", "rm", "--stolen", &stolen]));
+            assert_eq!(said, "");
+            let after = written.load(Ordering::Relaxed);
+            wait_for("writes that go on", PATIENCE, || {
+                let now = written.load(Ordering::Relaxed);
+                (now > after + 20).then_some(()).ok_or_else(|| now.to_string())
+            });
         });
-        let said = ok(cluster.peers[0].ctl(&["peers", "rm", "--stolen", &stolen]));
-        assert_eq!(said, "");
-        let after = written.load(Ordering::Relaxed);
-        wait_for("writes that go on", PATIENCE, || {
-            let now = written.load(Ordering::Relaxed);
-            (now > after + 20).then_some(()).ok_or_else(|| now.to_string())
-        });
-        done.store(true, Ordering::Relaxed);
+        while !removal.is_finished() {
+            let next = written.load(Ordering::Relaxed);
+            cluster.peers[1].json("POST", &format!("/pins/{}", cid_of(next)));
+            written.store(next + 1, Ordering::Relaxed);
+        }
     });
     let new = wait_for("the same new secret everywhere", PATIENCE, || {
         let all: Vec<String> = cluster.peers[..3].iter().map(secret).collect();
@@ -162,11 +163,14 @@ fn a_board_in_wrong_hands_is_out_and_those_that_were_off_come_back() {
 
 #[test]
 fn a_board_that_missed_the_removal_serves_nothing_to_the_stolen_one() {
-    let mut cluster = Cluster::with(5, |_, config| {
-        config["consensus"]["raft"]["wait_for_leader_timeout"] = "2s".into();
+    let (stale, thief) = (3, 4);
+    let mut cluster = Cluster::with(5, |n, config| {
+        // These two start without a majority. On the others, the same limit would apply to the removal.
+        if n >= stale {
+            config["consensus"]["raft"]["wait_for_leader_timeout"] = "2s".into();
+        }
         config["api"]["gateway"]["retrieval_timeout"] = "3s".into();
     });
-    let (stale, thief) = (3, 4);
     let file = cluster.path("letter");
     std::fs::write(&file, "keep me").expect("written");
     let (file, holder) = (file.to_str().expect("UTF-8"), cluster.peers[stale].id());
@@ -185,7 +189,8 @@ fn a_board_that_missed_the_removal_serves_nothing_to_the_stolen_one() {
     });
     assert_eq!((read(&cluster.peers[stale]), read(&cluster.peers[thief])), (200, 504));
 
-    cluster.peers[..stale].iter_mut().for_each(|peer| peer.start(&["daemon"]));
+    cluster.peers[..stale].iter_mut().for_each(|peer| peer.spawn(&["daemon"]));
+    cluster.peers[..stale].iter_mut().for_each(Peer::wait_ready);
     wait_for("the content on a member", PATIENCE, || match read(&cluster.peers[0]) {
         200 => Ok(()),
         status => Err(status.to_string()),
@@ -265,6 +270,8 @@ fn a_witness_has_no_key_to_the_content() {
     });
     witness.start(&["daemon"]);
     witness.wait_members(3);
+    // A running peer has temporary files, which may be gone by the time they are read.
+    assert!(witness.stop().0.success());
     let bytes = HEXLOWER.decode(own.lines().last().expect("a key").as_bytes()).expect("hex");
     let text = own.lines().last().expect("a key").as_bytes();
     for file in files(&witness.folder) {
@@ -273,7 +280,6 @@ fn a_witness_has_no_key_to_the_content() {
         assert!(!has(&bytes) && !has(text), "{} has the key in it", file.display());
     }
     // It stays what it was invited as.
-    assert!(witness.stop().0.success());
     witness.edit(|config| config["consensus"]["raft"]["witness"] = false.into());
     witness.spawn(&["daemon"]);
     let (ended, _) = witness.wait_end();

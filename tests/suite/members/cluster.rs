@@ -38,6 +38,7 @@ fn three_boards_by_the_words_of_the_readme() {
     c.wait_ready();
     for peer in [&a, &b, &c] {
         peer.wait_members(3);
+        peer.wait_voters(3);
         peer.wait_candidates(3);
     }
     let dir = holiday(tmp.path());
@@ -60,6 +61,8 @@ fn three_boards_by_the_words_of_the_readme() {
         }
     });
     assert_eq!(ok(b.ctl(&["cat", &format!("{root}/readme.txt")])), "hello world\n");
+    // Another test's fresh peer may have taken the default ports meanwhile.
+    a.take_free_ports();
     a.start(&["up"]);
     wait_for("the third catching up", PATIENCE, || {
         let cids = a.pinned_cids();
@@ -248,8 +251,7 @@ fn pinning_what_nobody_has_ends_in_an_error_and_blocks_nothing() {
     });
     let nobody = cid_of(55);
     cluster.peers[0].json("POST", &format!("/pins/{nobody}"));
-    cluster.peers[0].wait_status(&nobody, "pin_error", 2);
-    let info = cluster.peers[0].json("GET", &format!("/pins/{nobody}"));
+    let info = cluster.peers[0].wait_status(&nobody, "pin_error", 2);
     let error =
         info["peer_map"].as_object().expect("map").values().next().expect("peer")["error"].to_string();
     assert!(error.contains("2s") && error.contains(&nobody), "{error}");

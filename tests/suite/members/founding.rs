@@ -195,15 +195,23 @@ fn a_founding_set_by_peer_ids_takes_addresses_from_the_peerstore() {
 
 #[test]
 fn different_lists_never_count_for_each_other() {
-    let mut set = Set::with(2, |_, config| {
-        config["consensus"]["raft"]["wait_for_leader_timeout"] = "4s".into();
-    });
+    let mut set = Set::of(2);
     let stranger = "/ip4/127.0.0.1/tcp/9/p2p/12D3KooWKktuUeZrGSw2Wfnuy2o71D6gtixmoKurfwrsqALUmtct";
     set.peers[1].edit(|config| {
         config["cluster"]["peers"].as_array_mut().expect("list").push(stranger.into());
     });
-    set.peers.iter_mut().for_each(|p| p.spawn(&["daemon"]));
-    let (a, b) = (refused(&mut set.peers[0], 6), refused(&mut set.peers[1], 6));
+    // One at a time: a peer can name the difference only while the other one still answers.
+    let [a, b] = [(0, 1), (1, 0)].map(|(ends, waits): (usize, usize)| {
+        for (n, limit) in [(ends, "4s"), (waits, "60s")] {
+            set.peers[n].edit(|config| config["consensus"]["raft"]["wait_for_leader_timeout"] = limit.into());
+        }
+        set.peers[waits].spawn(&["daemon"]);
+        wait_log(&set.peers[waits], "founding a cluster");
+        set.peers[ends].spawn(&["daemon"]);
+        let log = refused(&mut set.peers[ends], 6);
+        set.peers[waits].kill();
+        log
+    });
     assert!(a.contains("has 12D3KooWKktuUeZrGSw2Wfnuy2o71D6gtixmoKurfwrsqALUmtct besides"), "{a}");
     assert!(b.contains("lacks 12D3KooWKktuUeZrGSw2Wfnuy2o71D6gtixmoKurfwrsqALUmtct"), "{b}");
 }

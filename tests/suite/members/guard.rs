@@ -98,8 +98,11 @@ fn a_folder_is_not_split_until_its_holders_have_verified_it() {
     first.does(&["removed", "--empty"]);
     // Without the lost file, the rest can be verified.
     let cid = first.does(&["ls", "--cid", "album/sub/few"]);
-    becomes(false, || first.pinned_cids().contains(&whole));
-    becomes(true, || first.pinned_cids().contains(&cid));
+    // The leader waits 10 s for the lost block, and then rests four times as long before its next review.
+    wait_for("the split", 3 * PATIENCE, || {
+        let pins = first.pinned_cids();
+        (!pins.contains(&whole) && pins.contains(&cid)).then_some(()).ok_or_else(|| format!("{pins:?}"))
+    });
     becomes(1, || holders(&cluster, 0, &cid).len());
     first.does(&["ipfs", "gc"]);
     assert_eq!([first.read("album/kept"), first.read("album/sub/few")], [kept, few]);

@@ -97,11 +97,14 @@ impl Load {
 
     /// Ends it; every acknowledged pin must be on each of these.
     fn end(self, peers: &[&Peer]) {
+        wait_for("enough writes", PATIENCE, || {
+            let count = self.acknowledged.lock().expect("a list").len();
+            (count >= FEWEST_WRITES).then_some(()).ok_or_else(|| count.to_string())
+        });
         self.stop.store(true, Ordering::Relaxed);
         self.threads.into_iter().for_each(|t| t.join().expect("a writer"));
         let acknowledged = std::mem::take(&mut *self.acknowledged.lock().expect("a list"));
         eprintln!("under load: {} acknowledged writes", acknowledged.len());
-        assert!(acknowledged.len() >= FEWEST_WRITES, "too quiet: {}", acknowledged.len());
         for peer in peers {
             wait_for("every acknowledged pin", PATIENCE, || {
                 let there: BTreeSet<String> = peer.pinned_cids().into_iter().collect();

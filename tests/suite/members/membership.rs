@@ -102,6 +102,8 @@ fn twenty_peers_join_one_at_the_same_instant() {
     cluster.peers[0].wait_voters(7);
     wait_pins(&cluster.peers[CROWD], &[1]);
     wait_write(&cluster.peers[CROWD], 2);
+    // The promotions come before that write in the log.
+    wait_pins(&cluster.peers[3], &[1, 2]);
     assert_eq!(voters(&cluster.peers[3]), 7, "no more than seven, ever");
 }
 
@@ -200,9 +202,7 @@ fn bootstrap_addresses_of_the_configuration_let_a_fresh_peer_in_through_any() {
 
 #[test]
 fn a_wiped_peer_finds_home_by_its_peerstore_and_founds_nothing_beside_it() {
-    let mut cluster = Cluster::with(3, |_, config| {
-        config["consensus"]["raft"]["wait_for_leader_timeout"] = "3s".into();
-    });
+    let mut cluster = Cluster::of(3);
     cluster.peers[0].json("POST", &format!("/pins/{}", cid_of(1)));
     let wiped = 2;
     wait_for("a peerstore", PATIENCE, || {
@@ -223,6 +223,7 @@ fn a_wiped_peer_finds_home_by_its_peerstore_and_founds_nothing_beside_it() {
     cluster.peers[0].wait_voters(3);
     // Nobody is there: no second cluster, but a sentence.
     cluster.peers.iter_mut().for_each(Peer::kill);
+    cluster.peers[wiped].edit(|config| config["consensus"]["raft"]["wait_for_leader_timeout"] = "3s".into());
     std::fs::remove_dir_all(cluster.peers[wiped].folder.join("raft")).expect("wiped");
     cluster.peers[wiped].spawn(&["daemon"]);
     let log = refused(&mut cluster.peers[wiped], 6);
@@ -469,7 +470,7 @@ fn remove_with_content(cluster: &mut Cluster, at: usize, victim: usize, cid: &st
     // Already now: the removal waited for it.
     let witness =
         (0..cluster.peers.len()).find(|i| *i != victim && cluster.peers[*i].is_running()).expect("one");
-    let pin = cluster.peers[witness].json("GET", &format!("/allocations/{cid}"));
+    let pin = cluster.peers[witness].json("GET", &format!("/allocations/{cid}?consistency=strong"));
     let holders = pin["allocations"].as_array().expect("allocations").clone();
     assert!(!holders.is_empty() && !holders.contains(&Value::from(id)), "{pin}");
     let (status, _) = cluster.peers[victim].wait_end();
@@ -655,9 +656,8 @@ fn an_expired_pin_is_told_once_with_its_name_and_time() {
     peer.edit(|config| config["cluster"]["state_sync_interval"] = "100ms".into());
     peer.start(&["daemon"]);
     let expired = |peer: &Peer, n: u64| {
-        peer.json("POST", &format!("/pins/{}?expire-in=1s&name=holiday-{n}", cid_of(n)));
-        let at = peer.json("GET", &format!("/allocations/{}", cid_of(n)))["expire_at"].clone();
-        let at = at.as_str().expect("a time")[..19].replace('T', " ");
+        let pin = peer.json("POST", &format!("/pins/{}?expire-in=1s&name=holiday-{n}", cid_of(n)));
+        let at = pin["expire_at"].as_str().expect("a time")[..19].replace('T', " ");
         let line = format!("unpinned {} (\"holiday-{n}\"): it expired on {at} UTC", cid_of(n));
         wait_for("the line", PATIENCE, || peer.log().contains(&line).then_some(()).ok_or_else(|| peer.log()));
     };
@@ -711,7 +711,7 @@ fn a_removal_ends_soon_when_the_majority_is_lost_while_content_moves() {
         }
     });
     let (asked, other, victim) = (&cluster.peers[0], &cluster.peers[1], &cluster.peers[2]);
-    for peer in [other, victim] {
+    for peer in &cluster.peers {
         wait_for("two that take pins", PATIENCE, || {
             let space = peer.json("GET", "/monitor/metrics/freespace");
             space.as_array().is_some_and(|s| s.len() == 2).then_some(()).ok_or_else(|| space.to_string())

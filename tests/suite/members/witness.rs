@@ -33,7 +33,7 @@ fn home() -> Cluster {
         two_copies(config);
         config["consensus"]["raft"]["witness"] = true.into();
         // The first to notice that nobody leads: so it is elected, and must hand over.
-        config["consensus"]["raft"]["heartbeat_timeout"] = "200ms".into();
+        config["consensus"]["raft"]["heartbeat_timeout"] = "100ms".into();
         config["consensus"]["raft"]["election_timeout"] = "1s".into();
     });
     witness.start(&["join", token.trim(), "--witness"]);
@@ -94,13 +94,22 @@ fn wait_role(at: &Peer, id: &str, wanted: &str) {
     });
 }
 
+/// The board that leads. The witness may win any election, but leads only until a board can.
+fn wait_leading_board(home: &Cluster) -> usize {
+    wait_for("a leader that holds content", PATIENCE, || match home.leader() {
+        WITNESS => Err("the witness leads".into()),
+        board => Ok(board),
+    })
+}
+
 #[test]
 fn a_home_of_two_boards_and_a_witness_survives_the_death_of_any_of_them() {
     let mut home = home();
     let cid = add(&home, 0, "keep me", &["--wait"]);
+    // `--wait` is content with one copy.
+    home.peers[0].wait_status(&cid, "pinned", 2);
     // A board leads when it begins: whoever dies first takes the leader with it.
-    let first = home.leader();
-    assert_ne!(first, WITNESS, "the witness leads although two boards are there");
+    let first = wait_leading_board(&home);
     let mut handed = 0;
     let mut n = 0;
     let mut next = || {
@@ -114,11 +123,7 @@ fn a_home_of_two_boards_and_a_witness_survives_the_death_of_any_of_them() {
             wait_write(&home.peers[*at], next());
             wait_strong_read(&home.peers[*at], &cid);
         }
-        // The witness leads only until a board can.
-        wait_for("a leader that holds content", PATIENCE, || match home.leader() {
-            WITNESS => Err("the witness leads".into()),
-            _ => Ok(()),
-        });
+        wait_leading_board(&home);
         if dead != WITNESS {
             handed +=
                 home.peers[WITNESS].log().matches("handing leadership to a peer that holds content").count();
@@ -135,7 +140,8 @@ fn a_home_of_two_boards_and_a_witness_survives_the_death_of_any_of_them() {
         });
         assert_eq!(home.peers[0].pinned_cids(), home.peers[1].pinned_cids());
     }
-    assert!(handed > 0, "too quiet: the witness never led");
+    // It wins only by standing a fraction of a second before the board.
+    testkit::assert_in_time!(handed > 0, "too quiet: the witness never led");
     // A board and the witness: no majority is left. Nothing is acknowledged, and it is said who is missing.
     home.peers[0].kill();
     home.peers[WITNESS].kill();
@@ -332,6 +338,8 @@ fn a_peer_becomes_a_witness_by_its_configuration_and_is_a_peer_again_by_it() {
         .then_some(())
         .ok_or_else(|| words(&output))
     });
+    // At its start it goes by its own state, which must have the move.
+    wait_strong_read(&cluster.peers[3], &cid);
     cluster.peers[3].stop();
     witness(&cluster.peers[3], true);
     cluster.peers[3].start(&["daemon"]);
@@ -356,6 +364,7 @@ fn a_peer_becomes_a_witness_by_its_configuration_and_is_a_peer_again_by_it() {
     ok(cluster.peers[0].ctl(&["drain", "--undo", &id]));
     cluster.peers[0].wait_candidates(4);
     let again = add(&cluster, 0, "again", &["--rmin", "1", "--rmax", "1", "--allocations", &id, "--wait"]);
+    wait_strong_read(&cluster.peers[1], &again);
     assert_eq!(status(&cluster.peers[1], &again)["p3"], "pinned");
 }
 
