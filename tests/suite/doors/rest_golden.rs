@@ -7,7 +7,9 @@
 
 use crate::support::{self, http};
 
+use pinfold_base::clock::Timestamp;
 use serde_json::{json, Value};
+use support::cluster::{Cluster, PATIENCE};
 use support::http::Answer;
 
 /// What pinfold answers instead: the status, and how the body or trailer is judged.
@@ -296,14 +298,37 @@ fn compare(name: &str, path: &str, want: &Value, got: &Answer) -> Vec<String> {
 /// How long a read may take to become what was recorded.
 const SETTLE: std::time::Duration = std::time::Duration::from_secs(20);
 
+/// Restarts a peer with pings that outlive it by many seconds. The recording pins to a dead peer whose last ping still counts.
+fn prolong_pings(cluster: &mut Cluster, n: usize) {
+    let peer = &mut cluster.peers[n];
+    peer.stop();
+    peer.spawn_with(&["daemon"], |command| _ = command.env("CLUSTER_MONITORPINGINTERVAL", "15s"));
+    peer.wait_ready();
+    let (id, asked) = (peer.id(), &cluster.peers[0]);
+    support::wait_for("a lasting ping", PATIENCE, || {
+        let pings = asked.json("GET", "/monitor/metrics/ping");
+        let soon = Timestamp::now().plus(std::time::Duration::from_secs(10)).unix_nanos();
+        let lasts = |ping: &Value| ping["peer"] == id.as_str() && ping["expire"].as_i64() > Some(soon);
+        pings
+            .as_array()
+            .is_some_and(|all| all.iter().any(lasts))
+            .then_some(())
+            .ok_or_else(|| pings.to_string())
+    });
+    asked.wait_candidates(3);
+}
+
 /// Plays a recording against three peers, some of them killed.
 fn play(file: &str, killed: &[usize]) {
     let cases: Vec<Value> =
         serde_json::from_slice(&support::cluster::golden(file)).expect("a recording is JSON");
     // What was recorded ran with the configuration that ipfs-cluster writes.
-    let mut cluster = support::cluster::Cluster::with(3, |_, config| {
+    let mut cluster = Cluster::with(3, |_, config| {
         config["api"]["restapi"]["cors_allowed_origins"] = json!(["*"]);
     });
+    if let [dead] = killed {
+        prolong_pings(&mut cluster, *dead);
+    }
     if !killed.is_empty() {
         // The recordings go on where rest.json ended: something is pinned.
         cluster.peers[0].json("POST", "/pins/QmR9pC5uCF3UExca8RSrCVL8eKv7nHMpATzbEQkAHpXmVM");

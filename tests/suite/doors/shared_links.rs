@@ -3,6 +3,7 @@
 use crate::support;
 
 use serde_json::{json, Value};
+use std::time::{Duration, Instant};
 use support::cluster::{ok, Cluster, Peer, PATIENCE};
 use support::files::becomes;
 use support::http::{send, Answer};
@@ -107,8 +108,13 @@ fn a_link_shows_one_thing_until_it_ends() {
         });
     }
 
-    let (short, _) = share(peer, &["--for", "2s", "holiday/diary.txt"]);
-    assert_eq!(get(peer, &short).text(), "private\n");
+    let began = Instant::now();
+    let (short, _) = share(peer, &["--for", "5s", "holiday/diary.txt"]);
+    let shown = get(peer, &short);
+    // Its end may be rounded down to a whole second.
+    let may_have_ended = began.elapsed() >= Duration::from_secs(4);
+    testkit::assert_in_time!(shown.status != 404 || !may_have_ended, "the link ended before it was opened");
+    assert_eq!(shown.text(), "private\n");
     wait_for("the link's time to be over", PATIENCE, || match get(peer, &short).status {
         404 => Ok(()),
         status => Err(format!("{status}")),

@@ -5,7 +5,6 @@ use crate::support::{self, certificates};
 
 use std::io::{ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpStream};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use support::cluster::{ok, pinfold, Peer, PATIENCE, SECRET};
 use support::wait_for;
@@ -32,6 +31,9 @@ fn until_closed(stream: &mut TcpStream) -> (String, Duration) {
     match stream.read_to_end(&mut all) {
         Ok(_) => {}
         Err(e) if e.kind() == ErrorKind::ConnectionReset => {}
+        Err(e) if e.kind() == ErrorKind::WouldBlock => {
+            support::deadline::missed("the connection was not closed")
+        }
         Err(e) => panic!("the connection was not closed: {e}"),
     }
     (String::from_utf8_lossy(&all).into_owned(), began.elapsed())
@@ -60,10 +62,58 @@ fn content(peer: &Peer, megabytes: usize) -> String {
     format!("/ipfs/{}", cid.trim())
 }
 
+/// The pauses of a client. On a busy machine, one may last longer than a timeout that the client means to keep.
+struct Pace {
+    began: Instant,
+    last: Instant,
+    longest: Duration,
+}
+
+impl Pace {
+    /// Connects and sends the beginning of a request.
+    fn begin(to: SocketAddr, request: &str) -> (TcpStream, Pace) {
+        let began = Instant::now();
+        let (mut stream, mut pace) = (connect(to), Pace { began, last: began, longest: Duration::ZERO });
+        stream.write_all(request.as_bytes()).expect("send");
+        pace.step();
+        (stream, pace)
+    }
+
+    /// Call it after each read or write.
+    fn step(&mut self) {
+        let now = Instant::now();
+        self.longest = self.longest.max(now - self.last);
+        self.last = now;
+    }
+
+    /// An assertion that holds only if the client was never silent for a second, which may span two steps.
+    #[track_caller]
+    fn assert(&self, holds: bool, what: &str) {
+        let longest = self.longest;
+        testkit::assert_in_time!(
+            holds || longest < Duration::from_millis(500),
+            "paused for {longest:?}: {what}"
+        );
+        assert!(holds, "{what}");
+    }
+
+    /// Asserts that the connection has lasted about this many seconds.
+    #[track_caller]
+    fn lasted(&self, wanted: f64, what: &str) {
+        let secs = self.began.elapsed().as_secs_f64();
+        self.assert(secs > wanted * 0.6, &format!("{what}: closed after {secs}, wanted {wanted}"));
+        testkit::assert_in_time!(secs < wanted + 20.0, "{what}: closed after {secs}, wanted {wanted}");
+    }
+}
+
 #[test]
 fn each_of_the_four_timeouts_ends_its_kind_of_slowness() {
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = one(&tmp);
+    // The timeouts would apply to this upload too.
+    peer.start(&["daemon"]);
+    let path = content(&peer, 40);
+    peer.stop();
     peer.edit(|config| {
         let api = &mut config["api"]["restapi"];
         api["read_header_timeout"] = "1s".into();
@@ -73,52 +123,44 @@ fn each_of_the_four_timeouts_ends_its_kind_of_slowness() {
     });
     peer.start(&["daemon"]);
     let to = peer.rest();
-    let path = content(&peer, 40);
-    let near = |took: Duration, wanted: f64, what: &str| {
-        let secs = took.as_secs_f64();
-        assert!(secs > wanted * 0.6 && secs < wanted + 20.0, "{what}: closed after {secs}, wanted {wanted}");
-    };
 
     // read_header_timeout: a head that never ends, although bytes keep coming.
-    let mut head = connect(to);
-    head.write_all(b"GET /id HTTP/1.1\r\n").expect("send");
+    let (mut head, pace) = Pace::begin(to, "GET /id HTTP/1.1\r\n");
     let mut feeder = head.try_clone().expect("clone");
     let feeding = std::thread::spawn(move || {
         while feeder.write_all(b"X-Slow: y\r\n").is_ok() {
             std::thread::sleep(Duration::from_millis(200));
         }
     });
-    near(until_closed(&mut head).1, 1.0, "read_header_timeout");
+    until_closed(&mut head);
+    pace.lasted(1.0, "read_header_timeout");
     feeding.join().expect("thread");
 
     // idle_timeout: nothing after an answered request.
-    let mut idle = connect(to);
-    idle.write_all(b"GET /version HTTP/1.1\r\nHost: x\r\n\r\n").expect("send");
-    let (answer, took) = until_closed(&mut idle);
-    assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
-    near(took, 2.0, "idle_timeout");
+    let (mut idle, pace) = Pace::begin(to, "GET /version HTTP/1.1\r\nHost: x\r\n\r\n");
+    let (answer, _) = until_closed(&mut idle);
+    pace.assert(answer.starts_with("HTTP/1.1 200 "), &answer);
+    pace.lasted(2.0, "idle_timeout");
 
     // read_timeout: silence in the middle of a body is answered in words; slow progress is no silence.
     let multipart = |length: usize| {
         format!("POST /add HTTP/1.1\r\nHost: x\r\nContent-Type: multipart/form-data; boundary=b\r\nContent-Length: {length}\r\n\r\n")
     };
     let part = "--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"f\"\r\nContent-Type: application/octet-stream\r\n\r\n";
-    let mut body = connect(to);
-    body.write_all(multipart(100_000).as_bytes()).expect("send");
-    body.write_all(part.as_bytes()).expect("send");
-    let (answer, took) = until_closed(&mut body);
-    assert!(answer.contains("no data received for 1s"), "{answer}");
-    near(took, 1.0, "read_timeout");
+    let (mut body, pace) = Pace::begin(to, &(multipart(100_000) + part));
+    let (answer, _) = until_closed(&mut body);
+    pace.assert(answer.contains("no data received for 1s"), &answer);
+    pace.lasted(1.0, "read_timeout");
     let rest_of_body = format!("{}\r\n--b--\r\n", "slow".repeat(4));
-    let mut slow = connect(to);
-    slow.write_all(multipart(part.len() + rest_of_body.len()).as_bytes()).expect("send");
-    slow.write_all(part.as_bytes()).expect("send");
+    let (mut slow, mut pace) = Pace::begin(to, &(multipart(part.len() + rest_of_body.len()) + part));
     for byte in rest_of_body.bytes() {
-        slow.write_all(&[byte]).expect("send");
+        let sent = slow.write_all(&[byte]);
+        pace.step();
+        pace.assert(sent.is_ok(), &format!("cut although the body goes on: {sent:?}"));
         std::thread::sleep(Duration::from_millis(120));
     }
     let (answer, _) = until_closed(&mut slow);
-    assert!(answer.contains("\"cid\""), "three seconds of slow progress are welcome: {answer}");
+    pace.assert(answer.contains("\"cid\""), &format!("three seconds of slow progress are welcome: {answer}"));
 
     // write_timeout: an answer that nobody takes is cut; one that is taken slowly is not.
     let ask = format!("GET {path} HTTP/1.1\r\nHost: x\r\n\r\n");
@@ -134,16 +176,17 @@ fn each_of_the_four_timeouts_ends_its_kind_of_slowness() {
     });
     let (answer, _) = until_closed(&mut stuck);
     assert!(answer.len() < 40_000_000, "{} bytes came although nobody read", answer.len());
-    let mut taken = connect(to);
-    taken.write_all(ask.as_bytes()).expect("send");
+    let (mut taken, mut pace) = Pace::begin(to, &ask);
     let (mut got, mut piece) = (0, vec![0; 2 << 20]);
     while got < 40_000_000 {
         std::thread::sleep(Duration::from_millis(100));
-        match taken.read(&mut piece) {
-            Ok(0) => panic!("cut after {got} bytes although somebody reads"),
-            Ok(n) => got += n,
-            Err(e) => panic!("cut after {got} bytes: {e}"),
-        }
+        let read = taken.read(&mut piece);
+        pace.step();
+        pace.assert(
+            matches!(read, Ok(1..)),
+            &format!("cut after {got} bytes although somebody reads: {read:?}"),
+        );
+        got += read.expect("bytes");
     }
 }
 
@@ -177,24 +220,22 @@ fn hundreds_of_slow_clients_keep_no_fast_one_out() {
     let path = content(&peer, 8);
 
     // More heads under way than there are places, each fed a byte now and then.
-    let done = AtomicBool::new(false);
     std::thread::scope(|scope| {
-        scope.spawn(|| {
-            let mut slow: Vec<TcpStream> = (0..MANY + 50).map(|_| connect(to)).collect();
-            for byte in
-                b"GET /id HTTP/1.1\r\nX-Slow: yyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyy".iter().cycle()
-            {
-                if done.load(Ordering::Relaxed) {
-                    return;
-                }
-                slow.iter_mut().for_each(|stream| {
-                    let _ = stream.write_all(&[*byte]);
-                });
-                std::thread::sleep(Duration::from_millis(100));
+        // They connect first: the oldest connection without a request makes room, and that must not be the fast one.
+        let mut slow: Vec<TcpStream> = (0..MANY + 50).map(|_| connect(to)).collect();
+        let asking = scope.spawn(|| slowest(to));
+        for byte in
+            b"GET /id HTTP/1.1\r\nX-Slow: yyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyyy".iter().cycle()
+        {
+            if asking.is_finished() {
+                break;
             }
-        });
-        let took = slowest(to);
-        done.store(true, Ordering::Relaxed);
+            slow.iter_mut().for_each(|stream| {
+                let _ = stream.write_all(&[*byte]);
+            });
+            std::thread::sleep(Duration::from_millis(100));
+        }
+        let took = asking.join().expect("thread");
         testkit::assert_in_time!(took < FAST, "{took:?} beside {MANY} slow heads");
     });
 

@@ -15,10 +15,7 @@ use support::logins::{open_to_users, Login, PASSWORD};
 use support::{older_build, wait_for};
 
 fn boards(count: usize) -> Cluster {
-    Cluster::with(count, |_, config| {
-        open_to_users(config);
-        config["consensus"]["raft"]["wait_for_leader_timeout"] = "4s".into();
-    })
+    Cluster::with(count, |_, config| open_to_users(config))
 }
 
 fn refused(output: &Output, words: &str) {
@@ -231,7 +228,7 @@ fn ten_failed_logins_are_logged_and_raise_an_alert() {
     let (alert, mut heard) = ("p0 saw 10 failed logins in a row", String::new());
     wait_for("an alert from the other board", PATIENCE, || {
         let mut piece = [0; 4096];
-        let count = stream.read(&mut piece).expect("events");
+        let count = stream.read(&mut piece).map_err(|error| format!("{error} after {heard}"))?;
         heard.push_str(&String::from_utf8_lossy(&piece[..count]));
         heard.contains(alert).then_some(()).ok_or_else(|| heard.clone())
     });
@@ -277,6 +274,8 @@ fn a_board_without_a_majority_admits_passwords_but_adds_nobody() {
     let from_elsewhere = bob.exchanged(&cluster.peers[1], "");
     cluster.peers.iter_mut().for_each(|peer| assert!(peer.stop().0.success()));
     let [alone, second, third] = &mut cluster.peers[..] else { panic!("three peers") };
+    // Its start waits this long for a leader.
+    alone.edit(|config| config["consensus"]["raft"]["wait_for_leader_timeout"] = "4s".into());
     alone.start(&["daemon"]);
     assert!(Login::session(alone, "bob", PASSWORD).gets_in(alone));
     assert_eq!(

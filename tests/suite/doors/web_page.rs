@@ -50,6 +50,8 @@ fn a_person_adds_finds_sees_and_removes_files() {
     browser.click("Close");
     assert_eq!(browser.run("return document.title"), "pinfold", "nothing of it has run");
 
+    // The picture's preview follows its upload.
+    browser.wait("!document.querySelector('#uploads li')");
     let before = peer.pinned_cids();
     browser.run("document.getElementById('search').value = 'HOLI'; document.getElementById('search').dispatchEvent(new Event('input'))");
     browser.wait("document.querySelectorAll('#names li').length === 1");

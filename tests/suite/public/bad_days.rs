@@ -55,12 +55,11 @@ fn gateways_that_hang_or_send_an_error_page_are_passed_over() {
     let film = source.peers[0].add_bytes("film", &text, &[]);
     let (hanging, broken) = (WebServer::new(|_| None), WebServer::new(|_| Some(b"<h1>Oops</h1>".into())));
     let home = boards(1, &json!({ "public": "marked", "gateways": [hanging.url, broken.url, real] }));
-    home.peers[0].does(&["pin", "add", "--public", "--wait", "--wait-timeout", "60s", &film]);
-    assert!(
-        hanging.was_asked_for(&film)
-            && broken.was_asked_for(&film)
-            && home.peers[0].does(&["cat", &film]) == text
-    );
+    home.peers[0].does(&["pin", "add", "--public", &film]);
+    home.peers[0].wait_status(&film, "pinned", 1);
+    // The board does not wait for them, so their threads may note its requests later.
+    becomes([true; 2], || [&hanging, &broken].map(|gateway| gateway.was_asked_for(&film)));
+    assert!(home.peers[0].does(&["cat", &film]) == text);
 }
 
 #[test]
@@ -153,7 +152,8 @@ fn a_full_disk_stops_neither_serving_nor_leaving() {
     board.start(&["daemon"]);
     let (address, poster) = (board.go_public("--all"), board.put("poster", "a poster"));
     disk.fill_to(0);
-    becomes(true, || Stranger::at(&address).gets(&poster));
+    let stranger = Stranger::at(&address);
+    becomes(true, || stranger.gets(&poster));
     board.refuses(&["private"], "private only until it restarts");
     assert!(!Stranger::new(false).connects(&address));
     disk.make_room();

@@ -8,7 +8,10 @@ use support::files::becomes;
 use support::internet::Internet;
 
 fn pins(board: &Peer, what: &str) {
-    board.does(&["pin", "add", "--public", "--wait", "--wait-timeout", "100s", what]);
+    let output = board.ctl(&["pin", "add", "--public", "--wait", "--wait-timeout", "100s", what]);
+    let said = String::from_utf8_lossy(&[&output.stdout[..], &output.stderr].concat()).into_owned();
+    testkit::assert_in_time!(!said.contains(" peers after "), "{said}");
+    ok(output);
 }
 
 #[test]
