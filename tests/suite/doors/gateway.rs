@@ -149,9 +149,7 @@ fn play(to: SocketAddr, exchange: &Value) -> Vec<String> {
 #[test]
 fn it_answers_as_kubo_s_own_gateway() {
     let (recorded, cars) = recorded();
-    let cluster = Cluster::with(1, |_, config| {
-        config["api"]["gateway"]["retrieval_timeout"] = "2s".into();
-    });
+    let cluster = Cluster::of(1);
     for car in &cars {
         import(&cluster.peers[0], car);
     }
@@ -241,13 +239,25 @@ fn folder(peer: &Peer, files: &[(&str, &[u8])]) -> String {
         .to_owned()
 }
 
-#[test]
-fn strangers_pages_and_names_do_no_harm() {
+/// Two peers that keep one copy of everything, once each can fetch from the other.
+fn pair_with_one_copy() -> Cluster {
     let cluster = Cluster::with(2, |_, config| {
-        config["api"]["gateway"]["retrieval_timeout"] = "2s".into();
+        config["api"]["gateway"]["retrieval_timeout"] = "6s".into();
         config["cluster"]["replication_factor_min"] = 1.into();
         config["cluster"]["replication_factor_max"] = 1.into();
     });
+    for peer in &cluster.peers {
+        wait_for("a connection between their IPFS nodes", PATIENCE, || {
+            let peers = send(peer.proxy(), "POST", "/api/v0/swarm/peers", &[], None)?.text();
+            peers.contains("12D3Koo").then_some(()).ok_or(peers)
+        });
+    }
+    cluster
+}
+
+#[test]
+fn strangers_pages_and_names_do_no_harm() {
+    let cluster = pair_with_one_copy();
     let rules = b"/old/* /new/:splat 302\n/* /404.html 404\n";
     let name = "<b>\"x\"\r\nSet-Cookie: a=b.txt";
     let root = folder(
@@ -309,11 +319,7 @@ fn strangers_pages_and_names_do_no_harm() {
 
 #[test]
 fn a_part_of_a_file_needs_no_other_part() {
-    let cluster = Cluster::with(2, |_, config| {
-        config["api"]["gateway"]["retrieval_timeout"] = "6s".into();
-        config["cluster"]["replication_factor_min"] = 1.into();
-        config["cluster"]["replication_factor_max"] = 1.into();
-    });
+    let cluster = pair_with_one_copy();
     let film: Vec<u8> = (1..5_u8).flat_map(|n| vec![n; 256 << 10]).collect();
     let root = folder(&cluster.peers[0], &[("film", &film)]);
     let car = ask(cluster.peers[0].gateway(), "GET", &format!("/ipfs/{root}/film?format=car"), &[]).body;

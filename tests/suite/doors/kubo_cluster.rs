@@ -11,7 +11,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
 use std::time::Duration;
-use support::cluster::{cid_of, ok, under_test, Cluster, Peer, PATIENCE};
+use support::cluster::{cid_of, free_port, ok, under_test, Cluster, Peer, PATIENCE};
 use support::executable::executable;
 use support::kubo::KuboDaemon;
 use support::wait_for;
@@ -285,9 +285,8 @@ fn a_kubo_that_dies_and_comes_back_is_caught_up_with() {
     let id = fold.peer(1).json("GET", "/id");
     assert!(!id["ipfs"]["error"].as_str().unwrap_or_default().is_empty(), "{id}");
     fold.peer(1).json("POST", &format!("/pins/{cid}"));
-    fold.peer(0).wait_status(&cid, "pin_error", 1);
+    let info = fold.peer(0).wait_status(&cid, "pin_error", 1);
     fold.peer(0).wait_status(&cid, "pinned", 1);
-    let info = fold.peer(0).json("GET", &format!("/pins/{cid}"));
     let error = info["peer_map"][fold.peer(1).id()]["error"].as_str().unwrap_or_default().to_string();
     let port = fold.kubos[1].api.to_string().rsplit('/').next().expect("port").to_string();
     assert!(error.contains(&port), "the error says which daemon was not reached: {error}");
@@ -376,14 +375,9 @@ fn a_configuration_of_ipfs_cluster_runs_as_before() {
     std::fs::create_dir_all(&peer.folder).expect("folder");
     std::fs::write(peer.folder.join("service.json"), recorded).expect("service.json");
     std::fs::write(peer.folder.join("identity.json"), identities[0].to_string()).expect("identity.json");
-    let free = |n: usize| -> Vec<u16> {
-        let listeners: Vec<_> =
-            (0..n).map(|_| std::net::TcpListener::bind("127.0.0.1:0").expect("a free port")).collect();
-        listeners.iter().map(|l| l.local_addr().expect("address").port()).collect()
-    };
     // Nothing is changed but the ports.
     peer.edit(|config| {
-        let ports = free(5);
+        let ports = [(); 5].map(|()| free_port());
         config["cluster"]["listen_multiaddress"] =
             json!([format!("/ip4/0.0.0.0/tcp/{}", ports[0]), format!("/ip4/0.0.0.0/udp/{}/quic", ports[0])]);
         let api = &mut config["api"];

@@ -353,8 +353,9 @@ fn the_client_s_limit_and_wish_are_honoured() {
     // Traffic is told again and again until the limit.
     let answer = post(to, "stats/bw?poll=true&interval=100ms&timeout=1s");
     let lines = answer.text().lines().count();
-    assert!((3..=12).contains(&lines), "{lines} lines");
+    assert!(lines <= 12, "{lines} lines");
     assert_eq!(answer.trailers.first().map(|(_, v)| v.as_str()), Some("context deadline exceeded"));
+    testkit::assert_in_time!(lines >= 3, "{lines} lines");
 }
 
 /// A small generator of noise that repeats itself from its seed.

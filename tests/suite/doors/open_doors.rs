@@ -60,7 +60,9 @@ fn each_way_of_starting_opens_what_the_guide_says() {
     quiet.interrupt();
 
     let script = format!("{fresh}; ipfs-cluster-service init && ipfs-cluster-service daemon");
-    let _old = boards.start(1, "old", &script);
+    let mut old = boards.start(1, "old", &script);
+    // The REST API answers before the other listeners are open.
+    old.wait_for(" is ready: ");
     wait_for("the API", Duration::from_secs(60), || {
         let asked = boards.sh(1, "curl -sf http://127.0.0.1:9094/id");
         asked.status.success().then_some(()).ok_or_else(|| format!("{asked:?}"))

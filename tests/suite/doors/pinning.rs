@@ -169,6 +169,9 @@ fn ipfs_pin_remote_of_kubo_works() {
         let done = ok(ipfs.run(&["pin", "remote", "add", "--service=home", &format!("--name={name}"), &cid]));
         assert!(done.contains("pinned"), "{done}");
     }
+    // The second request makes each board pin again, and the other one may not have applied it yet.
+    other.json("GET", &format!("/allocations/{cid}?consistency=strong"));
+    peer.wait_status(&cid, "pinned", 2);
     let listed =
         |filter: &str| ok(ipfs.run(&["pin", "remote", "ls", "--service=home", filter])).lines().count();
     assert_eq!((listed("--name=mine"), listed(&format!("--cid={cid}")), listed("--name=nobody")), (1, 2, 0));

@@ -69,6 +69,9 @@ fn dashboard_and_alerts_ask_for_figures_that_there_are() {
 fn a_scrape_is_answered_whatever_is_wrong() {
     let mut cluster = Cluster::with(3, |_, config| {
         config["observations"]["metrics"]["reporting_interval"] = "1s".into();
+        // A stall must not cost an election. A leader that is killed is missed at once all the same.
+        config["consensus"]["raft"]["heartbeat_timeout"] = "500ms".into();
+        config["consensus"]["raft"]["election_timeout"] = "10s".into();
         config["cluster"]["replication_factor_min"] = 2.into();
         config["cluster"]["replication_factor_max"] = 2.into();
     });

@@ -48,7 +48,12 @@ fn memory(peer: &Peer, line: &str) -> u64 {
 
 #[test]
 fn the_ipfs_command_works_through_the_proxy() {
-    let Some(fold) = Proxied::of(2) else { return };
+    let Some(mut fold) = Proxied::of(2) else { return };
+    // `pin add --progress` and `repo stat` leave out a peer whose ping has expired, which a stall must not cause.
+    let other = &mut fold.cluster.peers[1];
+    other.stop();
+    other.spawn_with(&["daemon"], |command| _ = command.env("CLUSTER_MONITORPINGINTERVAL", "10s"));
+    other.wait_ready();
     let (peer, kubos) = (fold.peer(0), &fold.kubos);
     let dir = holiday(&fold);
     let file = dir.join("readme.txt");
@@ -93,7 +98,8 @@ fn the_ipfs_command_works_through_the_proxy() {
         (std::fs::read(format!("{dir}/beach/photo.raw")), std::fs::read(out.join("beach/photo.raw")));
     assert!(photo.expect("photo") == copy.expect("copy"), "the photo came back");
 
-    // Pins.
+    // Pins. Kubo knows of indirect ones only once it has pinned the folder.
+    peer.wait_status(&folder, "pinned", 2);
     let listed = ipfs_ok(peer, &["pin", "ls", "--stream"]);
     assert_eq!(listed.lines().count(), before.len(), "{listed}");
     assert_eq!(ipfs_ok(peer, &["pin", "ls", "-q", "--type=direct"]), "");
@@ -423,10 +429,17 @@ fn its_limits_are_those_of_the_config() {
     let proxy = fold.peer(0).proxy();
     // How long a connection lives on which this was sent, and what came back.
     let lives = |sent: &str| {
-        let mut stream = TcpStream::connect(proxy).expect("connected");
-        stream.write_all(sent.as_bytes()).expect("sent");
-        stream.set_read_timeout(Some(PATIENCE)).expect("a limit");
+        // The proxy's clock runs from the connection on.
         let begun = Instant::now();
+        let mut stream = TcpStream::connect(proxy).expect("connected");
+        let written = stream.write_all(sent.as_bytes());
+        testkit::assert_in_time!(
+            begun.elapsed() < Duration::from_secs(1),
+            "sent after {:?}",
+            begun.elapsed()
+        );
+        written.expect("sent");
+        stream.set_read_timeout(Some(PATIENCE)).expect("a limit");
         let mut answer = Vec::new();
         let _ = stream.read_to_end(&mut answer);
         (begun.elapsed(), String::from_utf8_lossy(&answer).into_owned())
