@@ -9,7 +9,7 @@ use std::net::TcpListener;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use support::clock::Clock;
-use support::cluster::{cid_of, pinfold, Cluster, Peer, PATIENCE, SECRET};
+use support::cluster::{cid_of, free_port, pinfold, Cluster, Peer, PATIENCE, SECRET};
 use support::disk::SmallDisk;
 use support::wait_for;
 
@@ -171,8 +171,11 @@ fn a_taken_port_ends_the_start_and_a_free_one_lets_it_go_on() {
         ("/ipfs_connector/embedded/listen_multiaddress", "ipfs_connector"),
     ];
     for (pointer, key) in keys {
-        let holder = TcpListener::bind("127.0.0.1:0").expect("a port");
-        let port = holder.local_addr().expect("bound").port().to_string();
+        // A port chosen by the system could go to another test as soon as it is free.
+        let port = free_port().to_string();
+        let holder = wait_for("the port", PATIENCE, || {
+            TcpListener::bind(format!("127.0.0.1:{port}")).map_err(|e| e.to_string())
+        });
         let address = format!("/ip4/127.0.0.1/tcp/{port}");
         peer.edit(|config| *config.pointer_mut(pointer).expect(pointer) = address.clone().into());
         assert_fails(&mut peer, &["daemon"], &["in use", &port, key]);

@@ -35,8 +35,7 @@ fn ipfs_error(peer: &Peer) -> String {
 
 /// The error that a pin ended in.
 fn pin_error(peer: &Peer, cid: &str) -> String {
-    peer.wait_status(cid, "pin_error", 1);
-    let info = peer.json("GET", &format!("/pins/{cid}"));
+    let info = peer.wait_status(cid, "pin_error", 1);
     let map = info["peer_map"].as_object().expect("peer_map");
     map.values().next().and_then(|row| row["error"].as_str()).expect("an error").to_owned()
 }

@@ -2,13 +2,14 @@
 //! goes on voting, says what is wrong, takes nothing for empty, acknowledges nothing into the place of the mount, and
 //! goes on by itself when the disk is back. For root only: it mounts.
 
+use super::metrics::steady_with;
 use crate::support;
 
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::Output;
 use std::time::Duration;
-use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE, SECRET};
+use support::cluster::{cid_of, ok, Peer, PATIENCE, SECRET};
 use support::loop_disk::LoopDisk;
 use support::wait_for;
 
@@ -247,7 +248,7 @@ fn a_peer_without_its_disk_votes_and_others_take_its_copies() {
     let Some(disk) = LoopDisk::new(&tmp.path().join("disk.img"), &tmp.path().join("disk"), 96) else {
         return;
     };
-    let mut cluster = Cluster::with(3, |n, config| {
+    let mut cluster = steady_with(3, |n, config| {
         config["cluster"]["repin_grace"] = "3s".into();
         config["cluster"]["disable_repinning"] = false.into();
         config["cluster"]["state_sync_interval"] = "1s".into();
@@ -314,6 +315,8 @@ fn a_peer_without_its_disk_votes_and_others_take_its_copies() {
 fn a_full_disk_of_the_blocks_is_no_missing_one() {
     let Some(mut on) = on_disk() else { return };
     let cid = on.add("file", b"small");
+    // The node records its pin after the upload is acknowledged, and needs room for that.
+    on.peer.wait_status(&cid, "pinned", 1);
     let ballast = on.disk.at().join("ballast");
     let mut block = 1 << 20;
     let mut file = std::fs::File::create(&ballast).expect("ballast");

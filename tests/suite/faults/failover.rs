@@ -1,11 +1,12 @@
 //! What moves copies by itself or on request: failover, trimming, drain, rebalance; and the metrics that allocation
 //! and all of it go by. Real processes with embedded nodes, and once with real Kubo.
 
+use super::metrics::{keep_leader, start_steady, steady_with, wait_formed};
 use crate::support::{self, kubo};
 
 use serde_json::{json, Value};
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE, SECRET};
 use support::wait_for;
 
@@ -105,6 +106,16 @@ fn wait_alert(peer: &Peer, metric: &str, of: &str) {
     });
 }
 
+/// Waits until a peer has a valid ping of another; when that expires.
+fn wait_ping(peer: &Peer, of: &str) -> SystemTime {
+    wait_for(&format!("a ping of {of}"), PATIENCE, || {
+        let pings = peer.json("GET", "/monitor/metrics/ping");
+        let ping = pings.as_array().and_then(|all| all.iter().find(|ping| ping["peer"] == of));
+        let expire = ping.and_then(|ping| ping["expire"].as_u64()).ok_or_else(|| pings.to_string())?;
+        Ok(SystemTime::UNIX_EPOCH + Duration::from_nanos(expire))
+    })
+}
+
 /// Two peers that are neither of these.
 fn others(cluster: &Cluster, not: &[usize]) -> Vec<usize> {
     (0..cluster.peers.len()).filter(|i| !not.contains(i)).collect()
@@ -112,7 +123,11 @@ fn others(cluster: &Cluster, not: &[usize]) -> Vec<usize> {
 
 #[test]
 fn the_copy_of_a_dead_peer_is_made_elsewhere_and_its_return_changes_nothing() {
-    let mut cluster = Cluster::with(4, |_, c| quick(c));
+    let mut cluster = Cluster::with(4, |_, c| {
+        quick(c);
+        // An election would write an entry.
+        keep_leader(c);
+    });
     let leader = cluster.leader();
     let rest = others(&cluster, &[leader]);
     let (alive, dead) = (rest[0], rest[1]);
@@ -190,9 +205,10 @@ fn content_that_only_the_dead_peer_had_goes_on_when_it_returns() {
 
 #[test]
 fn a_silence_within_the_grace_moves_nothing() {
+    const GRACE: Duration = Duration::from_secs(6);
     let mut cluster = Cluster::with(4, |_, c| {
         quick(c);
-        c["cluster"]["repin_grace"] = "6s".into();
+        c["cluster"]["repin_grace"] = format!("{GRACE:?}").into();
     });
     let leader = cluster.leader();
     let rest = others(&cluster, &[leader]);
@@ -201,18 +217,20 @@ fn a_silence_within_the_grace_moves_nothing() {
 
     // A reboot.
     let id = cluster.peers[dead].id();
+    let rebooted = Instant::now();
     cluster.peers[dead].kill();
     wait_alert(&cluster.peers[leader], "ping", &id);
     cluster.peers[dead].start(&["daemon"]);
     wait_status_at(&cluster.peers[dead], &cid, "pinned");
-    assert_eq!(holders(&cluster, leader, &cid), BTreeSet::from([alive, dead]));
+    let (now, before) = (holders(&cluster, leader, &cid), BTreeSet::from([alive, dead]));
+    testkit::assert_in_time!(now == before || rebooted.elapsed() < GRACE, "the reboot outlasted the grace");
+    assert_eq!(now, before);
 
-    // A death.
+    // A death. The grace begins when its last ping expires, which is no earlier than this one.
+    let expires = wait_ping(&cluster.peers[leader], &id);
     cluster.peers[dead].kill();
-    let died = Instant::now();
     wait_moved(&cluster, leader, &cid, &[dead], 2);
-    // The last ping was at most a second old, and lives for two.
-    assert!(died.elapsed() >= Duration::from_secs(7), "{:?}", died.elapsed());
+    assert!(expires.elapsed().is_ok_and(|silence| silence >= GRACE), "{:?}", expires.elapsed());
 }
 
 #[test]
@@ -247,11 +265,17 @@ fn without_a_peer_for_the_copy_it_is_said_once_and_done_when_there_is_one() {
     cluster.peers[0].edit(|c| drop(c["informer"].as_object_mut().expect("informer").remove("disk")));
     cluster.peers[0].stop();
     cluster.peers[0].start(&["daemon"]);
+    // A restart that outlasts the grace causes a complaint of its own.
+    for peer in &cluster.peers[1..] {
+        wait_ping(peer, &cluster.peers[0].id());
+    }
+    let complaints = |cluster: &Cluster| {
+        cluster.peers.iter().map(|peer| peer.log().matches("have too few copies").count()).sum::<usize>()
+    };
+    let earlier = complaints(&cluster);
     cluster.peers[1].kill();
-    let complaint = "have too few copies";
-    let logs = |cluster: &Cluster| cluster.peers.iter().map(Peer::log).collect::<String>();
     wait_for("a complaint", PATIENCE, || {
-        if logs(&cluster).contains(complaint) {
+        if complaints(&cluster) > earlier {
             Ok(())
         } else {
             Err("none".into())
@@ -259,7 +283,7 @@ fn without_a_peer_for_the_copy_it_is_said_once_and_done_when_there_is_one() {
     });
     assert_eq!(holders(&cluster, 0, &cid), BTreeSet::from([0, 1]), "the dead one is kept");
     std::thread::sleep(Duration::from_secs(2));
-    assert_eq!(logs(&cluster).matches(complaint).count(), 1, "once is enough");
+    assert_eq!(complaints(&cluster), earlier + 1, "once is enough");
 
     cluster.peers[2]
         .edit(|c| c["informer"]["disk"] = json!({"metric_ttl": "2s", "metric_type": "freespace"}));
@@ -272,6 +296,8 @@ fn without_a_peer_for_the_copy_it_is_said_once_and_done_when_there_is_one() {
 fn a_drained_peer_gives_its_pins_away_and_takes_no_new_ones() {
     let mut cluster = Cluster::with(3, |_, c| {
         quick(c);
+        // A new leader would count the moved pins from zero.
+        keep_leader(c);
         // A person's wish, not a death.
         c["cluster"]["disable_repinning"] = true.into();
         copies(c, 1, 1);
@@ -318,7 +344,12 @@ fn a_drained_peer_gives_its_pins_away_and_takes_no_new_ones() {
 
     let words = ok(cluster.peers[leader].ctl(&["drain", "--undo", &id]));
     assert!(words.contains("accepts pins again"), "{words}");
-    wait_for("an allocation", PATIENCE, || if refuses(&cluster, 3) { Err("not yet".into()) } else { Ok(()) });
+    // A new CID each time: one that went elsewhere stays there.
+    let mut n = 100;
+    wait_for("an allocation", PATIENCE, || {
+        n += 1;
+        (!refuses(&cluster, n)).then_some(()).ok_or_else(|| "not yet".into())
+    });
 }
 
 #[test]
@@ -377,7 +408,7 @@ fn a_new_peer_gets_its_share_by_rebalance() {
         quick(c);
         c["ipfs_connector"]["embedded"]["storage_max"] = "1GB".into();
     };
-    let mut cluster = Cluster::with(2, |_, c| {
+    let mut cluster = steady_with(2, |_, c| {
         alike(c);
         copies(c, 1, 2);
     });
@@ -389,10 +420,10 @@ fn a_new_peer_gets_its_share_by_rebalance() {
 
     let mut newcomer = Peer::init(cluster.path("p2"), "p2", SECRET);
     newcomer.edit(alike);
-    newcomer.start(&["daemon", "--bootstrap", &cluster.peers[0].address()]);
+    start_steady(&mut newcomer, &["daemon", "--bootstrap", &cluster.peers[0].address()]);
     cluster.peers.push(newcomer);
+    wait_formed(&cluster);
     for peer in &cluster.peers {
-        peer.wait_members(3);
         peer.wait_candidates(3);
     }
     let count =
@@ -426,7 +457,7 @@ fn isolate(peer: &Peer) {
 
 #[test]
 fn a_rebalance_that_is_interrupted_leaves_every_pin_with_its_copy() {
-    let mut cluster = Cluster::with(2, |_, c| {
+    let mut cluster = steady_with(2, |_, c| {
         quick(c);
         copies(c, 1, 1);
     });
@@ -436,9 +467,9 @@ fn a_rebalance_that_is_interrupted_leaves_every_pin_with_its_copy() {
     let mut newcomer = Peer::init(cluster.path("p2"), "p2", SECRET);
     newcomer.edit(quick);
     isolate(&newcomer);
-    newcomer.start(&["daemon", "--bootstrap", &cluster.peers[0].address()]);
+    start_steady(&mut newcomer, &["daemon", "--bootstrap", &cluster.peers[0].address()]);
     cluster.peers.push(newcomer);
-    cluster.peers[0].wait_members(3);
+    wait_formed(&cluster);
     cluster.peers[0].wait_candidates(3);
 
     let mut command = pinfold();
@@ -465,7 +496,7 @@ fn a_rebalance_that_is_interrupted_leaves_every_pin_with_its_copy() {
 
 #[test]
 fn a_drain_says_what_cannot_be_moved_and_why() {
-    let cluster = Cluster::with(2, |_, c| {
+    let cluster = steady_with(2, |_, c| {
         quick(c);
         copies(c, 1, 2);
     });

@@ -107,6 +107,15 @@ fn a_nearly_full_disk_refuses_pins_and_keeps_serving() {
     });
 }
 
+/// Ends the writers whatever happens, or their scope would wait for them for ever.
+struct StopAtEnd<'a>(&'a AtomicBool);
+
+impl Drop for StopAtEnd<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
+}
+
 #[test]
 fn a_disk_that_fills_up_under_writes_loses_no_acknowledged_pin() {
     let Some(mut on) = on_small_disk(128) else { return };
@@ -132,6 +141,7 @@ fn a_disk_that_fills_up_under_writes_loses_no_acknowledged_pin() {
                 }
             });
         }
+        let _stop = StopAtEnd(&stop);
         wait_for("pins", PATIENCE, || match acknowledged.lock().expect("lock").len() {
             n if n > 100 => Ok(()),
             n => Err(n.to_string()),
@@ -147,7 +157,6 @@ fn a_disk_that_fills_up_under_writes_loses_no_acknowledged_pin() {
                 other => Ok(other),
             }
         });
-        stop.store(true, Ordering::Relaxed);
         eprintln!("refused: {refusal:?}");
     });
     let acknowledged = acknowledged.into_inner().expect("lock");

@@ -69,8 +69,7 @@ fn a_mood_passes(mood: Mood, words: &str) {
     daemon.turn(mood);
     peer.json("POST", &format!("/pins/{new}"));
     peer.json("DELETE", &format!("/pins/{gone}"));
-    peer.wait_status(&new, "pin_error", 1);
-    let error = error_of(&peer.json("GET", &format!("/pins/{new}")), peer);
+    let error = error_of(&peer.wait_status(&new, "pin_error", 1), peer);
     assert!(error.contains(words) && error.len() <= 1_000, "{mood:?}: {error}");
     assert!(!daemon.pins().contains(&new), "{mood:?}");
     let whole = !matches!(mood, Mood::TrailerError | Mood::EndlessProgress | Mood::DiskFull);
@@ -285,6 +284,8 @@ fn a_kubo_that_dies_in_every_phase_of_a_pin_and_returns() {
     assert_eq!(listed(fold.peer(1), &there), "cluster_error");
     fold.kubos[1].run();
     fold.wait_held(&there, &[0, 1]);
+    // Kubo answers before its peer has found it again.
+    fold.peer(1).wait_status(&there, "pinned", 2);
     assert_eq!(fold.peer(1).lines("/pins?local=true&filter=error").len(), 0);
 }
 
@@ -303,6 +304,13 @@ fn a_full_kubo_gets_nothing_new_and_says_why() {
     let full = fold.peer(0).id();
     let content = |n: u32| -> Vec<u8> { (0..250_000u32).flat_map(|i| (i * 7 + n).to_le_bytes()).collect() };
     let pins: Vec<String> = (0..5).map(|n| fold.put(1, &content(n))).collect();
+    // Its offer may have lapsed during the restart, and then the pins would go to the other one.
+    let offers = || fold.peer(1).json("GET", "/monitor/metrics/freespace");
+    until("its offer under the new limit", || {
+        let space = offers();
+        let is_new = |m: &Value| m["peer"] == full.as_str() && m["weight"].as_i64() <= Some(3_000_000);
+        yes(space.as_array().is_some_and(|all| all.iter().any(is_new)), space.to_string())
+    });
     let mut refused = Vec::new();
     for cid in &pins {
         // Whoever wants it there, and knows no better than the metrics of a moment ago.
@@ -327,8 +335,9 @@ fn a_full_kubo_gets_nothing_new_and_says_why() {
     assert!((3_000_000..4_200_000).contains(&size), "{size} bytes with a limit of 3 MB");
     // It no longer offers itself, and the other one takes what comes.
     until("the end of its offer", || {
-        let space = fold.peer(1).json("GET", "/monitor/metrics/freespace");
-        yes(space.as_array().is_some_and(|all| all.len() == 1), space.to_string())
+        let space = offers();
+        let is_over = |all: &Vec<Value>| all.len() == 1 && all[0]["peer"] != full.as_str();
+        yes(space.as_array().is_some_and(is_over), space.to_string())
     });
     let next = fold.put(1, b"one more");
     fold.peer(1).json("POST", &format!("/pins/{next}?user-allocations={full}"));
@@ -385,6 +394,8 @@ fn two_kubos_with_one_identity_are_told_and_do_no_harm() {
     }
     for n in [1, 2] {
         let log = fold.peer(n).log();
+        // A twin whose ping lapses is rightly reported again when it is back.
+        testkit::assert_in_time!(!log.contains("no longer shares its identity"), "a ping came late: {log}");
         assert_eq!(log.matches("has the same identity").count(), 1, "said once: {log}");
     }
     set(&mut fold.kubos[2], &own);

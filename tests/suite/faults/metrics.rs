@@ -18,17 +18,76 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE, SECRET};
 use support::fake_kubo::{free_port, FakeKubo, Mood};
+use support::files::becomes;
 use support::wait_for;
 
 /// Long enough that what a slow machine tells late still counts; told again after half of it.
 const TTL: &str = "4s";
 
+/// Lets a leader stall for a few seconds without an election. One that dies is still replaced at once.
+pub(super) fn keep_leader(config: &mut Value) {
+    config["consensus"]["raft"]["election_timeout"] = "5s".into();
+}
+
+/// Starts a peer that can stall for a few seconds without losing the lead or letting its ping lapse. With the usual
+/// interval, a stall of one second takes a peer out of every allocation.
+pub(super) fn start_steady(peer: &mut Peer, args: &[&str]) {
+    peer.edit(keep_leader);
+    peer.spawn_with(args, |command| _ = command.env("CLUSTER_MONITORPINGINTERVAL", "4s"));
+    peer.wait_ready();
+}
+
+/// Waits until all peers are voters and have each other's pings.
+pub(super) fn wait_formed(cluster: &Cluster) {
+    let n = cluster.peers.len();
+    for peer in &cluster.peers {
+        peer.wait_members(n);
+        peer.wait_voters(n);
+        becomes(Some(n), || peer.json("GET", "/monitor/metrics/ping").as_array().map(Vec::len));
+    }
+}
+
+/// [`Cluster::members`] with [`start_steady`].
+fn steady_members(n: usize, change: impl Fn(usize, &mut Value)) -> Cluster {
+    let mut cluster = Cluster { peers: Vec::new(), folder: tempfile::tempdir().expect("a temporary folder") };
+    for i in 0..n {
+        let mut peer = Peer::init(cluster.path(&format!("p{i}")), &format!("p{i}"), SECRET);
+        peer.edit(|config| change(i, config));
+        match cluster.peers.first() {
+            None => start_steady(&mut peer, &["daemon"]),
+            Some(first) => start_steady(&mut peer, &["daemon", "--bootstrap", &first.address()]),
+        }
+        cluster.peers.push(peer);
+    }
+    wait_formed(&cluster);
+    cluster
+}
+
+/// [`Cluster::with`] with [`start_steady`].
+pub(super) fn steady_with(n: usize, change: impl Fn(usize, &mut Value)) -> Cluster {
+    let cluster = steady_members(n, change);
+    cluster.peers.iter().for_each(|peer| peer.wait_candidates(n));
+    cluster
+}
+
+fn one_copy_and_quick_checks(config: &mut Value) {
+    config["cluster"]["replication_factor_min"] = 1.into();
+    config["cluster"]["replication_factor_max"] = 1.into();
+    config["monitor"]["pubsubmon"]["check_interval"] = "500ms".into();
+}
+
 /// A cluster whose peers tell just what the test says.
 fn cluster(n: usize, change: impl Fn(usize, &mut Value)) -> Cluster {
     Cluster::members(n, |i, config| {
-        config["cluster"]["replication_factor_min"] = 1.into();
-        config["cluster"]["replication_factor_max"] = 1.into();
-        config["monitor"]["pubsubmon"]["check_interval"] = "500ms".into();
+        one_copy_and_quick_checks(config);
+        change(i, config);
+    })
+}
+
+/// The same for tests that a lapsed ping would fail.
+fn steady_cluster(n: usize, change: impl Fn(usize, &mut Value)) -> Cluster {
+    steady_members(n, |i, config| {
+        one_copy_and_quick_checks(config);
         change(i, config);
     })
 }
@@ -114,7 +173,7 @@ fn a_peer_tells_what_is_configured_and_for_how_long() {
 
 #[test]
 fn fewer_pins_are_better_and_so_is_a_smaller_repository_and_a_shorter_queue() {
-    let cluster = cluster(3, |_, c| {
+    let cluster = steady_cluster(3, |_, c| {
         c["allocator"]["balanced"]["allocate_by"] = json!(["numpin", "pinqueue"]);
         c["pin_tracker"]["stateless"]["concurrent_pins"] = 1.into();
         c["informer"] = json!({
@@ -157,7 +216,7 @@ fn fewer_pins_are_better_and_so_is_a_smaller_repository_and_a_shorter_queue() {
 #[test]
 fn more_free_space_is_better() {
     let sizes = ["2GB", "9GB", "5GB"];
-    let cluster = cluster(3, |i, c| {
+    let cluster = steady_cluster(3, |i, c| {
         c["allocator"]["balanced"]["allocate_by"] = json!(["freespace"]);
         c["ipfs_connector"]["embedded"]["storage_max"] = sizes[i].into();
     });
@@ -174,10 +233,10 @@ fn copies_are_spread_over_tags_of_two_levels() {
     // Two regions; in the first, two zones. The largest peers are all in one zone.
     let places =
         [("north", "a", "90GB"), ("north", "a", "80GB"), ("north", "b", "3GB"), ("south", "c", "2GB")];
-    let cluster = cluster(4, |i, c| {
+    let cluster = steady_cluster(4, |i, c| {
         let (region, zone, size) = places[i];
         c["allocator"]["balanced"]["allocate_by"] = json!(["tag:region", "tag:zone", "freespace"]);
-        c["informer"]["tags"] = json!({"metric_ttl": TTL, "tags": {"region": region, "zone": zone}});
+        c["informer"]["tags"] = json!({"metric_ttl": "30s", "tags": {"region": region, "zone": zone}});
         c["ipfs_connector"]["embedded"]["storage_max"] = size.into();
     });
     wait_metric(&cluster, "freespace", |v| v.len() == 4);
@@ -221,7 +280,7 @@ fn the_disk_is_measured_after_so_many_pins() {
 
 #[test]
 fn a_missing_peer_raises_one_alert_each_time_it_goes() {
-    let mut cluster = cluster(3, |_, _| {});
+    let mut cluster = steady_cluster(3, |_, _| {});
     wait_metric(&cluster, "freespace", |v| v.len() == 3);
     let dead = 1;
     let id = cluster.peers[dead].id();

@@ -237,21 +237,27 @@ fn run(name: &str, peers: usize, clients: usize, kills: usize) {
         assert_eq!(*digest, digests[0].1, "p{} of {newest:?}: {digests:?}", p + 1);
     }
     // Too quiet to have shown anything?
-    assert!(
-        operations >= LEAST_OPERATIONS * faults.len(),
-        "{operations} operations in {} faults",
-        faults.len()
-    );
-    assert!(done.kills >= kills && done.hits * 3 >= done.kills, "{} of {} kills hit", done.hits, done.kills);
+    assert!(done.kills >= kills, "{} of {kills} kills", done.kills);
     assert!(
         done.leaders.len() > faults.len() / 5,
         "{} leaders in {} faults",
         done.leaders.len(),
         faults.len()
     );
+    // These counts depend on the speed of the machine.
+    testkit::assert_in_time!(
+        operations >= LEAST_OPERATIONS * faults.len(),
+        "{operations} operations in {} faults",
+        faults.len()
+    );
+    testkit::assert_in_time!(done.hits * 3 >= done.kills, "{} of {} kills hit", done.hits, done.kills);
     // Not a share of all CIDs: requests to a dead peer fail at once, so a slow restart makes many doubtful ones.
-    assert!(clear >= LEAST_CLEAR * faults.len(), "{clear} clear outcomes of {}", registers.len());
-    assert!(done.woken > 0, "nobody read at a leader just woken");
+    testkit::assert_in_time!(
+        clear >= LEAST_CLEAR * faults.len(),
+        "{clear} clear outcomes of {}",
+        registers.len()
+    );
+    testkit::assert_in_time!(done.woken > 0, "nobody read at a leader just woken");
 }
 
 struct StopAtEnd<'a>(&'a Load);

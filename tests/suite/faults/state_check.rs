@@ -40,6 +40,15 @@ fn change(file: &Path, text: &str) -> usize {
     places.len()
 }
 
+/// Ends the writers whatever happens, or their scope would wait for them for ever.
+struct StopAtEnd<'a>(&'a AtomicBool);
+
+impl Drop for StopAtEnd<'_> {
+    fn drop(&mut self) {
+        self.0.store(false, Ordering::Relaxed);
+    }
+}
+
 #[test]
 fn beside_a_daemon_under_load_it_sees_one_moment_and_nothing_damaged() {
     let tmp = tempfile::tempdir().expect("folder");
@@ -73,6 +82,7 @@ fn beside_a_daemon_under_load_it_sees_one_moment_and_nothing_damaged() {
                 }
             });
         }
+        let _stop = StopAtEnd(&running);
         let began = std::time::Instant::now();
         while looks < 12 || last < 20 {
             testkit::assert_in_time!(began.elapsed() < PATIENCE, "{looks} looks, applied {last}");
@@ -83,9 +93,6 @@ fn beside_a_daemon_under_load_it_sees_one_moment_and_nothing_damaged() {
                 .iter()
                 .filter(|f| f["note"] == false)
                 .collect();
-            if !damage.is_empty() {
-                running.store(false, Ordering::Relaxed);
-            }
             assert!(damage.is_empty(), "look {looks}: {found:#}");
             assert_eq!(found["beside_daemon"], true);
             let applied = found["applied"].as_u64().expect("applied");
@@ -93,7 +100,6 @@ fn beside_a_daemon_under_load_it_sees_one_moment_and_nothing_damaged() {
             last = applied;
             looks += 1;
         }
-        running.store(false, Ordering::Relaxed);
     });
     // The daemon has not noticed, and its own writing goes on.
     peer.json("POST", &format!("/pins/{}", cid_of(5)));
