@@ -100,10 +100,7 @@ fn the_next_address_is_tried_when_one_cannot_be_reached() {
         "/version" => Answer::json(&json!({"version": "7"})),
         _ => Answer::stream(&status_line(1), ""),
     });
-    let closed = {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("port");
-        listener.local_addr().expect("address").port()
-    };
+    let closed = crate::support::cluster::free_port();
     let folder = dir();
     for line in ["version", "status"] {
         let all = words(&format!("--host /ip4/127.0.0.1/tcp/{closed},{} {line}", server.multiaddr()));

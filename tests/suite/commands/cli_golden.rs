@@ -12,7 +12,7 @@ use cli_support::Ran;
 use serde_json::{json, Value};
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The peers of the recording, in the order of their ids.
 const PEERS: [(&str, &str); 3] = [
@@ -103,8 +103,13 @@ fn ctl_prints_what_the_recorded_program_printed() {
         let server = Server::start(answers(name, &stdout, &rest));
         let words: Vec<String> =
             argv[1..].iter().map(|w| w.replace("/ip4/127.0.0.1/tcp/19090", &server.multiaddr())).collect();
+        let started = Instant::now();
         let ran = run_as("ipfs-cluster-ctl", &words, folder.path(), "");
         if let Some(difference) = differs(name, &ran, expected) {
+            if stdout.contains("Expires in: ") {
+                // Whole seconds are printed, so a request that takes one changes them.
+                testkit::assert_in_time!(started.elapsed() < Duration::from_secs(1), "{name}: {difference}");
+            }
             wrong.push(format!("case {number}, {name}: {difference}\nasked: {:?}", server.asked()));
         }
     }
@@ -303,6 +308,7 @@ fn statuses(text: &str) -> Vec<Value> {
     all
 }
 
+/// The client reads its clock before it asks, so it sees a little more time left, and rounds that down.
 fn metrics(text: &str) -> Value {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("clock").as_nanos() as i64;
     let all = text.lines().map(|line| {
@@ -312,7 +318,7 @@ fn metrics(text: &str) -> Value {
         let seconds: i64 = rest.split(' ').next().and_then(|n| n.parse().ok()).expect("seconds");
         // "10 GB" was printed for this many bytes.
         let (value, weight) = if name == "freespace" { ("9999825275", 9_999_825_275i64) } else { (value, 0) };
-        json!({"name": name, "peer": peer, "value": value, "expire": now + seconds * 1_000_000_000 + 900_000_000,
+        json!({"name": name, "peer": peer, "value": value, "expire": now + seconds * 1_000_000_000,
                "valid": true, "weight": weight, "partitionable": false, "received_at": now})
     });
     all.collect()

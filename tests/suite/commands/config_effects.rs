@@ -67,8 +67,8 @@ fn leaderless(heartbeat: &str, election: &str) -> Duration {
     });
     let dead = cluster.leader();
     let dead_id = cluster.peers[dead].id();
-    cluster.peers[dead].signal("STOP");
     let started = Instant::now();
+    cluster.peers[dead].signal("STOP");
     let other = &cluster.peers[(dead + 1) % 3];
     wait_for("another leader", PATIENCE, || {
         let health = other.consensus();

@@ -97,7 +97,8 @@ fn one_command_edits_at_a_time() {
     rustix::fs::flock(&held, rustix::fs::FlockOperation::LockExclusive).expect("lock");
     let ran = pinfold(folder, &["config", "set", "cluster.peername=x"], "");
     assert!(ran.code == 5 && ran.err.contains("another command is editing"), "{ran:?}");
-    drop(held);
+    // Closing is not enough: another test's fork shares the descriptor until its exec.
+    rustix::fs::flock(&held, rustix::fs::FlockOperation::Unlock).expect("unlock");
     assert_eq!(pinfold(folder, &["config", "set", "cluster.peername=x"], "").code, 0);
 }
 

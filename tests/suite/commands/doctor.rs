@@ -51,6 +51,20 @@ fn found(findings: &[Value], check: &str, level: &str, words: &str) -> String {
     fix
 }
 
+/// The findings once a clock has been compared: a member that takes over two seconds to tell its time is left out.
+fn with_clocks(peer: &Peer) -> Vec<Value> {
+    wait_for("a member's time", PATIENCE, || {
+        let findings = examine(peer);
+        let compares = |what: &str| what.contains("agrees with those of") || what.ends_with(" this machine");
+        let compared = |f: &Value| f["check"] == "clock" && f["what"].as_str().is_some_and(compares);
+        if findings.iter().any(compared) {
+            Ok(findings)
+        } else {
+            Err(format!("{findings:#?}"))
+        }
+    })
+}
+
 /// Nothing but OK, apart from what the machine of the test may have.
 fn all_well(findings: &[Value]) {
     let bad: Vec<&Value> = findings
@@ -254,7 +268,7 @@ fn clocks_that_cannot_be_or_do_not_agree_are_found() {
     let mut second = Peer::init(tmp.path().join("p1"), "p1", SECRET);
     second.start(&["daemon", "--bootstrap", &first.address()]);
     first.wait_members(2);
-    found(&examine(&first), "clock", "OK", "it agrees with those of 1 member(s)");
+    found(&with_clocks(&first), "clock", "OK", "it agrees with those of 1 member(s)");
     second.stop();
     clock.set(365 * 86_400);
     clock.start(&mut second);
@@ -269,7 +283,7 @@ fn clocks_that_cannot_be_or_do_not_agree_are_found() {
             Err(format!("{findings:#?}"))
         }
     });
-    found(&examine(&second), "clock", "WARN", "p0 is 365 days behind");
+    found(&with_clocks(&second), "clock", "WARN", "p0 is 365 days behind");
 }
 
 #[test]
@@ -282,7 +296,8 @@ fn peers_that_cannot_be_reached_are_found_with_the_cause() {
         peer.start(&["daemon"]);
     }
     second.start(&["daemon", "--bootstrap", &first.address()]);
-    first.wait_members(2);
+    first.wait_voters(2);
+    first.wait_candidates(2);
     found(&examine(&first), "peers", "OK", "the daemon reaches all 1 others");
     let letter = tmp.path().join("letter.txt");
     std::fs::write(&letter, "two copies").expect("written");

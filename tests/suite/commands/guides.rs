@@ -181,7 +181,8 @@ fn play(name: &str, count: usize) {
         let script = wrapped(&block, &captured);
         if block.says("stays") {
             let name = block.value("name").map_or_else(|| at.replace(':', "-"), str::to_string);
-            let mut started = boards.start(block.boards()[0], &name, &script);
+            // A log of its own, or the lines of an earlier block with this name would end the wait.
+            let mut started = boards.start(block.boards()[0], &format!("{name}-{}", block.line), &script);
             for shown in &block.shows {
                 started.wait_until(&at, |log| log.lines().any(|line| looks_like(line, shown)).then_some(()));
             }

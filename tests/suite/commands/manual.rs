@@ -262,10 +262,12 @@ impl Shell {
         .expect("written");
         const DRIVER: &str = "zmodload zsh/zpty; zpty z zsh -f -i; \
              zpty -w z \"source $1\"; zpty -r -m z seen '*now>*'; zpty -w -n z \"$2\"$'\\t'; \
-             for ((n = 0; n < 1500; n++)); do [[ -e $3 ]] && exit 0; zpty -r -t z seen; sleep 0.02; done; exit 1";
+             for ((n = 0; n < 1500; n++)); do [[ -e $3 ]] && exit 0; zpty -r -t z seen; sleep 0.02; done; exit 124";
         let mut command = self.command();
         command.args(["-f", "-c", DRIVER, "driver"]).arg(&inside).arg(line).arg(&done);
-        ok(command.output().expect("zsh"));
+        let output = command.output().expect("zsh");
+        testkit::assert_in_time!(output.status.code() != Some(124), "zsh did not complete {line:?}");
+        ok(output);
         std::fs::read_to_string(&offered).unwrap_or_default()
     }
 }

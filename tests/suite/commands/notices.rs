@@ -2,6 +2,7 @@
 
 use crate::support::{self, certificates};
 
+use pinfold_base::clock::Timestamp;
 use serde_json::{json, Value};
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;
@@ -9,6 +10,7 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixListener;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE, SECRET};
 use support::wait_for;
 
@@ -76,10 +78,14 @@ fn people_are_told_once_whoever_of_the_boards_dies() {
     cluster.peers[2].kill();
     webhook.wait_for("silent begun p2");
     let teller = if cluster.peers[0].id() < cluster.peers[1].id() { 0 } else { 1 };
-    // In the moment between, its death would cost a second message.
+    // Until the other board repeats it in its own ping, the teller's death would cost a second message.
+    let other = cluster.peers[1 - teller].id();
     wait_for("what was told reaches the other board", PATIENCE, || {
-        let pings = cluster.peers[1 - teller].json("GET", "/monitor/metrics/ping").to_string();
-        pings.contains("silent:").then_some(()).ok_or(pings)
+        let pings = cluster.peers[1 - teller].json("GET", "/monitor/metrics/ping");
+        let own = pings.as_array().expect("pings").iter().find(|ping| ping["peer"] == other.as_str());
+        own.is_some_and(|ping| ping.to_string().contains("silent:"))
+            .then_some(())
+            .ok_or_else(|| pings.to_string())
     });
     // Whoever told it dies, and the other one goes on, without a majority.
     cluster.peers[teller].kill();
@@ -112,8 +118,13 @@ fn what_expires_and_a_certificate_that_ends_are_told_by_name() {
         }
     });
     let peer = &cluster.peers[0];
+    // One moment for both, however long each request takes.
+    let end = Timestamp::now().plus(Duration::from_secs(5)).trunc();
     for (n, name) in [(1, "holiday"), (2, "concert")] {
-        peer.json("POST", &format!("/pins/{}?name={name}&expire-in=1s", cid_of(n)));
+        let pin = format!("/pins/{}?name={name}&expire-at={end}", cid_of(n));
+        let (status, body) = peer.request("POST", &pin).expect("an answer");
+        testkit::assert_in_time!(Timestamp::now() < end, "{name} was not pinned before its expiry: {body}");
+        assert_eq!(status, 200, "{body}");
     }
     webhook.wait_for("expired begun");
     webhook.wait_for("certificate begun p1");

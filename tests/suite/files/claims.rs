@@ -99,7 +99,8 @@ fn no_pin_unpin_or_expiry_touches_an_ordinary_file() {
 
     assert_eq!(add(&cluster, "added", "same", &[]), cid);
     peer.does(&["cp", "added", "copy"]);
-    peer.does(&["pin", "add", "--no-status", "--expire-in", "1s", &cid]);
+    // An expiry that passes while the request is handled is refused.
+    peer.does(&["pin", "add", "--no-status", "--expire-in", "4s", &cid]);
     becomes(["copy", "drive", "mfs"], || peer.names(""));
     assert_eq!(is_listed(), [false; 2]);
     assert!(!is_collected(peer, &cid) && peer.pinned_cids() == [cid.clone()]);
