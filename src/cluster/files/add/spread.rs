@@ -200,7 +200,8 @@ impl Spread {
             let until = Instant::now() + ANSWER;
             while !needs.is_met(&ready, &all) {
                 // An upload that cannot do without a holder waits for as long as that takes.
-                let is_optional = !ready.is_empty() && !needs.all;
+                let can_do_without = machines(&ready) >= needs.min || spares.len() > 0;
+                let is_optional = !ready.is_empty() && !needs.all && can_do_without;
                 let limit =
                     if is_optional { until.saturating_duration_since(Instant::now()) } else { STORE_TIMEOUT };
                 match runtime::timeout(limit, "a holder", async { Ok(answers.next().await) }).await {
@@ -352,5 +353,27 @@ impl Spread {
         }
         self.stored.shortfall = (boards < needs.wanted).then_some(Shortfall { boards, wanted: needs.wanted });
         Ok(self.stored)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn holder(machine: u64, accepts_after: Duration) -> Holder {
+        Holder::start(Board { peer: PeerId::random(), machine }, move |_, accept| async move {
+            runtime::sleep(accepts_after).await;
+            let _ = accept.send(()).await;
+            std::future::pending().await
+        })
+    }
+
+    #[test]
+    fn a_slow_board_is_waited_for_when_the_folder_demands_it() {
+        let needs = Needs { wanted: 2, min: 2, all: false };
+        let holders = vec![holder(1, Duration::ZERO), holder(2, ANSWER + Duration::from_millis(500))];
+        let mut spread = Spread::new(needs, holders, Vec::new());
+        runtime::block_on(spread.gather(needs)).expect("both have accepted");
+        assert_eq!(spread.boards().len(), 2);
     }
 }
