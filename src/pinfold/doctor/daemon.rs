@@ -37,8 +37,9 @@ pub(super) fn running(folder: &Folder) -> Option<Running> {
     let (pid, what) = text.split_once(' ')?;
     let pid: u32 = pid.parse().ok()?;
     let inode = path.metadata().ok()?.ino();
-    let locks = std::fs::read_to_string("/proc/locks").ok()?;
-    let held = locks.lines().any(|line| is_lock(line, pid, inode));
+    // The kernel skips a line when another lock is released while the list is being read.
+    let mut lists = (0..3).filter_map(|_| std::fs::read_to_string("/proc/locks").ok());
+    let held = lists.any(|locks| locks.lines().any(|line| is_lock(line, pid, inode)));
     held.then(|| Running { pid, what: what.chars().filter(|c| !c.is_control()).collect() })
 }
 
