@@ -124,46 +124,47 @@ pub struct Server {
 impl Server {
     /// Answers whole requests.
     pub fn start(answer: impl Fn(&Asked) -> Answer + Send + Sync + 'static) -> Server {
-        Self::raw(move |asked, mut reader, mut stream| {
-            let mut asked = asked;
+        let asked: Arc<Mutex<Vec<Asked>>> = Arc::default();
+        let log = Arc::clone(&asked);
+        let server = Self::raw(move |mut asked, mut reader, mut stream| {
             read_body(&mut asked, &mut reader)?;
             let answered = answer(&asked);
+            // Before the answer, after which the client may exit and the test look.
+            log.lock().expect("log").push(asked);
             answered.write(&mut stream)?;
-            stream.flush()?;
-            Ok(asked)
-        })
+            stream.flush()
+        });
+        Server { asked, ..server }
     }
 
-    /// Hands out the connection after the head of the request.
+    /// Hands out the connection after the head of the request, which is not recorded.
     pub fn raw(
-        talk: impl Fn(Asked, BufReader<TcpStream>, TcpStream) -> std::io::Result<Asked> + Send + Sync + 'static,
+        talk: impl Fn(Asked, BufReader<TcpStream>, TcpStream) -> std::io::Result<()> + Send + Sync + 'static,
     ) -> Server {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let port = listener.local_addr().expect("address").port();
-        let asked: Arc<Mutex<Vec<Asked>>> = Arc::default();
-        let (log, talk) = (Arc::clone(&asked), Arc::new(talk));
+        let talk = Arc::new(talk);
         std::thread::spawn(move || {
             for stream in listener.incoming() {
-                let (Ok(stream), log, talk) = (stream, Arc::clone(&log), Arc::clone(&talk)) else { continue };
+                let Ok(stream) = stream else { continue };
+                let talk = Arc::clone(&talk);
                 std::thread::spawn(move || {
                     let Ok(copy) = stream.try_clone() else { return };
                     let mut reader = BufReader::new(copy);
                     let Ok(Some(head)) = read_head(&mut reader) else { return };
                     // A client that goes away early is what some tests are about.
-                    if let Ok(asked) = talk(head, reader, stream) {
-                        log.lock().expect("log").push(asked);
-                    }
+                    let _ = talk(head, reader, stream);
                 });
             }
         });
-        Server { port, asked }
+        Server { port, asked: Arc::default() }
     }
 
     pub fn multiaddr(&self) -> String {
         format!("/ip4/127.0.0.1/tcp/{}", self.port)
     }
 
-    /// Requests that were answered, without their bodies.
+    /// Requests that have arrived, without their bodies.
     pub fn asked(&self) -> Vec<String> {
         self.requests().iter().map(|a| format!("{} {}?{}", a.method, a.path, a.query)).collect()
     }

@@ -1,7 +1,7 @@
 //! A headless Chromium that does what a test says, by WebDriver. Needs `chromedriver` (Debian: chromium-driver).
 
 use super::cluster::{free_port, is_root, PATIENCE};
-use super::{skip, wait_for};
+use super::{deadline, skip, wait_for};
 use serde_json::{json, Value};
 use std::process::{Child, Command, Stdio};
 
@@ -62,7 +62,12 @@ impl Browser {
     fn post(&self, path: &str, body: &Value) -> Result<Value, String> {
         let answer = self.agent.post(format!("{}{path}", self.session)).send_json(body);
         let text =
-            answer.and_then(|mut answer| answer.body_mut().read_to_string()).map_err(|e| e.to_string())?;
+            answer.and_then(|mut answer| answer.body_mut().read_to_string()).map_err(
+                |error| match error {
+                    ureq::Error::Timeout(_) => deadline::message(format!("the browser: {error}")),
+                    _ => error.to_string(),
+                },
+            )?;
         let value: Value = serde_json::from_str(&text).map_err(|e| format!("{e}: {text}"))?;
         match value["value"].get("error") {
             None => Ok(value["value"].clone()),

@@ -137,9 +137,7 @@ impl Peer {
 
     /// The same, with variables and more.
     pub fn spawn_with(&mut self, args: &[&str], change: impl FnOnce(&mut Command)) {
-        let mut command = under_test(&self.program);
-        change(&mut command);
-        self.spawn_by(command, args);
+        self.spawn_by(under_test(&self.program), args, change);
     }
 
     /// Starts by another name of the executable, and waits until it is ready.
@@ -150,15 +148,16 @@ impl Peer {
 
     /// The same without waiting.
     pub fn spawn_as(&mut self, program: &Path, args: &[&str]) {
-        self.spawn_by(under_test(program), args);
+        self.spawn_by(under_test(program), args, |_| {});
     }
 
-    fn spawn_by(&mut self, mut command: Command, args: &[&str]) {
+    fn spawn_by(&mut self, mut command: Command, args: &[&str], change: impl FnOnce(&mut Command)) {
         // The log of the previous process is about to be overwritten.
         crash::check(self.path(), None, &self.log());
         let log = File::create(self.log_path()).expect("log file");
-        command.args(["-c", self.path()]).args(args).stdin(Stdio::null());
-        command.stdout(log.try_clone().expect("log")).stderr(log);
+        command.stdin(Stdio::null()).stdout(log.try_clone().expect("log")).stderr(log);
+        change(&mut command);
+        command.args(["-c", self.path()]).args(args);
         self.child = Some(command.spawn().expect("the executable starts"));
     }
 

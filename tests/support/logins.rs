@@ -3,7 +3,7 @@
 use super::cluster::{ok, pinfold, Peer};
 use super::http::{send, Answer};
 use serde_json::{json, Value};
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader, ErrorKind, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::process::{Output, Stdio};
 
@@ -70,7 +70,10 @@ impl Login {
     /// The status of the answer to `GET /path` and the like; its body is not waited for.
     pub fn status(&self, to: SocketAddr, request: &str) -> u16 {
         let mut line = String::new();
-        BufReader::new(self.begin(to, request, 0)).read_line(&mut line).expect("an answer");
+        match BufReader::new(self.begin(to, request, 0)).read_line(&mut line) {
+            Err(error) if error.kind() == ErrorKind::WouldBlock => super::deadline::missed(request),
+            read => read.expect("an answer"),
+        };
         line.split(' ')
             .nth(1)
             .and_then(|status| status.parse().ok())

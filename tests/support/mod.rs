@@ -27,6 +27,7 @@ mod ports;
 pub mod proxied;
 pub mod public;
 pub mod slow_disk;
+pub mod steady;
 
 #[allow(unused_imports)] // not every test program needs all of them
 pub use testkit::{deadline, dice, skip};

@@ -317,7 +317,7 @@ fn a_folder_is_uploaded_in_the_order_of_its_names() {
 fn results_are_read_while_the_upload_goes_on() {
     // As many results as fit in no socket buffer, sent while the client still uploads: a client that only
     // reads when it has sent everything stands still for ever.
-    let server = Server::raw(|asked, mut reader, mut stream| {
+    let server = Server::raw(|_, mut reader, mut stream| {
         write!(stream, "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Stream-Error\r\n\r\n")?;
         let line = format!("{{\"name\":\"{}\",\"cid\":\"QmX\"}}\n", "x".repeat(32 << 10));
         while read_chunk(&mut reader)?.is_some() {
@@ -326,7 +326,7 @@ fn results_are_read_while_the_upload_goes_on() {
             }
         }
         write!(stream, "0\r\nX-Stream-Error: \r\n\r\n")?;
-        Ok(asked)
+        Ok(())
     });
     let folder = dir();
     std::fs::write(folder.path().join("big"), vec![7u8; 16 << 20]).expect("file");
@@ -337,14 +337,14 @@ fn results_are_read_while_the_upload_goes_on() {
 
 #[test]
 fn an_early_refusal_of_an_upload_is_understood() {
-    let server = Server::raw(|asked, _, mut stream| {
+    let server = Server::raw(|_, _, mut stream| {
         Answer::json(&json!({"code": 401, "message": "unauthorized: no auth provided"}))
             .status(401)
             .write(&mut stream)?;
         stream.shutdown(std::net::Shutdown::Write)?;
         // What is left unread makes the system reset the connection, some time after the answer.
         std::thread::sleep(Duration::from_millis(300));
-        Ok(asked)
+        Ok(())
     });
     let folder = dir();
     std::fs::write(folder.path().join("big"), vec![7u8; 32 << 20]).expect("file");
@@ -791,15 +791,13 @@ fn what_changes_while_it_is_uploaded_is_told() {
         std::fs::write(root.join(file), file).expect("file");
     }
     let inside = root.clone();
-    let server = Server::raw(move |mut asked, mut reader, mut stream| {
+    let server = Server::raw(move |_, mut reader, mut stream| {
         read_chunk(&mut reader)?;
         std::fs::remove_file(inside.join("b"))?;
         std::fs::OpenOptions::new().append(true).open(inside.join("a"))?.write_all(b"more")?;
-        while let Some(chunk) = read_chunk(&mut reader)? {
-            asked.body = chunk;
-        }
+        while read_chunk(&mut reader)?.is_some() {}
         Answer::stream("{\"name\":\"x\",\"cid\":\"QmX\",\"size\":3}\n", "").write(&mut stream)?;
-        Ok(asked)
+        Ok(())
     });
     let ran = pinfold(&server, folder.path(), "add proj");
     assert_eq!(ran.code, 1, "{ran:?}");
@@ -822,12 +820,12 @@ fn a_file_that_vanishes_is_named_when_the_answer_has_begun() {
     std::fs::create_dir(&root).expect("folder");
     std::fs::write(root.join("a"), vec![7; 64 << 20]).expect("file");
     std::fs::write(root.join("b"), "b").expect("file");
-    let server = Server::raw(move |asked, mut reader, mut stream| {
+    let server = Server::raw(move |_, mut reader, mut stream| {
         read_chunk(&mut reader)?;
         std::fs::remove_file(root.join("b"))?;
         stream.write_all(b"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")?;
         while read_chunk(&mut reader)?.is_some() {}
-        Ok(asked)
+        Ok(())
     });
     let ran = pinfold(&server, folder.path(), "add proj");
     assert_eq!(ran.code, 1, "{ran:?}");

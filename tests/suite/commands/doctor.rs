@@ -327,15 +327,20 @@ fn peers_that_cannot_be_reached_are_found_with_the_cause() {
     let other = libp2p::PeerId::random();
     let closed = format!("/ip4/127.0.0.1/tcp/{}/p2p/{other}", free_port());
     let misdial = first.address().replace(&first.id(), &other.to_string());
-    for (address, level, words) in [
-        (first.address(), "OK", "answers, with our secret"),
-        (closed, "FAIL", "connection refused"),
-        (stranger.address(), "FAIL", "the cluster secret there differs from ours"),
-        (misdial, "FAIL", "answers there, not"),
+    for (address, level, words, advice) in [
+        (first.address(), "OK", "answers, with our secret", ""),
+        (closed, "FAIL", "connection refused", "start the daemon there"),
+        (
+            stranger.address(),
+            "FAIL",
+            "the cluster secret there differs from ours",
+            "use the same cluster.secret",
+        ),
+        (misdial, "FAIL", "answers there, not", "peers rm"),
     ] {
         std::fs::write(second.folder.join("peerstore"), format!("{address}\n")).expect("written");
         let fix = found(&examine(&second), "peers", level, words);
-        assert!(words != "connection refused" || fix.contains("start the daemon there"), "{fix}");
+        assert!(fix.contains(advice), "{fix}");
         assert!(!fix.contains(SECRET) && !fix.contains(&"7".repeat(64)), "{fix}");
     }
     // Those who were dialled took the doctor for nobody.

@@ -2,8 +2,8 @@
 //! goes on voting, says what is wrong, takes nothing for empty, acknowledges nothing into the place of the mount, and
 //! goes on by itself when the disk is back. For root only: it mounts.
 
-use super::metrics::steady_with;
 use crate::support;
+use crate::support::steady::steady_with;
 
 use serde_json::Value;
 use std::path::PathBuf;

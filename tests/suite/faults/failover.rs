@@ -1,7 +1,7 @@
 //! What moves copies by itself or on request: failover, trimming, drain, rebalance; and the metrics that allocation
 //! and all of it go by. Real processes with embedded nodes, and once with real Kubo.
 
-use super::metrics::{keep_leader, start_steady, steady_with, wait_formed};
+use crate::support::steady::{keep_leader, start_steady, steady_with, wait_formed};
 use crate::support::{self, kubo};
 
 use serde_json::{json, Value};

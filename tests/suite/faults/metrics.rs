@@ -18,57 +18,11 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE, SECRET};
 use support::fake_kubo::{free_port, FakeKubo, Mood};
-use support::files::becomes;
+use support::steady::steady_members;
 use support::wait_for;
 
 /// Long enough that what a slow machine tells late still counts; told again after half of it.
 const TTL: &str = "4s";
-
-/// Lets a leader stall for a few seconds without an election. One that dies is still replaced at once.
-pub(super) fn keep_leader(config: &mut Value) {
-    config["consensus"]["raft"]["election_timeout"] = "5s".into();
-}
-
-/// Starts a peer that can stall for a few seconds without losing the lead or letting its ping lapse. With the usual
-/// interval, a stall of one second takes a peer out of every allocation.
-pub(super) fn start_steady(peer: &mut Peer, args: &[&str]) {
-    peer.edit(keep_leader);
-    peer.spawn_with(args, |command| _ = command.env("CLUSTER_MONITORPINGINTERVAL", "4s"));
-    peer.wait_ready();
-}
-
-/// Waits until all peers are voters and have each other's pings.
-pub(super) fn wait_formed(cluster: &Cluster) {
-    let n = cluster.peers.len();
-    for peer in &cluster.peers {
-        peer.wait_members(n);
-        peer.wait_voters(n);
-        becomes(Some(n), || peer.json("GET", "/monitor/metrics/ping").as_array().map(Vec::len));
-    }
-}
-
-/// [`Cluster::members`] with [`start_steady`].
-fn steady_members(n: usize, change: impl Fn(usize, &mut Value)) -> Cluster {
-    let mut cluster = Cluster { peers: Vec::new(), folder: tempfile::tempdir().expect("a temporary folder") };
-    for i in 0..n {
-        let mut peer = Peer::init(cluster.path(&format!("p{i}")), &format!("p{i}"), SECRET);
-        peer.edit(|config| change(i, config));
-        match cluster.peers.first() {
-            None => start_steady(&mut peer, &["daemon"]),
-            Some(first) => start_steady(&mut peer, &["daemon", "--bootstrap", &first.address()]),
-        }
-        cluster.peers.push(peer);
-    }
-    wait_formed(&cluster);
-    cluster
-}
-
-/// [`Cluster::with`] with [`start_steady`].
-pub(super) fn steady_with(n: usize, change: impl Fn(usize, &mut Value)) -> Cluster {
-    let cluster = steady_members(n, change);
-    cluster.peers.iter().for_each(|peer| peer.wait_candidates(n));
-    cluster
-}
 
 fn one_copy_and_quick_checks(config: &mut Value) {
     config["cluster"]["replication_factor_min"] = 1.into();
@@ -469,7 +423,7 @@ fn the_workers_are_listed_with_their_status() {
     let workers: Value = serde_json::from_str(&json).expect("JSON");
     let listed = ok(peer.ctl(&["health", "workers"]));
     assert_eq!(listed.lines().count(), workers.as_array().expect("a list").len(), "{listed}");
-    for name in ["ping", "repin", "scrub", "tree-expiry", "vault-sync"] {
+    for name in ["notifier", "ping", "repin", "scrub", "state-check", "tree-expiry", "vault-sync"] {
         assert!(listed.lines().any(|line| line.split(' ').next() == Some(name)), "{name}: {listed}");
     }
     let ping =
