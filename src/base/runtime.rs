@@ -10,8 +10,6 @@
 //! [decision 34]: ../../docs/decisions/0034-event-loop.md
 
 mod backoff;
-#[cfg(any(test, target_env = "musl"))]
-mod compare;
 mod executor;
 mod heap;
 mod hyper_io;
