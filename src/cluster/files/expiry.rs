@@ -28,7 +28,7 @@ impl Expiry {
     async fn expire(&mut self) -> Result<()> {
         let local = &self.service.local;
         let applied = local.consensus.status().applied;
-        let now = local.time().await;
+        let now = local.confirmed_time().await?;
         // A state in which nothing has happened since has the same expiries: an idle board stays idle.
         if self.known.is_some_and(|(at, next)| at == applied && next.is_none_or(|expiry| expiry > now)) {
             return Ok(());

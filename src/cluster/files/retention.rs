@@ -81,7 +81,7 @@ impl Files {
             return Ok(());
         }
         let settings = &self.service.local.settings;
-        let now = Now { marks: self.marks(ages).await?, wall: self.service.local.time().await };
+        let now = Now { marks: self.marks(ages).await?, wall: self.service.local.confirmed_time().await? };
         let mut batch = Batch::default();
         let mut links = self.visible(self.tree.list(LINKED));
         while let Some((_, link)) = links.try_next().await? {
@@ -160,7 +160,7 @@ impl Files {
         if self.service.is_receiving(board).await {
             return Ok(());
         }
-        let now = Now { marks, wall: self.service.local.time().await };
+        let now = Now { marks, wall: self.service.local.confirmed_time().await? };
         let mut ops = self.reliefs(board, excess, &now, Relief::DropCopy).await?;
         if ops.is_empty() {
             ops = self.reliefs(board, excess, &now, Relief::Delete).await?;

@@ -9,6 +9,7 @@ use super::clocks::ClockOf;
 use super::LocalPeer;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
+use pinfold_state::Role;
 
 /// A clock that is off by more than this does not set expiries: beyond what drifts between two synchronisations.
 const TOLERANCE: i64 = 600;
@@ -20,6 +21,13 @@ fn median(mut clocks: Vec<i64>) -> i64 {
     clocks.get(middle).copied().unwrap_or_default()
 }
 
+fn check_confirmed(clocks: &[ClockOf], is_alone: bool) -> Result<()> {
+    if is_alone || clocks.iter().any(|clock| clock.ahead_ms.is_some()) {
+        return Ok(());
+    }
+    Err(Error::unavailable("no other peer has confirmed the time"))
+}
+
 impl LocalPeer {
     /// How many seconds the clocks of this peer and of those that have answered are ahead of ours, and their median.
     fn offsets(&self, clocks: Vec<ClockOf>) -> (Vec<(String, i64)>, i64) {
@@ -29,9 +37,21 @@ impl LocalPeer {
         (offsets, agreed)
     }
 
+    /// The time by which content may be removed. A peer that has other voters never goes by its own clock alone.
+    pub(crate) async fn confirmed_time(&self) -> Result<Timestamp> {
+        let clocks = self.clocks().await;
+        let is_alone = !self
+            .consensus
+            .members()
+            .iter()
+            .any(|member| member.role == Role::Voter && member.peer_id != self.me);
+        check_confirmed(&clocks, is_alone)?;
+        Ok(self.time_by(clocks))
+    }
+
     /// The time as the members have it. Those out of reach do not count.
-    pub(crate) async fn time(&self) -> Timestamp {
-        let (_, agreed) = self.offsets(self.clocks().await);
+    fn time_by(&self, clocks: Vec<ClockOf>) -> Timestamp {
+        let (_, agreed) = self.offsets(clocks);
         let now = Timestamp::now();
         Timestamp { secs: now.secs.saturating_add(agreed), ..now }
     }
@@ -53,7 +73,7 @@ impl LocalPeer {
         if expire_at.is_none_or(Timestamp::is_zero) {
             return Ok(());
         }
-        let theirs = self.time().await;
+        let theirs = self.time_by(self.clocks().await);
         let ours = Timestamp::now();
         if theirs.secs.abs_diff(ours.secs) <= TOLERANCE.unsigned_abs() {
             return Ok(());
@@ -70,6 +90,19 @@ impl LocalPeer {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_lone_voter_goes_by_its_own_clock() {
+        let clock = |ahead_ms| ClockOf {
+            peer: String::new(),
+            peername: String::new(),
+            error: String::new(),
+            ahead_ms,
+        };
+        assert!(check_confirmed(&[clock(None), clock(None)], false).is_err());
+        assert!(check_confirmed(&[clock(None), clock(Some(0))], false).is_ok());
+        assert!(check_confirmed(&[clock(None)], true).is_ok());
+    }
 
     #[test]
     fn one_wrong_clock_decides_nothing() {
