@@ -63,7 +63,5 @@ fn a_slow_disk_costs_no_election() {
     disks.iter().for_each(|disk| disk.takes(PAUSE));
     disks[leader].takes(Duration::ZERO);
     pin(3);
-    // A leader that gets no processor for 400 ms is replaced too, and rightly.
-    let after = (cluster.leader(), term());
-    testkit::assert_in_time!(after == (leader, before.clone()), "{leader} in term {before}, then {after:?}");
+    assert_eq!((cluster.leader(), term()), (leader, before));
 }
