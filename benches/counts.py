@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""CPU time, system calls and instructions per pin. The last two hardly depend on how busy the machine is.
+"""System calls and instructions per pin. Unlike times, they hardly depend on how busy the machine is.
 
 usage: benches/counts.py [--pins 1000] [--clients 1] [--files]
 Three peers with the mock IPFS daemon; the pins are sent to the leader. With --files, the peers have embedded nodes and
@@ -38,18 +38,6 @@ def write_files(url: str, count: int) -> None:
         answer = connection.getresponse()
         if answer.read() or answer.status != 201:
             raise SystemExit(f"a file was not stored: status {answer.status}")
-
-
-def cpu_time(folder: str, bins: str, clients: int, pins: int, files: bool) -> None:
-    side = cluster.Pinfold(folder, bins, embedded=files, change=patient)
-    try:
-        time.sleep(FORM)
-        before = sum(map(fleet.processor, side.pids()))
-        pin(side, bins, clients, pins)
-        spent = sum(map(fleet.processor, side.pids())) - before
-        print(f"all three: {spent / pins * 1e6:,.0f} µs of CPU time per pin", flush=True)
-    finally:
-        side.stop()
 
 
 def system_calls(folder: str, bins: str, clients: int, pins: int, files: bool) -> None:
@@ -97,7 +85,7 @@ def main() -> None:
     parser.add_argument("--clients", type=int, default=1)
     parser.add_argument("--files", action="store_true")
     options, bins = parser.parse_args(), fleet.tools()
-    for measure in (cpu_time, system_calls, instructions):
+    for measure in (system_calls, instructions):
         with tempfile.TemporaryDirectory(prefix="pinfold-counts-") as folder:
             measure(folder, bins, options.clients, options.pins, options.files)
 
