@@ -133,7 +133,10 @@ fn the_page_lists_doors_and_routes() {
         std::fs::write(&path, &wanted).expect("written");
         return;
     }
-    assert!(page == wanted, "docs/api.md is out of date: UPDATE_GOLDENFILES=1 cargo test --test routes");
+    assert!(
+        page == wanted,
+        "docs/api.md is out of date: UPDATE_GOLDENFILES=1 cargo test --test suite doors::routes::"
+    );
 }
 
 #[test]
