@@ -79,6 +79,7 @@ use accounts::secrets::SecretService;
 use accounts::Accounts;
 use libp2p::PeerId;
 use parking_lot::Mutex;
+use pinfold_base::worker::Workers;
 use pinfold_ipfs::Ipfs;
 use pinfold_net::rpc::Rpc;
 use pinfold_raft::Consensus;
@@ -106,6 +107,8 @@ pub struct Parts {
     /// This peer's IPFS node.
     pub ipfs: Arc<dyn Ipfs>,
     pub settings: ClusterSettings,
+    /// The background jobs that run already; the services add theirs.
+    pub workers: Workers,
 }
 
 /// The running services of this peer; clone is cheap.

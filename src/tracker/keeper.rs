@@ -1,6 +1,6 @@
 //! When the tracker compares: the calendar of the scans.
 //!
-//! Three clocks and one signal. Every `state_sync_interval` state and records are compared ([`sync_state`]). Every
+//! Three clocks and one signal. Every `state_sync_interval` state and records are compared ([`StateComparison`]). Every
 //! `ipfs_sync_interval` the records are compared with IPFS, and what others have changed there is put right; every
 //! `pin_recover_interval` whatever is not as it should be is tried again, too. The signal is the IPFS node itself: when it was away, was restarted, or is
 //! another one now, everything is compared and tried again at once, for a node that was wiped holds nothing of what it
@@ -9,11 +9,14 @@
 //! The keeper must never ask in circles: two comparisons have a distance, and one that fails is tried again with a
 //! growing one.
 
-use super::runner::{report, Inner};
+use super::runner::{log_error, report, Inner};
 use super::scan;
+use async_trait::async_trait;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::Run;
+use pinfold_state::Applied;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -49,36 +52,89 @@ struct Known {
     away: bool,
 }
 
-/// Compares with IPFS whenever it is time to.
-pub(super) async fn keep(inner: Arc<Inner>) {
-    scan::adopt(&inner).await;
-    // What was left undone by the last run, from records alone; then, with IPFS up, against IPFS.
-    report(scan::catch_up(&inner).await);
-    runtime::sleep(FIRST_COMPARISON).await;
-    let recover = inner.cluster.pin_recover_interval;
-    let again = Backoff::new(COMPARE_AGAIN.min(recover), recover);
-    let mut calendar = Calendar { repair: Instant::now(), look: None, again, repaired: None };
-    let (mut known, mut hung_up) = (Known::default(), false);
-    loop {
-        let run = match inner.ipfs.current_run().await {
-            Ok(run) => run,
-            Err(error) => {
-                inner.presence.is_looked_for(&error);
-                if !std::mem::replace(&mut known.away, true) {
-                    log::warn!(target: "pintracker", "cannot reach the IPFS node: {error}");
+/// Compares the records with IPFS whenever it is time to.
+pub(super) struct IpfsComparison {
+    inner: Arc<Inner>,
+    calendar: Calendar,
+    known: Known,
+}
+
+impl IpfsComparison {
+    pub(super) fn new(inner: Arc<Inner>) -> Self {
+        let recover = inner.cluster.pin_recover_interval;
+        let again = Backoff::new(COMPARE_AGAIN.min(recover), recover);
+        let calendar = Calendar { repair: Instant::now(), look: None, again, repaired: None };
+        IpfsComparison { inner, calendar, known: Known::default() }
+    }
+
+    /// Waits until the node answers, and plans a repair if it may have lost pins meanwhile.
+    async fn reach_node(&mut self, hung_up: bool) {
+        let run = loop {
+            match self.inner.ipfs.current_run().await {
+                Ok(run) => break run,
+                Err(error) => {
+                    self.inner.presence.is_looked_for(&error);
+                    if !std::mem::replace(&mut self.known.away, true) {
+                        log::warn!(target: "pintracker", "cannot reach the IPFS node: {error}");
+                    }
+                    runtime::sleep(LOOK_FOR_NODE).await;
                 }
-                runtime::sleep(LOOK_FOR_NODE).await;
-                continue;
             }
         };
-        inner.presence.answers();
+        self.inner.presence.answers();
         // What waited for a node that was away is not started by anybody else.
-        inner.wake();
-        if let Some(gap) = known.take(run, hung_up) {
-            let earliest = calendar.repaired.map_or_else(Instant::now, |last| last + gap);
-            calendar.repair = calendar.repair.min(earliest);
+        self.inner.wake();
+        if let Some(gap) = self.known.take(run, hung_up) {
+            let earliest = self.calendar.repaired.map_or_else(Instant::now, |last| last + gap);
+            self.calendar.repair = self.calendar.repair.min(earliest);
         }
-        hung_up = inner.until_hung_up(&mut calendar).await;
+    }
+
+    /// Whether the node hangs up before the next comparison is due.
+    async fn hangs_up(&self) -> bool {
+        let repair = self.calendar.repair;
+        let next = self.calendar.look.map_or(repair, |look| look.min(repair));
+        let due = async {
+            runtime::sleep(next.saturating_duration_since(Instant::now())).await;
+            false
+        };
+        let over = async {
+            smol::future::or(self.inner.ipfs.run_over(), self.inner.presence.missed()).await;
+            true
+        };
+        smol::future::or(due, over).await
+    }
+}
+
+#[async_trait]
+impl Worker for IpfsComparison {
+    fn name(&self) -> String {
+        "ipfs-comparison".into()
+    }
+
+    async fn wait(&mut self, last: Option<Round>) {
+        if last.is_none() {
+            scan::adopt(&self.inner).await;
+            // What was left undone by the last run, from records alone; then, with IPFS up, against IPFS.
+            report(scan::catch_up(&self.inner).await);
+            runtime::sleep(FIRST_COMPARISON).await;
+        }
+        // A node that went away during a comparison made it fail.
+        if last.is_none_or(|last| last.failed) {
+            self.reach_node(false).await;
+        }
+        while self.hangs_up().await {
+            self.reach_node(true).await;
+        }
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let repairs = self.calendar.repair <= Instant::now();
+        let done =
+            if repairs { scan::repair(&self.inner, None).await } else { scan::mend(&self.inner).await };
+        let cluster = &self.inner.cluster;
+        self.calendar.note(repairs, &done, cluster.pin_recover_interval, cluster.ipfs_sync_interval);
+        done
     }
 }
 
@@ -102,43 +158,9 @@ impl Known {
     }
 }
 
-impl Inner {
-    /// Does what is due until the node seems to be gone; whether it hung up (or else failed a comparison).
-    async fn until_hung_up(self: &Arc<Self>, calendar: &mut Calendar) -> bool {
-        loop {
-            let next = calendar.look.map_or(calendar.repair, |look| look.min(calendar.repair));
-            let over = async {
-                smol::future::or(self.ipfs.run_over(), self.presence.missed()).await;
-                true
-            };
-            // A node that went away during a comparison made it fail, which is noticed there.
-            let wait = async {
-                runtime::sleep(next.saturating_duration_since(Instant::now())).await;
-                false
-            };
-            if smol::future::or(wait, over).await {
-                return true;
-            }
-            let repairs = calendar.repair <= Instant::now();
-            let done = match repairs {
-                true => scan::repair(self, None).await,
-                false => scan::mend(self).await,
-            };
-            if !calendar.note(
-                repairs,
-                done,
-                self.cluster.pin_recover_interval,
-                self.cluster.ipfs_sync_interval,
-            ) {
-                return false;
-            }
-        }
-    }
-}
-
 impl Calendar {
-    /// Enters what comes next; whether the comparison succeeded.
-    fn note(&mut self, repairs: bool, done: Result<()>, recover: Duration, sync: Duration) -> bool {
+    /// Enters what comes next.
+    fn note(&mut self, repairs: bool, done: &Result<()>, recover: Duration, sync: Duration) {
         let now = Instant::now();
         self.look = (!sync.is_zero()).then(|| now + sync);
         match done {
@@ -146,17 +168,17 @@ impl Calendar {
                 log::debug!(target: "pintracker", "compared the pins with IPFS");
                 self.again.reset();
                 if repairs {
-                    (self.repair, self.repaired) = (now + recover, Some(now));
+                    self.repair = now + recover;
+                    self.repaired = Some(now);
                 }
-                true
             }
             Err(error) => {
                 let wait = self.again.pause();
                 log::warn!(target: "pintracker", "cannot compare with IPFS now, next attempt in {wait:?}: {error}");
                 self.again.failed();
                 // It is also what the next try waits for when the node turns out to have been away.
-                (self.repair, self.look) = (now + wait, None);
-                false
+                self.repair = now + wait;
+                self.look = None;
             }
         }
     }
@@ -164,15 +186,27 @@ impl Calendar {
 
 /// Compares state and records, for what was lost between the two. A state in which nothing has happened since needs no
 /// other look: an idle board stays idle.
-pub(super) async fn sync_state(inner: Arc<Inner>) {
-    let mut compared = None;
-    loop {
-        runtime::sleep(inner.cluster.state_sync_interval).await;
-        let applied = inner.store.applied();
-        if compared != Some(applied) {
-            let done = scan::catch_up(&inner).await;
-            compared = done.is_ok().then_some(applied);
-            report(done);
+pub(super) struct StateComparison {
+    pub(super) inner: Arc<Inner>,
+    pub(super) compared: Option<Applied>,
+}
+
+#[async_trait]
+impl Worker for StateComparison {
+    fn name(&self) -> String {
+        "state-comparison".into()
+    }
+
+    async fn wait(&mut self, _last: Option<Round>) {
+        runtime::sleep(self.inner.cluster.state_sync_interval).await;
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let applied = self.inner.store.applied();
+        if self.compared != Some(applied) {
+            scan::catch_up(&self.inner).await.inspect_err(log_error)?;
+            self.compared = Some(applied);
         }
+        Ok(())
     }
 }

@@ -10,8 +10,8 @@
 //! left alone; and it must never block the log: it follows the state, the state never waits for it.
 //!
 //! # Tasks
-//! They follow the state's events, dispatch the queue, compare with the state and with IPFS, flush records, and listen for damage.
-//! Each running pin or unpin is a task too.
+//! They follow the state's events, dispatch the queue and listen for damage; each running pin or unpin is a task too. Three
+//! [workers](pinfold_base::worker) compare the records with the state and with IPFS, and flush them.
 
 mod damage;
 mod intents;

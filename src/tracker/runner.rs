@@ -8,17 +8,18 @@
 //!
 //! Single rows are read and written on the executor: they are in the overlay or a few hot pages away, and two
 //! thread changes per row cost more than the row. Scans go through the blocking pool. Local records alone do not
-//! move Raft's applied mark, so nobody else would flush them: a task here does, a moment after the last change.
+//! move Raft's applied mark, so nobody else would flush them: a worker here does, a moment after the last change.
 
 use super::damage::{self, Untallied};
 use super::intents::Intents;
-use super::keeper;
+use super::keeper::{IpfsComparison, StateComparison};
 use super::plan::{self, Achieved, Action, Correction, Record};
 use super::presence::{Presence, Silence};
 use super::progress::Board;
 use super::queue::{End, Job, Key, Limits, Offer, Op, Pending, Queue, Stall};
 use super::rows::{row, Row, RowReader};
 use super::scan::{self, Scan, Spot};
+use async_trait::async_trait;
 use cid::Cid;
 use libp2p::PeerId;
 use parking_lot::Mutex;
@@ -27,6 +28,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::meter;
 use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::{Status, StatusFilter};
+use pinfold_base::worker::{self, Round, Worker, Workers};
 use pinfold_config::{ClusterConfig, PinTrackerSection};
 use pinfold_ipfs::embedded::Pace;
 use pinfold_ipfs::{Away, Ipfs, IpfsPin, PinTask};
@@ -82,7 +84,7 @@ pub(super) struct Inner {
     tasks: Mutex<Vec<smol::Task<()>>>,
     wake: async_channel::Sender<()>,
     /// Full while records wait to be made durable.
-    dirty: async_channel::Sender<()>,
+    pub(super) dirty: async_channel::Sender<()>,
     started: Instant,
     /// When pins began to come in by the hundreds, and when they last did.
     flood: Mutex<Option<(Instant, Instant)>>,
@@ -114,14 +116,15 @@ impl Tracker {
         ipfs: Arc<dyn Ipfs>,
         store: Arc<dyn StateStore>,
         events: async_channel::Receiver<Event>,
+        workers: &Workers,
     ) -> Tracker {
         let (tracker, woken, changed) = Tracker::still(me, config, cluster, ipfs, store);
         let inner = &tracker.inner;
         let follow = runtime::spawn(follow(inner.clone(), events));
         let dispatch = runtime::spawn(dispatch(inner.clone(), woken));
-        let keep = runtime::spawn(keeper::keep(inner.clone()));
-        let sync = runtime::spawn(keeper::sync_state(inner.clone()));
-        let flush = runtime::spawn(flush_lazily(inner.store.clone(), changed));
+        let keep = workers.start(IpfsComparison::new(inner.clone()));
+        let sync = workers.start(StateComparison { inner: inner.clone(), compared: None });
+        let flush = workers.start(RecordFlush { store: inner.store.clone(), changed });
         let listen = runtime::spawn(damage::listen(inner.clone()));
         inner.tasks.lock().extend([follow, dispatch, keep, sync, flush, listen]);
         tracker
@@ -522,12 +525,26 @@ impl Inner {
 }
 
 /// Makes changed records durable a moment later, many at a time.
-async fn flush_lazily(store: Arc<dyn StateStore>, changed: async_channel::Receiver<()>) {
-    while changed.recv().await.is_ok() {
+struct RecordFlush {
+    store: Arc<dyn StateStore>,
+    changed: async_channel::Receiver<()>,
+}
+
+#[async_trait]
+impl Worker for RecordFlush {
+    fn name(&self) -> String {
+        "record-flush".into()
+    }
+
+    async fn wait(&mut self, _last: Option<Round>) {
+        worker::next_event(&self.changed).await;
         runtime::sleep(FLUSH_AFTER).await;
-        let _ = changed.try_recv();
-        let store = store.clone();
-        report(runtime::unblock(move || store.flush().map(|_| ())).await);
+        let _ = self.changed.try_recv();
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let store = self.store.clone();
+        runtime::unblock(move || store.flush().map(|_| ())).await.inspect_err(log_error)
     }
 }
 
@@ -905,6 +922,10 @@ fn name(key: &[u8]) -> String {
 
 pub(super) fn report(result: Result<()>) {
     if let Err(error) = result {
-        log::error!(target: "pintracker", "{error}");
+        log_error(&error);
     }
+}
+
+pub(super) fn log_error(error: &Error) {
+    log::error!(target: "pintracker", "{error}");
 }

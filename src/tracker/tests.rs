@@ -7,6 +7,8 @@ use cid::Cid;
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::runtime::{self, block_on};
+use pinfold_base::types::{WorkerState, WorkerStatus};
+use pinfold_base::worker::Workers;
 use pinfold_config::{ClusterConfig, PinTrackerSection};
 use pinfold_ipfs::scripted::Scripted;
 use pinfold_ipfs::Away;
@@ -27,6 +29,7 @@ struct Bench {
     ipfs: Scripted,
     tracker: Tracker,
     events: async_channel::Sender<Event>,
+    workers: Workers,
 }
 
 fn config() -> PinTrackerSection {
@@ -58,24 +61,26 @@ fn start(
     config: PinTrackerSection,
     store: &MemoryState,
     ipfs: &Scripted,
+    workers: &Workers,
 ) -> (Tracker, async_channel::Sender<Event>) {
     let (sender, events) = async_channel::unbounded();
     let store: Arc<dyn StateStore> = Arc::new(store.clone());
-    let tracker = Tracker::start(me, config, cluster(), Arc::new(ipfs.clone()), store, events);
+    let tracker = Tracker::start(me, config, cluster(), Arc::new(ipfs.clone()), store, events, workers);
     (tracker, sender)
 }
 
 impl Bench {
     fn new(config: PinTrackerSection) -> Bench {
         let (me, store, ipfs) = (PeerId::random(), MemoryState::new(), Scripted::default());
-        let (tracker, events) = start(me, config, &store, &ipfs);
-        Bench { me, store, ipfs, tracker, events }
+        let workers = Workers::default();
+        let (tracker, events) = start(me, config, &store, &ipfs, &workers);
+        Bench { me, store, ipfs, tracker, events, workers }
     }
 
     /// Stops the tracker and starts another one on the same store.
     fn restart(&mut self) {
         block_on(self.tracker.stop());
-        (self.tracker, self.events) = start(self.me, config(), &self.store, &self.ipfs);
+        (self.tracker, self.events) = start(self.me, config(), &self.store, &self.ipfs, &self.workers);
     }
 
     fn put(&self, key: Vec<u8>, table: Table, value: Option<Vec<u8>>) {
@@ -123,6 +128,10 @@ impl Bench {
     fn wait_status(&self, n: u32, status: Status) -> Row {
         self.wait(&format!("{n} {status}"), || self.row(n).status == status);
         self.row(n)
+    }
+
+    fn worker(&self, name: &str) -> WorkerStatus {
+        self.workers.statuses().into_iter().find(|worker| worker.name == name).expect(name)
     }
 
     /// Lets time pass.
@@ -427,6 +436,22 @@ fn a_disk_that_refuses_the_record_costs_no_worker() {
     bench.skip(RETRY_FIRST_MS);
     bench.wait_status(1, Status::Pinned);
     assert_eq!(bench.record(1).expect("record").achieved, Achieved::Recursive);
+}
+
+#[test]
+fn a_flush_that_fails_shows_in_its_worker_until_one_succeeds() {
+    let bench = Bench::new(config());
+    bench.pin(1, PinMode::Recursive);
+    bench.wait_status(1, Status::Pinned);
+    bench.store.set_failing(true);
+    bench.wait("a failed flush", || {
+        let _ = bench.tracker.inner.dirty.try_send(());
+        bench.worker("record-flush").status == WorkerState::Failing
+    });
+    bench.store.set_failing(false);
+    bench.pin(2, PinMode::Recursive);
+    bench.wait("a good flush", || bench.worker("record-flush").status == WorkerState::Idle);
+    assert_ne!(bench.worker("record-flush").last_error, "");
 }
 
 #[test]

@@ -37,8 +37,7 @@ pub struct LocalPeer {
 
 impl LocalPeer {
     pub(crate) fn new(parts: Parts) -> Arc<Self> {
-        let Parts { me, name, rpc, consensus, state, accounts, tracker, ipfs, settings } = parts;
-        let workers = Workers::default();
+        let Parts { me, name, rpc, consensus, state, accounts, tracker, ipfs, settings, workers } = parts;
         Arc::new(LocalPeer { me, name, rpc, consensus, state, accounts, tracker, ipfs, settings, workers })
     }
 

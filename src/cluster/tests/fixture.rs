@@ -3,6 +3,7 @@ use crate::{Cluster, ClusterSettings, Informer, Measure, Parts};
 use cid::Cid;
 use libp2p::PeerId;
 use pinfold_base::runtime::block_on;
+use pinfold_base::worker::Workers;
 use pinfold_config::{ClusterConfig, ContentKeys, DiskMetric, Folder, PinTrackerSection};
 use pinfold_ipfs::scripted::Scripted;
 use pinfold_net::rpc::{Membership, Rpc};
@@ -46,6 +47,7 @@ impl Fixture {
             Consensus::start(raft_config(me), Start::Found, log, state.clone(), wire.clone()).unwrap();
         wire.serve(&consensus);
         let ipfs = Scripted::default();
+        let workers = Workers::default();
         let tracker = Tracker::start(
             me,
             PinTrackerSection::default(),
@@ -53,6 +55,7 @@ impl Fixture {
             Arc::new(ipfs.clone()),
             state.clone(),
             consensus.events(),
+            &workers,
         );
         let cluster = Cluster::start(Parts {
             me,
@@ -64,6 +67,7 @@ impl Fixture {
             tracker,
             ipfs: Arc::new(ipfs.clone()),
             settings: settings(&Folder::new(folder.path())),
+            workers,
         });
         block_on(cluster.local().consensus().wait_ready(LIMIT)).unwrap();
         until("it has claims and metrics", || {

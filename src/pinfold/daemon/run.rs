@@ -19,6 +19,7 @@ use pinfold_base::error::{Context, Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::OpenListener;
 use pinfold_base::types::Scope;
+use pinfold_base::worker::Workers;
 use pinfold_cluster::accounts::Accounts;
 use pinfold_cluster::founding::BootstrapResponder;
 use pinfold_cluster::notices;
@@ -254,10 +255,14 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     responder.is_member(&consensus, chosen).await;
     host.keys().set_admission(Arc::new(JoinHandler::new(identity.peer_id(), &consensus, state.clone())));
 
-    let (me, how, cluster) = (identity.peer_id(), config.pin_tracker.clone(), config.cluster.clone());
-    let tracker = match config.consensus.witness {
-        true => Tracker::idle(me, how, cluster, ipfs.clone(), state.clone()),
-        false => Tracker::start(me, how, cluster, ipfs.clone(), state.clone(), consensus.events()),
+    let me = identity.peer_id();
+    let how = config.pin_tracker.clone();
+    let intervals = config.cluster.clone();
+    let workers = Workers::default();
+    let tracker = if config.consensus.witness {
+        Tracker::idle(me, how, intervals, ipfs.clone(), state.clone())
+    } else {
+        Tracker::start(me, how, intervals, ipfs.clone(), state.clone(), consensus.events(), &workers)
     };
     let cluster = Cluster::start(Parts {
         me: identity.peer_id(),
@@ -269,6 +274,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
         tracker: tracker.clone(),
         ipfs: ipfs.clone(),
         settings: build::settings(&config, &folder),
+        workers,
     });
     members.complete.store(true, Ordering::Release);
     runtime::spawn(reach::listen_to_discovery(host.clone(), consensus.clone())).detach();
