@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""The table of docs/benchmarks.md: pinfold beside real Kubo and ipfs-cluster, in one run of less than ten minutes.
+"""The table of docs/design/benchmarks.md: pinfold beside real Kubo and ipfs-cluster, in one run of less than ten minutes.
 
 usage: benches/all.py [--mib 1024] [--files 10000] [--pins 100000] [--seconds 5]
 Measures the executable that $PINFOLD names; what ships is made by `cross/build x86_64`. Both sides run on loopback, one

@@ -544,7 +544,7 @@ complete -c pinfold -n "__pinfold_at 'config set'" -l debug -s d -d 'log everyth
 complete -c pinfold -n "__pinfold_at 'config set'" -l help -s h -d 'show help'
 
 # config keys
-complete -c pinfold -n "__pinfold_at 'config keys'" -l markdown -d 'print it as the page docs/configuration.md'
+complete -c pinfold -n "__pinfold_at 'config keys'" -l markdown -d 'print it as the page docs/reference/configuration.md'
 complete -c pinfold -n "__pinfold_at 'config keys'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
 complete -c pinfold -n "__pinfold_at 'config keys'" -l loglevel -s l -x -a 'critical error warning notice info debug trace' -d 'log level, overall and per facility: info,raft:debug'
 complete -c pinfold -n "__pinfold_at 'config keys'" -l encoding -l enc -x -a 'text json' -d 'output format: text or json'

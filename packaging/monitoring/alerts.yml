@@ -1,4 +1,4 @@
-# Alert rules for Prometheus: rule_files in prometheus.yml. docs/guides/monitoring.md says more.
+# Alert rules for Prometheus: rule_files in prometheus.yml. docs/operations/monitoring.md says more.
 groups:
   - name: pinfold
     rules:

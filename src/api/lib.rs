@@ -50,7 +50,7 @@ use pinfold_base::error::Kind;
 use pinfold_config::LISTENERS;
 use std::fmt::Write as _;
 
-/// What `docs/api.md` says of listeners and routes.
+/// What `docs/reference/api.md` says of listeners and routes.
 #[must_use]
 pub fn documentation() -> String {
     let mut page =

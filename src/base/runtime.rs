@@ -7,7 +7,7 @@
 //! Busy connections are [`Socket`]s of the event loop. Listeners, datagrams and signals are rare enough to be left to
 //! async-io and its thread.
 //!
-//! [decision 34]: ../../docs/decisions/0034-event-loop.md
+//! [decision 34]: ../../docs/design/decisions/0034-event-loop.md
 
 mod backoff;
 mod executor;

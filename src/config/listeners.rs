@@ -1,7 +1,7 @@
 //! The table of listeners: every port that a peer opens, and who may come in by it.
 //!
 //! Ports for a fresh folder, the checks of service.json, the doctor, the watch over certificates, the daemon that opens them
-//! and `docs/api.md` read this table. A new listener is a row here and an [`Api`] behind it.
+//! and `docs/reference/api.md` read this table. A new listener is a row here and an [`Api`] behind it.
 
 use super::keys::{GatewayConfig, IpfsProxyConfig, IpfsSection, MetricsSection, RestApiConfig};
 use super::reach::is_local;

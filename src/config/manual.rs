@@ -1,4 +1,4 @@
-//! The table of keys for people: in a terminal, and as the page `docs/configuration.md`.
+//! The table of keys for people: in a terminal, and as the page `docs/reference/configuration.md`.
 //!
 //! Both come from the declaration that the program itself reads by, so that neither can promise what is not
 //! there. A test compares the page in the repository with what is written here.

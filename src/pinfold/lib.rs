@@ -1,5 +1,5 @@
 //! The executable: a few small boards agree, by Raft, on which IPFS content must stay alive, and each makes it so.
-//! `docs/architecture.md` is the map of all crates.
+//! `docs/design/architecture.md` is the map of all crates.
 //!
 //! | module | contents |
 //! |---|---|

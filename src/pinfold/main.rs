@@ -2,7 +2,7 @@
 
 use std::process::ExitCode;
 
-/// See docs/decisions/0017-allocator.md.
+/// See docs/design/decisions/0017-allocator.md.
 #[cfg(all(target_env = "musl", target_pointer_width = "64"))]
 #[global_allocator]
 static ALLOCATOR: pinfold_base::runtime::Cached<dlmalloc::GlobalDlmalloc> =

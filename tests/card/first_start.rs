@@ -1,4 +1,4 @@
-//! From a fresh card to a cluster, as docs/guides/card.md tells it.
+//! From a fresh card to a cluster, as docs/start/card.md tells it.
 
 use crate::lan::Lan;
 use crate::machine::{Kind, Machine};

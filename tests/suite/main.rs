@@ -16,6 +16,7 @@ mod commands {
     mod doctor;
     mod guides;
     mod json_forms;
+    mod links;
     mod manual;
     mod notices;
     mod plain_words;

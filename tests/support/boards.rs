@@ -87,6 +87,15 @@ impl Boards {
         self.add_program("scp", &script);
     }
 
+    /// Adds a stand-in for `ssh HOST COMMAND`, which runs the command in a folder named after the host.
+    pub fn add_ssh(&self) {
+        let root = self.root.path().display();
+        self.add_program(
+            "ssh",
+            &format!("#!/bin/sh\nmkdir -p \"{root}/$1\" && cd \"{root}/$1\" && exec sh -c \"$2\"\n"),
+        );
+    }
+
     /// Adds a stand-in for `sudo`, for root already types the commands.
     pub fn add_sudo(&self) {
         self.add_program("sudo", "#!/bin/sh\nexec \"$@\"\n");

@@ -1,4 +1,5 @@
-//! The routes of an API as a table: which request is answered how, who may make it, and what stands about it in `docs/api.md`.
+//! The routes of an API as a table: which request is answered how, who may make it, and what
+//! `docs/reference/api.md` says about it.
 //!
 //! A path is written as people write it: `/pins/CID/recover`. A word in capitals stands for any, with what follows it
 //! (`/SCRIPT.js`), and `..` at the end for all that follows. One that ends with a slash may be asked with and without it; all

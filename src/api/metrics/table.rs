@@ -1,4 +1,4 @@
-//! The table of all figures: what is served, and `docs/metrics.md`, are made of it.
+//! The table of all figures: what is served, and `docs/reference/metrics.md`, are made of it.
 
 use super::Reading;
 use pinfold_base::meter::{self, Count, Timing};

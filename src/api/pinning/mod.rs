@@ -41,7 +41,7 @@ const MAX_NAME: usize = 255;
 /// Most addresses by which a client may reach the holders.
 const MAX_DELEGATES: usize = 20;
 
-/// The table of this API's routes. What `docs/api.md` says of them is made of it.
+/// The table of this API's routes. What `docs/reference/api.md` says of them is made of it.
 pub(super) static ROUTES: LazyLock<Routes<Pinning>> = LazyLock::new(|| {
     routes! { Pinning:
         GET "/pins" Reader IpfsCluster Holders "Pin requests, newest first, in pages.",

@@ -1,4 +1,4 @@
-//! The table of this API's routes. What `docs/api.md` says of them is made of it.
+//! The table of this API's routes. What `docs/reference/api.md` says of them is made of it.
 
 use super::{answer, machine, no_content, Rest};
 use crate::http::routes::{routes, Routes};

@@ -4,7 +4,7 @@
 //! freed blocks by size and hands them out again without any lock. Other threads have none, because a global
 //! allocator cannot clean up after a thread.
 //!
-//! [decision 17]: ../../docs/decisions/0017-allocator.md
+//! [decision 17]: ../../docs/design/decisions/0017-allocator.md
 
 #![allow(unsafe_code)]
 

@@ -51,7 +51,9 @@ pub fn ask_blocking<T: DeserializeOwned>(
 /// The body of a request. The parser's own message might quote a password.
 pub async fn form<T: DeserializeOwned>(request: Request) -> Result<T> {
     serde_json::from_slice(&request.into_body().collect(MAX_FORM).await?).map_err(|_| {
-        Error::invalid("the request body is not the JSON that this call takes; see docs/card-image.md")
+        Error::invalid(
+            "the request body is not the JSON that this call takes; see docs/reference/card-image.md",
+        )
     })
 }
 

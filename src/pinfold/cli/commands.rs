@@ -8,8 +8,8 @@
 //! }
 //! ```
 //!
-//! Parsing, help, completions and manual pages go by these declarations (docs/decisions/0026-commands.md). Where a command
-//! stands among the others is said in [`super::table`].
+//! Parsing, help, completions and manual pages go by these declarations (docs/design/decisions/0026-commands.md).
+//! Where a command stands among the others is said in [`super::table`].
 
 use super::failure::Failure;
 use super::given::Given;
@@ -422,7 +422,7 @@ commands! {
     ConfigKeys = command("keys", Programs::P, Side::Local, "Explains the keys of service.json and their variables")
         .args("[PREFIX]", 0, 1)
         .details("With PREFIX, only the keys that start with it, such as consensus.raft.") => {
-        markdown: bool = Flag::switch("markdown", &[], "print it as the page docs/configuration.md"),
+        markdown: bool = Flag::switch("markdown", &[], "print it as the page docs/reference/configuration.md"),
         [prefix: Option<String>]
     }
 

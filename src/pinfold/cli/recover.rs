@@ -27,7 +27,7 @@ pub(super) fn run(folder: &Folder, args: &StateRecover, encoding: Encoding) -> O
     if !agreed && !std::io::stdin().is_terminal() {
         return Err(Failure::Local(Error::invalid(
             "state recover asks for confirmation, but standard input is not a terminal: run it in one, or use --yes \
-             after reading docs/guides/lost-majority.md",
+             after reading docs/operations/lost-majority.md",
         )));
     }
     let done = daemon::state_recover(folder, args.force, &mut |offer| {

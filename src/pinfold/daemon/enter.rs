@@ -1,4 +1,4 @@
-//! How a peer enters its cluster: go on, join, or found. The rules stand in docs/decisions/0009-founding-set.md.
+//! How a peer enters its cluster: go on, join, or found. The rules stand in docs/design/decisions/0009-founding-set.md.
 //!
 //! A peer whose data belongs to a cluster goes on in it, unless it is told to be in another one or its changed
 //! `cluster.peers` contradicts the members. A fresh peer takes the first of these that it is given:

@@ -61,7 +61,7 @@ impl Driver {
                 target: LOG,
                 "peer {from} says that the cluster {ours:016x} lost its majority and was recovered as {into:016x} \
                  from entry {}, but this peer has entries up to {}: you must decide which of the two clusters to \
-                 give up; see docs/guides/lost-majority.md",
+                 give up; see docs/operations/lost-majority.md",
                 upto.index,
                 news.beyond
             );

@@ -187,14 +187,14 @@ fn keys_are_explained_and_the_page_of_the_documentation_is_true() {
     let unknown = config_command(&nowhere, &["keys", "nosuch."]);
     assert_eq!(unknown.status.code(), Some(4));
     let page = ok(config_command(&nowhere, &["keys", "--markdown"]));
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/configuration.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/configuration.md");
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
         std::fs::write(&path, &page).expect("written");
     }
     let kept = std::fs::read_to_string(&path).unwrap_or_default();
     assert!(
         kept == page,
-        "docs/configuration.md is out of date: UPDATE_GOLDENFILES=1 cargo test --test suite commands::config_old"
+        "docs/reference/configuration.md is out of date: UPDATE_GOLDENFILES=1 cargo test --test suite commands::config_old"
     );
 }
 

@@ -1,4 +1,5 @@
-//! The guides of docs/guides, executed as they stand: every `sh` block on boards of their own, with the usual ports.
+//! The guides in docs/start, docs/guides and docs/operations, executed as they stand: their `sh` blocks on boards of their
+//! own, with the usual ports.
 //!
 //! What follows `sh` in a block's first line says where and how it runs; a reader does not see it:
 //!
@@ -10,13 +11,14 @@
 //! | `captures=NAME` | what it prints is `$NAME` from then on, on all boards: what a person would copy |
 //! | `types=NAME` | what it asks for is answered with `$NAME` |
 //! | `fails` | it must end with an exit code that is not 0 |
+//! | `manual` | it is not run: it needs Docker, the Internet or a program that the tests do not have |
 //! | `ends=WORD,…` | the blocks that stay and are named by these words are stopped (Ctrl-C) first; `stays` blocks name themselves by `name=WORD` |
 //!
 //! Blocks on one board share variables and working directory, like lines typed into one terminal. A `text` block after
 //! a block shows what is printed: its lines must come in this order, other lines may stand between them; `…` stands for
-//! anything within a line. `scp FILE boardN:` copies to another board's home; `sudo` does nothing but run the command.
-//! What is indented instead of fenced (the lines of a file, commands for a real disk) is read by people only. Blocks inside
-//! an HTML comment, which a rendered page does not show, set up what the reader of that guide has already.
+//! anything within a line. `scp FILE boardN:` copies to another board's home; `ssh HOST COMMAND` runs in a folder of that
+//! name; `sudo` does nothing but run the command. What is indented instead of fenced is the text of a file, or output. Blocks
+//! inside an HTML comment, which a rendered page does not show, set up what the reader has already, or check a result.
 //!
 //! `ipfs-cluster-service` is the real one, and `ipfs-cluster-ctl` is pinfold under that name. Kubos are connected by hand
 //! once they are ready, with mDNS off: a Kubo never fetches from a node that it met while starting (ipfs/boxo#1201).
@@ -24,7 +26,7 @@
 use crate::support;
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 use support::boards::{Boards, Running};
 use support::wait_for;
@@ -69,8 +71,22 @@ impl Block {
     }
 }
 
-fn folder() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/guides")
+fn read(name: &str) -> String {
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(name);
+    std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()))
+}
+
+/// The pages for users, without the one that the packages' tests follow.
+fn pages() -> Vec<String> {
+    let mut pages = Vec::new();
+    for part in ["start", "guides", "operations"] {
+        let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs").join(part);
+        for entry in std::fs::read_dir(folder).expect(part) {
+            pages.push(format!("{part}/{}", entry.expect("an entry").file_name().display()));
+        }
+    }
+    pages.retain(|page| page != "start/install.md");
+    pages
 }
 
 /// The blocks of a guide, in order.
@@ -93,9 +109,11 @@ fn blocks(text: &str) -> Vec<Block> {
                 before.shows =
                     inside.iter().map(ToString::to_string).filter(|l| !l.trim().is_empty()).collect();
             }
-            other => panic!("line {}: a block of {other:?}: guides have sh and text blocks only", number + 1),
+            Some("mermaid") => {}
+            other => panic!("line {}: a block of {other:?} in a guide", number + 1),
         }
     }
+    blocks.retain(|block| !block.says("manual"));
     blocks
 }
 
@@ -142,9 +160,7 @@ fn wrapped(block: &Block, captured: &BTreeMap<String, String>) -> String {
 }
 
 fn play(name: &str, count: usize) {
-    let path = folder().join(name);
-    let text = std::fs::read_to_string(&path).unwrap_or_else(|e| panic!("{}: {e}", path.display()));
-    let blocks = blocks(&text);
+    let blocks = blocks(&read(name));
     if blocks.iter().any(|block| block.types("ipfs")) && support::kubo::needed().is_none() {
         return;
     }
@@ -161,11 +177,12 @@ fn play(name: &str, count: usize) {
     }
     let Some(boards) = Boards::new(count) else { return };
     boards.add_scp();
+    boards.add_ssh();
     boards.add_sudo();
     if let Some(program) = &ipfs_cluster {
         boards.add_ipfs_cluster(program);
     }
-    if name == "vpn.md" {
+    if name == "guides/vpn.md" {
         boards.add_vpn();
     }
     let mut captured = BTreeMap::new();
@@ -180,7 +197,7 @@ fn play(name: &str, count: usize) {
         }
         let script = wrapped(&block, &captured);
         if block.says("stays") {
-            let name = block.value("name").map_or_else(|| at.replace(':', "-"), str::to_string);
+            let name = block.value("name").map_or_else(|| at.replace([':', '/'], "-"), str::to_string);
             // A log of its own, or the lines of an earlier block with this name would end the wait.
             let mut started = boards.start(block.boards()[0], &format!("{name}-{}", block.line), &script);
             for shown in &block.shows {
@@ -234,41 +251,54 @@ macro_rules! guides {
         #[test]
         fn every_guide_is_played() {
             let played = [$($file),*];
-            for entry in std::fs::read_dir(folder()).expect("docs/guides") {
-                let name = entry.expect("an entry").file_name().into_string().expect("UTF-8");
-                // card.md has no commands; tests/card follows it in a browser.
-                let is_exempt = ["README.md", "card.md"].contains(&name.as_str());
-                assert!(is_exempt || played.contains(&name.as_str()), "{name} is played by no test");
+            for page in pages().iter().filter(|page| !blocks(&read(page)).is_empty()) {
+                assert!(played.contains(&page.as_str()), "{page} is played by no test");
             }
         }
     };
 }
 
 guides! {
-    first_cluster: "first-cluster.md" on 1;
-    three_boards: "three-boards.md" on 3;
-    files: "files.md" on 1;
-    gateway: "gateway.md" on 1;
-    pinning_service: "pinning-service.md" on 1;
-    monitoring: "monitoring.md" on 1;
-    scrub: "scrub.md" on 1;
-    container: "container.md" on 1;
-    private_network: "private-network.md" on 4;
-    public_network: "public-network.md" on 1;
-    security: "security.md" on 2;
-    upgrading: "upgrading.md" on 3;
-    backup_and_restore: "backup-and-restore.md" on 1;
-    moving_from_ipfs_cluster: "moving-from-ipfs-cluster.md" on 3;
-    back_to_ipfs_cluster: "back-to-ipfs-cluster.md" on 2;
-    collaborative_cluster: "collaborative-cluster.md" on 2;
-    from_kubo: "from-kubo.md" on 1;
-    composite: "composite.md" on 2;
-    lost_majority: "lost-majority.md" on 3;
-    hard_days: "hard-days.md" on 4;
-    external_disk: "external-disk.md" on 1;
-    vpn: "vpn.md" on 2;
-    small_boards: "small-boards.md" on 1;
-    stolen_board: "stolen-board.md" on 4;
+    first_cluster: "start/first-cluster.md" on 1;
+    three_boards: "start/three-boards.md" on 3;
+    files: "guides/files.md" on 1;
+    gateway: "guides/gateway.md" on 1;
+    pinning_service: "guides/pinning-service.md" on 1;
+    monitoring: "operations/monitoring.md" on 1;
+    troubleshooting: "operations/troubleshooting.md" on 1;
+    scrub: "operations/scrub.md" on 1;
+    moving_copies: "operations/moving-copies.md" on 1;
+    private_network: "guides/private-network.md" on 4;
+    public_network: "guides/public-network.md" on 1;
+    security: "operations/security.md" on 2;
+    upgrading: "operations/upgrading.md" on 3;
+    backup_and_restore: "operations/backup-and-restore.md" on 1;
+    moving_from_ipfs_cluster: "guides/moving-from-ipfs-cluster.md" on 3;
+    back_to_ipfs_cluster: "guides/back-to-ipfs-cluster.md" on 3;
+    collaborative_cluster: "guides/collaborative-cluster.md" on 2;
+    from_kubo: "guides/from-kubo.md" on 1;
+    composite: "guides/composite.md" on 2;
+    lost_majority: "operations/lost-majority.md" on 3;
+    hard_days: "operations/hard-days.md" on 4;
+    external_disk: "guides/external-disk.md" on 1;
+    vpn: "guides/vpn.md" on 2;
+    small_boards: "guides/small-boards.md" on 1;
+    stolen_board: "operations/stolen-board.md" on 4;
+}
+
+#[test]
+fn no_command_escapes_the_tests_by_being_indented() {
+    for page in pages() {
+        let mut is_fenced = false;
+        for line in read(&page).lines() {
+            is_fenced ^= line.trim_start().starts_with("```");
+            let Some(indented) = line.strip_prefix("    ").filter(|_| !is_fenced) else { continue };
+            let program = indented.split_whitespace().find(|word| !word.contains('=')).unwrap_or_default();
+            let is_command = ["pinfold", "ipfs", "sudo", "docker", "curl", "echo"].contains(&program)
+                || program.starts_with("ipfs-cluster-");
+            assert!(!is_command, "{page}: put this into a sh block: {indented}");
+        }
+    }
 }
 
 #[test]

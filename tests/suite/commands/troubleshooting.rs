@@ -1,4 +1,4 @@
-//! docs/troubleshooting.md quotes what the program says: every quoted sentence must stand in the source, so that who
+//! docs/operations/troubleshooting.md quotes what the program says: every quoted sentence must stand in the source, so that who
 //! searches the page for a line of the log finds it, and nobody changes a sentence without changing the page.
 
 use std::path::Path;
@@ -49,7 +49,7 @@ fn quoted(page: &str) -> Vec<String> {
 
 #[test]
 fn every_sentence_of_the_page_is_one_that_the_program_says() {
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/troubleshooting.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/operations/troubleshooting.md");
     let page = std::fs::read_to_string(page).expect("the page");
     let (source, sentences) = (source(), quoted(&page));
     assert!(sentences.len() > 30, "{sentences:#?}");

@@ -1,4 +1,4 @@
-//! What a peer opens, and to whom, after each way of starting it: the rows of the table in docs/guides/security.md.
+//! What a peer opens, and to whom, after each way of starting it: the rows of the table in docs/operations/security.md.
 
 use crate::support;
 
@@ -37,7 +37,7 @@ fn row(boards: &Boards, n: usize, started_by: &str) -> String {
 #[test]
 fn each_way_of_starting_opens_what_the_guide_says() {
     let Some(boards) = Boards::new(VISITOR) else { return };
-    let guide = include_str!("../../../docs/guides/security.md");
+    let guide = include_str!("../../../docs/operations/security.md");
     let table = guide.split_once(HEADING).expect("the table's heading").1;
     let rows: Vec<&str> = table.lines().skip_while(|line| !line.starts_with("|---")).skip(1).collect();
     let rows: Vec<&str> = rows.into_iter().take_while(|line| line.starts_with('|')).collect();
@@ -68,5 +68,5 @@ fn each_way_of_starting_opens_what_the_guide_says() {
         asked.status.success().then_some(()).ok_or_else(|| format!("{asked:?}"))
     });
     found.push(row(&boards, 1, "`ipfs-cluster-service init`, `daemon`"));
-    assert_eq!(found, rows, "docs/guides/security.md, {HEADING}");
+    assert_eq!(found, rows, "docs/operations/security.md, {HEADING}");
 }

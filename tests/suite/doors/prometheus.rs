@@ -29,8 +29,8 @@ fn figures(peer: &Peer) -> BTreeMap<String, f64> {
 
 #[test]
 fn the_page_lists_what_is_served() {
-    let path = root().join("docs/metrics.md");
-    let page = std::fs::read_to_string(&path).expect("docs/metrics.md");
+    let path = root().join("docs/reference/metrics.md");
+    let page = std::fs::read_to_string(&path).expect("docs/reference/metrics.md");
     let (introduction, _) = page.split_once("\n| metric |").unwrap_or((&page, ""));
     let wanted = format!("{introduction}\n{}", documentation());
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
@@ -39,7 +39,7 @@ fn the_page_lists_what_is_served() {
     }
     assert!(
         page == wanted,
-        "docs/metrics.md is out of date: UPDATE_GOLDENFILES=1 cargo test --test suite doors::prometheus"
+        "docs/reference/metrics.md is out of date: UPDATE_GOLDENFILES=1 cargo test --test suite doors::prometheus"
     );
 }
 

@@ -1,4 +1,4 @@
-//! Who may do what: every row of docs/api.md, asked by the users of service.json and by web pages, at each door of a
+//! Who may do what: every row of docs/reference/api.md, asked by the users of service.json and by web pages, at each door of a
 //! running peer. `access` has the cluster's users, and the record of what was decided.
 
 use crate::support;
@@ -125,8 +125,8 @@ fn refusal(row: &Row, caller: Caller, star: bool) -> Option<u16> {
 
 #[test]
 fn the_page_lists_doors_and_routes() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/api.md");
-    let page = std::fs::read_to_string(&path).expect("docs/api.md");
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("docs/reference/api.md");
+    let page = std::fs::read_to_string(&path).expect("docs/reference/api.md");
     let (introduction, _) = page.split_once("\n| port |").unwrap_or((&page, ""));
     let wanted = format!("{introduction}\n{}", documentation());
     if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
@@ -135,7 +135,7 @@ fn the_page_lists_doors_and_routes() {
     }
     assert!(
         page == wanted,
-        "docs/api.md is out of date: UPDATE_GOLDENFILES=1 cargo test --test suite doors::routes::"
+        "docs/reference/api.md is out of date: UPDATE_GOLDENFILES=1 cargo test --test suite doors::routes::"
     );
 }
 

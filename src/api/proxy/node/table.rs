@@ -524,7 +524,7 @@ mod tests {
 
     #[test]
     fn the_docs_list_what_is_not_offered() {
-        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/kubo-api.md");
+        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference/kubo-api.md");
         let page = std::fs::read_to_string(page).expect("the page");
         let refused =
             COMMANDS.iter().filter(|call| matches!(call.does, Does::Refuse(_)) && call.does != CLUSTERS);

@@ -1,4 +1,5 @@
-//! The block store: every block on this board, durable before it is acknowledged (`docs/decisions/0008-block-store.md`).
+//! The block store: every block on this board, durable before it is acknowledged
+//! (`docs/design/decisions/0008-block-store.md`).
 //!
 //! ```text
 //! put ──> queue ──> writer thread: append to the segment ─> one fdatasync for all that waited ─> answer
