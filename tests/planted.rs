@@ -1,6 +1,6 @@
 //! Plants each bug in turn and lets the random tests run on it until one of them finds it.
 //!
-//! `cargo test --features planted --test planted -- --nocapture` prints the table of docs/design/reliability.md: after how
+//! `cargo test --features planted --test planted -- --nocapture` prints a table: after how
 //! many seeds each bug was found, from several starting points, and what was said. It fails when a bug is not found
 //! within the limit from most of them, and when a seed that found one fails without it too (then the check cries wolf).
 //! `PINFOLD_PLANTED=Name,Other` looks at these alone; `PINFOLD_SEED=n` starts elsewhere; `PINFOLD_LIMIT=n` gives up
