@@ -50,7 +50,12 @@ impl<'l> Machine<'l> {
     }
 
     pub fn flash(&self, size: &str) {
-        let image = built(if self.kind == Kind::Pc { "uefi-x86_64.img" } else { "raspberry-pi-arm64.img" });
+        let image = if self.kind == Kind::Pc { "uefi-x86_64.img" } else { "raspberry-pi-arm64.img" };
+        self.flash_with(image, size);
+    }
+
+    pub fn flash_with(&self, image: &str, size: &str) {
+        let image = built(image);
         sh("cp --sparse=always \"$1\" \"$2\"; truncate -s $3 \"$2\"", &[&image, &self.file("card"), &size]);
     }
 
@@ -58,14 +63,14 @@ impl<'l> Machine<'l> {
     pub fn put(&self, name: &str, content: impl AsRef<[u8]>) {
         assert!(self.emulator.is_none(), "the card is in use");
         std::fs::write(self.file("put"), content).expect("written");
-        sh("mcopy -o -i \"$14M\" \"$2\" \"::$3\"", &[&self.file("card"), &self.file("put"), &name]);
+        sh("mcopy -o -i \"$1@@4M\" \"$2\" \"::$3\"", &[&self.file("card"), &self.file("put"), &name]);
     }
 
     pub fn read(&self, name: &str) -> Result<String, String> {
         attempt(
             Command::new("mtype")
                 .arg("-i")
-                .arg(format!("{}4M", self.file("card").display()))
+                .arg(format!("{}@@4M", self.file("card").display()))
                 .arg(format!("::{name}")),
         )
     }
@@ -87,7 +92,7 @@ impl<'l> Machine<'l> {
                 let key = |key: &str| config.lines().find_map(|line| line.strip_prefix(key)).expect(key);
                 let (system, files) = (key("os_prefix="), [key("kernel="), key("initramfs "), "bcm2837-rpi-3-b.dtb", "cmdline.txt"]);
                 for name in files {
-                    sh("mcopy -n -i \"$14M\" \"::$2\" \"$3\"", &[&at("card"), &format!("{system}{name}"), &at(name)]);
+                    sh("mcopy -n -i \"$1@@4M\" \"::$2\" \"$3\"", &[&at("card"), &format!("{system}{name}"), &at(name)]);
                 }
                 let [kernel, initrd, tree, _] = files.map(at);
                 format!(

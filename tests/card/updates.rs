@@ -4,12 +4,16 @@ use crate::lan::Lan;
 use crate::machine::{Kind, Machine};
 use crate::owner::{browser, shows, sign_in};
 use crate::packages::{revised, Repository};
-use crate::{containing, eventually, sh};
+use crate::{built, containing, eventually, sh};
 use serde_json::json;
 
 fn running_board(lan: &Lan) -> Machine<'_> {
-    let mut board = Machine::new(lan, Kind::Pc, 1);
-    board.put("pinfold.txt", lan.ssh_setting());
+    start(Machine::new(lan, Kind::Pc, 1))
+}
+
+/// Switches a new board on, sets it up, and stores a file.
+fn start(mut board: Machine<'_>) -> Machine<'_> {
+    board.put("pinfold.txt", board.lan.ssh_setting());
     board.power_on();
     board.set_up();
     board.write("holiday.txt", "sun and sea").expect("written");
@@ -76,6 +80,33 @@ fn pinfold_is_updated_from_the_page_and_debian_by_itself() {
     await_revision(&board, "wireless-regdb", 4);
     assert!(board.await_ready()["checked"].is_string());
     board.await_file("holiday.txt", "sun and sea");
+}
+
+#[test]
+fn a_card_of_the_previous_release_is_updated_from_both_files() {
+    let lan = Lan::with_router();
+    let board = Machine::new(&lan, Kind::Pc, 1);
+    board.flash_with("previous.img", "4G");
+    let board = start(board);
+    let version = pinfold_base::VERSION;
+    assert!(!board.ssh("pinfold --version").contains(version));
+
+    for package in ["pinfold", "pinfold-card"] {
+        board.upload(&built(&format!("{package}_{version}-1_amd64.deb"))).expect("accepted");
+    }
+    board.api("/machine/update", &["--data", r#"{"from": "uploads"}"#]).expect("begun");
+    eventually("the new release", || {
+        if let Ok(machine) = board.api_json("/machine") {
+            assert_ne!(machine["job"]["state"], "failed", "{machine}");
+        }
+        containing(board.try_ssh("pinfold --version")?, version)?;
+        board.try_ssh("test ! -e /data/card/trial")
+    });
+    board.await_ready();
+    assert_eq!(board.ssh("readlink /usr/bin/pinfold-card").trim(), "pinfold");
+    assert_eq!(board.ssh("systemctl --failed --no-legend").trim(), "");
+    board.await_file("holiday.txt", "sun and sea");
+    board.write("later.txt", "snow").expect("written");
 }
 
 #[test]
