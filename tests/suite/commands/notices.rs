@@ -137,6 +137,23 @@ fn what_expires_and_a_certificate_that_ends_are_told_by_name() {
 }
 
 #[test]
+fn an_alert_that_cannot_be_delivered_shows_in_the_workers() {
+    let tmp = tempfile::tempdir().expect("folder");
+    let Some(pair) = certificates::make(tmp.path(), "soon", -30, 5) else { return };
+    let cluster = Cluster::with(1, |_, config| {
+        config["notifications"] = json!({ "command": "/bin/false", "delay": "1s" });
+        config["observations"]["metrics"]["ssl_cert_file"] = pair.certificate.to_str().into();
+        config["observations"]["metrics"]["ssl_key_file"] = pair.key.to_str().into();
+    });
+    let notifier = wait_for("a failing notifier", PATIENCE, || {
+        let listed = ok(cluster.peers[0].ctl(&["health", "workers"]));
+        let line = listed.lines().find(|line| line.starts_with("notifier ") && line.contains("FAILING"));
+        line.map(str::to_owned).ok_or(listed)
+    });
+    assert!(notifier.contains("notifications.command"), "{notifier}");
+}
+
+#[test]
 fn who_follows_a_board_hears_what_people_are_told() {
     let webhook = Webhook::start();
     let mut cluster = Cluster::with(3, |_, config| {
