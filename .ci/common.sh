@@ -69,7 +69,7 @@ install_programs() {
     export DEBIAN_FRONTEND=noninteractive
     for need in ip:iproute2 dot:graphviz openssl:openssl c++:g++ mkfs.ext4:e2fsprogs man:man-db groff:groff mandoc:mandoc \
         col:bsdextrautils zsh:zsh fish:fish qemu-arm-static:qemu-user-static qemu-arm:qemu-user shellcheck:shellcheck \
-        systemd-analyze:systemd chromedriver:chromium-driver certutil:libnss3-tools litmus:litmus rclone:rclone \
+        systemd-analyze:systemd chromedriver:chromium-driver certutil:libnss3-tools litmus:litmus rclone:rclone restic:restic duplicity:duplicity \
         nft:nftables miniupnpd:miniupnpd-nftables dnsmasq:dnsmasq-base nginx:nginx-light npm:npm; do
         if ! command -v "${need%%:*}" >/dev/null; then
             { apt-get update && apt-get install -y --no-install-recommends "${need##*:}"; } >/dev/null

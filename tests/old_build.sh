@@ -1,6 +1,6 @@
 #!/bin/sh
 # Builds the releases that tests start from, out of the history of this repository, as target/old/RELEASE/pinfold: the first
-# (data format 1), the last without users and files, and the one before this version. Crates are compiled as for the ordinary
+# (data format 1), the last without users and files, and the last without claims and roles. Crates are compiled as for the ordinary
 # build, which shares them, and the executables are kept in the user's cache. Says so and succeeds when the clone is too
 # shallow; the tests that need the missing release are then skipped.
 set -eu

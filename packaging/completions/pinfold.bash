@@ -5,7 +5,7 @@ _pinfold_at() {
     children='' flags='' arguments=''
     case "$1" in
     '')
-        children='init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota access user token pin status sync recover health ipfs backup restore notify completion man version help'
+        children='init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access user token audit pin status sync recover health ipfs backup restore notify completion man version help'
         flags='--config -c --loglevel -l --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'init')
         flags='--consensus --ipfs --swarm-key --witness --loopback --public --custom-secret -s --peers --force -f --randomports --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
@@ -19,7 +19,7 @@ _pinfold_at() {
         arguments='words ls rm'
         flags='--boards -n --for --witness --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'open')
-        flags='--user --password-stdin --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
+        flags='--user --password-stdin --new-authority --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'close')
         flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'public')
@@ -121,11 +121,14 @@ _pinfold_at() {
         flags='--back-to --forget --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'share')
         arguments='path'
-        flags='--for --follow --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--for --until --follow --password --password-stdin --upload --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'copies')
         arguments='path'
         flags='--min --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'quota')
+        arguments='path'
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'keep')
         arguments='path'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'access')
@@ -135,7 +138,7 @@ _pinfold_at() {
         children='add ls password role rm'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'user add')
-        flags='--read-only --password-stdin --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--role --read-only --password-stdin --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'user ls')
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'user password')
@@ -143,16 +146,18 @@ _pinfold_at() {
     'user role')
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'user rm')
-        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--remove-folder --give-to --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'token')
         children='add ls rm'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'token add')
-        flags='--for --read-only --user --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--for --read-only --user --folder --append-only --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'token ls')
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'token rm')
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'audit')
+        flags='--limit --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'pin')
         children='add rm update import ls'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
@@ -208,7 +213,7 @@ _pinfold_at() {
     'version')
         flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'help')
-        arguments='words init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota access user token pin status sync recover health ipfs backup restore notify completion man version help'
+        arguments='words init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access user token audit pin status sync recover health ipfs backup restore notify completion man version help'
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     *) return 1 ;;
     esac
@@ -316,6 +321,8 @@ _pinfold_value() {
     'copies:c' | \
     'quota:config' | \
     'quota:c' | \
+    'keep:config' | \
+    'keep:c' | \
     'access:config' | \
     'access:c' | \
     'user:config' | \
@@ -338,6 +345,8 @@ _pinfold_value() {
     'token ls:c' | \
     'token rm:config' | \
     'token rm:c' | \
+    'audit:config' | \
+    'audit:c' | \
     'pin:config' | \
     'pin:c' | \
     'pin add:config' | \
@@ -604,6 +613,8 @@ _pinfold_value() {
     'versions:t' | \
     'versions:basic-auth' | \
     'share:for' | \
+    'share:until' | \
+    'share:upload' | \
     'share:host' | \
     'share:l' | \
     'share:timeout' | \
@@ -620,6 +631,11 @@ _pinfold_value() {
     'quota:timeout' | \
     'quota:t' | \
     'quota:basic-auth' | \
+    'keep:host' | \
+    'keep:l' | \
+    'keep:timeout' | \
+    'keep:t' | \
+    'keep:basic-auth' | \
     'access:read' | \
     'access:write' | \
     'access:remove' | \
@@ -654,6 +670,7 @@ _pinfold_value() {
     'user role:timeout' | \
     'user role:t' | \
     'user role:basic-auth' | \
+    'user rm:give-to' | \
     'user rm:host' | \
     'user rm:l' | \
     'user rm:timeout' | \
@@ -681,6 +698,12 @@ _pinfold_value() {
     'token rm:timeout' | \
     'token rm:t' | \
     'token rm:basic-auth' | \
+    'audit:limit' | \
+    'audit:host' | \
+    'audit:l' | \
+    'audit:timeout' | \
+    'audit:t' | \
+    'audit:basic-auth' | \
     'pin:host' | \
     'pin:l' | \
     'pin:timeout' | \
@@ -906,6 +929,8 @@ _pinfold_value() {
     'copies:enc' | \
     'quota:encoding' | \
     'quota:enc' | \
+    'keep:encoding' | \
+    'keep:enc' | \
     'access:encoding' | \
     'access:enc' | \
     'user:encoding' | \
@@ -928,6 +953,8 @@ _pinfold_value() {
     'token ls:enc' | \
     'token rm:encoding' | \
     'token rm:enc' | \
+    'audit:encoding' | \
+    'audit:enc' | \
     'pin:encoding' | \
     'pin:enc' | \
     'pin add:encoding' | \
@@ -1006,10 +1033,13 @@ _pinfold_value() {
         value='words 0 1' ;;
     'add:hash')
         value='words sha2-256' ;;
-    'add:into')
+    'add:into' | \
+    'token add:folder')
         value='path' ;;
     'access:others')
         value='words none read write' ;;
+    'user add:role')
+        value='words admin member guest read-only' ;;
     'pin add:mode')
         value='words recursive direct' ;;
     'pin ls:filter')

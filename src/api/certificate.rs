@@ -45,9 +45,10 @@ struct Served {
 
 impl Served {
     fn new(issued: Issued) -> Option<Served> {
-        let certificate = CertificateDer::from_pem_slice(issued.certificate.as_bytes()).ok()?;
-        let config =
-            serving(vec![certificate], PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).ok()?).ok()?;
+        let chain = [&issued.certificate].into_iter().chain(&issued.intermediate);
+        let chain =
+            chain.map(|pem| CertificateDer::from_pem_slice(pem.as_bytes()).ok()).collect::<Option<_>>()?;
+        let config = serving(chain, PrivateKeyDer::from_pem_slice(issued.key.as_bytes()).ok()?).ok()?;
         Some(Served { issued, acceptor: Arc::new(config).into(), checked: Instant::now() })
     }
 

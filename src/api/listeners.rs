@@ -18,7 +18,7 @@ use pinfold_base::types::OpenListener;
 use pinfold_cluster::accounts::authority::Issued;
 use pinfold_cluster::Cluster;
 use pinfold_config::{host_port, Api, Config, Env, Folder, HttpListener, Listener, RestApiConfig};
-use pinfold_ipfs::Ipfs;
+
 use pinfold_net::lan::{self, LocalName};
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
@@ -35,7 +35,6 @@ pub type TestAlert = Arc<dyn Fn(String) -> Result<()> + Send + Sync>;
 pub struct Listeners {
     folder: Folder,
     cluster: Cluster,
-    ipfs: Arc<dyn Ipfs>,
     pub(super) test_alert: TestAlert,
     logins: Arc<Logins>,
     certificate: Arc<BoardCertificate>,
@@ -61,7 +60,7 @@ pub(super) struct Backend<'p> {
     pub config: &'p Config,
     pub folder: &'p Folder,
     pub cluster: &'p Cluster,
-    pub ipfs: &'p Arc<dyn Ipfs>,
+
     listeners: &'p Arc<Listeners>,
 }
 
@@ -94,7 +93,6 @@ impl Listeners {
         config: &Config,
         folder: &Folder,
         cluster: &Cluster,
-        ipfs: &Arc<dyn Ipfs>,
         test_alert: TestAlert,
     ) -> Result<Arc<Listeners>> {
         if config.restapi.is_none() {
@@ -107,7 +105,7 @@ impl Listeners {
         let listeners = Arc::new(Listeners {
             folder: folder.clone(),
             cluster: cluster.clone(),
-            ipfs: ipfs.clone(),
+
             test_alert,
             logins: Logins::new(cluster.local().accounts().clone(), cluster.local().keys())?,
             certificate: Arc::new(BoardCertificate::new(cluster.clone(), folder, &config.cluster.peername)),
@@ -174,13 +172,7 @@ impl Listeners {
     }
 
     async fn open_one(self: &Arc<Self>, http: &HttpListener<'_>, config: &Config) -> Result<Open> {
-        let backend = &Backend {
-            config,
-            folder: &self.folder,
-            cluster: &self.cluster,
-            ipfs: &self.ipfs,
-            listeners: self,
-        };
+        let backend = &Backend { config, folder: &self.folder, cluster: &self.cluster, listeners: self };
         let server = match http.api {
             Api::Rest(section) => start_rest(http, section, backend).await,
             Api::Proxy(section) => proxy::start(http, section, backend).await,

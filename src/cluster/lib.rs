@@ -10,7 +10,7 @@
 //! | `SecretService` | secrets on their way into the vaults |
 //! | [`PublicNetwork`] | this board's public node, and cached names |
 //! | [`PlacementService`] | failover, drain, rebalance, the guard and the scrub |
-//! | [`PinService`] | changes of pins under way |
+//! | `PinService` | changes of pins under way |
 //! | [`FileService`] | uploads and WebDAV locks |
 //! | [`AccountService`] | changes of users and tokens |
 //! | [`MembershipService`] | removals under way |
@@ -20,6 +20,8 @@
 //!
 //! # Invariants
 //! - A service uses only services above it in this table, and gets them in its constructor.
+//! - What depends on who asks takes a [`Principal`], and judges by it.
+//! - Other crates reach pins, entries and blocks only through [`FileService::view`], so an API cannot leave out the caller.
 //! - No service holds state that is not replicated, measured or in flight.
 //! - Reads are local and may be a moment old. Writes are answered when a majority has them durably.
 //!
@@ -27,6 +29,7 @@
 //! Each service starts its own [workers](pinfold_base::worker), which `pinfold health workers` lists.
 
 pub mod accounts;
+mod audit;
 pub mod backup;
 mod events;
 pub mod files;
@@ -41,13 +44,16 @@ pub mod monitor;
 pub mod notices;
 mod pins;
 mod placement;
+mod principal;
 mod publishing;
 mod rpc;
 mod settings;
 #[cfg(test)]
 mod tests;
 
-pub use accounts::users::AccountService;
+pub use accounts::named_tokens::NewToken;
+pub use accounts::users::{AccountService, Legacy};
+pub use audit::AuditLog;
 pub use backup::BackupService;
 pub use events::{Event, EventService, Place, Start, Subscription, MAX_SUBSCRIPTIONS};
 pub use files::add::{AddOptions, AddPart, PartKind, Preserve, MAX_DEPTH as MAX_FOLDERS, MAX_ENTRIES};
@@ -57,7 +63,7 @@ pub use health::at_risk::{FileAtRisk, RiskFilter};
 pub use health::content::{ContentHealth, Group, Named};
 pub use health::overview::{names, things, Attention, Concern, Overview};
 pub use health::HealthService;
-pub use local::LocalPeer;
+pub use local::{LocalPeer, TreeTotals};
 pub use membership::joining::{join, JoinReply, JoinRequest};
 pub use membership::trust::{Introduction, JoinHandler, Welcome};
 pub use membership::witness::join as join_as_witness;
@@ -67,11 +73,12 @@ pub use pinfold_raft::journal::Expired;
 pub use pins::holding::Holding;
 pub use pins::options::{Keep, PinOptions};
 pub use pins::standing::{ReplicaSummary, RequestStatus};
-pub use pins::PinService;
+
 pub use placement::copies::StoreOf;
 pub use placement::repin::{MoveProgress, PeerShare};
 pub use placement::scrub::{BoardScrub, ScrubStatus};
 pub use placement::PlacementService;
+pub use principal::Principal;
 pub use publishing::{PublicNetwork, PublishingService, Target};
 pub use settings::ClusterSettings;
 
@@ -85,6 +92,7 @@ use pinfold_net::rpc::Rpc;
 use pinfold_raft::Consensus;
 use pinfold_state::store::StateStore;
 use pinfold_tracker::Tracker;
+use pins::PinService;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -120,6 +128,7 @@ struct Services {
     metrics: Arc<MetricsService>,
     network: Arc<PublicNetwork>,
     placement: Arc<PlacementService>,
+    #[cfg(test)]
     pins: Arc<PinService>,
     files: Arc<FileService>,
     accounts: Arc<AccountService>,
@@ -167,6 +176,7 @@ impl Cluster {
             metrics,
             network,
             placement,
+            #[cfg(test)]
             pins,
             files,
             accounts,
@@ -205,7 +215,8 @@ impl Cluster {
         &self.0.placement
     }
 
-    pub fn pins(&self) -> &Arc<PinService> {
+    #[cfg(test)]
+    fn pins(&self) -> &Arc<PinService> {
         &self.0.pins
     }
 
@@ -215,6 +226,10 @@ impl Cluster {
 
     pub fn accounts(&self) -> &Arc<AccountService> {
         &self.0.accounts
+    }
+
+    pub fn audit(&self) -> AuditLog<'_> {
+        AuditLog(&self.0.local)
     }
 
     pub fn membership(&self) -> &Arc<MembershipService> {

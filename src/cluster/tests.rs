@@ -2,6 +2,7 @@
 
 mod fixture;
 
+use crate::Principal;
 use crate::{Holding, PinOptions};
 use fixture::{cid, until, Fixture};
 use futures::TryStreamExt as _;
@@ -10,7 +11,7 @@ use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime::block_on;
 use pinfold_base::types::{Scope, WorkerState};
 use pinfold_base::Kind;
-use pinfold_state::tree::Viewer;
+
 use std::time::Duration;
 
 fn one_copy() -> PinOptions {
@@ -56,18 +57,25 @@ fn a_drained_peer_is_no_candidate() {
 #[test]
 fn a_new_user_gets_a_folder_that_others_do_not_see() {
     let Fixture { cluster, .. } = &Fixture::start();
-    block_on(cluster.accounts().add_user("ann", "a long enough password", false)).unwrap();
+    block_on(cluster.accounts().add_user(
+        &Principal::board(),
+        "ann",
+        "a long enough password",
+        pinfold_base::types::Role::Member,
+    ))
+    .unwrap();
     assert_eq!(cluster.accounts().users().unwrap().len(), 1);
     let home = TreePath::parse("ann").unwrap();
-    assert!(cluster.files().view(Viewer::Board).find(&home).unwrap().is_some());
-    assert!(cluster.files().view(Viewer::Other).find(&home).unwrap().is_none());
+    assert!(cluster.files().view(Principal::board()).find(&home).unwrap().is_some());
+    assert!(cluster.files().view(Principal::stranger()).find(&home).unwrap().is_none());
 }
 
 #[test]
 fn an_invitation_is_open_until_it_is_ended() {
     let Fixture { cluster, .. } = &Fixture::start();
     let membership = cluster.membership();
-    let invitation = block_on(membership.invite(1, Duration::from_secs(3_600), false)).unwrap();
+    let invitation =
+        block_on(membership.invite(&Principal::board(), 1, Duration::from_secs(3_600), false)).unwrap();
     let open = || membership.invitations().unwrap().iter().filter(|known| known.open).count();
     assert_eq!(open(), 1);
     block_on(membership.end_invitation(u64::from_str_radix(&invitation.id, 16).unwrap())).unwrap();

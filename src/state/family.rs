@@ -9,6 +9,7 @@
 //! an older release cannot read is a new format, and [`Command::needs`] tells from which [cluster version](super::version) on it
 //! may be proposed.
 
+use super::audit_log::Append;
 use super::draft::{Draft, Step};
 use super::links::LinkChange;
 use super::members::UpdateMember;
@@ -275,4 +276,6 @@ families! {
     Tree(TreeChange),
     /// Change what is public.
     Public(PublicChange),
+    /// Note who did something.
+    Audit(Append),
 }

@@ -15,6 +15,7 @@
 //! # Tasks
 //! None: whoever applies or reads does so on their own thread.
 
+pub mod audit_log;
 mod claims;
 pub mod codec;
 pub mod digest;

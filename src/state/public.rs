@@ -101,6 +101,14 @@ impl Publicity {
         Publicity::decode(store.get(Table::Meta, ROW)?)
     }
 
+    pub(crate) fn load(draft: &Draft) -> Result<Publicity> {
+        Publicity::decode(draft.row(ROW)?)
+    }
+
+    pub(crate) fn store(&self, draft: &mut Draft) -> Result<()> {
+        draft.put(Table::Meta, ROW.to_vec(), Some(record::encode(FORMAT_8, self)))
+    }
+
     fn decode(row: Option<Vec<u8>>) -> Result<Publicity> {
         let Some(row) = row else { return Ok(Publicity::default()) };
         record::decode(FORMAT_8, &row)
@@ -250,7 +258,7 @@ impl Family for PublicChange {
             row.entries.extend(draft.node(id)?.map(|_| id));
         }
         row.change(self).map_err(Failure::Answer)?;
-        draft.put(Table::Meta, ROW.to_vec(), Some(record::encode(FORMAT_8, &row)))?;
+        row.store(draft)?;
         Ok((Outcome::Done, vec![Event::TrustChanged]))
     }
 }

@@ -6,14 +6,19 @@
 //! The structs here are their own encoding, field by field: a new field means a new format.
 
 pub mod addresses;
+mod rights;
 
-use super::codec::FORMAT_6;
+pub use rights::{Author, Grant, Rights, TokenScope};
+
+use super::codec::{FORMAT_10, FORMAT_6};
 use super::draft::{Draft, Failure, Step};
 use super::family::{self, Encoded, Family, Form};
+use super::tree::{self, Id, Lookup as _};
 use super::types::{Event, Outcome};
 use super::{version, MAX_LINKS};
 use crate::store::{record, StateStore, Table};
 use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::types::Role;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -38,6 +43,8 @@ pub struct Roster {
     /// Separate from the users, because those of service.json sign in too.
     pub sign_outs: BTreeMap<String, SignOuts>,
     pub authority: Option<Fingerprint>,
+    #[serde(default)]
+    pub rights: Rights,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -113,9 +120,70 @@ pub enum RosterChange {
         replace: bool,
     },
     /// Adds the accounts of a backup. Users and tokens that exist stay; the authority is replaced. From [`version::CLAIMS`] on.
-    Merge(Box<Roster>),
+    Merge(#[serde(with = "without_rights")] Box<Roster>),
     /// Replaces the [masks](addresses) of restored links. From [`version::CLAIMS`] on.
     SetLinkMasks(addresses::Masks),
+    /// This and the following need [`version::ROLES`].
+    AddAccount {
+        key: String,
+        user: User,
+        role: Role,
+    },
+    /// With `keeps_admin`, it is refused for the last admin: two of them may demote each other at the same time.
+    ChangeAccount {
+        key: String,
+        password: Option<Fingerprint>,
+        role: Role,
+        keeps_admin: bool,
+    },
+    /// Also ends the tokens and links that the user has created, and their rights to folders.
+    RemoveAccount {
+        key: String,
+        keeps_admin: bool,
+    },
+    GrantToken {
+        key: String,
+        token: Token,
+        grant: Grant,
+    },
+    /// `forget` are invitations that the cluster no longer remembers.
+    SetInviter {
+        invitation: u64,
+        author: Author,
+        forget: Vec<u64>,
+    },
+    SetLinkPassword {
+        link: Id,
+        password: Fingerprint,
+    },
+    /// A [`Merge`](RosterChange::Merge) with the backup's [`Rights`].
+    MergeWithRights(Box<Roster>),
+}
+
+impl RosterChange {
+    /// Adds the accounts of a backup, in a form that older boards know if there is one.
+    pub fn merge(saved: Roster) -> RosterChange {
+        if saved.rights == Rights::default() {
+            RosterChange::Merge(Box::new(saved))
+        } else {
+            RosterChange::MergeWithRights(Box::new(saved))
+        }
+    }
+}
+
+/// The encoding of a roster before [`version::ROLES`].
+mod without_rights {
+    use super::{Rights, Roster};
+    use serde::{Deserialize, Deserializer, Serialize as _, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(roster: &Roster, to: S) -> Result<S::Ok, S::Error> {
+        (&roster.users, &roster.tokens, &roster.sign_outs, &roster.authority).serialize(to)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Box<Roster>, D::Error> {
+        let (users, tokens, sign_outs, authority) = Deserialize::deserialize(from)?;
+        Ok(Box::new(Roster { users, tokens, sign_outs, authority, rights: Rights::default() }))
+    }
 }
 
 impl Roster {
@@ -126,13 +194,27 @@ impl Roster {
 
     pub fn decode(row: Option<&[u8]>) -> Result<Roster> {
         let Some(row) = row else { return Ok(Roster::default()) };
-        record::decode(FORMAT_6, row).map_err(|fault| fault.into_error("the list of users", Kind::Corrupt))
+        let roster = match row.first() {
+            Some(&FORMAT_6) => record::decode(FORMAT_6, row).map(|(users, tokens, sign_outs, authority)| {
+                Roster { users, tokens, sign_outs, authority, rights: Rights::default() }
+            }),
+            _ => record::decode(FORMAT_10, row),
+        };
+        roster.map_err(|fault| fault.into_error("the list of users", Kind::Corrupt))
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        if self.rights == Rights::default() {
+            return record::encode(FORMAT_6, &(&self.users, &self.tokens, &self.sign_outs, &self.authority));
+        }
+        record::encode(FORMAT_10, self)
     }
 
     /// The secrets that it refers to.
     pub fn secrets(&self) -> impl Iterator<Item = Fingerprint> + '_ {
         let passwords = self.users.values().map(|user| user.password);
-        passwords.chain(self.tokens.values().map(|token| token.secret)).chain(self.authority)
+        let links = self.rights.link_passwords.values().copied();
+        passwords.chain(self.tokens.values().map(|token| token.secret)).chain(self.authority).chain(links)
     }
 
     pub fn user(&self, key: &str) -> Result<&User> {
@@ -143,6 +225,10 @@ impl Roster {
         match change {
             RosterChange::AddUser { key, user } => add("user", &mut self.users, key, user)?,
             RosterChange::ChangeUser { key, password, read_only } => {
+                // Proposed just before the cluster got roles, it may meet a member.
+                if read_only.is_some() && self.rights.roles.contains_key(&key) {
+                    return Err(Error::conflict("the user was just changed: try again"));
+                }
                 let user = self.users.get_mut(&key).ok_or_else(|| unknown("user", &key))?;
                 let wanted = (password.unwrap_or(user.password), read_only.unwrap_or(user.read_only));
                 if wanted != (user.password, user.read_only) {
@@ -180,10 +266,45 @@ impl Roster {
             RosterChange::SetAuthority { secret, replace } => {
                 self.authority = self.authority.filter(|_| !replace).or(Some(secret));
             }
-            RosterChange::Merge(saved) => self.merge(*saved)?,
+            RosterChange::Merge(saved) | RosterChange::MergeWithRights(saved) => self.merge(*saved)?,
             RosterChange::SetLinkMasks(_) => {}
+            RosterChange::AddAccount { key, user, role } => {
+                add("user", &mut self.users, key.clone(), user)?;
+                self.set_role(&key, role)?;
+            }
+            RosterChange::ChangeAccount { key, password, role, keeps_admin } => {
+                if keeps_admin && role != Role::Admin {
+                    self.check_other_admin(&key)?;
+                }
+                let is_new = self.set_role(&key, role)?;
+                self.users.entry(key.clone()).and_modify(|user| {
+                    user.generation = user.generation.wrapping_add(is_new.into());
+                });
+                self.change(RosterChange::ChangeUser { key, password, read_only: None })?;
+            }
+            RosterChange::RemoveAccount { key, keeps_admin } => {
+                if keeps_admin {
+                    self.check_other_admin(&key)?;
+                }
+                let grants = &self.rights.grants;
+                self.tokens
+                    .retain(|name, _| !grants.get(name).is_some_and(|grant| grant.author.is_user(&key)));
+                self.change(RosterChange::RemoveUser { key })?;
+            }
+            RosterChange::GrantToken { key, token, grant } => {
+                self.change(RosterChange::AddToken { key: key.clone(), token })?;
+                self.rights.grants.insert(key, grant);
+            }
+            RosterChange::SetInviter { invitation, author, forget } => {
+                self.rights.inviters.retain(|known, _| !forget.contains(known));
+                self.rights.inviters.insert(invitation, author);
+            }
+            RosterChange::SetLinkPassword { link, password } => {
+                self.rights.link_passwords.insert(link, password);
+            }
         }
         self.tokens.retain(|_, token| token.has_its_user(&self.users));
+        self.drop_unused_rights();
         Ok(())
     }
 
@@ -193,20 +314,27 @@ impl Roster {
                 continue;
             }
             add("user", &mut self.users, key.clone(), user)?;
+            self.rights.roles.extend(saved.rights.roles.remove_entry(&key));
             // Sessions that had ended must not come back with the password that signed them.
             self.sign_outs.extend(saved.sign_outs.remove_entry(&key));
         }
         for (key, mut token) in saved.tokens {
             if let Some((owner, generation)) = &mut token.user {
                 let Some(user) = self.users.get(owner) else { continue };
+                // A member's token must not become that of an admin of the same name.
+                if saved.rights.roles.contains_key(owner) && !self.rights.roles.contains_key(owner) {
+                    continue;
+                }
                 *generation = user.generation;
                 token.read_only |= user.read_only;
             }
             if !self.tokens.contains_key(&key) {
+                self.rights.grants.extend(saved.rights.grants.remove_entry(&key));
                 add("token", &mut self.tokens, key, token)?;
             }
         }
         self.authority = saved.authority.or(self.authority);
+        self.rights.link_passwords.extend(saved.rights.link_passwords);
         Ok(())
     }
 
@@ -272,8 +400,12 @@ impl Family for RosterChange {
     fn check(&self) -> Result<()> {
         let names = match self {
             RosterChange::AddUser { key, user: User { name, .. } }
+            | RosterChange::AddAccount { key, user: User { name, .. }, .. }
+            | RosterChange::GrantToken { key, token: Token { name, .. }, .. }
             | RosterChange::AddToken { key, token: Token { name, .. } } => vec![key, name],
             RosterChange::ChangeUser { key, .. }
+            | RosterChange::ChangeAccount { key, .. }
+            | RosterChange::RemoveAccount { key, .. }
             | RosterChange::RemoveUser { key }
             | RosterChange::RemoveToken { key }
             | RosterChange::SignOut { key, .. }
@@ -283,7 +415,7 @@ impl Family for RosterChange {
             {
                 return Err(Error::invalid(format!("a user can have at most {MAX_ENDED} ended sessions")));
             }
-            RosterChange::Merge(saved) => {
+            RosterChange::Merge(saved) | RosterChange::MergeWithRights(saved) => {
                 let users = saved.users.iter().flat_map(|(key, user)| [key, &user.name]);
                 users.chain(saved.tokens.iter().flat_map(|(key, token)| [key, &token.name])).collect()
             }
@@ -293,6 +425,8 @@ impl Family for RosterChange {
             }
             RosterChange::TokenUsed { .. }
             | RosterChange::SetAuthority { .. }
+            | RosterChange::SetInviter { .. }
+            | RosterChange::SetLinkPassword { .. }
             | RosterChange::SetLinkMasks(_) => Vec::new(),
         };
         match names.iter().all(|name| (1..=MAX_NAME).contains(&name.len())) {
@@ -306,12 +440,27 @@ impl Family for RosterChange {
     fn needs(&self) -> u16 {
         match self {
             RosterChange::Merge(_) | RosterChange::SetLinkMasks(_) => version::CLAIMS,
+            RosterChange::AddAccount { .. }
+            | RosterChange::ChangeAccount { .. }
+            | RosterChange::RemoveAccount { .. }
+            | RosterChange::GrantToken { .. }
+            | RosterChange::SetInviter { .. }
+            | RosterChange::MergeWithRights(_)
+            | RosterChange::SetLinkPassword { .. } => version::ROLES,
             _ => version::USERS,
         }
     }
 
     fn takes_room(&self) -> bool {
-        matches!(self, RosterChange::AddUser { .. } | RosterChange::AddToken { .. } | RosterChange::Merge(_))
+        matches!(
+            self,
+            RosterChange::AddUser { .. }
+                | RosterChange::AddToken { .. }
+                | RosterChange::Merge(_)
+                | RosterChange::AddAccount { .. }
+                | RosterChange::MergeWithRights(_)
+                | RosterChange::GrantToken { .. }
+        )
     }
 
     fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
@@ -320,8 +469,17 @@ impl Family for RosterChange {
             return Ok((Outcome::Done, Vec::new()));
         }
         let mut roster = Roster::decode(draft.get(Table::Meta, ROSTER_KEY)?.as_deref())?;
-        roster.change(self).map_err(Failure::Answer)?;
-        draft.put(Table::Meta, ROSTER_KEY.to_vec(), Some(record::encode(FORMAT_6, &roster)))?;
+        roster.change(self.clone()).map_err(Failure::Answer)?;
+        match self {
+            RosterChange::RemoveAccount { key, .. } => tree::forget_user(draft, &key)?,
+            RosterChange::SetLinkPassword { .. } => {
+                for (link, password) in std::mem::take(&mut roster.rights.link_passwords) {
+                    roster.rights.link_passwords.extend(draft.node(link)?.map(|_| (link, password)));
+                }
+            }
+            _ => {}
+        }
+        draft.put(Table::Meta, ROSTER_KEY.to_vec(), Some(roster.encode()))?;
         Ok((Outcome::Done, vec![Event::TrustChanged]))
     }
 }
@@ -391,6 +549,23 @@ pub(super) mod tests {
         assert_eq!(tokens_after(role(true)), ["b"]);
         assert_eq!(tokens_after(RosterChange::RemoveUser { key: "ann".into() }), ["b"]);
         assert_eq!(after([add_user("ann"), role(true), add_token("a", Some("ann"))]), Err(Kind::Conflict));
+    }
+
+    #[test]
+    fn of_two_admins_who_demote_each_other_one_stays() {
+        let demote = |key: &str, keeps_admin| RosterChange::ChangeAccount {
+            key: key.into(),
+            password: None,
+            role: Role::Member,
+            keeps_admin,
+        };
+        let then = |last| after([add_user("ann"), add_user("bob"), demote("ann", true), last]);
+        assert_eq!(then(demote("bob", true)), Err(Kind::Forbidden));
+        let remove = RosterChange::RemoveAccount { key: "bob".into(), keeps_admin: true };
+        assert_eq!(then(remove), Err(Kind::Forbidden));
+        let roster = then(demote("bob", false)).expect("accepted on a board");
+        assert_eq!((roster.role("bob"), roster.users["bob"].generation), (Some(Role::Member), 1));
+        assert_eq!(Roster::decode(Some(&roster.encode())), Ok(roster));
     }
 
     #[test]

@@ -24,7 +24,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// What every pinfold speaks, and what a cluster speaks whose state does not say otherwise.
 pub const FIRST: u16 = 1;
 /// The highest version that this program speaks.
-pub const SPOKEN: u16 = 10;
+pub const SPOKEN: u16 = 11;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -48,10 +48,12 @@ pub const FILES: u16 = 8;
 pub const PUBLIC: u16 = 9;
 /// From this version on pins and files are separate claims on content.
 pub const CLAIMS: u16 = 10;
+/// From this version on there are roles, scoped tokens, retention per folder, the terms of links, and the audit log.
+pub const ROLES: u16 = 11;
 
 /// Which releases speak which version: from this release (major, minor) on, until the next line. A release that
 /// is not out yet is above the last line and counts as that: it speaks whatever we do.
-const RELEASES: [((u64, u64), u16); 10] = [
+const RELEASES: [((u64, u64), u16); 11] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -62,6 +64,7 @@ const RELEASES: [((u64, u64), u16); 10] = [
     ((0, 9), FILES),
     ((0, 10), PUBLIC),
     ((0, 12), CLAIMS),
+    ((0, 13), ROLES),
 ];
 
 /// What a release speaks at least, by its version (`0.2.1`, `0.3.0-rc1`): all that a joining peer tells of itself.
@@ -191,8 +194,9 @@ mod tests {
             ("0.10.0", 9),
             ("0.11.1", 9),
             ("0.12.0", 10),
-            ("0.99.0+git", 10),
-            ("7.0.0", 10),
+            ("0.13.0", 11),
+            ("0.99.0+git", 11),
+            ("7.0.0", 11),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),
@@ -208,6 +212,7 @@ mod tests {
         assert_eq!(first_release(OWN_KEYS), "0.6.0 or newer");
         assert_eq!(first_release(PUBLIC), "0.10.0 or newer");
         assert_eq!(first_release(CLAIMS), "0.12.0 or newer");
+        assert_eq!(first_release(ROLES), "0.13.0 or newer");
         assert_eq!(["", "0.10.3", "0.11.0", "1.0.0"].map(can_quiesce), [false, false, true, true]);
         assert_eq!(first_release(SPOKEN + 1), "a newer one");
     }

@@ -7,6 +7,13 @@ mod itself;
 #[path = "../support/mod.rs"]
 mod support;
 
+mod access {
+    mod links;
+    mod model;
+    mod roles;
+    mod tokens;
+}
+
 mod commands {
     mod cli_client;
     mod cli_golden;
@@ -45,6 +52,7 @@ mod doors {
     mod security;
     mod shared_links;
     mod slow_clients;
+    mod targets;
     mod uploads_like_kubo;
     mod users;
     mod web_page;

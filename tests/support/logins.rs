@@ -1,6 +1,6 @@
 //! Users and tokens of a test cluster, and requests in their name.
 
-use super::cluster::{ok, pinfold, Peer};
+use super::cluster::{ok, pinfold, Cluster, Peer};
 use super::http::{send, Answer};
 use serde_json::{json, Value};
 use std::io::{BufRead as _, BufReader, ErrorKind, Write as _};
@@ -57,6 +57,30 @@ impl Login {
         send(at.rest(), method, path, &self.0, Some(body.to_string().as_bytes())).expect("an answer")
     }
 
+    /// The status and text of the answer to `GET /path` and the like at the REST API.
+    pub fn ask(&self, at: &Peer, request: &str, body: &str) -> (u16, String) {
+        let (method, path) = request.split_once(' ').expect("a method");
+        let answer = send(at.rest(), method, path, &self.0, Some(body.as_bytes())).expect("an answer");
+        (answer.status, answer.text())
+    }
+
+    /// The JSON of an answer that must be a success.
+    pub fn json(&self, at: &Peer, request: &str, body: &str) -> Value {
+        let (status, text) = self.ask(at, request, body);
+        assert!(status < 300, "{request}: {status} {text}");
+        serde_json::from_str(&text).unwrap_or_default()
+    }
+
+    /// Uploads one file with `POST /add` and this query.
+    pub fn add(&self, at: &Peer, query: &str, name: &str, content: &str) -> (u16, String) {
+        let form = format!("--b\r\nContent-Disposition: form-data; name=\"file\"; filename=\"{name}\"\r\n\r\n{content}\r\n--b--\r\n");
+        self.clone().with("Content-Type", "multipart/form-data; boundary=b").ask(
+            at,
+            &format!("POST /add?stream-channels=false&{query}"),
+            &form,
+        )
+    }
+
     /// Sends the head of a request with a body of this length.
     pub fn begin(&self, to: SocketAddr, request: &str, length: usize) -> TcpStream {
         let headers: String = self.0.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
@@ -85,6 +109,11 @@ impl Login {
         assert!([200, 401].contains(&status), "{status}");
         status == 200
     }
+}
+
+/// One board whose APIs ask other machines for a login.
+pub fn opened() -> Cluster {
+    Cluster::with(1, |_, config| open_to_users(config))
 }
 
 /// Opens every door to users, on the loopback addresses that it has.

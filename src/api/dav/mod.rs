@@ -28,7 +28,6 @@ use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind};
 use pinfold_base::input::path::TreePath;
 use pinfold_cluster::files::Files;
-use std::sync::Arc;
 
 const DRIVE: &str = "/dav";
 const METHODS: &str = "OPTIONS, GET, HEAD, PUT, DELETE, MKCOL, COPY, MOVE, PROPFIND, PROPPATCH, LOCK, UNLOCK";
@@ -75,12 +74,7 @@ pub(super) fn options() -> Response {
     response(StatusCode::OK, &[("dav", "1, 2"), ("ms-author-via", "DAV"), ("allow", METHODS)], String::new())
 }
 
-pub(super) async fn answer(
-    method: &str,
-    files: Files,
-    blocks: pinfold_base::Result<Arc<Blocks>>,
-    call: Call,
-) -> Response {
+pub(super) async fn answer(method: &str, files: Files, call: Call) -> Response {
     let answering = async {
         let root = format!("{}{DRIVE}", call.prefix()?);
         let dav = DavCall { files, path: TreePath::of(call.path.iter().skip(1))?, root, call };
@@ -88,7 +82,7 @@ pub(super) async fn answer(
             dav.files.prepare().await?;
         }
         match method {
-            "GET" => dav.get(blocks?).await,
+            "GET" => dav.get().await,
             "PROPFIND" => dav.find_properties().await,
             "PROPPATCH" => dav.patch_properties().await,
             "PUT" => Box::pin(dav.put()).await,
@@ -113,13 +107,13 @@ pub(super) async fn answer(
 }
 
 impl DavCall {
-    async fn get(self, blocks: Arc<Blocks>) -> Answer {
+    async fn get(self) -> Answer {
         let node = self.files.get(&self.path)?.node;
         if node.is_folder() {
             let hint = "This is a network drive: connect to this address with a file manager or another WebDAV client.\n";
             return Ok(response(StatusCode::OK, &[("content-type", TEXT)], hint.into()));
         }
-        Ok(entries::send(blocks, &node, &self.call).await?)
+        Ok(entries::send(Blocks::of_entry(&self.files, &node)?, &node, &self.call).await?)
     }
 
     /// The `Depth` header; `None` is infinity, which is also the default.

@@ -126,7 +126,7 @@ impl Wish {
             ("quota-used-bytes", Some(_)) => format!("{:014}", entry.size),
             ("quota-available-bytes", Some(folder)) => folder
                 .quota
-                .map(|quota| quota.saturating_sub(entry.size))
+                .map(|quota| quota.saturating_sub(entry.used()))
                 .into_iter()
                 .chain(self.room)
                 .min()?
@@ -187,7 +187,10 @@ fn patches(body: &str) -> Answer<Vec<(String, Option<Setting>)>> {
 impl DavCall {
     pub(super) async fn find_properties(mut self) -> Answer {
         let (mut wish, depth) = (Wish::read(self.body().await?.as_deref())?, self.depth()?);
-        let found = self.files.get(&self.path)?;
+        let mut found = self.files.get(&self.path)?;
+        if wish.named.iter().any(|key| key.ends_with("quota-used-bytes")) {
+            found.node = self.files.with_visible_totals(found.node).await?;
+        }
         wish.is_single = depth == Some(0) || !found.node.is_folder();
         if depth.is_none() && !wish.is_single {
             return Ok(xml::document(StatusCode::FORBIDDEN, "error", "<D:propfind-finite-depth/>"));

@@ -22,6 +22,7 @@ use hyper::header::{self as names, HeaderMap, HeaderValue};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::{percent, raw};
+use pinfold_cluster::files::Files;
 use pinfold_ipfs::unixfs::hash::{CBOR, DAG_CBOR, DAG_JSON, DAG_PB, JSON, RAW};
 use pinfold_ipfs::unixfs::{self, BlockGetter, Node};
 use std::sync::Arc;
@@ -61,16 +62,17 @@ struct Content<'r> {
 }
 
 impl Gateway {
-    pub(super) async fn content(&self, asked: &Asked<'_>) -> Result<Response, Refused> {
+    pub(super) async fn content(&self, files: &Files, asked: &Asked<'_>) -> Result<Response, Refused> {
+        let ipfs = files.ipfs_for(&[asked.path.root.to_string()]).await?;
         let wish = Wish::of(asked.query, asked.headers);
         let cached = asked.headers.get(names::CACHE_CONTROL).and_then(|value| value.to_str().ok());
         let only_here = cached.is_some_and(|value| value.contains("only-if-cached"));
-        let blocks = Blocks::of(&self.ipfs, self.fetch && !only_here, self.limit)?;
+        let blocks = Blocks::of(ipfs.block_reader(self.fetch && !only_here)?, self.limit);
         if only_here && blocks.get(&asked.path.root).await.is_err() {
             let text = format!("{:?} not in local datastore", asked.path.to_string());
             return Err(Refused::new(StatusCode::PRECONDITION_FAILED, &text));
         }
-        let local = Blocks::of(&self.ipfs, false, self.limit)?;
+        let local = Blocks::of(ipfs.block_reader(false)?, self.limit);
         match follow(blocks.clone(), &asked.path).await {
             Ok(found) => Content { asked, wish, blocks, local, found }.answer().await,
             Err(error) if error.kind() == Kind::NotFound && asked.origin.is_some() && wish.form.is_none() => {

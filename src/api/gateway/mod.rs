@@ -23,7 +23,7 @@ mod redirects;
 use super::query::{decode, Query};
 use super::{precise_status, Backend};
 use crate::http::access::AccessFile;
-use crate::http::access_control::{viewer, AccessControl, Who};
+use crate::http::access_control::{principal, AccessControl, Who};
 use crate::http::auth::{Caller, Refusal};
 use crate::http::server::Server;
 use crate::http::{empty, full, is_https, Request, Response, Service};
@@ -37,7 +37,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::{content, percent};
 use pinfold_cluster::Cluster;
 use pinfold_config::{GatewayConfig, HttpListener};
-use pinfold_ipfs::Ipfs;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ const CORS: [(&str, &[&str]); 4] = [
 
 struct Gateway {
     cluster: Cluster,
-    ipfs: Arc<dyn Ipfs>,
+
     access_control: AccessControl,
     hosts: Vec<String>,
     fetch: bool,
@@ -134,7 +134,7 @@ pub(super) async fn start(
     let (access_control, served) = backend.access_control("gateway", http).await?;
     let gateway = Gateway {
         cluster: backend.cluster.clone(),
-        ipfs: backend.ipfs.clone(),
+
         access_control,
         hosts: config.subdomain_hosts.clone(),
         fetch: !config.no_fetch,
@@ -151,7 +151,7 @@ impl Gateway {
         }
         let hosts = ["host", "x-forwarded-host"]
             .map(|name| request.headers().get(name)?.to_str().ok().map(str::to_owned));
-        let files = self.cluster.files().view(viewer(request.extensions()));
+        let files = self.cluster.files().view(principal(request.extensions()));
         for text in hosts.into_iter().chain([decode(uri.path(), false)]).flatten() {
             files
                 .check_named(&text)
@@ -248,7 +248,7 @@ impl Gateway {
             head: request.method() == Method::HEAD,
             origin,
         };
-        let answer = self.content(&asked).await;
+        let answer = self.content(&self.cluster.files().view(principal(request.extensions())), &asked).await;
         let mut response = answer.unwrap_or_else(Refused::response);
         response.headers_mut().insert("ipfs-uri", header(&uri));
         // Other letters do not survive in a header.

@@ -4,7 +4,7 @@ use super::answer::moved;
 use super::host::{self, HostName};
 use super::path::GatewayPath;
 use super::{header, Gateway, Refused};
-use crate::http::access_control::viewer;
+use crate::http::access_control::principal;
 use crate::http::{full, is_https, Request, Response};
 use crate::query::Query;
 use crate::serving::conditions::judge;
@@ -102,7 +102,7 @@ impl Gateway {
             .network()
             .target(ContentPath { root: Root::Ipns(name.to_owned()), names: Vec::new() }, false)
             .await?;
-        self.cluster.files().view(viewer(request.extensions())).check_named(&target.root.to_string())?;
+        self.cluster.files().view(principal(request.extensions())).check_named(&target.root.to_string())?;
         Ok(target)
     }
 

@@ -2,9 +2,10 @@
 //!
 //! 1. the rules for browsers: under which name the API was asked, and which web page asks ([`super::browsers`]),
 //! 2. credentials ([`super::auth`]),
-//! 3. what read-only users and tokens are kept from.
+//! 3. the caller's role.
 //!
-//! What a call asks of its caller is said by [`Who`]; routes have to say it ([`super::routes`]).
+//! What a call asks of its caller is said by [`Who`]; routes have to say it ([`super::routes`]). A request that gets through
+//! carries a [`Principal`], by which the services judge the rest.
 //!
 //! It must never: let somebody do more because of the listener that they came to.
 
@@ -18,32 +19,47 @@ use hyper::{HeaderMap, Method};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
+use pinfold_cluster::Principal;
 use pinfold_config::{Api, Folder, HttpListener, Login};
 use pinfold_state::tree::Viewer;
 use std::sync::Arc;
 
-/// Who may make a call. Each of them may do what those before may.
+/// Who may make a call. Members, guests and tokens for one folder get only as far as [`Who::admits_limited`] says.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Who {
     Anyone,
     /// Whoever has a link, which is in the address and says what it shows.
     Linked,
-    /// Every user, those too who may only read.
+    /// Every user and token.
+    Guest,
+    /// Admins and read-only users, and their tokens.
     Reader,
-    /// Users who may change something.
+    /// Every user and token that may write.
+    Member,
+    /// Admins and members in person, with a password or a session: a token must not create what outlasts it.
+    Person,
+    /// Admins and their tokens.
     Owner,
-    /// The same in person, with a password or a session: a token must not create what outlasts it.
+    /// Admins in person.
     Admin,
     /// Commands of the folder's owner, through its socket.
     Socket,
 }
 
 impl Who {
+    /// Whether the call goes by paths, and so is open to those who see nothing of pins and boards.
+    pub fn admits_limited(self) -> bool {
+        self <= Who::Guest || matches!(self, Who::Member | Who::Person)
+    }
+
     pub fn name(self) -> &'static str {
         match self {
             Who::Anyone => "anyone",
             Who::Linked => "link",
+            Who::Guest => "guest",
             Who::Reader => "reader",
+            Who::Member => "member",
+            Who::Person => "person",
             Who::Owner => "owner",
             Who::Admin => "admin",
             Who::Socket => "socket",
@@ -120,14 +136,25 @@ impl AccessControl {
         if let Err(error) = self.authorise(caller.as_deref(), who, headers, remote).await {
             return Err(Refusal { user: caller.map(|caller| caller.name()), ..error.into() });
         }
-        let viewer = match &caller {
-            Some(caller) => caller.acts_for().map_or(Viewer::Other, Viewer::User),
-            None if remote.is_loopback() && !is_forwarded(headers) => Viewer::Board,
-            None => Viewer::Other,
-        };
-        request.extensions_mut().insert(viewer);
+        let principal = self.principal(caller.as_deref(), headers, remote)?;
+        request.extensions_mut().insert(principal);
         request.body_mut().lease = caller.clone().map(Lease::new);
         Ok(caller)
+    }
+
+    /// On whose behalf the services act for someone who was let in.
+    pub fn principal(
+        &self,
+        caller: Option<&Caller>,
+        headers: &HeaderMap,
+        remote: Remote,
+    ) -> Result<Principal> {
+        let principal = match caller {
+            Some(caller) => caller.principal(&self.readers)?,
+            None if remote.is_loopback() && !is_forwarded(headers) => Principal::board(),
+            None => Principal::admin(Viewer::Other),
+        };
+        Ok(Principal { address: remote.0.map(|address| address.ip()), ..principal })
     }
 
     pub fn requires_login(&self, headers: &HeaderMap, remote: Remote) -> bool {
@@ -167,13 +194,18 @@ impl AccessControl {
         headers: &HeaderMap,
         remote: Remote,
     ) -> Result<()> {
-        if let Some(caller) = caller.filter(|_| who >= Who::Owner) {
-            caller.may_write(&self.readers)?;
+        if let Some(caller) = caller {
+            if !who.admits_limited() {
+                caller.principal(&self.readers)?.check_unlimited()?;
+            }
+            if who >= Who::Member {
+                caller.may_write(&self.readers)?;
+            }
         }
         let refusal = match (who, caller) {
             (Who::Socket, _) if self.auth.is_some() => "only commands on the board itself may do this",
-            (Who::Admin, Some(caller)) if !caller.is_person() => "a token cannot manage users or tokens: use a password",
-            (Who::Admin, None) if !is_peers_user(headers, remote).await => {
+            (Who::Person | Who::Admin, Some(caller)) if !caller.is_person() => "a token cannot manage users or tokens: use a password",
+            (Who::Person | Who::Admin, None) if !is_peers_user(headers, remote).await => {
                 "managing users and tokens requires a login: sign in, or run `pinfold user` on the board, with sudo if it \
                  runs as a service"
             }
@@ -187,6 +219,12 @@ impl AccessControl {
         let auth =
             self.auth.as_ref().ok_or_else(|| Error::forbidden("the folder's socket needs no sign-in"))?;
         auth.check(&Presented::Password { name, password }, remote).await.map_err(Refusal::without_prompt)
+    }
+
+    /// Checks a share link's password, no faster than a user's. The folder's socket needs none.
+    pub async fn check_link_password(&self, hash: &str, given: &str, remote: Remote) -> Result<(), Refusal> {
+        let Some(auth) = &self.auth else { return Ok(()) };
+        auth.link_password(hash, given, remote).await
     }
 
     /// Whether everybody is asked for a password.
@@ -211,7 +249,7 @@ pub async fn is_peers_user(headers: &HeaderMap, remote: Remote) -> bool {
     }
 }
 
-/// As whom a request that was [admitted](AccessControl::admit) uses the file tree.
-pub fn viewer(request: &hyper::http::Extensions) -> Viewer {
-    request.get().cloned().unwrap_or(Viewer::Other)
+/// On whose behalf a request acts. One that was not [admitted](AccessControl::admit) with a login is a stranger's.
+pub fn principal(request: &hyper::http::Extensions) -> Principal {
+    request.get().cloned().unwrap_or_else(Principal::stranger)
 }

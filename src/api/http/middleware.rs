@@ -18,8 +18,8 @@ use hyper::{Method, StatusCode, Uri};
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::value::duration;
 use pinfold_base::types::json;
+use pinfold_cluster::Principal;
 use pinfold_config::RestApiConfig;
-use pinfold_state::tree::Viewer;
 use serde::Serialize;
 use std::sync::Arc;
 
@@ -36,7 +36,7 @@ pub struct Call {
     pub head: bool,
     /// Who asks; `None` without authentication.
     pub caller: Option<Arc<Caller>>,
-    pub viewer: Viewer,
+    pub principal: Principal,
     pub remote: Remote,
     pub https: bool,
     pub body: Body,
@@ -155,7 +155,7 @@ impl Middleware {
         };
         let who = route.map_or(Who::Owner, |route| route.who);
         // Where it leads says who may go there.
-        let who = if redirect.is_some() { who.min(Who::Reader) } else { who };
+        let who = if redirect.is_some() { who.min(Who::Guest) } else { who };
         let caller = match self.access_control.admit(&mut request, who, Some(&Pages { cors, reads })).await {
             Ok(caller) => caller,
             Err(refusal) => {
@@ -231,10 +231,10 @@ async fn respond<A: Routed>(
     }
     let (head, remote) =
         (parts.method == Method::HEAD, parts.extensions.get::<Remote>().copied().unwrap_or(Remote(None)));
-    let viewer = super::access_control::viewer(&parts.extensions);
+    let principal = super::access_control::principal(&parts.extensions);
     api.respond(
         route,
-        Call { path, query, headers: parts.headers, head, caller, viewer, remote, https, body },
+        Call { path, query, headers: parts.headers, head, caller, principal, remote, https, body },
     )
     .await
 }

@@ -17,8 +17,8 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
+use pinfold_cluster::files::PinView;
 use pinfold_cluster::{Cluster, ReplicaSummary};
-use pinfold_state::tree::Tree;
 use pinfold_state::{Pin, PinRequest};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -47,9 +47,9 @@ pub(super) struct Part {
     pub(super) limit: usize,
 }
 
-pub(super) fn request_of(pin: &Pin, id: u64, tree: &Tree) -> Option<PinRequest> {
+pub(super) fn request_of(pin: &Pin, id: u64, pins: &PinView) -> Option<PinRequest> {
     match id {
-        0 => (!pin.only_requested || tree.is_listed_entry(pin) == Ok(true)).then(|| PinRequest::own(pin)),
+        0 => (!pin.only_requested || pins.is_listed_entry(pin)).then(|| PinRequest::own(pin)),
         id => pin.requests.iter().find(|request| request.id == id).cloned(),
     }
 }
@@ -112,7 +112,7 @@ impl Listing {
     /// A page of the list, and how many there are from there on.
     fn page(
         &self,
-        cluster: &Cluster,
+        pins: &PinView,
         before: Option<Timestamp>,
         limit: usize,
     ) -> Result<(usize, Vec<FoundPin>)> {
@@ -130,7 +130,7 @@ impl Listing {
                 found.truncate(whole.map_or(0, |last| last + 1));
                 break;
             }
-            match self.find(cluster, entry)? {
+            match self.find(pins, entry)? {
                 Some(request) => found.push(request),
                 None => gone += 1,
             }
@@ -140,13 +140,12 @@ impl Listing {
     }
 
     /// A request as it is now; `None` when it has ended.
-    fn find(&self, cluster: &Cluster, entry: &Entry) -> Result<Option<FoundPin>> {
+    fn find(&self, pins: &PinView, entry: &Entry) -> Result<Option<FoundPin>> {
         let at = entry.at as usize;
         let cid = Cid::try_from(&self.keys[at..at + usize::from(entry.length)])
             .map_err(|e| Error::internal(format!("the listing contains a damaged CID: {e}")))?;
-        let Some(pin) = cluster.local().find(&cid)? else { return Ok(None) };
-        let own = request_of(&pin, 0, &cluster.local().tree())
-            .filter(|own| own.created.unix_nanos() == entry.created);
+        let Some(pin) = pins.find(&cid)? else { return Ok(None) };
+        let own = request_of(&pin, 0, pins).filter(|own| own.created.unix_nanos() == entry.created);
         let asked = || pin.requests.iter().find(|known| known.created.unix_nanos() == entry.created).cloned();
         Ok(own.or_else(asked).map(|request| FoundPin { pin, request, stand: entry.stand }))
     }
@@ -166,35 +165,35 @@ impl Listings {
     }
 
     /// The page that is wanted, and how many requests there are from there on.
-    pub(super) async fn page(&self, part: Part) -> Result<(usize, Vec<FoundPin>)> {
+    pub(super) async fn page(&self, pins: &PinView, part: Part) -> Result<(usize, Vec<FoundPin>)> {
         let listing = match part.cids.is_empty() {
-            true => self.of_all(&part).await?,
-            false => Arc::new(self.of_some(&part).await?),
+            true => self.of_all(pins, &part).await?,
+            false => Arc::new(Listings::of_some(pins, &part).await?),
         };
-        let cluster = self.cluster.clone();
-        runtime::unblock(move || listing.page(&cluster, part.before, part.limit)).await
+        let pins = pins.clone();
+        runtime::unblock(move || listing.page(&pins, part.before, part.limit)).await
     }
 
-    async fn of_some(&self, part: &Part) -> Result<Listing> {
+    async fn of_some(pins: &PinView, part: &Part) -> Result<Listing> {
         let mut listing = Listing::of(part.wanted.clone(), 0);
         let mut cids = part.cids.clone();
         cids.sort_unstable();
         cids.dedup();
-        let pins = cids.iter().map(|cid| self.cluster.local().find(cid)).collect::<Result<Vec<_>>>()?;
-        let asked = pins.into_iter().flatten().map(|pin| async move {
-            let said = self.cluster.pins().status(&pin.cid, false).await?;
-            let stand = self.cluster.pins().replica_summary(&pin, &said);
+        let found = cids.iter().map(|cid| pins.find(cid)).collect::<Result<Vec<_>>>()?;
+        let asked = found.into_iter().flatten().map(|pin| async move {
+            let said = pins.status(&pin.cid, false).await?;
+            let stand = pins.replica_summary(&pin, &said);
             Ok::<_, Error>((pin, stand))
         });
         let mut asked = futures::stream::iter(asked).buffered(STATUSES_AT_ONCE);
         while let Some((pin, stand)) = asked.next().await.transpose()? {
-            listing.add(&pin.cid, &part.wanted.of(&pin, &self.cluster.local().tree()), stand)?;
+            listing.add(&pin.cid, &part.wanted.of(&pin, pins), stand)?;
         }
         listing.finish();
         Ok(listing)
     }
 
-    async fn of_all(&self, part: &Part) -> Result<Arc<Listing>> {
+    async fn of_all(&self, pins: &PinView, part: &Part) -> Result<Arc<Listing>> {
         let _turn = self.making.lock().await;
         let applied = self.cluster.local().consensus().status().applied;
         let fits = |listing: &&Arc<Listing>| {
@@ -206,11 +205,11 @@ impl Listings {
             return Ok(listing.clone());
         }
         let mut listing = Listing::of(part.wanted.clone(), applied);
-        let (wanted, tree) = (part.wanted.clone(), self.cluster.local().tree());
+        let (wanted, view) = (part.wanted.clone(), pins.clone());
         let make = move |pin: &Pin| {
-            Some((pin.cid, wanted.of(pin, &tree))).filter(|(_, created)| !created.is_empty())
+            Some((pin.cid, wanted.of(pin, &view))).filter(|(_, created)| !created.is_empty())
         };
-        let mut pages = self.cluster.pins().pins_with_standing(make).await?;
+        let mut pages = pins.with_standing(make).await?;
         while let Some(page) = pages.next().await.transpose()? {
             for ((cid, created), stand) in page {
                 listing.add(&cid, &created, stand)?;

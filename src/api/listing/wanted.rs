@@ -2,9 +2,9 @@
 
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::login::composed;
-use pinfold_base::input::path::Name;
+use pinfold_cluster::files::PinView;
 use pinfold_cluster::RequestStatus;
-use pinfold_state::tree::{Lookup as _, Tree, Viewer, ROOT};
+use pinfold_state::tree::Viewer;
 use pinfold_state::Pin;
 use std::collections::BTreeMap;
 
@@ -23,7 +23,7 @@ pub(crate) struct Wanted {
     pub(crate) meta: BTreeMap<String, String>,
     pub(crate) standings: Vec<RequestStatus>,
     pub(crate) after: Option<Timestamp>,
-    /// Also lists the added entries that this viewer may see.
+    /// Also lists the added entries that this viewer may see, so that no other viewer gets the same listing.
     pub(crate) files_of: Option<Viewer>,
     /// Whether the top-level files are listed along with it.
     pub(crate) beside_files: bool,
@@ -52,18 +52,11 @@ impl Wanted {
     }
 
     /// When the wanted requests for a pin were made. Older versions of a name are on no list.
-    pub(super) fn of(&self, pin: &Pin, tree: &Tree) -> Vec<Timestamp> {
-        let shows =
-            |viewer| tree.is_listed_entry(pin) == Ok(true) && tree.shows(pin, viewer).unwrap_or(false);
+    pub(super) fn of(&self, pin: &Pin, pins: &PinView) -> Vec<Timestamp> {
         // Pinning a file does not list it a second time.
-        let has_twin = || {
-            Name::new(&pin.name)
-                .and_then(|name| tree.child(ROOT, &name.key))
-                .is_ok_and(|file| file.is_some_and(|file| file.cid() == Some(pin.cid)))
-        };
-        let is_listed_as_file = self.beside_files && !pin.name.is_empty() && has_twin();
+        let is_listed_as_file = self.beside_files && !pin.name.is_empty() && pins.has_twin(pin);
         let is_own = !pin.only_requested && !is_listed_as_file;
-        let own = (is_own || self.files_of.as_ref().is_some_and(shows))
+        let own = (is_own || self.files_of.is_some() && pins.is_listed_entry(pin))
             .then(|| (&pin.name, &pin.metadata, pin.created()));
         let in_force = pin.requests.iter().filter(|request| !request.is_replaced());
         let asked = in_force.map(|request| (&request.name, &request.metadata, request.created));

@@ -9,7 +9,7 @@ mod table;
 pub use table::documentation;
 
 use super::Backend;
-use crate::http::access_control::{AccessControl, Who};
+use crate::http::access_control::{principal, AccessControl, Who};
 use crate::http::server::Server;
 use crate::http::{empty, full, Request, Response, Service};
 use async_trait::async_trait;
@@ -21,10 +21,11 @@ use pinfold_base::meter::Timing;
 use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::ConsensusHealth;
 use pinfold_cluster::{Cluster, ContentHealth, ScrubStatus};
+use pinfold_cluster::{Principal, TreeTotals};
 use pinfold_config::{HttpListener, MetricsSection};
 use pinfold_ipfs::embedded::bitswap;
 use pinfold_ipfs::{Ipfs, RepoStat};
-use pinfold_state::tree::{Lookup as _, Node, REMOVED, ROOT};
+use pinfold_state::tree::Viewer;
 use pinfold_tracker::{Status, StatusFilter};
 use std::fmt::Write as _;
 use std::sync::Arc;
@@ -42,8 +43,7 @@ const ROWS: usize = 5_000;
 /// What a scrape sees.
 struct Reading {
     pins: u64,
-    files: Option<Node>,
-    removed: Option<Node>,
+    tree: Option<TreeTotals>,
     queued: usize,
     pinning: usize,
     free: Option<u64>,
@@ -90,7 +90,7 @@ struct Known {
 
 struct Metrics {
     cluster: Cluster,
-    ipfs: Arc<dyn Ipfs>,
+
     access_control: AccessControl,
     interval: Duration,
     measured: Arc<Measured>,
@@ -105,7 +105,7 @@ pub(super) async fn start(
     let (access_control, served) = backend.access_control("metrics for Prometheus", http).await?;
     let metrics = Metrics {
         cluster: backend.cluster.clone(),
-        ipfs: backend.ipfs.clone(),
+
         access_control,
         interval: config.reporting_interval,
         measured: Arc::default(),
@@ -114,21 +114,20 @@ pub(super) async fn start(
 }
 
 impl Metrics {
-    async fn read(&self) -> Reading {
+    async fn read(&self, ipfs: &dyn Ipfs) -> Reading {
         let (slow, store) =
-            futures::join!(self.slow(), runtime::timeout(PATIENCE, "the IPFS node", self.ipfs.repo_stat()));
+            futures::join!(self.slow(), runtime::timeout(PATIENCE, "the IPFS node", ipfs.repo_stat()));
         let (queued, pinning) = self.cluster.local().under_way();
         Reading {
             pins: self.cluster.local().count(),
-            files: self.cluster.local().tree().area(ROOT).ok(),
-            removed: self.cluster.local().tree().area(REMOVED).ok(),
+            tree: self.cluster.local().tree_totals().ok(),
             queued,
             pinning,
             free: self.cluster.metrics().free_space(),
             consensus: self.cluster.health().consensus_health(),
             leads: leads(&self.cluster),
             store: store.ok(),
-            bitswap: self.ipfs.embedded().map(|node| node.bitswap().stats()),
+            bitswap: ipfs.embedded().map(|node| node.bitswap().stats()),
             process: process(),
             slow,
         }
@@ -174,7 +173,7 @@ async fn measure(cluster: Cluster, interval: Duration, measured: Arc<Measured>) 
 impl Slow {
     async fn measure(cluster: &Cluster) -> Result<Slow> {
         let content = match leads(cluster) {
-            true => Some(cluster.health().content_health().await?),
+            true => Some(cluster.health().content_health_for(&Principal::admin(Viewer::Other)).await?),
             false => None,
         };
         let mut rows = cluster.local().rows_here(StatusFilter::parse("pinned,pin_error")?);
@@ -267,7 +266,12 @@ impl Service for Metrics {
         }
         match (request.method(), request.uri().path()) {
             (&Method::GET | &Method::HEAD, "/metrics") => {
-                let mut response = Response::new(full(text(&self.read().await)));
+                let ipfs =
+                    match self.cluster.files().view(principal(request.extensions())).ipfs_for(&[]).await {
+                        Ok(ipfs) => ipfs,
+                        Err(error) => return self.failure(&error),
+                    };
+                let mut response = Response::new(full(text(&self.read(&*ipfs).await)));
                 response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static(TEXT));
                 response
             }

@@ -135,12 +135,12 @@ pub(super) static TABLE: &[Metric] = &[
         "Time of durable log writes: how fast this board's disk is.",
         &meter::LOG_FLUSHES,
     ),
-    gauge("pinfold_files", "Files in the file tree.", |r| number(r.files.as_ref()?.files())),
-    gauge("pinfold_files_bytes", "Their size, in one copy.", |r| number(r.files.as_ref()?.size)),
+    gauge("pinfold_files", "Files in the file tree.", |r| number(r.tree.as_ref()?.files)),
+    gauge("pinfold_files_bytes", "Their size, in one copy.", |r| number(r.tree.as_ref()?.bytes)),
     gauge(
         "pinfold_removed_bytes",
         "Size of the removed files and older versions that can still be restored.",
-        |r| number(r.removed.as_ref()?.size),
+        |r| number(r.tree.as_ref()?.removed_bytes),
     ),
     gauge("pinfold_pins_lost", "Pins that no reachable board holds. Reported by the leader only.", |r| {
         number(r.slow.as_ref()?.content.as_ref()?.lost.count)

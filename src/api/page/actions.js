@@ -4,6 +4,7 @@ import { ask, at, button, changed, escaped, items, latest, make, number, order, 
 import { attempt, field, showForm, toast } from "./controls.js";
 import { share } from "./links.js";
 import { named } from "./names.js";
+import { isLimited } from "./roles.js";
 import { showSettings } from "./settings.js";
 import { showVersions } from "./versions.js";
 
@@ -20,13 +21,13 @@ export function choices(entry, writable, isOpen = false) {
   const change = (text, run) => writable && { text, run, changes: true };
   return [
     { text: "Download", run: () => download(entry) },
-    path.length && change("Share", () => share({ file: path }, nameOf(entry))),
+    path.length && change("Share", () => share({ file: path, isFolder }, nameOf(entry))),
     !isOpen && change("Rename", () => rename(entry)),
     !isOpen && change("Move", () => move([entry])),
     !isOpen && { text: "Copy", run: () => move([entry], "copy"), changes: true },
     !isOpen && { text: "Versions", run: () => showVersions(path) },
     isFolder && change("Go back in time", () => rewind(entry)),
-    isFolder && change("Settings", () => attempt(() => showSettings(path))),
+    isFolder && (path.length || !isLimited()) && change("Settings", () => attempt(() => showSettings(path))),
     !isOpen && change("Remove", () => remove([entry])),
   ].filter(Boolean);
 }
@@ -115,7 +116,7 @@ export function remove(entries) {
 }
 
 function rewind(entry) {
-  const words = make("p", { textContent: "What was removed or replaced since then comes back. What was added since goes to Removed. Moves are not undone." });
+  const words = make("p", { textContent: "What was removed or replaced since then comes back, and moves are undone. What was added since goes to Removed." });
   showForm(["Take ", named(nameOf(entry)), " back in time"], "Go back", [field("To", { name: "to", type: "datetime-local" }), words], async ({ to }) => {
     const { restored, removed } = await ask(`${route("rewind", entry.path)}?to=${new Date(to).toISOString()}`, "POST");
     toast(`${number(restored)} restored, ${number(removed)} moved to Removed.`);

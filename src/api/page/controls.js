@@ -127,7 +127,9 @@ function copied(node) {
 
 /** A sentence of the server, its commands as such. */
 export function sentence(text, className = "") {
-  const parts = text.split("`").map((part, place) => (place % 2 ? make("code", {}, named(part)) : named(part)));
+  // The spaces around a command are no part of a name, and get no mark.
+  const words = (part) => part.split(/(^ | $)/).map((piece, place) => (place % 2 ? piece : named(piece)));
+  const parts = text.split("`").flatMap((part, place) => (place % 2 ? make("code", {}, named(part)) : words(part)));
   return make("p", { className }, ...parts);
 }
 

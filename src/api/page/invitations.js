@@ -2,6 +2,7 @@
 
 import { ask, at, make, moment, renewLines } from "./common.js";
 import { command, sentence } from "./controls.js";
+import { plain } from "./names.js";
 
 const boards = (count, witness) => (witness ? (count === 1 ? "1 witness" : `${count} witnesses`) : count === 1 ? "1 board" : `${count} boards`);
 
@@ -13,7 +14,7 @@ export async function showInvitations() {
   renewLines(at("invitations").querySelector("ul"), open, (one) => one.id, (one) => {
     const free = one.boards - one.guests.length;
     const withdraw = make("button", { type: "button", className: "changes", textContent: "Withdraw", ariaLabel: `Withdraw the invitation for ${boards(free, one.witness)} until ${moment(one.until)}` });
-    const line = make("li", { className: "row" }, make("span", { className: "name", textContent: `For ${boards(free, one.witness)}, until ${moment(one.until)}` }), withdraw);
+    const line = make("li", { className: "row" }, make("span", { className: "name", textContent: `For ${boards(free, one.witness)}, until ${moment(one.until)}${one.by ? `, by ${plain(one.by)}` : ""}` }), withdraw);
     withdraw.addEventListener("click", async () => {
       try {
         await ask(`invitations/${one.id}`, "DELETE");

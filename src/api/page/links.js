@@ -1,10 +1,11 @@
 // Links to give away: whoever has one sees one thing, and nothing else.
 
-import { ask, at, button, escaped, make, moment, renewLines } from "./common.js";
-import { agreed, attempt, choice, command, sentence } from "./controls.js";
+import { ask, at, button, bytes, make, moment, renewLines } from "./common.js";
+import { agreed, attempt, choice, command, field, sentence } from "./controls.js";
 import { named, plain } from "./names.js";
 
-const LIVES = [["24h", "a day"], ["168h", "a week"], ["720h", "30 days"], ["8760h", "a year"]];
+const LIVES = [["24h", "a day"], ["168h", "a week"], ["720h", "30 days"], ["8760h", "a year"], ["", "until a date"]];
+const GB = 1e9;
 /** Where only this machine finds the page. */
 const HERE = /^(localhost|127\..*|\[::1\])$/;
 
@@ -12,7 +13,8 @@ const addressOf = (link) => (HERE.test(location.hostname) && link.url) || new UR
 
 function line(link, run) {
   const name = [link.name || link.cid, link.inside].filter(Boolean).join("/");
-  const about = `${link.follows ? "Follows changes" : "As it was when shared"}, until ${moment(link.until)}`;
+  const kind = link.upload !== undefined ? `For uploads, ${bytes(link.upload)} left` : link.follows ? "Follows changes" : "As it was when shared";
+  const about = [`${kind}, until ${moment(link.until)}`, link.password && "with a password", link.by && `by ${plain(link.by)}`].filter(Boolean).join(" · ");
   return make("li", {}, make("div", { className: "row described" },
     make("span", { className: "name" }, named(name), make("span", { className: "quiet", textContent: about })),
     button("Revoke", () => run(() => ask(`links/${link.id}`, "DELETE")), { ariaLabel: `Revoke the link to ${plain(name)}` })),
@@ -32,7 +34,7 @@ export async function showLinks() {
 }
 
 /** Makes and revokes links to a `file` of the tree, given as its names, or to the pin of a `cid`. */
-export function share({ file, cid }, name) {
+export function share({ file, cid, isFolder }, name) {
   const list = make("ul");
   const said = make("div", { ariaLive: "polite" });
   const tried = async (run) => {
@@ -49,10 +51,23 @@ export function share({ file, cid }, name) {
     }
   };
   const life = choice("Valid for", "for", LIVES, "168h");
-  const follow = choice("It shows", "follow", [[true, "whatever has this name"], [false, "this version, even after a change"]], true);
-  const what = () => (file ? `file=${escaped(file.join("/"))}&follow=${follow.lastChild.value}` : new URLSearchParams({ path: cid, name }));
-  const give = button("Make a link", () => tried(() => ask(`links?${what()}&for=${life.lastChild.value}`, "POST")), { className: "main" });
-  const words = "Whoever has the link sees this and nothing else, without a password.";
+  const until = field("Last day", { type: "date" });
+  const uploads = isFolder ? [["upload", "nothing: visitors upload files"]] : [];
+  const follow = choice("It shows", "follow", [[true, "the latest version, also after a rename"], [false, "this version, even after a change"], ...uploads], true);
+  const limit = field("Accept up to this many GB", { type: "number", min: 0, step: "any", value: 1 });
+  const password = field("Password (empty for none)", { type: "password", required: false, minLength: 8, autocomplete: "new-password" });
+  const value = (label) => label.lastChild.value;
+  const adjust = () => { [until.hidden, limit.hidden] = [value(life) !== "", value(follow) !== "upload"]; };
+  const create = () => {
+    if ([until, limit, password].some((label) => !label.hidden && !label.lastChild.reportValidity())) return null;
+    const terms = { ...(!until.hidden && { until: new Date(`${value(until)}T23:59:59`) }), ...(!limit.hidden && { upload: Math.round(value(limit) * GB) }),
+      ...(value(password) && { password: value(password) }) };
+    const what = file ? { file: file.join("/"), follow: value(follow) !== "false" } : { path: cid, name };
+    return ask("links", "POST", JSON.stringify({ ...what, ...terms, ...(until.hidden && { for: value(life) }) }));
+  };
+  const give = button("Make a link", () => tried(create), { className: "main" });
+  const fields = make("div", { className: "fields", onchange: adjust }, life, until, ...(file ? [follow, limit] : []), password, give);
+  adjust();
   tried(() => {});
-  return agreed(["Share ", named(name)], "", words, make("div", { className: "fields" }, life, ...(file ? [follow] : []), give), said, list);
+  return agreed(["Share ", named(name)], "", "Whoever has the link gets to this and nothing else, without signing in.", fields, said, list);
 }

@@ -7,10 +7,11 @@ import { prepareFiles, showFiles } from "./files.js";
 import { prepareInviting, showInvitations } from "./invitations.js";
 import { showLinks } from "./links.js";
 import { prepareMachine } from "./machine.js";
-import { preparePeople, showPeople } from "./people.js";
+import { preparePeople, showPeople, showTokens } from "./people.js";
 import { offerPins, preparePins, renewPins } from "./pins.js";
 import { here, openPlace } from "./places.js";
 import { prepareRemoved, showRemoved } from "./removed.js";
+import { applyRole, isLimited } from "./roles.js";
 import { enter } from "./session.js";
 import { chosen, dropped, upload } from "./uploads.js";
 import { prepareViewer } from "./viewer.js";
@@ -19,7 +20,7 @@ const RENEWED_EVERY = 30_000;
 /** Much may happen at once: it is looked at so long after the first of it, in milliseconds. */
 const GATHERED = 1_000;
 
-const PLACES = { files: showFiles, shared: showLinks, removed: showRemoved, pins: renewPins, boards: () => { showInvitations(); showPeople(); } };
+const PLACES = { files: showFiles, shared: showLinks, removed: showRemoved, pins: renewPins, tokens: showTokens, boards: () => { showInvitations(); showPeople(); } };
 const showPlace = () => PLACES[here().place]();
 
 let overview = null;
@@ -28,7 +29,7 @@ let overview = null;
 function renew() {
   if (document.hidden) return;
   showPlace();
-  overview ??= showOverview().then(offerPins).finally(() => { overview = null; });
+  if (!isLimited()) overview ??= showOverview().then(offerPins).finally(() => { overview = null; });
 }
 
 let news = null;
@@ -77,6 +78,7 @@ document.addEventListener("drop", async (event) => {
 
 const visitor = await enter();
 if (visitor) {
+  applyRole(visitor);
   preparePeople(visitor);
   prepareMachine(visitor);
   document.addEventListener("visibilitychange", () => { listen(); renew(); });

@@ -1,4 +1,4 @@
-// Where somebody is: `#/files/Fotos/2024`, `#/shared`, `#/removed`, `#/pins` or `#/boards`.
+// Where somebody is: `#/files/Fotos/2024`, `#/shared`, `#/removed`, `#/pins`, `#/boards` or `#/tokens`.
 
 import { at } from "./common.js";
 

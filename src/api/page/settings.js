@@ -1,10 +1,13 @@
-// A folder's copies and public mark, and for a top-level folder its quota and who may use it.
+// A folder's copies, time in Removed and public mark, and for a top-level folder its quota and who may use it.
 
 import { ask, changed, route } from "./common.js";
 import { choice, field, showForm } from "./controls.js";
 import { named } from "./names.js";
+import { isLimited } from "./roles.js";
 
 const GB = 1e9;
+const DAY = 86_400;
+const UNITS = { copies: 1, quota: GB, keep: DAY };
 const RIGHTS = [["none", "No access"], ["read", "May look"], ["write", "May change"]];
 
 /** As the board compares users' names. */
@@ -13,29 +16,32 @@ const folded = (name) => name.toLowerCase().normalize();
 export async function showSettings(path) {
   const address = route("files", path);
   const [folder, { members }, everyone, visitor] = await Promise.all(
-    [ask(`${address}?format=stat`), ask("health/consensus"), ask("users").catch(() => []), ask("session")]);
+    [ask(`${address}?format=stat`), isLimited() ? { members: [] } : ask("health/consensus"), ask("users").catch(() => []), ask("session")]);
   const access = folder.access ?? { owner: visitor.user && folded(visitor.user), users: {}, others: "write" };
-  const users = path.length === 1 ? everyone.filter(({ name }) => folded(name) !== access.owner) : [];
+  // A member gets no list of users, and keeps those that the folder names.
+  const known = everyone.length ? everyone : Object.keys(access.users).map((name) => ({ name }));
+  const users = path.length === 1 ? known.filter(({ name }) => folded(name) !== access.owner) : [];
   const most = Math.max(folder.copies, members.filter(({ role }) => role !== "witness").length);
   const counts = Array.from({ length: most }, (_, n) => [n + 1, n ? `${n + 1} boards` : "1 board"]);
-  const fields = [choice("Kept on", "copies", [[-1, "Every board"], ...counts, ["", "As many as the folder above"]], folder.copies)];
-  if (path.length === 1) {
+  const fields = isLimited() ? [] : [choice("Kept on", "copies", [[-1, "Every board"], ...counts, ["", "As many as the folder above"]], folder.copies)];
+  fields.push(field("Days in Removed (empty for as many as the folder above)", { name: "keep", type: "number", min: 0, step: "any", required: false, value: folder.keep / DAY }));
+  if (path.length === 1 && !isLimited()) {
     fields.push(field("Quota in GB (empty for none)", { name: "quota", type: "number", min: 0, step: "any", required: false, value: folder.quota === undefined ? "" : folder.quota / GB }));
   }
-  if (path.length === 1 && everyone.length) {
+  if (path.length === 1 && (everyone.length || (isLimited() && folder.access))) {
     const own = (name) => (Object.hasOwn(access.users, folded(name)) ? access.users[folded(name)] : "");
     fields.push(...users.map(({ name }, n) => choice(named(name), `user${n}`, [["", "Like everyone else"], ...RIGHTS], own(name))));
     fields.push(choice("Everyone else", "others", RIGHTS, access.others));
   }
-  if (path.length && (folder.public || members.some((board) => board.public?.scope === "marked"))) {
+  if (path.length && !isLimited() && (folder.public || members.some((board) => board.public?.scope === "marked"))) {
     fields.push(choice("Public IPFS network", "public", [["", "Not shared"], ["yes", "Anyone can fetch it"]], folder.public ? "yes" : ""));
   }
   const before = Object.fromEntries(fields.map(({ lastChild }) => [lastChild.name, lastChild.value]));
   showForm(["Settings of ", named(path.at(-1) ?? "Files")], "Save", fields, async (values) => {
     const patch = {};
     for (const key of Object.keys(values).filter((key) => values[key] !== before[key])) {
-      if (key === "copies" || key === "quota") {
-        patch[key] = values[key] === "" ? null : Math.round(values[key] * (key === "quota" ? GB : 1));
+      if (Object.hasOwn(UNITS, key)) {
+        patch[key] = values[key] === "" ? null : Math.round(values[key] * UNITS[key]);
       } else if (key === "public") {
         patch.public = values.public === "yes";
       } else {

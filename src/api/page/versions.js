@@ -4,6 +4,8 @@ import { ask, at, bytes, changed, make, moment, route } from "./common.js";
 import { agreed, sentence } from "./controls.js";
 import { named } from "./names.js";
 import { browse } from "./browse.js";
+import { isLimited } from "./roles.js";
+import { viewFiles } from "./viewer.js";
 
 /** Shows the versions of a path, given as its names. */
 export function showVersions(names) {
@@ -35,7 +37,8 @@ export function showVersions(names) {
     };
     const open = button(when, "link name", () => {
       at("question").close();
-      browse(version.cid, [], name);
+      if (isLimited()) viewFiles([{ name, source: `${route("files", names)}?version=${version.cid}` }], 0);
+      else browse(version.cid, [], name);
     });
     const state = version.replaced ? [
       button("Go back to it", "changes", () => act(version, "POST")),

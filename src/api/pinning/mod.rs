@@ -27,6 +27,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context, Error, Kind, Result};
 use pinfold_base::input::text;
 use pinfold_base::types::GlobalPinInfo;
+use pinfold_cluster::files::PinView;
 use pinfold_cluster::{Cluster, PinOptions, RequestStatus};
 use pinfold_config::{HttpListener, RestApiConfig};
 use pinfold_state::{Pin, PinRequest, RequestId};
@@ -49,7 +50,7 @@ pub(super) static ROUTES: LazyLock<Routes<Pinning>> = LazyLock::new(|| {
         POST "/pins" Owner IpfsCluster Holders "Adds a pin request.",
             |api, call| api.add(call, None).await;
         GET "/pins/ID" Reader IpfsCluster Holders "One pin request.",
-            |api, call| api.one(named(call.word(1))?).await;
+            |api, call| api.one(&call).await;
         POST "/pins/ID" Owner IpfsCluster Holders "Replaces a pin request.",
             |api, call| {
                 let instead_of = named(call.word(1))?;
@@ -63,7 +64,7 @@ pub(super) static ROUTES: LazyLock<Routes<Pinning>> = LazyLock::new(|| {
                 *response.status_mut() = StatusCode::NO_CONTENT;
                 Ok(response)
             };
-        POST "/token" Reader IpfsCluster AllPeers "Issues a token for the user; `expire-in` limits its life.",
+        POST "/token" Guest IpfsCluster AllPeers "Issues a token for the user; `expire-in` limits its life.",
             |api, call| api.middleware.token(&call);
     }
 });
@@ -153,17 +154,23 @@ impl Wanted {
 }
 
 impl Pinning {
+    fn pins(&self, call: &Call) -> Result<PinView> {
+        self.cluster.files().view(call.principal.clone()).pins()
+    }
+
     async fn list(&self, call: &Call) -> Result<Response> {
+        let pins = self.pins(call)?;
         let mut part = filter::parse(&call.query)?;
-        part.wanted.files_of = Some(call.viewer.clone());
-        let (count, found) = self.listings.page(part).await?;
-        let shown = |found: FoundPin| self.shown(&found.pin, found.request, found.stand.standing, None);
+        part.wanted.files_of = Some(call.principal.viewer.clone());
+        let (count, found) = self.listings.page(&pins, part).await?;
+        let shown =
+            |found: FoundPin| Pinning::shown(&pins, &found.pin, found.request, found.stand.standing, None);
         let results = found.into_iter().map(shown);
         middleware::json(StatusCode::OK, &Page { count, results: results.collect() })
     }
 
     async fn remove(&self, call: &Call) -> Result<Response> {
-        self.cluster.files().view(call.viewer.clone()).end_request(named(call.word(1))?).await?;
+        self.cluster.files().view(call.principal.clone()).end_request(named(call.word(1))?).await?;
         let mut response = Response::new(empty());
         *response.status_mut() = StatusCode::ACCEPTED;
         response.headers_mut().insert(CONTENT_TYPE, JSON);
@@ -171,25 +178,29 @@ impl Pinning {
     }
 
     async fn add(&self, call: Call, instead_of: Option<RequestId>) -> Result<Response> {
+        let pins = self.pins(&call)?;
         let (cid, options) = Wanted::read(call.body).await?;
         let (pin, request) =
-            self.cluster.files().view(call.viewer).request(cid, &options, instead_of).await?;
+            self.cluster.files().view(call.principal).request(cid, &options, instead_of).await?;
         // Whether it is there already, the client asks by the id.
-        middleware::json(StatusCode::ACCEPTED, &self.shown(&pin, request, RequestStatus::Queued, None))
+        middleware::json(
+            StatusCode::ACCEPTED,
+            &Pinning::shown(&pins, &pin, request, RequestStatus::Queued, None),
+        )
     }
 
-    async fn one(&self, which: RequestId) -> Result<Response> {
-        let said = self.cluster.pins().status(&which.cid, false).await?;
+    async fn one(&self, call: &Call) -> Result<Response> {
+        let (pins, which) = (self.pins(call)?, named(call.word(1))?);
+        let said = pins.status(&which.cid, false).await?;
         // After the question: what the answer is about is the pin as it is now.
-        let pin = self.cluster.local().allocation(&which.cid).await?;
-        let request = request_of(&pin, which.id, &self.cluster.local().tree())
-            .ok_or_else(|| Error::not_found("no such request"))?;
-        let standing = self.cluster.pins().replica_summary(&pin, &said).standing;
-        middleware::json(StatusCode::OK, &self.shown(&pin, request, standing, Some(&said)))
+        let pin = pins.get(&which.cid).await?;
+        let request = request_of(&pin, which.id, &pins).ok_or_else(|| Error::not_found("no such request"))?;
+        let standing = pins.replica_summary(&pin, &said).standing;
+        middleware::json(StatusCode::OK, &Pinning::shown(&pins, &pin, request, standing, Some(&said)))
     }
 
     fn shown(
-        &self,
+        pins: &PinView,
         pin: &Pin,
         request: PinRequest,
         status: RequestStatus,
@@ -198,7 +209,7 @@ impl Pinning {
         let faults =
             said.into_iter().flat_map(|said| said.peer_map.values()).filter(|on| !on.error.is_empty());
         let faults: Vec<String> = faults.map(|on| format!("{}: {}", on.peername, on.error)).collect();
-        let mut delegates = self.cluster.pins().ipfs_addresses(pin);
+        let mut delegates = pins.ipfs_addresses(pin);
         delegates.truncate(MAX_DELEGATES);
         PinStatus {
             requestid: RequestId { cid: pin.cid, id: request.id }.to_string(),
@@ -263,7 +274,7 @@ impl Routed for Pinning {
     }
 
     async fn respond(&self, route: &Route<Pinning>, call: Call) -> Result<Response> {
-        let files = self.cluster.files().view(call.viewer.clone());
+        let files = self.cluster.files().view(call.principal.clone());
         call.words().try_for_each(|word| files.check_named(word))?;
         let is_pin = call.word(0) == "pins";
         (route.answer)(self, call).await.map_err(|error| match error.kind() {

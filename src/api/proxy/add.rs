@@ -79,6 +79,7 @@ impl Proxy {
         let streamed = call.query.flag("stream-channels", true)?;
         let silent = call.query.flag("silent", false)?;
         let wrap = options.wrap;
+        let files = self.files(&call);
         let upload =
             upload(&call.parts.headers, call.body).map_err(|e| e.context("error reading request"))?;
         let roots = Roots::default();
@@ -91,7 +92,7 @@ impl Proxy {
             })
             .boxed();
         let warning = Warning::default();
-        let added = warning.watch(self.cluster.files().add(options, upload).await?);
+        let added = warning.watch(files.add(options, upload).await?);
         let lines = added.filter_map(move |line| {
             let shown = match silent {
                 true => line.err().map(Err),

@@ -20,7 +20,7 @@ use hyper::header::CONTENT_TYPE;
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_cluster::Cluster;
+use pinfold_cluster::files::PinView;
 use pinfold_ipfs::car;
 use serde_json::Value;
 use smol::lock::RwLockReadGuardArc;
@@ -34,7 +34,8 @@ const MAX_WORDS: usize = 16;
 impl Proxy {
     pub(super) async fn import(&self, call: ProxyCall) -> Result<Response> {
         let Origin::Kubo(kubo, _) = &self.origin else { return Ok(self.pass(call.into_request()?).await) };
-        let turn = self.cluster.pins().hold_collections()?;
+        let pins = self.files(&call).pins()?;
+        let turn = pins.hold_collections()?;
         let ProxyCall { mut parts, body, .. } = call;
         parts.uri = with_option(&parts.uri, "pin-roots", "false")?;
         // The daemon's lines are read here.
@@ -65,7 +66,7 @@ impl Proxy {
             roots: Vec::new(),
             words: Vec::new(),
             kubo: kubo.clone(),
-            cluster: self.cluster.clone(),
+            pins,
             _turn: turn,
         };
         let lines = stream::try_unfold(import, |mut import| async move {
@@ -82,7 +83,7 @@ struct Import {
     roots: Vec<Cid>,
     words: Vec<Value>,
     kubo: Arc<Forward>,
-    cluster: Cluster,
+    pins: PinView,
     /// Keeps what is to be pinned from collections until it is.
     _turn: RwLockReadGuardArc<()>,
 }
@@ -100,7 +101,7 @@ impl Import {
             self.words.reverse();
         }
         if let Some(root) = self.roots.pop() {
-            let pinned = pin(&self.kubo, &self.cluster, &root).await;
+            let pinned = pin(&self.kubo, &self.pins, &root).await;
             let line = serde_json::to_value(Line::Root(Root::new(&root, pinned)));
             return line.map(Some).map_err(|e| Error::internal(format!("cannot report a root: {e}")));
         }
@@ -109,7 +110,7 @@ impl Import {
 }
 
 /// Pins a root in the cluster, if the daemon has all of it.
-async fn pin(kubo: &Forward, cluster: &Cluster, root: &Cid) -> Result<()> {
+async fn pin(kubo: &Forward, pins: &PinView, root: &Cid) -> Result<()> {
     let response = kubo.post(format!("/api/v0/dag/stat?arg={root}&progress=false&offline=true")).await?;
     let whole = response.status() == StatusCode::OK;
     let mut lines = Lines::of(response.into_body());
@@ -118,7 +119,7 @@ async fn pin(kubo: &Forward, cluster: &Cluster, root: &Cid) -> Result<()> {
             return Err(Error::ipfs(said["Message"].as_str().unwrap_or("some blocks are missing")));
         }
     }
-    cluster.pins().pin_what_came_here(*root).await.map(drop)
+    pins.pin_what_came_here(*root).await.map(drop)
 }
 
 /// The roots that the archives of a form name, each once.

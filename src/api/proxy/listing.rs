@@ -17,7 +17,8 @@ use futures::StreamExt;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content;
 use pinfold_base::types::json;
-use pinfold_cluster::{Cluster, Holding};
+use pinfold_cluster::files::PinView;
+use pinfold_cluster::Holding;
 use pinfold_state::{Pin, PinMode};
 use pinfold_tracker::StatusFilter;
 use serde::Serialize;
@@ -122,16 +123,12 @@ impl Proxy {
             let keys = found.into_iter().map(|line| (line.cid, line.key)).collect();
             return words::answer(&Keys { keys });
         }
-        let pins = match call.composite {
-            true => self.kept().await?,
-            false => self.cluster.local().allocations(),
-        };
         let files = self.files(call);
+        let pins = if call.composite { kept(files.pins()?).await? } else { files.pins()?.all() };
         let pins = pins.filter(move |pin| {
             let named = |pin: &Pin| part.as_ref().is_none_or(|part| pin.name.contains(part));
-            let listed = pin.as_ref().map_or(true, |pin| {
-                wanted.matches(pin) && named(pin) && files.is_pinned(pin) && files.shows(pin)
-            });
+            let listed =
+                pin.as_ref().map_or(true, |pin| wanted.matches(pin) && named(pin) && files.is_pinned(pin));
             std::future::ready(listed)
         });
         match streamed {
@@ -148,10 +145,9 @@ impl Proxy {
         };
         // Its last words are what clients go by.
         let not_pinned = || Error::not_found(format!("Error: path '{text}' is not pinned"));
-        let pin = self.cluster.local().find(&cid)?.filter(|pin| files.is_pinned(pin));
+        let pin = files.pins()?.find(&cid)?.filter(|pin| files.is_pinned(pin));
         if let Some(pin) = pin.as_ref().filter(|pin| wanted.matches(pin)) {
-            if call.composite && !matches!(self.cluster.pins().holding(&cid).await?, Some((_, Holding::Held)))
-            {
+            if call.composite && !matches!(files.pins()?.holding(&cid).await?, Some((_, Holding::Held))) {
                 return Err(not_pinned());
             }
             return Ok(show.line(pin));
@@ -163,27 +159,26 @@ impl Proxy {
         let root = self.pinned_through(&cid, files).await?.ok_or_else(not_pinned)?;
         Ok(show.below(&cid, &root))
     }
-
-    /// The pins that are kept, by the word of their holders.
-    async fn kept(&self) -> Result<BoxStream<'static, Result<Pin>>> {
-        let cluster = self.cluster.clone();
-        let statuses = self.cluster.pins().status_all(StatusFilter::ALL, false).await?;
-        let kept = statuses.filter_map(move |info| {
-            let cluster = cluster.clone();
-            async move {
-                match info {
-                    Ok(info) => held(&cluster, &info).await.transpose(),
-                    Err(error) => Some(Err(error)),
-                }
-            }
-        });
-        Ok(kept.boxed())
-    }
 }
 
-async fn held(cluster: &Cluster, info: &pinfold_base::types::GlobalPinInfo) -> Result<Option<Pin>> {
+/// The pins that are kept, by the word of their holders.
+async fn kept(pins: PinView) -> Result<BoxStream<'static, Result<Pin>>> {
+    let statuses = pins.status_all(StatusFilter::ALL, false).await?;
+    let kept = statuses.filter_map(move |info| {
+        let pins = pins.clone();
+        async move {
+            match info {
+                Ok(info) => held(&pins, &info).await.transpose(),
+                Err(error) => Some(Err(error)),
+            }
+        }
+    });
+    Ok(kept.boxed())
+}
+
+async fn held(pins: &PinView, info: &pinfold_base::types::GlobalPinInfo) -> Result<Option<Pin>> {
     let cid: Cid = content::exact_cid(&info.cid)?;
-    let pin = match cluster.local().allocation(&cid).await {
+    let pin = match pins.get(&cid).await {
         // Still pinned somewhere, but no longer wanted.
         Err(error) if error.kind() == Kind::NotFound => return Ok(None),
         pin => pin?,

@@ -42,7 +42,7 @@ mod words;
 use super::query::{decode, Query};
 use super::Backend;
 use crate::http::access::AccessFile;
-use crate::http::access_control::{viewer, AccessControl, Who};
+use crate::http::access_control::{principal, AccessControl, Who};
 use crate::http::auth::{Caller, Refusal};
 use crate::http::server::Server;
 use crate::http::{empty, long, Body, Remote, Request, Response, Service};
@@ -66,7 +66,7 @@ const AGENT: &str = concat!("ipfs-cluster/ipfsproxy/", env!("CARGO_PKG_VERSION")
 /// Who answers what is not intercepted: an IPFS daemon, or the embedded node of this peer.
 enum Origin {
     Kubo(Arc<Forward>, Box<cors::FromKubo>),
-    Embedded(node::Node),
+    Embedded(node::Addresses),
 }
 
 struct Proxy {
@@ -108,9 +108,7 @@ pub(super) async fn start(
         }
         IpfsSection::Embedded(_) => {
             let gateway = backend.config.gateway.as_ref().map(|gateway| &gateway.http_listen_multiaddress);
-            Origin::Embedded(node::Node {
-                cluster: cluster.clone(),
-                ipfs: backend.ipfs.clone(),
+            Origin::Embedded(node::Addresses {
                 api: config.listen_multiaddress.clone(),
                 gateway: gateway.cloned().unwrap_or_default(),
             })
@@ -242,21 +240,24 @@ impl Proxy {
     }
 
     fn files(&self, call: &ProxyCall) -> Files {
-        self.cluster.files().view(viewer(&call.parts.extensions))
+        self.cluster.files().view(principal(&call.parts.extensions))
     }
 
     /// Refuses a request that names, or would list, what is in other users' private folders.
     async fn check_private(&self, request: &Parts) -> Result<()> {
-        let (files, query) = (self.cluster.files().view(viewer(&request.extensions)), long::query(request));
+        // A preflight has no caller, and gets no content.
+        if request.method == Method::OPTIONS {
+            return Ok(());
+        }
+        let (files, query) =
+            (self.cluster.files().view(principal(&request.extensions)), long::query(request));
         let path = decode(request.uri.path(), false).unwrap_or_default();
         if ["refs/local", "repo/ls"].iter().any(|listing| path.contains(listing)) {
             files.check_unrestricted().await?;
         }
-        query
-            .split('&')
-            .filter_map(|pair| decode(pair, true))
-            .chain([path])
-            .try_for_each(|text| files.check_named(&text))
+        let texts: Vec<String> =
+            query.split('&').filter_map(|pair| decode(pair, true)).chain([path]).collect();
+        files.ipfs_for(&texts).await.map(drop)
     }
 
     async fn intercepted(&self, verb: Verb, mut call: ProxyCall) -> Result<Response> {
@@ -303,12 +304,12 @@ impl Proxy {
                 Ok(response) => response,
                 Err(error) => not_forwarded(&error),
             },
-            Origin::Embedded(node) => self.answered_here(node, request).await,
+            Origin::Embedded(addresses) => self.answered_here(addresses, request).await,
         }
     }
 
     /// The embedded node has no web server of its own to keep pages out and to answer preflights.
-    async fn answered_here(&self, node: &node::Node, request: Request) -> Response {
+    async fn answered_here(&self, addresses: &node::Addresses, request: Request) -> Response {
         let allowed =
             cors::page(request.headers()).and_then(|page| cors::own(request.headers(), page.as_deref()));
         let Ok(headers) = allowed else { return words::plain(StatusCode::FORBIDDEN) };
@@ -319,7 +320,7 @@ impl Proxy {
                 response.headers_mut().insert(ALLOW, HeaderValue::from_static("OPTIONS, POST"));
                 response
             }
-            _ => node::answer(node, request).await,
+            _ => node::answer(&self.cluster, addresses, request).await,
         };
         dress(response.headers_mut(), headers);
         response

@@ -15,6 +15,7 @@ use futures::{StreamExt, TryStreamExt};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
+use pinfold_cluster::files::PinView;
 use pinfold_cluster::PinOptions;
 use pinfold_state::PinMode;
 use serde::Serialize;
@@ -56,16 +57,17 @@ impl Proxy {
             cids.push(Box::pin(self.cluster.network().resolve_for_pin(path, options)).await?);
         }
         let files = self.files(call);
+        let view = &files.pins()?;
         for (cid, options) in cids.iter().zip(&options) {
             files.check_pinning(*cid, options).await?;
         }
         if direct {
-            self.none_recursive(&cids).await?;
+            self.none_recursive(view, &cids).await?;
         }
         if !progress {
             let pin = |(cid, wanted): (&Cid, PinOptions)| {
-                let (cid, options) = (*cid, self.cluster.pins().options_of(cid, wanted));
-                async move { self.cluster.pins().pin(cid, options?).await }
+                let (cid, options) = (*cid, view.options_of(cid, wanted));
+                async move { view.pin(cid, options?).await }
             };
             together(cids.iter().zip(options).map(pin).collect()).await?;
             return words::answer(&pins(&cids));
@@ -78,7 +80,7 @@ impl Proxy {
         }
         let mut followed = Vec::new();
         for (cid, wanted) in cids.iter().zip(options) {
-            followed.push(self.cluster.pins().pin_and_follow(*cid, wanted).await?);
+            followed.push(view.pin_and_follow(*cid, wanted).await?);
         }
         Ok(words::streamed(ndjson(progress_lines(followed, cids), OnSuccess::NoTrailer).await?))
     }
@@ -88,9 +90,10 @@ impl Proxy {
         let recursive = call.query.flag("recursive", true)?;
         let cids = self.resolved(&paths).await?;
         if !recursive {
+            let view = self.files(call).pins()?;
             self.cluster.local().catch_up().await?;
             for cid in &cids {
-                if self.cluster.local().allocation(cid).await?.mode == PinMode::Recursive {
+                if view.get(cid).await?.mode == PinMode::Recursive {
                     return Err(Error::conflict(format!("{cid} is pinned recursively")));
                 }
             }
@@ -115,13 +118,12 @@ impl Proxy {
         let (from, to) =
             (self.cluster.network().resolve(&from).await?, self.cluster.network().resolve(&to).await?);
         let options = PinOptions { pin_update: Some(from), ..PinOptions::default() };
-        self.files(call).check_pinning(to, &options).await?;
-        self.cluster.pins().pin(to, options).await?;
+        let view = self.files(call).pins()?;
+        view.pin(to, options).await?;
         if call.composite {
             // A cluster above takes the answer for "it is there", as Kubo's is.
-            let mode = self.cluster.local().allocation(&to).await?.mode;
-            let mut followed =
-                self.cluster.pins().pin_and_follow(to, PinOptions { mode, ..PinOptions::default() }).await?;
+            let mode = view.get(&to).await?.mode;
+            let mut followed = view.pin_and_follow(to, PinOptions { mode, ..PinOptions::default() }).await?;
             while let Some(step) = followed.next().await {
                 step?;
             }
@@ -133,10 +135,10 @@ impl Proxy {
     }
 
     /// A recursive pin is not made direct by pinning; said in Kubo's words, by which clients know.
-    async fn none_recursive(&self, cids: &[Cid]) -> Result<()> {
+    async fn none_recursive(&self, view: &PinView, cids: &[Cid]) -> Result<()> {
         self.cluster.local().catch_up().await?;
         for cid in cids {
-            match self.cluster.local().allocation(cid).await {
+            match view.get(cid).await {
                 Ok(pin) if pin.mode == PinMode::Recursive => {
                     return Err(Error::conflict(format!("pin: {cid} already pinned recursively")));
                 }

@@ -13,7 +13,7 @@ use http_body_util::BodyExt;
 use hyper::{StatusCode, Uri};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content;
-use pinfold_cluster::Cluster;
+use pinfold_cluster::files::PinView;
 use serde_json::Value;
 
 /// Longest line of the IPFS side's answer, bytes.
@@ -21,9 +21,13 @@ const MAX_LINE: usize = 64 << 10;
 
 impl Proxy {
     pub(super) async fn put(&self, call: ProxyCall) -> Result<Response> {
+        let files = self.files(&call);
+        let pins = files.pins()?;
         let kept = match &self.origin {
-            Origin::Embedded(node) => (node.ipfs.embedded().map(|node| node.keep_what_is_put()), None),
-            Origin::Kubo(..) => (None, Some(self.cluster.pins().hold_collections()?)),
+            Origin::Embedded(_) => {
+                (files.ipfs_for(&[]).await?.embedded().map(|node| node.keep_what_is_put()), None)
+            }
+            Origin::Kubo(..) => (None, Some(pins.hold_collections()?)),
         };
         let mut request = call.into_request()?;
         *request.uri_mut() = with_option(request.uri(), "pin", "false")?;
@@ -31,7 +35,7 @@ impl Proxy {
         if response.status() != StatusCode::OK {
             return Ok(response);
         }
-        let lines = pinned(self.cluster.clone(), kept, response.into_body());
+        let lines = pinned(pins, kept, response.into_body());
         Ok(words::streamed(ndjson(lines, OnSuccess::NoTrailer).await?))
     }
 }
@@ -47,30 +51,26 @@ pub(super) fn with_option(uri: &Uri, name: &str, value: &str) -> Result<Uri> {
 }
 
 /// The lines of an answer, each given on when what it names is pinned; until then `kept` keeps it.
-fn pinned(
-    cluster: Cluster,
-    kept: impl Send + 'static,
-    body: ResponseBody,
-) -> BoxStream<'static, Result<Value>> {
+fn pinned(pins: PinView, kept: impl Send + 'static, body: ResponseBody) -> BoxStream<'static, Result<Value>> {
     let reader = Lines::of(body);
-    stream::unfold(Some((reader, cluster, kept)), |state| async move {
-        let (mut reader, cluster, kept) = state?;
+    stream::unfold(Some((reader, pins, kept)), |state| async move {
+        let (mut reader, pins, kept) = state?;
         let line = match reader.next().await {
             Ok(None) => return None,
-            Ok(Some(line)) => pin_named(&cluster, line).await,
+            Ok(Some(line)) => pin_named(&pins, line).await,
             Err(error) => Err(error),
         };
-        let next = line.is_ok().then_some((reader, cluster, kept));
+        let next = line.is_ok().then_some((reader, pins, kept));
         Some((line, next))
     })
     .boxed()
 }
 
-async fn pin_named(cluster: &Cluster, line: Value) -> Result<Value> {
+async fn pin_named(pins: &PinView, line: Value) -> Result<Value> {
     let cid = line["Key"].as_str().or_else(|| line["Cid"]["/"].as_str());
     let cid =
         cid.ok_or_else(|| Error::ipfs(format!("the IPFS node stored something without naming it: {line}")))?;
-    cluster.pins().pin_what_came_here(content::exact_cid(cid)?).await?;
+    pins.pin_what_came_here(content::exact_cid(cid)?).await?;
     Ok(line)
 }
 

@@ -42,11 +42,10 @@ struct CidLink {
 impl Proxy {
     pub(super) async fn repo_stat(&self, call: &ProxyCall) -> Result<Response> {
         let only_sizes = call.query.flag("size-only", false)?;
+        let pins = self.files(call).pins()?;
         let (stat, facts) = match only_sizes {
-            true => (self.cluster.pins().repo_stat().await, RepoFacts::default()),
-            false => {
-                futures::future::join(self.cluster.pins().repo_stat(), self.cluster.pins().repo_facts()).await
-            }
+            true => (pins.repo_stat().await, RepoFacts::default()),
+            false => futures::future::join(pins.repo_stat(), pins.repo_facts()).await,
         };
         let version = match facts.version.is_empty() && !only_sizes {
             true => format!("fs-repo@{REPO_VERSION}"),
@@ -63,8 +62,8 @@ impl Proxy {
 
     pub(super) async fn repo_gc(&self, call: &ProxyCall) -> Result<Response> {
         let errors_as_lines = call.query.flag("stream-errors", false)?;
-        let silent = call.query.flag("silent", false)? | !self.files(call).before_collection().await;
-        let removed = self.cluster.pins().gc_stream().filter_map(move |key| {
+        let silent = call.query.flag("silent", false)?;
+        let removed = self.files(call).pins()?.stream_garbage().await?.filter_map(move |key| {
             let line = match key {
                 Ok(_) if silent => None,
                 Ok(cid) => Some(Ok(Removed { key: CidLink { cid }, error: String::new() })),

@@ -37,25 +37,19 @@ impl Proxy {
     /// # Errors
     /// [`pinfold_base::Kind::Timeout`] when there is too much to search.
     pub(super) async fn pinned_through(&self, cid: &Cid, files: Files) -> Result<Option<Cid>> {
+        let pins = files.pins()?;
         let search = async {
             match &self.origin {
                 Origin::Kubo(kubo, _) => {
                     let root = told_by(kubo, cid).await?;
                     Ok(root.filter(|root| {
-                        self.cluster
-                            .local()
-                            .find(root)
-                            .is_ok_and(|pin| pin.is_some_and(|pin| files.is_pinned(&pin)))
+                        pins.find(root).is_ok_and(|pin| pin.is_some_and(|pin| files.is_pinned(&pin)))
                     }))
                 }
-                Origin::Embedded(node) => match node.ipfs.embedded() {
+                Origin::Embedded(_) => match files.ipfs_for(&[cid.to_string()]).await?.embedded() {
                     Some(embedded) => {
                         let (here, anywhere) = (embedded.reader(true), embedded.reader(false));
-                        let pins = self
-                            .cluster
-                            .local()
-                            .allocations()
-                            .try_filter(move |pin| std::future::ready(files.is_pinned(pin)));
+                        let pins = pins.all().try_filter(move |pin| std::future::ready(files.is_pinned(pin)));
                         find(pins.boxed(), here, anywhere, cid).await
                     }
                     None => Ok(None),

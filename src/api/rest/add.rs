@@ -33,9 +33,10 @@ impl Rest {
         let streamed = call.query.flag("stream-channels", true)?;
         options.is_added = true;
         self.direct_upload(&call, &mut options).await?;
+        let files = self.files(&call);
         let upload = upload(&call.headers, call.body)?;
         let warning = Warning::default();
-        let added = warning.watch(self.cluster.files().add(options, upload).await?);
+        let added = warning.watch(files.add(options, upload).await?);
         Ok(warning.mark(reply(added, streamed).await?))
     }
 }

@@ -16,7 +16,7 @@ impl Rest {
             lost: lost || !at_risk,
             at_risk: at_risk || !lost,
             below: TreePath::of(call.path.iter().skip(2))?,
-            viewer: call.viewer.clone(),
+            caller: call.principal.clone(),
         };
         let limit = call.query.number("limit")?.filter(|limit| *limit > 0).unwrap_or(usize::MAX);
         let files = self.cluster.health().files_at_risk(filter).await?.take(limit).boxed();

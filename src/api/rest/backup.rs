@@ -14,7 +14,7 @@ const MAX_ACCOUNTS: usize = 16 << 20;
 
 impl Rest {
     pub(super) async fn backup(&self, call: &RestCall, with_secrets: bool) -> Result<Response> {
-        let lines = self.cluster.backups().backup(call.viewer.clone(), with_secrets).await?;
+        let lines = self.cluster.backups().backup(&call.principal, with_secrets).await?;
         let append = |buffer: &mut Vec<u8>, mut line: Vec<u8>| {
             buffer.append(&mut line);
             Ok(())
@@ -30,7 +30,7 @@ impl Rest {
             requests: switch(&call, "requests")?,
         };
         let parts = upload(&call.headers, call.body)?;
-        answer(&self.cluster.backups().restore_pins(call.viewer, parts, rules).await?)
+        answer(&self.cluster.backups().restore_pins(call.principal, parts, rules).await?)
     }
 
     pub(super) async fn restore_linked(&self, call: RestCall) -> Result<Response> {

@@ -60,12 +60,12 @@ impl Rest {
         let entries = Box::pin(entries(body, kind.starts_with(FORM), may_be_empty));
         match dry_run {
             true => ndjson(
-                self.cluster.files().preview(call.viewer, entries, options).await?,
+                self.cluster.files().preview(call.principal, entries, options).await?,
                 OnSuccess::EmptyTrailer,
             )
             .await
             .map(as_json),
-            false => answer(&self.cluster.files().import(call.viewer, entries, options).await?),
+            false => answer(&self.cluster.files().import(call.principal, entries, options).await?),
         }
     }
 }

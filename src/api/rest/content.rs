@@ -15,7 +15,7 @@ use super::{switch, Rest, RestCall};
 use crate::http::middleware::Routed as _;
 use crate::http::{full, streamed, Response};
 use crate::query::decode_cid;
-use crate::serving::blocks::Blocks;
+use crate::serving::blocks::{Blocks, FIRST_BLOCKS};
 use crate::serving::conditions::{wanted, Instead};
 use crate::serving::file::File;
 use crate::serving::form::{CarWish, Wish};
@@ -33,12 +33,9 @@ use pinfold_base::types::json;
 use pinfold_ipfs::{unixfs, DirEntry, NodeKind};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-use std::time::Duration;
 
 /// Longest path, bytes.
 const MAX_PATH: usize = 4096;
-/// Longest wait for each block until the answer begins.
-const FIRST_BLOCKS: Duration = Duration::from_secs(10);
 const BYTES: HeaderValue = HeaderValue::from_static(media::UNKNOWN);
 /// The header that says what the path points to.
 const KIND: HeaderName = HeaderName::from_static("x-pinfold-kind");
@@ -80,8 +77,8 @@ pub(super) fn kind_name(kind: NodeKind) -> &'static str {
 impl Rest {
     pub(super) async fn content(&self, call: &RestCall) -> Result<Response> {
         let target = self.cluster.network().target(content_path(&call.path)?, false).await?;
-        self.files(call).check_named(&target.root.to_string())?;
-        match self.content_at(call, &target.path).await {
+        let ipfs = self.files(call).ipfs_for(&[target.root.to_string()]).await?;
+        match self.content_at(call, Blocks::of(ipfs.block_reader(true)?, FIRST_BLOCKS), &target.path).await {
             Err(error) => self.unread(error),
             found => found,
         }
@@ -95,14 +92,13 @@ impl Rest {
         }
     }
 
-    /// The blocks for one answer.
-    pub(super) fn blocks(&self) -> Result<Arc<Blocks>> {
-        Blocks::of(self.cluster.local().ipfs(), true, FIRST_BLOCKS)
-    }
-
     /// What is at a path, in the form that the query says.
-    pub(super) async fn content_at(&self, call: &RestCall, path: &ContentPath) -> Result<Response> {
-        let blocks = self.blocks()?;
+    pub(super) async fn content_at(
+        &self,
+        call: &RestCall,
+        blocks: Arc<Blocks>,
+        path: &ContentPath,
+    ) -> Result<Response> {
         let cid = unixfs::resolve(&*blocks, path).await?;
         if call.query.get("format") == Some("car") {
             let wish = CarWish::of(&call.query, &Wish::of(&call.query, &call.headers))?;

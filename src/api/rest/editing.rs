@@ -33,6 +33,8 @@ struct Patch {
     #[serde(deserialize_with = "given")]
     quota: Option<Option<u64>>,
     #[serde(deserialize_with = "given")]
+    keep: Option<Option<u64>>,
+    #[serde(deserialize_with = "given")]
     access: Option<Option<Access>>,
 }
 
@@ -78,13 +80,13 @@ impl Rest {
     }
 
     pub(super) async fn change_file(&self, mut call: RestCall) -> Result<Response> {
-        let Patch { public, copies, min, quota, access } =
+        let Patch { public, copies, min, quota, keep, access } =
             form(&mut call, r#"{"copies":2,"quota":1000000,"access":{"users":{"ann":"read"}}}"#).await?;
         if quota.is_some() || access.is_some() {
             let allowed = self
                 .middleware
                 .access_control()
-                .authorise(call.caller.as_deref(), Who::Admin, &call.headers, call.remote)
+                .authorise(call.caller.as_deref(), Who::Person, &call.headers, call.remote)
                 .await;
             allowed.map_err(|_| {
                 Error::forbidden(
@@ -94,14 +96,21 @@ impl Rest {
         }
         let copies = copies.map(|count| Setting::Copies(count.map(|count| Factors(count, count))));
         let settings =
-            [copies, min.map(Setting::MinBoards), quota.map(Setting::Quota), access.map(Setting::Access)];
+            [copies, min.map(Setting::MinBoards), keep.map(Setting::Keep), access.map(Setting::Access)];
         let (files, path) = (self.editing(&call).await?, call.tree_path()?);
         if let Some(public) = public {
             files.mark(&files.get(&path)?, public).await?;
         }
-        files.set(&files.get(&path)?, settings.into_iter().flatten().collect()).await?;
-        // Its owner may have given it away.
-        files.find(&path)?.map_or_else(|| Ok(no_content()), |trail| answer(&stat(&files, &trail)?))
+        if let Some(quota) = quota {
+            files.set_quota(&path, quota).await?;
+        }
+        let settings: Vec<Setting> = settings.into_iter().flatten().collect();
+        if !settings.is_empty() || quota.is_none() {
+            files.set(&files.get(&path)?, settings).await?;
+        }
+        // Its owner may have given it away, and an admin need not see a folder to set its quota.
+        let Some(trail) = files.find(&path)? else { return Ok(no_content()) };
+        answer(&stat(&files, &trail).await?)
     }
 
     pub(super) async fn remove_file(&self, call: &RestCall) -> Result<Response> {
@@ -124,8 +133,9 @@ impl Rest {
     /// otherwise make a named pin: for a name that no file can have, and for `tree=true` also one in a folder that is missing.
     pub(super) async fn direct_upload(&self, call: &RestCall, options: &mut AddOptions) -> Result<()> {
         let (into, merge) = (call.query.get("into"), switch(call, "merge")?);
-        options.uploader = Some(call.viewer.clone());
-        let is_demanded = into.is_some() || merge;
+        self.files(call).check_upload(options)?;
+        options.uploader = Some(call.principal.clone());
+        let is_demanded = into.is_some() || merge || !call.principal.is_admin();
         let is_fit = !options.archive && !options.no_pin && options.pin.expire_at.is_none();
         if is_demanded && !is_fit {
             return Err(Error::invalid("a CAR archive, or what expires or is not pinned, cannot go into a folder: add it without naming one"));
@@ -161,14 +171,14 @@ impl Rest {
             Box::pin(files.convert_name(name, &files.get(&path)?, own)).await?;
             current = files.find(&whole)?.map(|trail| trail.node.seen());
         } else if !files.find(&path)?.is_some_and(|folder| folder.node.is_folder())
-            || takes_name && self.cluster.pins().holder_of(name).await?.is_some()
+            || takes_name && files.pins()?.holder_of(name).await?.is_some()
         {
             return Ok(());
         }
         let taken =
             if options.replace.is_some() { Taken::Expect(current) } else { taken(call, Taken::KeepBoth)? };
         options.into =
-            Some((call.viewer.clone(), Target { name: own, merge, ..files.target_in(&path, taken)? }));
+            Some((call.principal.clone(), Target { name: own, merge, ..files.target_in(&path, taken)? }));
         Ok(())
     }
 }

@@ -176,12 +176,19 @@ impl Teller {
         }
     }
 
+    /// A notice without the CIDs of files that the caller may not see.
+    fn redacted(&self, notice: &Value) -> Value {
+        serde_json::from_str(&self.files.redacted(&notice.to_string())).unwrap_or_default()
+    }
+
     /// The first event: who tells, and what is wrong at present.
     fn hello(&self, subscription: &Subscription) -> String {
         let mut out = String::new();
         let members = self.cluster.local().consensus().members();
         let me = members.iter().find(|member| member.peer_id == self.cluster.local().me()).map(label);
-        let data = json!({ "board": me, "notices": subscription.lasting() });
+        let lasting = subscription.lasting().into_iter().filter(|_| !self.files.principal().is_limited());
+        let notices: Vec<Value> = lasting.map(|notice| self.redacted(&notice)).collect();
+        let data = json!({ "board": me, "notices": notices });
         self.form.write(&mut out, Some(&self.id(subscription.place())), "ready", &data);
         out
     }
@@ -191,10 +198,11 @@ impl Teller {
         for event in heard {
             match event {
                 Event::Change(place, StateEvent::File(file)) => {
-                    if self.of_files && self.files.viewer().sees(file.access.as_ref()) {
+                    if self.of_files && self.files.hears(file) {
                         self.form.write(&mut out, Some(&self.id(*place)), "file", &json!(file));
                     }
                 }
+                Event::Change(..) | Event::Notice(_) if self.files.principal().is_limited() => {}
                 // The entries of a pin may have gone, or be yet to come. One with a name was added for all to see.
                 Event::Change(_, event)
                     if event.pin().is_some_and(|pin| pin.name.is_empty() && !self.files.shows(pin)) => {}
@@ -203,7 +211,7 @@ impl Teller {
                         self.form.write(&mut out, Some(&self.id(*place)), name, &data);
                     }
                 }
-                Event::Notice(notice) => self.form.write(&mut out, None, "notice", notice),
+                Event::Notice(notice) => self.form.write(&mut out, None, "notice", &self.redacted(notice)),
                 Event::Missed(place) => {
                     let what =
                         "too many events have passed for this board to remember: fetch the full pin list \

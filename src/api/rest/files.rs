@@ -11,6 +11,8 @@
 use super::content::{kind_name, labelled, with_entries};
 use super::{answer, switch, Rest, RestCall};
 use crate::http::{streamed, Response};
+use crate::query::decode_cid;
+use crate::serving::blocks::Blocks;
 use crate::serving::name::disposition;
 use crate::serving::{entries, preview};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
@@ -21,7 +23,7 @@ use pinfold_base::input::login::fold;
 use pinfold_base::input::path::{is_clutter, TreePath};
 use pinfold_base::input::raw;
 use pinfold_base::types::{FileInfo, FileStat};
-use pinfold_cluster::files::Files;
+use pinfold_cluster::files::{Files, PinView};
 use pinfold_state::tree::{Entry, Node, Trail};
 use std::collections::HashSet;
 use std::future::ready;
@@ -48,13 +50,15 @@ fn info(name: String, entry: &Entry) -> FileInfo {
     }
 }
 
-pub(super) fn stat(files: &Files, trail: &Trail) -> Result<FileStat> {
-    let info = info(trail.node.name.clone(), &trail.node);
+pub(super) async fn stat(files: &Files, trail: &Trail) -> Result<FileStat> {
+    let info = info(trail.node.name.clone(), &files.with_visible_totals(trail.node.clone()).await?.entry);
     Ok(FileStat {
         info,
         path: trail.path(),
         copies: files.copies(trail).0,
         min: trail.min_boards(),
+        keep: Some(files.keep(trail).as_secs()),
+        history: Some(trail.node.terms.history).filter(|bytes| *bytes > 0),
         public: files.is_marked(trail)?,
         writable: files.may_write(trail)?,
     })
@@ -77,17 +81,28 @@ pub(super) fn shown(
 
 impl Rest {
     pub(super) fn files(&self, call: &RestCall) -> Files {
-        self.cluster.files().view(call.viewer.clone())
+        self.cluster.files().view(call.principal.clone())
+    }
+
+    pub(super) fn pins(&self, call: &RestCall) -> Result<PinView> {
+        self.files(call).pins()
     }
 
     pub(super) async fn read_file(&self, call: &RestCall) -> Result<Response> {
         let files = self.files(call);
+        if let Some(cid) = call.query.get("version") {
+            let version = self.version_by_cid(call, decode_cid(cid)?).await?;
+            let version = version.ok_or_else(|| {
+                Error::not_found(format!("the file has no version {cid}: list its versions again"))
+            })?;
+            return self.download(call, &files, &version).await;
+        }
         let trail = files.get(&call.tree_path()?)?;
         let format = call.query.get("format").or(trail.node.is_folder().then_some("json"));
         if !matches!(format, Some("json" | "stat")) {
             return self.download(call, &files, &trail.node).await;
         }
-        let mut stat = stat(&files, &trail)?;
+        let mut stat = stat(&files, &trail).await?;
         if switch(call, "cid")? {
             stat.info.cid = files.content(&trail.node).await?.cid.to_string();
         }
@@ -107,9 +122,11 @@ impl Rest {
     pub(super) async fn download(&self, call: &RestCall, files: &Files, node: &Node) -> Result<Response> {
         let name = if node.name.is_empty() { "files" } else { &node.name };
         let (mut response, name, saves) = match call.query.get("format") {
-            None => {
-                (entries::send(self.blocks()?, node, call).await?, name.to_owned(), switch(call, "download")?)
-            }
+            None => (
+                entries::send(Blocks::of_entry(files, node)?, node, call).await?,
+                name.to_owned(),
+                switch(call, "download")?,
+            ),
             Some("tar") => {
                 let only: HashSet<String> = call.query.all("only").map(str::to_owned).collect();
                 let is_chosen = move |path: &str| {
@@ -121,7 +138,9 @@ impl Rest {
                             .any(|part| only.contains(part))
                 };
                 let below = files.walk(node).try_filter(move |(path, _)| ready(is_chosen(path))).boxed();
-                let archive = entries::archive(self.blocks()?, entries::listed(name, node), below).await?;
+                let archive =
+                    entries::archive(Blocks::of_entry(files, node)?, entries::listed(name, node), below)
+                        .await?;
                 (
                     labelled(Response::new(streamed(archive, None)), "application/x-tar"),
                     format!("{name}.tar"),
@@ -131,7 +150,7 @@ impl Rest {
             Some("preview") => {
                 let cid = node.preview.map(|preview| preview.0).or(node.cid()).filter(|_| !node.is_folder());
                 let mut response = preview::send(
-                    self.blocks()?,
+                    Blocks::of_entry(files, node)?,
                     cid.ok_or_else(|| Error::not_found("a folder has no preview"))?,
                 )
                 .await?;

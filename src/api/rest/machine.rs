@@ -1,7 +1,7 @@
 //! `/machine`: on a card image, what only root can do to the board. `pinfold-card` does it; the peer checks who asks, and
 //! passes the request on through the socket that `$PINFOLD_MACHINE` names.
 
-use super::{as_json, RestCall};
+use super::{as_json, Rest, RestCall};
 use crate::http::endpoint::{Address, Endpoint};
 use crate::http::{full, Response};
 use hyper::Method;
@@ -11,6 +11,16 @@ use pinfold_base::input::percent;
 const SOCKET: &str = "PINFOLD_MACHINE";
 /// Largest request body, bytes: an uploaded package is held in memory.
 pub const MAX_PACKAGE: usize = 32 << 20;
+
+impl Rest {
+    pub(super) async fn change_machine(&self, call: RestCall) -> Result<Response> {
+        // Beforehand, since the board may restart.
+        if std::env::var_os(SOCKET).is_some() {
+            self.audit(&call, &format!("asked a card to {:?}", call.word(1))).await;
+        }
+        forward(Method::POST, call).await
+    }
+}
 
 pub(super) async fn forward(method: Method, call: RestCall) -> Result<Response> {
     let socket = std::env::var_os(SOCKET).filter(|path| !path.is_empty());

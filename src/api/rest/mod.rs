@@ -14,6 +14,7 @@ mod content;
 mod editing;
 mod events;
 mod files;
+mod links;
 mod machine;
 mod moves;
 mod names;
@@ -30,6 +31,7 @@ mod trust;
 mod uploads;
 mod users;
 mod versions;
+mod visitors;
 
 pub use content::Listed;
 pub use machine::MAX_PACKAGE;
@@ -85,6 +87,10 @@ impl Rest {
         self.listeners.upgrade().ok_or_else(|| Error::unavailable("this peer is stopping"))
     }
 
+    async fn audit(&self, call: &RestCall, action: &str) {
+        self.cluster.audit().record(&call.principal, action).await;
+    }
+
     async fn test_alert(&self, call: &RestCall) -> Result<Response> {
         let message = call.query.get("message").unwrap_or_default().to_owned();
         let send = self.listeners()?.test_alert.clone();
@@ -93,12 +99,12 @@ impl Rest {
     }
 
     async fn drive(&self, method: &str, call: RestCall) -> Result<Response> {
-        Ok(super::dav::answer(method, self.files(&call), self.blocks(), call).await)
+        Ok(super::dav::answer(method, self.files(&call), call).await)
     }
 
     async fn overview(&self, call: &RestCall) -> Result<Response> {
         let read_only = self.middleware.access_control().is_read_only(call.caller.as_deref());
-        let mut overview = self.cluster.health().overview().await?;
+        let mut overview = self.cluster.health().overview(&call.principal).await?;
         // Command lines before 0.12 refuse an answer with a concern that they do not know.
         if client_release(&call.headers).is_some_and(|release| release < (0, 12)) {
             let is_new = |concern| matches!(concern, Concern::Disk | Concern::Clock | Concern::Colocated);

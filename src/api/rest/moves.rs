@@ -12,7 +12,9 @@ use pinfold_base::error::Result;
 impl Rest {
     pub(super) async fn drain(&self, peer: &str, call: &RestCall) -> Result<Response> {
         let peer = parse_peer_id(peer).map_err(|e| e.context("error decoding Peer ID"))?;
-        let progress = self.cluster.placement().drain(peer, switch(call, "undo")?)?;
+        let undo = switch(call, "undo")?;
+        let progress = self.cluster.placement().drain(peer, undo)?;
+        self.audit_board(call, if undo { "stop draining" } else { "drain" }, &peer).await;
         ndjson(progress, OnSuccess::EmptyTrailer).await.map(as_json)
     }
 

@@ -74,16 +74,22 @@ fn meanings(word: &str, pin: &Pin, is_named: bool) -> Option<(Fit, NameMatch)> {
 impl Rest {
     pub(super) async fn meant(&self, call: &RestCall) -> Result<Response> {
         let word = call.path.get(1..).unwrap_or_default().join("/");
-        let (looked, files) = (word.clone(), self.files(call));
+        // The answer is a CID, which is of no use to them, and may be that of a folder above a token's own.
+        if call.principal.is_limited() {
+            return answer::<[NameMatch]>(&[]);
+        }
         let mut meant = Vec::from_iter(self.meant_file(call).await?);
-        let is_free = meant.is_empty();
-        let mut pages = self.cluster.local().pages_of_pins(PAGE, move |pins| {
-            // A name that no entry has falls back to the added entry with this pin name.
-            let is_named = |pin: &Pin| is_free && pin.name == looked && files.is_listed_entry(pin);
-            pins.iter()
-                .filter_map(|pin| meanings(&looked, pin, is_named(pin)).filter(|_| files.shows(pin)))
-                .collect::<Vec<_>>()
-        });
+        let (looked, pins, is_free) = (word.clone(), self.pins(call)?, meant.is_empty());
+        // A name that no entry has falls back to the added entry with this pin name.
+        let fit = move |pin: &Pin| {
+            meanings(&looked, pin, is_free && pin.name == looked && pins.is_listed_entry(pin))
+        };
+        let fits = fit.clone();
+        let mut pages = self.pins(call)?.pages(
+            PAGE,
+            move |pin| fits(pin).is_some(),
+            move |pins| pins.iter().filter_map(&fit).collect::<Vec<_>>(),
+        );
         let mut best = if meant.is_empty() { Fit::Beginning } else { Fit::Whole };
         while let Some(page) = pages.next().await.transpose()? {
             for (fit, one) in page {
@@ -156,6 +162,9 @@ impl Rest {
         let [usual, most] = LIMITS;
         let limit = call.query.number("limit")?.unwrap_or(usual).clamp(1, most);
         let before = call.query.get("before").map(Timestamp::parse).transpose().context("before")?;
+        if call.principal.is_limited() {
+            return answer(&self.named_files(call, before, limit).await?);
+        }
         let wanted = Wanted {
             name: search.map(|search| (search, Comparison { partial: true, folded: true })),
             meta: BTreeMap::new(),
@@ -164,9 +173,11 @@ impl Rest {
             files_of: None,
             beside_files: !switch(call, "pins")?,
         };
-        let (count, found) = self.listings.page(Part { cids: Vec::new(), wanted, before, limit }).await?;
+        let view = self.pins(call)?;
+        let (count, found) =
+            self.listings.page(&view, Part { cids: Vec::new(), wanted, before, limit }).await?;
         let contents: Vec<_> = found.iter().map(|found| (found.pin.cid, found.stand.copies > 0)).collect();
-        let sizes = self.cluster.local().sizes_of(&contents).await;
+        let sizes = view.sizes(&contents).await?;
         let row = |(FoundPin { pin, request, stand }, size)| {
             named(request.name, pin.cid.to_string(), size, request.created, stand)
         };

@@ -11,7 +11,7 @@ use futures::StreamExt;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content::{ContentPath, PathError, Root};
 use pinfold_base::input::raw;
-use pinfold_base::runtime;
+
 use pinfold_base::types::{GlobalPinInfo, PinJson, Status, Unpinned, PIN_TYPES};
 use pinfold_cluster::PinOptions;
 use pinfold_state::{Pin, PinType};
@@ -58,16 +58,11 @@ impl Rest {
     }
 
     pub(super) async fn collect_garbage(&self, call: &RestCall) -> Result<Response> {
-        let shows_cids = self.files(call).before_collection().await;
-        let mut collected = self.cluster.pins().gc(call.query.local()).await;
-        for peer in collected.peer_map.values_mut() {
-            peer.keys.retain(|key| shows_cids || key.key.is_none());
-        }
-        answer(&collected)
+        answer(&self.pins(call)?.collect_garbage(call.query.local()).await?)
     }
 
-    pub(super) async fn allocation(&self, cid: &str) -> Result<Response> {
-        answer(&self.cluster.local().allocation(&decode_cid(cid)?).await?.to_json())
+    pub(super) async fn allocation(&self, call: &RestCall) -> Result<Response> {
+        answer(&self.pins(call)?.get(&decode_cid(call.word(1))?).await?.to_json())
     }
 
     pub(super) async fn allocations(&self, call: &RestCall) -> Result<Response> {
@@ -77,16 +72,20 @@ impl Rest {
             Ok(())
         };
         if switch(call, "tree")? {
-            let lines = runtime::unblocked(self.cluster.local().tree().export(call.viewer.clone()));
+            let lines = self.pins(call)?.export();
             return written(lines, append, OnSuccess::EmptyTrailer).await.map(as_json);
         }
         let files = self.files(call);
-        let pages = self.cluster.local().pages_of_pins(PINS_TOGETHER, move |page| {
-            let (mut lines, mut holders) = (Vec::new(), Holders::default());
-            let mut wanted = page.into_iter().filter(|pin| wanted.matches(pin.kind) && files.shows(pin));
-            wanted.try_for_each(|pin| append_pin(&mut lines, &files.with_version(pin)?, &mut holders))?;
-            Ok(lines)
-        });
+        let pages = files.pins()?.pages(
+            PINS_TOGETHER,
+            move |pin| wanted.matches(pin.kind),
+            move |page| {
+                let (mut lines, mut holders) = (Vec::new(), Holders::default());
+                page.into_iter()
+                    .try_for_each(|pin| append_pin(&mut lines, &files.with_version(pin)?, &mut holders))?;
+                Ok(lines)
+            },
+        );
         let pages = pages.map(|page| page?).filter(|page| {
             let has_lines = page.as_ref().map_or(true, |lines| !lines.is_empty());
             std::future::ready(has_lines)
@@ -102,7 +101,7 @@ impl Rest {
             progress: String,
         }
         let cid = decode_cid(cid)?;
-        let info = self.cluster.pins().status(&cid, call.query.local()).await?;
+        let info = self.pins(call)?.status(&cid, call.query.local()).await?;
         let is = |status| info.peer_map.values().any(|on| on.status == status);
         if is(Status::Pinning) && !is(Status::Pinned) {
             if let Some(progress) = self.cluster.network().search_progress(&cid).await {
@@ -117,56 +116,39 @@ impl Rest {
         let statuses = match call.query.get("cids") {
             None => {
                 let filter = StatusFilter::parse(call.query.get("filter").unwrap_or_default())?;
-                self.cluster.pins().status_all(filter, local).await?
+                self.pins(call)?.status_all(filter, local).await?
             }
             Some(cids) => {
                 let cids = cids.split(',').map(decode_cid).collect::<Result<Vec<Cid>>>()?;
-                let cluster = self.cluster.clone();
+                let pins = self.pins(call)?;
                 let status = move |cid: Cid| {
-                    let cluster = cluster.clone();
-                    async move { cluster.pins().status(&cid, local).await }
+                    let pins = pins.clone();
+                    async move { pins.status(&cid, local).await }
                 };
                 stream::iter(cids).map(status).buffered(STATUSES_AT_ONCE).boxed()
             }
         };
-        written(
-            self.visible(call, statuses),
-            |buffer, info| append_status(buffer, &info),
-            OnSuccess::EmptyTrailer,
-        )
-        .await
-        .map(as_json)
-    }
-
-    /// Without what is in other users' private folders.
-    fn visible(
-        &self,
-        call: &RestCall,
-        all: BoxStream<'static, Result<GlobalPinInfo>>,
-    ) -> BoxStream<'static, Result<GlobalPinInfo>> {
-        let files = self.files(call);
-        all.filter(move |info| {
-            std::future::ready(!info.as_ref().is_ok_and(|info| files.check_named(&info.cid).is_err()))
-        })
-        .boxed()
+        written(statuses, |buffer, info| append_status(buffer, &info), OnSuccess::EmptyTrailer)
+            .await
+            .map(as_json)
     }
 
     pub(super) async fn recover(&self, cid: &str, call: &RestCall) -> Result<Response> {
-        answer(&self.cluster.pins().recover(&decode_cid(cid)?, call.query.local()).await?)
+        answer(&self.pins(call)?.recover(&decode_cid(cid)?, call.query.local()).await?)
     }
 
     pub(super) async fn sync(&self, cid: &str, call: &RestCall) -> Result<Response> {
-        answer(&self.cluster.pins().sync(&decode_cid(cid)?, call.query.local()).await?)
+        answer(&self.pins(call)?.sync(&decode_cid(cid)?, call.query.local()).await?)
     }
 
     pub(super) async fn sync_all(&self, call: &RestCall) -> Result<Response> {
-        let synced = self.cluster.pins().sync_all(call.query.local()).await;
-        ndjson(self.visible(call, synced), OnSuccess::EmptyTrailer).await.map(as_json)
+        let synced = self.pins(call)?.sync_all(call.query.local()).await?;
+        ndjson(synced, OnSuccess::EmptyTrailer).await.map(as_json)
     }
 
     pub(super) async fn recover_all(&self, call: &RestCall) -> Result<Response> {
-        let recovered: BoxStream<'static, _> = self.cluster.pins().recover_all(call.query.local()).await?;
-        ndjson(self.visible(call, recovered), OnSuccess::EmptyTrailer).await.map(as_json)
+        let recovered: BoxStream<'static, _> = self.pins(call)?.recover_all(call.query.local()).await?;
+        ndjson(recovered, OnSuccess::EmptyTrailer).await.map(as_json)
     }
 }
 

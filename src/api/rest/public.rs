@@ -22,7 +22,14 @@ impl Rest {
         // A client that hangs up must not leave the board half switched.
         runtime::spawn(async move { drop(tell.send(cluster.publishing().switch_public(scope).await)) })
             .detach();
-        answer(&told.await.map_err(|_| Error::unavailable("this peer is stopping"))??)
+        let status = told.await.map_err(|_| Error::unavailable("this peer is stopping"))??;
+        let action = match scope {
+            Scope::Off => "made a board private",
+            Scope::Marked => "made a board public, for marked content",
+            Scope::All => "made a board public, for all content",
+        };
+        self.audit(&call, action).await;
+        answer(&status)
     }
 
     pub(super) async fn mark_pin(&self, call: &RestCall, public: bool) -> Result<Response> {

@@ -20,7 +20,11 @@ impl Rest {
 
     pub(super) async fn fingerprints(&self) -> Result<Response> {
         let issued = self.listeners()?.certificate().await?;
-        answer(&Certificates { board: sha256(&issued.certificate)?, authority: sha256(&issued.authority)? })
+        answer(&Certificates {
+            board: sha256(&issued.certificate)?,
+            authority: sha256(&issued.authority)?,
+            outdated: issued.intermediate.is_none() && self.cluster.local().has_roles(),
+        })
     }
 
     pub(super) async fn authority(&self) -> Result<Response> {

@@ -42,7 +42,7 @@ impl Rest {
                 kind: kind_name(kind(&node)).into(),
                 size: node.size,
                 removed: Timestamp::from_unix_nanos(origin.at),
-                until: files.kept_until(&origin),
+                until: files.kept_until(&origin, &node)?,
                 replaced: origin.replaced,
                 unpinned,
                 path: origin.path,

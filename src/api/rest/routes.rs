@@ -10,11 +10,11 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
     routes! { Rest:
         GET "/id" Reader IpfsCluster AllPeers "This peer: its id, name, version, addresses and IPFS node.",
             |api, _| answer(&api.cluster.health().id().await);
-        GET "/version" Reader IpfsCluster AllPeers "The version of this peer.",
+        GET "/version" Guest IpfsCluster AllPeers "The version of this peer.",
             |api, _| answer(&api.cluster.local().version());
         GET "/overview" Reader Pinfold AllPeers "Boards, content and what wants attention, as `pinfold overview` shows them.",
             |api, call| api.overview(&call).await;
-        GET "/events" Reader Pinfold Holders "Changes of pins and messages, as they happen; `files=true` adds changes of files.",
+        GET "/events" Guest Pinfold Holders "Changes of pins and messages, as they happen; `files=true` adds changes of files.",
             |api, call| api.events(&call).await;
 
         GET "/peers" Reader IpfsCluster AllPeers "The members, one per line.",
@@ -36,31 +36,31 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         POST "/invitations" Owner Pinfold Holders "Invites boards: `boards`, `for`, `witness`; `token=true` returns the token as well.",
             |api, call| api.invite(&call).await;
         DELETE "/invitations/ID" Owner Pinfold Holders "Withdraws an invitation.",
-            |api, call| api.withdraw(call.word(1)).await;
+            |api, call| api.withdraw(&call).await;
         POST "/secret" Owner Pinfold Holders "Changes the cluster secret.",
-            |api, _| api.change_secret().await;
+            |api, call| api.change_secret(&call).await;
 
-        POST "/add" Owner IpfsCluster Holders "Adds and pins the files of a multipart form; `into`, `taken` and `merge` put them into the file tree.",
+        POST "/add" Member IpfsCluster Holders "Adds and pins the files of a multipart form; `into`, `taken` and `merge` put them into the file tree.",
             |api, call| api.add(call).await;
         OPTIONS "/uploads/" Anyone Pinfold Holders "Which parts of the tus protocol are supported.",
             |api, call| api.uploads("OPTIONS", call).await;
-        POST "/uploads/" Owner Pinfold Holders "Starts a resumable upload (tus protocol).",
+        POST "/uploads/" Member Pinfold Holders "Starts a resumable upload (tus protocol).",
             |api, call| api.uploads("POST", call).await;
         OPTIONS "/uploads/ID" Anyone Pinfold Holders "The same as `OPTIONS /uploads`.",
             |api, call| api.uploads("OPTIONS", call).await;
-        POST "/uploads/ID" Owner Pinfold Holders "For clients that cannot send `PATCH`: the method in `X-HTTP-Method-Override`.",
+        POST "/uploads/ID" Member Pinfold Holders "For clients that cannot send `PATCH`: the method in `X-HTTP-Method-Override`.",
             |api, call| api.uploads("POST", call).await;
-        PATCH "/uploads/ID" Owner Pinfold Holders "Sends the next part of an upload.",
+        PATCH "/uploads/ID" Member Pinfold Holders "Sends the next part of an upload.",
             |api, call| api.uploads("PATCH", call).await;
-        GET "/uploads/ID" Owner Pinfold Holders "The result, as `POST /add` returns it; `HEAD` returns the offset.",
+        GET "/uploads/ID" Member Pinfold Holders "The result, as `POST /add` returns it; `HEAD` returns the offset.",
             |api, call| api.uploads("GET", call).await;
-        DELETE "/uploads/ID" Owner Pinfold Holders "Cancels an upload.",
+        DELETE "/uploads/ID" Member Pinfold Holders "Cancels an upload.",
             |api, call| api.uploads("DELETE", call).await;
 
         GET "/allocations" Reader IpfsCluster Holders "All pins, one per line; `tree=true` includes the file tree, as an export does.",
             |api, call| api.allocations(&call).await;
         GET "/allocations/CID" Reader IpfsCluster Holders "One pin.",
-            |api, call| api.allocation(call.word(1)).await;
+            |api, call| api.allocation(&call).await;
         GET "/pins" Reader IpfsCluster Holders "The status of all pins on each member, one per line.",
             |api, call| api.status_all(&call).await;
         POST "/pins" Owner Pinfold Holders "Pins a list, in any format that `pinfold pin import` reads.",
@@ -94,35 +94,35 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         DELETE "/pins/CID" Owner IpfsCluster Holders "Unpins a CID: its requests, and its plain pin or else its added entries; `entry=PATH` names one.",
             |api, call| api.unpin(&call).await;
 
-        GET "/names" Reader Pinfold Holders "Top-level files and pins by name, newest first: `search`, `limit`, `before`; `pins=true` for pins alone.",
+        GET "/names" Guest Pinfold Holders "Top-level files and pins by name, newest first: `search`, `limit`, `before`; `pins=true` for pins alone.",
             |api, call| api.names(&call).await;
-        GET "/names/WORD/.." Reader Pinfold Holders "Pins that match a name, a path below one, or the start of a CID.",
+        GET "/names/WORD/.." Guest Pinfold Holders "Pins that match a name, a path below one, or the start of a CID.",
             |api, call| api.meant(&call).await;
-        GET "/versions/NAME/.." Reader Pinfold Holders "The versions of a name, newest first.",
+        GET "/versions/NAME/.." Guest Pinfold Holders "The versions of a name, newest first.",
             |api, call| api.versions(&call).await;
-        POST "/versions/NAME/.." Owner Pinfold Holders "Restores an older version: `cid`.",
+        POST "/versions/NAME/.." Member Pinfold Holders "Restores an older version: `cid`.",
             |api, call| api.bring_back(&call).await;
-        DELETE "/versions/NAME/.." Owner Pinfold Holders "Drops an older version: `cid`.",
+        DELETE "/versions/NAME/.." Member Pinfold Holders "Drops an older version: `cid`.",
             |api, call| api.forget_version(&call).await;
-        GET "/files/../" Reader Pinfold Holders "A file, or a folder of the file tree: `format` (`stat`, `json`, `tar`, `preview`), `search`, `cid`.",
+        GET "/files/../" Guest Pinfold Holders "A file, or a folder of the file tree: `format` (`stat`, `json`, `tar`, `preview`), `search`, `cid`; `version=CID` for an older version.",
             |api, call| api.read_file(&call).await;
-        POST "/files/PATH/.." Owner Pinfold Holders "Creates a folder (`parents`), or with JSON `move` or `copy` puts that path here; `taken` is `refuse`, `keep` or `replace`.",
+        POST "/files/PATH/.." Member Pinfold Holders "Creates a folder (`parents`), or with JSON `move` or `copy` puts that path here; `taken` is `refuse`, `keep` or `replace`.",
             |api, call| api.create_file(call).await;
-        PATCH "/files/../" Owner Pinfold Holders "Sets `copies`, `min`, `public`, `quota` or `access`; JSON. The last two are only for admins.",
+        PATCH "/files/../" Member Pinfold Holders "Sets `copies`, `min`, `public`, `keep` (seconds), `quota` or `access`; JSON. The last two need a password. A member sets only `keep` and `access`, on their own folders.",
             |api, call| api.change_file(call).await;
-        DELETE "/files/PATH/.." Owner Pinfold Holders "Moves a file or folder to Removed.",
+        DELETE "/files/PATH/.." Member Pinfold Holders "Moves a file or folder to Removed.",
             |api, call| api.remove_file(&call).await;
-        PUT "/previews/PATH/.." Owner Pinfold Holders "Attaches a picture of at most 128 KiB to a file.",
+        PUT "/previews/PATH/.." Member Pinfold Holders "Attaches a picture of at most 128 KiB to a file.",
             |api, call| api.put_preview(call).await;
-        GET "/removed" Reader Pinfold Holders "What was removed or replaced, newest first: `search`, `limit`.",
+        GET "/removed" Guest Pinfold Holders "What was removed or replaced, newest first: `search`, `limit`.",
             |api, call| api.removed(&call).await;
-        POST "/removed/empty" Owner Pinfold Holders "Deletes everything in Removed for good.",
+        POST "/removed/empty" Member Pinfold Holders "Deletes everything in Removed for good; for a member, what was in their own folders.",
             |api, call| api.editing(&call).await?.forget(None).await.map(|()| no_content());
-        POST "/removed/ID" Owner Pinfold Holders "Restores something.",
+        POST "/removed/ID" Member Pinfold Holders "Restores something.",
             |api, call| api.restore_removed(&call).await;
-        DELETE "/removed/ID" Owner Pinfold Holders "Deletes it for good.",
+        DELETE "/removed/ID" Member Pinfold Holders "Deletes it for good.",
             |api, call| api.forget_removed(&call).await;
-        POST "/rewind/../" Owner Pinfold Holders "Takes a folder back to the time `to`.",
+        POST "/rewind/../" Member Pinfold Holders "Takes a folder back to the time `to`.",
             |api, call| api.rewind(&call).await;
         POST "/tree" Owner Pinfold Holders "Adds the files and folders of an export whose pins exist; `unmark=true` drops their public marks; `convert=true` makes files of the named pins in a list without a tree, or with `versions=true` of those that have older versions.",
             |api, call| api.import_tree(call).await;
@@ -136,31 +136,31 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.restore_linked(call).await;
         POST "/restore/accounts" Socket Pinfold Holders "For `pinfold restore`: names the accounts, keys, links and public marks that the cluster lacks; `apply=true` adds them.",
             |api, call| api.restore_accounts(call).await;
-        GET "/dav/../" Reader Pinfold Holders "WebDAV: reads a file.",
+        GET "/dav/../" Guest Pinfold Holders "WebDAV: reads a file.",
             |api, call| api.drive("GET", call).await;
-        PROPFIND "/dav/../" Reader Pinfold Holders "WebDAV: lists a folder, or properties.",
+        PROPFIND "/dav/../" Guest Pinfold Holders "WebDAV: lists a folder, or properties.",
             |api, call| api.drive("PROPFIND", call).await;
-        PROPPATCH "/dav/../" Owner Pinfold Holders "WebDAV: sets properties.",
+        PROPPATCH "/dav/../" Member Pinfold Holders "WebDAV: sets properties.",
             |api, call| api.drive("PROPPATCH", call).await;
-        PUT "/dav/../" Owner Pinfold Holders "WebDAV: writes a file.",
+        PUT "/dav/../" Member Pinfold Holders "WebDAV: writes a file.",
             |api, call| api.drive("PUT", call).await;
-        MKCOL "/dav/../" Owner Pinfold Holders "WebDAV: creates a folder.",
+        MKCOL "/dav/../" Member Pinfold Holders "WebDAV: creates a folder.",
             |api, call| api.drive("MKCOL", call).await;
-        DELETE "/dav/../" Owner Pinfold Holders "WebDAV: moves something to Removed.",
+        DELETE "/dav/../" Member Pinfold Holders "WebDAV: moves something to Removed.",
             |api, call| api.drive("DELETE", call).await;
-        COPY "/dav/../" Owner Pinfold Holders "WebDAV: copies.",
+        COPY "/dav/../" Member Pinfold Holders "WebDAV: copies.",
             |api, call| api.drive("COPY", call).await;
-        MOVE "/dav/../" Owner Pinfold Holders "WebDAV: moves.",
+        MOVE "/dav/../" Member Pinfold Holders "WebDAV: moves.",
             |api, call| api.drive("MOVE", call).await;
-        LOCK "/dav/../" Owner Pinfold Holders "WebDAV: takes or refreshes a lock.",
+        LOCK "/dav/../" Member Pinfold Holders "WebDAV: takes or refreshes a lock.",
             |api, call| api.drive("LOCK", call).await;
-        UNLOCK "/dav/../" Owner Pinfold Holders "WebDAV: releases it.",
+        UNLOCK "/dav/../" Member Pinfold Holders "WebDAV: releases it.",
             |api, call| api.drive("UNLOCK", call).await;
         OPTIONS "/dav/../" Anyone Pinfold Holders "WebDAV: what the drive supports.",
             |_, _| Ok(dav::options());
         OPTIONS "/" Anyone Pinfold Holders "The same, for Windows Explorer.",
             |_, _| Ok(dav::options());
-        PROPFIND "/" Reader Pinfold Holders "Leads Windows Explorer to `/dav`.",
+        PROPFIND "/" Guest Pinfold Holders "Leads Windows Explorer to `/dav`.",
             |_, call| dav::of_server(&call);
         GET "/ipfs/CID/.." Reader Pinfold Holders "Content: a file, a folder listing, or an archive.",
             |api, call| api.content(&call).await;
@@ -178,14 +178,18 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         DELETE "/public/CID" Owner Pinfold Holders "Marks it as private.",
             |api, call| api.mark_pin(&call, false).await;
 
-        GET "/links" Owner Pinfold Holders "The share links.",
+        GET "/links" Member Pinfold Holders "The share links.",
             |api, call| answer(&api.with_urls(api.files(&call).links().await?)?);
-        POST "/links" Owner Pinfold Holders "Creates a share link to a `file` of the tree (`follow`), or to the `path` of a pin (`name`); `for`.",
-            |api, call| api.give_link(&call).await;
-        DELETE "/links/ID" Owner Pinfold Holders "Revokes a share link.",
+        POST "/links" Member Pinfold Holders "Creates a share link to a `file` of the tree (`follow`), or to the `path` of a pin (`name`); `for`. With JSON instead of the query, also `until`, `password` and `upload` (bytes).",
+            |api, call| api.give_link(call).await;
+        DELETE "/links/ID" Member Pinfold Holders "Revokes a share link.",
             |api, call| api.take_back_link(&call).await;
         GET "/shared/WORD/.." Linked Pinfold Holders "The content behind a share link.",
             |api, call| api.shared(call).await;
+        POST "/shared/WORD/.." Linked Pinfold Holders "Takes the link's `password` from a form, and sets a cookie. Programs send it by basic authentication instead.",
+            |api, call| api.unlock_link(call).await;
+        PUT "/shared/WORD/NAME" Linked Pinfold Holders "Adds a file to the folder of an upload link; needs `Content-Length`.",
+            |api, call| api.upload_to_link(call).await;
 
         GET "/monitor/metrics" Reader IpfsCluster AllPeers "The names of the metrics that members exchange.",
             |api, _| answer(&api.cluster.metrics().metric_names());
@@ -204,7 +208,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         GET "/health/clocks" Reader Pinfold AllPeers "The clock differences between members.",
             |api, _| answer(&api.cluster.local().clocks().await);
         GET "/health/content" Reader Pinfold AllPeers "Whether every pin has enough copies.",
-            |api, _| answer(&api.cluster.health().content_health().await?);
+            |api, call| answer(&api.cluster.health().content_health_for(&call.principal).await?);
         GET "/health/files/../" Reader Pinfold Holders "Files with no copy (`lost=true`) or too few (`at-risk=true`), one per line: `limit`.",
             |api, call| api.files_at_risk(&call).await;
         GET "/health/consensus" Reader Pinfold AllPeers "The leader, the voters and the position in the log.",
@@ -212,33 +216,37 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         // Like the log, an error may name private content.
         GET "/health/workers" Socket Pinfold AllPeers "This peer's background jobs, each with its status and last error.",
             |api, _| answer(&api.cluster.local().workers().statuses());
-        POST "/token" Reader IpfsCluster AllPeers "Issues a token for the user; `expire-in` limits its life.",
+        POST "/token" Guest IpfsCluster AllPeers "Issues a token for the user; `expire-in` limits its life.",
             |api, call| api.middleware.token(&call);
 
         GET "/users" Admin Pinfold Holders "The users of the cluster.",
             |api, _| answer(&api.cluster.accounts().users()?);
-        POST "/users" Admin Pinfold Holders "Adds a user; JSON with `name`, `password`, `read_only`.",
+        POST "/users" Admin Pinfold Holders "Adds a user; JSON with `name`, `password`, and `role` or `read_only`.",
             |api, call| api.add_user(call).await;
         POST "/users/import" Socket Pinfold Holders "The same for a user of service.json, whose tokens stay valid.",
             |api, call| api.import_user(call).await;
-        PATCH "/users/NAME" Reader Pinfold Holders "Changes `password` or `read_only`; JSON. Only for admins, except for one's own password.",
+        PATCH "/users/NAME" Guest Pinfold Holders "Changes `password`, and `role` or `read_only`; JSON. Only for admins, except for one's own password.",
             |api, call| api.change_user(call).await;
-        DELETE "/users/NAME" Admin Pinfold Holders "Removes a user.",
-            |api, call| api.cluster.accounts().remove_user(call.word(1)).await.map(|()| no_content());
-        GET "/tokens" Admin Pinfold Holders "The named tokens, with their last use.",
-            |api, _| answer(&api.cluster.accounts().tokens()?);
-        POST "/tokens" Admin Pinfold Holders "Creates a named token; JSON with `name`, `for`, `read_only`, `user`.",
+        DELETE "/users/NAME" Admin Pinfold Holders "Removes a user. Their private folder stays for the admins, unless `remove-folder=true` or `give-to=USER`.",
+            |api, call| api.remove_user(&call).await;
+        GET "/tokens" Person Pinfold Holders "The named tokens, with their last use; for a member, their own.",
+            |api, call| answer(&api.cluster.accounts().tokens(&call.principal)?);
+        POST "/tokens" Person Pinfold Holders "Creates a named token; JSON with `name`, `for`, `read_only`, `user`, `folder`, `append_only`.",
             |api, call| api.add_token(call).await;
-        DELETE "/tokens/NAME" Admin Pinfold Holders "Revokes a named token.",
-            |api, call| api.cluster.accounts().remove_token(call.word(1)).await.map(|()| no_content());
-        GET "/session" Anyone Pinfold AllPeers "Who is asking, and whether a login is required.",
+        DELETE "/tokens/NAME" Person Pinfold Holders "Revokes a named token.",
+            |api, call| api.cluster.accounts().remove_token(&call.principal, call.word(1)).await.map(|()| no_content());
+        GET "/audit" Admin Pinfold Holders "Who changed users, tokens, boards and publishing, or deleted something for good, newest first: `limit`.",
+            |api, call| api.audit_log(&call).await;
+        GET "/session" Anyone Pinfold AllPeers "Who is asking, their role, and whether a login is required.",
             |api, call| api.visitor(&call).await;
         POST "/session" Anyone Pinfold AllPeers "Signs in and sets a cookie; JSON with `name`, `password`, `stay`.",
             |api, call| api.sign_in(call).await;
-        DELETE "/session" Reader Pinfold AllPeers "Signs out; `everywhere=true` on all devices.",
+        DELETE "/session" Guest Pinfold AllPeers "Signs out; `everywhere=true` on all devices.",
             |api, call| api.sign_out(&call).await;
         GET "/certificate" Anyone Pinfold Holders "The fingerprints of this board's certificate and of the cluster's authority.",
             |api, _| api.fingerprints().await;
+        POST "/certificate" Admin Pinfold Holders "Replaces the cluster's certificate authority.",
+            |api, call| api.cluster.accounts().renew_authority(&call.principal).await.map(|()| no_content());
         GET "/pinfold-ca.crt" Anyone Pinfold Holders "The certificate of the cluster's authority, as PEM.",
             |api, _| api.authority().await;
         POST "/doors" Socket Pinfold AllPeers "Reopens the HTTP APIs as service.json says now, and lists those on the network.",
@@ -246,7 +254,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         GET "/machine" Admin Pinfold Holders "On a [card](card-image.md#api): its disks, updates and problems, and new boards nearby.",
             |_, call| machine::forward(Method::GET, call).await;
         POST "/machine/ACTION" Admin Pinfold Holders "On a card: adds a new board, moves the content to a disk, updates, restarts or resets.",
-            |_, call| machine::forward(Method::POST, call).await;
+            |api, call| api.change_machine(call).await;
 
         GET "/" Anyone Pinfold AllPeers "The web page, for browsers.",
             |_, call| page::file(&call);
@@ -264,8 +272,9 @@ mod tests {
 
     #[test]
     fn readers_and_strangers_change_nothing() {
-        for route in ROUTES.iter().filter(|route| route.who < Who::Owner) {
-            let is_own_login = ["/token", "/session", "/users/NAME"].contains(&route.path);
+        for route in ROUTES.iter().filter(|route| route.who < Who::Member) {
+            let is_own_login =
+                ["/token", "/session", "/users/NAME"].contains(&route.path) || route.who == Who::Linked;
             assert!(
                 is_own_login || ["GET", "OPTIONS", "PROPFIND"].contains(&route.method),
                 "{} {}",

@@ -7,6 +7,7 @@ use crate::http::middleware::{failure, Routed as _};
 use crate::http::{Response, User};
 use hyper::header::{HeaderValue, CACHE_CONTROL, SET_COOKIE};
 use pinfold_base::error::{Error, Result};
+use pinfold_base::types::Role;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -30,6 +31,8 @@ struct Visitor {
     login_required: bool,
     /// May manage users and tokens.
     admin: bool,
+    /// `None` until they have logged in, where that is required.
+    role: Option<Role>,
     /// A user of the cluster, and not of service.json.
     can_change_password: bool,
 }
@@ -39,7 +42,10 @@ impl Rest {
         let (access_control, headers) = (self.middleware.access_control(), &call.headers);
         let identified = access_control.identify(headers, call.remote).await;
         let caller = identified.as_ref().ok().and_then(Option::as_ref);
+        let principal =
+            access_control.principal(caller, headers, call.remote).ok().filter(|_| identified.is_ok());
         let mut response = answer(&Visitor {
+            role: principal.map(|principal| principal.role),
             user: caller.map(|caller| caller.name()),
             login_required: access_control.requires_login(headers, call.remote),
             admin: identified.is_ok()

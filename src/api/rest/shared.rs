@@ -1,41 +1,41 @@
-//! `GET /shared/WORD[/path]`: what somebody sees who has a link, and nothing else. No password is asked for.
+//! `GET /shared/WORD[/path]`: what somebody sees who has a link, and nothing else. No login is asked for.
 //!
 //! A folder is a page with its entries, a file is itself; `format=tar` is a folder as archive, `download=true` saves a file.
 //! What there is to say instead is a page, too, for a browser. It must never: follow a path out of what the link shows, say
 //! whether there is anything else, or run what strangers wrote.
 
 use super::files::shown;
+use super::visitors::upload_page;
 use super::{Rest, RestCall};
 use crate::http::middleware::failure;
 use crate::http::{full, streamed, Response};
 use crate::human;
 use crate::query::Query;
+use crate::serving::blocks::{Blocks, FIRST_BLOCKS};
 use crate::serving::markup::escape;
 use crate::serving::page::{begin, is_wanted, message, tile, END};
 use crate::serving::{entries::listed, preview, together};
 use bstr::BString;
 use futures::stream::{self, BoxStream, StreamExt};
-use hyper::header::{
-    HeaderName, HeaderValue, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY,
-};
+use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::{percent, raw};
+use pinfold_cluster::files::Visit;
 use pinfold_ipfs::{unixfs, DirEntry, NodeKind};
-use pinfold_state::tree::{Lookup as _, Viewer};
 
 /// A page of names needs its style and the viewer, a picture or a film only itself: the page in which a browser shows it is
 /// bound by this, too.
 const POLICY: &str =
     "default-src 'none'; script-src 'self'; style-src 'unsafe-inline'; img-src 'self' data:; media-src 'self'; \
-    base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+    connect-src 'self'; base-uri 'none'; form-action 'self'; frame-ancestors 'none'";
 const HTML: HeaderValue = HeaderValue::from_static("text/html; charset=utf-8");
 
 impl Rest {
     pub(super) async fn shared(&self, call: RestCall) -> Result<Response> {
         let shows_pages = is_wanted(&call.headers);
-        let mut response = match self.linked(call).await {
+        let response = match self.linked(call).await {
             Err(error) if shows_pages => {
                 let (title, text) = match error.kind() {
                     Kind::NotFound => ("This link is invalid or has expired", "Ask for a new one."),
@@ -49,40 +49,35 @@ impl Rest {
             Err(error) => self.unread(error)?,
             Ok(response) => response,
         };
-        let said: [(HeaderName, &str); 3] = [
-            (CONTENT_SECURITY_POLICY, POLICY),
-            (REFERRER_POLICY, "no-referrer"),
-            // It may be taken back.
-            (CACHE_CONTROL, "private, no-cache"),
-        ];
-        response.headers_mut().extend(said.map(|(name, value)| (name, HeaderValue::from_static(value))));
-        Ok(response)
+        Ok(dressed(response))
     }
 
     async fn linked(&self, call: RestCall) -> Result<Response> {
-        let word = call.path.get(1).map_or("", String::as_str);
-        // The same words for all reasons, so that nobody learns from them what there is.
-        let over = || Error::not_found("this link is invalid or has expired");
+        let word = call.word(1);
         let id = self.cluster.files().link_id(word)?.ok_or_else(over)?;
+        if let Some(refusal) = self.locked(id, &call).await? {
+            return Ok(refusal);
+        }
         let inside = call.path.get(2..).unwrap_or_default();
         if inside.iter().any(|name| ["", ".", ".."].contains(&name.as_str()) || name.contains(['/', '\0'])) {
             return Err(over());
         }
-        let files = self.cluster.files().view(Viewer::Other);
         let prefix = call.prefix()?;
-        if let Some(top) = files.linked(id)? {
-            let title = raw::shown(&top.node.name);
-            let node =
-                self.cluster.local().tree().descend(top, &TreePath::of(inside)?)?.ok_or_else(over)?.node;
-            if !node.is_folder() || call.query.get("format").is_some() {
-                return self.download(&call, &files, &node).await;
+        let (link, blocks) = match self.cluster.files().visit(id)? {
+            Some(Visit::Upload(folder)) if inside.is_empty() => return upload_page(&call, &folder),
+            Some(Visit::Upload(_)) | None => return Err(over()),
+            Some(Visit::Look(top)) => {
+                let node = top.find(&TreePath::of(inside)?)?.ok_or_else(over)?;
+                if !node.is_folder() || call.query.get("format").is_some() {
+                    return self.download(&call, &top.files, &node).await;
+                }
+                let inside: Vec<BString> = inside.iter().map(|name| raw::bytes(name)).collect();
+                let entries = shown(&top.files, &node, None)
+                    .map(|found| found.map(|(name, node)| listed(&name, &node)));
+                return Ok(folder(prefix, word, &raw::shown(top.name()), &inside, entries.boxed()));
             }
-            let inside: Vec<BString> = inside.iter().map(|name| raw::bytes(name)).collect();
-            let entries =
-                shown(&files, &node, None).map(|found| found.map(|(name, node)| listed(&name, &node)));
-            return Ok(folder(prefix, word, &title, &inside, entries.boxed()));
-        }
-        let link = self.cluster.files().linked(id)?.ok_or_else(over)?;
+            Some(Visit::Pinned(link, blocks)) => (link, Blocks::of(blocks, FIRST_BLOCKS)),
+        };
         let mut path = ContentPath::from(link.cid);
         path.names = link.path.split('/').filter(|name| !name.is_empty()).map(raw::bytes).collect();
         let title = path.names.last().map(|name| raw::shown(&raw::text(name)));
@@ -92,7 +87,6 @@ impl Rest {
         path.names.extend(inside.iter().cloned());
         let name = inside.last().map_or_else(|| title.clone(), |name| name.to_string());
 
-        let blocks = self.blocks()?;
         let cid = unixfs::resolve(&*blocks, &path).await?;
         let (entry, entries) = unixfs::ls(blocks.clone(), cid).await?;
         let is_folder = entry.kind == NodeKind::Directory;
@@ -105,8 +99,29 @@ impl Rest {
         let download = is_folder || call.query.get("download") == Some("true");
         let (name, format) = if is_folder { (format!("{name}.tar"), "&format=tar") } else { (name, "") };
         let query = format!("as={}&download={download}{format}", percent::encode(name.as_bytes()));
-        self.content_at(&RestCall { query: Query::parse(&query)?, ..call }, &path).await
+        self.content_at(&RestCall { query: Query::parse(&query)?, ..call }, blocks, &path).await
     }
+}
+
+/// The same words for all reasons, so that nobody learns from them what there is.
+pub(super) fn over() -> Error {
+    Error::not_found("this link is invalid or has expired")
+}
+
+pub(super) fn page(html: String) -> Response {
+    let mut response = Response::new(full(html));
+    response.headers_mut().insert(CONTENT_TYPE, HTML);
+    response
+}
+
+/// Adds the headers of every answer to a link's visitor.
+pub(super) fn dressed(mut response: Response) -> Response {
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+    // It may be revoked.
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("private, no-cache"));
+    headers.entry(REFERRER_POLICY).or_insert(HeaderValue::from_static("no-referrer"));
+    response
 }
 
 /// The page of a folder, sent as it is read: the way to it from what the link shows, and its entries.

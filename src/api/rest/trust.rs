@@ -19,22 +19,28 @@ impl Rest {
         let life = call.query.get("for").map_or(Ok(LIFE), |text| duration(text).context("for"));
         let (boards, life, witness) = (boards?, life?, switch(call, "witness")?);
         if !switch(call, "token")? {
-            return answer(&self.cluster.membership().invite(boards, life, witness).await?);
+            return answer(&self.cluster.membership().invite(&call.principal, boards, life, witness).await?);
         }
         // Before there is an invitation that nobody could use.
         let hosts = self.may_show_token(call).await?;
-        answer(&self.with_token(self.cluster.membership().invite(boards, life, witness).await?, hosts)?)
+        answer(&self.with_token(
+            self.cluster.membership().invite(&call.principal, boards, life, witness).await?,
+            hosts,
+        )?)
     }
 
-    pub(super) async fn withdraw(&self, id: &str) -> Result<Response> {
+    pub(super) async fn withdraw(&self, call: &RestCall) -> Result<Response> {
+        let id = call.word(1);
         let parsed = u64::from_str_radix(id, 16);
         let id = parsed.map_err(|_| Error::invalid(format!("\"{id}\" is not an invitation id")))?;
         self.cluster.membership().end_invitation(id).await?;
+        self.audit(call, &format!("withdrew the invitation {id:016x}")).await;
         Ok(no_content())
     }
 
-    pub(super) async fn change_secret(&self) -> Result<Response> {
+    pub(super) async fn change_secret(&self, call: &RestCall) -> Result<Response> {
         self.cluster.membership().change_secret().await?;
+        self.audit(call, "changed the cluster secret").await;
         Ok(no_content())
     }
 }

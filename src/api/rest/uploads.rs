@@ -37,6 +37,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::{percent, raw, upload::file_name as cleaned};
 use pinfold_cluster::{AddPart, PartKind};
 use pinfold_ipfs::unixfs::Attributes;
+use pinfold_state::tree::MAX_SIZE;
 use std::time::Duration;
 
 /// The version of the protocol.
@@ -86,6 +87,9 @@ impl Rest {
                 "an upload starts empty: give its size in Upload-Length, then send the content with PATCH",
             ));
         }
+        if length > MAX_SIZE {
+            return Err(Error::too_large(format!("an upload can have at most {MAX_SIZE} bytes: split it")));
+        }
         let Some(place) = self.uploads.place() else {
             let full = "too many uploads in progress: try again in a moment";
             return Ok(self.not_now(&Error::unavailable(full)));
@@ -103,7 +107,11 @@ impl Rest {
         };
         let adding = async {
             self.direct_upload(&call, &mut options).await?;
-            self.cluster.files().add(options, parts).await
+            // The length of a form is more than that of its files.
+            if let Some((_, target)) = options.into.as_ref().filter(|_| !is_form) {
+                self.files(&call).room(target)?.take(length)?;
+            }
+            self.files(&call).add(options, parts).await
         };
         let added = match adding.await {
             Ok(added) => added,

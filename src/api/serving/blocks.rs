@@ -9,12 +9,15 @@ use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
+use pinfold_cluster::files::Files;
 use pinfold_ipfs::unixfs::{hash, BlockGetter};
-use pinfold_ipfs::Ipfs;
+use pinfold_state::tree::Node;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
+/// Longest wait for each block until an answer of the REST API begins.
+pub(crate) const FIRST_BLOCKS: Duration = Duration::from_secs(10);
 /// How much longer a block may take when a part of the answer has been sent.
 const UNDER_WAY: Duration = Duration::from_secs(120);
 
@@ -26,9 +29,14 @@ pub(crate) struct Blocks {
 }
 
 impl Blocks {
-    /// Blocks of this node and, with `fetch`, of those that it knows; the first ones must each come within `limit`.
-    pub(crate) fn of(ipfs: &Arc<dyn Ipfs>, fetch: bool, limit: Duration) -> Result<Arc<Blocks>> {
-        Ok(Arc::new(Blocks { from: ipfs.block_reader(fetch)?, limit, is_under_way: AtomicBool::new(false) }))
+    /// The first blocks must each come within `limit`.
+    pub(crate) fn of(from: Arc<dyn BlockGetter>, limit: Duration) -> Arc<Blocks> {
+        Arc::new(Blocks { from, limit, is_under_way: AtomicBool::new(false) })
+    }
+
+    /// The blocks of an entry, and of those below it.
+    pub(crate) fn of_entry(files: &Files, entry: &Node) -> Result<Arc<Blocks>> {
+        Ok(Blocks::of(files.reader(entry)?, FIRST_BLOCKS))
     }
 
     /// Waits for the first piece of an answer: until it is there, a missing block is an error and not an answer that breaks

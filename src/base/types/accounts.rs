@@ -3,14 +3,80 @@
 use crate::clock::Timestamp;
 use serde::{Deserialize, Serialize};
 use std::fmt;
+use std::ops::Not;
+
+/// What a user may do. Part of the replicated state: new variants go to the end.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Role {
+    /// Manages the cluster.
+    #[default]
+    #[serde(alias = "read-write")]
+    Admin,
+    /// Reads and writes files.
+    Member,
+    /// Reads files.
+    Guest,
+    /// Reads files, the pin list and the status of the cluster.
+    ReadOnly,
+}
+
+impl Role {
+    pub fn of(read_only: bool) -> Role {
+        Role::Admin.lowered(read_only)
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Role::Admin => "admin",
+            Role::Member => "member",
+            Role::Guest => "guest",
+            Role::ReadOnly => "read-only",
+        }
+    }
+
+    pub fn writes(self) -> bool {
+        matches!(self, Role::Admin | Role::Member)
+    }
+
+    /// Whether it reaches content only by its path, and sees nothing of pins and boards.
+    pub fn is_limited(self) -> bool {
+        matches!(self, Role::Member | Role::Guest)
+    }
+
+    /// What is left of it for a token that may be read-only.
+    #[must_use]
+    pub fn lowered(self, read_only: bool) -> Role {
+        match self {
+            Role::Admin if read_only => Role::ReadOnly,
+            Role::Member if read_only => Role::Guest,
+            role => role,
+        }
+    }
+}
+
+/// A line of `GET /audit`. Part of the replicated state: a new field means a new format.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct AuditRecord {
+    /// Seconds since 1970.
+    pub time: i64,
+    /// A user, or `token:NAME`; empty where nobody had to log in.
+    pub user: String,
+    /// Empty for a command that came through a board's socket.
+    pub address: String,
+    pub action: String,
+}
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct UserInfo {
     pub name: String,
     pub read_only: bool,
+    /// Releases before 0.13 send none.
+    #[serde(default)]
+    pub role: Role,
     pub created: Timestamp,
     /// The password has not reached the board that answers.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default, skip_serializing_if = "Not::not")]
     pub password_missing: bool,
 }
 
@@ -23,6 +89,17 @@ pub struct TokenInfo {
     pub created: Timestamp,
     pub expires: Option<Timestamp>,
     pub last_used: Option<Timestamp>,
+    /// What it may do within its folder, or everywhere. Releases before 0.13 send none.
+    #[serde(default)]
+    pub role: Role,
+    /// The folder that it is limited to; empty if that is gone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub folder: Option<String>,
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub append_only: bool,
+    /// Who created it, if they had logged in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
     /// The token itself; only in the answer that creates it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub token: Option<String>,
@@ -70,4 +147,7 @@ impl OpenListener {
 pub struct Certificates {
     pub board: String,
     pub authority: String,
+    /// The authority has no intermediate, and every board is ready for one that has.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub outdated: bool,
 }

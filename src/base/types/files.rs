@@ -24,6 +24,16 @@ pub struct Access {
     pub others: Right,
 }
 
+impl Access {
+    /// The owner of what a removed user has left. No user's name has a colon.
+    pub const NOBODY: &str = ":removed";
+
+    /// Whether its owner was removed, so that the admins decide about it.
+    pub fn is_ownerless(&self) -> bool {
+        self.owner.as_deref() == Some(Access::NOBODY)
+    }
+}
+
 /// A file, folder or symbolic link.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FileInfo {
@@ -61,6 +71,12 @@ pub struct FileStat {
     /// How many boards an upload to it waits for, if that is set on it or above it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub min: Option<u16>,
+    /// Seconds for which what is removed here can be restored. Releases before 0.13 send none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep: Option<u64>,
+    /// Bytes in Removed that count towards its quota, because an append-only token removed them.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub history: Option<u64>,
     /// Whether the folder's permissions let the caller change it.
     pub writable: bool,
     /// Whether it is marked public, or in a folder that is.

@@ -69,7 +69,16 @@ pub struct Link {
     pub name: String,
     pub made: Timestamp,
     pub until: Timestamp,
-    /// Whether it shows whatever has the name, and not one version.
+    /// Whether it shows the present content, and not one version.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub follows: bool,
+    /// Who created it, if they had logged in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
+    /// Whether it asks for a password.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub password: bool,
+    /// Of an upload link, the bytes that it still accepts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub upload: Option<u64>,
 }

@@ -197,6 +197,9 @@ pub struct Invitation {
     pub guests: Vec<InvitedPeer>,
     /// Tells whoever has the cluster's secret that it is the one that this invitation is made of.
     pub check: String,
+    /// Who created it, if they had logged in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -1,7 +1,8 @@
 //! The cluster's certificate authority.
 //!
 //! People install it on their phones, and its key is on every board with content. Name constraints limit the harm that a
-//! stolen key can do: it can vouch for local names and private addresses, but never for a bank.
+//! stolen key can do: it can vouch for local names and private addresses, and nothing else. Java and Android ignore the
+//! constraints of a root, so that key is an intermediate's, and the root's is discarded once it has signed the intermediate.
 
 use data_encoding::HEXLOWER;
 use futures_rustls::rustls::pki_types::{pem::PemObject as _, CertificateDer};
@@ -56,9 +57,14 @@ pub fn sha256(certificate: &str) -> Result<String> {
 /// Certificate and key are PEM.
 #[derive(Serialize, Deserialize)]
 pub struct Authority {
+    /// The name and key of what signs the boards' certificates.
     name: String,
-    pub certificate: String,
     key: String,
+    /// The root, which people install.
+    pub certificate: String,
+    /// `None` if the root itself signs, as before cluster version 11.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    intermediate: Option<String>,
 }
 
 /// A board's certificate. Certificates and key are PEM.
@@ -66,19 +72,36 @@ pub struct Authority {
 pub struct Issued {
     pub certificate: String,
     pub key: String,
-    /// The certificate of the authority that signed it.
+    /// The root that it leads to.
     pub authority: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub intermediate: Option<String>,
     names: Vec<String>,
     valid_from: i64,
 }
 
 impl Authority {
     pub fn generate() -> Result<Authority> {
+        let root = Authority::without_intermediate()?;
+        let root_key = KeyPair::from_pem(&root.key).map_err(failed)?;
+        let mut root_params = Authority::params(&root.name);
+        root_params.is_ca = IsCa::Ca(BasicConstraints::Constrained(1));
+        let certificate = root_params.self_signed(&root_key).map_err(failed)?.pem();
+
+        let (name, key) = (format!("{} issuer", root.name), KeyPair::generate().map_err(failed)?);
+        let mut params = Authority::params(&name);
+        params.use_authority_key_identifier_extension = true;
+        let intermediate = params.signed_by(&key, &Issuer::new(root_params, root_key)).map_err(failed)?.pem();
+        Ok(Authority { name, key: key.serialize_pem(), certificate, intermediate: Some(intermediate) })
+    }
+
+    /// For a cluster with boards that would not send an intermediate to their clients.
+    pub fn without_intermediate() -> Result<Authority> {
         let key = KeyPair::generate().map_err(failed)?;
         // A device may trust several clusters, and tells their authorities apart by name.
         let name = format!("pinfold cluster {}", HEXLOWER.encode(&Sha256::digest(key.public_key_raw())[..4]));
         let certificate = Authority::params(&name).self_signed(&key).map_err(failed)?.pem();
-        Ok(Authority { name, certificate, key: key.serialize_pem() })
+        Ok(Authority { name, certificate, key: key.serialize_pem(), intermediate: None })
     }
 
     fn params(name: &str) -> CertificateParams {
@@ -145,6 +168,7 @@ impl Authority {
             certificate: params.signed_by(&key, &issuer).map_err(failed)?.pem(),
             key: key.serialize_pem(),
             authority: self.certificate.clone(),
+            intermediate: self.intermediate.clone(),
             names: names.to_vec(),
             valid_from,
         })
@@ -186,6 +210,8 @@ mod tests {
         let der = |pem: &str| CertificateDer::from_pem_slice(pem.as_bytes()).expect("PEM");
         let mut roots = RootCertStore::empty();
         roots.add(der(&issued.authority)).expect("a root");
+        // As Java and Android do.
+        roots.roots[0].name_constraints.take_if(|_| issued.intermediate.is_some());
         let client =
             WebPkiServerVerifier::builder_with_provider(roots.into(), ring::default_provider().into());
         let name = ServerName::try_from(issued.names[0].as_str()).expect("a name");
@@ -193,16 +219,27 @@ mod tests {
         client
             .build()
             .expect("a verifier")
-            .verify_server_cert(&der(&issued.certificate), &[], &name, &[], now)
+            .verify_server_cert(
+                &der(&issued.certificate),
+                &Vec::from_iter(issued.intermediate.as_deref().map(der)),
+                &name,
+                &[],
+                now,
+            )
             .is_ok()
     }
 
     #[test]
     fn it_can_vouch_only_for_local_names_and_private_addresses() {
-        let authority = Authority::generate().expect("generated");
+        for authority in [Authority::generate(), Authority::without_intermediate()] {
+            vouches_only_for_local_names(&authority.expect("generated"));
+        }
+    }
+
+    fn vouches_only_for_local_names(authority: &Authority) {
         let local = ["attic.local", "192.168.1.7", "172.31.0.1", "100.100.1.1", "fd00::1", "::1"];
         for name in local.into_iter().chain(["bank.example", "notlocal", "172.32.0.1", "2001:db8::1"]) {
-            let issued = renewed(&authority, None, name, day(0)).expect("the first");
+            let issued = renewed(authority, None, name, day(0)).expect("the first");
             assert_eq!(is_accepted(&issued, day(0)), local.contains(&name), "{name}");
             assert!(name.parse().ok().is_none_or(|ip| is_private(ip) == local.contains(&name)), "{name}");
         }

@@ -6,6 +6,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `users`, `secrets` | the services that change accounts, and that carry secrets between boards |
+//! | `named_tokens` | creating, listing and revoking tokens |
 //! | `vault` | the secrets, in a file of the peer's folder |
 //! | `tokens` | what a named token looks like, and when each was last used |
 //! | `failures` | failed logins |
@@ -15,6 +16,7 @@
 
 pub mod authority;
 mod failures;
+pub(crate) mod named_tokens;
 pub(crate) mod secrets;
 pub mod tokens;
 pub(crate) mod users;
@@ -68,6 +70,13 @@ impl Accounts {
     pub fn password(&self, user: &User) -> Result<Password> {
         let hash = self.vault.get(&user.password);
         Password::parse(&hash.ok_or_else(|| missing("this user's password", "`pinfold user password`"))?)
+    }
+
+    /// The hash of the password of a link that has one.
+    pub(crate) fn link_password(&self, link: u64) -> Result<String> {
+        let hash =
+            self.roster()?.rights.link_passwords.get(&link).and_then(|password| self.vault.get(password));
+        hash.ok_or_else(|| missing("this link's password", "`pinfold share`"))
     }
 
     /// `None` until a board needs one.

@@ -1,28 +1,28 @@
-//! Adding, changing and removing users and named tokens, ending sessions, and creating the certificate authority.
+//! Adding, changing and removing users, ending sessions, and creating the certificate authority.
 
 use super::authority::Authority;
 use super::secrets::SecretService;
-use super::tokens;
-use crate::files::FileService;
+use crate::{AuditLog, Principal};
+
+use crate::files::{FileService, Taken, Target};
 use crate::local::LocalPeer;
 use async_trait::async_trait;
 use pinfold_base::advice::elsewhere;
 use pinfold_base::clock::Timestamp;
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::login::{self, fold};
+use pinfold_base::input::path::Name;
 use pinfold_base::password::{Hashed, Password};
 use pinfold_base::runtime;
-use pinfold_base::types::{TokenInfo, UserInfo};
+use pinfold_base::types::{Access, Role, UserInfo};
 use pinfold_base::worker::{Round, Worker};
-use pinfold_state::roster::{Roster, RosterChange, Token, User};
-use pinfold_state::tree::Viewer;
+use pinfold_state::roster::{RosterChange, User};
+use pinfold_state::tree::{Id, Lookup as _, Setting, Viewer, ROOT};
 use pinfold_state::Command;
 use smol::Task;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The longest life of a token that expires.
-const MAX_LIFE: Duration = Duration::from_secs(10 * 366 * 24 * 3_600);
 /// The pause after a token's use could not be replicated.
 const RETRY: Duration = Duration::from_secs(30);
 
@@ -37,11 +37,20 @@ async fn hash(password: String) -> Result<String> {
     .await
 }
 
+/// What becomes of a removed user's private folder.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Legacy {
+    /// It stays under another name, for the admins to hand over or remove. An empty one goes to Removed.
+    Keep,
+    Remove,
+    GiveTo(String),
+}
+
 /// Changes users, tokens and the certificate authority.
 pub struct AccountService {
-    local: Arc<LocalPeer>,
-    secrets: Arc<SecretService>,
-    files: Arc<FileService>,
+    pub(super) local: Arc<LocalPeer>,
+    pub(super) secrets: Arc<SecretService>,
+    pub(super) files: Arc<FileService>,
 }
 
 impl AccountService {
@@ -59,28 +68,47 @@ impl AccountService {
         vec![workers.start(UsageReporter(self.local.clone()))]
     }
 
+    pub(super) async fn audit(&self, by: &Principal, action: &str) {
+        AuditLog(&self.local).record(by, action).await;
+    }
+
     pub fn users(&self) -> Result<Vec<UserInfo>> {
-        let shown = |user: &User| UserInfo {
+        let roster = self.local.accounts().roster()?;
+        let shown = |(key, user): (&String, &User)| UserInfo {
             name: user.name.clone(),
             read_only: user.read_only,
+            role: roster.role(key).unwrap_or_default(),
             created: Timestamp::from_secs(user.created),
             password_missing: self.local.accounts().password(user).is_err(),
         };
-        Ok(self.local.accounts().roster()?.users.values().map(shown).collect())
+        Ok(roster.users.iter().map(shown).collect())
     }
 
-    pub async fn add_user(&self, name: &str, password: &str, read_only: bool) -> Result<()> {
-        self.add_hashed(login::name(name)?, hash(login::password(password)?).await?, read_only).await
+    pub async fn add_user(&self, by: &Principal, name: &str, password: &str, role: Role) -> Result<()> {
+        by.check_admin("add users")?;
+        let name = login::name(name)?;
+        self.add_hashed(name.clone(), hash(login::password(password)?).await?, role).await?;
+        self.audit(by, &format!("added the user {name:?} as {}", role.name())).await;
+        Ok(())
     }
 
-    async fn add_hashed(&self, name: String, hash: String, read_only: bool) -> Result<()> {
+    async fn add_hashed(&self, name: String, hash: String, role: Role) -> Result<()> {
         self.local.check_writable()?;
         let key = fold(&name);
         let created = Timestamp::now().secs;
-        let user = |password| User { name: name.clone(), read_only, password, generation: 0, created };
-        self.secrets.add_secret(hash, |password| RosterChange::AddUser { key, user: user(password) }).await?;
+        let change = |password| {
+            let user =
+                User { name: name.clone(), read_only: !role.writes(), password, generation: 0, created };
+            // Older boards know the other two roles.
+            if role.is_limited() {
+                RosterChange::AddAccount { key, user, role }
+            } else {
+                RosterChange::AddUser { key, user }
+            }
+        };
+        self.secrets.add_secret(hash, change).await?;
         log::info!(target: "accounts", "user {name:?} was added");
-        if let Err(error) = self.files.view(Viewer::Board).make_homes().await {
+        if let Err(error) = self.files.view(Principal::board()).make_homes().await {
             log::debug!(target: "accounts", "the leader will create the private folder of {name:?}: {error}");
         }
         Ok(())
@@ -98,7 +126,7 @@ impl AccountService {
                 Password::Hashed(hashed) => hashed.to_text(),
                 Password::Plain(plain) => hash(plain.clone()).await?,
             };
-            self.add_hashed(name.clone(), hash, read_only).await?;
+            self.add_hashed(name.clone(), hash, Role::of(read_only)).await?;
         }
         let user = self.local.accounts().roster()?.user(&key)?.clone();
         let is_same = match (self.local.accounts().password(&user)?, given.clone()) {
@@ -117,32 +145,96 @@ impl AccountService {
         self.secrets.save_vault().await
     }
 
-    /// Ends the user's sessions and tokens.
+    /// Ends the user's sessions and tokens. Everyone may change their own password.
     pub async fn change_user(
         &self,
+        by: &Principal,
         name: &str,
         password: Option<&str>,
-        read_only: Option<bool>,
+        role: Option<Role>,
     ) -> Result<()> {
         self.local.check_writable()?;
-        let change = |password| RosterChange::ChangeUser { key: fold(name), password, read_only };
+        let key = fold(name);
+        if role.is_some() || !by.author.is_user(&key) {
+            by.check_admin("change roles, or the passwords of others")?;
+        }
+        let keeps_admin =
+            self.check_last_admin(by, &key, role.is_none_or(|role| role == Role::Admin)).await?;
+        let change = |password| match role {
+            Some(role) if role.is_limited() || self.local.has_roles() => {
+                RosterChange::ChangeAccount { key, password, role, keeps_admin }
+            }
+            _ => RosterChange::ChangeUser { key, password, read_only: role.map(|role| !role.writes()) },
+        };
         match password {
             Some(password) => {
                 self.secrets
                     .add_secret(hash(login::password(password)?).await?, |new| change(Some(new)))
-                    .await?
+                    .await?;
+                self.audit(by, &format!("changed the password of {name:?}")).await;
             }
             None => self.secrets.change_roster(change(None)).await?,
         }
         log::info!(target: "accounts", "user {name:?} was changed");
+        if let Some(role) = role {
+            self.audit(by, &format!("changed the role of {name:?} to {}", role.name())).await;
+        }
         Ok(())
     }
 
-    pub async fn remove_user(&self, name: &str) -> Result<()> {
+    /// Whether the state has to refuse the change for the last admin. Older boards cannot, so it is checked here too.
+    async fn check_last_admin(&self, by: &Principal, key: &str, stays_admin: bool) -> Result<bool> {
+        if stays_admin || by.viewer == Viewer::Board {
+            return Ok(false);
+        }
+        self.local.consensus().majority().await?;
+        self.local.accounts().roster()?.check_other_admin(key).map(|()| true)
+    }
+
+    pub async fn remove_user(&self, by: &Principal, name: &str, legacy: Legacy) -> Result<()> {
+        by.check_admin("remove users")?;
         self.local.check_writable()?;
-        self.secrets.change_roster(RosterChange::RemoveUser { key: fold(name) }).await?;
+        let key = fold(name);
+        let keeps_admin = self.check_last_admin(by, &key, false).await?;
+        if legacy == Legacy::Keep && !self.local.has_roles() {
+            self.secrets.change_roster(RosterChange::RemoveUser { key }).await?;
+        } else {
+            self.local.consensus().majority().await?;
+            if let Legacy::GiveTo(heir) = &legacy {
+                self.local.accounts().roster()?.user(&fold(heir))?;
+                if fold(heir) == key {
+                    return Err(Error::invalid(
+                        "the folder cannot go to the user who is removed: name another one",
+                    ));
+                }
+            }
+            let home = self.files.view(Principal::board()).home(&key)?;
+            self.secrets.change_roster(RosterChange::RemoveAccount { key, keeps_admin }).await?;
+            if let Some(home) = home {
+                let settled = Box::pin(self.settle_home(home.id, legacy)).await;
+                settled.context("the user was removed, but their folder is still there for the admins")?;
+            }
+        }
         log::info!(target: "accounts", "user {name:?} was removed");
+        self.audit(by, &format!("removed the user {name:?}")).await;
         Ok(())
+    }
+
+    /// Frees the name of a removed user's folder.
+    async fn settle_home(&self, home: Id, legacy: Legacy) -> Result<()> {
+        let (files, tree) = (self.files.view(Principal::board()), self.local.tree());
+        let Some(home) = tree.trail(home)?.filter(|home| home.area() == ROOT) else { return Ok(()) };
+        match legacy {
+            Legacy::Keep if !tree.is_empty(home.node.id)? => {}
+            Legacy::Keep | Legacy::Remove => return files.trash(&home).await,
+            Legacy::GiveTo(heir) => {
+                let access = Access { owner: Some(heir), ..home.node.access().cloned().unwrap_or_default() };
+                files.set(&home, vec![Setting::Access(Some(access))]).await?;
+            }
+        }
+        let name = Name::new(&format!("{} (removed)", home.node.name)).or_else(|_| Name::new("removed"))?;
+        let target = Target { folder: ROOT, name: Some(name), taken: Taken::KeepBoth, merge: false };
+        files.rename(home, &target).await.map(drop)
     }
 
     /// Ends one session, which would be valid until `expires`.
@@ -161,61 +253,10 @@ impl AccountService {
         self.secrets.change_roster(RosterChange::SignOutEverywhere { key: fold(name) }).await
     }
 
-    pub fn tokens(&self) -> Result<Vec<TokenInfo>> {
-        let roster = self.local.accounts().roster()?;
-        Ok(roster.tokens.values().map(|token| self.shown_token(token, &roster)).collect())
-    }
-
-    fn shown_token(&self, token: &Token, roster: &Roster) -> TokenInfo {
-        TokenInfo {
-            name: token.name.clone(),
-            read_only: token.read_only,
-            user: token.user.as_ref().and_then(|(key, _)| Some(roster.users.get(key)?.name.clone())),
-            created: Timestamp::from_secs(token.created),
-            expires: token.expires.map(Timestamp::from_secs),
-            last_used: self.local.accounts().usage.last(token).map(Timestamp::from_secs),
-            token: None,
-        }
-    }
-
-    /// A token of a `user` ends with any change to that user, and may do no more than they may.
-    pub async fn add_token(
-        &self,
-        name: &str,
-        life: Option<Duration>,
-        read_only: bool,
-        user: Option<&User>,
-    ) -> Result<TokenInfo> {
-        self.local.check_writable()?;
-        if life.is_some_and(|life| life.as_secs() == 0 || life > MAX_LIFE) {
-            return Err(Error::invalid(
-                "a token must be valid for between a second and ten years, or have no limit",
-            ));
-        }
-        let name = login::name(name)?;
-        let word = tokens::generate()?;
-        let now = Timestamp::now();
-        let hash = tokens::hash(&word);
-        let token = Token {
-            name,
-            read_only: read_only || user.is_some_and(|user| user.read_only),
-            secret: super::fingerprint(&hash),
-            user: user.map(|user| (fold(&user.name), user.generation)),
-            created: now.secs,
-            expires: life.map(|life| now.plus(life).secs),
-            last_used: None,
-        };
-        let shown = self.shown_token(&token, &*self.local.accounts().roster()?);
-        self.secrets.add_secret(hash, |_| RosterChange::AddToken { key: fold(&token.name), token }).await?;
-        log::info!(target: "accounts", "token {:?} was added", shown.name);
-        Ok(TokenInfo { token: Some(word), ..shown })
-    }
-
-    pub async fn remove_token(&self, name: &str) -> Result<()> {
-        self.local.check_writable()?;
-        self.secrets.change_roster(RosterChange::RemoveToken { key: fold(name) }).await?;
-        log::info!(target: "accounts", "token {name:?} was removed");
-        Ok(())
+    /// Gives a new link the password that it was created to have.
+    pub async fn set_link_password(&self, link: Id, password: &str) -> Result<()> {
+        let hash = hash(login::password(password)?).await?;
+        self.secrets.add_secret(hash, |password| RosterChange::SetLinkPassword { link, password }).await
     }
 
     /// The certificate authority; the first board that needs one creates it.
@@ -234,6 +275,15 @@ impl AccountService {
             .ok_or_else(|| Error::internal("the new certificate authority is not in the roster"))
     }
 
+    /// Replaces the certificate authority by one with an intermediate.
+    pub async fn renew_authority(&self, by: &Principal) -> Result<()> {
+        by.check_admin("replace the certificate authority")?;
+        self.local.consensus().check_version(pinfold_state::version::ROLES)?;
+        self.replace_authority().await?;
+        self.audit(by, "replaced the certificate authority").await;
+        Ok(())
+    }
+
     /// Replaces the certificate authority, if there is one.
     pub(crate) async fn replace_authority(&self) -> Result<()> {
         if self.local.accounts().roster()?.authority.is_some() {
@@ -245,11 +295,10 @@ impl AccountService {
     }
 
     async fn create_authority(&self, replace: bool) -> Result<()> {
+        let new =
+            if self.local.has_roles() { Authority::generate() } else { Authority::without_intermediate() };
         self.secrets
-            .add_secret(Authority::generate()?.to_secret()?, |secret| RosterChange::SetAuthority {
-                secret,
-                replace,
-            })
+            .add_secret(new?.to_secret()?, |secret| RosterChange::SetAuthority { secret, replace })
             .await
     }
 }

@@ -6,7 +6,7 @@ use crate::accounts::fingerprint;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_state::public::{Followed, NameKey, PublicChange};
-use pinfold_state::roster::{Fingerprint, Roster, RosterChange};
+use pinfold_state::roster::{Fingerprint, Rights, Roster, RosterChange};
 use pinfold_state::tree::{Id, Lookup as _, StoredCid};
 use pinfold_state::Command;
 use serde::{Deserialize, Serialize};
@@ -159,11 +159,25 @@ impl BackupService {
     async fn restore_roster(&self, secrets: &Secrets, report: &mut AccountsReport) -> Result<()> {
         let here = self.local.accounts().roster()?;
         let mut new = Roster { sign_outs: secrets.roster.sign_outs.clone(), ..Roster::default() };
+        new.rights = Rights {
+            inviters: Default::default(),
+            link_passwords: Default::default(),
+            ..secrets.roster.rights.clone()
+        };
+        for (link, password) in &secrets.roster.rights.link_passwords {
+            let is_lacking =
+                self.local.tree().node(*link)?.is_some() && !here.rights.link_passwords.contains_key(link);
+            if is_lacking && report.lacks(&format!("the password of the link {link:016x}")) {
+                new.rights.link_passwords.insert(*link, *password);
+            }
+        }
         for (key, user) in &secrets.roster.users {
             let what = format!("the user {:?}", user.name);
             match here.users.get(key) {
                 None if report.lacks(&what) => _ = new.users.insert(key.clone(), user.clone()),
-                Some(known) if (known.password, known.read_only) != (user.password, user.read_only) => {
+                Some(known)
+                    if (known.password, here.role(key)) != (user.password, secrets.roster.role(key)) =>
+                {
                     report.notes.push(format!("{what} keeps the password and role of this cluster"));
                 }
                 _ => {}
@@ -185,8 +199,7 @@ impl BackupService {
         if needed.is_empty() {
             return Ok(());
         }
-        let merged =
-            self.secrets.commit_secrets(needed, Command::Roster(RosterChange::Merge(Box::new(new)))).await;
+        let merged = self.secrets.commit_secrets(needed, Command::Roster(RosterChange::merge(new))).await;
         if report.check("users, tokens and the certificate authority", merged)? {
             log::info!(target: "accounts", "accounts were restored from a backup");
         }

@@ -7,11 +7,13 @@ use pinfold_state::public::NameKey;
 use pinfold_state::roster::addresses::Proof;
 use pinfold_state::roster::Roster;
 use pinfold_state::tree::transfer::Record;
-use pinfold_state::tree::{Entry, Id, StoredCid};
+use pinfold_state::tree::{Entry, Id, LinkTerms, StoredCid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-pub const FORMAT: u32 = 1;
+pub const FORMAT: u32 = 2;
+/// The format of a backup without members, guests, scoped tokens and restricted links. Older releases would lift their limits.
+pub const FORMAT_WITHOUT_LIMITS: u32 = 1;
 
 /// Refuses what a newer release wrote.
 pub fn check_format(format: u32) -> Result<()> {
@@ -118,6 +120,8 @@ pub enum Extra {
     Linked {
         folder: Id,
         entry: Box<Entry>,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        terms: Option<Box<LinkTerms>>,
         /// Its pins for which the tree is the only reason.
         owns: Vec<StoredCid>,
     },

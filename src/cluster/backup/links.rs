@@ -11,7 +11,8 @@ use pinfold_base::input::path::TreePath;
 use pinfold_state::roster::addresses::{masks, xor, Proof};
 use pinfold_state::roster::RosterChange;
 use pinfold_state::tree::{
-    Batch, Entry, Id, Lookup as _, Node, Op, StoredCid, Trail, Tree, TreeChange, LINKED, REMOVED, ROOT,
+    Batch, Entry, Id, Lookup as _, Node, Op, Setting, StoredCid, Trail, Tree, TreeChange, LINKED, REMOVED,
+    ROOT,
 };
 use pinfold_state::{links, Command, LinkChange, Pins, ShareLink};
 use std::collections::{BTreeMap, HashSet};
@@ -67,7 +68,12 @@ fn extras(tree: &Tree, mut node: Node, judged: &mut Option<StoredCid>) -> Result
             }
         }
     }
-    extras.push(Extra::Linked { folder: node.folder, entry: node.entry, owns });
+    extras.push(Extra::Linked {
+        folder: node.folder,
+        terms: node.terms.link.clone(),
+        entry: node.entry,
+        owns,
+    });
     Ok(extras)
 }
 
@@ -79,7 +85,7 @@ impl BackupService {
         let mut folders = HashSet::from([LINKED]);
         let mut skipped = 0;
         while let Some(extra) = extras.try_next().await? {
-            let Extra::Linked { folder, mut entry, owns } = extra else { continue };
+            let Extra::Linked { folder, mut entry, terms, owns } = extra else { continue };
             let mut has_pins = true;
             for cid in entry.pins() {
                 has_pins &= self.local.find(&cid)?.is_some();
@@ -92,7 +98,9 @@ impl BackupService {
             let mut ops = Vec::new();
             if tree.node(entry.id)?.is_none() {
                 find_origin(&tree, &mut entry)?;
+                let id = entry.id;
                 ops.push(Op::put(folder, *entry, true)?);
+                ops.extend(terms.map(|terms| Op::Set(id, Setting::Link(terms))));
             }
             batch.push(ops.into_iter().chain(owns.into_iter().take(2).map(|cid| Op::TakeOver(cid, 0))));
             if batch.is_full() {

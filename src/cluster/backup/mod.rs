@@ -19,7 +19,9 @@ mod placement;
 mod snapshot;
 
 pub use accounts::{AccountsReport, SavedAccounts};
-pub use format::{check_format, Extra, Head, LeftOut, Secrets, Sharing, Snapshot, FORMAT};
+pub use format::{
+    check_format, Extra, Head, LeftOut, Secrets, Sharing, Snapshot, FORMAT, FORMAT_WITHOUT_LIMITS,
+};
 pub use pins::{FailedPin, PinRules, PinsReport, CONTENT_PART, MAX_PINS, PIN_PART};
 
 use crate::accounts::secrets::SecretService;

@@ -8,6 +8,7 @@ use super::placement::Placement;
 use super::BackupService;
 use crate::files::add::Storing;
 use crate::files::Files;
+use crate::Principal;
 use crate::{AddPart, PinOptions};
 use bstr::BString;
 use bytes::Bytes;
@@ -19,7 +20,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::pins::{Entry, MAX_ENTRY};
 use pinfold_base::types::{Status, PUBLIC_KEY};
 use pinfold_ipfs::{car, unixfs};
-use pinfold_state::tree::Viewer;
+
 use pinfold_state::{transfer, Command, Pin, PinMode, RequestChange, RequestId};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -120,15 +121,16 @@ impl BackupService {
     /// Takes the parts of `POST /restore/pins`.
     pub async fn restore_pins(
         self: &Arc<Self>,
-        viewer: Viewer,
+        by: Principal,
         parts: BoxStream<'static, Result<AddPart>>,
         rules: PinRules,
     ) -> Result<PinsReport> {
         self.local.check_writable()?;
+        by.check_admin("restore pins")?;
         self.local.catch_up().await?;
         let mut restoring = Box::new(Restoring {
             service: self.clone(),
-            files: self.files.view(viewer),
+            files: self.files.view(by),
             rules,
             placement: Placement::measure(self).await,
             groups: BTreeMap::new(),
@@ -330,7 +332,7 @@ impl Restoring {
         let imported = match self
             .service
             .files
-            .import(self.files.viewer().clone(), stream::iter(entries), options)
+            .import(self.files.principal().clone(), stream::iter(entries), options)
             .await
         {
             Ok(imported) => imported,

@@ -1,8 +1,10 @@
 //! Everything that a backup holds, read at one position of the log.
 
+use super::format::FORMAT_WITHOUT_LIMITS;
 use super::format::{Extra, Head, LeftOut, PublicEntry, Secrets, Sharing, Snapshot, FORMAT};
 use super::{links, BackupService};
 use crate::accounts::Vault;
+use crate::Principal;
 use futures::stream::{BoxStream, StreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
@@ -11,6 +13,7 @@ use pinfold_base::types::json;
 use pinfold_state::public::{Followed, Publicity};
 use pinfold_state::roster::{Fingerprint, Roster};
 use pinfold_state::store::frozen::Frozen;
+use pinfold_state::tree::LINKED;
 use pinfold_state::tree::{Lookup as _, StoredCid, Tree, Viewer};
 use smol::lock::Semaphore;
 use std::sync::Arc;
@@ -23,18 +26,21 @@ const TURN: Duration = Duration::from_secs(60);
 /// How long it waits for a majority. A board without one is backed up all the same.
 const CATCH_UP: Duration = Duration::from_secs(5);
 
-const BOARDS: &str = "the boards themselves: members, invitations, service.json and identity.json";
+const BOARDS: &str =
+    "the boards themselves: members, invitations, the audit log, service.json and identity.json";
 const SECRETS: &str = "users, tokens, the certificate authority, IPNS keys and the addresses of share links";
 const PRIVATE: &str =
     "other users' private folders, share links and the public marks of files: only a backup on a board has everything";
 
 impl BackupService {
-    /// The lines of a backup with what `viewer` may see: a [`Head`], the pin list, and [`Extra`]s.
+    /// The lines of a backup with what the caller may see: a [`Head`], the pin list, and [`Extra`]s.
     pub async fn backup(
         self: &Arc<Self>,
-        viewer: Viewer,
+        by: &Principal,
         with_secrets: bool,
     ) -> Result<BoxStream<'static, Result<Vec<u8>>>> {
+        by.check_unlimited()?;
+        let viewer = by.viewer.clone();
         let reader = runtime::timeout(TURN, "other backups", async { Ok(READERS.acquire().await) }).await?;
         let is_current = runtime::timeout(CATCH_UP, "a majority", self.local.catch_up()).await.is_ok();
         let service = self.clone();
@@ -52,7 +58,11 @@ impl BackupService {
 
     fn backup_head(&self, tree: &Tree, viewer: &Viewer, with_secrets: bool) -> Result<Head> {
         let mut snapshot = Snapshot {
-            format: FORMAT,
+            format: if *viewer == Viewer::Board && has_limits(tree)? {
+                FORMAT
+            } else {
+                FORMAT_WITHOUT_LIMITS
+            },
             release: pinfold_base::VERSION.to_owned(),
             cluster: format!("{:016x}", self.local.consensus().status().cluster_id),
             applied: tree.0.applied().index,
@@ -93,6 +103,16 @@ fn lines(head: &Head, tree: &Tree, viewer: Viewer) -> Result<impl Iterator<Item 
     Ok([Ok(json::to_vec(head)?)].into_iter().chain(list).chain(extras))
 }
 
+/// Whether any user, token or link has limits that a release without roles would not enforce.
+fn has_limits(tree: &Tree) -> Result<bool> {
+    let rights = Roster::decode(Roster::row(&*tree.0)?.as_deref())?.rights;
+    let mut has = !rights.roles.is_empty() || rights.grants.values().any(|grant| grant.scope.is_some());
+    for link in tree.list(LINKED) {
+        has |= link?.1.terms.link.as_ref().is_some_and(|terms| terms.has_password || terms.upload.is_some());
+    }
+    Ok(has)
+}
+
 fn sharing(tree: &Tree) -> Result<Sharing> {
     let publicity = Publicity::read(&*tree.0)?;
     let mut public = Vec::new();
@@ -117,6 +137,10 @@ fn fill_vault(secrets: &mut Secrets, vault: &Vault) -> Vec<String> {
     let roster = &mut secrets.roster;
     roster.users.retain(|_, user| copy(&user.password, format!("the user {:?}", user.name)));
     roster.tokens.retain(|_, token| copy(&token.secret, format!("the token {:?}", token.name)));
+    roster
+        .rights
+        .link_passwords
+        .retain(|id, password| copy(password, format!("the password of the link {id:016x}")));
     roster.authority = roster.authority.filter(|key| copy(key, "the certificate authority".to_owned()));
     secrets.keys.retain(|name, key| copy(&key.secret, format!("the IPNS key {name:?}")));
     dropped

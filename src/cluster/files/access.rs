@@ -2,14 +2,17 @@
 
 use super::place::Arrival;
 use super::{now, Files, Taken, Target};
+use crate::{AddOptions, Principal};
 use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::fold;
-use pinfold_base::input::path::Name;
+use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::runtime;
 use pinfold_base::types::Access;
-use pinfold_state::tree::{Body, Entry, Folder, Id, Lookup as _, Trail, Viewer, REMOVED, ROOT};
+use pinfold_state::tree::{
+    Body, Entry, Folder, Id, Lookup as _, Node, Setting, Trail, Viewer, REMOVED, ROOT,
+};
 use pinfold_state::Pin;
 use ring::digest::{digest, SHA256};
 
@@ -22,28 +25,56 @@ pub(super) fn derived_id(purpose: &str, name: &str) -> Id {
     hash.as_ref().iter().take(8).fold(0, |id, byte| id << 8 | Id::from(*byte)) | 3 << 62
 }
 
-fn home_of(user: &str) -> Id {
-    derived_id("home", user)
+/// How often a user's name can have been given out while the private folders of its earlier holders still exist.
+const MAX_HOMES: usize = 64;
+
+/// The ids that a user's private folder can have.
+fn home_ids(user: &str) -> impl Iterator<Item = Id> + '_ {
+    (0..MAX_HOMES)
+        .map(move |n| if n == 0 { derived_id("home", user) } else { derived_id(&format!("home {n}"), user) })
+}
+
+/// What the audit log calls something. It names nothing in a restricted folder, since every admin reads it.
+pub(super) fn audited(path: &str, access: Option<&Access>) -> String {
+    access.map_or_else(|| format!("{path:?}"), |_| "something in a restricted folder".to_owned())
 }
 
 impl Files {
+    /// A user's private folder.
+    pub(crate) fn home(&self, user: &str) -> Result<Option<Node>> {
+        for id in home_ids(user) {
+            let is_theirs =
+                |node: &Node| node.access().is_some_and(|access| access.owner.as_deref() == Some(user));
+            if let Some(home) = self.tree.node(id)?.filter(is_theirs) {
+                return Ok(Some(home));
+            }
+        }
+        Ok(None)
+    }
+
     /// Gives every user a private folder.
     pub(crate) async fn make_homes(&self) -> Result<()> {
         for (key, user) in &self.service.local.accounts().roster()?.users {
-            let arrival = match self.tree.node(home_of(key))? {
+            let arrival = match self.home(key)? {
                 Some(node) if node.folder == REMOVED => Arrival::moved(node),
                 Some(_) => continue,
                 None => {
+                    let Some(id) = home_ids(key).find(|id| self.tree.node(*id) == Ok(None)) else { continue };
                     let access = Some(Access { owner: Some(key.clone()), ..Access::default() });
-                    let entry = Entry::new(
-                        home_of(key),
+                    Arrival::created(Entry::new(
+                        id,
                         "",
                         Body::Folder(Folder { access, ..Folder::default() }),
                         now(),
-                    );
-                    Arrival::created(entry)
+                    ))
                 }
             };
+            // It may have been made, or its user removed, since the looks above.
+            if arrival.is_new && self.home(key)?.is_some()
+                || self.service.local.accounts().roster()?.users.get(key) != Some(user)
+            {
+                continue;
+            }
             let name = Name::new(&user.name).or_else(|_| Name::new("private"))?;
             self.place(
                 &[],
@@ -56,11 +87,46 @@ impl Files {
     }
 
     fn is_home(&self, entry: &Entry) -> Result<bool> {
-        let owner = entry
-            .access()
-            .and_then(|access| access.owner.as_ref())
-            .filter(|owner| home_of(owner) == entry.id);
+        let owner = entry.access().and_then(|access| access.owner.as_ref());
+        let owner = owner.filter(|owner| home_ids(owner).any(|id| id == entry.id));
         owner.map_or(Ok(false), |owner| Ok(self.service.local.accounts().roster()?.users.contains_key(owner)))
+    }
+
+    /// A folder with the totals of what the caller sees in it. Only the top folder can hide anything.
+    pub async fn with_visible_totals(&self, mut node: Node) -> Result<Node> {
+        if node.id != ROOT || self.principal.viewer == Viewer::Board {
+            return Ok(node);
+        }
+        let add = |(size, files): (u64, u64), (_, top): (String, Node)| {
+            std::future::ready(Ok((size.saturating_add(top.size), files + top.files())))
+        };
+        let (size, files) = self.list(&node).try_fold((0, 0), add).await?;
+        node.entry.size = size;
+        if let Body::Folder(folder) = &mut node.entry.body {
+            folder.files = files;
+        }
+        Ok(node)
+    }
+
+    /// Sets the quota of a top-level folder, which the admin need not be able to see.
+    pub async fn set_quota(&self, path: &TreePath, quota: Option<u64>) -> Result<()> {
+        self.principal.check_admin("set quotas")?;
+        let files = if path.0.len() == 1 { self.service.view(Principal::board()) } else { self.clone() };
+        files.set(&files.get(path)?, vec![Setting::Quota(quota)]).await
+    }
+
+    /// Refuses an upload that would do more than add files, unless it is an admin's.
+    pub fn check_upload(&self, options: &AddOptions) -> Result<()> {
+        let pin = &options.pin;
+        let is_placed =
+            (pin.replication_min, pin.replication_max) != (0, 0) || !pin.user_allocations.is_empty();
+        let is_pin = pin.expire_at.is_some() || !pin.metadata.is_empty() || !pin.origins.is_empty();
+        if is_placed || is_pin || options.archive || options.no_pin {
+            self.principal.check_admin(
+                "add CAR archives, or give an upload copies, metadata, an expiry or a public mark",
+            )?;
+        }
+        Ok(())
     }
 
     pub(super) fn check_owner(&self, what: &Trail) -> Result<()> {
@@ -70,7 +136,10 @@ impl Files {
                 "this cannot be done to the top folder itself: name something in it",
             ));
         }
-        if self.viewer.owns(what.node.access()) {
+        if self.principal.scope.is_some_and(|scope| scope.folder == what.node.id) {
+            self.principal.check_unscoped("move, replace or remove that folder")?;
+        }
+        if self.principal.owns(what.node.access()) {
             Ok(())
         } else {
             Err(Error::forbidden(format!("only the owner of {:?} may do this: ask them", what.node.name)))
@@ -79,6 +148,9 @@ impl Files {
 
     pub(super) fn check_removable(&self, what: &Trail) -> Result<()> {
         self.check_owner(what)?;
+        if what.node.as_folder().is_some_and(|folder| folder.quota.is_some()) {
+            self.principal.check_admin("move, replace or remove a folder that has a quota")?;
+        }
         if self.is_home(&what.node)? {
             Err(Error::forbidden(format!(
                 "{:?} is a private folder, which stays as long as its user does: move or remove what is in it",
@@ -92,6 +164,9 @@ impl Files {
     /// Permissions as they are stored: for existing users, and with an owner who does not lock themselves out.
     pub(super) fn checked_access(&self, folder: &Trail, wanted: Option<Access>) -> Result<Option<Access>> {
         self.check_owner(folder)?;
+        if !self.principal.manages(folder.node.access()) {
+            self.principal.check_admin("restrict a common folder")?;
+        }
         let roster = self.service.local.accounts().roster()?;
         let old = folder.node.access();
         let is_named = |key: &String| old.is_some_and(|old| old.users.contains_key(key));
@@ -102,7 +177,8 @@ impl Files {
         let before = old.and_then(|old| old.owner.clone());
         let mut access = wanted;
         if let Some(access) = &mut access {
-            let caller = if let Viewer::User(user) = &self.viewer { Some(user.clone()) } else { None };
+            let caller =
+                if let Viewer::User(user) = &self.principal.viewer { Some(user.clone()) } else { None };
             access.owner = access.owner.as_ref().map(known).transpose()?.or(before.clone()).or(caller);
             access.users =
                 access.users.iter().map(|(name, right)| Ok((known(name)?, *right))).collect::<Result<_>>()?;
@@ -119,9 +195,12 @@ impl Files {
 
     /// Refuses what would reveal or change all folders, unless none is restricted for the viewer.
     pub async fn check_unrestricted(&self) -> Result<()> {
+        if self.principal.is_limited() {
+            self.principal.check_admin("do this")?;
+        }
         let mut tops = runtime::unblocked(self.tree.list(ROOT).chain(self.tree.list(REMOVED)));
-        while let Some((_, top)) = tops.try_next().await?.filter(|_| self.viewer != Viewer::Board) {
-            if !self.viewer.owns(top.access()) {
+        while let Some((_, top)) = tops.try_next().await?.filter(|_| self.principal.viewer != Viewer::Board) {
+            if !self.principal.viewer.owns(top.access()) {
                 return Err(Error::forbidden(
                     "this concerns other users' private folders: run it on a board itself",
                 ));
@@ -132,22 +211,26 @@ impl Files {
 
     /// Whether the viewer may know of a pin. One whose entries cannot be read is hidden.
     pub fn shows(&self, pin: &Pin) -> bool {
-        self.tree.shows(pin, &self.viewer).unwrap_or(false)
+        self.tree.shows(pin, &self.principal.viewer).unwrap_or(false)
     }
 
     /// Refuses a text, such as a decoded URL, that names the pin of something that the viewer may not see.
     pub fn check_named(&self, text: &str) -> Result<()> {
-        if self.viewer == Viewer::Board {
+        if self.principal.viewer == Viewer::Board {
             return Ok(());
         }
-        let words =
-            text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| word.len() >= SHORTEST_CID);
-        words.filter_map(|word| word.parse::<Cid>().ok()).try_for_each(|cid| self.check_cid(&cid))
+        cids_in(text).try_for_each(|cid| self.check_cid(&cid))
+    }
+
+    /// A text without the CIDs that [`Files::check_named`] would refuse.
+    pub fn redacted(&self, text: &str) -> String {
+        let hidden = cids_in(text).filter(|cid| self.check_cid(cid).is_err());
+        hidden.fold(text.to_owned(), |text, cid| text.replace(&cid.to_string(), "(private)"))
     }
 
     /// Refuses the CID of something that the viewer may not see.
     pub fn check_cid(&self, cid: &Cid) -> Result<()> {
-        if self.viewer == Viewer::Board {
+        if self.principal.viewer == Viewer::Board {
             return Ok(());
         }
         let pins: Vec<Pin> = forms_of(cid)
@@ -160,12 +243,17 @@ impl Files {
     }
 
     /// Prepares a garbage collection. Returns whether the viewer may see the CIDs that it removes: nothing records whose they were.
-    pub async fn before_collection(&self) -> bool {
-        if let Err(error) = self.service.view(Viewer::Board).forget_unpinned().await {
+    pub(super) async fn before_collection(&self) -> bool {
+        if let Err(error) = self.service.view(Principal::board()).forget_unpinned().await {
             log::debug!(target: "cluster", "unpinned files stay listed in Removed: {error}");
         }
         self.check_unrestricted().await.is_ok()
     }
+}
+
+pub(super) fn cids_in(text: &str) -> impl Iterator<Item = Cid> + '_ {
+    let words = text.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| word.len() >= SHORTEST_CID);
+    words.filter_map(|word| word.parse().ok())
 }
 
 /// Both versions of a CID, which lead to the same blocks.

@@ -3,8 +3,8 @@
 //! The importer runs here, once, and every block goes to the holders ([`spread`]). An add that fails leaves nothing behind that
 //! the next garbage collection does not free, on any holder ([`holder`]).
 
-use super::{folder_body, FileService, Target};
-use crate::PinOptions;
+use super::{folder_body, FileService, Files, Target};
+use crate::{PinOptions, Principal};
 use bstr::ByteSlice as _;
 use bstr::{BStr, BString};
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use pinfold_base::input::raw;
 use pinfold_base::runtime;
 use pinfold_base::types::{AddedOutput, Shortfall};
 use pinfold_ipfs::unixfs::{self, Attributes, Entries, FileImporter, ImportOptions, ImportWish, Imported};
-use pinfold_state::tree::{Body, Viewer};
+use pinfold_state::tree::Body;
 use pinfold_state::{Pin, PinMode, RequestId};
 use spread::{Board, Holder, Needs, Spare, Spread};
 use std::collections::BTreeMap;
@@ -73,9 +73,9 @@ pub struct AddOptions {
     /// gives way to an older one, see `pin.keep`) is pinned beside it.
     pub replace: Option<String>,
     /// Who puts it where in the file tree; `None` only pins it.
-    pub into: Option<(Viewer, Target)>,
+    pub into: Option<(Principal, Target)>,
     /// Who uploads it, if an expiring upload is to change that person's added entries of the same content, as a pin does.
-    pub uploader: Option<Viewer>,
+    pub uploader: Option<Principal>,
     /// Whether it becomes an added entry there, which an unpin ends, and not an ordinary file.
     pub is_added: bool,
     /// Store nothing and pin nothing: only say what the CIDs would be.
@@ -158,13 +158,32 @@ fn twice(name: &BStr) -> Error {
     ))
 }
 
+impl Files {
+    /// Adds the parts of an upload. Only an admin's may be pinned outside the file tree.
+    pub async fn add(
+        &self,
+        options: AddOptions,
+        parts: BoxStream<'static, Result<AddPart>>,
+    ) -> Result<BoxStream<'static, Result<AddedOutput>>> {
+        if options.into.is_none() {
+            self.principal.check_admin("pin an upload outside the file tree")?;
+        }
+        let is_public = options.pin.is_public() && !options.only_hash;
+        let added = self.service.add(options, parts).await?;
+        if is_public {
+            Box::pin(self.audit("started a public upload")).await;
+        }
+        Ok(added)
+    }
+}
+
 impl FileService {
     /// Imports uploaded files: blocks go to the allocated peers, then each root is pinned. Yields lines as
     /// `POST /add` prints them.
     ///
     /// # Errors
     /// Bad options and an allocation that is impossible are returned here, before anything is read.
-    pub async fn add(
+    pub(crate) async fn add(
         self: &Arc<Self>,
         mut options: AddOptions,
         parts: BoxStream<'static, Result<AddPart>>,
@@ -172,6 +191,7 @@ impl FileService {
         if !options.only_hash {
             self.local.check_writable()?;
         }
+
         self.local.check_clock(options.pin.expire_at).await?;
         let import = options.import.clone().or(self.import_settings().await).settle()?;
         let filing = Filing::of(self, &mut options)?;

@@ -96,7 +96,10 @@ impl Files {
             }
             (measured.marks.clone(), is_due)
         };
-        if is_due && self.service.local.has_claims() && !self.tree.is_empty(REMOVED)? {
+        if is_due
+            && self.service.local.has_claims()
+            && (!self.tree.is_empty(REMOVED)? || self.tree.has_moves()?)
+        {
             let to = Some(record::encode(FORMAT, &marks.0));
             self.commit(vec![Op::Note { note: Note::Ages, from, to }]).await?;
         }

@@ -21,6 +21,7 @@ mod preview;
 pub use preview::Planned;
 
 use super::{FileService, Files};
+use crate::Principal;
 use crate::{Keep, PinOptions};
 use cid::Cid;
 use futures::{stream, Stream, StreamExt};
@@ -33,7 +34,6 @@ use pinfold_base::input::content::{must_be_content, ContentPath};
 use pinfold_base::input::pins::{Entry, Listed};
 use pinfold_base::runtime;
 use pinfold_base::types::PinJson;
-use pinfold_state::tree::Viewer;
 use pinfold_state::{transfer, Command, Pin, PinChange, PinMode, PinType};
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet, VecDeque};
@@ -198,15 +198,11 @@ impl FileService {
     ///
     /// # Errors
     /// What ended it early, with the last line that is done.
-    pub async fn import<S>(
-        self: &Arc<Self>,
-        viewer: Viewer,
-        lines: S,
-        options: PinOptions,
-    ) -> Result<Imported>
+    pub async fn import<S>(self: &Arc<Self>, by: Principal, lines: S, options: PinOptions) -> Result<Imported>
     where
         S: Stream<Item = Result<Entry>> + Unpin,
     {
+        by.check_admin("pin")?;
         self.local.check_writable()?;
         let (fewest, _) = self.check_list_options(&options)?;
         self.local.check_clock(options.expire_at).await?;
@@ -214,9 +210,8 @@ impl FileService {
         // A line is left out when its pin is there already: that must not be one whose removal was acknowledged.
         self.local.catch_up().await?;
         let mut flights = Flights::default();
-        let ended = self
-            .take_all(lines, Arc::new(Importer { files: self.view(viewer), options }), &mut flights)
-            .await;
+        let ended =
+            self.take_all(lines, Arc::new(Importer { files: self.view(by), options }), &mut flights).await;
         let landed = flights.land(0).await;
         let Flights { total, upto, .. } = flights;
         let first = total.errors.first().map(|r| format!("line {}: {}", r.line, r.error)).unwrap_or_default();

@@ -89,6 +89,7 @@ impl Files {
 
     /// Gives existing content a place in the tree.
     pub async fn link(&self, cid: Cid, target: &Target) -> Result<Placed> {
+        self.principal.check_admin("reach content by its CID")?;
         let outline = Box::pin(self.outline_of_dag(cid, super::now(), MAX_ENTRIES)).await?;
         let pin = self.service.pins.described(cid, &self.pin_options(target)?)?;
         let pin = self

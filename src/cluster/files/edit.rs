@@ -1,6 +1,6 @@
 //! Changes that bring no new content.
 
-use super::place::{removal, Arrival};
+use super::place::Arrival;
 use super::{new_entry, new_id, Files, Placed, Taken, Target};
 use futures::{Stream, TryStreamExt as _};
 use pinfold_base::error::{Error, Kind, Result};
@@ -45,8 +45,28 @@ impl Files {
         } else {
             self.check_removable(&from)?
         }
+        self.check_nothing_lifted(&from, &self.folder_of(to)?)?;
         let first = self.check_way(&from, to)?;
         self.place(&first, &Arrival::moved(from.node), to).await
+    }
+
+    /// Refuses a move that would end a folder's permissions unnoticed, or let an append-only token shorten its own history.
+    fn check_nothing_lifted(&self, from: &Trail, to: &Trail) -> Result<()> {
+        if from.node.access().is_some() && to.node.id != ROOT && to.access().is_none() {
+            return Err(Error::forbidden(format!(
+                "{:?} is restricted, and everyone would see it in {:?}: lift its permissions first, or choose a private folder",
+                from.node.name,
+                to.path()
+            )));
+        }
+        if self.principal.is_append_only()
+            && from.node.terms.keep.is_none()
+            && self.keep(to) < self.keep(from)
+        {
+            self.principal
+                .check_unscoped("move something to where it would stay in Removed for a shorter time")?;
+        }
+        Ok(())
     }
 
     /// Copies records; the content is shared. Unless `deep`, a folder's copy is empty.
@@ -70,7 +90,7 @@ impl Files {
         let mut outline = self.outline_of(&from.node, new_id()?, deep).await?;
         // The copy of a restricted folder is as restricted, and belongs to whoever made it.
         if let (Body::Folder(Folder { access: Some(access), .. }), Viewer::User(user)) =
-            (&mut outline.top.body, &self.viewer)
+            (&mut outline.top.body, &self.principal.viewer)
         {
             access.owner = Some(user.clone());
         }
@@ -88,7 +108,10 @@ impl Files {
                 from.path()
             )));
         }
-        Ok(Vec::from_iter((self.copies_at(to)? != from.copies()).then_some(Op::Review)))
+        let is_taken_out = from.access().is_some()
+            && from.access() != folder.access()
+            && (from.node.is_folder() || from.node.is_bundled());
+        Ok(Vec::from_iter((is_taken_out || self.copies_at(to)? != from.copies()).then_some(Op::Review)))
     }
 
     /// Moves something to Removed.
@@ -100,7 +123,7 @@ impl Files {
     /// The same for a network drive, where a Mac deletes the files that it wrote for its own use: those go for good.
     pub async fn remove(&self, what: &Trail) -> Result<()> {
         self.check_removable(what)?;
-        self.commit(vec![removal(&what.node, false)]).await
+        self.commit(vec![self.removal(&what.node, false)]).await
     }
 
     pub async fn set(&self, what: &Trail, settings: Vec<Setting>) -> Result<()> {
@@ -110,12 +133,20 @@ impl Files {
         for mut setting in settings {
             match &mut setting {
                 Setting::Copies(wanted) => {
+                    self.principal.check_admin("set the number of copies")?;
                     self.check_copies(*wanted)?;
                     copies = wanted.unwrap_or(copies);
                     ops.push(Op::Review);
                 }
-                Setting::MinBoards(count) => self.check_min_boards(what, *count, copies)?,
-                Setting::Quota(_) => self.check_owner(what)?,
+                Setting::MinBoards(count) => {
+                    self.principal.check_admin("set the number of copies")?;
+                    self.check_min_boards(what, *count, copies)?;
+                }
+                Setting::Quota(_) => {
+                    self.principal.check_admin("set quotas")?;
+                    self.check_owner(what)?;
+                }
+                Setting::Keep(keep) => self.check_keep(what, *keep)?,
                 Setting::Access(access) => *access = self.checked_access(what, access.take())?,
                 _ => {}
             }

@@ -4,13 +4,13 @@
 
 use super::FileService;
 use crate::pins::versions::Older;
+use crate::Principal;
 use async_trait::async_trait;
 use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
-use pinfold_state::tree::Viewer;
 use pinfold_state::{Command, Outcome, PinChange};
 use std::sync::Arc;
 
@@ -51,7 +51,7 @@ impl Expiry {
             }
             next = Some(next.map_or(pin.expire_at, |next: Timestamp| next.min(pin.expire_at)));
         }
-        let files = self.service.view(Viewer::Board).expire_added(now).await?;
+        let files = self.service.view(Principal::board()).expire_added(now).await?;
         let versions = self.service.pins.thin_out(now, older).await?;
         self.known = Some((applied, [next, files, versions].into_iter().flatten().min()));
         Ok(())

@@ -12,16 +12,17 @@ use pinfold_state::tree::{Lookup as _, LINKED};
 use pinfold_state::{links, Command, LinkChange, ShareLink};
 use std::collections::BTreeMap;
 use std::time::Duration;
+use subtle::ConstantTimeEq as _;
 
 /// The longest that a link may show something.
-const MAX_LIFE: Duration = Duration::from_secs(10 * 366 * 24 * 3_600);
+const MAX_LIFE: Duration = Duration::from_secs(100 * 366 * 24 * 3_600);
 /// Bytes of an id in a link, and of its key behind them.
 const ID: usize = 8;
 const PROOF: usize = 16;
 
 pub(crate) fn check_life(life: Duration) -> Result<()> {
     if life.is_zero() || life > MAX_LIFE {
-        Err(Error::invalid("a link must be valid for between a second and ten years"))
+        Err(Error::invalid("a link must be valid for between a second and 100 years"))
     } else {
         Ok(())
     }
@@ -45,6 +46,9 @@ impl FileService {
             made: link.made,
             until: link.until,
             follows: false,
+            by: None,
+            password: false,
+            upload: None,
         })
     }
 
@@ -68,19 +72,19 @@ impl FileService {
         };
         let (id, proof) = id.split_at(ID);
         let id = u64::from_be_bytes(id.try_into().unwrap_or_default());
-        // Compared in a time that tells nothing.
-        if self.link_proof(id)?.iter().zip(proof).fold(0, |differs, (a, b)| differs | (a ^ b)) != 0 {
-            return Ok(None);
-        }
-        Ok(Some(id))
+        Ok(bool::from(self.link_proof(id)?[..].ct_eq(proof)).then_some(id))
     }
 
     /// The open link to a pin with this id.
-    pub fn linked(&self, id: u64) -> Result<Option<ShareLink>> {
+    pub(super) fn linked(&self, id: u64) -> Result<Option<ShareLink>> {
         let now = Timestamp::now();
         // The list first: a link that leaves it meanwhile is then found in the tree.
         let listed = links(&*self.local.state)?.into_iter().find(|link| link.id == id);
-        let entry = self.local.tree().node(id)?.filter(|node| node.folder == LINKED);
+        let entry = self
+            .local
+            .tree()
+            .node(id)?
+            .filter(|node| node.folder == LINKED && self.is_open(node) == Ok(true));
         let link = listed.or(entry.and_then(|node| link_to_pin(&node))).filter(|link| now < link.until);
         // What nobody keeps any more is shown to nobody.
         Ok(link.filter(|link| self.local.find(&link.cid).is_ok_and(|pin| pin.is_some())))

@@ -1,60 +1,133 @@
-//! Share links to files and folders. Each is an entry in [`LINKED`] with the link's id: a pointer to a name, or a copy, which
+//! Share links to files and folders. Each is an entry in [`LINKED`] with the link's id: a pointer to an entry, or a copy, which
 //! keeps its content until the link ends.
 
 use super::link_addresses::check_life;
-use super::{link_to_pin, new_id, now, Files, Outline};
+use super::{link_to_pin, new_id, now, FileService, Files, Outline};
 use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::random;
-use pinfold_base::types::{Access, Link, Right};
-use pinfold_state::tree::{Batch, Body, Entry, Id, Lookup as _, Op, Trail, Viewer, FIRST_ID, LINKED, ROOT};
-use pinfold_state::MAX_LINKS;
+use pinfold_base::types::{Access, Link, Right, Role};
+use pinfold_state::tree::{
+    Batch, Body, Entry, Id, LinkTarget, LinkTerms, Lookup as _, Op, Origin, Setting, Trail, Viewer, FIRST_ID,
+    LINKED, ROOT,
+};
+use pinfold_state::{version, MAX_LINKS};
 use std::time::Duration;
 
-fn is_open(link: &Entry) -> bool {
-    link.expires.is_some_and(|end| now() < end)
+/// What a new link is to be.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LinkOptions {
+    pub life: Duration,
+    /// Whether it shows the present content wherever that is moved, instead of keeping one version.
+    pub follow: bool,
+    /// It then admits nobody until the accounts service has been given the password.
+    pub has_password: bool,
+    /// Makes it an upload link that accepts this many bytes.
+    pub upload: Option<u64>,
+}
+
+impl FileService {
+    /// Whether a link has not ended. It ends with the token that made it, and an upload link with its author's right to write.
+    pub(super) fn is_open(&self, link: &Entry) -> Result<bool> {
+        let is_in_time = link.expires.is_some_and(|end| now() < end);
+        let Some(terms) = link.terms.link.as_ref().filter(|_| is_in_time) else { return Ok(is_in_time) };
+        let roster = self.local.accounts().roster()?;
+        let has_token = terms
+            .author
+            .token
+            .is_none_or(|secret| roster.tokens.values().any(|token| token.secret == secret));
+        let may_write =
+            terms.author.user.as_ref().and_then(|user| roster.role(user)).is_none_or(Role::writes);
+        Ok(has_token && (terms.upload.is_none() || may_write))
+    }
+
+    /// The hash of a link's password, if it has one.
+    pub fn link_password(&self, id: Id) -> Result<Option<String>> {
+        let link = self.local.tree().node(id)?.filter(|node| node.folder == LINKED);
+        if !link.map_or(Ok(false), |link| {
+            Ok::<_, Error>(
+                link.terms.link.as_ref().is_some_and(|terms| terms.has_password) && self.is_open(&link)?,
+            )
+        })? {
+            return Ok(None);
+        }
+        self.local.accounts().link_password(id).map(Some)
+    }
 }
 
 impl Files {
-    /// Creates a link that follows the name, or else stays with what has it now.
-    pub async fn share(&self, what: &Trail, follow: bool, life: Duration) -> Result<Link> {
-        check_life(life)?;
+    /// Refuses a link that the caller may not create, or the cluster cannot have yet.
+    pub(super) fn check_link(&self, options: &LinkOptions) -> Result<()> {
+        self.principal.check_unscoped("create links")?;
+        check_life(options.life)?;
         self.service.local.secret()?;
+        if options.has_password || options.upload.is_some() {
+            self.service.local.consensus().check_version(version::ROLES)?;
+        }
+        Ok(())
+    }
+
+    /// The terms of a new link; `None` while older boards would not know them.
+    pub(super) fn link_terms(
+        &self,
+        options: &LinkOptions,
+        follows: Option<LinkTarget>,
+    ) -> Option<Box<LinkTerms>> {
+        let LinkOptions { has_password, upload, .. } = *options;
+        let author = self.principal.author.clone();
+        self.service.local.has_roles().then(|| Box::new(LinkTerms { author, has_password, upload, follows }))
+    }
+
+    pub async fn share(&self, what: &Trail, options: LinkOptions) -> Result<Link> {
+        self.check_link(&options)?;
         self.check_write(what)?;
         if what.above.is_empty() {
             return Err(Error::invalid("the top folder cannot be shared: choose something in it"));
         }
+        if options.upload.is_some() && !what.node.is_folder() {
+            return Err(Error::invalid(format!(
+                "{:?} is a file: an upload link needs a folder",
+                what.path()
+            )));
+        }
+        let follow = options.follow || options.upload.is_some();
         self.check_room_for_link()?;
         // Random, because logs tell links apart by their first characters, and lower than the ids of its contents.
         let id = FIRST_ID + random::id()? % new_id()?.saturating_sub(FIRST_ID).max(1);
         let mut outline = Outline::default();
         if follow {
-            *outline.top = Entry::new(id, &what.node.name, Body::Pointer(self.viewer.clone()), now())
+            *outline.top =
+                Entry::new(id, &what.node.name, Body::Pointer(self.principal.viewer.clone()), now())
         } else {
             outline = self.outline_of(&what.node, id, true).await?
         }
         outline.top.origin = Some(what.origin(now(), false));
-        outline.top.expires = Some(Timestamp::now().plus(life).unix_nanos());
-        let link = outline.kept_top();
+        outline.top.expires = Some(Timestamp::now().plus(options.life).unix_nanos());
+        let mut link = outline.kept_top();
+        let target = LinkTarget { line: what.node.line, id: what.node.id };
+        link.terms.link = self.link_terms(&options, follow.then_some(target));
+        let terms = link.terms.link.clone().map(|terms| Op::Set(id, Setting::Link(terms)));
         let mut batch = Batch::default();
         self.stage(&mut batch, outline).await?;
-        batch.push([Op::moving(&link, LINKED, Name::new(&link.name)?)]);
+        batch.push([Op::moving(&link, LINKED, Name::new(&link.name)?)].into_iter().chain(terms));
         self.commit(batch.take()).await?;
         self.shown(&link)
     }
 
     pub(super) fn check_room_for_link(&self) -> Result<()> {
         if self.tree.children(LINKED, b"", MAX_LINKS)?.len() == MAX_LINKS {
-            return Err(Error::conflict("there are too many links: revoke some before creating another"));
+            return Err(Error::too_large("there are too many links: revoke some before creating another"));
         }
         Ok(())
     }
 
     fn shown(&self, link: &Entry) -> Result<Link> {
+        let LinkTerms { author, has_password: password, upload, .. } =
+            link.terms.link.as_deref().cloned().unwrap_or_default();
         if let Some(link) = link_to_pin(link) {
-            return self.service.shown_link(&link);
+            return Ok(Link { by: author.shown(), password, ..self.service.shown_link(&link)? });
         }
         let target = self.linked(link.id)?;
         let follows = matches!(link.body, Body::Pointer(_));
@@ -69,16 +142,35 @@ impl Files {
             made: Timestamp::from_unix_nanos(link.created).trunc(),
             until: Timestamp::from_unix_nanos(link.expires.unwrap_or_default()).trunc(),
             follows,
+            by: author.shown(),
+            password,
+            upload,
         })
+    }
+
+    /// Whether the caller may see the address of a link that is in a folder where they may write, and revoke it. A member has
+    /// only their own links, and those in their own folders.
+    fn manages_link(&self, origin: &Origin, link: &Entry) -> Result<bool> {
+        let author = link.terms.link.as_ref().and_then(|terms| terms.author.user.as_ref());
+        if author.is_some() && author == self.principal.author.user.as_ref() {
+            return Ok(self.principal.scope.is_none());
+        }
+        let target = self.linked(link.id)?.filter(|target| target.area() == ROOT);
+        let access =
+            target.map_or_else(|| self.tree.access_at(origin), |target| Ok(target.access().cloned()))?;
+        Ok(self.principal.manages(access.as_ref()))
     }
 
     /// The open links that the viewer may know of, including those to pins, oldest first.
     pub async fn links(&self) -> Result<Vec<Link>> {
         let mut all = self.service.given_links()?;
-        all.retain(|link| self.check_named(&link.cid).is_ok());
+        all.retain(|link| self.principal.is_admin() && self.check_named(&link.cid).is_ok());
         let mut links = self.set_aside(LINKED, Right::Write);
-        while let Some((_, link)) = links.try_next().await? {
-            if is_open(&link) {
+        while let Some((origin, link)) = links.try_next().await? {
+            let follows = link.terms.link.as_ref().is_some_and(|terms| terms.follows.is_some());
+            let is_open =
+                if follows { self.linked(link.id)?.is_some() } else { self.service.is_open(&link)? };
+            if is_open && self.manages_link(&origin, &link)? {
                 all.push(self.shown(&link)?);
             }
         }
@@ -91,24 +183,35 @@ impl Files {
         self.service.local.consensus().majority().await?;
         let link = self.tree.node(id)?.filter(|node| node.folder == LINKED);
         match link.map(|link| self.allowed(link, Right::Write)).transpose()?.flatten() {
-            Some((_, link)) => self.commit(vec![Op::Discard(link.seen())]).await,
-            None => self.service.take_back_link(id).await,
+            Some((origin, link)) if self.manages_link(&origin, &link)? => {
+                self.commit(vec![Op::Discard(link.seen())]).await
+            }
+            None if self.principal.is_admin() => self.service.take_back_link(id).await,
+            _ => Err(Error::not_found(format!("no such link: {id:016x}"))),
         }
     }
 
-    /// What an open link to a file or folder shows.
-    pub fn linked(&self, id: Id) -> Result<Option<Trail>> {
-        let link = self.tree.trail(id)?.filter(|link| link.node.folder == LINKED && is_open(&link.node));
-        let link = link.filter(|link| !matches!(link.node.body, Body::Pinned { .. }));
-        let Some(Entry { body: Body::Pointer(creator), origin: Some(origin), name, .. }) =
-            link.as_ref().map(|link| &*link.node.entry)
-        else {
-            return Ok(link);
+    /// The file or folder of an open link.
+    pub(super) fn linked(&self, id: Id) -> Result<Option<Trail>> {
+        let Some(link) = self.tree.trail(id)?.filter(|link| link.node.folder == LINKED) else {
+            return Ok(None);
         };
-        let folder = self.tree.trail(origin.folder)?.filter(|folder| folder.area() == ROOT);
-        let target = folder.zip(self.tree.child(origin.folder, &Name::new(name)?.key)?);
-        let target = target.map(|(folder, node)| folder.down(node));
-        // At the top level, the name may since have gone to somebody else's folder.
+        if matches!(link.node.body, Body::Pinned { .. }) || !self.service.is_open(&link.node)? {
+            return Ok(None);
+        }
+        let Entry { body: Body::Pointer(creator), origin: Some(origin), name, terms, .. } = &*link.node.entry
+        else {
+            return Ok(Some(link));
+        };
+        let target = match terms.link.as_ref().and_then(|terms| terms.follows) {
+            Some(target) => self.tree.trail(target.id)?,
+            None => {
+                let named = self.tree.child(origin.folder, &Name::new(name)?.key)?;
+                self.tree.trail(origin.folder)?.zip(named).map(|(folder, node)| folder.down(node))
+            }
+        };
+        let target = target.filter(|target| target.area() == ROOT);
+        // It may since have been moved to somebody else's folder, or its name may have gone to one.
         let owner = |access: Option<&Access>| access.and_then(|access| access.owner.clone());
         Ok(target.filter(|target| match creator {
             Viewer::Board => owner(target.access()) == owner(origin.access.as_ref()),

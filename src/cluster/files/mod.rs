@@ -8,11 +8,14 @@
 //! | `bulk`, `expiry` | lists of pins and files; ending the claims that have expired |
 //! | `outline` | a folder that is built aside and then appears at once |
 //! | `dag` | from UnixFS folders to entries, and back |
-//! | `removed` | restoring, versions, rewinding |
+//! | `removed`, `rewind` | restoring and versions; taking a folder back in time |
 //! | `pinning`, `unpinning` | what pins, unpins and expiries do to added entries |
 //! | `links`, `pin_links`, `link_addresses` | share links to files, and to CIDs; their addresses |
+//! | `visit` | what the visitor of a link may see or upload |
 //! | `locks` | WebDAV locks |
 //! | `access` | private folders, and what their permissions mean for pins |
+//! | `pin_view`, `reading` | the pin list and the blocks, as far as a caller may have them |
+//! | `scope` | what a token for one folder sees |
 //! | `public` | marks for the public network |
 //! | `copies` | how many copies files have |
 //! | `upgrade` | named pins become entries |
@@ -37,24 +40,32 @@ mod links;
 mod locks;
 mod outline;
 mod pin_links;
+mod pin_view;
 mod pinning;
 mod place;
 mod public;
+mod reading;
 mod removed;
 mod retention;
 mod review;
+mod rewind;
+mod scope;
 mod split;
 mod unpinning;
 mod upgrade;
 mod upkeep;
+mod visit;
 mod write;
 
 pub(super) use dag::{entry_of, folder_body};
+pub use links::LinkOptions;
 pub use locks::{Lock, LockRequest, Locks};
 pub(super) use outline::Outline;
 pub(super) use pin_links::link_to_pin;
+pub use pin_view::PinView;
 pub(super) use pinning::unmarked;
 pub use place::{Placed, Taken, Target};
+pub use visit::{DropBox, Shown, Visit};
 pub(super) use write::Room;
 
 use crate::local::LocalPeer;
@@ -62,6 +73,7 @@ use crate::metrics::MetricsService;
 use crate::pins::PinService;
 use crate::placement::PlacementService;
 use crate::publishing::PublicNetwork;
+use crate::{AuditLog, Principal};
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
@@ -76,15 +88,15 @@ use pinfold_state::{version, Command};
 use smol::Task;
 use std::sync::Arc;
 
-/// The tree as one viewer may use it; clone is cheap.
+/// The tree as one [`Principal`] may use it; clone is cheap.
 #[derive(Clone)]
 pub struct Files {
     service: Arc<FileService>,
     tree: Tree,
-    viewer: Viewer,
+    principal: Arc<Principal>,
 }
 
-/// The file tree and its uploads. [`FileService::view`] gives it to one viewer.
+/// The file tree and its uploads. [`FileService::view`] gives it to one caller.
 pub struct FileService {
     local: Arc<LocalPeer>,
     metrics: Arc<MetricsService>,
@@ -92,6 +104,7 @@ pub struct FileService {
     placement: Arc<PlacementService>,
     pins: Arc<PinService>,
     locks: locks::LockTable,
+    bundled: Mutex<reading::BundledFiles>,
     /// Cloned by every upload that this peer is storing.
     receiving: Arc<()>,
 }
@@ -111,6 +124,7 @@ impl FileService {
             placement: placement.clone(),
             pins: pins.clone(),
             locks: Default::default(),
+            bundled: Default::default(),
             receiving: Default::default(),
         })
     }
@@ -126,8 +140,8 @@ impl FileService {
         tasks
     }
 
-    pub fn view(self: &Arc<Self>, viewer: Viewer) -> Files {
-        Files { service: self.clone(), tree: self.local.tree(), viewer }
+    pub fn view(self: &Arc<Self>, principal: Principal) -> Files {
+        Files { service: self.clone(), tree: self.local.tree(), principal: Arc::new(principal) }
     }
 }
 
@@ -149,13 +163,22 @@ fn new_entry(name: &str, body: Body) -> Result<Entry> {
 
 impl Files {
     pub fn viewer(&self) -> &Viewer {
-        &self.viewer
+        &self.principal.viewer
+    }
+
+    pub fn principal(&self) -> &Principal {
+        &self.principal
     }
 
     /// What the viewer may not see does not exist.
     pub fn find(&self, path: &TreePath) -> Result<Option<Trail>> {
         self.service.local.consensus().check_version(version::FILES)?;
-        Ok(self.tree.descend(self.tree.root()?, path)?.filter(|trail| self.viewer.sees(trail.access())))
+        let found = self.tree.descend(self.tree.root()?, path)?;
+        let window = self.window();
+        let found = found.filter(|trail| {
+            self.principal.sees(trail.access()) && trail.nodes().all(|node| window.shows(node))
+        });
+        Ok(found.map(|trail| Trail { node: window.masked(trail.node), ..trail }))
     }
 
     pub fn get(&self, path: &TreePath) -> Result<Trail> {
@@ -174,20 +197,27 @@ impl Files {
     }
 
     fn visible(&self, walk: Walk) -> BoxStream<'static, Result<(String, Node)>> {
-        let viewer = self.viewer.clone();
-        runtime::unblocked(walk.only(move |node| viewer.sees(node.access())))
+        let (principal, window) = (self.principal.clone(), self.window());
+        let mask = window.clone();
+        let shown = walk.only(move |node| principal.sees(node.access()) && window.shows(node));
+        runtime::unblocked(shown.map(move |found| found.map(|(path, node)| (path, mask.masked(node)))))
     }
 
     pub fn may_write(&self, trail: &Trail) -> Result<bool> {
-        Ok(self.viewer.right(self.tree.access(trail)?.as_ref()) == Right::Write)
+        Ok(self.principal.right(self.tree.access(trail)?.as_ref()) == Right::Write
+            && self.is_in_scope(trail.node.id)?)
     }
 
     pub fn check_write(&self, trail: &Trail) -> Result<()> {
         if self.may_write(trail)? {
-            Ok(())
-        } else {
-            Err(Error::forbidden(format!("you may not change {:?}: ask the folder's owner", trail.path())))
+            return Ok(());
         }
+        let fix = if self.principal.scope.is_some() {
+            "name a path in this token's folder"
+        } else {
+            "ask the folder's owner"
+        };
+        Err(Error::forbidden(format!("you may not change {:?}: {fix}", trail.path())))
     }
 
     /// Catches up with a majority. Call it before looking up what a write starts from.
@@ -197,9 +227,16 @@ impl Files {
         self.service.local.consensus().check_version(version::FILES)
     }
 
-    async fn commit(&self, ops: Vec<Op>) -> Result<()> {
+    async fn audit(&self, action: &str) {
+        AuditLog(&self.service.local).record(&self.principal, action).await;
+    }
+
+    async fn commit(&self, mut ops: Vec<Op>) -> Result<()> {
         if ops.is_empty() {
             return Ok(());
+        }
+        if self.principal.is_append_only() {
+            ops.insert(0, Op::Protect);
         }
         self.service.local.consensus().propose(Command::Tree(TreeChange { at: now(), ops })).await.map(drop)
     }

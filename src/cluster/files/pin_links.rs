@@ -1,7 +1,6 @@
 //! Share links to a CID. Each is one entry in [`LINKED`], which claims the content until the link ends and reads none of it.
 
-use super::link_addresses::check_life;
-use super::Files;
+use super::{Files, LinkOptions};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
@@ -9,9 +8,10 @@ use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
 use pinfold_base::types::{Access, Link};
 use pinfold_base::{random, runtime};
-use pinfold_state::tree::{Body, Content, Entry, Lookup as _, Op, Origin, StoredCid, Viewer, LINKED, ROOT};
+use pinfold_state::tree::{
+    Body, Content, Entry, Lookup as _, Op, Origin, Setting, StoredCid, Viewer, LINKED, ROOT,
+};
 use pinfold_state::{links, Command, LinkChange, Pin, PinMode, Share, ShareLink};
-use std::time::Duration;
 
 /// The link that an entry stands for, if it is one to a CID.
 pub(crate) fn link_to_pin(entry: &Entry) -> Option<ShareLink> {
@@ -43,9 +43,12 @@ fn entry_of(link: &ShareLink, access: Option<Access>) -> Entry {
 
 impl Files {
     /// Creates a link to something that is pinned, or to a part of it.
-    pub async fn share_pinned(&self, what: &ContentPath, name: String, life: Duration) -> Result<Link> {
-        self.service.local.secret()?;
-        check_life(life)?;
+    pub async fn share_pinned(&self, what: &ContentPath, name: String, options: LinkOptions) -> Result<Link> {
+        self.principal.check_admin("share content by its CID")?;
+        self.check_link(&options)?;
+        if options.upload.is_some() {
+            return Err(Error::invalid("an upload link needs a folder of the file tree: name one"));
+        }
         let cid =
             what.root_cid().ok_or_else(|| Error::invalid(format!("{what} does not start with a CID")))?;
         self.check_pin(cid).await?;
@@ -54,15 +57,27 @@ impl Files {
         };
         let names: Vec<String> = what.names.iter().map(|name| raw::text(name)).collect();
         let made = Timestamp::now().trunc();
-        let link =
-            ShareLink { id: random::id()?, cid, path: names.join("/"), name, made, until: made.plus(life) };
+        let link = ShareLink {
+            id: random::id()?,
+            cid,
+            path: names.join("/"),
+            name,
+            made,
+            until: made.plus(options.life),
+        };
         if self.service.local.has_claims() {
             self.check_room_for_link()?;
-            self.commit(self.claiming(&link, pin).await?).await?;
+            let mut ops = self.claiming(&link, pin).await?;
+            ops.extend(self.link_terms(&options, None).map(|terms| Op::Set(link.id, Setting::Link(terms))));
+            self.commit(ops).await?;
         } else {
             self.service.local.consensus().propose(Command::Link(LinkChange::Give(link.clone()))).await?;
         }
-        self.service.shown_link(&link)
+        Ok(Link {
+            by: self.principal.author.shown().filter(|_| self.service.local.has_roles()),
+            password: options.has_password,
+            ..self.service.shown_link(&link)?
+        })
     }
 
     /// Turns the links of earlier releases into entries with the same addresses. Those whose pin is gone show nothing, and end.
@@ -102,7 +117,7 @@ impl Files {
         if !self.tree.shows(pin, &Viewer::Other)? {
             self.tree.any_user(&pin.cid, |trail| {
                 access = self.tree.access(&trail)?;
-                Ok(self.viewer.sees(access.as_ref()))
+                Ok(self.principal.viewer.sees(access.as_ref()))
             })?;
         }
         Ok(access)

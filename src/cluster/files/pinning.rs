@@ -18,12 +18,13 @@ impl Files {
     /// Refuses to pin what the viewer may not see, or to give a public mark to what the viewer may not change. Blocks.
     pub(crate) fn check_claim(&self, cid: &Cid, mark: Option<bool>) -> Result<()> {
         self.check_cid(cid)?;
+        self.check_bundled(cid)?;
         mark.map_or(Ok(()), |_| self.check_entries(cid))
     }
 
     /// Refuses if a pin keeps a file that the viewer may not change. Blocks.
     fn check_entries(&self, cid: &Cid) -> Result<()> {
-        if self.viewer == Viewer::Board {
+        if self.principal.viewer == Viewer::Board {
             return Ok(());
         }
         for cid in super::access::forms_of(cid) {
@@ -38,7 +39,7 @@ impl Files {
 
     /// The same as of this moment, and off the executor.
     pub async fn check_pin(&self, cid: Cid) -> Result<()> {
-        if self.viewer == Viewer::Board {
+        if self.principal.viewer == Viewer::Board {
             return Ok(());
         }
         self.service.local.consensus().majority().await?;
@@ -48,7 +49,8 @@ impl Files {
 
     /// Refuses options that the viewer may not pin a CID with.
     pub async fn check_pinning(&self, cid: Cid, options: &PinOptions) -> Result<()> {
-        self.check_cid(&cid)?;
+        self.principal.check_admin("pin")?;
+        self.check_content(cid).await?;
         let source = options.pin_update.map(|source| self.service.local.find(&source)).transpose()?.flatten();
         match mark_in(&options.metadata).or(source.and_then(|source| source.mark())) {
             Some(_) => self.check_pin(cid).await,
@@ -64,10 +66,15 @@ impl Files {
             self.prepare().await?;
         }
         self.check_pinning(cid, &options).await?;
-        match self.repin(cid, &options, None).await? {
-            Some(pin) => Ok(pin),
-            None => self.service.pins.pin(cid, options).await,
+        let is_public = options.is_public();
+        let pin = match self.repin(cid, &options, None).await? {
+            Some(pin) => pin,
+            None => self.service.pins.pin(cid, options).await?,
+        };
+        if is_public {
+            self.audit_mark(&cid, true).await;
         }
+        Ok(pin)
     }
 
     /// Resolves `/ipfs/…`, `/ipns/…` or `/ipld/…`, then pins.
@@ -191,6 +198,9 @@ impl Files {
         let made = self.service.pins.request(cid, options, instead_of.filter(|_| entry.is_none())).await?;
         if let Some(old) = entry.filter(|old| *old != cid) {
             self.remove_added(old).await?;
+        }
+        if options.is_public() {
+            self.audit_mark(&cid, true).await;
         }
         Ok(made)
     }

@@ -74,15 +74,17 @@ impl Arrival {
     }
 }
 
-/// Removes a node, for good if a Mac wrote it for its own use.
-pub(super) fn removal(node: &Node, replaced: bool) -> Op {
-    if !node.is_folder() && is_clutter(&node.name) {
-        return Op::Discard(node.seen());
-    }
-    Op::Remove { what: node.seen(), replaced }
-}
-
 impl Files {
+    /// Removes a node, for good if a Mac wrote it for its own use. Only an admin's word counts for one that was renamed, which
+    /// may be any file.
+    pub(super) fn removal(&self, node: &Node, replaced: bool) -> Op {
+        let is_trusted = self.principal.is_admin() || node.version == 0 && !self.principal.is_append_only();
+        if is_trusted && !node.is_folder() && is_clutter(&node.name) {
+            return Op::Discard(node.seen());
+        }
+        Op::Remove { what: node.seen(), replaced }
+    }
+
     /// A place in an existing folder that the viewer may write to.
     pub fn target(&self, path: &TreePath, taken: Taken) -> Result<Target> {
         let (folder, name) = path.split()?;
@@ -175,7 +177,7 @@ impl Files {
         let folder = self.folder_of(target)?;
         let mut entry = arrival.entry.clone();
         let wanted = target.name.clone().map_or_else(|| Name::new(&entry.name), Ok)?;
-        let repeats = |node: &Node| arrival.repeats(node) && self.viewer.sees(node.access());
+        let repeats = |node: &Node| arrival.repeats(node) && self.principal.sees(node.access());
         let (name, old) = choose_name(&self.tree, &entry, &wanted, target, beside, repeats)?;
         let path = [folder.path(), name.text.clone()].join("/").trim_start_matches('/').to_owned();
         match target.taken {
@@ -210,7 +212,7 @@ impl Files {
                 return Ok((ops, Placed { path, entry: old.node.entry, existed, shortfall: None }));
             }
             self.check_removable(&old)?;
-            ops.push(removal(&old.node, true));
+            ops.push(self.removal(&old.node, true));
             is_private |= old.access().is_some() && entry.is_folder();
             settings = inherit(&mut entry, &old.node, arrival);
         }
@@ -308,6 +310,7 @@ fn inherit(entry: &mut Entry, old: &Node, arrival: &Arrival) -> Vec<Setting> {
         Vec::from_iter(copies.filter(|_| entry.copies.is_none()).map(|own| Setting::Copies(Some(own))));
     settings.extend(old.terms.min_boards.map(|count| Setting::MinBoards(Some(count))));
     if let Some(folder) = old.as_folder().filter(|_| entry.is_folder()) {
+        settings.extend(old.terms.keep.map(|keep| Setting::Keep(Some(keep))));
         settings.extend(folder.access.clone().map(|access| Setting::Access(Some(access))));
         settings.extend(folder.quota.map(|quota| Setting::Quota(Some(quota))));
     }

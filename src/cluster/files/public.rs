@@ -1,11 +1,20 @@
 //! Marking files, folders and pins as public.
 
+use super::access::audited;
 use super::Files;
+use crate::Principal;
 use cid::Cid;
+use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
+use pinfold_base::types::PUBLIC_KEY;
+use pinfold_state::mark_in;
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{StoredCid, Trail, Viewer, ROOT};
+use pinfold_state::tree::{Batch, Claim, Node, Op, StoredCid, Trail, Viewer, ROOT};
+
+fn marking(what: &str, public: bool) -> String {
+    format!("marked {what} as {}", if public { "public" } else { "private" })
+}
 
 impl Files {
     /// Whether it is marked, or in a marked folder.
@@ -30,6 +39,13 @@ impl Files {
     }
 
     pub async fn mark(&self, what: &Trail, public: bool) -> Result<()> {
+        self.set_mark(what, public).await?;
+        self.audit(&marking(&audited(&what.path(), what.access()), public)).await;
+        Ok(())
+    }
+
+    async fn set_mark(&self, what: &Trail, public: bool) -> Result<()> {
+        self.principal.check_admin("publish")?;
         self.check_owner(what)?;
         if !public {
             self.check_private(what)?;
@@ -58,10 +74,34 @@ impl Files {
         }
     }
 
+    pub(super) async fn audit_mark(&self, cid: &Cid, public: bool) {
+        let is_common = self.service.view(Principal::stranger()).check_cid(cid).is_ok();
+        let what = if is_common { cid.to_string() } else { "a restricted pin".to_owned() };
+        Box::pin(self.audit(&marking(&what, public))).await;
+    }
+
+    /// Takes the public marks off the added entries in something removed, so that restoring it publishes nothing.
+    pub(super) async fn unmark_added(&self, top: &Node) -> Result<()> {
+        let mut nodes = stream::iter([Ok(top.clone())]).chain(self.walk(top).map_ok(|(_, node)| node));
+        let mut batch = Batch::default();
+        while let Some(node) = nodes.try_next().await? {
+            let Some(added) = node.terms.claim.added().filter(|added| mark_in(&added.metadata) == Some(true))
+            else {
+                continue;
+            };
+            let mut added = Box::new(added.clone());
+            added.metadata.remove(PUBLIC_KEY);
+            self.push(&mut batch, vec![Op::Claim(node.id, Claim::Added(added))]).await?;
+        }
+        self.commit(batch.take()).await
+    }
+
     /// Making a pin private also unmarks the files and folders with its CID.
     pub async fn mark_pin(&self, cid: Cid, public: bool) -> Result<()> {
+        self.principal.check_admin("publish")?;
         self.check_pin(cid).await?;
         self.service.network.change_publicity(PublicChange::MarkPin(StoredCid(cid), public)).await?;
+        self.audit_mark(&cid, public).await;
         if public {
             return Ok(());
         }
@@ -77,7 +117,7 @@ impl Files {
             Ok::<_, Error>(marked)
         });
         for trail in marked.await? {
-            self.mark(&trail, false).await?;
+            self.set_mark(&trail, false).await?;
         }
         Ok(())
     }

@@ -1,5 +1,6 @@
 //! What was removed or replaced: listing it, bringing it back, and deleting it for good.
 
+use super::access::audited;
 use super::place::Arrival;
 use super::{Files, Placed, Taken, Target};
 use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
@@ -7,12 +8,12 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::runtime;
-use pinfold_base::types::{Rewound, Right};
+use pinfold_base::types::Right;
 use pinfold_state::tree::{
-    Batch, Claim, Folder, FolderForm, Id, Lookup as _, Node, Op, Origin, Trail, DISCARDED, REMOVED, ROOT,
+    Batch, Claim, Folder, FolderForm, Id, Lookup as _, Node, Op, Origin, DISCARDED, REMOVED, ROOT,
 };
 use pinfold_state::{Pin, PinRequest};
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 
 /// An empty file that is replaced within this time only held the place for its content; nanoseconds.
 const PLACEHOLDER: i64 = 60 * 1_000_000_000;
@@ -37,17 +38,15 @@ impl Files {
 
     pub(super) fn allowed(&self, node: Node, right: Right) -> Result<Option<(Origin, Node)>> {
         let Some(origin) = node.origin.as_deref().cloned() else { return Ok(None) };
-        Ok((self.viewer.right(self.tree.access_at(&origin)?.as_ref()) >= right).then_some((origin, node)))
+        let is_allowed = self.principal.right(self.tree.access_at(&origin)?.as_ref()) >= right
+            && self.is_in_scope(origin.folder)?;
+        Ok(is_allowed.then_some((origin, node)))
     }
 
     /// Everything that can be restored, oldest first.
     pub fn removed(&self) -> BoxStream<'static, Result<(Origin, Node)>> {
         let all = self.set_aside(REMOVED, Right::Read);
         all.try_filter(|(origin, node)| std::future::ready(!is_placeholder(origin, node))).boxed()
-    }
-
-    pub fn kept_until(&self, origin: &Origin) -> Timestamp {
-        Timestamp::from_unix_nanos(origin.at).plus(self.service.local.settings.versions_kept_for)
     }
 
     fn one_removed(&self, id: Id) -> Result<(Origin, Node)> {
@@ -73,6 +72,7 @@ impl Files {
             first
                 .push(Box::pin(self.pin_again(&node, added, copies.unwrap_or(self.default_copies()))).await?);
         }
+        Box::pin(self.unmark_added(&node)).await?;
         self.place(&first, &Arrival::moved(node), &target).await
     }
 
@@ -96,17 +96,29 @@ impl Files {
         Ok(self.get(&path)?.node.id)
     }
 
-    /// Deletes one removed thing for good, or all that the viewer may change.
+    /// Deletes one removed thing for good, or all that the caller may: a member only what was in their own folders.
     pub async fn forget(&self, id: Option<Id>) -> Result<()> {
+        self.principal.check_unscoped("delete anything for good")?;
         let mut all = match id {
             Some(id) => futures::stream::iter([self.one_removed(id)]).boxed(),
             None => self.set_aside(REMOVED, Right::Write),
         };
         let mut batch = Batch::default();
-        while let Some((_, node)) = all.try_next().await? {
-            self.push(&mut batch, vec![Op::Discard(node.seen())]).await?;
+        let (mut count, mut last) = (0_u64, String::new());
+        while let Some((origin, node)) = all.try_next().await? {
+            let access = self.tree.access_at(&origin)?;
+            if self.principal.manages(access.as_ref()) {
+                (count, last) = (count + 1, audited(&origin.path, access.as_ref()));
+                self.push(&mut batch, vec![Op::Discard(node.seen())]).await?;
+            } else if id.is_some() {
+                self.principal.check_admin("delete something for good that was not in your own folder")?;
+            }
         }
         self.commit(batch.take()).await?;
+        if count > 0 {
+            let what = if count == 1 { last } else { format!("{count} items") };
+            self.audit(&format!("deleted {what} for good")).await;
+        }
         self.purge().await
     }
 
@@ -167,109 +179,5 @@ impl Files {
     pub async fn revert(&self, path: &TreePath, version: Id) -> Result<()> {
         let (_, node) = self.one_removed(version)?;
         self.place(&[Op::Review], &Arrival::moved(node), &self.target(path, Taken::Replace)?).await.map(drop)
-    }
-
-    /// Takes a folder back to an earlier time: what was removed or replaced since returns, and what was added since goes to
-    /// Removed. Moves are not undone.
-    pub async fn rewind(&self, folder: &Trail, to: Timestamp) -> Result<Rewound> {
-        self.check_write(folder)?;
-        if !folder.node.is_folder() {
-            return Err(Error::invalid(format!(
-                "{:?} is a file: restore one of its versions instead",
-                folder.path()
-            )));
-        }
-        let to = to.unix_nanos();
-        let mut then = self.removed_since(to).await?;
-        let mut newer_folders = self.newer_folders_with(&then, to).await?;
-        let mut done = Rewound::default();
-        let mut batch = Batch::default();
-        let mut open = vec![folder.node.id];
-        let mut newer = Vec::new();
-        while let Some(folder) = open.pop() {
-            let returning = then.remove(&folder).unwrap_or_default();
-            let has_returns = !returning.is_empty();
-            for (key, node) in returning {
-                let taken = match self.tree.child(folder, &key)? {
-                    Some(now)
-                        if now.created <= to && now.created >= node.created && now.line == node.line =>
-                    {
-                        continue
-                    }
-                    Some(now) if now.created <= to && now.line != node.line => Taken::KeepBoth,
-                    _ => Taken::Replace,
-                };
-                let target = Target { folder, name: None, taken, merge: false };
-                self.push(&mut batch, self.plan(&Arrival::moved(node), &target, None)?.0).await?;
-                done.restored += 1;
-            }
-            if has_returns {
-                self.commit(batch.take()).await?;
-            }
-            for node in newer_folders.remove(&folder).unwrap_or_default() {
-                let target = Target { folder, name: None, taken: Taken::KeepBoth, merge: false };
-                self.place(&[], &Arrival::moved(node), &target).await?;
-                done.restored += 1;
-            }
-            let mut nodes = self.visible(self.tree.list(folder));
-            while let Some((_, node)) = nodes.try_next().await? {
-                if node.is_folder() && self.viewer.right(node.access()) == Right::Write {
-                    open.push(node.id);
-                    newer.extend((node.created > to && node.access().is_none()).then(|| node.seen()));
-                } else if !node.is_folder() && node.created > to {
-                    self.push(&mut batch, vec![Op::Remove { what: node.seen(), replaced: false }]).await?;
-                    done.removed += 1;
-                }
-            }
-        }
-        batch.push([Op::Review]);
-        self.commit(batch.take()).await?;
-        // A newer folder stays if older files were moved into it.
-        for what in newer.into_iter().rev() {
-            if self.tree.is_empty(what.id)? {
-                self.commit(vec![Op::Remove { what, replaced: false }]).await?;
-            }
-        }
-        Ok(done)
-    }
-
-    /// The removed folders that are newer than a time, but that older files were moved into; by the folder that they were in.
-    async fn newer_folders_with(
-        &self,
-        returning: &HashMap<Id, BTreeMap<Vec<u8>, Node>>,
-        time: i64,
-    ) -> Result<HashMap<Id, Vec<Node>>> {
-        let mut found: HashMap<Id, Vec<Node>> = HashMap::new();
-        let mut removed = self.set_aside(REMOVED, Right::Write);
-        while let Some((origin, top)) = removed.try_next().await? {
-            if !top.is_folder() || top.created <= time || top.terms.claim.is_unpinned() {
-                continue;
-            }
-            let has_older = |node: &Node| {
-                node.created <= time || returning.contains_key(&node.id) || found.contains_key(&node.id)
-            };
-            if has_older(&top)
-                || self.walk(&top).try_any(|(_, node)| std::future::ready(has_older(&node))).await?
-            {
-                found.entry(origin.folder).or_default().push(top);
-            }
-        }
-        Ok(found)
-    }
-
-    /// What existed at a time and is removed now, by folder and key.
-    async fn removed_since(&self, time: i64) -> Result<HashMap<Id, BTreeMap<Vec<u8>, Node>>> {
-        let mut found: HashMap<Id, BTreeMap<Vec<u8>, Node>> = HashMap::new();
-        let mut removed = self.set_aside(REMOVED, Right::Write);
-        while let Some((origin, node)) = removed.try_next().await? {
-            if (node.created..origin.at).contains(&time) && !node.terms.claim.is_unpinned() {
-                let folder = found.entry(origin.folder).or_default();
-                let key = Name::new(&node.name)?.key;
-                if folder.get(&key).is_none_or(|other| other.created < node.created) {
-                    folder.insert(key, node);
-                }
-            }
-        }
-        Ok(found)
     }
 }

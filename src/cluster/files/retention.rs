@@ -1,4 +1,4 @@
-//! What ends a stay in Removed without anyone asking: its time, the number of versions, and a full board.
+//! What ends a stay in Removed without anyone asking: its time, the number of versions, a quota, and a full board.
 
 use super::ages::{Ages, Marks};
 use super::removed::is_placeholder;
@@ -8,12 +8,13 @@ use cid::Cid;
 use futures::{stream, StreamExt as _, TryStreamExt as _};
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
-use pinfold_base::error::Result;
+use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::runtime;
 use pinfold_base::types::Right;
 use pinfold_state::tree::{
-    unsettled, Batch, Factors, Id, Lookup as _, Node, Note, Op, Origin, DISCARDED, LINKED, REMOVED,
+    unsettled, Batch, Factors, Id, Lookup as _, Node, Note, Op, Origin, Trail, DISCARDED, LINKED, REMOVED,
+    ROOT,
 };
 use pinfold_state::Pin;
 use std::collections::HashMap;
@@ -30,6 +31,9 @@ const TOLD: i64 = 24 * 3_600;
 /// Nothing was removed from a tree before November 2026; nanoseconds since 1970.
 const PLAUSIBLE: i64 = 1_793_491_200_000_000_000;
 
+/// The longest time in Removed that a folder can have.
+const MAX_KEEP: Duration = Duration::from_secs(100 * 366 * 24 * 3_600);
+
 /// The time, as far as it matters for Removed.
 #[derive(Clone)]
 struct Now {
@@ -38,6 +42,11 @@ struct Now {
 }
 
 impl Now {
+    /// Whether a full board may take something in Removed.
+    fn may_squeeze(&self, node: &Node) -> bool {
+        !node.terms.stay.is_protected && self.has_passed(node, SAFE_FOR)
+    }
+
     /// Whether something has certainly been in Removed for this long.
     fn has_passed(&self, node: &Node, time: Duration) -> bool {
         let index = node.terms.removed_in;
@@ -71,13 +80,65 @@ impl FileService {
 }
 
 impl Files {
+    fn or_default(&self, seconds: Option<u64>) -> Duration {
+        seconds.map_or(self.service.local.settings.versions_kept_for, Duration::from_secs)
+    }
+
+    /// For how long what is removed at a place can be restored.
+    pub fn keep(&self, place: &Trail) -> Duration {
+        self.or_default(place.keep())
+    }
+
+    pub(super) fn check_keep(&self, what: &Trail, seconds: Option<u64>) -> Result<()> {
+        if !self.principal.manages(what.access()) {
+            self.principal
+                .check_admin("set for how long files stay in Removed, except in a folder of one's own")?;
+        }
+        if !what.node.is_folder() || seconds > Some(MAX_KEEP.as_secs()) {
+            return Err(Error::invalid("a time in Removed is set on a folder, and is at most 100 years"));
+        }
+        Ok(())
+    }
+
+    /// The time of something in Removed: what it had when it was removed, unless its folder has been given more since.
+    fn kept_for(&self, origin: &Origin, node: &Node) -> Result<Duration> {
+        let folder = self.tree.trail(origin.folder)?.filter(|_| node.terms.keep.is_none());
+        let more = folder.and_then(|folder| folder.keep()).max(node.terms.longest_keep);
+        Ok(self.or_default(node.terms.stay.keep).max(Duration::from_secs(more.unwrap_or(0))))
+    }
+
+    pub fn kept_until(&self, origin: &Origin, node: &Node) -> Result<Timestamp> {
+        Ok(Timestamp::from_unix_nanos(origin.at).plus(self.kept_for(origin, node)?))
+    }
+
     async fn marks(&self, ages: &Ages) -> Result<Marks> {
-        self.ages(ages, SAFE_FOR.max(self.service.local.settings.versions_kept_for)).await
+        let longest =
+            self.tree.area(ROOT)?.terms.longest_keep.max(self.tree.area(REMOVED)?.terms.longest_keep);
+        self.ages(ages, SAFE_FOR.max(self.or_default(None)).max(self.or_default(longest))).await
+    }
+
+    /// Forgets the moves that no rewind could make use of any more.
+    async fn expire_moves(&self, now: &Now, batch: &mut Batch) -> Result<()> {
+        let mut moves = runtime::unblocked(self.tree.moves());
+        while let Some(moved) = moves.try_next().await? {
+            if now.marks.age(moved.index) >= self.or_default(moved.former.keep)
+                || self.tree.node(moved.id)?.is_none()
+            {
+                self.push(batch, vec![Op::ForgetMove { index: moved.index, id: moved.id }]).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The folder with a quota that something was removed from, and that quota.
+    fn quota_at(&self, origin: &Origin) -> Result<Option<(Id, u64)>> {
+        let folder = self.tree.trail(origin.folder)?.filter(|folder| folder.area() == ROOT);
+        Ok(folder.as_ref().and_then(Trail::top).and_then(|top| Some((top.id, top.as_folder()?.quota?))))
     }
 
     /// Discards links that have ended, and removed things that are too old or too many.
     pub(super) async fn expire(&self, ages: &Ages) -> Result<()> {
-        if self.tree.is_empty(REMOVED)? && self.tree.is_empty(LINKED)? {
+        if self.tree.is_empty(REMOVED)? && self.tree.is_empty(LINKED)? && !self.tree.has_moves()? {
             return Ok(());
         }
         let settings = &self.service.local.settings;
@@ -89,13 +150,23 @@ impl Files {
                 self.push(&mut batch, vec![Op::Discard(link.seen())]).await?;
             }
         }
+        self.expire_moves(&now, &mut batch).await?;
         let is_version = |origin: &Origin, node: &Node| {
-            origin.replaced && !node.terms.claim.is_unpinned() && !is_placeholder(origin, node)
+            origin.replaced
+                && !node.terms.stay.is_protected
+                && !node.terms.claim.is_unpinned()
+                && !is_placeholder(origin, node)
         };
         // The versions of each file in the order of the log, which no clock can change.
         let mut versions = HashMap::<Id, Vec<(u64, i64, Id)>>::new();
+        // A folder with a quota may have as much again in Removed.
+        let mut used = HashMap::<Id, u64>::new();
+        let is_counted = |node: &Node| !node.terms.stay.is_protected && !node.terms.claim.is_unpinned();
         let mut removed = self.removed();
         while let Some((origin, node)) = removed.try_next().await? {
+            if let Some((folder, _)) = self.quota_at(&origin)?.filter(|_| is_counted(&node)) {
+                *used.entry(folder).or_default() += node.size;
+            }
             if is_version(&origin, &node) {
                 versions.entry(node.line).or_default().push((node.terms.removed_in, origin.at, node.id));
             }
@@ -109,14 +180,22 @@ impl Files {
             let place = (node.terms.removed_in, origin.at, node.id);
             let is_surplus =
                 versions.get(&node.line).is_some_and(|surplus| surplus.binary_search(&place).is_ok())
-                    || settings.versions_kept == 0 && is_placeholder(&origin, &node);
+                    || settings.versions_kept == 0
+                        && is_placeholder(&origin, &node)
+                        && !node.terms.stay.is_protected;
+            let quota = if used.is_empty() || !is_counted(&node) { None } else { self.quota_at(&origin)? };
+            let is_over_quota = quota.is_some_and(|(folder, quota)| used.get(&folder) > Some(&quota))
+                && now.has_passed(&node, SAFE_FOR);
             // A board whose clock was not set removed it. Its date is today's.
             if origin.at < PLAUSIBLE && super::now() >= PLAUSIBLE {
                 self.push(&mut batch, vec![Op::Remove { what: node.seen(), replaced: origin.replaced }])
                     .await?;
-            } else if (is_surplus || now.has_passed(&node, settings.versions_kept_for))
+            } else if (is_surplus || is_over_quota || now.has_passed(&node, self.kept_for(&origin, &node)?))
                 && self.is_dispensable(&origin, &node).await?
             {
+                if let Some(used) = quota.and_then(|(folder, _)| used.get_mut(&folder)) {
+                    *used = used.saturating_sub(node.size);
+                }
                 self.push(&mut batch, vec![Op::Discard(node.seen())]).await?;
             }
         }
@@ -194,7 +273,7 @@ impl Files {
         let mut judged = HashMap::<Cid, Relief>::new();
         let mut removed = self.removed();
         while let Some((origin, top)) = removed.try_next().await?.filter(|_| excess > 0) {
-            if !now.has_passed(&top, SAFE_FOR) || !self.is_dispensable(&origin, &top).await? {
+            if !now.may_squeeze(&top) || !self.is_dispensable(&origin, &top).await? {
                 continue;
             }
             let mut files = stream::iter([Ok(top.clone())]).chain(self.walk(&top).map_ok(|(_, node)| node));
@@ -233,7 +312,7 @@ impl Files {
         let now = now.clone();
         let is_needed = runtime::unblock(move || {
             tree.any_user(&cid, |trail| {
-                Ok(trail.area() != REMOVED || !trail.top().is_some_and(|top| now.has_passed(top, SAFE_FOR)))
+                Ok(trail.area() != REMOVED || !trail.top().is_some_and(|top| now.may_squeeze(top)))
             })
         });
         if is_needed.await? {

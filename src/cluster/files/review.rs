@@ -5,8 +5,9 @@ use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
+use pinfold_base::types::Access;
 use pinfold_state::tree::{
-    Batch, Claim, Factors, Id, Lookup as _, Note, Op, StoredCid, DISCARDED, ROOT, STAGED,
+    Batch, Claim, Factors, Id, Lookup as _, Note, Op, StoredCid, DISCARDED, REMOVED, ROOT, STAGED,
 };
 use pinfold_state::{links, Pin, Pins, ShareLink, Shares};
 use std::collections::HashMap;
@@ -16,7 +17,7 @@ struct Finding {
     pin: Box<Pin>,
     /// Another number of copies than they have.
     factors: Option<Factors>,
-    /// It is a folder's pin, and keeps files that want different numbers of copies.
+    /// It is a folder's pin, and keeps files that want different numbers of copies, or that have left a restricted folder.
     is_mixed: bool,
     /// It is the pin of a folder that has changed, and may keep files that are gone.
     is_outdated: bool,
@@ -33,6 +34,10 @@ struct Users {
     /// One of them was made as a claim of its own.
     is_recorded: bool,
     wishes: Vec<Factors>,
+    /// The different permissions that they have.
+    permissions: Vec<Option<Access>>,
+    /// One of them is in the tree, but not in a folder that has all of the content.
+    has_strays: bool,
     /// The folders that have all of the pin's content, each with its number of copies unless that differs within it.
     whole_folders: HashMap<Id, Option<Factors>>,
 }
@@ -98,6 +103,10 @@ impl Files {
                 trail.area() == STAGED || trail.top().is_some_and(|top| top.terms.claim.is_unpinned());
             users.has_parts |= is_part;
             users.is_whole |= !is_part && trail.area() != DISCARDED || is_in_flux;
+            if [ROOT, REMOVED].contains(&trail.area()) {
+                let access = self.tree.access(&trail)?;
+                users.permissions.extend((!users.permissions.contains(&access)).then_some(access));
+            }
             if trail.area() == ROOT {
                 users.is_explicit |= trail.copies().is_some();
                 users.is_recorded |= trail.node.terms.claim != Claim::Unrecorded;
@@ -105,6 +114,8 @@ impl Files {
                 users.wishes.extend((!users.wishes.contains(&wish)).then_some(wish));
                 if let Some(whole) = trail.nodes().find(|node| node.cid() == Some(cid)) {
                     users.whole_folders.entry(whole.id).or_insert(Some(wish)).take_if(|known| *known != wish);
+                } else {
+                    users.has_strays = true;
                 }
             }
             Ok(false)
@@ -121,7 +132,9 @@ impl Files {
         let wish = users.wishes.iter().copied().reduce(Factors::highest).unwrap_or(files.copies);
         // Splitting frees nothing while one folder needs all of the content with the highest number.
         let is_all_needed = users.whole_folders.values().any(|own| *own == Some(wish));
-        let is_mixed = may_change && users.wishes.len() > 1 && !is_all_needed;
+        // Those who see only the files that were taken out do not see its pin, and their backups would lack them.
+        let is_scattered = pin.name.is_empty() && users.has_strays && users.permissions.len() > 1;
+        let is_mixed = may_change && (users.wishes.len() > 1 && !is_all_needed || is_scattered);
         let is_outdated = may_change && !users.is_whole;
         // The default is a setting of whichever board leads, so it never lowers a number. Nor does it overrule a `pin add` that
         // an earlier release applied to the file.

@@ -23,6 +23,7 @@ impl Files {
     /// Ends the requests for a CID, and its plain pin or else its added entries; with `name`, only the entries of that name.
     /// Returns the pin as it was and, if it has files, what became of them.
     pub async fn unpin(&self, cid: Cid, name: Option<&str>) -> Result<(Pin, Option<Unpinned>)> {
+        self.principal.check_admin("unpin")?;
         self.service.local.check_writable()?;
         self.check_cid(&cid)?;
         let mut attempts = 1;
@@ -64,7 +65,7 @@ impl Files {
         }
         for folder in split_folders(&self.tree, &cid)? {
             let Some(folder) = self.tree.trail(folder)? else { continue };
-            if self.viewer.sees(self.tree.access(&folder)?.as_ref()) {
+            if self.principal.viewer.sees(self.tree.access(&folder)?.as_ref()) {
                 let mut pin = Pin::new(cid, Timestamp::from_unix_nanos(folder.node.created).trunc());
                 Factors(pin.replication_min, pin.replication_max) = self.copies(&folder);
                 return Ok((pin, went));
@@ -202,6 +203,7 @@ impl Files {
 
     /// Ends a request of the pinning service, which lists an added entry under its CID.
     pub async fn end_request(&self, which: RequestId) -> Result<()> {
+        self.principal.check_admin("unpin")?;
         match self.service.pins.end_request(which).await {
             Err(error) if error.kind() == Kind::NotFound && which.id == 0 => {
                 self.service.local.catch_up().await?;

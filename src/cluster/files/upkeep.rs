@@ -3,11 +3,12 @@
 use super::ages::Ages;
 use super::retention::Pressure;
 use super::{FileService, Files};
+use crate::Principal;
 use async_trait::async_trait;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
-use pinfold_state::tree::{Lookup as _, Node, Op, Viewer, STAGED};
+use pinfold_state::tree::{Lookup as _, Node, Op, STAGED};
 use smol::Task;
 use std::sync::Arc;
 use std::time::Duration;
@@ -84,7 +85,8 @@ pub(super) fn start(service: &Arc<FileService>) -> Vec<Task<()>> {
         (Job::MakeRoom(ages, Pressure::new()), interval.min(MEASURE)),
         (Job::DropAbandoned(Vec::new()), ABANDONED),
     ];
-    let upkeep = |(job, pause)| Upkeep { files: service.view(Viewer::Board), job, pause, is_failing: false };
+    let upkeep =
+        |(job, pause)| Upkeep { files: service.view(Principal::board()), job, pause, is_failing: false };
     jobs.into_iter().map(|job| service.local.workers.start(upkeep(job))).collect()
 }
 

@@ -20,6 +20,18 @@ impl Files {
         target: &Target,
         wish: ImportWish,
         about: Attributes,
+        content: BoxStream<'_, Result<Bytes>>,
+    ) -> Result<Placed> {
+        self.write_if(None, target, wish, about, content).await
+    }
+
+    /// The same, unless the state refuses `condition`, which is committed with it.
+    pub(super) async fn write_if(
+        &self,
+        condition: Option<Op>,
+        target: &Target,
+        wish: ImportWish,
+        about: Attributes,
         mut content: BoxStream<'_, Result<Bytes>>,
     ) -> Result<Placed> {
         let import = wish.or(self.service.import_settings().await).settle()?;
@@ -31,11 +43,12 @@ impl Files {
             importer.push(&data, storing.sink()).await?;
         }
         let done = Box::pin(importer.finish(storing.sink())).await?;
-        Box::pin(self.file(storing, &done, about, target)).await
+        Box::pin(self.file(condition, storing, &done, about, target)).await
     }
 
     async fn file(
         &self,
+        condition: Option<Op>,
         storing: Storing,
         done: &unixfs::Imported,
         about: Attributes,
@@ -44,7 +57,8 @@ impl Files {
         let (pin, stored) = storing.finish(done.cid).await?;
         let mut outline = Outline::default();
         (*outline.top, outline.keeper) = (entry_of("", Body::File, done, about)?, Some(StoredCid(done.cid)));
-        let placed = Box::pin(self.graft(self.keeping(&pin)?, outline, target, true)).await?;
+        let first = condition.into_iter().chain(self.keeping(&pin)?).collect();
+        let placed = Box::pin(self.graft(first, outline, target, true)).await?;
         let shortfall = stored.shortfall;
         stored.done();
         Ok(Placed { shortfall, ..placed })
@@ -89,7 +103,7 @@ impl Files {
         let mut storing = Storing::begin(&self.service, options).await?;
         let done = unixfs::restamp(&*self.blocks()?, &cid, about, storing.sink()).await?;
         let about = Attributes { mtime: about.mtime.or(Attributes::at(what.node.modified).mtime), ..about };
-        Box::pin(self.file(storing, &done, about, &target)).await.map(drop)
+        Box::pin(self.file(None, storing, &done, about, &target)).await.map(drop)
     }
 
     /// What a pin for this place looks like.
@@ -120,7 +134,8 @@ impl Files {
     /// How much may be written to a place. The commit decides; this spares sending what cannot fit.
     pub fn room(&self, target: &Target) -> Result<Room> {
         let trail = self.reached(target)?;
-        let freed = if trail.node.id == target.folder { 0 } else { trail.node.size };
+        let frees = trail.node.id != target.folder && !self.principal.is_append_only();
+        let freed = if frees { trail.node.size } else { 0 };
         let folder = trail.top().map(|top| top.name.clone()).unwrap_or_default();
         Ok(Room { left: trail.room().map_or(u64::MAX, |room| room.saturating_add(freed)), folder })
     }

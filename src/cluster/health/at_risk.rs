@@ -6,6 +6,7 @@
 use super::HealthService;
 use crate::placement::copies::{Copies, Verdict};
 use crate::rpc::{cid_of, Calls};
+use crate::Principal;
 use crate::PEER_TIMEOUT;
 use cid::Cid;
 use futures::future::join_all;
@@ -56,7 +57,7 @@ pub struct RiskFilter {
     pub at_risk: bool,
     /// Only this file, or what is below this folder.
     pub below: TreePath,
-    pub viewer: Viewer,
+    pub caller: Principal,
 }
 
 /// For whom, and where, the files of pins are listed.
@@ -73,12 +74,11 @@ impl HealthService {
         self: &Arc<Self>,
         filter: RiskFilter,
     ) -> Result<BoxStream<'static, Result<FileAtRisk>>> {
-        let RiskFilter { lost, at_risk, below, viewer } = filter;
-        let below = if below.0.is_empty() {
-            None
-        } else {
-            Some(self.files.view(viewer.clone()).get(&below)?.node.id)
-        };
+        let RiskFilter { lost, at_risk, below, caller } = filter;
+        caller.check_unlimited()?;
+        let viewer = caller.viewer.clone();
+        let below =
+            if below.0.is_empty() { None } else { Some(self.files.view(caller).get(&below)?.node.id) };
         let search = Search { service: self.clone(), viewer, below };
         let is_suspect = move |(_, copies): &(Cid, Copies)| {
             copies.there == 0 || at_risk && copies.judge() != Verdict::Kept
@@ -166,7 +166,7 @@ impl Search {
         // A new pin that is still being fetched is not lost.
         let is_listed = self.below.is_none()
             && copies.judge() != Verdict::Awaited
-            && self.service.files.view(self.viewer.clone()).shows(pin);
+            && self.service.files.view(Principal::admin(self.viewer.clone())).shows(pin);
         is_listed.then(|| FileAtRisk {
             name: pin.name.clone(),
             cid: pin.cid.to_string(),

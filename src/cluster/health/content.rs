@@ -3,7 +3,7 @@
 
 use super::HealthService;
 use crate::placement::copies::{Copies, StoreOf, Verdict};
-use crate::BoardScrub;
+use crate::{BoardScrub, Principal};
 use cid::Cid;
 use futures::StreamExt;
 use pinfold_base::clock::Timestamp;
@@ -25,7 +25,7 @@ const NAMED: usize = 3;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Group {
     pub count: u64,
-    /// The CID of one; empty when there is none.
+    /// The CID of one; empty when there is none, or the caller may not see it.
     pub example: String,
 }
 
@@ -112,6 +112,22 @@ fn is_hopeless(copies: Copies, age: Duration) -> bool {
 }
 
 impl HealthService {
+    /// The health of the content, without the CIDs of files that the caller may not see.
+    pub async fn content_health_for(&self, by: &Principal) -> Result<ContentHealth> {
+        by.check_unlimited()?;
+        let (files, mut health) = (self.files.view(by.clone()), self.content_health().await?);
+        let ContentHealth { lost, awaited, short, copying, colocated, failed, .. } = &mut health;
+        for group in [lost, awaited, short, copying, colocated, &mut failed.group] {
+            if files.check_named(&group.example).is_err() {
+                group.example.clear();
+            }
+        }
+        for name in &mut failed.names {
+            *name = files.redacted(name);
+        }
+        Ok(health)
+    }
+
     /// Looks at all pins and stores: seconds of work for a million; see `recent`.
     pub(super) async fn look_at_content(&self) -> Result<ContentHealth> {
         let mut health = ContentHealth {

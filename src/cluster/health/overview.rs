@@ -1,7 +1,7 @@
 //! The whole cluster on one screen: boards, content, and what wants attention, each with the command that helps.
 
 use super::HealthService;
-use crate::ContentHealth;
+use crate::{ContentHealth, Principal};
 use pinfold_base::advice::{own, quoted};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
@@ -90,9 +90,9 @@ impl Overview {
 
 impl HealthService {
     /// See the module.
-    pub async fn overview(&self) -> Result<Overview> {
+    pub async fn overview(&self, by: &Principal) -> Result<Overview> {
         let (content, wrong_clocks) =
-            futures::future::join(self.content_health(), self.local.wrong_clocks()).await;
+            futures::future::join(self.content_health_for(by), self.local.wrong_clocks()).await;
         let mut overview = Overview::of(self.consensus_health(), content?);
         for (peer, its, others) in wrong_clocks {
             let Some(board) = overview.boards.iter().find(|board| board.peer == peer) else { continue };

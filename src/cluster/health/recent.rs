@@ -40,7 +40,7 @@ impl Look {
 impl HealthService {
     /// Whether what is pinned has its copies, and how full the stores are, as of a moment ago. Who asks at the same time waits
     /// for one look.
-    pub async fn content_health(&self) -> Result<ContentHealth> {
+    pub(crate) async fn content_health(&self) -> Result<ContentHealth> {
         let mut last = self.last_look.lock().await;
         let consensus = &self.local.consensus;
         let begun = Instant::now();

@@ -5,6 +5,8 @@ mod figures;
 mod reads;
 mod time;
 
+pub use reads::TreeTotals;
+
 use crate::accounts::Accounts;
 use crate::{ClusterSettings, Parts};
 use libp2p::PeerId;
@@ -100,7 +102,7 @@ impl LocalPeer {
     }
 
     /// The IPFS node of this peer, for whoever reads block by block.
-    pub fn ipfs(&self) -> &Arc<dyn Ipfs> {
+    pub(crate) fn ipfs(&self) -> &Arc<dyn Ipfs> {
         &self.ipfs
     }
 
@@ -122,6 +124,11 @@ impl LocalPeer {
     /// Whether every member keeps pins and files as separate claims.
     pub fn has_claims(&self) -> bool {
         self.cluster_version() >= version::CLAIMS
+    }
+
+    /// Whether every member enforces roles and the scopes of tokens.
+    pub fn has_roles(&self) -> bool {
+        self.cluster_version() >= version::ROLES
     }
 
     /// Why a member did not answer, and since when it is silent.

@@ -9,7 +9,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_ipfs::unixfs;
 use pinfold_state::public::Publicity;
-use pinfold_state::tree::Tree;
+use pinfold_state::tree::{Lookup as _, Tree, REMOVED, ROOT};
 use pinfold_state::{Pin, Pins, Share, Shares};
 use std::time::{Duration, Instant};
 
@@ -18,10 +18,17 @@ const FIRST_BLOCKS: Duration = Duration::from_secs(2);
 /// First blocks that are read at one time.
 const SIZES_AT_ONCE: usize = 16;
 
+/// Of all users together, in one copy.
+pub struct TreeTotals {
+    pub files: u64,
+    pub bytes: u64,
+    pub removed_bytes: u64,
+}
+
 impl LocalPeer {
     /// Bytes of what CIDs name, as their first blocks say: of a file its content, of a folder the blocks below it. Boards
     /// in reach are asked for what is not here, unless none of them has it (`false`); `None` where nothing comes in time.
-    pub async fn sizes_of(&self, wanted: &[(Cid, bool)]) -> Vec<Option<u64>> {
+    pub(crate) async fn sizes_of(&self, wanted: &[(Cid, bool)]) -> Vec<Option<u64>> {
         let until = Instant::now() + FIRST_BLOCKS;
         let size = |cid: Cid, fetch: bool| async move {
             let left = until.saturating_duration_since(Instant::now());
@@ -41,8 +48,19 @@ impl LocalPeer {
         sizes
     }
 
-    pub fn tree(&self) -> Tree {
+    pub(crate) fn tree(&self) -> Tree {
         Tree(self.state.clone())
+    }
+
+    /// The tree without any permissions, for tests that check its rows.
+    #[cfg(feature = "testing")]
+    pub fn whole_tree(&self) -> Tree {
+        self.tree()
+    }
+
+    pub fn tree_totals(&self) -> Result<TreeTotals> {
+        let (all, removed) = (self.tree().area(ROOT)?, self.tree().area(REMOVED)?);
+        Ok(TreeTotals { files: all.files(), bytes: all.size, removed_bytes: removed.size })
     }
 
     pub(crate) fn pins(&self) -> Pins {
@@ -50,7 +68,7 @@ impl LocalPeer {
     }
 
     /// One pin. Read on the executor: it is in the overlay or a few hot pages away.
-    pub fn find(&self, cid: &Cid) -> Result<Option<Pin>> {
+    pub(crate) fn find(&self, cid: &Cid) -> Result<Option<Pin>> {
         self.pins().get(cid)
     }
 
@@ -75,17 +93,17 @@ impl LocalPeer {
     ///
     /// # Errors
     /// NotFound `pin is not part of the pinset`.
-    pub async fn allocation(&self, cid: &Cid) -> Result<Pin> {
+    pub(crate) async fn allocation(&self, cid: &Cid) -> Result<Pin> {
         self.find(cid)?.ok_or_else(|| Error::not_found(NOT_PINNED))
     }
 
     /// The shared state, in key order, constant memory.
-    pub fn allocations(&self) -> BoxStream<'static, Result<Pin>> {
+    pub(crate) fn allocations(&self) -> BoxStream<'static, Result<Pin>> {
         self.pins().stream()
     }
 
     /// What `make` makes of the same, `rows` pins at a time, off the executor.
-    pub fn pages_of_pins<T: Send + 'static>(
+    pub(crate) fn pages_of_pins<T: Send + 'static>(
         &self,
         rows: usize,
         make: impl Fn(Vec<Pin>) -> T + Clone + Send + 'static,

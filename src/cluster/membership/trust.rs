@@ -7,15 +7,18 @@
 //! A guest learns the secret, and joins with that like any other board ([`super::joining::join`]).
 
 use super::{version as versions, MembershipService};
+use crate::{AuditLog, Principal};
 use async_trait::async_trait;
 use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::login::fold;
 use pinfold_base::{random, types};
 use pinfold_net::{AdmissionPolicy, Key};
 use pinfold_raft::{Consensus, WeakConsensus};
 use pinfold_state::codec::cut;
+use pinfold_state::roster::{Author, RosterChange};
 use pinfold_state::store::StateStore;
 use pinfold_state::{invitations, membership_key, version, Command, Guest, Invitation, Member, Trust};
 use serde::{Deserialize, Serialize};
@@ -105,8 +108,15 @@ impl MembershipService {
     ///
     /// # Errors
     /// [`Kind::Unavailable`] until every member runs a pinfold that knows invitations, or without a majority.
-    pub async fn invite(&self, boards: u32, life: Duration, witness: bool) -> Result<types::Invitation> {
+    pub async fn invite(
+        &self,
+        by: &Principal,
+        boards: u32,
+        life: Duration,
+        witness: bool,
+    ) -> Result<types::Invitation> {
         let secret = self.local.secret()?;
+        by.check_admin("invite boards")?;
         if life.is_zero() || life > MAX_LIFE {
             return Err(Error::invalid("an invitation must be valid for between a second and a year"));
         }
@@ -121,7 +131,38 @@ impl MembershipService {
         };
         self.local.consensus.propose(Command::Trust(Trust::Invite(new.clone()))).await?;
         log::info!(target: "cluster", "invitation {:016x} is open for {boards} board(s)", new.id);
+        if self.local.has_roles() {
+            self.note_inviter(by, new.id).await?;
+        }
+        AuditLog(&self.local).record(by, &format!("created the invitation {:016x}", new.id)).await;
         Ok(self.shown(&new, &secret))
+    }
+
+    async fn note_inviter(&self, by: &Principal, invitation: u64) -> Result<()> {
+        if by.author.name.is_empty() {
+            return Ok(());
+        }
+        let mut forget: Vec<u64> = self.local.accounts().roster()?.rights.inviters.keys().copied().collect();
+        let known = invitations(&*self.local.state)?;
+        forget.retain(|id| known.iter().all(|known| known.id != *id));
+        let change = RosterChange::SetInviter { invitation, author: by.author.clone(), forget };
+        self.local.consensus.propose(Command::Roster(change)).await.map(drop)
+    }
+
+    fn inviter(&self, invitation: u64) -> Option<Author> {
+        self.local.accounts().roster().ok()?.rights.inviters.get(&invitation).cloned()
+    }
+
+    /// Withdraws the open invitations of a user who was removed.
+    pub async fn end_invitations_of(&self, name: &str) -> Result<()> {
+        for known in invitations(&*self.local.state)? {
+            if known.is_open(Timestamp::now())
+                && self.inviter(known.id).is_some_and(|by| by.is_user(&fold(name)))
+            {
+                self.end_invitation(known.id).await?;
+            }
+        }
+        Ok(())
     }
 
     fn shown(&self, known: &Invitation, secret: &Key) -> types::Invitation {
@@ -143,6 +184,7 @@ impl MembershipService {
                 })
                 .collect(),
             check: Invitation::check(&Invitation::key(known.id, secret)),
+            by: self.inviter(known.id).and_then(|author| author.shown()),
         }
     }
 

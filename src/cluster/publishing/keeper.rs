@@ -1,7 +1,8 @@
 //! Tells the [`PublicNode`] what to serve, whenever the pins, the tree, the marks or the public boards have changed.
 
-use super::policy::{has_restricted_files, Policy};
+use super::policy::{has_private_files, Policy};
 use super::{PublicNetwork, PublishingService};
+use crate::Principal;
 use async_trait::async_trait;
 use cid::Cid;
 use parking_lot::Mutex;
@@ -118,7 +119,7 @@ impl Keeper {
             };
         }
         let may_be_private = match event {
-            Event::File(file) => !Viewer::Other.sees(file.access.as_ref()),
+            Event::File(file) => file.change == "removed" || !Viewer::Other.sees(file.access.as_ref()),
             Event::TrustChanged => self.service.network.scope() != Scope::All,
             Event::Replaced => true,
             other => other.pin().is_some_and(|pin| pin.mark() == Some(false)),
@@ -187,7 +188,7 @@ impl Keeper {
             (marked.path, marked.is_current) = (trail.path(), true);
             trail.node
         };
-        let cid = self.service.files.view(Viewer::Board).content(&node).await?.cid;
+        let cid = self.service.files.view(Principal::board()).content(&node).await?.cid;
         folders.lock().entry(id).or_default().root = Some((cid, Timestamp::now().secs));
         Ok(())
     }
@@ -197,7 +198,7 @@ impl Keeper {
         let tree = self.service.local.tree();
         let alarms = *self.alarms.lock();
         let mut everything =
-            self.service.network.scope() == Scope::All && has_restricted_files(&tree) == Ok(false);
+            self.service.network.scope() == Scope::All && has_private_files(&tree) == Ok(false);
         let mut following = Vec::new();
         for pin in &pins {
             everything &= pin.as_ref().is_ok_and(|pin| pin.mark() != Some(false));

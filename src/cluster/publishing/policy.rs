@@ -44,8 +44,11 @@ fn is_public(pin: &Pin, scope: Scope, tree: &Tree) -> bool {
         (_, Some(true)) if is_in_use() => true,
         (Scope::Marked, _) => false,
         (Scope::All, _) => {
-            tree.any_user(&pin.cid, |trail| Ok(!Viewer::Other.sees(tree.access(&trail)?.as_ref())))
-                == Ok(false)
+            let is_wanted = !pin.is_only_filed()
+                || tree.any_user(&pin.cid, |trail| Ok([ROOT, LINKED].contains(&trail.area()))) == Ok(true);
+            is_wanted
+                && tree.any_user(&pin.cid, |trail| Ok(!Viewer::Other.sees(tree.access(&trail)?.as_ref())))
+                    == Ok(false)
         }
     }
 }
@@ -69,9 +72,12 @@ fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
     )
 }
 
-/// Whether any file is in a restricted folder, or came from one.
-pub(super) fn has_restricted_files(tree: &Tree) -> Result<bool> {
-    for top in [ROOT, REMOVED, LINKED, DISCARDED].into_iter().flat_map(|area| tree.list(area)) {
+/// Whether any file is in Removed or in a restricted folder, or came from one.
+pub(super) fn has_private_files(tree: &Tree) -> Result<bool> {
+    if tree.area(REMOVED)?.files() > 0 {
+        return Ok(true);
+    }
+    for top in [ROOT, LINKED, DISCARDED].into_iter().flat_map(|area| tree.list(area)) {
         let (_, top) = top?;
         let access =
             top.origin.as_ref().map_or(Ok(top.access().cloned()), |origin| tree.access_at(origin))?;

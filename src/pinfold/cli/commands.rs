@@ -221,6 +221,7 @@ commands! {
         ) => {
         user: Option<String> = Flag::value("user", &[], "NAME", "open the page too, and add this user unless it exists"),
         password_stdin: bool = PASSWORD_STDIN,
+        new_authority: bool = Flag::switch("new-authority", &[], "replace the cluster's certificate authority; devices have to install the new one"),
     }
 
     Close = command("close", Programs::P, Side::Local, "Closes the web page and the APIs to other machines")
@@ -250,7 +251,12 @@ commands! {
 
     UserAdd = command("add", Programs::P, Side::Client, "Adds a user, for every board and every API")
         .args("<name>", 1, 1)
-        .details("Users who are not read-only may do everything, including managing other users.") => {
+        .details(
+            "An admin manages boards, users and publishing. A member keeps files, and a guest only reads them. A read-only \
+             user is a guest who also sees the pin list and the cluster's status. Without --role, a terminal is asked; a \
+             script gets an admin.",
+        ) => {
+        role: Option<String> = Flag::value("role", &[], "ROLE", "admin, member, guest or read-only"),
         read_only: bool = READ_ONLY,
         password_stdin: bool = PASSWORD_STDIN,
         [name: String]
@@ -266,12 +272,19 @@ commands! {
     }
 
     UserRole = command("role", Programs::P, Side::Client, "Changes what a user may do, and ends their sessions and tokens")
-        .args("<name> read-only|read-write", 2, 2) => {
+        .args("<name> admin|member|guest|read-only", 2, 2)
+        .details("`read-write` is another word for admin. The last admin can be demoted only on a board itself.") => {
         [words: Vec<String>]
     }
 
-    UserRm = command("rm", Programs::P, Side::Client, "Removes a user, with their sessions and tokens")
-        .args("<name>", 1, 1) => {
+    UserRm = command("rm", Programs::P, Side::Client, "Removes a user, with their sessions, tokens, links and invitations")
+        .args("<name>", 1, 1)
+        .details(
+            "Without a flag, a terminal is asked about the user's private folder. Otherwise it is kept as \"NAME (removed)\", \
+             for the admins to hand over or remove.",
+        ) => {
+        remove_folder: bool = Flag::switch("remove-folder", &[], "move their private folder to Removed"),
+        give_to: Option<String> = Flag::value("give-to", &[], "USER", "hand their private folder over to this user"),
         [name: String]
     }
 
@@ -281,6 +294,8 @@ commands! {
         life: Option<String> = Flag::value("for", &[], "TIME", "how long it is valid: 12h, 90d").or("until it is removed"),
         read_only: bool = READ_ONLY,
         user: Option<String> = Flag::value("user", &[], "NAME", "end it when this user is changed or removed").or("whoever is logged in"),
+        folder: Option<String> = Flag::value("folder", &[], "PATH", "the only folder that it sees; created if missing"),
+        append_only: bool = Flag::switch("append-only", &[], "with --folder: whatever it deletes or overwrites stays restorable"),
         [name: String]
     }
 
@@ -289,6 +304,11 @@ commands! {
     TokenRm = command("rm", Programs::P, Side::Client, "Revokes a token on all boards")
         .args("<name>", 1, 1) => {
         [name: String]
+    }
+
+    Audit = command("audit", Programs::P, Side::Client, "Shows who changed users, tokens, boards and publishing, or deleted for good")
+        .details("Newest first, with times in UTC. The cluster keeps the last 10,000 records.") => {
+        limit: Option<usize> = Flag::value("limit", &[], "N", "how many records to show; 0 for all").or("50"),
     }
 
     SwarmKey = command("swarm-key", Programs::P, Side::Local, "Creates the key of a private IPFS network")
@@ -613,7 +633,7 @@ commands! {
         .completed_by(Values::Path)
         .details(
             "The time is a date (2026-12-24), a date and time in UTC, or a span such as 3d. What was removed or \
-             replaced since comes back, and what was added since goes to Removed. Moves are not undone.",
+             replaced since comes back, moves are undone, and what was added since goes to Removed.",
         ) => {
         [words: Vec<String>]
     }
@@ -627,7 +647,16 @@ commands! {
     Quota = command("quota", Programs::P, Side::Client, "Shows or limits the size of a top-level folder")
         .args("<folder> [SIZE | none]", 1, 2)
         .completed_by(Values::Path)
-        .details("SIZE is written like 200GB. Every file counts in full, once; what is in Removed does not count.") => {
+        .details("SIZE is written like 200GB. Every file counts in full, once; what is in Removed counts only if an append-only token put it there.") => {
+        [words: Vec<String>]
+    }
+    Keep = command("keep", Programs::P, Side::Client, "Shows or sets for how long what is removed from a folder can be restored")
+        .args("<folder> [TIME | inherit]", 1, 2)
+        .completed_by(Values::Path)
+        .details(
+            "TIME is written like 7d or 520w. Everything in the folder inherits it, unless it has its own. A shorter time \
+             applies only to what is removed afterwards.",
+        ) => {
         [words: Vec<String>]
     }
     Access = command("access", Programs::P, Side::Client, "Shows or sets who may use a top-level folder")
@@ -659,12 +688,16 @@ commands! {
         .args("<name or CID[/path]> | ls | rm ID", 1, 2)
         .completed_by(Values::Path)
         .details(
-            "The link shows that file or folder and nothing else, needs no password, and expires after a week by \
+            "The link shows that file or folder and nothing else, needs no login, and expires after a week by \
              default. `share ls` lists all links, `share rm ID` revokes one. Others can open it once `pinfold open` \
              has opened the page.",
         ) => {
         life: Option<String> = Flag::value("for", &[], "TIME", "how long the link is valid: 1h, 30d").or("168h"),
-        follow: bool = Flag::switch("follow", &[], "show whatever has this name, instead of keeping the present version"),
+        until: Option<String> = Flag::value("until", &[], "DATE", "its last day, such as 2027-08-01, or a date and time in UTC"),
+        follow: bool = Flag::switch("follow", &[], "follow changes and renames, instead of keeping the present version"),
+        password: bool = Flag::switch("password", &[], "ask for a password that visitors have to give"),
+        password_stdin: bool = PASSWORD_STDIN,
+        upload: Option<String> = Flag::value("upload", &[], "SIZE", "let visitors add up to this much to a folder, without seeing what is in it"),
         [what: Vec<String>]
     }
 

@@ -1,4 +1,4 @@
-//! `mkdir`, `mv`, `cp`, `rm`, and the settings of folders: `copies`, `quota`, `access`.
+//! `mkdir`, `mv`, `cp`, `rm`, and the settings of folders: `copies`, `quota`, `keep`, `access`.
 
 use super::client::Query;
 use super::ctl::Ctl;
@@ -91,8 +91,11 @@ impl Ctl<'_> {
     /// Changes a setting if there is a new value, and prints it.
     fn setting(&mut self, word: &str, change: Option<Value>, words: fn(&FileStat) -> String) -> Outcome {
         let path = tree_path(word)?;
+        // There is no answer about a folder that the caller does not see.
         if let Some(change) = change {
-            self.client.call_with(&Method::PATCH, &address(&path), &change)?;
+            if self.client.call_with(&Method::PATCH, &address(&path), &change)?.is_none() {
+                return Ok(());
+            }
         }
         let (stat, value) = self.stat(&path)?;
         self.print(&value, &format!("/{}: {}\n", shown(&stat.path), plain(&words(&stat))))
@@ -133,11 +136,23 @@ impl Ctl<'_> {
         let size = words.get(1).map(|word| (word != "none").then(|| value::size(word)).transpose());
         let size = size.transpose().map_err(|why| Failure::argument("parsing the quota", why))?;
         self.setting(&words[0], size.map(|size| json!({ "quota": size })), |stat| {
-            let used = humanize::bytes(stat.info.size);
+            let used = humanize::bytes(stat.info.size.saturating_add(stat.history.unwrap_or(0)));
+            let history = stat
+                .history
+                .map(|bytes| format!("; {} of that in Removed", humanize::bytes(bytes)))
+                .unwrap_or_default();
             stat.info.quota.map_or_else(
-                || format!("{used} used, no quota"),
-                |quota| format!("{used} of {} used", humanize::bytes(quota)),
+                || format!("{used} used, no quota{history}"),
+                |quota| format!("{used} of {} used{history}", humanize::bytes(quota)),
             )
+        })
+    }
+
+    pub(super) fn keep(&mut self, words: &[String]) -> Outcome {
+        let time = words.get(1).map(|word| (word != "inherit").then(|| value::duration(word)).transpose());
+        let time = time.transpose().map_err(|why| Failure::argument("parsing the time", why))?;
+        self.setting(&words[0], time.map(|time| json!({ "keep": time.map(|time| time.as_secs()) })), |stat| {
+            format!("what is removed can be restored for {}", humanize::span(stat.keep.unwrap_or(0)))
         })
     }
 
@@ -173,7 +188,13 @@ impl Ctl<'_> {
                 .into();
             };
             let may = |right: Right| ["may not see it", "may read", "may read and write"][right as usize];
-            let owner = access.owner.iter().map(|owner| format!("{owner} owns it"));
+            let owner = access.owner.iter().map(|owner| {
+                if access.is_ownerless() {
+                    "its owner was removed, so the admins decide".to_owned()
+                } else {
+                    format!("{owner} owns it")
+                }
+            });
             let users = access.users.iter().map(|(name, right)| format!("{name} {}", may(*right)));
             owner
                 .chain(users)

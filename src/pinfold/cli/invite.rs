@@ -4,6 +4,7 @@ use super::commands;
 use super::failure::{Failure, Outcome};
 use super::output::Encoding;
 use super::text::plain;
+use super::users::author;
 use crate::daemon::{self, Wanted};
 use pinfold_base::types::Invitation;
 use pinfold_config::Folder;
@@ -42,9 +43,10 @@ fn text(known: &Invitation) -> String {
     let (free, until) =
         (known.boards as usize - known.guests.len().min(known.boards as usize), known.until.plain());
     let kind = if known.witness { "witness(es)" } else { "board(s)" };
+    let by = author(known.by.as_deref());
     let mut words = match known.open {
-        true => format!("{} | open for {free} {kind} until {until}\n", plain(&known.id)),
-        false => format!("{} | ended\n", plain(&known.id)),
+        true => format!("{} | open for {free} {kind} until {until}{by}\n", plain(&known.id)),
+        false => format!("{} | ended{by}\n", plain(&known.id)),
     };
     for guest in &known.guests {
         let (name, peer, at) = (plain(&guest.peername), plain(&guest.peer), guest.at.plain());
@@ -72,6 +74,7 @@ mod tests {
             open: true,
             witness: false,
             guests: vec![guest],
+            by: None,
             check: String::new(),
         };
         let words = text(&open);

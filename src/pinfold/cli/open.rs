@@ -54,6 +54,12 @@ pub(super) fn open(folder: &Folder, args: &Open, encoding: Encoding) -> Outcome 
     if args.password_stdin && args.user.is_none() {
         return Err(Failure::Usage("--password-stdin needs --user NAME".into()));
     }
+    if args.new_authority {
+        if args.user.is_some() {
+            return Err(Failure::Usage("--new-authority and --user cannot be combined".into()));
+        }
+        return replace_authority(&peer(folder)?, encoding);
+    }
     if args.user.is_none() && !wants_page(folder)? {
         let changes = daemon::open(folder)?;
         if changes.is_empty() {
@@ -78,6 +84,16 @@ pub(super) fn open(folder: &Folder, args: &Open, encoding: Encoding) -> Outcome 
     let is_issued = effective(folder)?.restapi.is_some_and(|api| !api.tls());
     let certificates = is_issued.then(|| peer.typed(&Method::GET, "/certificate")).transpose();
     show(&listeners, certificates.context("the page is open, but has no certificate yet")?, encoding)
+}
+
+fn replace_authority(peer: &OwnApi, encoding: Encoding) -> Outcome {
+    // This fails on a board that shows no certificate of the cluster, before anything has changed.
+    peer.get("/certificate")?;
+    peer.send(&Method::POST, "/certificate")?;
+    let Certificates { authority, .. } = peer.typed(&Method::GET, "/certificate")?;
+    writeln!(encoding.text_out(), "The new authority's SHA-256 fingerprint is {authority}")?;
+    writeln!(stderr(), "Remove the old authority from your devices, and install the new one from the page.")?;
+    encoding.print_json(&json!({ "authority": authority }))
 }
 
 fn print_changes(changes: &[String], encoding: Encoding) -> Outcome {
@@ -132,7 +148,7 @@ fn show(listeners: &[OpenListener], certificates: Option<Certificates>, encoding
             writeln!(out, "{}", qr_code(first, out.is_terminal()))?;
         }
     }
-    if let Some(Certificates { board, authority }) = certificates {
+    if let Some(Certificates { board, authority, .. }) = certificates {
         writeln!(
             out,
             "The browser will warn about the certificate. Go on if its SHA-256 fingerprint is\n    {board}"

@@ -115,10 +115,7 @@ impl Ctl<'_> {
         let ago = |span: std::time::Duration| {
             Timestamp::from_secs(Timestamp::now().secs.saturating_sub_unsigned(span.as_secs()))
         };
-        let mut forms = ["", "Z", ":00Z", "T00:00:00Z"]
-            .iter()
-            .map(|rest| format!("{}{rest}", when.replacen(' ', "T", 1)));
-        let to = forms.find_map(|text| Timestamp::parse(&text).ok()).or_else(|| duration(when).ok().map(ago));
+        let to = humanize::date(when, "00:00:00").or_else(|| duration(when).ok().map(ago));
         let to = to.ok_or_else(|| {
             Failure::argument(
                 "parsing the time",

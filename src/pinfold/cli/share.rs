@@ -1,14 +1,18 @@
 //! `share`: links that show something to whoever has them, until they end or are taken back.
 
 use super::client::{Client, Query};
-use super::commands;
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
 use super::output::Encoding;
+use super::secrets::new_password;
 use super::text::plain;
+use super::users::author;
+use super::{commands, humanize};
 use hyper::Method;
 use pinfold_base::advice::here;
+use pinfold_base::input::value;
 use pinfold_base::types::Link;
+use serde_json::{json, Value};
 use std::io::Write;
 
 /// Runs `share`.
@@ -19,7 +23,18 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Share) -> Outcome {
             let client = ctl.client;
             ctl.list::<Link>("/links", |link| {
                 let (until, address) = (link.until.plain(), url(client, link));
-                format!("{} | {} until {until}\n  > {}\n", plain(&link.id), shown(link), plain(&address))
+                let upload = link
+                    .upload
+                    .map(|left| format!(" | for uploads, {} left", humanize::bytes(left)))
+                    .unwrap_or_default();
+                let (password, by) =
+                    (if link.password { " | password" } else { "" }, author(link.by.as_deref()));
+                format!(
+                    "{} | {} until {until}{upload}{password}{by}\n  > {}\n",
+                    plain(&link.id),
+                    shown(link),
+                    plain(&address)
+                )
             })
         }
         ["rm", id] => ctl.client.call(&Method::DELETE, &format!("/links/{}", plain(id))).map(drop),
@@ -42,19 +57,50 @@ fn shown(link: &Link) -> String {
     }
 }
 
-fn give(ctl: &mut Ctl<'_>, args: &commands::Share, word: &str) -> Outcome {
-    let mut query = Query::default();
-    if args.follow || ctl.file(word).is_some() {
-        query.add("file", word);
-        query.switch("follow", args.follow);
+impl commands::Share {
+    /// Whether it has options that only a JSON request can carry.
+    pub(super) fn is_restricted(&self) -> bool {
+        self.until.is_some() || self.password || self.password_stdin || self.upload.is_some()
+    }
+}
+
+fn create(ctl: &Ctl<'_>, args: &commands::Share, word: &str) -> Outcome<Value> {
+    let mut fields = Vec::from_iter(args.life.clone().map(|life| ("for", life)));
+    if args.follow || args.upload.is_some() || ctl.file(word).is_some() {
+        fields.push(("file", word.to_owned()));
     } else {
         let path = ctl.content(word)?;
-        query.add("path", &path);
         // What was found by its name is shown under it.
-        query.option("name", word.split('/').next().filter(|_| path != word));
+        fields.extend(word.split('/').next().filter(|_| path != word).map(|name| ("name", name.to_owned())));
+        fields.push(("path", path.into_owned()));
     }
-    query.option("for", args.life.as_deref());
-    let (link, value) = ctl.client.ask::<Link>(&Method::POST, &query.on("/links"))?;
+    if !args.is_restricted() {
+        let mut query = Query::default();
+        fields.iter().for_each(|(key, value)| query.add(key, value));
+        query.switch("follow", args.follow);
+        return Ok(ctl.client.call(&Method::POST, &query.on("/links"))?.unwrap_or_default());
+    }
+    let mut body = Value::from_iter(fields);
+    body["follow"] = json!(args.follow);
+    if let Some(text) = &args.until {
+        let odd = || {
+            Failure::argument("parsing --until", "write it like 2027-08-01, or \"2027-08-01 18:30\" (UTC)")
+        };
+        body["until"] = json!(humanize::date(text, "23:59:59").ok_or_else(odd)?);
+    }
+    if let Some(size) = &args.upload {
+        body["upload"] = json!(value::size(size).map_err(|why| Failure::argument("parsing --upload", why))?);
+    }
+    if args.password || args.password_stdin {
+        body["password"] = json!(new_password(args.password_stdin)?);
+    }
+    Ok(ctl.client.call_with(&Method::POST, "/links", &body)?.unwrap_or_default())
+}
+
+fn give(ctl: &mut Ctl<'_>, args: &commands::Share, word: &str) -> Outcome {
+    let value = create(ctl, args, word)?;
+    let link: Link = serde_json::from_value(value.clone())
+        .map_err(|e| Failure::Transport(format!("unexpected answer to POST /links: {e}")))?;
     if ctl.out.encoding == Encoding::Json {
         return ctl.out.json(&value);
     }
@@ -64,9 +110,13 @@ fn give(ctl: &mut Ctl<'_>, args: &commands::Share, word: &str) -> Outcome {
         true => here(" So far it works only on this machine: run `pinfold open`, then `share ls` shows its address for others."),
         false => String::new(),
     };
+    let password = if link.password { " and its password" } else { "" };
+    let can = link
+        .upload
+        .map_or_else(|| "see".to_owned(), |left| format!("add up to {} to", humanize::bytes(left)));
     writeln!(
         std::io::stderr(),
-        "Anyone with this link can see {} until {}; `share rm {}` revokes it.{closed}",
+        "Anyone with this link{password} can {can} {} until {}; `share rm {}` revokes it.{closed}",
         shown(&link),
         link.until.plain(),
         plain(&link.id)

@@ -13,9 +13,16 @@ use pinfold_base::types::{ErrorBody, Version};
 /// A release: major and minor.
 type Release = (u64, u64);
 
+/// The first release with roles.
+pub(super) const ROLES: Release = (0, 13);
+
 /// The release from which on boards know an option of this command that older ones would ignore.
 fn ignored(command: &Parsed) -> Option<Release> {
     match command {
+        Parsed::UserRm(args) if args.remove_folder || args.give_to.is_some() => Some(ROLES),
+        Parsed::TokenAdd(args) if args.folder.is_some() || args.append_only => Some(ROLES),
+        Parsed::Share(args) if args.is_restricted() => Some(ROLES),
+        Parsed::Keep(_) => Some(ROLES),
         Parsed::PeersRm(args) if args.stolen => Some((0, 5)),
         Parsed::Add(args) if args.public => Some((0, 10)),
         Parsed::PinAdd(args) if args.public || args.follow => Some((0, 10)),
@@ -28,7 +35,7 @@ fn ignored(command: &Parsed) -> Option<Release> {
 }
 
 /// What the board runs, if that is a pinfold before `release`. ipfs-cluster's versions begin with 1.
-fn older(client: &Client, than: Release) -> Option<String> {
+pub(super) fn older(client: &Client, than: Release) -> Option<String> {
     let (there, _) = client.ask::<Version>(&Method::GET, "/version").ok()?;
     major_minor(&there.version).is_some_and(|there| there < than).then_some(there.version)
 }
@@ -42,11 +49,14 @@ fn refusal(version: &str) -> Failure {
     Failure::Api(ErrorBody { code: StatusCode::NOT_IMPLEMENTED.as_u16(), message })
 }
 
+/// Refuses a board that is older than a release.
+pub(super) fn require(client: &Client, release: Release) -> Outcome {
+    older(client, release).map_or(Ok(()), |version| Err(refusal(&version)))
+}
+
 /// Runs a command, unless the board is too old for it.
 pub(super) fn run(client: &Client, command: Parsed, run: impl FnOnce(Parsed) -> Outcome) -> Outcome {
-    if let Some(version) = ignored(&command).and_then(|since| older(client, since)) {
-        return Err(refusal(&version));
-    }
+    ignored(&command).map_or(Ok(()), |release| require(client, release))?;
     let outcome = run(command);
     let Err(Failure::Api(error)) = &outcome else { return outcome };
     // What is missing is named; only an unknown route says no more than this.

@@ -346,6 +346,7 @@ pub const COMMANDS: &[Command] = &[
     Share::COMMAND,
     Copies::COMMAND,
     Quota::COMMAND,
+    Keep::COMMAND,
     Access::COMMAND,
     group(
         "user",
@@ -361,6 +362,7 @@ pub const COMMANDS: &[Command] = &[
         "Manages tokens for programs",
         &[TokenAdd::COMMAND, TokenLs::COMMAND, TokenRm::COMMAND],
     ),
+    Audit::COMMAND,
     group(
         "pin",
         Programs::PC,

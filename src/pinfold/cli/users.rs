@@ -1,23 +1,46 @@
-//! `user …` and `token …`: who may use the page and the APIs.
+//! `user …`, `token …` and `audit`: who may use the page and the APIs, and what they have done.
 
-use super::commands::{TokenAdd, UserAdd, UserPassword};
+use super::client::Query;
+use super::commands::{Audit, TokenAdd, UserAdd, UserPassword, UserRm};
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
+use super::files::{shown, tree_path};
 use super::output::Encoding;
+use super::questions::{ask, is_attended};
 use super::secrets::new_password;
+use super::since;
 use super::text::plain;
 use hyper::Method;
+use pinfold_base::advice::{here, quoted};
 use pinfold_base::clock::Timestamp;
+use pinfold_base::input::path::TreePath;
 use pinfold_base::input::{login, percent};
-use pinfold_base::types::{TokenInfo, UserInfo};
+use pinfold_base::types::{AuditRecord, Role, TokenInfo, UserInfo};
 use serde_json::{json, Value};
 use std::io::Write as _;
+use std::path::Path;
 
-fn role(read_only: bool) -> &'static str {
+/// Records that `audit` shows by default.
+const USUAL: usize = 50;
+
+fn mode(read_only: bool) -> &'static str {
     if read_only {
         "read-only"
     } else {
         "read-write"
+    }
+}
+
+fn role(word: &str) -> Outcome<Role> {
+    serde_json::from_value(json!(word))
+        .map_err(|_| Failure::Usage("the role must be admin, member, guest or read-only".into()))
+}
+
+fn ask_for_role() -> Outcome<Role> {
+    let question = "Role: admin (manages the cluster), member (keeps files) or guest (reads them)? [member] ";
+    match ask(question)? {
+        Some(word) if word.is_empty() => Ok(Role::Member),
+        word => role(&word.unwrap_or_default().to_lowercase()),
     }
 }
 
@@ -33,16 +56,74 @@ fn validity(token: &TokenInfo) -> String {
     }
 }
 
+/// The last column of a list: who created something, if that is known.
+pub(super) fn author(by: Option<&str>) -> String {
+    by.map(|by| format!(" | by {}", plain(by))).unwrap_or_default()
+}
+
+fn token_line(token: &TokenInfo) -> String {
+    let used =
+        token.last_used.map_or_else(|| "never used".to_owned(), |at| format!("last used {}", at.plain()));
+    let user = token.user.as_ref().map(|user| format!(" | user {}", plain(user))).unwrap_or_default();
+    let folder = match token.folder.as_deref() {
+        None => String::new(),
+        Some("") => " | its folder was removed".to_owned(),
+        Some(folder) => {
+            format!(" | only {}{}", shown(folder), if token.append_only { ", append-only" } else { "" })
+        }
+    };
+    format!(
+        "{} | {} | {} | {used}{user}{folder}{}\n",
+        plain(&token.name),
+        mode(token.read_only),
+        validity(token),
+        author(token.by.as_deref())
+    )
+}
+
 impl Ctl<'_> {
     pub(super) fn user_add(&self, args: &UserAdd) -> Outcome {
-        let (name, password) = (login::name(&args.name)?, new_password(args.password_stdin)?);
-        let user = json!({ "name": name, "password": password, "read_only": args.read_only });
-        self.client.call_with(&Method::POST, "/users", &user).map(drop)
+        let name = login::name(&args.name)?;
+        let chosen = match (&args.role, args.read_only) {
+            (Some(_), true) => {
+                return Err(Failure::Usage("--role and --read-only cannot be combined".into()))
+            }
+            (Some(word), false) => Some(role(word)?),
+            (None, true) => Some(Role::ReadOnly),
+            (None, false) => is_attended().then(ask_for_role).transpose()?,
+        };
+        let mut user = self.role_fields(chosen.unwrap_or(Role::Admin))?;
+        (user["name"], user["password"]) = (json!(name), json!(new_password(args.password_stdin)?));
+        self.client.call_with(&Method::POST, "/users", &user)?;
+        if chosen.is_none() {
+            writeln!(
+                std::io::stderr(),
+                "{} is an admin; --role member adds a user who only keeps files.",
+                plain(&name)
+            )?;
+        }
+        Ok(())
+    }
+
+    /// A role in the words that the board knows.
+    fn role_fields(&self, role: Role) -> Outcome<Value> {
+        if role.is_limited() {
+            since::require(self.client, since::ROLES)?;
+        } else if since::older(self.client, since::ROLES).is_some() {
+            return Ok(json!({ "read_only": !role.writes() }));
+        }
+        Ok(json!({ "role": role }))
     }
 
     pub(super) fn user_ls(&mut self) -> Outcome {
         self.list::<UserInfo>("/users", |user| {
-            format!("{} | {} | added {}\n", plain(&user.name), role(user.read_only), user.created.plain())
+            let role = user.role.lowered(user.read_only).name();
+            format!(
+                "{} | {} | added {} | {role}\n",
+                plain(&user.name),
+                mode(user.read_only),
+                user.created.plain()
+            )
         })
     }
 
@@ -51,26 +132,47 @@ impl Ctl<'_> {
     }
 
     pub(super) fn user_role(&self, words: &[String]) -> Outcome {
-        match words {
-            [name, word] if word == role(true) || word == role(false) => {
-                self.change_user(name, &json!({ "read_only": word == role(true) }))
-            }
-            _ => Err(Failure::Usage("`user role` takes a name, then read-only or read-write".into())),
-        }
+        self.change_user(&words[0], &self.role_fields(role(&words[1])?)?)
     }
 
     fn change_user(&self, name: &str, change: &Value) -> Outcome {
         self.client.call_with(&Method::PATCH, &path("users", name)?, change).map(drop)
     }
 
-    pub(super) fn revoke(&self, collection: &str, name: &str) -> Outcome {
-        self.client.call(&Method::DELETE, &path(collection, name)?).map(drop)
+    pub(super) fn user_rm(&self, args: &UserRm) -> Outcome {
+        let address = path("users", &args.name)?;
+        let (mut removes, mut heir) = (args.remove_folder, args.give_to.clone());
+        if !removes && heir.is_none() && is_attended() && since::older(self.client, since::ROLES).is_none() {
+            let question =
+                "Their private folder: keep (for the admins), remove, or give (to another user)? [keep] ";
+            match ask(question)?.map(|word| word.to_lowercase()).as_deref() {
+                Some("" | "keep") => {}
+                Some("remove") => removes = true,
+                Some("give") => heir = Some(ask("To whom? ")?.unwrap_or_default()),
+                _ => return Err(Failure::Usage("nobody was removed: answer keep, remove or give".into())),
+            }
+        }
+        let mut query = Query::default();
+        query.switch("remove-folder", removes);
+        query.option("give-to", heir);
+        self.client.call(&Method::DELETE, &query.on(&address)).map(drop)
+    }
+
+    pub(super) fn token_rm(&self, name: &str) -> Outcome {
+        self.client.call(&Method::DELETE, &path("tokens", name)?).map(drop)
     }
 
     pub(super) fn token_add(&mut self, args: &TokenAdd) -> Outcome {
-        let wanted =
+        let mut wanted =
             json!({ "name": args.name, "for": args.life, "read_only": args.read_only, "user": args.user });
+        // Older boards refuse fields that they do not know.
+        if args.folder.is_some() || args.append_only {
+            (wanted["folder"], wanted["append_only"]) = (json!(args.folder), json!(args.append_only));
+        }
         let value = self.client.call_with(&Method::POST, "/tokens", &wanted)?.unwrap_or_default();
+        if let Some(folder) = args.folder.as_deref().filter(|_| args.append_only) {
+            self.warn_without_quota(&tree_path(folder)?)?;
+        }
         if self.out.encoding == Encoding::Json {
             return self.out.json(&value);
         }
@@ -78,24 +180,45 @@ impl Ctl<'_> {
             .map_err(|e| Failure::Transport(format!("unexpected answer to POST /tokens: {e}")))?;
         self.out.text(&format!("{}\n", plain(new.token.as_deref().unwrap_or_default())))?;
         self.out.flush()?;
-        let (role, validity) = (role(new.read_only), validity(&new));
+        let mode = if new.append_only { "append-only" } else { mode(new.read_only) };
+        let folder =
+            new.folder.as_ref().map(|folder| format!(" for \"{}\"", shown(folder))).unwrap_or_default();
         Ok(writeln!(
             std::io::stderr(),
-            "This {role} token {validity}. Save it now: it cannot be shown again."
+            "This {mode} token{folder} {}. Save it now: it cannot be shown again.",
+            validity(&new)
         )?)
     }
 
+    fn warn_without_quota(&self, folder: &TreePath) -> Outcome {
+        let top = TreePath(folder.0.iter().take(1).cloned().collect());
+        if self.stat(&top).is_ok_and(|(stat, _)| stat.info.quota.is_none()) {
+            let top = shown(&top.to_string());
+            let fix = here(format!("`pinfold quota {} SIZE` sets one", quoted(Path::new(&top))));
+            writeln!(
+                std::io::stderr(),
+                "warning: \"{top}\" has no quota, so this token can fill the boards with old versions; {fix}"
+            )?;
+        }
+        Ok(())
+    }
+
     pub(super) fn token_ls(&mut self) -> Outcome {
-        self.list::<TokenInfo>("/tokens", |token| {
-            let used = token
-                .last_used
-                .map_or_else(|| "never used".to_owned(), |at| format!("last used {}", at.plain()));
-            let user = token.user.as_ref().map(|user| format!(" | user {}", plain(user))).unwrap_or_default();
+        self.list("/tokens", token_line)
+    }
+
+    pub(super) fn audit(&mut self, args: &Audit) -> Outcome {
+        let limit = Some(args.limit.unwrap_or(USUAL)).filter(|limit| *limit > 0).unwrap_or(usize::MAX);
+        self.list::<AuditRecord>(&format!("/audit?limit={}", limit.min(u32::MAX as usize)), |record| {
+            let or = |text: &str, otherwise: &str| {
+                plain(if text.is_empty() { otherwise } else { text }).into_owned()
+            };
             format!(
-                "{} | {} | {} | {used}{user}\n",
-                plain(&token.name),
-                role(token.read_only),
-                validity(token)
+                "{} | {} | {} | {}\n",
+                Timestamp::from_secs(record.time).plain(),
+                or(&record.user, "no login"),
+                or(&record.address, "on a board"),
+                plain(&record.action)
             )
         })
     }

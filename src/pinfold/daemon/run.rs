@@ -295,7 +295,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     let state_check = workers.start(scrub::StateCheck { state: state.clone(), damage: damage.clone() });
     let place = folder.clone();
     let test_alert = Arc::new(move |message| notices::try_out(&place, message));
-    let listeners = Listeners::open(&config, &folder, &cluster, &ipfs, test_alert).await?;
+    let listeners = Listeners::open(&config, &folder, &cluster, test_alert).await?;
     // A peer of a cluster without a majority serves reads and waits; only a joiner must be let in first.
     let patience = config.consensus.wait_for_leader_timeout;
     // Many may join at once, and each is sent the whole state.

@@ -4,10 +4,17 @@ use super::Finding;
 use hyper::Method;
 use pinfold_api::own::OwnApi;
 use pinfold_base::advice::{elsewhere, own, quoted};
+use pinfold_base::clock::Timestamp;
 use pinfold_base::log::plain;
-use pinfold_base::types::{Certificates, ConsensusHealth, TokenInfo, UserInfo};
+use pinfold_base::types::{Certificates, ConsensusHealth, Role, TokenInfo, UserInfo};
 use pinfold_config::{Config, Login};
 use std::path::Path;
+
+fn may_do_everything(token: &TokenInfo) -> bool {
+    token.role.lowered(token.read_only) == Role::Admin
+        && token.folder.is_none()
+        && token.expires.is_none_or(|end| Timestamp::now() < end)
+}
 
 pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
     let health = api.typed::<ConsensusHealth>(&Method::GET, "/health/consensus");
@@ -34,12 +41,20 @@ pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
             ),
         ));
     }
+    let tokens = api.typed::<Vec<TokenInfo>>(&Method::GET, "/tokens");
+    for token in tokens.iter().flatten().filter(|token| may_do_everything(token)) {
+        findings.push(Finding::warn(
+            "tokens",
+            format!("the token {:?} may change every file, pin and board", token.name),
+            format!(
+                "unless its program needs that, replace it with one for a single folder: {}",
+                own("token add NAME --folder FOLDER --append-only")
+            ),
+        ));
+    }
     let needs_users =
         config.http_listeners().any(|http| http.login() != Login::Nobody && !http.users.is_set());
-    if needs_users
-        && users.is_empty()
-        && api.typed::<Vec<TokenInfo>>(&Method::GET, "/tokens").is_ok_and(|all| all.is_empty())
-    {
+    if needs_users && users.is_empty() && tokens.is_ok_and(|all| all.is_empty()) {
         findings.push(Finding::warn(
             "logins",
             "a login is required, but the cluster has no users",
@@ -47,7 +62,12 @@ pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
         ));
     }
     if config.http_listeners().any(|http| http.issued_tls()) {
-        findings.push(match api.typed::<Certificates>(&Method::GET, "/certificate") {
+        let issued = api.typed::<Certificates>(&Method::GET, "/certificate");
+        if issued.as_ref().is_ok_and(|issued| issued.outdated) {
+            findings.push(Finding::warn("authority", "Java and Android ignore the limits of this certificate authority, so its key could vouch for any site there",
+format!("replace it, and install the new one on your devices: {}", own("open --new-authority"))));
+        }
+        findings.push(match issued {
             Ok(issued) => Finding::ok(
                 "certificate",
                 format!("the cluster renews it; its fingerprint is {}", issued.board),

@@ -101,6 +101,49 @@ fn every_row() -> Vec<(Table, Vec<u8>, Vec<u8>)> {
     all
 }
 
+/// What came with cluster version 11 for users and tokens.
+fn roles() -> [Command; 3] {
+    use crate::roster::{Author, Grant, RosterChange, Token, TokenScope, User};
+    let user = User { name: "Kim".into(), read_only: false, password: [1; 32], generation: 0, created: 5 };
+    let token = Token {
+        name: "t".into(),
+        read_only: false,
+        secret: [2; 32],
+        user: None,
+        created: 6,
+        expires: None,
+        last_used: None,
+    };
+    let author = Author { name: "Kim".into(), user: Some("kim".into()), token: Some([3; 32]) };
+    let grant = Grant { scope: Some(TokenScope { folder: 300, is_append_only: true }), author };
+    [
+        Command::Version(RaiseVersion(version::ROLES)),
+        Command::Roster(RosterChange::AddAccount {
+            key: "kim".into(),
+            user,
+            role: pinfold_base::types::Role::Member,
+        }),
+        Command::Roster(RosterChange::GrantToken { key: "t".into(), token, grant }),
+    ]
+}
+
+/// A merge as version 10 wrote it, a time in Removed, and a record of the audit log.
+fn merge_and_audit() -> [Command; 3] {
+    use crate::roster::{Roster, RosterChange};
+    use crate::tree::{Op, Setting, TreeChange, ROOT};
+    let (user, address, action) = ("ann".into(), "::1".into(), "did".into());
+    [
+        Command::Roster(RosterChange::merge(Roster { authority: Some([4; 32]), ..Roster::default() })),
+        Command::Tree(TreeChange { at: 7, ops: vec![Op::Set(ROOT, Setting::Keep(Some(60)))] }),
+        Command::Audit(crate::audit_log::Append(pinfold_base::types::AuditRecord {
+            time: 8,
+            user,
+            address,
+            action,
+        })),
+    ]
+}
+
 /// Some commands, and the rows that they leave.
 fn lines_of(commands: [Command; 3]) -> Vec<String> {
     let store = Arc::new(MemoryState::new());
@@ -136,6 +179,8 @@ fn what_was_written_once_is_written_so_for_ever() {
     }
     lines.extend(lines_of(crate::tree::tests::claims::every_kind()));
     lines.extend(lines_of(crate::tree::tests::claims::link_and_split()));
+    lines.extend(lines_of(roles()));
+    lines.extend(lines_of(merge_and_audit()));
     let written: String = lines.iter().map(|line| format!("{line}\n")).collect();
     for (number, (line, known)) in lines.iter().zip(KNOWN.lines()).enumerate() {
         assert_eq!(line, known, "line {}", number + 1);

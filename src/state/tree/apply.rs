@@ -1,8 +1,10 @@
 //! What operations do to entries. Everything goes through `attach` and `detach`, which keep the indexes and the totals of the
 //! folders above in step.
 
-use super::{is_area, rows, Body, Claim, FileEvent, Id, Lookup, Node, Note, Op, Seen, Setting, Terms, Trail};
-use super::{DISCARDED, REMOVED, ROOT};
+use super::{
+    is_area, rows, Body, Claim, FileEvent, Id, Lookup, Node, Note, Op, Seen, Setting, Stay, Terms, Trail,
+};
+use super::{DISCARDED, LINKED, REMOVED, ROOT};
 use crate::draft::{Draft, Failure, Step};
 use crate::family::Family as _;
 use crate::store::Table;
@@ -29,8 +31,12 @@ pub(super) struct Editor<'d> {
     pub(super) relabelled: BTreeSet<Cid>,
     /// The ones whose added entry has expired.
     pub(super) expired: BTreeSet<Cid>,
-    /// The sizes that folders with a quota had before this command.
-    sizes: BTreeMap<Id, u64>,
+    /// What folders with a quota had used of it before this command.
+    pub(super) sizes: BTreeMap<Id, u64>,
+    /// The lines whose marked version this command has replaced.
+    pub(super) marked_lines: BTreeSet<Id>,
+    /// Whether the command comes from an append-only token.
+    protects: bool,
 }
 
 pub(super) fn refuse<T>(error: Error) -> Step<T> {
@@ -53,6 +59,8 @@ impl<'d> Editor<'d> {
             relabelled: BTreeSet::new(),
             expired: BTreeSet::new(),
             sizes: BTreeMap::new(),
+            marked_lines: BTreeSet::new(),
+            protects: false,
         })
     }
 
@@ -72,6 +80,8 @@ impl<'d> Editor<'d> {
                         trail.node.name
                     )));
                 }
+                self.note_move(&trail)?;
+                self.unmark_if_hidden(&trail, folder)?;
                 let mut entry = self.detach(trail)?.entry;
                 (entry.name, entry.line) = (name, line);
                 self.attach(Node { folder, key, entry }, false)
@@ -117,6 +127,12 @@ impl<'d> Editor<'d> {
                 Ok(())
             }
             Op::AdoptLink(id) => LinkChange::TakeBack(id).apply(self.draft).map(drop),
+            Op::Protect => {
+                self.protects = true;
+                Ok(())
+            }
+            Op::Spend(link, bytes) => self.spend(link, bytes),
+            Op::ForgetMove { index, id } => Ok(self.draft.replace(rows::moved(index, id), None)?),
         }
     }
 
@@ -128,7 +144,12 @@ impl<'d> Editor<'d> {
             _ => return refuse(changed()),
         };
         origin.at = at;
+        if self.unmark(&trail.node)? && replaced {
+            self.marked_lines.insert(trail.node.line);
+        }
+        let stay = if trail.area() == ROOT { Stay::of(&trail, self.protects) } else { trail.node.terms.stay };
         let mut node = self.detach(trail)?;
+        node.entry.terms.stay = stay;
         node.entry.origin = Some(origin);
         self.attach(Node { folder: REMOVED, ..node }, false)
     }
@@ -136,14 +157,14 @@ impl<'d> Editor<'d> {
     /// Checks quotas and releases content. Both go by the end result, so a file can be replaced in a full folder.
     pub(super) fn finish(mut self) -> Step<Vec<Event>> {
         for (id, before) in &self.sizes {
-            let Some(node) = self.draft.node(*id)?.filter(|node| node.size > *before) else { continue };
+            let Some(node) = self.draft.node(*id)?.filter(|node| node.used() > *before) else { continue };
             if let Some(quota) =
-                node.as_folder().and_then(|folder| folder.quota).filter(|quota| node.size > *quota)
+                node.as_folder().and_then(|folder| folder.quota).filter(|quota| node.used() > *quota)
             {
                 return refuse(Error::too_large(format!(
                     "this would exceed the quota of {:?} by {} bytes: remove something there, or raise the quota",
                     node.name,
-                    node.size - quota
+                    node.used() - quota
                 )));
             }
         }
@@ -182,14 +203,22 @@ impl<'d> Editor<'d> {
     }
 
     fn set(&mut self, id: Id, setting: Setting) -> Step<()> {
-        // A restore brings this setting back to what is in Removed too.
-        let is_open = |trail: &Trail| trail.area() == ROOT || matches!(setting, Setting::MinBoards(_));
+        let is_open = |trail: &Trail| match setting {
+            // A restore brings these back to what is in Removed too.
+            Setting::MinBoards(_) | Setting::Keep(_) => true,
+            Setting::Stay(_) => trail.node.folder == REMOVED && trail.node.terms.stay.charge.is_none(),
+            Setting::Link(_) => trail.node.folder == LINKED,
+            _ => trail.area() == ROOT,
+        };
         let Some(mut trail) = self.draft.trail(id)?.filter(is_open) else {
             return refuse(changed());
         };
         if matches!(setting, Setting::Form(_) | Setting::Access(Some(_))) {
             self.demote(&mut trail)?;
             self.demote_above(&mut trail)?;
+        }
+        if let Setting::Keep(keep) | Setting::Stay(Stay { keep, .. }) = setting {
+            self.note_keep(&mut trail, keep)?;
         }
         let old = trail.node.clone();
         let entry = &mut *trail.node.entry;
@@ -203,6 +232,9 @@ impl<'d> Editor<'d> {
                 }
             }
             (Setting::MinBoards(count), _) => entry.terms.min_boards = count,
+            (Setting::Keep(keep), _) => entry.terms.keep = keep,
+            (Setting::Stay(stay), _) => entry.terms.stay = Stay { charge: None, ..stay },
+            (Setting::Link(terms), _) => entry.terms.link = Some(terms),
             (Setting::Property(name, Some(xml)), _) => drop(entry.properties.insert(name, xml)),
             (Setting::Property(name, None), _) => drop(entry.properties.remove(&name)),
             (Setting::Preview(cid), Body::File) => entry.preview = Some(cid),
@@ -250,6 +282,9 @@ impl<'d> Editor<'d> {
         } else {
             node.entry.origin = None;
         }
+        if node.folder != REMOVED {
+            node.entry.terms.stay = Stay::default();
+        }
         let is_dated = self.has_claims && node.folder == REMOVED;
         node.entry.terms.removed_in = self.draft.batch.applied.filter(|_| is_dated).unwrap_or_default().index;
         if let (Body::Folder(folder), false) = (&mut node.entry.body, is_area(node.folder)) {
@@ -272,8 +307,11 @@ impl<'d> Editor<'d> {
                 self.demote(&mut trail)?;
             }
             self.check_copies(&trail)?;
+            self.relink(&trail.node)?;
+            self.inherit_mark(&trail.node)?;
         }
-        self.count(&mut trail, true, rebuilds)
+        self.count(&mut trail, true, rebuilds)?;
+        self.charge(trail.node.terms.stay, true)
     }
 
     /// Takes a node out of its folder. Its contents stay under its id.
@@ -282,6 +320,7 @@ impl<'d> Editor<'d> {
         self.draft.put(Table::Meta, rows::entry(trail.node.folder, &trail.node.key), None)?;
         self.tell("removed", &trail);
         self.count(&mut trail, false, false)?;
+        self.charge(trail.node.terms.stay, false)?;
         trail.node.entry.version = trail.node.version.wrapping_add(1);
         Ok(trail.node)
     }
@@ -295,15 +334,18 @@ impl<'d> Editor<'d> {
         let apply = if has_come { u64::wrapping_add } else { u64::wrapping_sub };
         let mut height = node.as_folder().map_or(0, |folder| folder.height);
         for folder in above.iter_mut().rev() {
+            let used = folder.used();
             let entry = &mut *folder.entry;
             let Body::Folder(totals) = &mut entry.body else { continue };
             if totals.quota.is_some() && !rebuilds {
-                self.sizes.entry(entry.id).or_insert(entry.size);
+                self.sizes.entry(entry.id).or_insert(used);
             }
             height += 1;
             totals.height = totals.height.max(height);
             totals.files = apply(totals.files, node.files());
             entry.size = apply(entry.size, node.size);
+            entry.terms.longest_keep =
+                entry.terms.longest_keep.max(node.terms.keep).max(node.terms.longest_keep);
             if !rebuilds {
                 entry.content = None;
                 entry.modified = self.at.filter(|_| entry.id == node.folder).unwrap_or(entry.modified);
@@ -315,14 +357,17 @@ impl<'d> Editor<'d> {
 
     /// Changes a node in place.
     pub(super) fn rewrite(&mut self, old: &Node, new: &Node) -> Result<()> {
-        if !old.pins().eq(new.pins()) || old.terms.claim != new.terms.claim {
+        if !old.pins().eq(new.pins())
+            || old.terms.claim != new.terms.claim
+            || old.terms.link != new.terms.link
+        {
             self.index(old, false)?;
             self.index(new, true)?;
         }
         self.write(new)
     }
 
-    fn write(&mut self, node: &Node) -> Result<()> {
+    pub(super) fn write(&mut self, node: &Node) -> Result<()> {
         self.draft.put(Table::Meta, rows::entry(node.folder, &node.key), Some(node.encode()))
     }
 

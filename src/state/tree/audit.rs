@@ -20,7 +20,7 @@ impl Audit {
     /// Takes any row of [`Table::Meta`], and returns the node if it is one, naming the pin that keeps it now.
     pub fn take(&mut self, key: &[u8], value: &[u8]) -> Result<Option<Node>> {
         let hash = |key: &[u8], value: &[u8]| digest::row(Table::Meta, key, value);
-        let indexes = [rows::PLACE, rows::USER, rows::VERSION, rows::ADDED, rows::KEEPER];
+        let indexes = [rows::PLACE, rows::USER, rows::VERSION, rows::ADDED, rows::KEEPER, rows::LINK];
         if indexes.iter().any(|index| key.starts_with(index)) {
             self.indexes = self.indexes.wrapping_sub(hash(key, value));
         }

@@ -4,7 +4,10 @@
 
 use super::apply::Editor;
 use super::model::Model;
-use super::{rows, Added, Body, Bundle, Claim, Ending, Entry, Factors, FolderForm, Id, Note, StoredCid};
+use super::{
+    rows, Added, Body, Bundle, Claim, Ending, Entry, Factors, FolderForm, Id, LinkTerms, Note, Stay,
+    StoredCid,
+};
 use crate::codec::{check_cid, to_peer, FORMAT_7};
 use crate::draft::{Draft, Step};
 use crate::family::{self, Encoded, Family, Form};
@@ -122,6 +125,16 @@ pub enum Op {
     },
     /// Takes a link off the list of [`links`](crate::links()) for the entry that replaces it. Refused if it was revoked.
     AdoptLink(Id),
+    /// What the rest of this command removes is [protected](Stay::is_protected). This and the following need
+    /// [`version::ROLES`].
+    Protect,
+    /// Takes bytes off the allowance of an upload link.
+    Spend(Id, u64),
+    /// Drops the record of a move.
+    ForgetMove {
+        index: u64,
+        id: Id,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -136,6 +149,11 @@ pub enum Setting {
     Property(String, Option<String>),
     /// From [`version::CLAIMS`] on.
     MinBoards(Option<u16>),
+    /// Seconds in Removed. This and the following need [`version::ROLES`].
+    Keep(Option<u64>),
+    /// For what a restore has put into Removed; it is charged to no folder.
+    Stay(Stay),
+    Link(Box<LinkTerms>),
 }
 
 /// A change that people can see.
@@ -187,6 +205,9 @@ impl Op {
             | Op::Purge
             | Op::Review
             | Op::Note { .. }
+            | Op::Protect
+            | Op::Spend(..)
+            | Op::ForgetMove { .. }
             | Op::End(..)
             | Op::AdoptLink(_) => Ok(()),
         }
@@ -205,6 +226,10 @@ impl Op {
             | Op::Set(_, Setting::MinBoards(_))
             | Op::Note { note: Note::Ages, .. } => version::CLAIMS,
             Op::Put { entry, .. } if matches!(entry.body, Body::Pinned { .. }) => version::CLAIMS,
+            Op::Protect
+            | Op::Spend(..)
+            | Op::ForgetMove { .. }
+            | Op::Set(_, Setting::Keep(_) | Setting::Stay(_) | Setting::Link(_)) => version::ROLES,
             _ => version::FILES,
         }
     }

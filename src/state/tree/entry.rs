@@ -3,8 +3,8 @@
 //! These types are their own encoding, in rows, in the log and in exports: a new field means a new format, and new variants go
 //! to the end. Times are nanoseconds since 1970, by the proposer's clock.
 
-use super::{Claim, Id, FIRST_ID};
-use crate::codec::{check_cid, FORMAT_7, FORMAT_9};
+use super::{Claim, Id, LinkTerms, Stay, FIRST_ID};
+use crate::codec::{check_cid, FORMAT_10, FORMAT_7, FORMAT_9};
 use crate::store::record::{self, Blob};
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
@@ -17,7 +17,7 @@ const MAX_PROPERTIES: usize = 8 << 10;
 /// Largest record: room for the longest path, and for permissions that name every user.
 const MAX_RECORD: usize = 320 << 10;
 /// Largest file. Sizes come from blocks that anyone can write, and their sums must not overflow.
-const MAX_SIZE: u64 = 1 << 48;
+pub const MAX_SIZE: u64 = 1 << 48;
 
 /// A CID: bytes in records, text in JSON.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,7 +76,7 @@ pub struct Entry {
     pub terms: Terms,
 }
 
-/// What an entry has from cluster version 10 on.
+/// What an entry has from cluster version 10 on, and beginning with `keep`, from version 11 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Terms {
     pub claim: Claim,
@@ -84,6 +84,15 @@ pub struct Terms {
     pub min_boards: Option<u16>,
     /// The index of the log entry that moved it to [`REMOVED`](super::REMOVED), or 0.
     pub removed_in: u64,
+    /// Seconds for which what is removed in it can be restored; `None` inherits the folder's.
+    pub keep: Option<u64>,
+    /// The longest such time that was ever set below it. Removing the folder must not cut that short.
+    pub longest_keep: Option<u64>,
+    /// Bytes in Removed that count towards its quota.
+    pub history: u64,
+    pub stay: Stay,
+    /// Set on what is directly in [`LINKED`](super::LINKED), unless an earlier release made it.
+    pub link: Option<Box<LinkTerms>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,7 +102,8 @@ pub enum Body {
     File,
     Symlink(String),
     Folder(Folder),
-    /// A share link to whatever has this name in the folder of its origin, as far as its creator may see that.
+    /// A share link to what its [terms](LinkTerms) follow, or without those to whatever has this name in the folder of its
+    /// origin; as far as its creator may see that.
     Pointer(Viewer),
     /// A share link to a path in the content of a pin, which need not have arrived or be files. From cluster version 10 on.
     Pinned {
@@ -224,6 +234,11 @@ impl Entry {
         self.as_folder().map_or(1, |folder| folder.files)
     }
 
+    /// The bytes that count towards its quota.
+    pub fn used(&self) -> u64 {
+        self.size.saturating_add(self.terms.history)
+    }
+
     /// The pins that it needs.
     pub fn pins(&self) -> impl Iterator<Item = Cid> {
         let preview = self.preview.filter(|_| self.preview != self.keeper);
@@ -270,13 +285,20 @@ impl Entry {
         if self.terms == Terms::default() {
             return record::encode(FORMAT_7, self);
         }
-        record::encode(FORMAT_9, &(self, &self.terms))
+        let Terms { claim, min_boards, removed_in, keep, longest_keep, history, stay, link } = &self.terms;
+        if (*keep, *longest_keep, *history, *stay) == Default::default() && link.is_none() {
+            return record::encode(FORMAT_9, &(self, claim, min_boards, removed_in));
+        }
+        record::encode(FORMAT_10, &(self, &self.terms))
     }
 
     pub fn decode(row: &[u8]) -> Result<Entry> {
         let entry = match row.first() {
             Some(&FORMAT_7) => record::decode(FORMAT_7, row),
-            _ => record::decode(FORMAT_9, row).map(|(entry, terms)| Entry { terms, ..entry }),
+            Some(&FORMAT_9) => record::decode(FORMAT_9, row).map(|(entry, claim, min_boards, removed_in)| {
+                Entry { terms: Terms { claim, min_boards, removed_in, ..Terms::default() }, ..entry }
+            }),
+            _ => record::decode(FORMAT_10, row).map(|(entry, terms)| Entry { terms, ..entry }),
         };
         entry.map_err(|fault| fault.into_error("a file's record", Kind::Corrupt))
     }

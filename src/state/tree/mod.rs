@@ -10,6 +10,11 @@
 //! | `content` | what it does to the pins that keep their content |
 //! | `claim` | added entries and ordinary files |
 //! | `bundle` | the pin that takes over from that of an added folder |
+//! | `stay` | how long something stays in Removed |
+//! | `moves` | where entries were before they were moved |
+//! | `marks` | what removals and moves do to public marks |
+//! | `link` | the terms of share links |
+//! | `departure` | what the removal of a user does to the tree |
 //! | `transfer` | the tree in an export, and back |
 //! | `audit` | whether the rows agree with each other |
 //! | `model` | the same rules over plain maps, for the simulator |
@@ -25,10 +30,15 @@ mod bundle;
 mod change;
 mod claim;
 mod content;
+mod departure;
 mod entry;
+mod link;
+mod marks;
 mod model;
+mod moves;
 mod read;
 mod rows;
+mod stay;
 #[cfg(test)]
 pub(super) mod tests;
 pub mod transfer;
@@ -39,10 +49,16 @@ pub use change::{Batch, FileEvent, Op, Seen, Setting, TreeChange};
 pub(super) use claim::mark_added;
 pub use claim::{expiries, Added, AddedRow, Claim, Ending};
 pub(super) use content::erase;
-pub use entry::{Body, Content, Entry, Factors, Folder, FolderForm, Origin, StoredCid, Terms, Viewer};
+pub(super) use departure::forget_user;
+pub use entry::{
+    Body, Content, Entry, Factors, Folder, FolderForm, Origin, StoredCid, Terms, Viewer, MAX_SIZE,
+};
+pub use link::{LinkTarget, LinkTerms};
+pub use moves::{Former, Moved};
 pub use read::{Lookup, Node, Trail, Tree, Walk};
 pub use rows::Note;
 pub(super) use rows::{ask_for_review, begin_upgrade};
+pub use stay::Stay;
 
 /// Identifies an entry wherever it is moved. The proposer chooses it.
 pub type Id = u64;

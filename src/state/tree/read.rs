@@ -83,9 +83,14 @@ impl Trail {
         self.nodes().rev().find_map(|node| node.terms.min_boards)
     }
 
+    /// The innermost time that is set for what is removed, in seconds.
+    pub fn keep(&self) -> Option<u64> {
+        self.nodes().rev().find_map(|node| node.terms.keep)
+    }
+
     /// The bytes that the quotas on it and above it still allow.
     pub fn room(&self) -> Option<u64> {
-        self.nodes().filter_map(|node| Some(node.as_folder()?.quota?.saturating_sub(node.size))).min()
+        self.nodes().filter_map(|node| Some(node.as_folder()?.quota?.saturating_sub(node.used()))).min()
     }
 
     pub fn origin(&self, at: i64, replaced: bool) -> Box<Origin> {
@@ -282,6 +287,11 @@ pub trait Lookup {
     /// Whether the cluster version has claims.
     fn has_claims(&self) -> Result<bool> {
         Ok(version::version_of(self.row(version::VERSION_KEY)?)? >= version::CLAIMS)
+    }
+
+    /// Whether the cluster version has roles, and what came with them.
+    fn has_roles(&self) -> Result<bool> {
+        Ok(version::version_of(self.row(version::VERSION_KEY)?)? >= version::ROLES)
     }
 
     fn note(&self, note: Note) -> Result<Option<Vec<u8>>> {

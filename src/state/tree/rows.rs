@@ -10,6 +10,8 @@
 //! | `t/b`, CID | the [`Bundle`](super::Bundle) of pins that keep the entries which name this CID |
 //! | `t/k`, CID, CID | nothing: the first is in the bundle of the second |
 //! | `t/s`, id | the CID that this folder was added with, once its pin has been split |
+//! | `t/l`, line, id | nothing: this link follows a version of that file |
+//! | `t/m`, log index, id | the [`Former`](super::Former) place of an entry that was moved |
 //! | `t/n`, number | a [`Note`] |
 
 use super::{Id, Node, REMOVED};
@@ -28,6 +30,8 @@ pub(super) const ADDED: &[u8] = b"t/a";
 pub(super) const BUNDLE: &[u8] = b"t/b";
 pub(super) const KEEPER: &[u8] = b"t/k";
 pub(super) const SPLIT: &[u8] = b"t/s";
+pub(super) const LINK: &[u8] = b"t/l";
+pub(super) const MOVED: &[u8] = b"t/m";
 
 pub(super) type Row = (Vec<u8>, Vec<u8>);
 
@@ -97,6 +101,14 @@ pub(super) fn versions(line: Id) -> Vec<u8> {
     [VERSION, &line.to_be_bytes()].concat()
 }
 
+pub(super) fn links(line: Id) -> Vec<u8> {
+    [LINK, &line.to_be_bytes()].concat()
+}
+
+pub(super) fn moved(index: u64, id: Id) -> Vec<u8> {
+    [MOVED, &index.to_be_bytes(), &id.to_be_bytes()].concat()
+}
+
 /// The id at the start of a key or value, and the rest.
 pub(super) fn split_id(bytes: &[u8]) -> Result<(Id, &[u8])> {
     let split = bytes.split_first_chunk().map(|(id, rest)| (Id::from_be_bytes(*id), rest));
@@ -113,6 +125,9 @@ pub(super) fn indexes(node: &Node) -> Vec<Row> {
     rows.extend(node.pins().map(|cid| ([&users(&cid)[..], &(!node.id).to_be_bytes()].concat(), Vec::new())));
     if let (Some(claim), Some(cid)) = (node.terms.claim.added(), node.keeper) {
         rows.push(([&added(&cid.0)[..], &(!node.id).to_be_bytes()].concat(), claim.row()));
+    }
+    if let Some(target) = node.terms.link.as_ref().and_then(|link| link.follows) {
+        rows.push(([&links(target.line)[..], &node.id.to_be_bytes()].concat(), Vec::new()));
     }
     if node.folder == REMOVED {
         rows.push(([&versions(node.line)[..], &node.id.to_be_bytes()].concat(), Vec::new()));

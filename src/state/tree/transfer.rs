@@ -4,7 +4,8 @@
 //! extra field, `tree`, of the first lines, folders before their contents. If the pins run out first, the last one is repeated.
 
 use super::{
-    is_area, Batch, Claim, Entry, Id, Lookup, Op, Setting, StoredCid, Terms, Tree, Viewer, REMOVED, ROOT,
+    is_area, Batch, Claim, Entry, Id, Lookup, Op, Setting, Stay, StoredCid, Terms, Tree, Viewer, REMOVED,
+    ROOT,
 };
 use crate::{Pin, Pins};
 use pinfold_base::clock::Timestamp;
@@ -34,6 +35,10 @@ pub struct Record {
     claim: Claim,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     min_boards: Option<u16>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    keep: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    stay: Option<Stay>,
 }
 
 impl Record {
@@ -52,12 +57,22 @@ fn exported(pin: &Pin) -> PinJson {
 }
 
 impl Tree {
-    /// Whether someone may know of a pin: it has another reason than the tree, or they may read one of its entries.
+    /// Whether someone may know of a pin: it has another reason than the tree, or they may read one of its entries. The pin of
+    /// a folder that was uploaded to a restricted one has no name, and one file that was taken out of it does not reveal the rest.
     pub fn shows(&self, pin: &Pin, viewer: &Viewer) -> Result<bool> {
         if *viewer == Viewer::Board || !pin.is_only_filed() {
             return Ok(true);
         }
-        self.any_user(&pin.cid, |trail| Ok(viewer.sees(self.access(&trail)?.as_ref())))
+        let (mut sees_some, mut sees_all) = (false, true);
+        let is_shown = self.any_user(&pin.cid, |trail| {
+            let sees = viewer.sees(self.access(&trail)?.as_ref());
+            sees_some |= sees;
+            sees_all &= sees || ![ROOT, REMOVED].contains(&trail.area());
+            let is_whole = trail.nodes().any(|node| node.cid() == Some(pin.cid))
+                || trail.node.preview == Some(StoredCid(pin.cid));
+            Ok(sees && (is_whole || !pin.name.is_empty()))
+        })?;
+        Ok(is_shown || sees_some && sees_all)
     }
 
     pub fn records(&self, viewer: Viewer) -> impl Iterator<Item = Result<Record>> {
@@ -69,7 +84,9 @@ impl Tree {
         };
         let below = self.walk(ROOT).only(is_seen.clone()).chain(self.walk(REMOVED).only(is_seen));
         let top = Some(self.area(ROOT)).filter(|top| {
-            !top.as_ref().is_ok_and(|top| top.copies.is_none() && top.terms.min_boards.is_none())
+            !top.as_ref().is_ok_and(|top| {
+                top.copies.is_none() && top.terms.min_boards.is_none() && top.terms.keep.is_none()
+            })
         });
         let tree = self.clone();
         top.into_iter().chain(below.map(|found| Ok(found?.1))).map(move |node| {
@@ -83,8 +100,9 @@ impl Tree {
                     pinned.push(pin.timestamp.secs);
                 }
             }
-            let Terms { claim, min_boards, .. } = entry.terms.clone();
-            Ok(Record { folder: node.folder, entry, owns, pinned, claim, min_boards })
+            let Terms { claim, min_boards, keep, stay, .. } = entry.terms.clone();
+            let stay = Some(stay).filter(|stay| *stay != Stay::default());
+            Ok(Record { folder: node.folder, entry, owns, pinned, claim, min_boards, keep, stay })
         })
     }
 
@@ -187,7 +205,7 @@ impl Restore {
 
     /// Plans one record. What is returned must be applied before the next.
     pub fn take(&mut self, record: Record) -> Result<Option<Vec<Op>>> {
-        let Record { folder, entry, owns, pinned, claim, min_boards } = record;
+        let Record { folder, entry, owns, pinned, claim, min_boards, keep, stay } = record;
         let id = entry.id;
         let mut ops = Vec::from_iter(self.place(folder, entry)?);
         self.restored += ops.len() as u64;
@@ -200,6 +218,10 @@ impl Restore {
                 _ => None,
             };
             ops.extend(min_boards.map(|count| Op::Set(id, Setting::MinBoards(Some(count)))));
+            if self.tree.has_roles()? {
+                ops.extend(keep.map(|keep| Op::Set(id, Setting::Keep(Some(keep)))));
+                ops.extend(stay.filter(|_| folder == REMOVED).map(|stay| Op::Set(id, Setting::Stay(stay))));
+            }
             ops.extend(claim.map(|claim| Op::Claim(id, claim)));
         }
         let pins = Pins::new(self.tree.0.clone());

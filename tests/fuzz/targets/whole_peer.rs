@@ -7,10 +7,11 @@ use super::{start, DaemonOptions, Peer, RunMode};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime::block_on;
 use pinfold_cluster::files::LockRequest;
+use pinfold_cluster::Principal;
 use pinfold_config::init::{init, InitOptions, Ports};
 use pinfold_config::{Config, Env, Folder};
 use pinfold_state::store::Table;
-use pinfold_state::tree::{Audit, Node, Viewer, ROOT};
+use pinfold_state::tree::{Audit, Node, ROOT};
 use pinfold_state::{Command, Pin, PinChange};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -214,7 +215,8 @@ pub(crate) fn drive(data: &[u8]) {
     const MOST_REQUESTS: usize = 6;
     const DEADLINE: Duration = Duration::from_secs(60);
     let whole = whole();
-    let (tree, files) = (whole.peer.cluster.local().tree(), whole.peer.cluster.files().view(Viewer::Board));
+    let (tree, files) =
+        (whole.peer.cluster.local().whole_tree(), whole.peer.cluster.files().view(Principal::board()));
     whole.clean();
     let entries =
         || -> Vec<(String, Node)> { tree.walk(ROOT).map(|found| found.expect("an entry")).collect() };

@@ -1,12 +1,13 @@
 //! The matrix in access.txt: every route of every door, asked by every kind of caller.
 
-use super::routes::{example, rows};
+use super::routes::rows;
+use super::targets::Targets;
 use crate::support;
 
 use pinfold_config::{Admits, LISTENERS};
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpStream};
-use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE};
+use support::cluster::{ok, Cluster, Peer, PATIENCE};
 use support::logins::{open_to_users, Login, PASSWORD};
 use support::wait_for;
 
@@ -46,7 +47,16 @@ fn everybody_gets_what_the_matrix_says() {
         open_to_users(config);
         config["consensus"]["raft"]["witness"] = (n == 2).into();
     });
+    let socket = cluster.path("card");
+    let card = tiny_http::Server::http_unix(&socket).expect("a socket");
+    std::thread::spawn(move || {
+        card.incoming_requests()
+            .for_each(|request| _ = request.respond(tiny_http::Response::from_string("{}")))
+    });
     let [board, stolen, witness] = &mut cluster.peers[..] else { panic!("three peers") };
+    board.stop();
+    board.spawn_with(&["daemon"], |command| _ = command.env("PINFOLD_MACHINE", &socket));
+    board.wait_ready();
     let expired = Login::named(board, &["brief", "--for", "1s"]);
     let (user, reader) = (board.add_user("ann", &[]), board.add_user("tv", &["--read-only"]));
     let (token, former) = (Login::named(board, &["script"]), user.exchanged(stolen, ""));
@@ -57,15 +67,20 @@ fn everybody_gets_what_the_matrix_says() {
     assert_ne!(board.json("GET", "/certificate")["authority"], authority);
     let removed = board.add_user("eve", &[]).exchanged(board, "");
     ok(board.ctl(&["user", "rm", "eve"]));
-    board.json("POST", &format!("/pins/{}", cid_of(1)));
-    let link = Login::bearer(ok(board.ctl(&["share", &cid_of(1)])).rsplit('/').next().expect("a key"));
+    let mut targets = Targets::new(board);
+    let link = Login::bearer(targets.link.rsplit('/').next().expect("a key"));
+    let (member, guest) =
+        (board.add_user("kim", &["--role", "member"]), board.add_user("gus", &["--role", "guest"]));
+    let own = Login::named(board, &["phone", "--user", "kim"]);
+    let scoped = Login::named(board, &["sync", "--folder", "Shared"]);
+    let appending = Login::named(board, &["laptop", "--folder", "Shared", "--append-only"]);
     wait_for("an expired token", PATIENCE, || {
         (!expired.gets_in(board)).then_some(()).ok_or_else(String::new)
     });
 
     // Some routes end sessions, so each request gets a new one.
     let session = |site: &str| Login::session(board, "ann", PASSWORD).with("Sec-Fetch-Site", site);
-    let callers: [(&Peer, &dyn Fn() -> Login); 12] = [
+    let callers: [(&Peer, &dyn Fn() -> Login); 17] = [
         (board, &Login::default),
         (board, &Login::remote),
         (board, &|| user.clone()),
@@ -78,20 +93,31 @@ fn everybody_gets_what_the_matrix_says() {
         (board, &|| link.clone()),
         (witness, &Login::default),
         (board, &|| former.clone()),
+        (board, &|| member.clone()),
+        (board, &|| guest.clone()),
+        (board, &|| own.clone()),
+        (board, &|| scoped.clone()),
+        (board, &|| appending.clone()),
     ];
     let mut rows: Vec<Vec<&str>> = matrix().collect();
     // Another secret would end tokens and links for a reason of its own.
     rows.sort_by_key(|row| row[2] == "/secret");
     let mut wrong = Vec::new();
     for row in rows {
-        let request = format!("{} {}", row[1], example(row[2]));
-        let got = callers.map(|(peer, login)| match door(peer, row[0]) {
-            at if TcpStream::connect(at).is_err() => "off",
-            at => match login().status(at, &request) {
-                401 => "401",
-                403 => "403",
-                _ => "ok",
-            },
+        let mut request = None;
+        let got = callers.map(|(peer, login)| {
+            let at = door(peer, row[0]);
+            if TcpStream::connect(at).is_err() {
+                return "off".to_owned();
+            }
+            let status =
+                request.get_or_insert_with(|| targets.request(row[0], row[1], row[2])).status(at, login());
+            if status >= 400 {
+                return status.to_string();
+            }
+            // It may have used up its target.
+            request = None;
+            "ok".to_owned()
         });
         if got != row[3..] {
             wrong.push(format!("{}\n    but got {}", row.join(" "), got.join(" ")));

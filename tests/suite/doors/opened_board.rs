@@ -156,7 +156,7 @@ fn first_evening(boards: &Boards, with_authority: bool) {
         picture("sign-in");
         browser.sign_in("Ann", PASSWORD);
         browser.click("Boards");
-        shows("Full access");
+        shows("Admin");
         browser.click("Add a user");
         browser.choose("#form [name=name]", "bob<i>");
         picture("add-user");
@@ -171,7 +171,7 @@ fn first_evening(boards: &Boards, with_authority: bool) {
         browser.click("Sign out");
 
         browser.sign_in("bob<i>", "rain and wind");
-        shows("boards up");
+        shows("Tokens");
         browser.click("Files");
         browser.choose("#files", boards.home(LAPTOP).join("letter.txt").to_str().expect("UTF-8"));
         browser.wait("document.getElementById('names').innerText.includes('letter.txt')");

@@ -107,9 +107,9 @@ fn refusal(row: &Row, caller: Caller, star: bool) -> Option<u16> {
     let needs = match row.who.as_str() {
         "anyone" | "link" => 0,
         // Readers may change their own password, and this is somebody else's.
-        "reader" if row.path == "/users/NAME" => 2,
-        "reader" => 1,
-        "owner" | "admin" => 2,
+        "guest" if row.path == "/users/NAME" => 2,
+        "guest" | "reader" => 1,
+        "member" | "person" | "owner" | "admin" => 2,
         "socket" => 3,
         who => panic!("{} {}: {who:?} is nobody", row.method, row.path),
     };

@@ -83,8 +83,10 @@ fn a_link_shows_one_thing_until_it_ends() {
         let answer = get(other, &format!("{album}{outside}"));
         assert!(answer.status >= 300 && !answer.text().contains("private"), "{outside}: {answer:?}");
     }
-    let posted = send(other.rest(), "POST", &album, &[], Some(b"")).expect("an answer");
-    assert_eq!(posted.status, 401);
+    let change = |method| {
+        send(other.rest(), method, &format!("{album}/beach.txt"), &[], Some(b"")).expect("an answer").status
+    };
+    assert_eq!(["DELETE", "PUT"].map(change), [401, 404]);
 
     // Others cannot be guessed from one.
     let mut guessed = album.clone().into_bytes();

@@ -159,7 +159,7 @@ fn a_rewind_finds_empty_files_and_files_in_newer_folders() {
     peer.does(&["mv", "a/moved", "a/new"]);
     peer.does(&["rm", "a/new", "a/._mac"]);
     peer.does(&["rewind", "a", &before]);
-    assert_eq!(["a/empty", "a/new/moved", "a/._mac"].map(|path| peer.read(path)), ["", "m", "x"]);
+    assert_eq!(["a/empty", "a/moved", "a/._mac"].map(|path| peer.read(path)), ["", "m", "x"]);
 }
 
 #[test]

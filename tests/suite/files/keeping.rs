@@ -172,6 +172,66 @@ fn removed_files_stay_for_thirty_days_whatever_the_clock_said() {
 }
 
 #[test]
+fn each_folder_keeps_what_was_removed_for_its_own_time() {
+    let Some((cluster, clock)) = watchful(1, |_| "1GB") else { return };
+    let peer = &cluster.peers[0];
+    peer.does(&["mkdir", "-p", "backups/old", "papers/tax"]);
+    let remove = |path: &str| {
+        peer.put(path, path);
+        peer.does(&["rm", path]);
+    };
+    remove("backups/earlier");
+    assert_eq!(peer.does(&["keep", "backups", "7d"]), "/backups: what is removed can be restored for 7 days");
+    assert!(peer.does(&["keep", "backups/old"]).ends_with("7 days"));
+    peer.does(&["keep", "papers/tax", "52w"]);
+    remove("backups/old/pruned");
+    peer.put("papers/tax/2025", "a return");
+    peer.does(&["rm", "papers"]);
+    let left = |days: i64, wanted: &[&str]| {
+        until_looked_at(peer);
+        clock.pass(days * DAY);
+        becomes(wanted, || {
+            let mut left = removed(peer);
+            left.sort();
+            left
+        });
+    };
+    left(8, &["backups/earlier", "papers"]);
+    left(30, &["papers"]);
+}
+
+#[test]
+fn what_an_append_only_token_replaces_stays_whatever_versions_are_kept() {
+    let Some((cluster, clock)) = watchful(1, |_| "1GB") else { return };
+    let peer = &cluster.peers[0];
+    let laptop = support::logins::Login::named(peer, &["laptop", "--folder", "b", "--append-only"]);
+    for content in ["one", "two", "three"] {
+        laptop.dav(peer, "PUT b/index", &[], content);
+    }
+    until_looked_at(peer);
+    assert_eq!(removed(peer), ["b/index"; 2]);
+    assert_eq!(peer.json("GET", "/files/b?format=stat")["history"], 6);
+    clock.pass(31 * DAY);
+    becomes(Value::Null, || peer.json("GET", "/files/b?format=stat")["history"].take());
+}
+
+#[test]
+fn removed_holds_as_much_again_as_a_quota_but_nothing_recent_goes() {
+    let Some((cluster, clock)) = watchful(1, |_| "1GB") else { return };
+    let peer = &cluster.peers[0];
+    peer.does(&["mkdir", "q"]);
+    peer.does(&["quota", "q", "10B"]);
+    for path in ["q/first", "q/second"] {
+        peer.put(path, path);
+        peer.does(&["rm", path]);
+    }
+    until_looked_at(peer);
+    assert_eq!(removed(peer).len(), 2);
+    clock.pass(3 * DAY);
+    becomes(["q/second"], || removed(peer));
+}
+
+#[test]
 fn the_overview_names_a_wrong_clock() {
     let mut cluster = Cluster::of(3);
     let Some(clock) = Clock::new(&cluster.path("")) else { return };

@@ -15,6 +15,48 @@ fn text(login: &Login, door: SocketAddr, request: &str) -> String {
 }
 
 #[test]
+fn a_file_inside_an_uploaded_private_folder_is_not_served_by_its_cid() {
+    let cluster = Cluster::with(1, |_, config| open_to_users(config));
+    let peer = &cluster.peers[0];
+    let (ann, bob) = (peer.add_user("ann", &[]), peer.add_user("bob", &[]));
+    let root = peer.does(&[
+        "add",
+        "-Q",
+        &cluster.local("album", &[("kept", "a secret"), ("given", "a gift")]),
+        "--into",
+        "ann",
+    ]);
+    let [kept, given] =
+        ["kept", "given"].map(|name| peer.does(&["ls", "--cid", &format!("ann/album/{name}")]));
+    let gets = |login: &Login, cid: &str| {
+        [(peer.rest(), "GET /ipfs/"), (peer.gateway(), "GET /ipfs/"), (peer.proxy(), "POST /api/v0/cat?arg=")]
+            .map(|(api, request)| login.status(api, &format!("{request}{cid}")))
+    };
+    assert_eq!([gets(&ann, &kept), gets(&bob, &kept)], [[200; 3], [403; 3]]);
+    assert_eq!(bob.status(peer.rest(), &format!("POST /pins/{kept}")), 403);
+    peer.does(&["mv", "ann/album/given", "/"]);
+    assert_eq!(gets(&bob, &given), [200; 3]);
+    assert!(!text(&bob, peer.rest(), &format!("GET /ipfs/{root}/kept")).contains("a secret"));
+    support::files::becomes(true, || text(&bob, peer.rest(), "GET /allocations").contains(&given));
+}
+
+#[test]
+fn health_reports_name_no_private_cid() {
+    let mut cluster = Cluster::with(3, |_, config| {
+        open_to_users(config);
+        config["cluster"]["disable_repinning"] = true.into();
+    });
+    let [peer, _, last] = &mut cluster.peers[..] else { panic!("three peers") };
+    let (ann, tv) = (peer.add_user("ann", &[]), peer.add_user("tv", &["--read-only"]));
+    let cid = peer.put("ann/diary", "a secret");
+    last.kill();
+    for request in ["GET /health/content", "GET /overview"] {
+        support::files::becomes(true, || text(&ann, peer.rest(), request).contains(&cid));
+        assert!(!text(&tv, peer.rest(), request).contains(&cid), "{request}");
+    }
+}
+
+#[test]
 fn a_private_folder_shows_at_no_door() {
     let cluster = Cluster::with(1, |_, config| open_to_users(config));
     let peer = &cluster.peers[0];

@@ -10,13 +10,9 @@ use std::process::Output;
 use support::cluster::{Cluster, Peer};
 use support::files::becomes;
 use support::http::send;
-use support::logins::{open_to_users, Login};
+use support::logins::{open_to_users, opened, Login};
 
 const OTHER_SECRET: &str = "ffeeddccbbaa99887766554433221100ffeeddccbbaa99887766554433221100";
-
-fn opened() -> Cluster {
-    Cluster::with(1, |_, config| open_to_users(config))
-}
 
 /// Boards that have nothing in common with those of the backup.
 fn strangers(boards: usize) -> Cluster {
@@ -249,6 +245,6 @@ fn followed_names_keep_their_sequence_numbers_and_a_newer_format_is_refused() {
     peer.does(&["backup", &backup]);
     assert_eq!(read(2)["sharing"]["followed"], json!([["k51name", 7]]));
 
-    edit("/format", 2.into());
+    edit("/format", (pinfold_cluster::backup::FORMAT + 1).into());
     assert_eq!(peer.ctl(&["restore", &format!("{backup}/pinset-000001.ndjson")]).status.code(), Some(13));
 }

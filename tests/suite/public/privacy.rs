@@ -85,6 +85,33 @@ fn only_what_is_marked_is_served_and_only_for_as_long() {
 }
 
 #[test]
+fn a_mark_ends_in_removed_and_in_private_folders_but_passes_to_a_new_version() {
+    let home = boards(1, &json!({}));
+    let board = &home.peers[0];
+    let spy = Stranger::at(&board.go_public("--marked"));
+    board.add_user("ann", &[]);
+    board.does(&["mkdir", "-p", "a/moved", "removed"]);
+    let (moved, removed) = (board.put("a/moved/f", "to be moved"), board.put("removed/f", "to be removed"));
+    let (added, first) =
+        (board.add_bytes("added", "to be restored", &["--public"]), board.put("page", "first"));
+    for path in ["a/moved", "removed", "page"] {
+        board.does(&["public", path]);
+    }
+    becomes([true; 4], || [&moved, &removed, &added, &first].map(|cid| spy.gets(cid)));
+
+    board.does(&["mv", "a", "ann"]);
+    board.does(&["mv", "ann/a", "/"]);
+    for path in ["removed", "added"] {
+        board.does(&["rm", path]);
+        board.does(&["removed", "--restore", path]);
+    }
+    let second = board.put("page", "second");
+    becomes([true, false, false, false, false], || {
+        [&second, &first, &moved, &removed, &added].map(|cid| spy.gets(cid))
+    });
+}
+
+#[test]
 fn sharing_everything_spares_private_folders() {
     let home = boards(1, &json!({}));
     let board = &home.peers[0];
@@ -97,6 +124,10 @@ fn sharing_everything_spares_private_folders() {
     let last = board.put("last", "after the removal");
     becomes(true, || spy.gets(&last));
     assert!(!spy.gets(&diary));
+    let regret = board.put("regret", "shared by mistake");
+    becomes(true, || spy.gets(&regret));
+    board.does(&["rm", "regret"]);
+    becomes([true, false], || [&last, &regret].map(|cid| spy.gets(cid)));
     board.does(&["private", &common]);
     becomes([true, false], || [&later, &common].map(|cid| spy.gets(cid)));
 }

@@ -15,8 +15,11 @@ use pinfold_base::input::login::fold;
 use pinfold_base::password::Password;
 use pinfold_base::random;
 use pinfold_base::runtime::Timer;
+use pinfold_base::types::Role;
+use pinfold_cluster::Principal;
 use pinfold_net::Key;
-use pinfold_state::roster::{self, Token};
+use pinfold_state::roster::{self, Author, Token};
+use pinfold_state::tree::Viewer;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -59,11 +62,38 @@ impl Caller {
     }
 
     /// The folded name of the cluster's user for whom they act.
-    pub fn acts_for(&self) -> Option<String> {
+    fn acts_for(&self) -> Option<String> {
         match &self.proof {
             Proof::Named(token) => token.user.as_ref().map(|(user, _)| user.clone()),
             _ => self.user().map(|user| fold(&user.name)),
         }
+    }
+
+    /// Their rights as the roster has them now. `readers` are those of service.json.
+    pub(in crate::http) fn principal(&self, readers: &super::ReadOnly) -> Result<Principal> {
+        let roster = self.logins.accounts.roster()?;
+        let user = self.acts_for();
+        let (rights, token) = match (&self.proof, &user) {
+            (Proof::Named(token), _) => {
+                let key = fold(&token.name);
+                let is_same = roster.tokens.get(&key).is_some_and(|now| now.secret == token.secret);
+                (roster.token_rights(&key).filter(|_| is_same), Some(token.secret))
+            }
+            (_, Some(key)) => (
+                roster.role(key).filter(|_| roster.users.get(key) == self.user()).map(|role| (role, None)),
+                None,
+            ),
+            (_, None) => (Some((Role::of(readers.judge(&self.name()).is_err()), None)), None),
+        };
+        let (role, scope) = rights.ok_or_else(ended)?;
+        let viewer = user.clone().map_or(Viewer::Other, Viewer::User);
+        Ok(Principal {
+            viewer,
+            role,
+            scope,
+            author: Author { name: self.name(), user, token },
+            address: None,
+        })
     }
 
     pub fn is_named_token(&self) -> bool {
@@ -155,6 +185,10 @@ impl Caller {
     }
 }
 
+fn ended() -> Error {
+    Error::unauthorized("unauthorized: the login expired or was revoked during this request")
+}
+
 /// Watches a caller's login for as long as a body lasts.
 pub struct Lease {
     caller: Arc<Caller>,
@@ -171,12 +205,7 @@ impl Lease {
         while self.timer.get_or_insert_with(|| Timer::after(RECHECK)).poll_unpin(cx).is_ready() {
             self.timer = None;
         }
-        match self.caller.is_current()? {
-            true => Ok(()),
-            false => {
-                Err(Error::unauthorized("unauthorized: the login expired or was revoked during this request"))
-            }
-        }
+        self.caller.is_current()?.then_some(()).ok_or_else(ended)
     }
 }
 

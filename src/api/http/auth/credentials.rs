@@ -41,16 +41,19 @@ impl Presented {
     /// `SameSite` does not tell ports apart, and the gateway on the next port runs anybody's scripts. So the cookie counts only
     /// when no other origin is behind the request, whatever CORS allows.
     pub fn session(headers: &HeaderMap) -> Option<Presented> {
-        let lines = headers.get_all(COOKIE).iter().map(|line| line.as_bytes());
-        let cookies = lines
-            .flat_map(|line| line.split(|byte| *byte == b';'))
-            .filter_map(|one| std::str::from_utf8(one).ok());
-        let ours = cookies
-            .filter_map(|cookie| cookie.trim().split_once('='))
-            .filter(|(name, _)| name.trim_start_matches(HOST_ONLY) == cookie_name(headers));
+        let ours =
+            cookies(headers).filter(|(name, _)| name.trim_start_matches(HOST_ONLY) == cookie_name(headers));
         let (_, token) = ours.max_by_key(|(name, _)| name.starts_with(HOST_ONLY))?;
         is_from_own_page(headers).then(|| Presented::Session(token.to_owned()))
     }
+}
+
+/// The names and values of a request's cookies.
+pub fn cookies(headers: &HeaderMap) -> impl Iterator<Item = (&str, &str)> {
+    let lines = headers.get_all(COOKIE).into_iter().map(|line| line.as_bytes());
+    lines
+        .flat_map(|line| line.split(|byte| *byte == b';'))
+        .filter_map(|one| std::str::from_utf8(one).ok()?.trim().split_once('='))
 }
 
 /// Peers on one machine share the browser's cookies, so the name includes the port.

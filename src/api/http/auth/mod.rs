@@ -37,6 +37,7 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
+use subtle::ConstantTimeEq as _;
 use throttle::{LoginThrottle, Source, Verdict};
 
 /// Challenge for user and password.
@@ -85,6 +86,11 @@ impl Refusal {
     /// For a request that presents nothing.
     pub fn anonymous() -> Self {
         Refusal::new("unauthorized: no auth provided", &[BEARER, BASIC])
+    }
+
+    /// For a request without the password of a share link.
+    pub fn link(message: &str) -> Self {
+        Refusal::new(message, &[BASIC])
     }
 
     fn denied() -> Self {
@@ -266,6 +272,17 @@ impl Auth {
         Err(Refusal::denied())
     }
 
+    /// Checks the password of a share link against its hash.
+    pub(super) async fn link_password(&self, hash: &str, given: &str, remote: Remote) -> Result<(), Refusal> {
+        let link = Account { name: ":link".into(), password: Password::parse(hash)?, user: None };
+        let source = Source::of(remote.0.map(|address| address.ip()));
+        match self.logins.throttle.ask(source, Some(&link.id()), given, verifier(link.password)).await {
+            Verdict::Right => Ok(()),
+            Verdict::Wrong => Err(Refusal::link("the password of this link is wrong: try again")),
+            Verdict::Busy => Err(Refusal::busy()),
+        }
+    }
+
     /// What an unknown user is checked against, so that it takes as long as for a known one.
     fn decoy(&self) -> Result<Password> {
         let of_cluster = (!self.logins.accounts.roster()?.users.is_empty()).then(Hashed::decoy);
@@ -321,12 +338,12 @@ fn verifier(password: Password) -> impl FnOnce(&str) -> bool {
 }
 
 /// Equality in a time that depends on neither text, only on the length of what was sent.
-fn same(known: &str, given: &str) -> bool {
+pub(crate) fn same(known: &str, given: &str) -> bool {
     same_bytes(&Sha256::digest(known), &Sha256::digest(given))
 }
 
 fn same_bytes(a: &[u8], b: &[u8]) -> bool {
-    a.len() == b.len() && a.iter().zip(b).fold(0, |all, (x, y)| std::hint::black_box(all | (x ^ y))) == 0
+    a.ct_eq(b).into()
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, StreamExt};
 use pinfold_base::error::{Error, Result};
-use pinfold_cluster::Cluster;
+use pinfold_cluster::files::PinView;
 use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::{car, Block, Ipfs, Lease};
 use serde::Serialize;
@@ -88,7 +88,7 @@ struct Import {
     files: Option<Files>,
     ipfs: Arc<dyn Ipfs>,
     blocks: Arc<dyn BlockGetter>,
-    cluster: Cluster,
+    pins: PinView,
     pin: bool,
     totals: bool,
     roots: Vec<Cid>,
@@ -110,7 +110,7 @@ impl Import {
             self.roots.reverse();
         }
         if let Some(root) = self.roots.pop() {
-            let pinned = pin(self.blocks.clone(), self.cluster.clone(), root).await;
+            let pinned = pin(self.blocks.clone(), self.pins.clone(), root).await;
             return Ok(Some(Line::Root(Root::new(&root, pinned))));
         }
         if !std::mem::take(&mut self.totals) {
@@ -170,10 +170,10 @@ async fn store(ipfs: Arc<dyn Ipfs>, batch: Vec<Block>) -> Result<()> {
 }
 
 /// Pins a root in the cluster, if all of it is here.
-async fn pin(blocks: Arc<dyn BlockGetter>, cluster: Cluster, root: Cid) -> Result<()> {
+async fn pin(blocks: Arc<dyn BlockGetter>, pins: PinView, root: Cid) -> Result<()> {
     let mut walk = Walk::new(blocks, root);
     while walk.next().await.map_err(|(_, error)| error)?.is_some() {}
-    cluster.pins().pin_what_came_here(root).await.map(drop)
+    pins.pin_what_came_here(root).await.map(drop)
 }
 
 pub(super) fn import(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> {
@@ -189,7 +189,7 @@ pub(super) fn import(node: &Node, call: &NodeCall, form: Form) -> Result<Reply> 
         files: Some(Files::open(form)?),
         ipfs: node.ipfs.clone(),
         blocks: embedded.reader(true),
-        cluster: node.cluster.clone(),
+        pins: node.tree.pins()?,
         pin,
         totals: call.flag("stats", false),
         roots: Vec::new(),

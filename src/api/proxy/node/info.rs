@@ -207,7 +207,7 @@ async fn settings(node: &Node) -> Result<Value> {
     let stat = node.ipfs.repo_stat().await?;
     Ok(json!({
         "Addresses": {
-            "API": listed(&node.api), "Announce": [], "AppendAnnounce": [], "Gateway": listed(&node.gateway),
+            "API": listed(&node.addresses.api), "Announce": [], "AppendAnnounce": [], "Gateway": listed(&node.addresses.gateway),
             "NoAnnounce": [], "Swarm": swarm,
         },
         "Bootstrap": [],

@@ -38,7 +38,7 @@ mod swarm;
 mod table;
 pub(super) mod upload;
 
-use crate::http::access_control::viewer;
+use crate::http::access_control::principal;
 use crate::http::{Request, Response};
 use call::{Form, NodeCall};
 use libp2p::Multiaddr;
@@ -57,13 +57,19 @@ const KUBO_VERSION: &str = "0.42.0";
 /// The version of its repository, for the same reason.
 pub(super) const REPO_VERSION: &str = "18";
 
-pub(super) struct Node {
-    pub(super) cluster: Cluster,
-    /// The node of this peer.
-    pub(super) ipfs: Arc<dyn Ipfs>,
-    /// Where this API and the gateway listen.
+/// Where this API and the gateway listen.
+#[derive(Clone)]
+pub(super) struct Addresses {
     pub(super) api: Vec<Multiaddr>,
     pub(super) gateway: Vec<Multiaddr>,
+}
+
+/// The node, for one call whose arguments its caller may name.
+struct Node {
+    cluster: Cluster,
+    tree: Files,
+    ipfs: Arc<dyn Ipfs>,
+    addresses: Addresses,
 }
 
 impl Node {
@@ -76,28 +82,35 @@ impl Node {
 }
 
 /// Answers one request that was not intercepted. Origin and CORS headers are the caller's business.
-pub(super) async fn answer(node: &Node, request: Request) -> Response {
-    let tree = node.cluster.files().view(viewer(request.extensions()));
+pub(super) async fn answer(cluster: &Cluster, addresses: &Addresses, request: Request) -> Response {
+    let tree = cluster.files().view(principal(request.extensions()));
     let (call, form) = match NodeCall::parse(request).await {
         Ok(call) => call,
         Err(response) => return *response,
     };
     let (text, deadline) = (call.text, call.deadline);
-    let done = reply::within(deadline, dispatch(node, &tree, call, form)).await;
+    let done = reply::within(deadline, dispatch(cluster, tree, addresses, call, form)).await;
     match done {
         Ok(reply) => reply.response(text, deadline).await,
         Err(error) => reply::failure(&error),
     }
 }
 
-async fn dispatch(node: &Node, tree: &Files, mut call: NodeCall, form: Form) -> Result<Reply> {
+async fn dispatch(
+    cluster: &Cluster,
+    tree: Files,
+    addresses: &Addresses,
+    mut call: NodeCall,
+    form: Form,
+) -> Result<Reply> {
     for path in call.args.iter_mut().take(call.command.does.content_paths()) {
         if path.starts_with("/ipns/") || path.starts_with("ipns://") {
-            *path = names::resolved(node, path, false).await?;
+            *path = names::resolved(cluster, path, false).await?;
         }
     }
     // Some may have come in the body.
-    call.args.iter().try_for_each(|argument| tree.check_named(argument))?;
+    let ipfs = tree.ipfs_for(&call.args).await?;
+    let node = &Node { cluster: cluster.clone(), tree, ipfs, addresses: addresses.clone() };
     match call.command.does {
         Does::Refuse(sentence) => Err(Error::invalid(sentence)),
         Does::List => Ok(Reply::nothing()),
@@ -114,8 +127,8 @@ async fn dispatch(node: &Node, tree: &Files, mut call: NodeCall, form: Form) -> 
         Does::DagStat => dag::stat(node, &call).await,
         Does::DagExport => archive::export(node, &call).await,
         Does::DagImport => archive::import(node, &call, form),
-        Does::FilesStat => files::stat(node, tree, &call).await,
-        Does::Files(verb) => Box::pin(mfs::answer(verb, node, tree, &call, form)).await,
+        Does::FilesStat => files::stat(node, &node.tree, &call).await,
+        Does::Files(verb) => Box::pin(mfs::answer(verb, node, &node.tree, &call, form)).await,
         Does::Refs => refs::refs(node, &call).await,
         Does::RefsLocal => refs::local(node, &call).await,
         Does::Resolve => path::command(node, &call).await,

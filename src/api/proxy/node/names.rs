@@ -12,6 +12,7 @@ use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::raw;
 use pinfold_base::input::value::duration;
 use pinfold_base::runtime;
+use pinfold_cluster::Cluster;
 use pinfold_ipfs::public::ipns;
 use pinfold_state::public::{PublicChange, Published, OWN_KEY};
 use serde_json::{json, Value};
@@ -67,6 +68,22 @@ pub(super) async fn answer(verb: Naming, node: &Node, call: &NodeCall, form: For
         Naming::GetRecord => names.get_record().await,
         Naming::PutRecord => names.put_record(file(form).await?).await,
     }?;
+    let action = match verb {
+        Naming::Generate | Naming::Import => Some("added the IPNS key"),
+        Naming::Rename => Some("renamed the IPNS key"),
+        Naming::Remove => Some("removed the IPNS key"),
+        Naming::Publish | Naming::PutRecord => Some("published the IPNS name"),
+        Naming::List | Naming::Resolve | Naming::GetRecord => None,
+    };
+    if let Some(action) = action {
+        // What is published may be a private CID.
+        let name = if verb == Naming::Publish {
+            call.option("key").unwrap_or(OWN_KEY).to_owned()
+        } else {
+            call.args.join(" ")
+        };
+        node.cluster.audit().record(node.tree.principal(), &format!("{action} {name:?}")).await;
+    }
     Reply::either(call.text, &value, || text + "\n")
 }
 
@@ -81,8 +98,8 @@ fn path(text: &str) -> Result<ContentPath> {
 }
 
 /// An `/ipns/…` path with the name replaced by what it stands for.
-pub(super) async fn resolved(node: &Node, text: &str, fresh: bool) -> Result<String> {
-    let target = node.cluster.network().target(path(text)?, fresh).await?;
+pub(super) async fn resolved(cluster: &Cluster, text: &str, fresh: bool) -> Result<String> {
+    let target = cluster.network().target(path(text)?, fresh).await?;
     Ok(target
         .path
         .names
@@ -198,7 +215,7 @@ impl Names<'_> {
         };
         let (name, below) = asked.split_at(asked.find('/').unwrap_or(asked.len()));
         let path = match self.call.flag("recursive", true) {
-            true => resolved(self.node, &format!("/ipns/{asked}"), fresh).await?,
+            true => resolved(cluster, &format!("/ipns/{asked}"), fresh).await?,
             false => cluster.network().look_up(name, fresh).await?.0.value + below,
         };
         Ok((json!({ "Path": path }), path))

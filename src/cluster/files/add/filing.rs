@@ -31,8 +31,9 @@ pub(super) struct Filing {
 impl Filing {
     /// Gives the options their folder's number of copies. `None` for an upload that is only pinned.
     pub(super) fn of(service: &Arc<FileService>, options: &mut AddOptions) -> Result<Option<Box<Filing>>> {
-        let Some((viewer, target)) = options.into.take() else { return Ok(None) };
-        let files = service.view(viewer);
+        let Some((principal, target)) = options.into.take() else { return Ok(None) };
+        let files = service.view(principal);
+        files.check_upload(options)?;
         let pin = &mut options.pin;
         let inherited = files.pin_options(&target)?;
         let has_copies = (pin.replication_min, pin.replication_max) != (0, 0);
@@ -43,7 +44,7 @@ impl Filing {
         pin.min_boards = inherited.min_boards;
         let room = files.room(&target)?;
         let (folders, growing, finished) = Default::default();
-        let is_added = options.is_added && service.local.has_claims();
+        let is_added = options.is_added && service.local.has_claims() && files.principal().is_admin();
         Ok(Some(Box::new(Filing { files, target, room, has_copies, is_added, folders, growing, finished })))
     }
 

@@ -3,12 +3,12 @@
 use super::{Batches, Imported, Importer};
 use crate::files::FileService;
 use crate::PinOptions;
+use crate::Principal;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::pins::Entry;
 use pinfold_base::types::PinJson;
-use pinfold_state::tree::Viewer;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -26,17 +26,18 @@ impl FileService {
     /// The same as [`FileService::import`], but nothing is committed.
     pub async fn preview<S>(
         self: &Arc<Self>,
-        viewer: Viewer,
+        by: Principal,
         lines: S,
         options: PinOptions,
     ) -> Result<BoxStream<'static, Result<Planned>>>
     where
         S: Stream<Item = Result<Entry>> + Unpin + Send + 'static,
     {
+        by.check_admin("pin")?;
         self.check_list_options(&options)?;
         self.local.catch_up().await?;
         let service = self.clone();
-        let importer = Arc::new(Importer { files: self.view(viewer), options });
+        let importer = Arc::new(Importer { files: self.view(by), options });
         let begin = Some((Batches::of(lines), Imported::default()));
         let planned = stream::try_unfold(begin, move |state| {
             let service = service.clone();

@@ -9,7 +9,9 @@ use hyper::Method;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::types::Version;
-use pinfold_cluster::backup::{check_format, Extra, Head, LeftOut, Secrets, Sharing, Snapshot, FORMAT};
+use pinfold_cluster::backup::{
+    check_format, Extra, Head, LeftOut, Secrets, Sharing, Snapshot, FORMAT_WITHOUT_LIMITS,
+};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -78,7 +80,7 @@ fn ask_older(client: &Client) -> Outcome<Arriving> {
     let text =
         format!("everything but the pins and the file tree, because the board runs {release}: upgrade it");
     let snapshot = Snapshot {
-        format: FORMAT,
+        format: FORMAT_WITHOUT_LIMITS,
         release,
         cluster: String::new(),
         applied: 0,

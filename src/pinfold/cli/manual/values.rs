@@ -59,6 +59,8 @@ const OF_FLAGS: &[(&str, &str, Values)] = &[
     ("file", "FILE", Values::File),
     ("managed", "FILE", Values::File),
     ("into", "PATH", Values::Path),
+    ("folder", "PATH", Values::Path),
+    ("role", "ROLE", Values::Words(&["admin", "member", "guest", "read-only"])),
     ("others", "RIGHT", Values::Words(&["none", "read", "write"])),
     ("output", "PATH", Values::File),
     ("allocations", "PEERS", Values::Peers),

@@ -3,11 +3,11 @@
 use super::{post_file, Report};
 use crate::cli::backup::reading::Saved;
 use crate::cli::client::Client;
-use crate::cli::commands;
 use crate::cli::failure::{Failure, Outcome};
+use crate::cli::{commands, since};
 use hyper::Method;
 use pinfold_base::error::Error;
-use pinfold_cluster::backup::{AccountsReport, SavedAccounts, Sharing};
+use pinfold_cluster::backup::{AccountsReport, SavedAccounts, Sharing, FORMAT_WITHOUT_LIMITS};
 
 const ROUTE: &str = "/restore/accounts";
 const ON_A_BOARD: &str = "run `restore` on a board, as the owner of its folder or with sudo";
@@ -54,6 +54,11 @@ impl Permission {
     pub fn restore(self, client: &Client, saved: &Saved, unmarked: u64, report: &mut Report) -> Outcome {
         if self.is_declined {
             return Ok(());
+        }
+        if saved.manifest.as_ref().is_some_and(|manifest| manifest.snapshot.format > FORMAT_WITHOUT_LIMITS)
+            && self.restores_links()
+        {
+            since::require(client, since::ROLES)?;
         }
         let accounts = SavedAccounts {
             sharing: saved

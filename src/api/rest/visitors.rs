@@ -1,0 +1,136 @@
+//! What the visitor of a share link can send: its password, and files for an upload link.
+
+use super::shared::{dressed, over, page};
+use super::{answer, no_content, Rest, RestCall, MAX_FORM};
+use crate::http::auth::credentials::{cookies, Presented};
+use crate::http::auth::{same, Refusal};
+use crate::http::middleware::Routed as _;
+use crate::http::Response;
+use crate::human;
+use crate::query::Query;
+use crate::serving::markup::escape;
+use crate::serving::page::{begin, is_wanted, END};
+use data_encoding::HEXLOWER;
+use futures::StreamExt as _;
+use hyper::header::{HeaderValue, LOCATION, REFERRER_POLICY, SET_COOKIE};
+use hyper::StatusCode;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::Name;
+use pinfold_base::input::percent;
+use pinfold_cluster::files::{DropBox, Visit};
+use ring::hmac;
+
+const COOKIE: &str = "pinfold-link";
+
+/// The cookie of someone who has given a link's password. The salted hash never leaves the boards.
+fn pass(hash: &str) -> String {
+    HEXLOWER
+        .encode(hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, hash.as_bytes()), COOKIE.as_bytes()).as_ref())
+}
+
+/// The address of a link, or of what the first `words` of the request's path name in it.
+fn address(call: &RestCall, words: usize) -> Result<String> {
+    let words = call.path.iter().take(words).map(|word| format!("/{}", percent::encode(word.as_bytes())));
+    Ok(format!("{}{}", call.prefix()?, words.collect::<String>()))
+}
+
+impl Rest {
+    /// The answer instead of the link's content, if it has a password and the request lacks it.
+    pub(super) async fn locked(&self, link: u64, call: &RestCall) -> Result<Option<Response>> {
+        let Some(hash) = self.cluster.files().link_password(link)? else { return Ok(None) };
+        if cookies(&call.headers).any(|(name, value)| name == COOKIE && same(&pass(&hash), value)) {
+            return Ok(None);
+        }
+        let checked = match Presented::authorization(&call.headers) {
+            Some(Presented::Password { password, .. }) => {
+                self.middleware.access_control().check_link_password(&hash, &password, call.remote).await
+            }
+            _ => Err(Refusal::link(
+                "this link needs a password: send it by basic authentication, with any name",
+            )),
+        };
+        Ok(checked.err().map(|refusal| self.ask_for_password(call, refusal, "")))
+    }
+
+    fn ask_for_password(&self, call: &RestCall, refusal: Refusal, problem: &str) -> Response {
+        let mut response = self.failed(refusal.status, &refusal.error);
+        if !is_wanted(&call.headers) {
+            refusal.dress(&mut response);
+            return response;
+        }
+        let title = "This link needs a password";
+        response = page(format!(
+"{}<main class=\"message\"><h1>{title}</h1><form method=\"post\"><p><label>Password <input type=\"password\" \
+                 name=\"password\" required autofocus></label> <button class=\"button\">Open</button></p></form>\
+                 <p role=\"alert\">{problem}</p></main>{END}",
+begin(title)
+));
+        *response.status_mut() = refusal.status;
+        // Without a referrer, a browser hides the form's origin too, and the request would be refused.
+        response.headers_mut().insert(REFERRER_POLICY, HeaderValue::from_static("same-origin"));
+        response
+    }
+
+    /// `POST /shared/WORD`
+    pub(super) async fn unlock_link(&self, mut call: RestCall) -> Result<Response> {
+        let link = self.cluster.files().link_id(call.word(1))?.ok_or_else(over)?;
+        let header = |text: String| HeaderValue::try_from(text).map_err(|e| Error::invalid(e.to_string()));
+        let mut response = no_content();
+        *response.status_mut() = StatusCode::SEE_OTHER;
+        response.headers_mut().insert(LOCATION, header(address(&call, usize::MAX)?)?);
+        if let Some(hash) = self.cluster.files().link_password(link)? {
+            let form = std::mem::take(&mut call.body).collect(MAX_FORM).await?;
+            let form = Query::parse(&String::from_utf8_lossy(&form))?;
+            let given = form.get("password").unwrap_or_default();
+            if let Err(refusal) =
+                self.middleware.access_control().check_link_password(&hash, given, call.remote).await
+            {
+                let problem = if refusal.status == StatusCode::UNAUTHORIZED {
+                    "The password is wrong."
+                } else {
+                    "Try again in a moment."
+                };
+                return Ok(dressed(self.ask_for_password(&call, refusal, problem)));
+            }
+            let secure = if call.https { "; Secure" } else { "" };
+            let cookie = format!(
+                "{COOKIE}={}; Path={}; HttpOnly; SameSite=Lax{secure}",
+                pass(&hash),
+                address(&call, 2)?
+            );
+            response.headers_mut().insert(SET_COOKIE, header(cookie)?);
+        }
+        Ok(dressed(response))
+    }
+
+    /// `PUT /shared/WORD/NAME`
+    pub(super) async fn upload_to_link(&self, call: RestCall) -> Result<Response> {
+        let link = self.cluster.files().link_id(call.word(1))?.ok_or_else(over)?;
+        if let Some(refusal) = self.locked(link, &call).await? {
+            return Ok(dressed(refusal));
+        }
+        let Some(Visit::Upload(folder)) = self.cluster.files().visit(link)? else { return Err(over()) };
+        let Some(length) = call.header("content-length").and_then(|length| length.parse().ok()) else {
+            return Ok(self.failed(
+                StatusCode::LENGTH_REQUIRED,
+                &Error::invalid("the size of the file is missing: send Content-Length"),
+            ));
+        };
+        let name = Name::new(call.word(2))?;
+        folder.put(name, length, call.body.boxed()).await.map(|()| no_content())
+    }
+}
+
+/// What an upload link shows: the name of its folder, and nothing of what is in it.
+pub(super) fn upload_page(call: &RestCall, folder: &DropBox) -> Result<Response> {
+    if !is_wanted(&call.headers) {
+        return answer(&serde_json::json!({ "name": folder.name, "upload": folder.left }));
+    }
+    let title = format!("Send files to {}", folder.name);
+    Ok(page(format!(
+"{}<main class=\"message\"><h1>{}</h1><p>There is room for {}. Nobody with this link can see what you send.</p>\
+             <p><input type=\"file\" multiple aria-label=\"Files to send\"></p><div role=\"status\"></div></main>\
+             <script src=\"{}/drop.js\" type=\"module\"></script>{END}",
+begin(&title), escape(&title), human::bytes(folder.left), call.prefix()?
+)))
+}

@@ -1,0 +1,153 @@
+//! Creating, listing and revoking named tokens. An admin manages all of them, a member their own.
+
+use super::tokens;
+use super::users::AccountService;
+use crate::Principal;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::login::{self, fold};
+use pinfold_base::input::path::TreePath;
+use pinfold_base::types::TokenInfo;
+use pinfold_state::roster::{Grant, Roster, RosterChange, Token, TokenScope};
+use pinfold_state::tree::{FolderForm, Id, Lookup as _, Viewer, ROOT};
+use pinfold_state::version;
+use std::time::Duration;
+
+/// The longest life of a token that expires.
+const MAX_LIFE: Duration = Duration::from_secs(10 * 366 * 24 * 3_600);
+/// Most tokens of one member, who must not be able to use up those of the cluster.
+const MAX_OWN: usize = 32;
+
+#[derive(Clone, Debug, Default)]
+pub struct NewToken {
+    pub name: String,
+    pub life: Option<Duration>,
+    pub read_only: bool,
+    /// The user that it acts for and ends with; by default the one who creates it.
+    pub user: Option<String>,
+    /// The only folder that it sees, which is created if necessary.
+    pub folder: Option<TreePath>,
+    pub append_only: bool,
+}
+
+fn manages(by: &Principal, token: &Token) -> bool {
+    by.is_admin() || token.user.as_ref().is_some_and(|(user, _)| by.author.is_user(user))
+}
+
+impl AccountService {
+    pub fn tokens(&self, by: &Principal) -> Result<Vec<TokenInfo>> {
+        let roster = self.local.accounts().roster()?;
+        let own = roster.tokens.iter().filter(|(_, token)| manages(by, token));
+        own.map(|(key, token)| self.shown_token(by, key, token, &roster)).collect()
+    }
+
+    fn shown_token(&self, by: &Principal, key: &str, token: &Token, roster: &Roster) -> Result<TokenInfo> {
+        let (role, scope) = roster.token_rights(key).unwrap_or_default();
+        Ok(TokenInfo {
+            name: token.name.clone(),
+            read_only: token.read_only,
+            user: token.user.as_ref().and_then(|(key, _)| Some(roster.users.get(key)?.name.clone())),
+            created: Timestamp::from_secs(token.created),
+            expires: token.expires.map(Timestamp::from_secs),
+            last_used: self.local.accounts().usage.last(token).map(Timestamp::from_secs),
+            role,
+            folder: scope.map(|scope| self.shown_folder(by, scope.folder)).transpose()?,
+            append_only: scope.is_some_and(|scope| scope.is_append_only),
+            by: roster.rights.grants.get(key).and_then(|grant| grant.author.shown()),
+            token: None,
+        })
+    }
+
+    /// A token's folder; of one in somebody else's private folder, only the top level.
+    fn shown_folder(&self, by: &Principal, id: Id) -> Result<String> {
+        Ok(match self.local.tree().trail(id)?.filter(|trail| trail.area() == ROOT) {
+            Some(trail) if by.sees(trail.access()) || trail.above.len() < 2 => trail.path(),
+            Some(trail) => format!("{}/…", trail.above[1].name),
+            None => String::new(),
+        })
+    }
+
+    /// A token of a user ends with any change to that user, and may do no more than they may.
+    pub async fn add_token(&self, by: &Principal, new: NewToken) -> Result<TokenInfo> {
+        self.local.check_writable()?;
+        if new.life.is_some_and(|life| life.as_secs() == 0 || life > MAX_LIFE) {
+            return Err(Error::invalid(
+                "a token must be valid for between a second and ten years, or have no limit",
+            ));
+        }
+        let name = login::name(&new.name)?;
+        let roster = self.local.accounts().roster()?;
+        let owner = new.user.as_deref().map(fold).or_else(|| by.author.user.clone());
+        if owner.is_none() || owner != by.author.user {
+            by.check_admin("create tokens for others")?;
+        }
+        if !by.is_admin() && roster.tokens.values().filter(|token| manages(by, token)).count() >= MAX_OWN {
+            return Err(Error::too_large(format!(
+                "a member can have at most {MAX_OWN} tokens: revoke one first"
+            )));
+        }
+        let user = owner.as_ref().map(|key| roster.user(key)).transpose()?;
+        let scope = Box::pin(self.scope(by, &new, owner.clone().map_or(Viewer::Other, Viewer::User))).await?;
+
+        let word = tokens::generate()?;
+        let now = Timestamp::now();
+        let hash = tokens::hash(&word);
+        let token = Token {
+            name: name.clone(),
+            read_only: new.read_only || user.is_some_and(|user| user.read_only),
+            secret: super::fingerprint(&hash),
+            user: owner.zip(user.map(|user| user.generation)),
+            created: now.secs,
+            expires: new.life.map(|life| now.plus(life).secs),
+            last_used: None,
+        };
+        let (key, grant) = (fold(&name), Grant { scope, author: by.author.clone() });
+        let change = if scope.is_some() || self.local.has_roles() {
+            RosterChange::GrantToken { key: key.clone(), token: token.clone(), grant }
+        } else {
+            RosterChange::AddToken { key: key.clone(), token: token.clone() }
+        };
+        self.secrets.add_secret(hash, |_| change).await?;
+        log::info!(target: "accounts", "token {name:?} was added");
+        let shown = self.shown_token(by, &key, &token, &*self.local.accounts().roster()?)?;
+        let user = shown.user.as_ref().map(|user| format!(" for {user:?}")).unwrap_or_default();
+        self.audit(by, &format!("created the token {name:?}{user}")).await;
+        Ok(TokenInfo { token: Some(word), ..shown })
+    }
+
+    /// The scope of a new token that will have the permissions of `viewer`.
+    async fn scope(&self, by: &Principal, new: &NewToken, viewer: Viewer) -> Result<Option<TokenScope>> {
+        let Some(path) = new.folder.as_ref().filter(|path| !path.0.is_empty()) else {
+            if new.append_only || new.folder.is_some() {
+                return Err(Error::invalid(
+                    "this token needs a folder below the top one: name it with --folder",
+                ));
+            }
+            return Ok(None);
+        };
+        let files = self.files.view(by.clone());
+        files.prepare().await?;
+        self.local.consensus().check_version(version::ROLES)?;
+        files.make_folders(path, FolderForm::default()).await?;
+        let folder = files.get(path)?;
+        if !viewer.sees(folder.access()) {
+            return Err(Error::invalid(format!(
+                "the token could not see {:?}: name a user who may with --user",
+                folder.path()
+            )));
+        }
+        Ok(Some(TokenScope { folder: folder.node.id, is_append_only: new.append_only }))
+    }
+
+    pub async fn remove_token(&self, by: &Principal, name: &str) -> Result<()> {
+        self.local.check_writable()?;
+        let key = fold(name);
+        if !self.local.accounts().roster()?.tokens.get(&key).is_some_and(|token| manages(by, token)) {
+            by.check_admin("revoke a token that is not your own")?;
+        }
+        self.secrets.change_roster(RosterChange::RemoveToken { key }).await?;
+        log::info!(target: "accounts", "token {name:?} was removed");
+        self.audit(by, &format!("revoked the token {name:?}")).await;
+        Ok(())
+    }
+}

@@ -1,0 +1,44 @@
+//! The record of who did what.
+
+use crate::local::LocalPeer;
+use crate::Principal;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_base::types::AuditRecord;
+use pinfold_state::audit_log::{self, Append, MAX_TEXT};
+use pinfold_state::codec::cut;
+use pinfold_state::{version, Command};
+use std::time::Duration;
+
+/// How long an answer waits for its record to commit.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+pub struct AuditLog<'p>(pub(crate) &'p LocalPeer);
+
+impl AuditLog<'_> {
+    /// Records an action. It has happened whether or not that works, so a failure goes to this board's log instead.
+    pub async fn record(&self, by: &Principal, action: &str) {
+        if !self.0.has_roles() {
+            return;
+        }
+        let record = AuditRecord {
+            time: Timestamp::now().secs,
+            user: cut(&by.author.name, MAX_TEXT).to_owned(),
+            address: by.address.map(|address| address.to_canonical().to_string()).unwrap_or_default(),
+            action: cut(action, MAX_TEXT).to_owned(),
+        };
+        let proposal = Box::pin(self.0.consensus.propose(Command::Audit(Append(record.clone()))));
+        if let Err(error) = runtime::timeout(PATIENCE, "a majority", proposal).await {
+            log::warn!(target: "accounts", "the audit log may lack {record:?}: {error}");
+        }
+    }
+
+    /// Newest first.
+    pub async fn newest(&self, by: &Principal, limit: usize) -> Result<Vec<AuditRecord>> {
+        by.check_admin("read the audit log")?;
+        self.0.consensus.check_version(version::ROLES)?;
+        let state = self.0.state.clone();
+        runtime::unblock(move || audit_log::newest(&*state, limit)).await
+    }
+}

@@ -1,0 +1,129 @@
+//! The only ways for an API to blocks: by an entry that the caller has found, or by CIDs that are checked here.
+
+use super::access::cids_in;
+use super::Files;
+use cid::Cid;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_ipfs::unixfs::BlockGetter;
+use pinfold_ipfs::Ipfs;
+use pinfold_raft::journal::{Behind, Place, KEPT};
+use pinfold_state::tree::{Id, Lookup as _, Node, Viewer, REMOVED, ROOT};
+use pinfold_state::Event;
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+
+/// The files inside uploaded folders that are restricted or removed. They have no pins of their own, so the state cannot find
+/// them by their CIDs. It is built when someone who may not see everything asks for a CID that is not pinned.
+#[derive(Default)]
+pub(super) struct BundledFiles {
+    /// The position in the log at which it was last found current.
+    checked: Option<Place>,
+    /// The folders that it was built from, with their bytes and files.
+    folders: Vec<(Id, u64, u64)>,
+    hasher: RandomState,
+    /// By the hash of their content, sorted.
+    entries: Vec<(u64, Id)>,
+}
+
+fn has_content(node: &Node, cid: &Cid) -> bool {
+    node.cid().is_some_and(|own| own.hash() == cid.hash())
+}
+
+impl Files {
+    /// Reads the content of an entry, and of those below it.
+    pub fn reader(&self, _found: &Node) -> Result<Arc<dyn BlockGetter>> {
+        self.service.local.ipfs().block_reader(true)
+    }
+
+    /// The IPFS node, for a request that names content only in these texts.
+    pub async fn ipfs_for(&self, texts: &[String]) -> Result<Arc<dyn Ipfs>> {
+        self.principal.check_unlimited()?;
+        for cid in texts.iter().flat_map(|text| cids_in(text)).collect::<Vec<_>>() {
+            self.check_content(cid).await?;
+        }
+        Ok(self.service.local.ipfs().clone())
+    }
+
+    /// Refuses the CID of something that the viewer may not see, also where that is inside an uploaded folder.
+    pub(super) async fn check_content(&self, cid: Cid) -> Result<()> {
+        self.check_cid(&cid)?;
+        if self.principal.viewer == Viewer::Board || self.service.local.find(&cid)?.is_some() {
+            return Ok(());
+        }
+        let files = self.clone();
+        runtime::unblock(move || files.check_bundled(&cid)).await
+    }
+
+    /// Refuses the CID of something inside an uploaded folder, unless the viewer can see that content somewhere. Blocks.
+    pub(super) fn check_bundled(&self, cid: &Cid) -> Result<()> {
+        if self.principal.viewer == Viewer::Board {
+            return Ok(());
+        }
+        let mut is_hidden = false;
+        for id in self.bundled_with(cid)? {
+            let Some(trail) = self.tree.trail(id)?.filter(|trail| has_content(&trail.node, cid)) else {
+                continue;
+            };
+            if self.principal.sees(self.tree.access(&trail)?.as_ref()) {
+                return Ok(());
+            }
+            is_hidden = true;
+        }
+        if !is_hidden || self.service.local.find(cid)?.is_some_and(|pin| self.shows(&pin)) {
+            return Ok(());
+        }
+        for found in self.tree.walk(ROOT).only(|node| self.principal.sees(node.access())) {
+            if has_content(&found?.1, cid) {
+                return Ok(());
+            }
+        }
+        Err(Error::forbidden(format!("{cid} belongs to a private folder: ask its owner for a link")))
+    }
+
+    /// The [`BundledFiles`] that may have this content. Blocks.
+    fn bundled_with(&self, cid: &Cid) -> Result<Vec<Id>> {
+        let mut index = self.service.bundled.lock();
+        let journal = self.service.local.consensus().journal();
+        let now = Place::end_of(self.tree.0.applied().index);
+        let has_no_file =
+            |changes: Vec<(Place, Event)>| changes.iter().all(|(_, event)| event.pin().is_some());
+        let is_current = match index.checked.map(|place| journal.behind(place, KEPT)) {
+            Some(Behind::Changes(changes)) => has_no_file(changes),
+            Some(Behind::Unknown(_)) | None => false,
+        };
+        if !is_current {
+            self.refresh(&mut index)?;
+        }
+        index.checked = Some(now);
+        let hash = index.hasher.hash_one(cid.hash().digest());
+        let from = &index.entries[index.entries.partition_point(|(known, _)| *known < hash)..];
+        Ok(from.iter().take_while(|(known, _)| *known == hash).map(|(_, id)| *id).collect())
+    }
+
+    fn refresh(&self, index: &mut BundledFiles) -> Result<()> {
+        let mut folders = Vec::new();
+        for top in self.tree.list(ROOT).map(|top| top.map(|(_, top)| top)).chain([self.tree.area(REMOVED)]) {
+            let top = top?;
+            folders.extend(
+                (top.access().is_some() || top.id == REMOVED).then(|| (top.id, top.size, top.files())),
+            );
+        }
+        if folders == index.folders {
+            return Ok(());
+        }
+        let mut entries = Vec::new();
+        for (folder, ..) in &folders {
+            for found in self.tree.walk(*folder) {
+                let (_, node) = found?;
+                // Empty files and folders are everybody's.
+                let cid = node.cid().filter(|_| node.is_bundled() && node.size > 0);
+                entries.extend(cid.map(|cid| (index.hasher.hash_one(cid.hash().digest()), node.id)));
+            }
+        }
+        entries.sort_unstable();
+        entries.shrink_to_fit();
+        (index.folders, index.entries) = (folders, entries);
+        Ok(())
+    }
+}

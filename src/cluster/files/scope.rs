@@ -1,0 +1,78 @@
+//! What a token for one folder sees: that folder, and the folders above it as if nothing else were in them.
+
+use super::Files;
+use pinfold_base::error::Result;
+use pinfold_base::input::path::{TreePath, MAX_DEPTH};
+use pinfold_state::tree::{Body, FileEvent, Id, Lookup as _, Node, Trail, ROOT};
+
+/// The way from the top folder to a token's own. The default hides nothing.
+#[derive(Clone, Default)]
+pub(super) struct Window {
+    above: Vec<Id>,
+    folder: Option<Id>,
+    size: u64,
+    files: u64,
+}
+
+impl Window {
+    /// Whether a node shows, provided that its folder does.
+    pub(super) fn shows(&self, node: &Node) -> bool {
+        !self.above.contains(&node.folder) || self.folder == Some(node.id) || self.above.contains(&node.id)
+    }
+
+    /// A node without what would tell of the rest of a folder on the way.
+    pub(super) fn masked(&self, mut node: Node) -> Node {
+        if self.above.contains(&node.id) {
+            let entry = &mut *node.entry;
+            (entry.content, entry.keeper, entry.size) = (None, None, self.size);
+            entry.properties.clear();
+            if let Body::Folder(folder) = &mut entry.body {
+                folder.files = self.files;
+            }
+        }
+        node
+    }
+}
+
+impl Files {
+    /// The folder of a token, unless it is removed or cannot be read.
+    fn scope_folder(&self) -> Option<Trail> {
+        self.tree.trail(self.principal.scope?.folder).ok()?.filter(|trail| trail.area() == ROOT)
+    }
+
+    pub(super) fn window(&self) -> Window {
+        match self.scope_folder() {
+            Some(Trail { above, node }) => Window {
+                above: above.iter().map(|folder| folder.id).collect(),
+                folder: Some(node.id),
+                size: node.size,
+                files: node.files(),
+            },
+            None if self.principal.scope.is_some() => Window { above: vec![ROOT], ..Window::default() },
+            None => Window::default(),
+        }
+    }
+
+    /// Whether an entry is the token's folder, is in it, or was removed from it.
+    pub(super) fn is_in_scope(&self, mut id: Id) -> Result<bool> {
+        let Some(scope) = self.principal.scope else { return Ok(true) };
+        for _ in 0..MAX_DEPTH {
+            let Some(trail) = self.tree.trail(id)? else { break };
+            if trail.area() == ROOT {
+                return Ok(trail.nodes().any(|node| node.id == scope.folder));
+            }
+            let Some(origin) = trail.top().and_then(|top| top.origin.as_ref()) else { break };
+            id = origin.folder;
+        }
+        Ok(false)
+    }
+
+    /// Whether the caller may hear of a change.
+    pub fn hears(&self, event: &FileEvent) -> bool {
+        let is_within = |folder: Trail| {
+            Some(TreePath::parse(&event.path).ok()?.is_within(&TreePath::parse(&folder.path()).ok()?))
+        };
+        self.principal.sees(event.access.as_ref())
+            && (self.principal.scope.is_none() || self.scope_folder().and_then(is_within) == Some(true))
+    }
+}

@@ -1,0 +1,122 @@
+//! What the visitor of a link gets: something to look at, or a place to upload to.
+
+use super::{FileService, Files, Taken, Target};
+use crate::Principal;
+use bytes::Bytes;
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use pinfold_base::error::{Error, Kind, Result};
+use pinfold_base::input::path::{Name, TreePath};
+use pinfold_base::types::Role;
+use pinfold_ipfs::unixfs::{Attributes, BlockGetter, ImportWish};
+use pinfold_state::roster::TokenScope;
+use pinfold_state::tree::{Body, Id, Lookup as _, Node, Op, Trail};
+use pinfold_state::ShareLink;
+use std::sync::Arc;
+
+/// What the smallest upload takes of the allowance, so that empty files cannot fill the disk either; bytes.
+const LEAST_CHARGE: u64 = 4_096;
+/// How much an upload takes of it at a time; bytes.
+const INSTALMENT: u64 = 16 << 20;
+
+pub enum Visit {
+    Look(Shown),
+    Upload(DropBox),
+    /// A path in the content of a pin, and the blocks for it.
+    Pinned(ShareLink, Arc<dyn BlockGetter>),
+}
+
+/// What a link shows.
+pub struct Shown {
+    /// For listing what is below `top`.
+    pub files: Files,
+    top: Trail,
+}
+
+/// The folder behind an upload link. Its visitors learn nothing of what is in it.
+pub struct DropBox {
+    files: Files,
+    link: Id,
+    folder: Id,
+    pub name: String,
+    /// Bytes that it still accepts.
+    pub left: u64,
+}
+
+impl FileService {
+    /// `None` unless the link is open.
+    pub fn visit(self: &Arc<Self>, link: Id) -> Result<Option<Visit>> {
+        if let Some(pinned) = self.linked(link)? {
+            return Ok(Some(Visit::Pinned(pinned, self.local.ipfs().block_reader(true)?)));
+        }
+        let files = self.view(Principal::stranger());
+        let (Some(top), Some(node)) = (files.linked(link)?, files.tree.node(link)?) else { return Ok(None) };
+        let (Some(left), Body::Pointer(author)) =
+            (node.terms.link.as_ref().and_then(|terms| terms.upload), &node.body)
+        else {
+            return Ok(Some(Visit::Look(Shown { files, top })));
+        };
+        let folder = top.node.id;
+        let scope = Some(TokenScope { folder, is_append_only: true });
+        let files = self.view(Principal { role: Role::Member, scope, ..Principal::admin(author.clone()) });
+        Ok(Some(Visit::Upload(DropBox { files, link, folder, name: top.node.name.clone(), left })))
+    }
+}
+
+impl Shown {
+    pub fn name(&self) -> &str {
+        &self.top.node.name
+    }
+
+    pub fn find(&self, path: &TreePath) -> Result<Option<Node>> {
+        Ok(self.files.tree.descend(self.top.clone(), path)?.map(|trail| trail.node))
+    }
+}
+
+impl DropBox {
+    /// Takes the next instalment off the allowance, and returns the sum so far. Bytes are paid for before they are stored,
+    /// because an upload that breaks off takes room too, until the next garbage collection.
+    async fn pay(&self, paid: u64, total: u64) -> Result<u64> {
+        let next = INSTALMENT.min(total - paid);
+        self.files.commit(vec![Op::Spend(self.link, next)]).await.map(|()| paid + next)
+    }
+
+    /// Adds a file of at most `length` bytes. If its name is taken, it gets a number.
+    pub async fn put(&self, name: Name, length: u64, content: BoxStream<'_, Result<Bytes>>) -> Result<()> {
+        let too_large = || Error::too_large("there is no room for this file: ask whoever gave you the link");
+        let charge = length.max(LEAST_CHARGE);
+        if charge > self.left {
+            return Err(too_large());
+        }
+        let target = Target { folder: self.folder, name: Some(name), taken: Taken::KeepBoth, merge: false };
+        let write = async {
+            self.files.prepare().await?;
+            self.files.room(&target)?.take(length)?;
+            let paid = self.pay(0, charge).await?;
+            let content =
+                stream::try_unfold((content, 0, paid), |(mut content, seen, mut paid)| async move {
+                    let Some(data) = content.try_next().await? else { return Ok(None) };
+                    let seen = seen + data.len() as u64;
+                    if seen > length {
+                        return Err(too_large());
+                    }
+                    while paid < seen {
+                        paid = self.pay(paid, charge).await?;
+                    }
+                    Ok(Some((data, (content, seen, paid))))
+                });
+            // It is refused if the link has been revoked meanwhile.
+            let condition = Some(Op::Spend(self.link, 0));
+            self.files
+                .write_if(condition, &target, ImportWish::default(), Attributes::default(), content.boxed())
+                .await
+        };
+        // These messages name folders.
+        Box::pin(write).await.map(drop).map_err(|error| match error.kind() {
+            Kind::TooLarge => too_large(),
+            Kind::Forbidden | Kind::Conflict => {
+                Error::forbidden("the link does not accept this file: ask for a new one")
+            }
+            _ => error,
+        })
+    }
+}

@@ -1,0 +1,97 @@
+//! On whose behalf a service acts. Access control makes one for each request, and the services judge by it.
+
+use pinfold_base::error::{Error, Result};
+use pinfold_base::types::{Access, Right, Role};
+use pinfold_state::roster::{Author, TokenScope};
+use pinfold_state::tree::Viewer;
+use std::net::IpAddr;
+
+#[derive(Clone, Debug, PartialEq)]
+pub struct Principal {
+    /// Whose permissions for folders apply.
+    pub viewer: Viewer,
+    pub role: Role,
+    pub scope: Option<TokenScope>,
+    pub author: Author,
+    pub address: Option<IpAddr>,
+}
+
+impl Principal {
+    /// The peer itself, or a program on its board.
+    pub fn board() -> Principal {
+        Principal::admin(Viewer::Board)
+    }
+
+    /// Someone who has not been let in, or has only a link.
+    pub fn stranger() -> Principal {
+        Principal { role: Role::Guest, ..Principal::admin(Viewer::Other) }
+    }
+
+    pub fn admin(viewer: Viewer) -> Principal {
+        Principal { viewer, role: Role::Admin, scope: None, author: Author::default(), address: None }
+    }
+
+    pub fn is_admin(&self) -> bool {
+        self.role == Role::Admin && self.scope.is_none()
+    }
+
+    /// Whether they reach content only by its path, and see nothing of pins and boards.
+    pub fn is_limited(&self) -> bool {
+        self.role.is_limited() || self.scope.is_some()
+    }
+
+    pub fn is_append_only(&self) -> bool {
+        self.scope.is_some_and(|scope| scope.is_append_only)
+    }
+
+    /// Refuses those who see nothing of pins and boards.
+    pub fn check_unlimited(&self) -> Result<()> {
+        self.check_unscoped("do this")?;
+        if !self.is_limited() {
+            return Ok(());
+        }
+        Err(Error::forbidden(format!(
+            "a {} may only use files, by their paths: ask an admin",
+            self.role.name()
+        )))
+    }
+
+    /// `action` completes "only an admin may".
+    pub fn check_admin(&self, action: &str) -> Result<()> {
+        if self.is_admin() {
+            return Ok(());
+        }
+        self.check_unscoped(action)?;
+        Err(Error::forbidden(format!("only an admin may {action}: ask one")))
+    }
+
+    /// `action` completes "a token may not".
+    pub fn check_unscoped(&self, action: &str) -> Result<()> {
+        if self.scope.is_none() {
+            return Ok(());
+        }
+        Err(Error::forbidden(format!("a token for one folder may not {action}: use a password")))
+    }
+
+    /// Whether they decide about a folder with these permissions. Those of a removed user are left to the admins in person.
+    pub fn owns(&self, access: Option<&Access>) -> bool {
+        let is_person = self.author.user.is_some() && self.author.token.is_none();
+        self.viewer.owns(access) || self.is_admin() && is_person && access.is_some_and(Access::is_ownerless)
+    }
+
+    /// What their role and these permissions allow, within their scope.
+    pub fn right(&self, access: Option<&Access>) -> Right {
+        let granted = if self.owns(access) { Right::Write } else { self.viewer.right(access) };
+        granted.min(if self.role.writes() { Right::Write } else { Right::Read })
+    }
+
+    pub fn sees(&self, access: Option<&Access>) -> bool {
+        self.right(access) >= Right::Read
+    }
+
+    /// Whether a folder with these permissions is their own, or they are an admin who may change it.
+    pub(crate) fn manages(&self, access: Option<&Access>) -> bool {
+        let is_own = access.is_some() && self.owns(access) && self.scope.is_none();
+        self.right(access) == Right::Write && (self.is_admin() || is_own)
+    }
+}

@@ -1,0 +1,52 @@
+//! What the removal of a user does to the tree. It happens in the same log entry, so that the next user of that name inherits
+//! nothing.
+
+use super::{rows, Body, Entry, Lookup as _, Viewer, LINKED, REMOVED, ROOT};
+use crate::draft::Draft;
+use crate::store::Table;
+use crate::Command;
+use pinfold_base::error::Result;
+use pinfold_base::types::Access;
+
+/// Ends a user's links and rights, and leaves their folders to the admins.
+pub(crate) fn forget_user(draft: &mut Draft, user: &str) -> Result<()> {
+    for area in [ROOT, REMOVED, LINKED] {
+        let mut after = Vec::new();
+        loop {
+            let page = draft.children(area, &after, Command::MAX_BATCH)?;
+            let Some(last) = page.last() else { break };
+            after.clone_from(&last.key);
+            for node in page {
+                let entry = without(user, (*node.entry).clone(), area == LINKED);
+                if entry != *node.entry {
+                    draft.put(Table::Meta, rows::entry(area, &node.key), Some(entry.encode()))?;
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+fn without(user: &str, mut entry: Entry, is_link: bool) -> Entry {
+    if is_link && is_link_of(user, &entry) {
+        entry.expires = Some(0);
+    }
+    let own = if let Body::Folder(folder) = &mut entry.body { folder.access.as_mut() } else { None };
+    for access in own.into_iter().chain(entry.origin.as_mut().and_then(|origin| origin.access.as_mut())) {
+        access.users.remove(user);
+        if access.owner.as_deref() == Some(user) {
+            access.owner = Some(Access::NOBODY.to_owned());
+        }
+    }
+    entry
+}
+
+/// A link of an earlier release that does not name its author counts as that of its folder's owner.
+fn is_link_of(user: &str, link: &Entry) -> bool {
+    let owner = link.origin.as_ref().and_then(|origin| origin.access.as_ref()?.owner.as_deref());
+    match (&link.terms.link, &link.body) {
+        (Some(terms), _) => terms.author.is_user(user),
+        (None, Body::Pointer(Viewer::User(author))) => author == user,
+        (None, _) => owner == Some(user),
+    }
+}

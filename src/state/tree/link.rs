@@ -1,0 +1,61 @@
+//! What a share link has besides its target: its author, a password, an allowance for uploads, and the entry that it follows.
+//!
+//! These types are their own encoding.
+
+use super::apply::{refuse, Editor};
+use super::{rows, Id, Lookup as _, Node, LINKED, ROOT};
+use crate::draft::Step;
+use crate::roster::Author;
+use pinfold_base::error::Error;
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkTerms {
+    pub author: Author,
+    /// The roster has the password. Until it does, nobody gets in.
+    pub has_password: bool,
+    /// Of an upload link, the bytes that it still accepts.
+    pub upload: Option<u64>,
+    pub follows: Option<LinkTarget>,
+}
+
+/// An entry wherever it is moved, and then the version that replaces it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkTarget {
+    pub line: Id,
+    pub id: Id,
+}
+
+impl Editor<'_> {
+    /// Points the links that have lost their entry to the version that has arrived.
+    pub(super) fn relink(&mut self, arrived: &Node) -> Step<()> {
+        // The first version of a new file has no links.
+        if arrived.line == arrived.id && arrived.version == 0 {
+            return Ok(());
+        }
+        for (key, _) in self.draft.rows(&rows::links(arrived.line), b"", usize::MAX)? {
+            let mut link = self.indexed(rows::split_id(&key)?.0)?.node;
+            let Some(target) = link.entry.terms.link.as_mut().and_then(|terms| terms.follows.as_mut()) else {
+                continue;
+            };
+            if self.draft.trail(target.id)?.is_none_or(|trail| trail.area() != ROOT) {
+                target.id = arrived.id;
+                self.write(&link)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Takes bytes off the allowance of an upload link.
+    pub(super) fn spend(&mut self, id: Id, bytes: u64) -> Step<()> {
+        let Some(mut link) = self.draft.node(id)?.filter(|link| link.folder == LINKED) else {
+            return refuse(Error::not_found("the link has just been revoked: ask for a new one"));
+        };
+        let terms = link.entry.terms.link.get_or_insert_default();
+        terms.upload = terms.upload.and_then(|left| left.checked_sub(bytes));
+        if terms.upload.is_none() {
+            return refuse(Error::too_large("the link does not accept this much: ask for a new one"));
+        }
+        Ok(self.write(&link)?)
+    }
+}

@@ -1,0 +1,59 @@
+//! What changes of the tree do to the public marks of entries, from cluster version 11 on.
+
+use super::apply::Editor;
+use super::{Id, Lookup as _, Node, Trail, Viewer, ROOT};
+use crate::public::Publicity;
+use crate::Event;
+use pinfold_base::error::Result;
+
+impl Editor<'_> {
+    /// Ends the marks on an entry and below it. Returns whether it had one itself.
+    pub(super) fn unmark(&mut self, node: &Node) -> Result<bool> {
+        let mut publicity = Publicity::load(self.draft)?;
+        if publicity.entries.is_empty() || !self.draft.has_roles()? {
+            return Ok(false);
+        }
+        let count = publicity.entries.len();
+        let was_marked = publicity.entries.remove(&node.id);
+        if node.is_folder() {
+            for id in publicity.entries.clone() {
+                if self
+                    .draft
+                    .trail(id)?
+                    .is_some_and(|marked| marked.above.iter().any(|above| above.id == node.id))
+                {
+                    publicity.entries.remove(&id);
+                }
+            }
+        }
+        if publicity.entries.len() < count {
+            self.store_marks(&publicity)?;
+        }
+        Ok(was_marked)
+    }
+
+    /// Ends the marks of an entry that is about to be moved into a private folder from outside.
+    pub(super) fn unmark_if_hidden(&mut self, moved: &Trail, folder: Id) -> Result<()> {
+        let to = self.draft.trail(folder)?.filter(|to| to.area() == ROOT && !Viewer::Other.sees(to.access()));
+        let top = |trail: &Trail| trail.top().map(|top| top.id);
+        if to.is_some_and(|to| top(&to) != top(moved)) {
+            self.unmark(&moved.node)?;
+        }
+        Ok(())
+    }
+
+    /// Marks the version that replaces a marked one.
+    pub(super) fn inherit_mark(&mut self, arrived: &Node) -> Result<()> {
+        if !self.marked_lines.remove(&arrived.line) {
+            return Ok(());
+        }
+        let mut publicity = Publicity::load(self.draft)?;
+        publicity.entries.insert(arrived.id);
+        self.store_marks(&publicity)
+    }
+
+    fn store_marks(&mut self, publicity: &Publicity) -> Result<()> {
+        self.events.push(Event::TrustChanged);
+        publicity.store(self.draft)
+    }
+}

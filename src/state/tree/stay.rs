@@ -1,0 +1,50 @@
+//! How long something stays in Removed, and whose quota it counts towards there.
+//!
+//! The time is recorded when an entry is removed, so that a shorter setting affects only what is removed later.
+
+use super::apply::Editor;
+use super::{Id, Lookup as _, Trail};
+use crate::draft::Step;
+use serde::{Deserialize, Serialize};
+
+/// The terms of an entry that is directly in Removed. This type is its own encoding.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stay {
+    /// Seconds, as set where it was; `None` is the cluster's default.
+    pub keep: Option<u64>,
+    /// An append-only token removed it, so it stays for the full time.
+    pub is_protected: bool,
+    /// The top-level folder that it counts towards, and with how many bytes.
+    pub charge: Option<(Id, u64)>,
+}
+
+impl Stay {
+    pub(super) fn of(trail: &Trail, is_protected: bool) -> Stay {
+        let charge = trail.above.get(1).filter(|_| is_protected).map(|top| (top.id, trail.node.size));
+        Stay { keep: trail.keep(), is_protected, charge }
+    }
+}
+
+impl Editor<'_> {
+    /// Counts an entry that has come to Removed, or left it, in the history of its folder.
+    pub(super) fn charge(&mut self, stay: Stay, has_come: bool) -> Step<()> {
+        let Some((id, bytes)) = stay.charge else { return Ok(()) };
+        let Some(mut folder) = self.draft.node(id)? else { return Ok(()) };
+        self.sizes.entry(id).or_insert(folder.used());
+        let apply = if has_come { u64::saturating_add } else { u64::saturating_sub };
+        folder.entry.terms.history = apply(folder.terms.history, bytes);
+        Ok(self.write(&folder)?)
+    }
+
+    /// Tells the folders above an entry of a time that was set on it. An area tells itself.
+    pub(super) fn note_keep(&mut self, trail: &mut Trail, keep: Option<u64>) -> Step<()> {
+        if trail.above.is_empty() {
+            trail.node.entry.terms.longest_keep = trail.node.terms.longest_keep.max(keep);
+        }
+        for folder in &mut trail.above {
+            folder.entry.terms.longest_keep = folder.terms.longest_keep.max(keep);
+            self.write(folder)?;
+        }
+        Ok(())
+    }
+}
