@@ -239,7 +239,7 @@ impl Files {
         if pins.is_empty() || pins.iter().any(|pin| self.shows(pin)) {
             return Ok(());
         }
-        Err(Error::forbidden(format!("{cid} belongs to a private folder: ask its owner for a link")))
+        Err(private_content(cid))
     }
 
     /// Prepares a garbage collection. Returns whether the viewer may see the CIDs that it removes: nothing records whose they were.
@@ -259,4 +259,9 @@ pub(super) fn cids_in(text: &str) -> impl Iterator<Item = Cid> + '_ {
 /// Both versions of a CID, which lead to the same blocks.
 pub(super) fn forms_of(cid: &Cid) -> impl Iterator<Item = Cid> {
     Cid::new_v0(*cid.hash()).into_iter().chain([Cid::new_v1(cid.codec(), *cid.hash())])
+}
+
+/// The refusal of a CID that the caller may not read.
+pub(super) fn private_content(cid: &Cid) -> Error {
+    Error::forbidden(format!("{cid} belongs to a private folder: ask its owner for a link"))
 }

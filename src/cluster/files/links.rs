@@ -45,12 +45,11 @@ impl FileService {
 
     /// The hash of a link's password, if it has one.
     pub fn link_password(&self, id: Id) -> Result<Option<String>> {
-        let link = self.local.tree().node(id)?.filter(|node| node.folder == LINKED);
-        if !link.map_or(Ok(false), |link| {
-            Ok::<_, Error>(
-                link.terms.link.as_ref().is_some_and(|terms| terms.has_password) && self.is_open(&link)?,
-            )
-        })? {
+        let Some(link) = self.local.tree().node(id)?.filter(|node| node.folder == LINKED) else {
+            return Ok(None);
+        };
+        let has_password = link.terms.link.as_ref().is_some_and(|terms| terms.has_password);
+        if !has_password || !self.is_open(&link)? {
             return Ok(None);
         }
         self.local.accounts().link_password(id).map(Some)

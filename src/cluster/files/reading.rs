@@ -1,9 +1,9 @@
 //! The only ways for an API to blocks: by an entry that the caller has found, or by CIDs that are checked here.
 
-use super::access::cids_in;
+use super::access::{cids_in, private_content};
 use super::Files;
 use cid::Cid;
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::Ipfs;
@@ -78,7 +78,7 @@ impl Files {
                 return Ok(());
             }
         }
-        Err(Error::forbidden(format!("{cid} belongs to a private folder: ask its owner for a link")))
+        Err(private_content(cid))
     }
 
     /// The [`BundledFiles`] that may have this content. Blocks.
