@@ -77,10 +77,12 @@ impl Peer {
         peer
     }
 
-    /// Gives it ports that no other test has.
+    /// Gives it ports that no other test has. Those that pinfold chooses may go to another program while it is not running.
     pub fn take_free_ports(&self) {
         self.edit(|config| {
-            config["ipfs_connector"]["embedded"]["listen_multiaddress"] = Value::from("/ip4/127.0.0.1/tcp/0");
+            if let Some(node) = config["ipfs_connector"].get_mut("embedded") {
+                node["listen_multiaddress"] = Value::from("/ip4/127.0.0.1/tcp/0");
+            }
             let at = |port: u16| Value::from(format!("/ip4/127.0.0.1/tcp/{port}"));
             config["cluster"]["listen_multiaddress"] = at(free_port());
             config["api"]["restapi"]["http_listen_multiaddress"] = at(free_port());

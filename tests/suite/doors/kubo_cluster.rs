@@ -327,6 +327,7 @@ fn the_programs_of_ipfs_cluster_run_by_their_names() {
     let connector = &written["ipfs_connector"];
     assert!(connector["embedded"].is_null(), "{connector}");
     assert_eq!(connector["ipfshttp"]["node_multiaddress"], "/ip4/127.0.0.1/tcp/5001");
+    peer.take_free_ports();
     peer.edit(|config| {
         config["ipfs_connector"]["ipfshttp"]["node_multiaddress"] = kubo.api.to_string().into();
     });
@@ -464,6 +465,7 @@ fn advice_and_old_command_lines_are_about_the_program_and_the_folder_that_were_n
 
     // As 0.3 was started: by its name alone, with or without the daemon's flags.
     let mut peer = Peer::fresh(folder.clone());
+    peer.take_free_ports();
     peer.edit(|config| config["cluster"]["mdns_interval"] = "0s".into());
     for words in [&[][..], &["--leave"]] {
         peer.start_as(&service, words);

@@ -77,6 +77,7 @@ fn an_invitation_is_good_for_those_who_were_meant_and_says_who_came() {
         (new != old && secret(&attic) == new).then_some(()).ok_or(new)
     });
     assert!(attic.stop().0.success());
+    attic.take_free_ports();
     attic.start(&["join", &token]);
     attic.wait_members(2);
     let short = invite(host, &["--for", "1s"]);

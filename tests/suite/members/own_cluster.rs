@@ -12,8 +12,8 @@ use support::wait_for;
 /// A peer that has founded a cluster of its own, stopped again.
 fn alone(cluster: &Cluster, pins: u64) -> Peer {
     let mut peer = Peer::fresh(cluster.path("alone"));
-    // It stops and comes back, while other tests look for free ports.
     ok(peer.ctl(&["init", "--loopback", "--randomports"]));
+    peer.take_free_ports();
     peer.start(&["up", "--loopback"]);
     for n in 0..pins {
         peer.json("POST", &format!("/pins/{}", cid_of(n)));

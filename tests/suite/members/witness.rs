@@ -427,11 +427,7 @@ fn a_cluster_with_an_older_peer_refuses_a_witness_and_names_that_peer() {
     init.env("CLUSTER_SECRET", SECRET).env("CLUSTER_PEERNAME", "oldie");
     ok(init.args(["-c", a.to_str().expect("UTF-8"), "init", "--randomports"]).output().expect("init starts"));
     let mut elder = Peer::fresh(a);
-    elder.edit(|config| {
-        let at = format!("/ip4/127.0.0.1/tcp/{}", support::cluster::free_port());
-        config["cluster"]["listen_multiaddress"] = at.into();
-        config["ipfs_connector"]["embedded"]["listen_multiaddress"] = "/ip4/127.0.0.1/tcp/0".into();
-    });
+    elder.take_free_ports();
     elder.start_as(&old, &["daemon"]);
     let mut new = Peer::init(b, "new", SECRET);
     new.start(&["daemon", "--bootstrap", &elder.address()]);
