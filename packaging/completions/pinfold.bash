@@ -14,12 +14,12 @@ _pinfold_at() {
     'up')
         flags='--ipfs --swarm-key --witness --loopback --public --stats --upgrade -u --insecure-no-secret --config -c --loglevel -l --debug -d --help -h' ;;
     'join')
-        flags='--ipfs --swarm-key --witness --once --force -f --stats --config -c --loglevel -l --debug -d --help -h' ;;
+        flags='--ipfs --swarm-key --witness --closed --once --force -f --stats --config -c --loglevel -l --debug -d --help -h' ;;
     'invite')
         arguments='words ls rm'
-        flags='--boards -n --for --witness --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
+        flags='--boards -n --for --witness --closed --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'open')
-        flags='--user --password-stdin --new-authority --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
+        flags='--user --password-stdin --name --new-authority --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'close')
         flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'public')
@@ -470,6 +470,7 @@ _pinfold_value() {
     'invite:n' | \
     'invite:for' | \
     'open:user' | \
+    'open:name' | \
     'doctor:host' | \
     'doctor:l' | \
     'doctor:timeout' | \

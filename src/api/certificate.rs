@@ -89,10 +89,10 @@ impl BoardCertificate {
         }
         let authority = self.cluster.accounts().authority().await?;
         let (file, label, ipv6) = (self.file.clone(), self.label.clone(), self.ipv6.load(Ordering::Relaxed));
-        let known = current.clone();
+        let (known, shared) = (current.clone(), self.cluster.naming().host_name());
         let checked = runtime::unblock(move || {
             let old = known.as_ref().map(|served| &served.issued);
-            let Some(new) = authority.renew(old, &names(label, ipv6), Timestamp::now())? else {
+            let Some(new) = authority.renew(old, &names(label, shared, ipv6), Timestamp::now())? else {
                 return Ok(known);
             };
             log::info!(target: "accounts", "this board has a new certificate");
@@ -122,13 +122,13 @@ impl Issuer for BoardCertificate {
     }
 }
 
-/// The names and addresses of this board that the authority may vouch for. A single other one would spoil the certificate.
-fn names(label: String, ipv6: bool) -> Vec<String> {
+/// The names and addresses of this board and its cluster that the authority may vouch for. A single other one would spoil the certificate.
+fn names(label: String, cluster: String, ipv6: bool) -> Vec<String> {
     let mut labels = vec![label, lan::host_label()];
     labels.dedup();
     let zones = LOCAL_ZONES.into_iter().filter(|zone| *zone != "localhost");
     let hosts = zones.flat_map(|zone| labels.iter().map(move |label| format!("{label}.{zone}")));
-    let hosts = hosts.chain([format!("{}.local", lan::alias(&lan::host_label()))]);
+    let hosts = hosts.chain([format!("{}.local", lan::alias(&lan::host_label())), cluster]);
     let addresses = lan::addresses().into_iter().filter(|ip| is_private(*ip) && (ip.is_ipv4() || ipv6));
     let here = ["localhost", "*.ipfs.localhost", "127.0.0.1", "::1"].map(String::from);
     hosts.chain(here).chain(addresses.take(MAX_ADDRESSES).map(|ip| ip.to_string())).collect()

@@ -16,8 +16,8 @@ use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::OpenListener;
 use pinfold_cluster::accounts::authority::Issued;
-use pinfold_cluster::Cluster;
-use pinfold_config::{host_port, Api, Config, Env, Folder, HttpListener, Listener, RestApiConfig};
+use pinfold_cluster::{Cluster, OpenPage, Page};
+use pinfold_config::{host_port, reach, Api, Config, Env, Folder, HttpListener, Listener, RestApiConfig};
 
 use pinfold_net::lan::{self, LocalName};
 use std::net::SocketAddr;
@@ -53,6 +53,7 @@ struct Open {
     issued_tls: bool,
     /// Lasts as long as the page is open.
     name: Option<LocalName>,
+    _page: Option<OpenPage>,
 }
 
 /// The peer that an API speaks for.
@@ -185,8 +186,15 @@ impl Listeners {
         let everywhere = server.local_addrs().into_iter().find(|at| is_announced && at.ip().is_unspecified());
         let name =
             everywhere.and_then(|at| LocalName::announce(&lan::label(&config.cluster.peername), at.port()));
+        let beyond =
+            everywhere.or_else(|| server.local_addrs().into_iter().find(|at| !at.ip().is_loopback()));
+        let page = beyond.filter(|_| matches!(http.api, Api::Rest(_)) && !config.consensus.witness);
+        let page = page.map(|listen| {
+            self.cluster.naming().open(Page { scheme: http.scheme(), listen, is_announced: name.is_some() })
+        });
         Ok(Open {
             listener: http.listener,
+            _page: page,
             server,
             scheme: http.scheme(),
             issued_tls: http.issued_tls(),
@@ -215,13 +223,23 @@ impl Listeners {
             let beyond: Vec<SocketAddr> =
                 server.local_addrs().into_iter().filter(|at| !at.ip().is_loopback()).collect();
             let port = beyond.first()?.port();
-            Some(OpenListener {
+            let mut shown = OpenListener {
                 section: listener.section.to_owned(),
+                by_cluster_name: None,
                 by_name: name.map(|local| format!("{scheme}://{}:{port}", local.name)),
                 by_address: beyond.iter().flat_map(concrete).map(|at| format!("{scheme}://{at}")).collect(),
-            })
+            };
+            if shown.is_page() {
+                shown.by_cluster_name = self.cluster.naming().url();
+            }
+            Some(shown)
         };
         all.iter().filter_map(shown).collect()
+    }
+
+    /// Whether other machines can reach the page with a login of the cluster.
+    pub(super) async fn is_page_open(&self) -> bool {
+        reach::is_page_open(&*self.config.lock().await)
     }
 
     /// The certificate from the cluster, if a listener shows it.

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`LocalPeer`] | this peer's parts and settings; local reads |
 //! | [`MetricsService`] | the members' last metrics |
+//! | [`NameService`] | this board's page, and its turn at answering the cluster's name |
 //! | `SecretService` | secrets on their way into the vaults |
 //! | [`PublicNetwork`] | this board's public node, and cached names |
 //! | [`PlacementService`] | failover, drain, rebalance, the guard and the scrub |
@@ -41,6 +42,7 @@ mod local;
 mod membership;
 mod metrics;
 pub mod monitor;
+mod naming;
 pub mod notices;
 mod pins;
 mod placement;
@@ -69,6 +71,7 @@ pub use membership::trust::{Introduction, JoinHandler, Welcome};
 pub use membership::witness::join as join_as_witness;
 pub use membership::{content_key, founding, MembershipService};
 pub use metrics::{Informer, Measure, MetricsService};
+pub use naming::{NameService, OpenPage, Page};
 pub use pinfold_raft::journal::Expired;
 pub use pins::holding::Holding;
 pub use pins::options::{Keep, PinOptions};
@@ -126,6 +129,7 @@ pub struct Cluster(Arc<Services>);
 struct Services {
     local: Arc<LocalPeer>,
     metrics: Arc<MetricsService>,
+    naming: Arc<NameService>,
     network: Arc<PublicNetwork>,
     placement: Arc<PlacementService>,
     #[cfg(test)]
@@ -145,6 +149,7 @@ impl Cluster {
     pub fn start(parts: Parts) -> Cluster {
         let local = LocalPeer::new(parts);
         let metrics = MetricsService::new(&local);
+        let naming = NameService::new(&local, &metrics);
         let secrets = SecretService::new(&local);
         let network = PublicNetwork::new(&local, &metrics);
         let placement = PlacementService::new(&local, &metrics);
@@ -152,12 +157,13 @@ impl Cluster {
         let files = FileService::new(&local, &metrics, &network, &placement, &pins);
         let accounts = AccountService::new(&local, &secrets, &files);
         let membership = MembershipService::new(&local, &metrics, &placement, &accounts);
-        let health = HealthService::new(&local, &metrics, &network, &placement, &pins, &files);
+        let health = HealthService::new(&local, &metrics, &network, &placement, &pins, &files, &naming);
         let publishing = PublishingService::new(&local, &metrics, &secrets, &network, &pins, &files, &health);
         let backups = BackupService::new(&local, &metrics, &secrets, &network, &placement, &pins, &files);
         let events = EventService::new(&local);
 
         local.start();
+        naming.start();
         network.start();
         pins.start();
         let tasks = [
@@ -174,6 +180,7 @@ impl Cluster {
         Cluster(Arc::new(Services {
             local,
             metrics,
+            naming,
             network,
             placement,
             #[cfg(test)]
@@ -205,6 +212,10 @@ impl Cluster {
 
     pub fn metrics(&self) -> &Arc<MetricsService> {
         &self.0.metrics
+    }
+
+    pub fn naming(&self) -> &Arc<NameService> {
+        &self.0.naming
     }
 
     pub fn network(&self) -> &Arc<PublicNetwork> {

@@ -305,6 +305,8 @@ section! {
         /// Let other machines in only with a user or token, and only over TLS, with a certificate from the cluster unless one
         /// is configured. Nothing changes for programs on this machine.
         open_to_users: bool = false, Optional;
+        /// Answer only private addresses and this board's own network. Set when an invitation opens the page.
+        local_network_only: bool = false, Optional;
         /// Require a user or token from everyone, also from programs on this machine.
         require_login: bool = false, Optional;
         /// Users of this section who may only read; those listed in api.restapi may only read on every API.

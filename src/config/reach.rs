@@ -77,6 +77,30 @@ pub fn open_to_users(config: &mut Config) {
         }
         set_open_to_users(listener, config, true);
     }
+    lift_local_limit(config);
+}
+
+/// Opens the page alone, to the cluster's users on the local network.
+pub fn open_page_locally(config: &mut Config) {
+    let Some(api) = &mut config.restapi else { return };
+    for address in &mut api.http_listen_multiaddress {
+        *address = moved(address, Ipv4Addr::UNSPECIFIED, Ipv6Addr::UNSPECIFIED);
+    }
+    (api.open_to_users, api.local_network_only) = (true, true);
+}
+
+/// Whether other machines can reach the page with a login of the cluster.
+pub fn is_page_open(config: &Config) -> bool {
+    config
+        .restapi
+        .as_ref()
+        .is_some_and(|api| api.open_to_users && api.http_listen_multiaddress.iter().any(is_beyond))
+}
+
+fn lift_local_limit(config: &mut Config) {
+    if let Some(api) = &mut config.restapi {
+        api.local_network_only = false;
+    }
 }
 
 /// Makes every listener that admits users listen on this machine only. What was changed, line by line.
@@ -86,6 +110,7 @@ pub fn close_to_users(config: &mut Config) -> Vec<String> {
         changes.extend(rebind(listener, config, is_beyond, Ipv4Addr::LOCALHOST, Ipv6Addr::LOCALHOST));
         changes.extend(set_open_to_users(listener, config, false));
     }
+    lift_local_limit(config);
     changes
 }
 

@@ -7,7 +7,7 @@
 //! ```
 //!
 //! The checksum is the beginning of SHA-256 over everything before it, and the length tells a paste that
-//! lost its end from one that was changed. Version 2 is an invitation, which ends; version 1 carries the cluster's secret
+//! lost its end from one that was changed. Versions 2 and 3 are invitations, which end; version 1 carries the cluster's secret
 //! itself, for clusters in which a board runs a release that knows no invitations. Neither may reach a log, so the `Debug`
 //! of both shows only the cluster's name.
 
@@ -32,6 +32,8 @@ const MAX_NAME: usize = 255;
 const SECRET: u8 = 1;
 /// Format of the body that has an invitation.
 const INVITATION: u8 = 2;
+/// The same body, in an invitation that also opens the page of the board that joins.
+const OPENS_PAGE: u8 = 3;
 /// Bytes before the body.
 const HEAD: usize = 3;
 /// Bytes after the body.
@@ -57,6 +59,8 @@ pub struct Invite {
     pub cluster_name: String,
     /// Where its peers are, each with `/p2p/<peer id>`.
     pub peers: Vec<Multiaddr>,
+    /// Whether the board that joins is to open its page. Only an invitation can say so.
+    pub opens_page: bool,
 }
 
 impl fmt::Debug for Invite {
@@ -122,7 +126,7 @@ impl Invite {
             Opener::Invitation { id, key } => {
                 let (id, key) = (*id, *key);
                 let body = InvitationBody { id, key, cluster_id, cluster_name, peers };
-                (INVITATION, postcard::to_stdvec(&body))
+                (if self.opens_page { OPENS_PAGE } else { INVITATION }, postcard::to_stdvec(&body))
             }
         };
         let body = body.map_err(|e| Error::internal(format!("encoding an invitation: {e}")))?;
@@ -183,9 +187,9 @@ impl Invite {
         let length = usize::from(u16::from_be_bytes([high, low]));
         let want = PREFIX.len() + BASE64URL_NOPAD.encode_len(HEAD + length);
         let have = text.len();
-        if version > INVITATION {
+        if version > OPENS_PAGE {
             return Err(Error::version(format!(
-                "the token has version {version}, but this pinfold supports only up to version {INVITATION}; update \
+                "the token has version {version}, but this pinfold supports only up to version {OPENS_PAGE}; update \
                  pinfold on this board"
             )));
         }
@@ -240,7 +244,13 @@ impl Invite {
             .map(|bytes| Multiaddr::try_from(bytes).ok().filter(names_its_peer))
             .collect::<Option<Vec<_>>>()
             .ok_or_else(|| broken("an invalid address"))?;
-        Ok(Invite { opener, cluster_id: body.cluster_id, cluster_name: body.cluster_name, peers })
+        Ok(Invite {
+            opener,
+            cluster_id: body.cluster_id,
+            cluster_name: body.cluster_name,
+            peers,
+            opens_page: version == OPENS_PAGE,
+        })
     }
 }
 
@@ -273,6 +283,7 @@ mod tests {
     fn invite(peers: usize) -> Invite {
         let peer = "12D3KooWEnbHdSKYsWy2jFd9srbdrcvABEUsL5vRQZk97cjJZdxy";
         Invite {
+            opens_page: false,
             opener: Opener::Secret(Secret::new(std::array::from_fn(|i| i as u8))),
             cluster_id: 0x1234_5678_9abc_def0,
             cluster_name: "home".into(),
@@ -292,7 +303,9 @@ mod tests {
         }
         let (id, key) = (7, std::array::from_fn(|i| i as u8));
         let ends = Invite { opener: Opener::Invitation { id, key }, ..invite(2) };
-        assert_eq!(Invite::parse(&ends.to_token().expect("token")), Ok(ends));
+        for invite in [Invite { opens_page: true, ..ends.clone() }, ends] {
+            assert_eq!(Invite::parse(&invite.to_token().expect("token")), Ok(invite));
+        }
         let open = Invite { opener: Opener::Secret(Secret::NONE), ..invite(1) };
         assert_eq!(Invite::parse(&open.to_token().expect("token")), Ok(open));
         let many = Invite::parse(&invite(40).to_token().expect("token")).expect("parse");

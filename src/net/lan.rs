@@ -1,11 +1,12 @@
 //! How people on the local network find this machine: its name under `.local`, and its addresses.
 
+use if_addrs::IfAddr;
 use mdns_sd::{IfKind, ServiceDaemon, ServiceInfo};
-use std::net::IpAddr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
 /// Longest label: with its zone it must fit into a certificate's common name.
-const MAX_LABEL: usize = 50;
+pub const MAX_LABEL: usize = 50;
 /// Exists while Avahi answers for the machine's host name.
 const AVAHI: &str = "/run/avahi-daemon/socket";
 /// The page and the network drive.
@@ -44,42 +45,54 @@ pub fn addresses() -> Vec<IpAddr> {
     all.iter().map(if_addrs::Interface::ip).collect()
 }
 
+/// Whether this is another machine that is reached without a router.
+pub fn is_on_link(ip: Ipv4Addr) -> bool {
+    let own = if_addrs::get_if_addrs().unwrap_or_default();
+    own.iter().all(|own| own.ip() != ip)
+        && own.iter().any(|own| match &own.addr {
+            IfAddr::V4(own) => !own.is_loopback() && own.ip & own.netmask == ip & own.netmask,
+            IfAddr::V6(_) => false,
+        })
+}
+
+/// A multicast DNS responder on IPv4, which withdraws its records when it is dropped.
+pub(crate) struct Responder(pub(crate) ServiceDaemon);
+
+impl Responder {
+    pub(crate) fn start() -> mdns_sd::Result<Responder> {
+        let responder = Responder(ServiceDaemon::new()?);
+        responder.0.disable_interface(vec![IfKind::IPv6, IfKind::LoopbackV4])?;
+        Ok(responder)
+    }
+}
+
+impl Drop for Responder {
+    fn drop(&mut self) {
+        let _ = self.0.shutdown();
+    }
+}
+
 /// Keeps `LABEL.local` pointing to this machine until it is dropped.
 pub struct LocalName {
     pub name: String,
-    daemon: Option<ServiceDaemon>,
+    _responder: Responder,
 }
 
 impl LocalName {
     /// Announces the name, and the services on this port; `None`, with a line in the log, where that is impossible.
     pub fn announce(label: &str, port: u16) -> Option<LocalName> {
-        let mut local = LocalName { name: format!("{label}.local"), daemon: None };
         // Avahi would see a second claim to its name as a conflict, and rename the machine. The services then use the alias.
         let host =
             if label == host_label() && Path::new(AVAHI).exists() { alias(label) } else { label.to_owned() };
-        let started = ServiceDaemon::new().and_then(|daemon| {
-            let daemon = local.daemon.insert(daemon);
-            daemon.disable_interface(vec![IfKind::IPv6, IfKind::LoopbackV4])?;
+        let started = Responder::start().and_then(|responder| {
             let (instance, host) = (format!("pinfold on {label}"), format!("{host}.local."));
-            SERVICES.iter().try_for_each(|(kind, path)| {
-                daemon.register(
-                    ServiceInfo::new(kind, &instance, &host, "", port, &[("path", path)][..])?
-                        .enable_addr_auto(),
-                )
-            })
+            for (kind, path) in SERVICES {
+                let service = ServiceInfo::new(kind, &instance, &host, "", port, &[("path", path)][..])?;
+                responder.0.register(service.enable_addr_auto())?;
+            }
+            Ok(LocalName { name: format!("{label}.local"), _responder: responder })
         });
-        started
-            .map(|()| local)
-            .map_err(|error| log::warn!("cannot announce {label}.local by multicast DNS: {error}"))
-            .ok()
-    }
-}
-
-impl Drop for LocalName {
-    fn drop(&mut self) {
-        if let Some(daemon) = &self.daemon {
-            let _ = daemon.shutdown();
-        }
+        started.map_err(|error| log::warn!("cannot announce {label}.local by multicast DNS: {error}")).ok()
     }
 }
 

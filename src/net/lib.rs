@@ -28,6 +28,7 @@ mod masked;
 pub mod rpc;
 mod sealed;
 mod sentences;
+pub mod shared_name;
 pub mod strangers;
 mod streams;
 mod swarm;

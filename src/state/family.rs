@@ -10,6 +10,7 @@
 //! may be proposed.
 
 use super::audit_log::Append;
+use super::cluster_name::ClusterName;
 use super::draft::{Draft, Step};
 use super::links::LinkChange;
 use super::members::UpdateMember;
@@ -278,4 +279,6 @@ families! {
     Public(PublicChange),
     /// Note who did something.
     Audit(Append),
+    /// Change the name at which the cluster answers.
+    Name(ClusterName),
 }

@@ -17,6 +17,7 @@
 
 pub mod audit_log;
 mod claims;
+mod cluster_name;
 pub mod codec;
 pub mod digest;
 mod draft;
@@ -44,6 +45,7 @@ pub mod version;
 
 pub use crate::store::{Applied, RaftId};
 pub use claims::{mark_in, Share, Shares};
+pub use cluster_name::ClusterName;
 pub use family::{Command, Meaning, Models};
 pub use links::{links, LinkChange, ShareLink, MAX_LINKS};
 #[cfg(any(test, feature = "testing"))]

@@ -48,7 +48,8 @@ pub const FILES: u16 = 8;
 pub const PUBLIC: u16 = 9;
 /// From this version on pins and files are separate claims on content.
 pub const CLAIMS: u16 = 10;
-/// From this version on there are roles, scoped tokens, retention per folder, the terms of links, and the audit log.
+/// From this version on there are roles, scoped tokens, retention per folder, the terms of links, the audit log, and
+/// the cluster's name.
 pub const ROLES: u16 = 11;
 
 /// Which releases speak which version: from this release (major, minor) on, until the next line. A release that

@@ -67,7 +67,7 @@ fn two_boards_are_set_up_in_a_browser_and_share_a_file() {
     browser.picture("card-ready");
     browser.click("Open the page");
     sign_in(&browser);
-    assert_eq!(browser.run("return location.host"), format!("{name}.local:9094"));
+    assert_eq!(browser.run("return location.host"), "pinfold.local:9094");
     assert!(!open_ports(&first).contains(&22));
     let redirect = first.welcome("/", &["--write-out", "%{redirect_url}"]);
     assert_eq!(redirect, Ok(format!("https://{}:9094/", first.address)));

@@ -39,6 +39,7 @@ mod doors {
     mod machine;
     mod node_ipfs_cli;
     mod node_rpc;
+    mod one_address;
     mod open_doors;
     mod opened_board;
     mod pinning;

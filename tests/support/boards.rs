@@ -168,6 +168,11 @@ impl Boards {
         ip(&[&["-n", self.namespace(from), "neigh", "replace", &address(to)][..], &lost].concat());
     }
 
+    /// Plugs board `n`'s cable in, or pulls it.
+    pub fn plug(&self, n: usize, is_in: bool) {
+        ip(&["-n", &self.switch, "link", "set", &format!("port{n}"), if is_in { "up" } else { "down" }]);
+    }
+
     /// Undoes [`Boards::silence`].
     pub fn hear(&self, from: usize, to: usize) {
         ip(&["-n", self.namespace(from), "neigh", "del", &address(to), "dev", "eth0"]);

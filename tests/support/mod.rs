@@ -15,6 +15,7 @@ pub mod files;
 pub mod fold;
 pub mod foreign;
 pub mod history;
+pub mod household;
 pub mod http;
 pub mod internet;
 pub mod ipfs_cluster;

@@ -1,6 +1,6 @@
 //! Access control, the same at every listener. Before an API sees a request, it passes, in this order:
 //!
-//! 1. the rules for browsers: under which name the API was asked, and which web page asks ([`super::browsers`]),
+//! 1. where it comes from, and the rules for browsers: under which name the API was asked, and which web page asks ([`super::browsers`]),
 //! 2. credentials ([`super::auth`]),
 //! 3. the caller's role.
 //!
@@ -19,6 +19,7 @@ use hyper::{HeaderMap, Method};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
+use pinfold_cluster::accounts::authority::is_nearby;
 use pinfold_cluster::Principal;
 use pinfold_config::{Api, Folder, HttpListener, Login};
 use pinfold_state::tree::Viewer;
@@ -73,6 +74,7 @@ pub struct AccessControl {
     login: Login,
     /// Whether the page is served here. Browsers send its cookie to the other ports too.
     has_sessions: bool,
+    local_network_only: bool,
     readers: ReadOnly,
     browsers: Browsers,
     access_file: Option<AccessFile>,
@@ -92,6 +94,7 @@ impl AccessControl {
             auth: Some(Auth::new(http.users.0.clone().unwrap_or_default(), logins)?),
             login,
             has_sessions: matches!(http.api, Api::Rest(_)),
+            local_network_only: matches!(http.api, Api::Rest(api) | Api::Pinning(api) if api.local_network_only),
             readers: readers.and(section, http.read_only_users),
             browsers: Browsers::new(section, &listen, http.allowed_hosts, login == Login::Everyone),
             access_file: folder.file(http.log_file).map(AccessFile::open).transpose()?,
@@ -105,6 +108,7 @@ impl AccessControl {
             auth: None,
             login: Login::Nobody,
             has_sessions: false,
+            local_network_only: false,
             readers: ReadOnly::default(),
             browsers: self.browsers.clone(),
             access_file: self.access_file.clone(),
@@ -121,6 +125,10 @@ impl AccessControl {
     ) -> Result<Option<Arc<Caller>>, Refusal> {
         let (method, headers) = (request.method(), request.headers());
         let remote = request.extensions().get::<Remote>().copied().unwrap_or(Remote(None));
+        if self.local_network_only && remote.0.is_some_and(|client| !is_nearby(client.ip())) {
+            let refusal = "this board answers only its local network: connect from there, or through a VPN";
+            return Err(Error::forbidden(refusal).into());
+        }
         // No browser reaches a Unix socket.
         if remote.0.is_some() {
             if !self.requires_login(headers, remote) {

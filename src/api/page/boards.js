@@ -3,6 +3,7 @@
 import { ask, at, bytes, make, moment, reasonOf, renewLines } from "./common.js";
 import { agreed, choice, command, menu, sentence, showForm } from "./controls.js";
 import { scrubLine, showFilesAtRisk } from "./damage.js";
+import { pageOf } from "./failover.js";
 import { named, plain } from "./names.js";
 
 /** What is done to boards just now, by their peer ids: `{ text, moved, total, failed }`. */
@@ -19,7 +20,7 @@ const TOLD = 20_000;
 export async function showOverview() {
   if (isRemoved) return null;
   try {
-    own ??= (await fetch("health")).headers.get("x-peer-id");
+    own = (await fetch("health")).headers.get("x-peer-id");
     last = await ask("overview");
   } catch (error) {
     at("summary").textContent = `The board does not answer: ${error.message}`;
@@ -28,6 +29,8 @@ export async function showOverview() {
   const { attention } = last;
   document.body.classList.toggle("looks-only", last.read_only === true);
   showSafety(last);
+  const serving = last.boards.find(({ peer }) => peer === own);
+  at("machine-title").replaceChildren("This board", ...(serving ? [": ", named(label(serving))] : []));
   at("attention").hidden = attention.length === 0;
   renewLines(at("attention").querySelector("ul"), attention, ({ concern, peer }) => `${concern} ${peer}`, (one) =>
     make("li", {}, named(one.what), " ", make("code", {}, named(one.command))));
@@ -39,7 +42,7 @@ export async function showOverview() {
 /** One sentence on how safe everything is; a link to the boards if there is something to do. */
 function showSafety({ boards, content, attention }) {
   const up = `${boards.filter((board) => board.connected).length} of ${boards.length} boards up`;
-  const needsHelp = attention.some(({ concern }) => concern !== "few" && concern !== "colocated");
+  const needsHelp = attention.some(({ concern }) => !["few", "colocated", "page"].includes(concern));
   const isAlone = boards.filter((board) => board.role !== "witness").length === 1;
   const state = needsHelp ? "Something needs attention" : content.awaited.count + content.copying.count ? "Copies are being made"
     : isAlone ? "No second copy yet" : content.colocated.count ? "Some copies share a machine"
@@ -59,6 +62,7 @@ function showBoards() {
     store: content.stores.find((one) => one.peer === board.peer),
     scrub: content.scrubs.find((one) => one.peer === board.peer),
     job: jobs.get(board.peer),
+    page: pageOf(board.peer),
   }));
   renewLines(at("boards"), known, (board) => board.peer, row);
 }
@@ -99,6 +103,7 @@ function choices(board) {
     if (board.isOwn) all.push({ text: "Public network …", run: () => chooseScope(board) });
     if (board.drained) all.push({ text: "Let it take files again", run: () => move(board, true) });
   }
+  if (board.page && !board.isOwn) all.push({ text: "Open its page", run: () => location.assign(`${board.page}/#/boards`) });
   if (!runs) all.push({ text: "Remove it …", run: () => remove(board) });
   all.push({ text: "It was stolen …", run: () => stolen(board) });
   return all;

@@ -35,6 +35,7 @@ function show(invited) {
   if (invited.qr) {
     shown.push(make("img", { className: "qr", alt: "The same command as a QR code", src: `data:image/svg+xml,${encodeURIComponent(invited.qr)}` }));
   }
+  if (invited.opens_page) shown.push(make("p", { className: "quiet", textContent: "The new board opens its page to your network too, with TLS and a login." }));
   const whom = boards(invited.boards, invited.witness);
   shown.push(make("p", { className: "quiet", textContent: `Good for ${whom}, until ${moment(invited.until)}. Whoever has it can join: show it to nobody else.` }));
   at("invited").replaceChildren(...shown);

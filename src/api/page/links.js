@@ -2,6 +2,7 @@
 
 import { ask, at, button, bytes, make, moment, renewLines } from "./common.js";
 import { agreed, attempt, choice, command, field, sentence } from "./controls.js";
+import { underClusterName } from "./failover.js";
 import { named, plain } from "./names.js";
 
 const LIVES = [["24h", "a day"], ["168h", "a week"], ["720h", "30 days"], ["8760h", "a year"], ["", "until a date"]];
@@ -14,11 +15,12 @@ const addressOf = (link) => (HERE.test(location.hostname) && link.url) || new UR
 function line(link, run) {
   const name = [link.name || link.cid, link.inside].filter(Boolean).join("/");
   const kind = link.upload !== undefined ? `For uploads, ${bytes(link.upload)} left` : link.follows ? "Follows changes" : "As it was when shared";
+  const lasting = underClusterName(link.path);
   const about = [`${kind}, until ${moment(link.until)}`, link.password && "with a password", link.by && `by ${plain(link.by)}`].filter(Boolean).join(" · ");
   return make("li", {}, make("div", { className: "row described" },
     make("span", { className: "name" }, named(name), make("span", { className: "quiet", textContent: about })),
     button("Revoke", () => run(() => ask(`links/${link.id}`, "DELETE")), { ariaLabel: `Revoke the link to ${plain(name)}` })),
-  command(addressOf(link)));
+  command(addressOf(link)), ...(lasting ? [sentence("At home, this address also works while this board is off:", "quiet"), command(lasting)] : []));
 }
 
 /** The place that lists all links. */

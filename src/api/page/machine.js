@@ -2,6 +2,7 @@
 
 import { ask, at, button, bytes, make, moment, renewLines, seconds } from "./common.js";
 import { agreed, checkbox, field, report, showForm, toast } from "./controls.js";
+import { ownHost } from "./failover.js";
 import { named } from "./names.js";
 
 /** Between two questions while the board works, and while it does not, in milliseconds. */
@@ -58,8 +59,9 @@ async function restart() {
 function reset() {
   const words = report("The board stops and shows its set-up page again, to anyone on your network. Its files are kept unless you erase them.", "");
   showForm(["Reset this board"], "Reset", [words, checkbox("Also erase everything on it, for good", "erase")], async ({ erase }) => {
+    const host = ownHost();
     await ask("machine/reset", "POST", JSON.stringify({ erase: Boolean(erase) }));
-    setTimeout(() => location.assign(`http://${location.hostname}/`), BUSY);
+    setTimeout(() => location.assign(`http://${host}/`), BUSY);
   });
 }
 

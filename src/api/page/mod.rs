@@ -49,6 +49,7 @@ pub fn part(name: &str) -> Result<Response> {
                 "controls.js" => include_str!("controls.js"),
                 "damage.js" => include_str!("damage.js"),
                 "drop.js" => include_str!("drop.js"),
+                "failover.js" => include_str!("failover.js"),
                 "files.js" => include_str!("files.js"),
                 "guest.js" => include_str!("guest.js"),
                 "invitations.js" => include_str!("invitations.js"),

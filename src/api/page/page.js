@@ -3,6 +3,7 @@
 import { at } from "./common.js";
 import { showOverview } from "./boards.js";
 import { prepareScrub } from "./damage.js";
+import { learnAddresses, watchBoard } from "./failover.js";
 import { prepareFiles, showFiles } from "./files.js";
 import { prepareInviting, showInvitations } from "./invitations.js";
 import { showLinks } from "./links.js";
@@ -29,6 +30,7 @@ let overview = null;
 function renew() {
   if (document.hidden) return;
   showPlace();
+  learnAddresses();
   if (!isLimited()) overview ??= showOverview().then(offerPins).finally(() => { overview = null; });
 }
 
@@ -96,4 +98,6 @@ if (visitor) {
   openPlace();
   listen();
   renew();
+  document.addEventListener("answering", () => { listen(); renew(); });
+  watchBoard();
 }

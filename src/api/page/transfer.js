@@ -53,9 +53,10 @@ async function unreadable(files, offset, length) {
   return null;
 }
 
-/** Calls `back` whenever the browser is online or looked at again, until `over`. */
+/** Calls `back` whenever the browser is online or looked at again, or the board answers again, until `over`. */
 function whenBack(back, over) {
   addEventListener("online", back, { signal: over });
+  document.addEventListener("answering", back, { signal: over });
   document.addEventListener("visibilitychange", () => { if (!document.hidden) back(); }, { signal: over });
 }
 
@@ -154,9 +155,10 @@ export async function transfer(parts, query, signal, { sent, waits }) {
     const changed = await unreadable(files, offset ?? farthest, piece);
     if (changed !== null) fail(new Changed(`${changed} was changed or removed after it was chosen: choose it again.`));
     if (place !== null && (status === 404 || status === 410)) {
-      // The board was restarted and knows nothing of it.
+      // The board was restarted or another has taken over, and knows nothing of it.
       open.delete(place);
       place = null;
+      pause = PAUSES[0];
     } else if (!SOON.includes(status) && !(status === 413 && piece > SMALLEST_PIECE)) {
       fail(new Error(reasonOf(request)));
     }

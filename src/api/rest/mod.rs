@@ -107,7 +107,12 @@ impl Rest {
         let mut overview = self.cluster.health().overview(&call.principal).await?;
         // Command lines before 0.12 refuse an answer with a concern that they do not know.
         if client_release(&call.headers).is_some_and(|release| release < (0, 12)) {
-            let is_new = |concern| matches!(concern, Concern::Disk | Concern::Clock | Concern::Colocated);
+            let is_new = |concern| {
+                matches!(
+                    concern,
+                    Concern::Disk | Concern::Clock | Concern::Colocated | Concern::Page | Concern::Name
+                )
+            };
             overview.attention.retain(|item| !is_new(item.concern));
         }
         answer(&Overview { read_only, ..overview })

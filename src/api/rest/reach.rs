@@ -1,13 +1,21 @@
-//! Routes about how other machines reach this board: its addresses and its certificate.
+//! Routes about how other machines reach this board: its addresses, its certificate and the cluster's name.
 
-use super::{answer, Rest};
+use super::{answer, form, Rest, RestCall};
+use crate::http::middleware::Routed as _;
 use crate::http::{full, Response};
 use futures::channel::oneshot;
 use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_TYPE};
+use hyper::StatusCode;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::{Certificates, Link, OpenListener};
 use pinfold_cluster::accounts::authority::sha256;
+
+#[derive(serde::Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NewName {
+    name: String,
+}
 
 impl Rest {
     pub(super) async fn reload_listeners(&self) -> Result<Response> {
@@ -15,7 +23,25 @@ impl Rest {
         // A client that hangs up must not leave the listeners half changed.
         runtime::spawn(async move { tell.send(listeners.reload().await) }).detach();
         told.await.map_err(|_| Error::unavailable("this peer is stopping"))??;
+        self.cluster.naming().until_named().await;
         answer(&self.listeners()?.reachable())
+    }
+
+    pub(super) async fn rename_cluster(&self, mut call: RestCall) -> Result<Response> {
+        let NewName { name } = form(&mut call, r#"{"name": "family"}"#).await?;
+        self.cluster.naming().rename(&call.principal, &name).await?;
+        answer(&serde_json::json!({ "name": self.cluster.naming().host_name() }))
+    }
+
+    /// For load balancers, which should prefer a board that can write.
+    pub(super) fn readiness(&self) -> Result<Response> {
+        match self.cluster.local().consensus().leader() {
+            Some(_) => Ok(self.health()),
+            None => Ok(self.failed(
+                StatusCode::SERVICE_UNAVAILABLE,
+                &Error::unavailable("this board is read-only until it reaches a majority of the cluster"),
+            )),
+        }
     }
 
     pub(super) async fn fingerprints(&self) -> Result<Response> {

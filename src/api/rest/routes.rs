@@ -33,7 +33,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, _| answer(&api.cluster.placement().start_scrub().await);
         GET "/invitations" Owner Pinfold Holders "Invitations, and who joined with them.",
             |api, _| answer(&api.cluster.membership().invitations()?);
-        POST "/invitations" Owner Pinfold Holders "Invites boards: `boards`, `for`, `witness`; `token=true` returns the token as well.",
+        POST "/invitations" Owner Pinfold Holders "Invites boards: `boards`, `for`, `witness`; `token=true` returns the token as well, and with `closed=true` that opens no page.",
             |api, call| api.invite(&call).await;
         DELETE "/invitations/ID" Owner Pinfold Holders "Withdraws an invitation.",
             |api, call| api.withdraw(&call).await;
@@ -197,6 +197,8 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| answer(&api.cluster.metrics().latest(call.word(2)));
         GET "/health" Anyone IpfsCluster AllPeers "204 if the peer is alive; `X-Peer-Id` is its id.",
             |api, _| Ok(api.health());
+        GET "/health/ready" Anyone Pinfold Holders "204 if the peer has a leader and so can write, otherwise 503.",
+            |api, _| api.readiness();
         GET "/health/graph" Reader IpfsCluster AllPeers "Which peers are connected.",
             |api, _| answer(&api.cluster.health().graph().await?);
         GET "/health/alerts" Reader IpfsCluster AllPeers "Members that stopped responding, newest first.",
@@ -249,6 +251,10 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.cluster.accounts().renew_authority(&call.principal).await.map(|()| no_content());
         GET "/pinfold-ca.crt" Anyone Pinfold Holders "The certificate of the cluster's authority, as PEM.",
             |api, _| api.authority().await;
+        GET "/addresses" Guest Pinfold Holders "The page's URL under the cluster's name, at this board, and at the others that are running.",
+            |api, _| answer(&api.cluster.naming().addresses());
+        POST "/addresses" Owner Pinfold Holders "Sets the cluster's name under `.local`; JSON with `name`.",
+            |api, call| api.rename_cluster(call).await;
         POST "/doors" Socket Pinfold AllPeers "Reopens the HTTP APIs as service.json says now, and lists those on the network.",
             |api, _| api.reload_listeners().await;
         GET "/machine" Admin Pinfold Holders "On a [card](card-image.md#api): its disks, updates and problems, and new boards nearby.",

@@ -4,7 +4,7 @@
 //! asked for to programs of the peer's own user, who may read the secret anyway. It stands in the answer only: addresses get
 //! into logs.
 
-use super::{Rest, RestCall};
+use super::{switch, Rest, RestCall};
 use crate::http::access_control::is_peers_user;
 use libp2p::Multiaddr;
 use pinfold_base::advice::here;
@@ -29,12 +29,15 @@ pub(super) struct Invited {
     command: String,
     /// That line as a QR code, in SVG; `null` where it is too long for one.
     qr: Option<String>,
+    /// Whether a board that joins with it opens its page.
+    opens_page: bool,
 }
 
 /// Whom a board with a token finds.
 pub(super) struct Hosts {
     cluster_name: String,
     peers: Vec<Multiaddr>,
+    opens_page: bool,
 }
 
 impl Rest {
@@ -60,7 +63,11 @@ impl Rest {
                  it and restart it; if it runs as a service, `sudo pinfold invite` does both",
             )));
         }
-        Ok(Hosts { cluster_name: id.peername, peers })
+        // Older releases may still join a cluster without roles, and would refuse such a token.
+        let is_wanted =
+            !switch(call, "closed")? && !switch(call, "witness")? && self.cluster.local().has_roles();
+        let opens_page = is_wanted && self.listeners()?.is_page_open().await;
+        Ok(Hosts { cluster_name: id.peername, peers, opens_page })
     }
 
     /// The token of an invitation that was just made.
@@ -72,12 +79,13 @@ impl Rest {
         };
         let id = number(&invitation.id)?;
         let opener = Opener::Invitation { id, key: state::Invitation::key(id, &secret) };
-        let Hosts { cluster_name, peers } = hosts;
+        let Hosts { cluster_name, peers, opens_page } = hosts;
         let token =
-            Invite { opener, cluster_id: number(&invitation.cluster)?, cluster_name, peers }.to_token()?;
+            Invite { opener, cluster_id: number(&invitation.cluster)?, cluster_name, peers, opens_page }
+                .to_token()?;
         let witness = if invitation.witness { " --witness" } else { "" };
         let command = format!("echo {token} | sudo pinfold join{witness}");
-        Ok(Invited { invitation, token, qr: picture(&command), command })
+        Ok(Invited { invitation, token, qr: picture(&command), command, opens_page })
     }
 }
 

@@ -126,6 +126,9 @@ impl fmt::Display for FailedLogins {
 pub struct OpenListener {
     /// Its section of service.json.
     pub section: String,
+    /// Its URL under the cluster's name, which stays when this board fails. Only the page has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by_cluster_name: Option<String>,
     /// Its URL under the board's multicast DNS name, if that is announced.
     pub by_name: Option<String>,
     /// Its URL at each of the board's addresses, the most useful first.
@@ -137,9 +140,32 @@ impl OpenListener {
         self.by_name.iter().chain(&self.by_address).cloned().collect()
     }
 
+    /// The same, after the one under the cluster's name.
+    pub fn urls_for_people(&self) -> Vec<String> {
+        self.by_cluster_name.iter().cloned().chain(self.urls()).collect()
+    }
+
     pub fn is_page(&self) -> bool {
         self.section == "api.restapi"
     }
+}
+
+/// `GET /addresses`: where the page is.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Addresses {
+    /// Its URL under the cluster's name, if this board takes part in answering that.
+    pub cluster: Option<String>,
+    /// Its URL at this board's address, while it is open.
+    pub own: Option<String>,
+    /// The open pages of the other boards that are running.
+    pub others: Vec<BoardPage>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BoardPage {
+    pub peer: String,
+    pub peername: String,
+    pub url: String,
 }
 
 /// SHA-256 fingerprints.

@@ -14,7 +14,9 @@ mod public;
 mod status;
 mod worker;
 
-pub use accounts::{AuditRecord, Certificates, FailedLogins, OpenListener, Role, TokenInfo, UserInfo};
+pub use accounts::{
+    Addresses, AuditRecord, BoardPage, Certificates, FailedLogins, OpenListener, Role, TokenInfo, UserInfo,
+};
 pub use content::{AddedOutput, GcKey, GlobalRepoGc, RepoGc, Shortfall};
 pub use files::{Access, FileInfo, FileStat, RemovedFile, RemovedPage, Rewound, Right, Unpinned};
 pub use names::{ContentVersion, Link, NameMatch, Named, NamedPage};

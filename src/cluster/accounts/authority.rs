@@ -48,6 +48,12 @@ pub fn is_private(ip: IpAddr) -> bool {
     })
 }
 
+/// Whether this address is private, or on this board's own network.
+pub fn is_nearby(ip: IpAddr) -> bool {
+    let ip = ip.to_canonical();
+    is_private(ip) || matches!(ip, IpAddr::V4(ip) if pinfold_net::lan::is_on_link(ip))
+}
+
 /// The SHA-256 of a PEM certificate, as `openssl x509 -fingerprint` writes it.
 pub fn sha256(certificate: &str) -> Result<String> {
     let der = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(failed)?;

@@ -18,6 +18,7 @@ mod recent;
 use crate::files::FileService;
 use crate::local::LocalPeer;
 use crate::metrics::MetricsService;
+use crate::naming::NameService;
 use crate::pins::PinService;
 use crate::placement::PlacementService;
 use crate::publishing::PublicNetwork;
@@ -32,6 +33,7 @@ pub struct HealthService {
     placement: Arc<PlacementService>,
     pins: Arc<PinService>,
     files: Arc<FileService>,
+    naming: Arc<NameService>,
     last_look: smol::lock::Mutex<Option<recent::Look>>,
 }
 
@@ -43,6 +45,7 @@ impl HealthService {
         placement: &Arc<PlacementService>,
         pins: &Arc<PinService>,
         files: &Arc<FileService>,
+        naming: &Arc<NameService>,
     ) -> Arc<Self> {
         Arc::new(HealthService {
             local: local.clone(),
@@ -51,6 +54,7 @@ impl HealthService {
             placement: placement.clone(),
             pins: pins.clone(),
             files: files.clone(),
+            naming: naming.clone(),
             last_look: Default::default(),
         })
     }

@@ -46,6 +46,10 @@ pub enum Concern {
     Colocated,
     /// Boards of different versions.
     Versions,
+    /// The page is open on one board only.
+    Page,
+    /// Another device answers the cluster's name.
+    Name,
     /// One that a later release has added.
     #[serde(other)]
     Other,
@@ -109,7 +113,36 @@ impl HealthService {
                 command: own("doctor"),
             });
         }
+        overview.attention.extend(self.address_concerns(&overview.boards));
         Ok(overview)
+    }
+
+    /// What would keep people from finding the cluster when a board fails.
+    fn address_concerns(&self, boards: &[MemberHealth]) -> Vec<Attention> {
+        let mut all = Vec::new();
+        let mut add = |concern, what, command| {
+            all.push(Attention { concern, peer: String::new(), what, command: own(command) })
+        };
+        let holders = self.local.holder_ids();
+        let open: Vec<String> = holders
+            .iter()
+            .filter(|peer| self.naming.page_of(peer).is_some())
+            .map(ToString::to_string)
+            .collect();
+        // Older boards do not report their pages, and silent ones may not have.
+        let is_known = self.local.has_roles() && boards.iter().all(|board| board.connected);
+        if let ([open], true) = (open.as_slice(), is_known && holders.len() > 1) {
+            let name =
+                boards.iter().find(|board| board.peer == *open).map_or(open.as_str(), MemberHealth::label);
+            let what = format!("only {name} has its page open, so the page, the drive and links stop when it is off: open it on another board too");
+            add(Concern::Page, what, "open");
+        }
+        if let Some(name) = self.naming.conflict() {
+            let what =
+                format!("another device on the network answers as {name}: give the cluster another name");
+            add(Concern::Name, what, "open --name NAME");
+        }
+        all
     }
 }
 

@@ -38,6 +38,8 @@ impl HealthService {
             failed_logins: self.local.accounts().failures.alarm(),
             undelivered: self.metrics.undelivered.lock().clone(),
             public: self.network.public_board(&self.local.me),
+            page: self.naming.own_page(),
+            taken_name: self.naming.own_conflict(),
             ..Ping::default()
         };
         let limit = ASK_IPFS.min(settings.ping_interval / 2);

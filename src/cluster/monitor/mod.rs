@@ -95,6 +95,12 @@ pub struct Ping {
     /// How many copies it is verifying so that others can be dropped; absent for none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verifying: Option<u64>,
+    /// The URL of its page, while other machines can reach that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub page: Option<String>,
+    /// The cluster's name, while another device keeps this board from answering it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub taken_name: Option<String>,
 }
 
 /// A number for the machine with this name.

@@ -102,6 +102,8 @@ fn is_told(concern: Concern) -> bool {
         | Concern::Few
         | Concern::Colocated
         | Concern::Versions
+        | Concern::Page
+        | Concern::Name
         | Concern::Other => false,
     }
 }
@@ -164,6 +166,8 @@ fn over(name: &str, now: &Overview) -> Option<Notice> {
         | Concern::Few
         | Concern::Colocated
         | Concern::Versions
+        | Concern::Page
+        | Concern::Name
         | Concern::Other => return None,
     };
     Some(Notice::new(concern, State::Over, board, what, own("overview")))

@@ -1,10 +1,10 @@
 //! Multicast DNS: this board's names, and the new boards on its network.
 //!
-//! Every board claims `pinfold.local` beside its own name; the first one gets it. What others announce is only a hint where
-//! to ask, and only addresses on the board's own link are asked.
+//! A card answers `pinfold.local` only while no cluster on its network claims that name. What others announce is only a hint
+//! where to ask, and only addresses on the board's own link are asked.
 
+use crate::card::web;
 use crate::card::welcome::{State, PORT};
-use crate::card::{network, web};
 use hyper::Method;
 use mdns_sd::{IfKind, ServiceDaemon, ServiceEvent, ServiceInfo};
 use parking_lot::Mutex;
@@ -13,6 +13,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_net::lan;
+use pinfold_net::shared_name::{Claims, Lease, DEFAULT_LABEL, LISTEN, LOOK};
 use serde::Serialize;
 use serde_json::{json, Value};
 use std::collections::BTreeMap;
@@ -44,17 +45,22 @@ impl Nearby {
         if let Err(error) = nearby.announce_and_listen(name) {
             log::warn!(target: "service", "multicast DNS does not work here, so use the board's address: {error}");
         }
+        let name = name.to_owned();
+        runtime::spawn(async move {
+            if let Err(error) = stand_in_for_cluster(name).await {
+                log::warn!(target: "service", "cannot answer {DEFAULT_LABEL}.local: {error}");
+            }
+        })
+        .detach();
         nearby
     }
 
     fn announce_and_listen(&self, name: &str) -> mdns_sd::Result<()> {
         let daemon = ServiceDaemon::new()?;
         daemon.disable_interface(vec![IfKind::IPv6, IfKind::LoopbackV4])?;
-        for (kind, host) in [(SERVICE, name), ("_http._tcp.local.", "pinfold")] {
-            let service =
-                ServiceInfo::new(kind, name, &format!("{host}.local."), "", PORT, &[("path", "/")][..])?;
-            daemon.register(service.enable_addr_auto())?;
-        }
+        let service =
+            ServiceInfo::new(SERVICE, name, &format!("{name}.local."), "", PORT, &[("path", "/")][..])?;
+        daemon.register(service.enable_addr_auto())?;
         let (events, nearby) = (daemon.browse(SERVICE)?, self.clone());
         runtime::spawn(async move {
             let _daemon = daemon;
@@ -100,8 +106,19 @@ impl Nearby {
     }
 }
 
+/// Answers the default name while no cluster does, so that the first card of a household can be found.
+async fn stand_in_for_cluster(name: String) -> Result<()> {
+    let (mut claims, mut lease) = (Claims::watch()?, Lease::new("_http._tcp.local.", name, PORT));
+    runtime::sleep(LISTEN).await;
+    loop {
+        let is_free = claims.current().iter().all(|claim| claim.label != DEFAULT_LABEL);
+        lease.hold(is_free.then_some(DEFAULT_LABEL))?;
+        runtime::sleep(LOOK).await;
+    }
+}
+
 fn set_up_page(address: Ipv4Addr) -> Result<Endpoint> {
-    match network::is_on_link(address) {
+    match lan::is_on_link(address) {
         true => Ok(Endpoint { place: Address::Tcp(address.to_string(), PORT), https: false }),
         false => Err(Error::invalid(format!(
             "{address} is not on this board's network: paste the token on its page instead"

@@ -3,7 +3,7 @@
 use crate::card::programs;
 use crate::card::settings::Settings;
 use data_encoding::HEXLOWER;
-use if_addrs::IfAddr;
+
 use ring::pbkdf2;
 use std::net::{IpAddr, Ipv4Addr};
 use std::num::NonZeroU32;
@@ -65,16 +65,6 @@ pub fn addresses() -> Vec<Ipv4Addr> {
         all.filter_map(|ip| if let IpAddr::V4(ip) = ip { Some(ip) } else { None }).collect();
     all.sort_by_key(Ipv4Addr::is_link_local);
     all
-}
-
-/// Whether this is another machine that the board reaches without a router.
-pub fn is_on_link(ip: Ipv4Addr) -> bool {
-    let own = if_addrs::get_if_addrs().unwrap_or_default();
-    own.iter().all(|own| own.ip() != ip)
-        && own.iter().any(|own| match &own.addr {
-            IfAddr::V4(own) => !own.is_loopback() && own.ip & own.netmask == ip & own.netmask,
-            IfAddr::V6(_) => false,
-        })
 }
 
 /// Why the Wi-Fi network in the settings is not connected.
@@ -153,6 +143,9 @@ mod tests {
 
     #[test]
     fn this_machine_is_not_its_own_neighbour() {
-        assert!(!addresses().into_iter().chain([Ipv4Addr::new(127, 0, 0, 2)]).any(is_on_link));
+        assert!(!addresses()
+            .into_iter()
+            .chain([Ipv4Addr::new(127, 0, 0, 2)])
+            .any(pinfold_net::lan::is_on_link));
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::card::board::{Board, Job, JobState};
 use crate::card::stage::Stage;
-use crate::card::{network, peer, qr, settings, setup, web};
+use crate::card::{peer, qr, settings, setup, web};
 use async_trait::async_trait;
 use hyper::header::{HeaderValue, CACHE_CONTROL, HOST, LOCATION};
 use hyper::{Method, StatusCode};
@@ -11,10 +11,10 @@ use pinfold_api::http::{Remote, Request, Response, Service};
 use pinfold_api::page::{self, HTML, SCRIPT};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_base::types::Certificates;
-use pinfold_cluster::accounts::authority::is_private;
+use pinfold_base::types::{Addresses, Certificates};
+use pinfold_cluster::accounts::authority::is_nearby;
 use serde::{Deserialize, Serialize};
-use std::net::{IpAddr, Ipv4Addr};
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 
 pub const PORT: u16 = 80;
@@ -62,10 +62,14 @@ impl State {
                 ..State::default()
             };
         }
-        // pinfold.local may be another board tomorrow, and is not in this one's certificate.
         let is_shared = host.parse::<Ipv4Addr>().is_err() && host.split('.').next() != Some(&name);
-        let host = if is_shared { format!("{name}.local") } else { host.into() };
-        let page = peer::answers(places).then(|| format!("https://{host}:{}/", peer::PAGE_PORT));
+        let page = peer::answers(places).then(|| {
+            let addresses = is_shared.then(|| peer::get::<Addresses>(places, "/addresses").ok()).flatten();
+            // Unless it is the cluster's, a shared name is not in this board's certificate.
+            let host = if is_shared { format!("{name}.local") } else { host.into() };
+            let url = addresses.and_then(|addresses| addresses.cluster);
+            format!("{}/", url.unwrap_or_else(|| format!("https://{host}:{}", peer::PAGE_PORT)))
+        });
         let certificates = page.as_ref().and_then(|_| peer::get::<Certificates>(places, "/certificate").ok());
         State {
             name,
@@ -93,7 +97,7 @@ struct Join {
 /// The name under which the board is asked, if the request comes from its own network and from no foreign web page.
 fn admit(request: &Request) -> Result<String> {
     let remote = request.extensions().get::<Remote>().and_then(|remote| remote.0).map(|at| at.ip());
-    if !remote.is_some_and(|ip| is_private(ip) || matches!(ip, IpAddr::V4(ip) if network::is_on_link(ip))) {
+    if !remote.is_some_and(is_nearby) {
         return Err(Error::forbidden(
             "this page is only for the board's own network: open it from a device there",
         ));

@@ -190,6 +190,7 @@ commands! {
         ipfs: Option<String> = IPFS.or("embedded"),
         swarm_key: Option<String> = SWARM_KEY,
         witness: bool = WITNESS,
+        closed: bool = Flag::switch("closed", &[], "keep this board's page closed, even if the invitation opens it"),
         once: bool = Flag::switch("once", &[], "stop once the peer has joined: something else runs it from then on"),
         force: bool = Flag::switch("force", &["f"], "give up this peer's own cluster even if it has pins; its data \
             is kept alongside"),
@@ -204,11 +205,13 @@ commands! {
         .details(
             "By default, the token is valid for one board and one day. `invite ls` lists invitations and who used \
              them, `invite rm ID` revokes one. If the peer runs as a service, `sudo pinfold invite` first opens it \
-             to the network if necessary.",
+             to the network if necessary. If this board's page is open, a board that joins opens its own to the local \
+             network, with TLS and a login.",
         ) => {
         boards: Option<u32> = Flag::value("boards", &["n"], "N", "how many boards may join").or("1"),
         life: Option<String> = Flag::value("for", &[], "TIME", "how long the token is valid: 1h, 7d").or("24h"),
         witness: bool = Flag::switch("witness", &[], "for witnesses only"),
+        closed: bool = Flag::switch("closed", &[], "the boards that join keep their pages closed"),
         [what: Vec<String>]
     }
 
@@ -221,6 +224,7 @@ commands! {
         ) => {
         user: Option<String> = Flag::value("user", &[], "NAME", "open the page too, and add this user unless it exists"),
         password_stdin: bool = PASSWORD_STDIN,
+        name: Option<String> = Flag::value("name", &[], "NAME", "only set the cluster's name on the local network to NAME.local"),
         new_authority: bool = Flag::switch("new-authority", &[], "replace the cluster's certificate authority; devices have to install the new one"),
     }
 

@@ -16,7 +16,12 @@ pub(super) fn run(folder: &Folder, args: &commands::Invite, encoding: Encoding) 
     let mut out = encoding.text_out();
     match args.what.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
         [] => {
-            let wanted = Wanted { boards: args.boards, life: args.life.clone(), witness: args.witness };
+            let wanted = Wanted {
+                boards: args.boards,
+                life: args.life.clone(),
+                witness: args.witness,
+                closed: args.closed,
+            };
             let invited = daemon::invite(folder, &wanted)?;
             writeln!(out, "{}", invited.token)?;
             // Not among what a script takes for the token.

@@ -83,7 +83,7 @@ pub fn run(program_name: ProgramName, globals: &Globals, command: Parsed, encodi
         Parsed::Join(args) => {
             let token = token(args.token.as_deref())?;
             let fresh = fresh(args.ipfs.as_deref(), args.swarm_key.as_deref(), args.witness)?;
-            let mode = RunMode::Join(Join { token, once: args.once, force: args.force });
+            let mode = RunMode::Join(Join { token, once: args.once, force: args.force, closed: args.closed });
             let options = DaemonOptions { leave: args.leave, fresh, ..DaemonOptions::new(folder, mode) };
             daemon(args.stats, options)
         }

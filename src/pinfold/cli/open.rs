@@ -54,6 +54,12 @@ pub(super) fn open(folder: &Folder, args: &Open, encoding: Encoding) -> Outcome 
     if args.password_stdin && args.user.is_none() {
         return Err(Failure::Usage("--password-stdin needs --user NAME".into()));
     }
+    if let Some(name) = &args.name {
+        if args.user.is_some() || args.new_authority {
+            return Err(Failure::Usage("--name cannot be combined with --user or --new-authority".into()));
+        }
+        return rename(&peer(folder)?, name, encoding);
+    }
     if args.new_authority {
         if args.user.is_some() {
             return Err(Failure::Usage("--new-authority and --user cannot be combined".into()));
@@ -75,7 +81,10 @@ pub(super) fn open(folder: &Folder, args: &Open, encoding: Encoding) -> Outcome 
     }
     let before = rewrite(folder, |config| {
         let before = config.clone();
-        reach::open_to_users(config);
+        // Someone who only wants to see the address must not lift the limits of an invitation.
+        if args.user.is_some() || !config.restapi.as_ref().is_some_and(|api| api.local_network_only) {
+            reach::open_to_users(config);
+        }
         before
     })?;
     // With a port that is taken in the file, the peer would not start again.
@@ -84,6 +93,16 @@ pub(super) fn open(folder: &Folder, args: &Open, encoding: Encoding) -> Outcome 
     let is_issued = effective(folder)?.restapi.is_some_and(|api| !api.tls());
     let certificates = is_issued.then(|| peer.typed(&Method::GET, "/certificate")).transpose();
     show(&listeners, certificates.context("the page is open, but has no certificate yet")?, encoding)
+}
+
+fn rename(peer: &OwnApi, name: &str, encoding: Encoding) -> Outcome {
+    let named = peer.post("/addresses", &json!({ "name": name }))?;
+    let name = named["name"].as_str().unwrap_or(name);
+    writeln!(
+        encoding.text_out(),
+        "The cluster's name is {name}. Change it in bookmarks and network drives too."
+    )?;
+    encoding.print_json(&named)
 }
 
 fn replace_authority(peer: &OwnApi, encoding: Encoding) -> Outcome {
@@ -141,7 +160,7 @@ fn show(listeners: &[OpenListener], certificates: Option<Certificates>, encoding
         );
     }
     let mut out = stdout().lock();
-    match page.urls().as_slice() {
+    match page.urls_for_people().as_slice() {
         [] => writeln!(out, "The page is open, but this board has no network address yet.")?,
         all @ [first, ..] => {
             writeln!(out, "Open this on your phone or laptop, and sign in:\n\n    {}\n", all.join("\n or "))?;

@@ -172,7 +172,7 @@ impl Service<'_> {
     fn join_once(&self, args: &commands::Join, token: &str) -> Outcome {
         let mut words = vec!["--loglevel=warning", "join", "-", "--once"];
         words.extend(
-            [(args.witness, "--witness"), (args.force, "--force")]
+            [(args.witness, "--witness"), (args.closed, "--closed"), (args.force, "--force")]
                 .iter()
                 .filter_map(|(on, w)| on.then_some(*w)),
         );

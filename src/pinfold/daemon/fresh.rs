@@ -3,7 +3,7 @@
 use super::enter::waiting_is_in_vain;
 use super::joining::Joining;
 use super::switch::{self, Destination, Switched};
-use super::{check_files, invite, keys, say, witness, FreshOptions, Join, RunMode};
+use super::{check_files, invite, invited_page, keys, say, witness, FreshOptions, Join, RunMode};
 use libp2p::Multiaddr;
 use pinfold_base::error::{Error, Result};
 use pinfold_config::init::{self, InitOptions, Ports};
@@ -72,11 +72,17 @@ async fn join(folder: &Folder, asked: &Join, fresh: &FreshOptions, env: &Env) ->
 
 async fn make_ready(folder: &Folder, asked: &Join, fresh: &FreshOptions, env: &Env) -> Result<Prepared> {
     let invite = Invite::parse(&asked.token)?;
+    // Not for a peer that is a member already: a service may be started with its token again after `pinfold close`.
+    let open_page = |is_new| match invite.opens_page && !asked.closed {
+        true => invited_page::open(folder, env, is_new),
+        false => Ok(()),
+    };
     if init::is_fresh(folder) || init::is_unfinished(folder) {
         let to = destination(folder, &invite, None, (asked, fresh), env).await?;
         let (secret, bootstrap) = (Some(to.secret), to.peers.clone());
         let options = InitOptions { secret, bootstrap, ..InitOptions::default() };
         create(folder, options, fresh, env)?;
+        open_page(true)?;
         return Ok(Prepared { invited: to.peers, switched: None });
     }
     let (config, _) = Config::load(folder, env)?;
@@ -84,6 +90,7 @@ async fn make_ready(folder: &Folder, asked: &Join, fresh: &FreshOptions, env: &E
     let same = config.cluster.secret.psk() == to.secret.psk();
     if !same && !is_of(folder, &config, &invite) {
         let switched = Some(switch::switch(folder, &to, fresh, asked.force, env)?);
+        open_page(false)?;
         return Ok(Prepared { invited: to.peers, switched });
     }
     if fresh.witness {

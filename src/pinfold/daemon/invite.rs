@@ -34,6 +34,8 @@ pub struct Wanted {
     pub life: Option<String>,
     /// For witnesses only.
     pub witness: bool,
+    /// The boards that join keep their pages closed.
+    pub closed: bool,
 }
 
 /// A token, and what its owner should know of it.
@@ -69,9 +71,9 @@ pub fn invite(folder: &Folder, wanted: &Wanted) -> Result<Invited> {
     // A daemon from before an upgrade runs until it is started anew.
     let speaks = health.map_or(version::FIRST, |health| health.cluster_version);
     let secret = config.cluster.secret.psk();
-    let (opener, cluster_id, notice) = match secret.filter(|_| speaks >= version::TRUST) {
+    let (opener, cluster_id, mut notice) = match secret.filter(|_| speaks >= version::TRUST) {
         Some(secret) => open(folder, &config, wanted, &secret)?,
-        None if *wanted != Wanted::default() => {
+        None if *wanted != Wanted { closed: wanted.closed, ..Wanted::default() } => {
             return Err(Error::version(format!(
                 "invitations with limits need a cluster.secret, and pinfold {} on every board; this cluster speaks \
                  version {speaks}. Without options, the token contains the secret itself",
@@ -90,7 +92,13 @@ pub fn invite(folder: &Folder, wanted: &Wanted) -> Result<Invited> {
             (Opener::Secret(config.cluster.secret.clone()), 0, notice.to_owned())
         }
     };
-    let token = Invite { opener, cluster_id, cluster_name: id.peername, peers }.to_token()?;
+    // Older releases may still join a cluster without roles, and would refuse such a token.
+    let can_open = speaks >= version::ROLES && matches!(opener, Opener::Invitation { .. });
+    let opens_page = can_open && !wanted.closed && !wanted.witness && reach::is_page_open(&config);
+    if opens_page {
+        notice.push_str("\na board that joins with it opens its page to the local network, with TLS and a login; `invite --closed` avoids that");
+    }
+    let token = Invite { opener, cluster_id, cluster_name: id.peername, peers, opens_page }.to_token()?;
     Ok(Invited { token, notice })
 }
 

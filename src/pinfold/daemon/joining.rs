@@ -18,6 +18,8 @@ const FILE: &str = "joining.json";
 pub(super) struct Joining {
     token: String,
     force: bool,
+    #[serde(default)]
+    closed: bool,
     witness: bool,
     kubo: bool,
     swarm_key: Option<String>,
@@ -31,7 +33,7 @@ impl Joining {
     pub(super) fn of(join: &Join, fresh: &FreshOptions) -> Joining {
         let swarm_key = fresh.swarm_key.as_ref().map(SwarmKey::to_text);
         let (token, force) = (join.token.clone(), join.force);
-        Joining { token, force, witness: fresh.witness, kubo: fresh.kubo, swarm_key }
+        Joining { token, force, closed: join.closed, witness: fresh.witness, kubo: fresh.kubo, swarm_key }
     }
 
     /// What is to be gone on with; `None` when there is nothing.
@@ -45,7 +47,7 @@ impl Joining {
             Error::corrupt(format!("{} is damaged ({error}): remove it, and join again", path.display()))
         })?;
         let swarm_key = joining.swarm_key.and_then(|text| SwarmKey::parse(text.as_bytes()));
-        let join = Join { token: joining.token, once: false, force: joining.force };
+        let join = Join { token: joining.token, once: false, force: joining.force, closed: joining.closed };
         let (kubo, witness) = (joining.kubo, joining.witness);
         Ok(Some((join, FreshOptions { kubo, swarm_key, witness, ..FreshOptions::default() })))
     }
@@ -75,7 +77,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("folder");
         let folder = Folder::new(dir.path());
         assert!(Joining::read(&folder).expect("nothing").is_none());
-        let join = Join { token: "pinfold1:x".into(), once: true, force: true };
+        let join = Join { token: "pinfold1:x".into(), once: true, force: true, closed: true };
         let key = SwarmKey::generate().expect("key");
         let fresh = FreshOptions { witness: true, swarm_key: Some(key.clone()), ..FreshOptions::default() };
         Joining::of(&join, &fresh).write(&folder).expect("written");

@@ -13,6 +13,7 @@ mod enter;
 mod fresh;
 mod import;
 mod invite;
+mod invited_page;
 mod joining;
 mod keys;
 mod legacy;
@@ -77,6 +78,8 @@ pub struct Join {
     pub once: bool,
     /// Give up a cluster of its own that holds pins.
     pub force: bool,
+    /// Keep the page closed, whatever the invitation asks.
+    pub closed: bool,
 }
 
 /// What `up` and `join` put into a fresh folder; without effect on one that is initialised.

@@ -117,6 +117,7 @@ impl<'p> Targets<'p> {
                 let older = board.put(&new, "older");
                 format!("/versions/{}?cid={older}", file())
             }
+            ("POST", "/addresses") => with(plain, &[], &json!({ "name": "family" })),
             ("POST", "/public") => with(plain, &[], &json!({ "scope": "off" })),
             ("GET", "/files/../" | "/health/files/../") => route.replace("../", "Shared"),
             ("POST", "/files/PATH/..") => format!("/files/{new}"),

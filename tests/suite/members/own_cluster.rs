@@ -30,7 +30,9 @@ fn token(cluster: &Cluster) -> String {
 fn useless(cluster: &Cluster) -> String {
     let peers = vec![cluster.peers[0].address().parse().expect("address")];
     let opener = Opener::Secret(Secret::random().expect("secret"));
-    Invite { opener, cluster_id: 0, cluster_name: String::new(), peers }.to_token().expect("token")
+    Invite { opener, cluster_id: 0, cluster_name: String::new(), peers, opens_page: false }
+        .to_token()
+        .expect("token")
 }
 
 /// Runs to the end; whether it ended well, and what was said.

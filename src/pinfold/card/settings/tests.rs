@@ -8,7 +8,7 @@ pub fn a_token() -> String {
     let peer =
         format!("/ip4/127.0.0.1/tcp/9096/p2p/{}", libp2p::PeerId::random()).parse().expect("an address");
     let opener = Opener::Invitation { id: 7, key: [9; 32] };
-    Invite { opener, cluster_id: 1, cluster_name: "attic".into(), peers: vec![peer] }
+    Invite { opener, cluster_id: 1, cluster_name: "attic".into(), peers: vec![peer], opens_page: false }
         .to_token()
         .expect("a token")
 }

@@ -1,0 +1,122 @@
+//! Open boards of one cluster and a laptop on a network of their own. The laptop resolves `.local` as a desktop does: with
+//! avahi-daemon and libnss-mdns.
+
+use super::boards::{address, Boards, Running};
+use super::cluster::PATIENCE;
+use super::{has, wait_for};
+use std::time::{Duration, Instant};
+
+pub const OPEN: &str = "echo 'sun and sea' | pinfold open --user ann --password-stdin";
+pub const ANN: &str = "-u 'ann:sun and sea'";
+
+/// Machines 1 to `laptop - 1` are boards.
+pub struct Household {
+    peers: Vec<Option<Running>>,
+    avahi: Running,
+    pub net: Boards,
+    pub laptop: usize,
+}
+
+/// Avahi and its clients share a mount namespace, since its socket has a fixed path.
+const AVAHI: &str = r#"
+printf '[server]\nhost-name=laptop\nuse-ipv6=no\nenable-dbus=no\n[wide-area]\nenable-wide-area=no\n' > avahi.conf
+echo 'hosts: files mdns4_minimal' > nsswitch.conf
+echo $$ > avahi.pid
+exec unshare --mount sh -ec 'mount -t tmpfs none /run; mount --bind nsswitch.conf /etc/nsswitch.conf
+    exec avahi-daemon --no-drop-root --no-chroot --no-rlimits --file "$PWD/avahi.conf"'"#;
+
+impl Household {
+    /// With nothing running on the boards; `None`, and says why, where something is missing.
+    pub fn new(boards: usize) -> Option<Household> {
+        let net = Boards::new(boards + 1).filter(|_| has("avahi-daemon") && has("curl"))?;
+        let mut avahi = net.start(boards + 1, "avahi", AVAHI);
+        avahi.wait_for("Server startup complete");
+        Some(Household { peers: (0..boards).map(|_| None).collect(), avahi, net, laptop: boards + 1 })
+    }
+
+    /// Three boards, set up as the README says. The laptop has the cluster's authority.
+    pub fn of_three() -> Option<Household> {
+        let mut home = Household::new(3)?;
+        home.start(1, "up");
+        home.net.ok(1, OPEN);
+        let token = home.net.ok(1, "pinfold invite --boards 2");
+        for board in [2, 3] {
+            home.start(board, &format!("join {token}"));
+        }
+        home.until_voting();
+        home.on_laptop("curl -fsSkO https://10.77.0.1:9094/pinfold-ca.crt");
+        Some(home)
+    }
+
+    /// Waits until all three vote, know each other's pages, and have the vault.
+    pub fn until_voting(&self) {
+        for board in 1..=3 {
+            let script = format!(
+                "curl -s http://127.0.0.1:9094/health/consensus | grep -o '\"votes\":true' | wc -l
+                 curl -sk {ANN} https://{}:9094/addresses | grep -o '\"url\"' | wc -l",
+                address(board)
+            );
+            wait_for("three voters with open pages", PATIENCE, || {
+                let counts = self.net.ok(board, &script);
+                (counts == "3\n2").then_some(()).ok_or(counts)
+            });
+        }
+    }
+
+    /// Runs `pinfold WORDS` on a board until it is killed.
+    pub fn start(&mut self, board: usize, words: &str) {
+        let _ = std::fs::remove_file(self.net.home(board).join("peer.log"));
+        let script = format!("CLUSTER_PEERNAME=board{board} exec pinfold {words}");
+        self.peers[board - 1].insert(self.net.start(board, "peer", &script)).wait_for(" is ready: ");
+    }
+
+    pub fn log(&self, board: usize) -> String {
+        self.peers[board - 1].as_ref().map(Running::log).unwrap_or_default()
+    }
+
+    /// kill -9.
+    pub fn kill(&mut self, board: usize) {
+        self.peers[board - 1] = None;
+    }
+
+    /// The words that put a program among Avahi's clients.
+    pub fn with_resolver(&self) -> String {
+        let home = self.net.home(self.laptop);
+        let pid = std::fs::read_to_string(home.join("avahi.pid")).expect("Avahi's process id");
+        format!("nsenter --mount --target {} --wd={}", pid.trim(), home.display())
+    }
+
+    /// What a command says on the laptop.
+    pub fn on_laptop(&self, command: &str) -> String {
+        self.net.ok(self.laptop, &format!("{} {command}", self.with_resolver()))
+    }
+
+    /// The status that curl gets on the laptop; 000 without a connection that it trusts.
+    pub fn status(&self, words: &str) -> String {
+        self.on_laptop(&format!(
+            "curl -s -m 5 --cacert pinfold-ca.crt -o /dev/null -w '%{{http_code}}' {words} || true"
+        ))
+    }
+
+    /// Waits until curl gets this status.
+    pub fn until_status(&self, wanted: &str, words: &str) {
+        wait_for(&format!("{wanted} for {words}"), PATIENCE, || {
+            let status = self.status(words);
+            (status == wanted).then_some(()).ok_or(status)
+        });
+    }
+
+    /// Waits until a fresh lookup gives one of these machines; which, and after how long.
+    pub fn until_answered(&self, name: &str, by: &[usize]) -> (usize, Duration) {
+        let began = Instant::now();
+        let found = wait_for(&format!("{name} at one of {by:?}"), PATIENCE, || {
+            let found = self.on_laptop(&format!("getent ahostsv4 {name} || true"));
+            let first = found.split_whitespace().next().unwrap_or_default();
+            by.iter()
+                .copied()
+                .find(|board| address(*board) == first)
+                .ok_or_else(|| format!("{found}\n{}", self.avahi.log()))
+        });
+        (found, began.elapsed())
+    }
+}
