@@ -40,14 +40,15 @@ export async function showOverview() {
 }
 
 /** One sentence on how safe everything is; a link to the boards if there is something to do. */
-function showSafety({ boards, content, attention }) {
+function showSafety({ leader, boards, content, attention }) {
   const up = `${boards.filter((board) => board.connected).length} of ${boards.length} boards up`;
   const needsHelp = attention.some(({ concern }) => !["few", "colocated", "page"].includes(concern));
   const isAlone = boards.filter((board) => board.role !== "witness").length === 1;
-  const state = needsHelp ? "Something needs attention" : content.awaited.count + content.copying.count ? "Copies are being made"
+  const state =  needsHelp ? "Something needs attention" : content.awaited.count + content.copying.count ? "Copies are being made"
     : isAlone ? "No second copy yet" : content.colocated.count ? "Some copies share a machine"
     : content.complete ? "All copies in place" : "No copies found missing";
-  const textContent = `${state}: ${up}`;
+  // Without a leader the count may be stale: the connection to an unplugged board lingers.
+  const textContent = leader === null ? "Read-only for now" : `${state}: ${up}`;
   if (at("summary").textContent !== textContent) at("summary").replaceChildren(needsHelp || isAlone ? make("a", { href: "#/boards", textContent }) : textContent);
 }
 
@@ -98,13 +99,14 @@ function row(board) {
 function choices(board) {
   const runs = jobs.has(board.peer) && !jobs.get(board.peer).ended;
   const all = [];
-  if (board.role !== "witness") {
+  if (board.page && !board.isOwn) all.push({ text: "Open its page", run: () => location.assign(`${board.page}/#/boards`) });
+  const hasMajority = last.leader !== null;
+  if (board.role !== "witness" && hasMajority) {
     if (!runs) all.push({ text: board.drained ? "Empty it further …" : "Empty it …", run: () => drain(board) });
     if (board.isOwn) all.push({ text: "Public network …", run: () => chooseScope(board) });
     if (board.drained) all.push({ text: "Let it take files again", run: () => move(board, true) });
   }
-  if (board.page && !board.isOwn) all.push({ text: "Open its page", run: () => location.assign(`${board.page}/#/boards`) });
-  if (!runs) all.push({ text: "Remove it …", run: () => remove(board) });
+  if (!runs && hasMajority) all.push({ text: "Remove it …", run: () => remove(board) });
   all.push({ text: "It was stolen …", run: () => stolen(board) });
   return all;
 }

@@ -1,16 +1,16 @@
-// Notices when this board stops answering, and offers the pages of the others until it, or its successor, is back.
+// Tells every visitor when this board stops answering or loses its majority, and offers the pages of the others.
 
 import { ask, at, make } from "./common.js";
 import { named } from "./names.js";
 
-/** @typedef {{ cluster: string | null, own: string | null, others: { peer: string, peername: string, url: string }[] }} Addresses */
+/** @typedef {{ cluster: string | null, own: string | null, others: { peer: string, peername: string, url: string, connected: boolean }[], boards: number }} Addresses */
 
 /** Between two checks, and how long one may take, in milliseconds. */
-const CHECK_EVERY = 3_000;
+const CHECK_EVERY = 2_000;
 const PATIENCE = 3_000;
 
 /** @type {Addresses} */
-let addresses = { cluster: null, own: null, others: [] };
+let addresses = { cluster: null, own: null, others: [], boards: 1 };
 
 /** Asks where else the page is. The last answer stays while the board is silent. */
 export async function learnAddresses() {
@@ -32,23 +32,48 @@ export const ownHost = () => new URL((addresses.cluster === location.origin && a
  */
 export const pageOf = (peer) => addresses.others.find((other) => other.peer === peer)?.url;
 
-const isAnswering = () => fetch("health", { cache: "no-store", signal: AbortSignal.timeout(PATIENCE) }).then(({ ok }) => ok, () => false);
+/** @typedef {"ready" | "read-only" | "silent"} State */
 
-function offerOthers() {
-  at("elsewhere").querySelector("ul").replaceChildren(...addresses.others.map(({ peername, url }) =>
+/** @returns {Promise<State>} */
+async function check() {
+  try {
+    const { status } = await fetch("health/ready", { cache: "no-store", signal: AbortSignal.timeout(PATIENCE) });
+    // 502 and 504 are a reverse proxy's.
+    return status === 503 ? "read-only" : status === 502 || status === 504 ? "silent" : "ready";
+  } catch {
+    return "silent";
+  }
+}
+
+/** @param {State} state */
+function show(state) {
+  document.body.classList.toggle("no-majority", state === "read-only");
+  at("read-only").hidden = state !== "read-only";
+  at("elsewhere").hidden = state !== "silent";
+  // If this board saw none of them, the fault may have been its own.
+  const running = addresses.others.filter(({ connected }) => connected);
+  const offered = running.length > 0 ? running : addresses.others;
+  at("other-boards").hidden = offered.length === 0;
+  at("other-boards").querySelector("ul").replaceChildren(...offered.map(({ peername, url }) =>
     make("li", {}, make("a", { className: "button", href: `${url}/${location.hash}` }, make("span", {}, "Continue at ", named(peername || url))))));
 }
 
-/** Checks the board for as long as the page is open, and sends the event `answering` when it is back. */
+/** Checks the board for as long as the page is open, and sends the event `answering` when it has news. */
 export async function watchBoard() {
-  const notice = at("elsewhere");
+  /** @type {State} */
+  let shown = "ready";
+  /** @type {State} */
+  let previous = "ready";
   for (;;) {
     await new Promise((done) => setTimeout(done, CHECK_EVERY));
-    if (document.hidden || addresses.others.length === 0) continue;
-    // One miss may be a connection that is busy with uploads.
-    const isUp = await isAnswering() || await isAnswering();
-    if (isUp === notice.hidden) continue;
-    notice.hidden = isUp;
-    if (isUp) document.dispatchEvent(new Event("answering")); else offerOthers();
+    if (document.hidden || addresses.boards === 1) continue;
+    const state = await check();
+    // One bad answer may be an election, or a connection that is busy with uploads.
+    if (state !== shown && (state === "ready" || state === previous)) {
+      shown = state;
+      show(state);
+      if (state !== "silent") document.dispatchEvent(new Event("answering"));
+    }
+    previous = state;
   }
 }

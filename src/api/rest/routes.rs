@@ -251,7 +251,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.cluster.accounts().renew_authority(&call.principal).await.map(|()| no_content());
         GET "/pinfold-ca.crt" Anyone Pinfold Holders "The certificate of the cluster's authority, as PEM.",
             |api, _| api.authority().await;
-        GET "/addresses" Guest Pinfold Holders "The page's URL under the cluster's name, at this board, and at the others that are running.",
+        GET "/addresses" Guest Pinfold Holders "The page's URL under the cluster's name, at this board, and at the others.",
             |api, _| answer(&api.cluster.naming().addresses());
         POST "/addresses" Owner Pinfold Holders "Sets the cluster's name under `.local`; JSON with `name`.",
             |api, call| api.rename_cluster(call).await;

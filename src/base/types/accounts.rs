@@ -157,8 +157,10 @@ pub struct Addresses {
     pub cluster: Option<String>,
     /// Its URL at this board's address, while it is open.
     pub own: Option<String>,
-    /// The open pages of the other boards that are running.
+    /// The open pages of the other boards.
     pub others: Vec<BoardPage>,
+    /// How many members the cluster has.
+    pub boards: usize,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -166,6 +168,8 @@ pub struct BoardPage {
     pub peer: String,
     pub peername: String,
     pub url: String,
+    /// Whether it answers this board.
+    pub connected: bool,
 }
 
 /// SHA-256 fingerprints.

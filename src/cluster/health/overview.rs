@@ -178,7 +178,7 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
         all.push(Attention { concern, peer: peer.to_owned(), what, command: own(command) });
     };
     if health.leader.is_none() {
-        let what = "no leader, so nothing can be added: more than half of the boards must be running";
+        let what = "no leader, so the cluster is read-only until more than half of its boards are running";
         add(Concern::Leaderless, "", what.into(), "doctor");
     }
     for silent in health.members.iter().filter(|member| !member.connected) {
@@ -188,9 +188,20 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
             1 => (name.to_owned(), quoted(Path::new(name))),
             _ => (format!("{name} ({})", silent.peer), silent.peer.clone()),
         };
-        let what =
-            format!("{called} is silent: check its power and network; if it is gone for good, remove it");
-        add(Concern::Silent, &silent.peer, what, &format!("peers rm {named}"));
+        // Removing a board takes a majority too.
+        let (remedy, command) = match health.leader {
+            Some(_) => ("if it is gone for good, remove it", format!("peers rm {named}")),
+            None => (
+                "if the silent boards are gone for good, continue without them",
+                "state recover --help".to_owned(),
+            ),
+        };
+        add(
+            Concern::Silent,
+            &silent.peer,
+            format!("{called} is silent: check its power and network; {remedy}"),
+            &command,
+        );
     }
     for (concern, group, what, command) in [
         (

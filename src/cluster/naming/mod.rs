@@ -107,20 +107,18 @@ impl NameService {
 
     /// Where the page is.
     pub fn addresses(&self) -> Addresses {
-        let others = self
-            .local
-            .consensus
-            .members()
-            .into_iter()
-            .filter(|member| member.peer_id != self.local.me && self.local.consensus.answers(member));
+        let members = self.local.consensus.members();
+        let boards = members.len();
+        let others = members.into_iter().filter(|member| member.peer_id != self.local.me);
         let others = others.filter_map(|member| {
             Some(BoardPage {
                 url: self.page_of(&member.peer_id)?,
+                connected: self.local.consensus.answers(&member),
                 peer: member.peer_id.to_string(),
                 peername: member.name,
             })
         });
-        Addresses { cluster: self.url(), own: self.own_page(), others: others.collect() }
+        Addresses { cluster: self.url(), own: self.own_page(), others: others.collect(), boards }
     }
 
     /// The URL of a member's page, as it last reported.

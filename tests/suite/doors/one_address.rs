@@ -234,6 +234,25 @@ fn an_open_page_offers_the_other_boards_and_carries_on_when_its_own_is_back() {
 }
 
 #[test]
+fn without_a_majority_the_page_is_read_only_and_says_so() {
+    let Some(home) = Household::of_three().filter(|_| has("chromedriver") && has("certutil")) else { return };
+    with_page(&home, "https://10.77.0.1:9094", |browser| {
+        let shows = |text: &str| browser.wait(&format!("document.body.innerText.includes({text:?})"));
+        let may_add = "document.getElementById('new-folder').checkVisibility()";
+        browser.wait(may_add);
+        home.net.plug(2, false);
+        home.net.plug(3, false);
+        shows("Read-only until more boards are back");
+        browser.wait(&format!("!{may_add}"));
+        browser.picture("read-only");
+        until_says(&home.net, 1, "pinfold overview", "state recover");
+        assert!(!home.net.ok(1, "pinfold overview").contains("peers rm"));
+        home.net.plug(2, true);
+        browser.wait(&format!("{may_add} && document.getElementById('read-only').hidden"));
+    });
+}
+
+#[test]
 fn two_clusters_get_two_names_and_keep_them() {
     let Some(mut home) = Household::new(2) else { return };
     for (board, url) in [(1, PAGE), (2, "https://pinfold-2.local:9094")] {
