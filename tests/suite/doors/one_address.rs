@@ -309,10 +309,9 @@ fn when_two_clusters_with_one_name_meet_the_older_keeps_it() {
     home.until_answered(NAME, &[1]);
 }
 
-/// The code block of the guide that has these words.
+/// The file in the guide that has these words.
 fn block(words: &str) -> &'static str {
-    let block = GUIDE.split("```").skip(1).step_by(2).find(|block| block.contains(words)).expect(words);
-    block.split_once('\n').expect("a block").1
+    GUIDE.split("\n\n").find(|part| part.starts_with("    ") && part.contains(words)).expect(words)
 }
 
 #[test]
