@@ -23,8 +23,8 @@ const CLAIMS: &str = "_pinfold-name._tcp.local.";
 const MAX_CLAIMS: usize = 256;
 /// Conflicts in a row that a hand-over can explain.
 const HAND_OVER_CONFLICTS: u32 = 3;
-/// Before a name that another device answers is tried again.
-const RETRY: Duration = Duration::from_secs(60);
+/// Before a name that another device answers is tried again. That may be a board which is about to give it up.
+const RETRY: Duration = Duration::from_secs(10);
 
 /// A board's offer to answer for its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]

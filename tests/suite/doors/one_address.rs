@@ -115,8 +115,7 @@ fn another_board_takes_over_the_name_and_everything_works_there() {
         "mkdir photos; for n in $(seq 40); do head -c 100000 /dev/urandom > photos/$n; done",
     );
 
-    let mut holder = 1;
-    for fault in ["killed", "unplugged"] {
+    for (fault, holder, heir) in [("killed", 1, 2), ("unplugged", 2, 3)] {
         let drive = format!("\":webdav,vendor=owncloud,url='{PAGE}/dav',bearer_token={token}:{fault}\"");
         let rclone = "rclone --config '' --ca-cert pinfold-ca.crt --timeout 10s --contimeout 5s";
         let copy =
@@ -128,9 +127,11 @@ fn another_board_takes_over_the_name_and_everything_works_there() {
             _ => home.net.plug(holder, false),
         }
         let others: Vec<usize> = (1..=3).filter(|board| *board != holder).collect();
-        let (successor, took) = home.until_answered(NAME, &others);
+        let (_, took) = home.until_answered(NAME, &others);
         println!("{fault}: the name leads to a live board after {took:.1?}");
         testkit::assert_in_time!(took < Duration::from_secs(5), "{fault}: {took:?}");
+        // A junior board may stand in for a moment.
+        home.until_answered(NAME, &[heir]);
         for way in &ways_in {
             assert_eq!(home.status(way), "200", "{fault}: {way}");
         }
@@ -141,15 +142,14 @@ fn another_board_takes_over_the_name_and_everything_works_there() {
             home.until_voting();
             assert_eq!(
                 home.until_answered(NAME, &[1, 2, 3]).0,
-                successor,
+                heir,
                 "the board that is back waits its turn"
             );
         }
-        holder = successor;
     }
 
     // The last board can only read, and still answers.
-    home.kill(holder);
+    home.kill(3);
     home.until_answered(NAME, &[1]);
     assert_eq!(home.status(&ways_in[0]), "200");
     home.until_status("503", &format!("{PAGE}/health/ready"));
