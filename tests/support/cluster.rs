@@ -2,7 +2,7 @@
 
 use super::executable::executable;
 pub use super::ports::free_port;
-use super::{crash, deadline, wait_for};
+use super::{crash, deadline, steady, wait_for, waiting};
 use serde_json::Value;
 use std::fs::File;
 use std::net::SocketAddr;
@@ -26,7 +26,7 @@ pub fn under_test(program: &Path) -> Command {
     {
         command.env_remove(key);
     }
-    command.env("CLUSTER_MDNSINTERVAL", "0s").env("CLUSTER_MONITORPINGINTERVAL", "1s");
+    command.env("CLUSTER_MDNSINTERVAL", "0s").env(steady::PING_VARIABLE, steady::PING_INTERVAL);
     command
 }
 
@@ -38,6 +38,9 @@ pub fn run<const N: usize>(args: [&str; N]) -> Output {
 /// Standard output of a command that must succeed.
 pub fn ok(output: Output) -> String {
     let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
+    if !output.status.success() && [&out, &err].iter().any(|text| text.contains("Code: 503")) {
+        waiting::end_poll(format!("{out}{err}"));
+    }
     assert!(output.status.success(), "{}\n{out}\n{err}", output.status);
     out.into_owned()
 }
@@ -74,6 +77,7 @@ impl Peer {
         init.args(["-c", peer.path(), "init", "--randomports"]);
         ok(init.output().expect("init starts"));
         peer.take_free_ports();
+        peer.edit(steady::steady_timers);
         peer
     }
 
@@ -158,6 +162,10 @@ impl Peer {
         crash::check(self.path(), None, &self.log());
         let log = File::create(self.log_path()).expect("log file");
         command.stdin(Stdio::null()).stdout(log.try_clone().expect("log")).stderr(log);
+        let config = std::fs::read(self.folder.join("service.json")).unwrap_or_default();
+        if serde_json::from_slice(&config).is_ok_and(|config| steady::sets_ping_interval(&config)) {
+            command.env_remove(steady::PING_VARIABLE);
+        }
         change(&mut command);
         command.args(["-c", self.path()]).args(args);
         self.child = Some(command.spawn().expect("the executable starts"));
@@ -309,18 +317,24 @@ impl Peer {
         Ok((answer.status().as_u16(), body))
     }
 
+    /// The body of a request that must succeed.
+    fn body(&self, method: &str, path: &str) -> String {
+        let (status, body) = self.request(method, path).expect("an answer");
+        if status == 503 {
+            waiting::end_poll(format!("{method} {path}: {status} {body}"));
+        }
+        assert!((200..300).contains(&status), "{method} {path}: {status} {body}\n{}", self.log());
+        body
+    }
+
     /// A request that must succeed; its JSON.
     pub fn json(&self, method: &str, path: &str) -> Value {
-        let (status, body) = self.request(method, path).expect("an answer");
-        assert!((200..300).contains(&status), "{method} {path}: {status} {body}\n{}", self.log());
-        serde_json::from_str(&body).unwrap_or(Value::Null)
+        serde_json::from_str(&self.body(method, path)).unwrap_or(Value::Null)
     }
 
     /// A streamed answer, line by line.
     pub fn lines(&self, path: &str) -> Vec<Value> {
-        let (status, body) = self.request("GET", path).expect("an answer");
-        assert!((200..300).contains(&status), "{path}: {status} {body}");
-        body.lines().map(|l| serde_json::from_str(l).expect("JSON line")).collect()
+        self.body("GET", path).lines().map(|l| serde_json::from_str(l).expect("JSON line")).collect()
     }
 
     /// Runs a client command against this peer.
@@ -443,6 +457,18 @@ impl Cluster {
             peer.wait_voters(voters);
         }
         cluster
+    }
+
+    /// Waits until all peers are voters and have each other's pings.
+    pub fn wait_formed(&self) {
+        let n = self.peers.len();
+        for peer in &self.peers {
+            peer.wait_members(n);
+            peer.wait_voters(n);
+            super::files::becomes(Some(n), || {
+                peer.json("GET", "/monitor/metrics/ping").as_array().map(Vec::len)
+            });
+        }
     }
 
     pub fn path(&self, name: &str) -> PathBuf {

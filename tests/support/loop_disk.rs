@@ -56,6 +56,11 @@ impl LoopDisk {
 
     /// Waits until nobody uses it any more: until then mounting it gives the same file system, with its errors.
     pub fn wait_released(&self) {
+        // Every mount namespace that other tests have made meanwhile has a copy of the mount. Replacing the mount point
+        // detaches those.
+        let replacement = self.at.with_extension("replacement");
+        std::fs::create_dir(&replacement).expect("a folder");
+        std::fs::rename(&replacement, &self.at).expect("an empty mount point");
         let image = self.image.to_str().expect("UTF-8");
         super::wait_for("the disk to be let go", std::time::Duration::from_secs(30), || {
             let users = run("losetup", &["-j", image])?;

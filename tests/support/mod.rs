@@ -29,32 +29,14 @@ pub mod proxied;
 pub mod public;
 pub mod slow_disk;
 pub mod steady;
+mod waiting;
 
 #[allow(unused_imports)] // not every test program needs all of them
 pub use testkit::{deadline, dice, skip};
+pub use waiting::wait_for;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
-
-const SHORTEST_PAUSE: Duration = Duration::from_millis(20);
-const LONGEST_PAUSE: Duration = Duration::from_millis(200);
-
-/// Waits until `condition` gives something, at most `limit`; otherwise the test has missed a deadline.
-#[track_caller]
-pub fn wait_for<T>(what: &str, limit: Duration, mut condition: impl FnMut() -> Result<T, String>) -> T {
-    let began = Instant::now();
-    loop {
-        match condition() {
-            Ok(value) => return value,
-            Err(last) if began.elapsed() >= limit => {
-                deadline::missed(format!("{what}: not within {limit:?}; last: {last}"))
-            }
-            // Many conditions start a process, and long waits would take the cores from what they wait for.
-            Err(_) => std::thread::sleep((began.elapsed() / 10).clamp(SHORTEST_PAUSE, LONGEST_PAUSE)),
-        }
-    }
-}
 
 /// Sends a signal to a process: `TERM`, `STOP`.
 pub fn signal(pid: u32, name: &str) {
@@ -112,12 +94,15 @@ pub fn copy_tree(from: &Path, to: &Path) {
     }
 }
 
+/// The release that the first tier upgrades from; `tests/old_build.sh` builds it by default.
+pub const LAST_RELEASE: &str = "0.13.0";
+
 /// The executable of an older release, if `tests/old_build.sh` has built it; otherwise the test is skipped.
 pub fn older_build(release: &str) -> Option<PathBuf> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("target/old").join(release).join("pinfold");
     if path.is_file() {
         return Some(path);
     }
-    skip(&format!("release {release} is not built: run tests/old_build.sh"));
+    skip(&format!("release {release} is not built: run tests/old_build.sh {release}"));
     None
 }

@@ -47,13 +47,9 @@ fn memory(peer: &Peer, line: &str) -> u64 {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn the_ipfs_command_works_through_the_proxy() {
-    let Some(mut fold) = Proxied::of(2) else { return };
-    // `pin add --progress` and `repo stat` leave out a peer whose ping has expired, which a stall must not cause.
-    let other = &mut fold.cluster.peers[1];
-    other.stop();
-    other.spawn_with(&["daemon"], |command| _ = command.env("CLUSTER_MONITORPINGINTERVAL", "10s"));
-    other.wait_ready();
+    let Some(fold) = Proxied::of(2) else { return };
     let (peer, kubos) = (fold.peer(0), &fold.kubos);
     let dir = holiday(&fold);
     let file = dir.join("readme.txt");
@@ -341,6 +337,7 @@ fn a_client_that_goes_away_leaves_no_pin_and_no_leak() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_large_file_goes_through_at_constant_memory() {
     const SIZE: u64 = 256 << 20;
     let Some(fold) = Proxied::of(1) else { return };

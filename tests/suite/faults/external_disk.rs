@@ -3,13 +3,12 @@
 //! goes on by itself when the disk is back. For root only: it mounts.
 
 use crate::support;
-use crate::support::steady::steady_with;
 
 use serde_json::Value;
 use std::path::PathBuf;
 use std::process::Output;
 use std::time::Duration;
-use support::cluster::{cid_of, ok, Peer, PATIENCE, SECRET};
+use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE, SECRET};
 use support::loop_disk::LoopDisk;
 use support::wait_for;
 
@@ -248,7 +247,7 @@ fn a_peer_without_its_disk_votes_and_others_take_its_copies() {
     let Some(disk) = LoopDisk::new(&tmp.path().join("disk.img"), &tmp.path().join("disk"), 96) else {
         return;
     };
-    let mut cluster = steady_with(3, |n, config| {
+    let mut cluster = Cluster::with(3, |n, config| {
         config["cluster"]["repin_grace"] = "3s".into();
         config["cluster"]["disable_repinning"] = false.into();
         config["cluster"]["state_sync_interval"] = "1s".into();

@@ -1,7 +1,7 @@
 //! What moves copies by itself or on request: failover, trimming, drain, rebalance; and the metrics that allocation
 //! and all of it go by. Real processes with embedded nodes, and once with real Kubo.
 
-use crate::support::steady::{keep_leader, start_steady, steady_with, wait_formed};
+use crate::support::steady::quick_pings;
 use crate::support::{self, kubo};
 
 use serde_json::{json, Value};
@@ -10,8 +10,14 @@ use std::time::{Duration, Instant, SystemTime};
 use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE, SECRET};
 use support::wait_for;
 
-/// Quick timers: a peer that is killed is gone two to four seconds later (pings are at 1 s in all tests).
+/// Quick timers: a peer that is killed is gone two to four seconds later.
 fn quick(config: &mut Value) {
+    quick_pings(config);
+    eager(config);
+}
+
+/// Copies are moved soon, but a peer that stalls is not gone.
+fn eager(config: &mut Value) {
     config["cluster"]["disable_repinning"] = false.into();
     config["cluster"]["repin_grace"] = "1s".into();
     config["cluster"]["state_sync_interval"] = "5s".into();
@@ -126,7 +132,6 @@ fn the_copy_of_a_dead_peer_is_made_elsewhere_and_its_return_changes_nothing() {
     let mut cluster = Cluster::with(4, |_, c| {
         quick(c);
         // An election would write an entry.
-        keep_leader(c);
     });
     let leader = cluster.leader();
     let rest = others(&cluster, &[leader]);
@@ -297,7 +302,6 @@ fn a_drained_peer_gives_its_pins_away_and_takes_no_new_ones() {
     let mut cluster = Cluster::with(3, |_, c| {
         quick(c);
         // A new leader would count the moved pins from zero.
-        keep_leader(c);
         // A person's wish, not a death.
         c["cluster"]["disable_repinning"] = true.into();
         copies(c, 1, 1);
@@ -405,10 +409,10 @@ fn a_dead_peer_is_emptied_by_drain_too() {
 fn a_new_peer_gets_its_share_by_rebalance() {
     // Shares go by capacity, which otherwise follows the free space of a disk that other tests write to.
     let alike = |c: &mut Value| {
-        quick(c);
+        eager(c);
         c["ipfs_connector"]["embedded"]["storage_max"] = "1GB".into();
     };
-    let mut cluster = steady_with(2, |_, c| {
+    let mut cluster = Cluster::with(2, |_, c| {
         alike(c);
         copies(c, 1, 2);
     });
@@ -420,9 +424,9 @@ fn a_new_peer_gets_its_share_by_rebalance() {
 
     let mut newcomer = Peer::init(cluster.path("p2"), "p2", SECRET);
     newcomer.edit(alike);
-    start_steady(&mut newcomer, &["daemon", "--bootstrap", &cluster.peers[0].address()]);
+    newcomer.start(&["daemon", "--bootstrap", &cluster.peers[0].address()]);
     cluster.peers.push(newcomer);
-    wait_formed(&cluster);
+    cluster.wait_formed();
     for peer in &cluster.peers {
         peer.wait_candidates(3);
     }
@@ -457,19 +461,19 @@ fn isolate(peer: &Peer) {
 
 #[test]
 fn a_rebalance_that_is_interrupted_leaves_every_pin_with_its_copy() {
-    let mut cluster = steady_with(2, |_, c| {
-        quick(c);
+    let mut cluster = Cluster::with(2, |_, c| {
+        eager(c);
         copies(c, 1, 1);
     });
     let cids: Vec<String> =
         (0..6).map(|n| add(&cluster, 0, &format!("interrupted {n}"), &[n % 2], 1, 1)).collect();
     let before: Vec<_> = cids.iter().map(|c| holders(&cluster, 0, c)).collect();
     let mut newcomer = Peer::init(cluster.path("p2"), "p2", SECRET);
-    newcomer.edit(quick);
+    newcomer.edit(eager);
     isolate(&newcomer);
-    start_steady(&mut newcomer, &["daemon", "--bootstrap", &cluster.peers[0].address()]);
+    newcomer.start(&["daemon", "--bootstrap", &cluster.peers[0].address()]);
     cluster.peers.push(newcomer);
-    wait_formed(&cluster);
+    cluster.wait_formed();
     cluster.peers[0].wait_candidates(3);
 
     let mut command = pinfold();
@@ -496,8 +500,8 @@ fn a_rebalance_that_is_interrupted_leaves_every_pin_with_its_copy() {
 
 #[test]
 fn a_drain_says_what_cannot_be_moved_and_why() {
-    let cluster = steady_with(2, |_, c| {
-        quick(c);
+    let cluster = Cluster::with(2, |_, c| {
+        eager(c);
         copies(c, 1, 2);
     });
     let both = add(&cluster, 0, "both", &[0, 1], 2, 2);

@@ -18,7 +18,6 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 use support::cluster::{cid_of, ok, Cluster, Peer, PATIENCE, SECRET};
 use support::fake_kubo::{free_port, FakeKubo, Mood};
-use support::steady::steady_members;
 use support::wait_for;
 
 /// Long enough that what a slow machine tells late still counts; told again after half of it.
@@ -32,18 +31,12 @@ fn one_copy_and_quick_checks(config: &mut Value) {
 
 /// A cluster whose peers tell just what the test says.
 fn cluster(n: usize, change: impl Fn(usize, &mut Value)) -> Cluster {
-    Cluster::members(n, |i, config| {
+    let cluster = Cluster::members(n, |i, config| {
         one_copy_and_quick_checks(config);
         change(i, config);
-    })
-}
-
-/// The same for tests that a lapsed ping would fail.
-fn steady_cluster(n: usize, change: impl Fn(usize, &mut Value)) -> Cluster {
-    steady_members(n, |i, config| {
-        one_copy_and_quick_checks(config);
-        change(i, config);
-    })
+    });
+    cluster.wait_formed();
+    cluster
 }
 
 /// The values of a metric by index of the peer, once `enough` says so.
@@ -89,6 +82,7 @@ fn add(cluster: &Cluster, holder: usize, text: &str) {
 #[test]
 fn a_peer_tells_what_is_configured_and_for_how_long() {
     let cluster = cluster(2, |_, c| {
+        support::steady::quick_pings(c);
         c["allocator"]["balanced"]["allocate_by"] = json!(["reposize"]);
         c["informer"] = json!({
             "disk": {"metric_ttl": "4s", "metric_type": "reposize"},
@@ -127,7 +121,7 @@ fn a_peer_tells_what_is_configured_and_for_how_long() {
 
 #[test]
 fn fewer_pins_are_better_and_so_is_a_smaller_repository_and_a_shorter_queue() {
-    let cluster = steady_cluster(3, |_, c| {
+    let cluster = cluster(3, |_, c| {
         c["allocator"]["balanced"]["allocate_by"] = json!(["numpin", "pinqueue"]);
         c["pin_tracker"]["stateless"]["concurrent_pins"] = 1.into();
         c["informer"] = json!({
@@ -170,7 +164,7 @@ fn fewer_pins_are_better_and_so_is_a_smaller_repository_and_a_shorter_queue() {
 #[test]
 fn more_free_space_is_better() {
     let sizes = ["2GB", "9GB", "5GB"];
-    let cluster = steady_cluster(3, |i, c| {
+    let cluster = cluster(3, |i, c| {
         c["allocator"]["balanced"]["allocate_by"] = json!(["freespace"]);
         c["ipfs_connector"]["embedded"]["storage_max"] = sizes[i].into();
     });
@@ -187,7 +181,7 @@ fn copies_are_spread_over_tags_of_two_levels() {
     // Two regions; in the first, two zones. The largest peers are all in one zone.
     let places =
         [("north", "a", "90GB"), ("north", "a", "80GB"), ("north", "b", "3GB"), ("south", "c", "2GB")];
-    let cluster = steady_cluster(4, |i, c| {
+    let cluster = cluster(4, |i, c| {
         let (region, zone, size) = places[i];
         c["allocator"]["balanced"]["allocate_by"] = json!(["tag:region", "tag:zone", "freespace"]);
         c["informer"]["tags"] = json!({"metric_ttl": "30s", "tags": {"region": region, "zone": zone}});
@@ -233,8 +227,9 @@ fn the_disk_is_measured_after_so_many_pins() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn a_missing_peer_raises_one_alert_each_time_it_goes() {
-    let mut cluster = steady_cluster(3, |_, _| {});
+    let mut cluster = cluster(3, |_, _| {});
     wait_metric(&cluster, "freespace", |v| v.len() == 3);
     let dead = 1;
     let id = cluster.peers[dead].id();

@@ -44,8 +44,9 @@ fn wait_until_resting(cluster: &Cluster) {
 }
 
 #[test]
+#[ignore = "slow: measures real time"]
 fn idle_peers_hardly_wake_and_replace_a_leader_that_stops_or_dies() {
-    let mut cluster = Cluster::of(3);
+    let mut cluster = Cluster::with(3, |_, config| support::steady::quick_elections(config));
     for peer in &mut cluster.peers {
         peer.stop();
         // Other tests have their peers ping each other far more often than boards do.

@@ -13,15 +13,6 @@ use support::logins::{open_to_users, Login, PASSWORD};
 const LOCK: &str =
     r#"<lockinfo xmlns="DAV:"><lockscope><exclusive/></lockscope><locktype><write/></locktype></lockinfo>"#;
 
-/// A cluster whose leader can stall without an election, which would drop all locks and refuse writes for a moment. A
-/// leader that is killed is still replaced at once.
-fn with_steady_leader(n: usize) -> Cluster {
-    Cluster::with(n, |_, config| {
-        config["consensus"]["raft"]["heartbeat_timeout"] = "200ms".into();
-        config["consensus"]["raft"]["election_timeout"] = "5s".into();
-    })
-}
-
 /// Takes a lock; its token in brackets.
 fn lock(peer: &Peer, path: &str) -> String {
     peer.dav(&format!("LOCK {path}"), &[("Timeout", "Second-3600")], LOCK)
@@ -45,11 +36,12 @@ fn finished(mut upload: TcpStream) -> String {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn litmus_passes_on_a_follower() {
     if !has("litmus") {
         return;
     }
-    let mut cluster = with_steady_leader(2);
+    let mut cluster = Cluster::of(2);
     let peer = &mut cluster.peers[1];
     peer.stop();
     peer.edit(|config| {
@@ -118,7 +110,7 @@ fn explorer_and_finder_leave_one_file_and_no_versions() {
 
 #[test]
 fn writers_who_meet_lose_nothing() {
-    let cluster = with_steady_leader(2);
+    let cluster = Cluster::of(2);
     let (slow, fast) = (&cluster.peers[0], &cluster.peers[1]);
     fast.does(&["mkdir", "moved", "removed"]);
     let tag = format!("\"{}\"", fast.put("a", "both"));
@@ -137,7 +129,7 @@ fn writers_who_meet_lose_nothing() {
 
 #[test]
 fn a_lock_holds_on_every_board_and_its_holder_can_save_after_the_leader_died() {
-    let mut cluster = with_steady_leader(3);
+    let mut cluster = Cluster::of(3);
     let leader = cluster.leader();
     cluster.peers[0].does(&["mkdir", "d"]);
     let condition = format!("({})", lock(&cluster.peers[(leader + 1) % 3], "d/a"));

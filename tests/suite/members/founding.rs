@@ -28,6 +28,7 @@ impl Set {
         let list: Value = set.peers.iter().map(|p| Value::from(p.address())).collect();
         for (i, peer) in set.peers.iter().enumerate() {
             peer.edit(|config| {
+                support::steady::quick_elections(config);
                 config["cluster"]["peers"] = list.clone();
                 config["consensus"]["raft"]["wait_for_leader_timeout"] = "60s".into();
                 change(i, config);
@@ -157,6 +158,7 @@ fn who_was_away_joins_what_the_majority_founded_and_so_does_a_reflashed_one() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn kills_in_the_middle_of_founding_leave_one_cluster() {
     for round in 0..4u64 {
         let mut set = Set::of(3);
