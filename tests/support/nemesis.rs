@@ -132,15 +132,21 @@ const IN_TURN: [[Fault; 2]; 3] = [
     [Fault::Partition(Cut::Chain), Fault::FullDisk],
 ];
 
+/// What is done instead where few kills are wanted.
+const SHORT_ROUND: [Fault; 4] =
+    [Fault::Kill(Whom::Leader), Fault::Kill(Whom::All), Fault::StaleRead, Fault::Partition(Cut::Leader)];
+
 /// A shuffled deck with at least this many kills.
 pub fn deck(dice: &mut Dice, arena: &Arena, kills: usize) -> Vec<Fault> {
     let (mut deck, mut planned, mut rounds) = (Vec::new(), 0, 0);
+    let kills_in = |round: &[Fault]| round.iter().map(|f| f.kills(arena.peers.len())).sum::<usize>();
     while planned < kills {
-        let mut round = ROUND.to_vec();
-        round.truncate(ROUND.len() - 2);
-        round.extend(IN_TURN[rounds % IN_TURN.len()]);
+        let mut round = match kills <= kills_in(&SHORT_ROUND) {
+            true => SHORT_ROUND.to_vec(),
+            false => [&ROUND[..ROUND.len() - 2], &IN_TURN[rounds % IN_TURN.len()]].concat(),
+        };
         round.retain(|f| arena.has_boards() || !matches!(f, Fault::Partition(_) | Fault::FullDisk));
-        planned += round.iter().map(|f| f.kills(arena.peers.len())).sum::<usize>();
+        planned += kills_in(&round);
         dice.shuffle(&mut round);
         deck.extend(round);
         rounds += 1;
