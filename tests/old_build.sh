@@ -1,11 +1,21 @@
 #!/bin/sh
-# Builds the releases that tests start from, out of the history of this repository, as target/old/RELEASE/pinfold: the first
-# (data format 1), the last without users and files, and the last without claims and roles. Crates are compiled as for the ordinary
-# build, which shares them, and the executables are kept in the user's cache. Says so and succeeds when the clone is too
-# shallow; the tests that need the missing release are then skipped.
+# usage: tests/old_build.sh [RELEASE… | --all]
+#
+# Builds releases that tests start from, out of the history of this repository, as target/old/RELEASE/pinfold; without an
+# argument, the last one. Other people's crates are shared with the ordinary build, and the executables are kept in the user's
+# cache. Says so and succeeds when the clone is too shallow; the tests that need the missing release are then skipped.
 set -eu
-releases="0.1.0:cc218c36b142652f6277879725bd4fd641856f0d 0.7.0:60d7f0568b8afc0b81fd6306f14311d9ff046e37
-0.11.1:922cb63811d34ce01c83245b0bf3233eac39c996"
+# The first (data format 1), the last without users and files, the last without claims and roles, and the last.
+releases="0.1.0 cc218c36b142652f6277879725bd4fd641856f0d
+0.7.0 60d7f0568b8afc0b81fd6306f14311d9ff046e37
+0.11.1 922cb63811d34ce01c83245b0bf3233eac39c996
+0.13.0 a1c1f2d3daf522b7ba153b708bd12ffb2f0e8643"
+names=$(echo "$releases" | cut -d ' ' -f 1 | xargs)
+# shellcheck disable=SC2086 # a list of names
+case ${1-} in
+'') set -- "${names##* }" ;;
+--all) set -- $names ;;
+esac
 cd "$(dirname "$0")/.."
 root=$(pwd)
 target=${CARGO_TARGET_DIR:-$root/target}
@@ -13,9 +23,9 @@ old=$root/target/old
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/pinfold-old
 mkdir -p "$old" "$cache"
 
-for release in $releases; do
-    commit=${release#*:}
-    release=${release%%:*}
+for release; do
+    commit=$(echo "$releases" | awk -v release="$release" '$1 == release { print $2 }')
+    [ -n "$commit" ] || { echo "old_build.sh: there is no release $release; there are: $names" >&2 && exit 2; }
     if [ ! -x "$cache/$commit" ]; then
         if ! git cat-file -e "$commit^{commit}" 2>/dev/null; then
             echo "note: commit $commit is not in this clone, so there is no $release to upgrade from (git fetch --unshallow)" >&2
@@ -31,7 +41,9 @@ for release in $releases; do
             git show "$commit:Cargo.toml" | awk '/^\[/ { profile = /^\[profile\./ } !profile'
             awk '/^\[/ { profile = /^\[profile\.dev/ } profile' Cargo.toml
         } >"$tree/Cargo.toml"
-        (cd "$tree" && CARGO_TARGET_DIR=$target cargo build --quiet --locked --bin pinfold)
+        # Its crates can have the names, versions and relative paths of ours. With a wrapper, cargo keeps them apart.
+        (cd "$tree" && CARGO_TARGET_DIR=$target RUSTC_WORKSPACE_WRAPPER=$(command -v env) CARGO_INCREMENTAL=0 \
+            CARGO_PROFILE_DEV_DEBUG=false cargo build --quiet --locked --bin pinfold)
         rm -rf "$tree"
         # Whole or not at all, and from another file system.
         mv "$target/debug/pinfold" "$cache/$commit.new"

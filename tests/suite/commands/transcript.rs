@@ -1,13 +1,13 @@
-//! What scripts see of the last release, replayed against this build: `tests/golden/transcript.txt`.
+//! What scripts see of earlier releases, replayed against this build: `tests/golden/transcript-RELEASE.txt`.
 //!
 //! Each `$` line is a shell command for a cluster of one board, followed by its standard output and, unless it is 0, its exit
 //! code. This build must give the same exit code, every recorded line in its order, and every recorded JSON field. It may
 //! add lines and fields. `…` stands for a word or a value that differs from run to run.
 //!
-//! To record it again, after a release or with more commands:
+//! To record one for a new release, copy the latest to its name, add commands, and run:
 //!
 //! ```sh
-//! PINFOLD_RECORD=1 PINFOLD_UNDER_TEST=$PWD/target/old/RELEASE/pinfold cargo test --test suite commands::transcript::
+//! PINFOLD_RECORD=1 PINFOLD_UNDER_TEST=$PWD/target/old/RELEASE/pinfold cargo test --test suite scripts_for_the_last
 //! ```
 
 use crate::support;
@@ -17,7 +17,6 @@ use std::path::Path;
 use std::process::Stdio;
 use support::cluster::{under_test, Cluster};
 
-const TRANSCRIPT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/golden/transcript.txt");
 const ANY: &str = "…";
 /// Fields that depend on the machine or the moment although two recordings may agree on them, and sentences for people.
 const VOLATILE: [&str; 8] =
@@ -181,7 +180,7 @@ fn common(command: &str, one: &str, other: &str) -> String {
     words.map(|(word, other)| if word == other { word } else { ANY }).collect::<Vec<_>>().join(" ")
 }
 
-fn record(script: &[Step]) {
+fn record(script: &[Step], file: &str) {
     let release = support::cluster::ok(support::cluster::run(["version"]));
     let mut transcript =
         format!("# Recorded from pinfold {} by tests/suite/commands/transcript.rs.\n", release.trim());
@@ -195,20 +194,30 @@ fn record(script: &[Step]) {
             transcript += &format!("exit code {}\n", one.code);
         }
     }
-    std::fs::write(TRANSCRIPT, transcript).expect("the transcript");
+    std::fs::write(file, transcript).expect("the transcript");
 }
 
-#[test]
-fn scripts_for_the_last_release_see_what_they_saw() {
-    let read = || parse(&std::fs::read_to_string(TRANSCRIPT).expect("the transcript"));
+fn replay(release: &str) {
+    let file = format!("{}/tests/golden/transcript-{release}.txt", env!("CARGO_MANIFEST_DIR"));
+    let read = || parse(&std::fs::read_to_string(&file).expect("the transcript"));
     if std::env::var_os("PINFOLD_RECORD").is_some() {
-        record(&read());
+        record(&read(), &file);
     }
     let recorded = read();
     let found = play(&recorded);
     let changed: Vec<_> =
         recorded.iter().zip(&found).filter(|(recorded, found)| !agrees(recorded, found)).collect();
     assert!(changed.is_empty(), "as recorded, and as this build has it: {changed:#?}");
+}
+
+#[test]
+fn scripts_for_the_last_release_see_what_they_saw() {
+    replay(support::LAST_RELEASE);
+}
+
+#[test]
+fn scripts_for_a_release_without_claims_see_what_they_saw() {
+    replay("0.11.1");
 }
 
 #[test]

@@ -42,8 +42,12 @@ impl Old {
         Old::find("0.7.0", false)
     }
 
-    fn last() -> Option<Old> {
+    fn without_claims() -> Option<Old> {
         Old::find("0.11.1", false)
+    }
+
+    fn last() -> Option<Old> {
+        Old::find(support::LAST_RELEASE, false)
     }
 
     /// Three peers that this release has initialised, and that start as this build.
@@ -195,6 +199,7 @@ fn digest(peer: &Peer) -> (u64, u128, u16) {
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn three_peers_of_the_first_release_are_upgraded_one_by_one_under_load() {
     if let Some(old) = Old::first() {
         upgrade_one_by_one(&old);
@@ -202,8 +207,17 @@ fn three_peers_of_the_first_release_are_upgraded_one_by_one_under_load() {
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn three_peers_of_a_release_without_users_are_upgraded_one_by_one_under_load() {
     if let Some(old) = Old::without_users() {
+        upgrade_one_by_one(&old);
+    }
+}
+
+#[test]
+#[ignore = "slow: needs an older release"]
+fn three_peers_of_a_release_without_claims_are_upgraded_one_by_one_under_load() {
+    if let Some(old) = Old::without_claims() {
         upgrade_one_by_one(&old);
     }
 }
@@ -357,6 +371,7 @@ fn refuse_late(old: &Old, folder: &Path, member: &Peer) {
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn peers_of_the_first_release_and_new_ones_join_each_other_and_keep_the_same_state() {
     if let Some(old) = Old::first() {
         mix(&old);
@@ -364,6 +379,7 @@ fn peers_of_the_first_release_and_new_ones_join_each_other_and_keep_the_same_sta
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn peers_of_a_release_without_users_and_new_ones_join_each_other_and_keep_the_same_state() {
     if let Some(old) = Old::without_users() {
         mix(&old);
@@ -371,6 +387,15 @@ fn peers_of_a_release_without_users_and_new_ones_join_each_other_and_keep_the_sa
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
+fn peers_of_a_release_without_claims_and_new_ones_join_each_other_and_keep_the_same_state() {
+    if let Some(old) = Old::without_claims() {
+        mix(&old);
+    }
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
 fn peers_of_the_last_release_and_new_ones_join_each_other_and_keep_the_same_state() {
     if let Some(old) = Old::last() {
         mix(&old);

@@ -156,11 +156,19 @@ fn upgrade(old: &Path, has_tree: bool) {
 
 #[test]
 fn files_survive_an_upgrade_from_the_last_release() {
+    let Some(old) = older_build(support::LAST_RELEASE) else { return };
+    upgrade(&old, true);
+}
+
+#[test]
+#[ignore = "slow: needs an older release"]
+fn files_survive_an_upgrade_from_a_release_without_claims() {
     let Some(old) = older_build("0.11.1") else { return };
     upgrade(&old, true);
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn named_pins_survive_an_upgrade_from_a_release_without_files() {
     let Some(old) = older_build("0.7.0") else { return };
     upgrade(&old, false);

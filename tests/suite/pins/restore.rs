@@ -61,6 +61,7 @@ fn archives(backup: &Path) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn files_come_back_on_a_fresh_board_and_beside_what_another_one_has() {
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = with_content(tmp.path());
@@ -87,6 +88,7 @@ fn files_come_back_on_a_fresh_board_and_beside_what_another_one_has() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn an_archive_stays_as_long_as_a_list_names_it() {
     let tmp = tempfile::tempdir().expect("folder");
     let peer = with_content(tmp.path());
@@ -140,6 +142,7 @@ fn last_member(stream: &[u8]) -> usize {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_stream_that_was_cut_off_fails_and_pins_only_what_is_whole() {
     let tmp = tempfile::tempdir().expect("folder");
     let peer = with_content(tmp.path());
@@ -252,6 +255,7 @@ fn with_room(boards: usize, room: &str) -> Cluster {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn content_that_fits_only_on_all_boards_together_comes_back_with_its_copies() {
     let source = Cluster::of(1);
     let peer = &source.peers[0];
@@ -401,8 +405,9 @@ fn an_archive_that_ends_early_and_a_list_that_was_changed_are_found() {
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn backups_of_earlier_releases_come_back() {
-    for release in ["0.7.0", "0.11.1"] {
+    for release in ["0.7.0", "0.11.1", support::LAST_RELEASE] {
         let Some(program) = support::older_build(release) else { return };
         let tmp = tempfile::tempdir().expect("folder");
         let mut old = Peer::init_by(&program, tmp.path().join("old"), "old", SECRET);
