@@ -11,7 +11,9 @@ mod support;
 use images::search::{Failure, Report};
 
 /// Images when nobody asks for another number.
-const USUAL: u64 = 5_000;
+const USUAL: u64 = 600;
+/// Above so many images, every change of the disk fails once.
+const THOROUGH: u64 = 5_000;
 /// Images of one workload; then comes the next seed.
 const PER_SEED: u64 = 6_000;
 /// Few moments of a workload have few images: then not more seeds than one for so many wanted.
@@ -110,7 +112,7 @@ fn child_sweep_node() {
 fn sweep(name: &str, seed: u64) {
     let stride = match wanted() {
         0 => return,
-        wanted if wanted > USUAL => 1,
+        wanted if wanted > THOROUGH => 1,
         _ => 7,
     };
     let swept = images::sweep::run(name, seed, stride).unwrap_or_else(|why| panic!("{why}"));

@@ -3,16 +3,15 @@
 //! Not a libtest harness: it has arguments of its own.
 //!
 //! ```text
-//! cargo test --test sim                              the seeds from 1 to 150
+//! cargo test --test sim                              the seeds from 1 to 20
 //! cargo test --test sim -- --seeds 100000            so many, from --first S (default 1)
 //! cargo test --test sim -- --fresh --minutes 5       seeds that nobody has tried (printed) for so long
 //! cargo test --test sim -- --seed 17 --trace         one seed, with everything that happens
 //! cargo test --test sim -- --seed 17 --keep 3-5,90   one seed with a part of its schedule, as a failure prints it
 //! ```
 //!
-//! `--threads N` runs on so many cores, `--no-shrink` shows a failure as it is. What libtest would understand
-//! (`--nocapture`, `--test-threads`, filters …) is accepted and means nothing here, but `--list` and `--ignored`, which
-//! do what they say: list, and run nothing.
+//! `--threads N` runs on so many cores, `--no-shrink` shows a failure as it is. Filters, `--skip`, `--exact`, `--list` and
+//! `--ignored` work as in libtest, for one test named `sim::seeds`; libtest's other flags are accepted and have no effect.
 //!
 //! A run in which too little happened fails, as a run that breaks a promise does. For many seeds, say
 //! `RUSTC_WORKSPACE_WRAPPER=$PWD/.ci/optimise cargo test …`: it is several times as fast, and keeps the assertions.
@@ -26,7 +25,9 @@ use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 /// The seeds of a plain run.
-const PLAIN: u64 = 150;
+const PLAIN: u64 = 20;
+/// The name that filters are matched against.
+const NAME: &str = "sim::seeds";
 /// Every so many runs one is run twice, to see that equal seeds are equal runs.
 const TWICE: u64 = 50;
 /// Failures that are shortened and shown; the others are only counted.
@@ -46,6 +47,9 @@ struct Args {
     no_shrink: bool,
     list: bool,
     ignored: bool,
+    exact: bool,
+    filters: Vec<String>,
+    skipped: Vec<String>,
 }
 
 impl Args {
@@ -70,14 +74,23 @@ impl Args {
                 "--no-shrink" => args.no_shrink = true,
                 "--list" => args.list = true,
                 "--ignored" => args.ignored = true,
-                "--test-threads" | "--format" | "--color" | "--logfile" | "--skip" | "-Z" => {
-                    drop(value(&word)?)
+                "--exact" => args.exact = true,
+                "--skip" => args.skipped.push(value("--skip")?),
+                "--test-threads" | "--format" | "--color" | "--logfile" | "-Z" => drop(value(&word)?),
+                flag if flag.starts_with('-') => {
+                    args.skipped.extend(flag.strip_prefix("--skip=").map(str::to_owned))
                 }
-                // Filters and libtest's other flags.
-                _ => (),
+                _ => args.filters.push(word),
             }
         }
         Ok(args)
+    }
+
+    fn selects_the_test(&self) -> bool {
+        let matches = |filter: &String| if self.exact { filter == NAME } else { NAME.contains(filter) };
+        !self.ignored
+            && (self.filters.is_empty() || self.filters.iter().any(matches))
+            && !self.skipped.iter().any(matches)
     }
 }
 
@@ -235,10 +248,12 @@ fn main() -> ExitCode {
         }
     };
     if args.list {
-        println!("seeds: test");
+        if args.selects_the_test() {
+            println!("{NAME}: test");
+        }
         return ExitCode::SUCCESS;
     }
-    if args.ignored {
+    if !args.selects_the_test() {
         return summary(true, 0, 0, 0.0);
     }
     // raft-rs's panics are failures like others, and are told as such.
@@ -282,6 +297,6 @@ fn main() -> ExitCode {
     }
     failures.values().take(SHOWN).for_each(|failure| show(failure, !args.no_shrink));
     let good = failures.is_empty() && quiet.is_none();
-    println!("test seeds ... {}", if good { "ok" } else { "FAILED" });
+    println!("test {NAME} ... {}", if good { "ok" } else { "FAILED" });
     summary(good, u64::from(good), u64::from(!good), seconds)
 }

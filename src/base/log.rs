@@ -560,6 +560,7 @@ mod tests {
         let name = format!("log::tests::{test}");
         let output = std::process::Command::new(program)
             .args([name.as_str(), "--exact", "--ignored", "--nocapture"])
+            .env("PINFOLD_TEST_CHILD", "1")
             .env_remove("JOURNAL_STREAM")
             .output()
             .expect("run");
@@ -569,6 +570,9 @@ mod tests {
     #[test]
     #[ignore = "runs in a child"]
     fn child_panics() {
+        if !testkit::requested("PINFOLD_TEST_CHILD") {
+            return;
+        }
         init("info").expect("init");
         abort_on_panic();
         let thread =
@@ -593,6 +597,9 @@ mod tests {
     #[test]
     #[ignore = "runs in a child"]
     fn child_logs() {
+        if !testkit::requested("PINFOLD_TEST_CHILD") {
+            return;
+        }
         init("info,restapi:error").expect("init");
         ::log::info!(target: "raft", "one {}", 1);
         ::log::debug!(target: "raft", "two");

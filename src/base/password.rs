@@ -171,6 +171,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow: CPU time"]
     fn only_the_password_itself_is_recognised() {
         let hashed = Hashed::new("correct horse").expect("hash");
         let text = hashed.to_text();

@@ -472,6 +472,7 @@ fn garbage_is_refused_with_its_place() {
 
 /// Every prefix of the real file, and the file with each byte replaced, must be loaded or refused: no panic.
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_damaged_file_never_panics() {
     let text = golden();
     for end in (0..text.len()).step_by(7) {

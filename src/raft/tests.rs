@@ -580,10 +580,13 @@ fn commit_retry_delay_is_the_pause_before_the_same_leader_is_asked_again() {
     assert!(often >= 10 && seldom <= 2, "{often} and {seldom} times in a second");
 }
 
-/// Not a test of correctness: `cargo test --profile dist -p pinfold-raft -- --ignored --nocapture commits_per_second`.
+/// `PINFOLD_MEASURE=1 cargo test --profile dist -p pinfold-raft -- --ignored --nocapture commits_per_second`.
 #[test]
 #[ignore = "a measurement"]
 fn commits_per_second() {
+    if !testkit::requested("PINFOLD_MEASURE") {
+        return;
+    }
     for peers in [1, 3] {
         for clients in [1, 16, 64] {
             let switch = Arc::new(Switch::default());

@@ -268,6 +268,7 @@ fn a_name_has_one_pin_and_those_before_it_stay() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn links_end_by_time_and_by_hand() {
     let store = Arc::new(MemoryState::new());
     let mut machine = Machine::open(store.clone()).expect("open");

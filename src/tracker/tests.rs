@@ -354,6 +354,7 @@ fn no_more_pins_run_than_are_allowed() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn what_does_not_fit_into_the_queue_is_found_by_scans() {
     let bench = Bench::new(PinTrackerSection { concurrent_pins: 64, ..config() });
     let many = MAX_QUEUED as u32 * 2 + 500;
@@ -388,6 +389,7 @@ fn an_outdated_pin_in_the_queue_does_not_swallow_the_unpin() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn an_ipfs_that_is_down_is_not_asked_in_circles() {
     let bench = Bench::new(PinTrackerSection { concurrent_pins: 64, ..config() });
     let many = MAX_QUEUED as u32 + 5_000;

@@ -7,3 +7,9 @@ pub mod fuzz;
 pub mod skipped;
 
 pub use skipped::skip;
+
+/// Whether this variable is set. An ignored test that is not a slow one (a child process, a measurement) returns at once
+/// without its variable, so that `--include-ignored` adds only the slow tier.
+pub fn requested(variable: &str) -> bool {
+    std::env::var_os(variable).is_some()
+}

@@ -1,5 +1,5 @@
 //! Everything that runs side by side, in one program: compiled once, and what waits does not keep the rest from working.
-//! `cargo test --test suite pins::names::` runs one file; `tests/README.md` says what is in each.
+//! `cargo test --test suite pins::names::` runs one file; `tests/README.md` says what is in each folder.
 
 #[path = "../cli_support/mod.rs"]
 mod cli_support;

@@ -203,6 +203,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow: CPU time"]
     fn more_than_the_kernel_buffers_arrives_whole() {
         let (tcp, unix) = (tcp(), UnixStream::pair().unwrap());
         for (from, to) in [(tcp.0.into(), tcp.1.into()), (OwnedFd::from(unix.0), OwnedFd::from(unix.1))] {

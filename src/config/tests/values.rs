@@ -81,6 +81,7 @@ fn check_message(key: &Key, kind: Kind, message: &str, value: &Value, told: &str
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn every_key_given_what_does_not_belong_loads_or_is_refused_by_its_name() {
     let long = "x".repeat(10_000);
     let values = [
@@ -135,6 +136,7 @@ fn every_section_given_something_else_is_refused_by_its_name() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn every_variable_given_what_does_not_belong_is_refused_by_its_name() {
     let long = "x".repeat(10_000);
     for key in keys() {

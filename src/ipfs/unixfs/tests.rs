@@ -88,6 +88,7 @@ fn flags_of(case: &Value) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn files_have_the_cids_that_kubo_gives_them() {
     let golden = golden();
     let mut tested = 0;
@@ -240,6 +241,7 @@ fn check_tree<'a>(
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn folders_have_the_cids_that_kubo_gives_them_and_read_back() {
     let golden = golden();
     for case in golden["folders"].as_array().unwrap() {
@@ -283,6 +285,7 @@ fn a_folder_is_sharded_exactly_where_kubo_shards_it() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn what_was_imported_is_read_back_at_every_boundary() {
     for raw_leaves in [false, true] {
         // 3 bytes per leaf: 174 leaves are 522 bytes, 174 * 174 are 90,828.

@@ -60,6 +60,7 @@ fn a_link_ends_when_its_token_is_revoked_but_not_when_that_expires() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_password_guards_everything_behind_a_link_and_cannot_be_guessed_quickly() {
     let cluster = opened();
     let peer = &cluster.peers[0];
@@ -137,6 +138,7 @@ fn an_upload_link_shows_nothing_replaces_nothing_and_cannot_fill_the_disk() {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn the_page_makes_an_upload_link_with_a_password_and_a_guest_uses_it() {
     let Some(browser) = Browser::open() else { return };
     let cluster = opened();

@@ -11,7 +11,8 @@ use support::dice::Dice;
 use support::http::send;
 use support::logins::{opened, Login};
 
-const STEPS: usize = 600;
+/// Unless `$PINFOLD_STEPS` says otherwise.
+const STEPS: usize = 60;
 const USERS: [&str; 4] = ["ann", "bob", "kim", "max"];
 const ROLES: [&str; 4] = ["admin", "member", "guest", "read-only"];
 const COMMON: [&str; 3] = ["one", "two", "three"];
@@ -313,7 +314,9 @@ fn nobody_learns_or_changes_what_the_rules_deny() {
     let cluster = opened();
     let (mut world, mut callers) = World::new(&cluster, Dice::new("access::model"));
     let mut ever: Vec<File> = Vec::new();
-    for _ in 0..STEPS {
+    let steps =
+        std::env::var("PINFOLD_STEPS").map_or(STEPS, |text| text.parse().expect("PINFOLD_STEPS is a number"));
+    for _ in 0..steps {
         ever.extend(
             world
                 .files
@@ -336,5 +339,5 @@ fn nobody_learns_or_changes_what_the_rules_deny() {
             _ => world.write(caller),
         }
     }
-    assert!(ever.len() > 30, "hardly any write was allowed");
+    assert!(ever.len() > steps / 20, "hardly any write was allowed");
 }

@@ -23,6 +23,7 @@ fn roles(peer: &Peer) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_member_keeps_files_and_manages_nothing_but_their_own() {
     let cluster = opened();
     let peer = &cluster.peers[0];
@@ -114,6 +115,7 @@ fn a_member_uses_the_command_line() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn of_two_admins_who_demote_each_other_one_stays_until_a_board_says_otherwise() {
     let cluster = Cluster::with(2, |_, config| open_to_users(config));
     let [one, other] = &cluster.peers[..] else { panic!("two peers") };
@@ -155,6 +157,7 @@ fn an_upload_ends_when_its_member_is_demoted() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_removed_user_leaves_nothing_open_and_the_next_of_that_name_starts_empty() {
     let cluster = opened();
     let peer = &cluster.peers[0];
@@ -231,6 +234,7 @@ fn the_audit_log_says_who_did_what_on_every_board() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_restore_brings_back_every_limit() {
     let source = opened();
     let peer = &source.peers[0];
@@ -262,6 +266,7 @@ fn a_restore_brings_back_every_limit() {
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn nobody_gets_limits_that_an_older_board_would_not_enforce() {
     let Some(old) = older_build("0.11.1") else { return };
     let folder = tempfile::tempdir().expect("a folder");
@@ -307,6 +312,7 @@ fn nobody_gets_limits_that_an_older_board_would_not_enforce() {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn the_page_shows_each_role_what_it_may_use() {
     let Some(browser) = Browser::open() else { return };
     let mut cluster = Cluster::of(1);

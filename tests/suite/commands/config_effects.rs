@@ -47,6 +47,7 @@ fn refusal_after(wait_for_leader: &str, network: &str) -> Duration {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn a_write_waits_for_a_leader_as_long_as_both_timeouts_allow() {
     let short = refusal_after("1s", "30s");
     assert!(short.as_millis() >= 900, "wait_for_leader_timeout 1s: {short:?}");
@@ -81,6 +82,7 @@ fn leaderless(heartbeat: &str, election: &str) -> Duration {
 }
 
 #[test]
+#[ignore = "slow: measures real time"]
 fn a_leader_that_stands_still_is_replaced_after_the_election_timeout() {
     let _turn = support::turn();
     let slow = leaderless("1s", "5s");
@@ -120,6 +122,7 @@ fn catches_up_by_snapshot(trailing: u64, threshold: u64, interval: &str) -> bool
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_log_that_is_cut_short_makes_a_peer_that_was_away_get_a_snapshot() {
     assert!(catches_up_by_snapshot(1, 1, "200ms"));
     assert!(!catches_up_by_snapshot(10_240, 1, "200ms"), "trailing_logs");

@@ -287,6 +287,7 @@ fn clocks_that_cannot_be_or_do_not_agree_are_found() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn peers_that_cannot_be_reached_are_found_with_the_cause() {
     let tmp = tempfile::tempdir().expect("folder");
     let mut first = Peer::init(tmp.path().join("p0"), "p0", SECRET);
@@ -381,6 +382,7 @@ fn an_ipfs_daemon_that_is_down_and_a_key_that_is_none_are_found() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_full_store_and_content_that_nobody_has_are_found_with_what_helps() {
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = one(&tmp);

@@ -240,9 +240,10 @@ fn play(name: &str, count: usize) {
 
 /// One test for each guide, with the number of its boards.
 macro_rules! guides {
-    ($($test:ident: $file:literal on $boards:literal;)*) => {
+    ($($(#[$tier:meta])* $test:ident: $file:literal on $boards:literal;)*) => {
         $(
             #[test]
+            $(#[$tier])*
             fn $test() {
                 play($file, $boards);
             }
@@ -268,15 +269,19 @@ guides! {
     troubleshooting: "operations/troubleshooting.md" on 1;
     scrub: "operations/scrub.md" on 1;
     moving_copies: "operations/moving-copies.md" on 1;
+    #[ignore = "slow: CPU time"]
     private_network: "guides/private-network.md" on 4;
     public_network: "guides/public-network.md" on 1;
     security: "operations/security.md" on 2;
     upgrading: "operations/upgrading.md" on 3;
     backup_and_restore: "operations/backup-and-restore.md" on 1;
+    #[ignore = "slow: long waits"]
     moving_from_ipfs_cluster: "guides/moving-from-ipfs-cluster.md" on 3;
+    #[ignore = "slow: CPU time"]
     back_to_ipfs_cluster: "guides/back-to-ipfs-cluster.md" on 3;
     collaborative_cluster: "guides/collaborative-cluster.md" on 2;
     from_kubo: "guides/from-kubo.md" on 1;
+    #[ignore = "slow: long waits"]
     composite: "guides/composite.md" on 2;
     lost_majority: "operations/lost-majority.md" on 3;
     hard_days: "operations/hard-days.md" on 4;

@@ -67,6 +67,7 @@ fn program(folder: &Path, name: &str) -> (PathBuf, PathBuf) {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn people_are_told_once_whoever_of_the_boards_dies() {
     let webhook = Webhook::start();
     // The third board has no such section: nobody has to set it everywhere.
@@ -248,6 +249,7 @@ fn a_peer_that_may_start_no_program_hands_its_alerts_over() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn an_address_that_never_answers_is_told_of_and_is_in_no_message() {
     let tmp = tempfile::tempdir().expect("folder");
     let peer = Peer::init(tmp.path().join("p"), "cellar", SECRET);

@@ -56,6 +56,7 @@ fn file(at: &Cluster, name: &str, content: &[u8]) -> String {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn two_levels() {
     let Some(_) = support::kubo::needed() else { return };
     let (mut first, second) = (leaf(3, "first"), leaf(1, "second"));

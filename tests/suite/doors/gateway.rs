@@ -256,6 +256,7 @@ fn pair_with_one_copy() -> Cluster {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn strangers_pages_and_names_do_no_harm() {
     let cluster = pair_with_one_copy();
     let rules = b"/old/* /new/:splat 302\n/* /404.html 404\n";
@@ -447,6 +448,7 @@ fn a_password_keeps_others_out() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn readers_that_do_not_read_keep_nobody_out() {
     let cluster = Cluster::with(1, |_, _| {});
     let peer = &cluster.peers[0];

@@ -229,6 +229,7 @@ fn what_others_do_in_kubo_is_noticed_or_left_alone() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_comparison_every_now_and_then_repairs_what_others_undid() {
     for key in ["pin_recover_interval", "ipfs_sync_interval"] {
         repairs_what_others_undid(key);

@@ -115,6 +115,7 @@ fn same_tree(one: &Path, other: &Path) {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn the_ipfs_command_says_the_same_with_pinfold_and_with_kubo() {
     let Some(sides) = Sides::start() else { return };
     let (hello, folder) = (sides.path("in/hello.txt"), sides.path("in/d"));

@@ -522,6 +522,7 @@ fn value(noise: &mut Noise, known: &[String]) -> String {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn no_noise_is_left_without_an_answer() {
     let mut cluster = Cluster::with(1, |_, config| {
         config["ipfs_connector"]["embedded"]["pin_timeout"] = Value::from("1s");
@@ -640,6 +641,7 @@ fn begin(to: SocketAddr, path: &str, headers: &str, body: &[u8]) -> TcpStream {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn clients_that_read_slowly_or_go_away_cost_little_and_break_nothing() {
     let cluster = Cluster::of(1);
     let peer = &cluster.peers[0];

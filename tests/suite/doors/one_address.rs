@@ -22,6 +22,7 @@ fn until_says(net: &Boards, board: usize, command: &str, words: &str) {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn an_invitation_from_an_open_board_opens_the_page_to_the_local_network_only() {
     let Some(mut home) = Household::new(2) else { return };
     home.start(1, "up");
@@ -64,6 +65,7 @@ fn an_invitation_from_an_open_board_opens_the_page_to_the_local_network_only() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn an_invitation_leaves_the_page_closed_where_either_side_has_a_reason() {
     let Some(mut home) = Household::new(2) else { return };
     home.start(1, "up");
@@ -95,6 +97,7 @@ fn an_invitation_leaves_the_page_closed_where_either_side_has_a_reason() {
 }
 
 #[test]
+#[ignore = "slow: measures real time"]
 fn another_board_takes_over_the_name_and_everything_works_there() {
     let Some(mut home) = Household::of_three().filter(|_| has("rclone")) else { return };
     home.until_answered(NAME, &[1]);
@@ -171,6 +174,7 @@ fn with_page(home: &Household, url: &str, work: impl FnOnce(&Browser) + Send) {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn an_upload_from_the_page_ends_at_the_board_that_takes_over() {
     let Some(home) = Household::of_three().filter(|_| has("chromedriver") && has("certutil")) else { return };
     home.until_answered(NAME, &[1]);
@@ -194,6 +198,7 @@ fn an_upload_from_the_page_ends_at_the_board_that_takes_over() {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn an_open_page_offers_the_other_boards_and_carries_on_when_its_own_is_back() {
     let Some(mut home) = Household::of_three().filter(|_| has("chromedriver") && has("certutil")) else {
         return;
@@ -234,6 +239,7 @@ fn an_open_page_offers_the_other_boards_and_carries_on_when_its_own_is_back() {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn without_a_majority_the_page_is_read_only_and_says_so() {
     let Some(home) = Household::of_three().filter(|_| has("chromedriver") && has("certutil")) else { return };
     with_page(&home, "https://10.77.0.1:9094", |browser| {
@@ -253,6 +259,7 @@ fn without_a_majority_the_page_is_read_only_and_says_so() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn two_clusters_get_two_names_and_keep_them() {
     let Some(mut home) = Household::new(2) else { return };
     for (board, url) in [(1, PAGE), (2, "https://pinfold-2.local:9094")] {
@@ -295,6 +302,7 @@ fn two_clusters_get_two_names_and_keep_them() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn when_two_clusters_with_one_name_meet_the_older_keeps_it() {
     let Some(mut home) = Household::new(2) else { return };
     // Each is opened while the other is off.
@@ -315,6 +323,7 @@ fn block(words: &str) -> &'static str {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn the_guides_floating_address_follows_a_board_that_works() {
     let Some(mut home) = Household::of_three().filter(|_| has("keepalived")) else { return };
     let config = block("vrrp_instance").replace("192.168.1.200", "10.77.0.200");
@@ -343,6 +352,7 @@ fn the_guides_floating_address_follows_a_board_that_works() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn the_guides_reverse_proxy_passes_over_a_board_that_is_off() {
     let Some(mut home) = Household::of_three().filter(|_| has("nginx") && has("openssl")) else { return };
     let folder = home.net.home(home.laptop);

@@ -28,6 +28,7 @@ fn curl(boards: &Boards, on: usize, words: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn one_command_opens_a_board_to_its_users_and_another_closes_it() {
     let Some(boards) = Boards::new(2).filter(|_| has("openssl")) else { return };
     let mut peer = start(&boards, "first");
@@ -185,12 +186,14 @@ fn first_evening(boards: &Boards, with_authority: bool) {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn a_browser_without_the_authority_warns_once() {
     let Some(boards) = Boards::new(2).filter(|_| has("chromedriver")) else { return };
     first_evening(&boards, false);
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn a_browser_with_the_authority_does_not_warn() {
     let Some(boards) = Boards::new(2).filter(|_| has("chromedriver") && has("certutil")) else { return };
     first_evening(&boards, true);

@@ -384,6 +384,7 @@ fn with_a_dead_peer_they_answer_as_recorded() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn in_a_minority_one_answers_as_recorded() {
     play("minority.json", &[1, 2]);
 }

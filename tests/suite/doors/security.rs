@@ -98,6 +98,7 @@ fn install(peer: &Peer, pair: &certificates::Pair) {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn a_certificate_is_followed_when_its_files_change() {
     let tmp = tempfile::tempdir().expect("folder");
     let Some(first) = certificates::make(tmp.path(), "first", -1, 300) else { return };
@@ -262,6 +263,7 @@ fn hashed(password: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn hashed_passwords_and_their_tokens_let_in_and_keep_out() {
     let tmp = tempfile::tempdir().expect("folder");
     let (one_hash, two_hash) = (hashed("first pass:word"), hashed("first pass:word"));
@@ -320,6 +322,7 @@ fn hashed_passwords_and_their_tokens_let_in_and_keep_out() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn strangers_who_guess_passwords_burn_no_more_than_one_core_and_keep_nobody_out() {
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = one(&tmp);

@@ -210,6 +210,7 @@ fn heads_larger_than_the_configuration_allows_are_answered_431() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn hundreds_of_slow_clients_keep_no_fast_one_out() {
     let _turn = support::turn();
     let tmp = tempfile::tempdir().expect("folder");

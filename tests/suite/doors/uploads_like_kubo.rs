@@ -51,6 +51,7 @@ fn added(answer: &Answer) -> (String, String) {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn every_option_of_an_upload_gives_kubo_s_cid() {
     let Some(kubo) = KuboDaemon::start(None) else { return };
     let cluster = Cluster::of(1);

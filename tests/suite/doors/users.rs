@@ -56,6 +56,7 @@ fn wait_closed(mut stream: TcpStream) {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_change_to_a_user_counts_on_every_board_at_once_and_ends_all_their_logins() {
     let cluster = boards(3);
     let [here, there, third] = &cluster.peers[..] else { panic!("three peers") };
@@ -132,6 +133,7 @@ fn a_token_grants_no_more_than_it_has() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn sessions_survive_a_restart_and_end_by_signing_out() {
     let mut cluster = boards(1);
     let peer = &mut cluster.peers[0];
@@ -180,6 +182,7 @@ fn an_upload_ends_when_its_user_is_removed() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn names_and_passwords_work_from_every_keyboard_or_are_refused() {
     let cluster = boards(1);
     let peer = &cluster.peers[0];
@@ -236,6 +239,7 @@ fn ten_failed_logins_are_logged_and_raise_an_alert() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn secrets_reach_boards_that_were_off_or_lost_them_and_never_a_witness() {
     let mut cluster = boards(2);
     let mut witness = Peer::init(cluster.path("witness"), "witness", SECRET);
@@ -268,6 +272,7 @@ fn secrets_reach_boards_that_were_off_or_lost_them_and_never_a_witness() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_board_without_a_majority_admits_passwords_but_adds_nobody() {
     let mut cluster = boards(3);
     let bob = cluster.peers[0].add_user("bob", &[]);
@@ -297,6 +302,7 @@ fn a_board_without_a_majority_admits_passwords_but_adds_nobody() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn users_of_service_json_move_to_the_cluster_with_their_tokens() {
     let mut cluster = boards(2);
     let [here, there] = &mut cluster.peers[..] else { panic!("two peers") };
@@ -334,6 +340,7 @@ fn users_of_service_json_move_to_the_cluster_with_their_tokens() {
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn users_wait_for_the_last_board_to_be_upgraded() {
     let Some(old) = older_build("0.7.0") else { return };
     let folder = tempfile::tempdir().expect("a folder");
@@ -382,6 +389,7 @@ fn a_clock_in_1970_makes_a_valid_certificate_and_revives_no_token() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn on_a_full_disk_users_can_be_removed_and_no_password_is_lost() {
     let folder = tempfile::tempdir().expect("a folder");
     let Some(_disk) = SmallDisk::mount(folder.path(), 128) else { return };

@@ -77,6 +77,7 @@ fn a_person_adds_finds_sees_and_removes_files() {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn a_guest_sees_and_hears_what_a_link_shows() {
     let Some(browser) = Browser::open() else { return };
     let cluster = Cluster::of(1);
@@ -111,6 +112,7 @@ fn a_guest_sees_and_hears_what_a_link_shows() {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn a_name_cannot_look_like_another_one() {
     let Some(browser) = Browser::open() else { return };
     let cluster = Cluster::with(1, |_, config| config["cluster"]["peername"] = "at\u{202e}tic".into());
@@ -141,6 +143,7 @@ fn a_name_cannot_look_like_another_one() {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn a_person_invites_empties_and_removes_boards() {
     let Some(browser) = Browser::open() else { return };
     let mut cluster = Cluster::of(2);
@@ -240,6 +243,7 @@ fn a_board_that_nobody_reaches_invites_nobody() {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn who_may_only_look_is_offered_nothing_else() {
     let Some(browser) = Browser::open() else { return };
     let cluster = Cluster::of(1);

@@ -105,6 +105,7 @@ fn wait_kept(browser: &Browser, peer: &Peer, name: &str, content: &[u8]) {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn an_upload_whose_connection_is_cut_goes_on_where_it_was() {
     let Some(browser) = Browser::open() else { return };
     let cluster = Cluster::of(1);
@@ -128,6 +129,7 @@ fn an_upload_whose_connection_is_cut_goes_on_where_it_was() {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn what_a_restarted_board_forgot_begins_anew_and_what_is_gone_is_told() {
     let Some(browser) = Browser::open() else { return };
     let mut cluster = Cluster::of(1);
@@ -166,6 +168,7 @@ fn what_a_restarted_board_forgot_begins_anew_and_what_is_gone_is_told() {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn a_proxy_that_takes_no_large_pieces_gets_small_ones() {
     let Some(browser) = Browser::open() else { return };
     let cluster = Cluster::of(1);
@@ -184,6 +187,7 @@ fn a_proxy_that_takes_no_large_pieces_gets_small_ones() {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn a_file_never_replaces_another_one_unasked() {
     let Some(browser) = Browser::open() else { return };
     let cluster = Cluster::of(1);

@@ -8,6 +8,7 @@ use support::cluster::{ok, Cluster, PATIENCE};
 use support::wait_for;
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn a_person_goes_back_to_an_older_version_and_shows_it_to_others() {
     let Some(browser) = Browser::open() else { return };
     let cluster = Cluster::of(2);

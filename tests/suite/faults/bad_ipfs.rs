@@ -118,6 +118,7 @@ fn a_daemon_that_dies_and_returns_empty_gets_its_pins_again() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn whatever_a_daemon_answers_the_pins_end_in_errors_and_recover() {
     for (n, mood) in
         [Mood::Html, Mood::HalfLines, Mood::WrongShape, Mood::Broken, Mood::Silent].into_iter().enumerate()

@@ -1,6 +1,6 @@
 //! A flipped byte anywhere on disk is noticed or harmless, never a wrong answer.
 //!
-//! Thousands of bytes are changed, one at a time, in the files of a real peer's data: heads of pages more often than the
+//! Bytes are changed, one at a time, in the files of a real peer's data: heads of pages more often than the
 //! rest, because there a byte does the most. After each, `state check`'s code looks at it, and the daemon's own code opens
 //! it and reads everything back, in a child process, because LMDB may die of what it maps. Then one of these must hold:
 //! everything reads the same (free room was hit), or reading ends with an error or a dead process. And what the check
@@ -26,7 +26,7 @@ use std::process::Stdio;
 use std::sync::{Arc, LazyLock};
 
 /// Flips per kind of file, unless told otherwise: log and state, and the block store.
-const FLIPS: u64 = 4_500;
+const FLIPS: u64 = 240;
 /// A third of that for the blocks: most bytes there are content, of which each is covered by a hash alike.
 const BLOCK_SHARE: u64 = 3;
 const SEED: u64 = 20_261_121;

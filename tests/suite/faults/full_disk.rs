@@ -254,6 +254,7 @@ fn add_file(peer: &Peer, at: &Path, n: u32) -> Output {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_card_that_blocks_and_others_have_filled_is_emptied_by_removing_pins() {
     let Some(mut on) = on_small_disk(256) else { return };
     let at = on._tmp.path().join("file");
@@ -367,6 +368,7 @@ fn a_disk_that_root_has_filled_is_emptied_by_the_service() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_collection_on_a_disk_short_of_room_frees_some_and_takes_none() {
     let Some(on) = on_small_disk(400) else { return };
     let at = on._tmp.path().join("file");

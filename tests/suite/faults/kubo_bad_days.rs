@@ -184,6 +184,7 @@ fn wait_away(fold: &Fold, n: usize) {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_kubo_that_dies_in_every_phase_of_a_pin_and_returns() {
     let Some(mut fold) = Fold::of(2, Node::Kubo, |_, config| {
         config["pin_tracker"]["stateless"]["concurrent_pins"] = 1.into();
@@ -348,6 +349,7 @@ fn a_full_kubo_gets_nothing_new_and_says_why() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn two_kubos_with_one_identity_are_told_and_do_no_harm() {
     let Some(mut fold) = Fold::of(3, Node::Kubo, |_, _| {}) else { return };
     let cid = fold.put(0, b"on three of them");

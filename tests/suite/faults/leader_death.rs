@@ -11,6 +11,7 @@ use support::slow_disk::SlowDisk;
 const LIMIT: Duration = Duration::from_secs(10);
 
 #[test]
+#[ignore = "slow: measures real time"]
 fn a_leader_that_is_killed_is_replaced_long_before_the_timeout() {
     let _turn = support::turn();
     let mut cluster = Cluster::with(3, |_, config| {
@@ -33,6 +34,7 @@ const WORN: Duration = Duration::from_millis(200);
 const PAUSE: Duration = Duration::from_millis(900);
 
 #[test]
+#[ignore = "slow: measures real time"]
 fn a_slow_disk_costs_no_election() {
     let _turn = support::turn();
     let folder = tempfile::tempdir().expect("a temporary folder");

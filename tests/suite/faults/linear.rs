@@ -305,6 +305,7 @@ fn by_force(history: &[Operation]) -> bool {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn small_histories_are_judged_as_by_trying_every_order() {
     let mut dice = Dice::new("small_histories_are_judged_as_by_trying_every_order");
     let (mut good, mut bad) = (0, 0);

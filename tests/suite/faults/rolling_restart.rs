@@ -186,6 +186,7 @@ impl Drop for StopAtEnd<'_> {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn three_peers_restart_one_by_one_without_a_failed_request() {
     let mut cluster = Cluster::of(3);
     let addresses: Vec<SocketAddr> = cluster.peers.iter().map(Peer::rest).collect();

@@ -123,6 +123,7 @@ fn a_copy_does_not_count_until_its_block_is_back() {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn a_block_that_no_board_has_is_reported_by_path_until_it_is_uploaded_again() {
     let cluster = Cluster::of(1);
     let peer = &cluster.peers[0];
@@ -153,6 +154,7 @@ fn a_block_that_no_board_has_is_reported_by_path_until_it_is_uploaded_again() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_user_sees_no_lost_file_of_another() {
     let cluster = Cluster::with(1, |_, config| open_to_users(config));
     let peer = &cluster.peers[0];

@@ -267,6 +267,7 @@ fn content(seed: u32) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn the_oldest_removed_file_makes_room_after_two_days_with_an_alert() {
     let Some((cluster, clock)) = watchful(1, |_| "10MB") else { return };
     let peer = &cluster.peers[0];

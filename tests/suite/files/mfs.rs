@@ -23,6 +23,7 @@ const COMMANDS: &str = "
     rm /a; rm /nothing; rm --force /nothing; rm -r /a/b; rm /a/f /a/empty; rm -r /; ls -l /; flush";
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn the_commands_give_kubos_output_and_cids() {
     let Some(kubo) = KuboDaemon::start(None) else { return };
     let cluster = Cluster::of(2);

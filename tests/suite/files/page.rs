@@ -39,6 +39,7 @@ fn with_thumbnail(photo: &[u8], thumbnail: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn a_person_sorts_files_into_folders_and_gets_them_back() {
     let Some(browser) = Browser::open() else { return };
     let cluster = Cluster::of(1);
@@ -78,6 +79,7 @@ fn a_person_sorts_files_into_folders_and_gets_them_back() {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn photos_have_thumbnails_and_a_viewer() {
     let Some(browser) = Browser::open() else { return };
     let cluster = Cluster::of(1);
@@ -123,6 +125,7 @@ fn photos_have_thumbnails_and_a_viewer() {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn an_upload_waits_for_a_majority() {
     let Some(browser) = Browser::open() else { return };
     let mut cluster = Cluster::of(2);

@@ -15,6 +15,7 @@ fn text(login: &Login, door: SocketAddr, request: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_file_inside_an_uploaded_private_folder_is_not_served_by_its_cid() {
     let cluster = Cluster::with(1, |_, config| open_to_users(config));
     let peer = &cluster.peers[0];
@@ -41,6 +42,7 @@ fn a_file_inside_an_uploaded_private_folder_is_not_served_by_its_cid() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn health_reports_name_no_private_cid() {
     let mut cluster = Cluster::with(3, |_, config| {
         open_to_users(config);
@@ -57,6 +59,7 @@ fn health_reports_name_no_private_cid() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_private_folder_shows_at_no_door() {
     let cluster = Cluster::with(1, |_, config| open_to_users(config));
     let peer = &cluster.peers[0];
@@ -132,6 +135,7 @@ fn a_private_folder_shows_at_no_door() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn the_owner_names_who_reads_and_who_writes() {
     let cluster = Cluster::with(1, |_, config| open_to_users(config));
     let peer = &cluster.peers[0];

@@ -7,6 +7,7 @@ use support::files::becomes;
 use support::older_build;
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn named_pins_become_files_once_the_last_board_is_upgraded() {
     let Some(old) = older_build("0.7.0") else { return };
     let folder = tempfile::tempdir().expect("a folder");
@@ -67,7 +68,8 @@ fn named_pins_become_files_once_the_last_board_is_upgraded() {
 }
 
 #[test]
-fn an_unpin_moves_an_entry_of_the_last_release_to_removed() {
+#[ignore = "slow: needs an older release"]
+fn an_unpin_moves_an_entry_of_a_release_without_claims_to_removed() {
     let Some(old) = older_build("0.11.1") else { return };
     let folder = tempfile::tempdir().expect("a folder");
     let mut elder = Peer::init_by(&old, folder.path().join("old"), "attic", SECRET);
@@ -92,6 +94,7 @@ fn an_unpin_moves_an_entry_of_the_last_release_to_removed() {
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn versions_in_a_list_of_a_release_without_a_tree_become_a_file_once_their_content_is_there() {
     let Some(program) = older_build("0.7.0") else { return };
     let cluster = support::cluster::Cluster::of(1);
@@ -120,7 +123,8 @@ fn versions_in_a_list_of_a_release_without_a_tree_become_a_file_once_their_conte
 }
 
 #[test]
-fn the_command_line_of_the_last_release_reads_the_overview() {
+#[ignore = "slow: needs an older release"]
+fn the_command_line_of_a_release_without_claims_reads_the_overview() {
     let Some(old) = older_build("0.11.1") else { return };
     let cluster = support::cluster::Cluster::of(2);
     let peer = &cluster.peers[0];

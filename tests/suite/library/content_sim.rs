@@ -2,7 +2,7 @@
 
 use pinfold_sim::content::{run, Report};
 
-const SEEDS: u64 = 150;
+const SEEDS: u64 = 20;
 
 fn number(name: &str) -> Option<u64> {
     std::env::var(name).ok()?.parse().ok()

@@ -63,6 +63,7 @@ pub async fn embedded(psk: Option<[u8; 32]>, pin_timeout: Duration) -> Node {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn kubo_passes_the_acceptance_tests() {
     let (Some(node), Some(neighbour)) = (kubo(None, PIN_TIMEOUT), kubo(None, PIN_TIMEOUT)) else { return };
     pinfold_base::runtime::block_on(steps::all(&node, &neighbour));

@@ -700,10 +700,13 @@ fn oversized_truncated_and_nonsensical_frames_end_only_their_call() {
 }
 
 /// Needs a network with multicast, which machines for tests often lack:
-/// `cargo test --test suite library::net -- --ignored neighbours`.
+/// `PINFOLD_MULTICAST=1 cargo test --test suite -- --ignored neighbours`.
 #[test]
 #[ignore = "needs a network with multicast"]
 fn neighbours_of_the_same_network_are_discovered() {
+    if !testkit::requested("PINFOLD_MULTICAST") {
+        return;
+    }
     block_on(async {
         let with = |name: &str| HostConfig {
             mdns: Some((name.into(), Duration::from_secs(10))),
@@ -727,10 +730,13 @@ fn neighbours_of_the_same_network_are_discovered() {
     });
 }
 
-/// Not a test of a promise: prints what block transfer reaches here. `cargo test --test suite library::net -- --ignored --nocapture`.
+/// Prints the speed of block transfer: `PINFOLD_MEASURE=1 cargo test --test suite measure_block -- --ignored --nocapture`.
 #[test]
 #[ignore = "measures"]
 fn measure_block_transfer_and_calls() {
+    if !testkit::requested("PINFOLD_MEASURE") {
+        return;
+    }
     block_on(async {
         let (a, b) = pair().await;
         let peer = b.host().peer_id();

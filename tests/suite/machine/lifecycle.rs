@@ -352,6 +352,7 @@ fn output_that_nobody_reads_ends_nothing() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_killed_peer_with_a_thousand_pins_is_ready_again() {
     let tmp = tempfile::tempdir().expect("folder");
     let mut peer = one(&tmp);

@@ -122,11 +122,13 @@ fn wander(first: u32) {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn what_was_made_with_pages_of_16_kib_works_with_pages_of_4() {
     wander(16);
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn what_was_made_with_pages_of_4_kib_works_with_pages_of_16() {
     wander(4);
 }

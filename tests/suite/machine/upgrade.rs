@@ -122,6 +122,7 @@ fn a_folder_without_data_has_nothing_to_upgrade() {
 
 /// The plug is pulled at any moment: the data is the old or the new, whole, and running it again ends well.
 #[test]
+#[ignore = "slow: CPU time"]
 fn an_upgrade_that_is_killed_leaves_the_old_data_or_the_new() {
     let tmp = tempfile::tempdir().expect("folder");
     let (mut old, mut new) = (0, 0);

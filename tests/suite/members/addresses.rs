@@ -58,6 +58,7 @@ fn three(boards: &Boards) -> Vec<Running> {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn two_boards_that_move_at_the_same_time_find_each_other_through_the_third() {
     let Some(boards) = Boards::new(3) else { return };
     let mut peers = three(&boards);
@@ -74,6 +75,7 @@ fn two_boards_that_move_at_the_same_time_find_each_other_through_the_third() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn a_board_that_has_not_heard_of_a_pin_is_no_copy() {
     let Some(boards) = Boards::new(3) else { return };
     let mut peers = three(&boards);

@@ -42,6 +42,7 @@ fn refused(output: &Output, words: &str) {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn an_invitation_is_good_for_those_who_were_meant_and_says_who_came() {
     let cluster = Cluster::of(1);
     let host = &cluster.peers[0];
@@ -163,6 +164,7 @@ fn a_board_in_wrong_hands_is_out_and_those_that_were_off_come_back() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn a_board_that_missed_the_removal_serves_nothing_to_the_stolen_one() {
     let (stale, thief) = (3, 4);
     let mut cluster = Cluster::with(5, |n, config| {

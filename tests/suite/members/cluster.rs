@@ -288,6 +288,7 @@ fn two_copies_are_two_copies_and_unpinned_content_is_collected() {
 }
 
 #[test]
+#[ignore = "slow: measures real time"]
 fn a_clean_stop_takes_at_most_three_seconds_by_any_signal() {
     let mut cluster = Cluster::of(3);
     for (i, signal) in ["TERM", "INT", "HUP"].iter().enumerate() {

@@ -82,6 +82,7 @@ fn fewer_copies_never_keep_only_a_damaged_one() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_folder_is_not_split_until_its_holders_have_verified_it() {
     let cluster = boards(2);
     let first = &cluster.peers[0];
@@ -130,6 +131,7 @@ fn a_damaged_copy_is_repaired_before_the_other_board_is_removed() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn a_board_is_not_removed_while_the_other_is_too_full_for_its_files() {
     let mut cluster = boards(1);
     let cid = cluster.peers[0].put("large", (0..2_000_000).map(|n| format!("{n} ")).collect::<String>());

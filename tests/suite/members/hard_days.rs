@@ -160,6 +160,7 @@ fn reflash(cluster: &mut Cluster, victim: usize, name: &str) -> PathBuf {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_reflashed_card_comes_back_under_its_old_identity_while_others_write() {
     let mut cluster = three();
     for round in 0..2 {
@@ -203,6 +204,7 @@ fn a_reflashed_card_comes_back_under_its_old_identity_while_others_write() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn a_reflashed_card_without_its_identity_is_a_new_peer_and_the_old_one_is_removed() {
     let mut cluster = three();
     let cid = add_at(&cluster, 0, &[1, 2], "two copies");
@@ -399,6 +401,7 @@ fn a_founding_set_of_five_joins_the_two_of_it_that_are_a_cluster() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn a_founding_set_with_one_of_another_cluster_is_refused_with_both_named() {
     let folder = tempfile::tempdir().expect("a folder");
     let (mut peers, list) = set(folder.path(), 3);

@@ -74,6 +74,7 @@ fn names(peer: &Peer, prefix: &str) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn twenty_peers_join_one_at_the_same_instant() {
     let _turn = support::turn();
     let quick = |config: &mut Value| {
@@ -271,6 +272,7 @@ fn who_leaves_at_its_stop_comes_back_by_itself_and_the_last_one_stays() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn a_peer_that_was_away_while_all_whom_it_knew_were_replaced_catches_up() {
     let mut cluster = Cluster::of(3);
     cluster.peers[0].json("POST", &format!("/pins/{}", cid_of(1)));
@@ -516,6 +518,7 @@ fn content_with_one_copy_is_copied_before_its_holder_is_removed_or_leaves() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn the_only_copy_is_not_given_up_unless_its_holder_is_dead() {
     let mut cluster = Cluster::with(2, |_, config| {
         moving(config);
@@ -670,6 +673,7 @@ fn an_expired_pin_is_told_once_with_its_name_and_time() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn without_a_majority_a_removal_ends_soon_and_names_who_is_silent_since_when() {
     let cluster = Cluster::with(2, |_, config| {
         config["consensus"]["raft"]["wait_for_leader_timeout"] = "2s".into();

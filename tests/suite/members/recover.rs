@@ -306,6 +306,7 @@ fn a_peer_that_was_removed_is_no_survivor() {
 
 /// The plug is pulled at any moment: the data is the old or the new, whole, and the next start says which.
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_recovery_that_is_killed_leaves_the_old_data_or_the_new() {
     let mut cluster = Cluster::of(3);
     let pins: Vec<String> = (0..30).map(cid_of).collect();

@@ -103,6 +103,7 @@ fn wait_leading_board(home: &Cluster) -> usize {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn a_home_of_two_boards_and_a_witness_survives_the_death_of_any_of_them() {
     let mut home = home();
     let cid = add(&home, 0, "keep me", &["--wait"]);
@@ -261,6 +262,7 @@ fn a_witness_holds_nothing_and_is_asked_for_nothing() {
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn the_boards_refuse_a_witness_of_a_release_that_does_not_restrain_itself() {
     let Some(old) = older_build("0.7.0") else { return };
     let folder = tempfile::tempdir().expect("a folder");
@@ -419,6 +421,7 @@ fn init_makes_a_witness_without_an_ipfs_node_of_its_own() {
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn a_cluster_with_an_older_peer_refuses_a_witness_and_names_that_peer() {
     let Some(old) = older_build("0.1.0") else { return };
     let folder = tempfile::tempdir().expect("a folder");

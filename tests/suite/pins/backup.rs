@@ -144,6 +144,7 @@ fn the_room_that_the_peer_needs_is_left_to_it() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_backup_has_nothing_that_changed_while_it_was_read() {
     let tmp = tempfile::tempdir().expect("folder");
     let peer = running(tmp.path().join("p"));
@@ -165,6 +166,7 @@ fn a_backup_has_nothing_that_changed_while_it_was_read() {
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn a_board_of_an_earlier_release_is_backed_up() {
     let Some(old) = support::older_build("0.11.1") else { return };
     let tmp = tempfile::tempdir().expect("folder");

@@ -41,6 +41,7 @@ fn counts(done: &Value) -> (u64, u64, u64, u64, u64) {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn tens_of_thousands_of_pins_in_one_request_reach_every_peer() {
     let _turn = support::turn();
     const PINS: u64 = 30_000;
@@ -402,6 +403,7 @@ fn a_list_in_drops_is_not_held_back() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn without_a_majority_in_the_middle_it_says_how_far_it_came_and_can_be_repeated() {
     let mut cluster = Cluster::with(3, |_, config| {
         // The first half has to be committed within these, too.

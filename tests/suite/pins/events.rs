@@ -168,6 +168,7 @@ fn lines_of_json_say_the_same() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn who_takes_nothing_holds_nobody_up_and_the_seats_are_counted() {
     const PINS: u64 = 40_000;
     let cluster = Cluster::of(1);

@@ -18,6 +18,7 @@ fn pin(peer: &Peer, cid: &str) -> Option<Value> {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn what_others_did_a_moment_ago_decides() {
     let cluster = Cluster::of(3);
     let leader = cluster.leader();

@@ -61,6 +61,7 @@ fn pins_wait_run_and_come_as_many_at_once_as_are_allowed() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn a_timeout_counts_from_the_last_progress_and_the_error_says_what_was_waited_for() {
     // Each step comes within the time, all of them do not.
     let limit = STEPS.1 * 3;
@@ -262,6 +263,7 @@ fn factors_move_as_little_as_possible_in_the_embedded_node() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn factors_move_as_little_as_possible_in_kubo() {
     factors_move_as_little_as_possible(Node::Kubo);
 }

@@ -55,6 +55,7 @@ fn left_out(report: &Value) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn everything_comes_back_in_a_cluster_with_another_secret() {
     let source = opened();
     let peer = &source.peers[0];
@@ -135,6 +136,7 @@ fn everything_comes_back_in_a_cluster_with_another_secret() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_cluster_with_users_gets_accounts_only_when_asked() {
     let (source, target) = (opened(), strangers(1));
     let (peer, other) = (&source.peers[0], &target.peers[0]);

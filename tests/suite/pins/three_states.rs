@@ -261,6 +261,7 @@ fn a_daemon_that_tells_another_start_or_identity_is_compared_with_at_once() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_kubo_that_was_restarted_wiped_or_replaced_is_filled_again() {
     let Some(mut fold) = Fold::of(2, Node::Kubo, |_, _| {}) else { return };
     let content: Vec<u8> = (0..200_000u32).flat_map(u32::to_le_bytes).collect();

@@ -114,6 +114,7 @@ fn what_was_removed_goes_with_the_next_collection() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn an_upload_that_breaks_off_leaves_garbage_only_and_takes_nothing_from_others() {
     let mut cluster = Cluster::of(3);
     let shared = chunks(1, 12);

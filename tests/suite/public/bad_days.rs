@@ -16,6 +16,7 @@ use support::files::becomes;
 use support::public::{boards, confine, Stranger, WebServer};
 
 #[test]
+#[ignore = "slow: long waits"]
 fn one_honest_provider_among_liars_is_enough() {
     let source = boards(1, &json!({}));
     let (honest, film) =
@@ -103,6 +104,7 @@ fn connections_are_limited_in_number_and_rate() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_flood_of_lookups_ends_the_dht_service_and_nothing_else() {
     let home = boards(1, &json!({}));
     let board = &home.peers[0];
@@ -162,6 +164,7 @@ fn a_full_disk_stops_neither_serving_nor_leaving() {
 }
 
 #[test]
+#[ignore = "slow: needs an older release"]
 fn the_switch_waits_for_the_last_board_to_be_upgraded() {
     let Some(old) = support::older_build("0.7.0") else { return };
     let folder = tempfile::tempdir().expect("a folder");

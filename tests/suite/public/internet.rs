@@ -15,6 +15,7 @@ fn pins(board: &Peer, what: &str) {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn content_and_names_travel_between_a_home_and_kubos() {
     let Some(net) = Internet::start() else { return };
     net.file("site/index.html", "<p>a site");
@@ -76,6 +77,7 @@ fn content_and_names_travel_between_a_home_and_kubos() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_board_gets_through_its_router_or_says_why_not() {
     let Some(net) = Internet::start() else { return };
     let _dns = net.service(&["dns"]);

@@ -13,6 +13,7 @@ fn cid_at(peer: &Peer, path: &str) -> String {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn only_what_is_marked_is_searched_for_or_announced() {
     let (hub, web) = (boards(1, &json!({})), WebServer::new(|_| Some(Vec::new())));
     let entry = hub.peers[0].go_public("--marked");
@@ -193,6 +194,7 @@ fn a_taken_port_leaves_the_board_private() {
 }
 
 #[test]
+#[ignore = "slow: drives a browser"]
 fn the_page_has_the_switch_and_marks_a_folder() {
     let Some(browser) = Browser::open() else { return };
     let home = boards(1, &json!({}));

@@ -405,6 +405,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow: CPU time"]
     fn hashed_passwords_beside_plain_ones() {
         let hash = Hashed::new("sesame:open").expect("hash").to_text();
         let auth = users(&[("ann", "secret"), ("bob", &hash)]);

@@ -458,10 +458,13 @@ fn what_cannot_be_verified_is_refused_and_what_is_in_the_cid_needs_nobody() {
     });
 }
 
-/// `cargo test --profile dist -p pinfold-ipfs throughput -- --ignored --nocapture`: two hosts in one process, store in memory.
+/// `PINFOLD_MEASURE=1 cargo test --profile dist -p pinfold-ipfs throughput -- --ignored --nocapture`: two hosts in one process, store in memory.
 #[test]
 #[ignore = "a measurement, not a test"]
 fn throughput() {
+    if !testkit::requested("PINFOLD_MEASURE") {
+        return;
+    }
     for (name, count, size) in
         [("1 GiB of 256 KiB", 4096usize, 256usize << 10), ("10,000 of 4 KiB", 10_000, 4096)]
     {

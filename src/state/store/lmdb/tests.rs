@@ -742,10 +742,13 @@ fn a_log_larger_than_its_map_grows() {
     assert_eq!(listed(&open_log(dir.path(), &TINY).expect("open")).len(), 200);
 }
 
-/// Not a test but a ruler: `cargo test --profile dist -p pinfold-state speed -- --ignored --nocapture`.
+/// `PINFOLD_MEASURE=1 cargo test --profile dist -p pinfold-state speed -- --ignored --nocapture`.
 #[test]
 #[ignore = "a measurement"]
 fn speed_of_the_stores() {
+    if !testkit::requested("PINFOLD_MEASURE") {
+        return;
+    }
     let dir = tempfile::tempdir_in(".").expect("tempdir");
     let rate = |what: &str, count: u64, since: std::time::Instant| {
         println!("{what}: {:.0}/s", count as f64 / since.elapsed().as_secs_f64());

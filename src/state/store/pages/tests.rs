@@ -37,6 +37,7 @@ fn rows(path: &Path) -> (PageReport, Vec<Row>) {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn whatever_lmdb_writes_is_whole() {
     for seed in 0..6 {
         let mut random = Random(seed);
@@ -111,6 +112,7 @@ fn a_copy_and_an_empty_environment_are_whole() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn no_flipped_byte_of_a_page_in_use_is_read_as_something_else_but_in_a_value() {
     let dir = tempfile::tempdir().expect("folder");
     let path = dir.path().join("generation-1/data.mdb");

@@ -58,11 +58,13 @@ async fn exchange(psk: Option<[u8; 32]>) {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn kubo_and_the_embedded_node_exchange_blocks() {
     block_on(exchange(None));
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn kubo_and_the_embedded_node_exchange_blocks_in_a_private_network() {
     block_on(exchange(Some([42; 32])));
 }
