@@ -28,7 +28,7 @@ jobs:
       - uses: actions/cache@v4
         with:
           path: ~/.cache/pinfold-*
-          key: gate-${{ hashFiles('Cargo.lock', 'cross/versions', 'tests/peers/go.sum', 'tests/old_build.sh') }}
+          key: gate-${{ hashFiles('tests/peers/go.sum', 'tests/old_build.sh') }}
           restore-keys: gate-
       - name: Prepare
         run: |

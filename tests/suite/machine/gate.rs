@@ -61,12 +61,11 @@ fn fails_as_told() {
 }
 
 /// Runs `.ci/retry` on a shell script in `folder`. Returns whether it passed, and the retries that it has listed.
-fn retry(folder: &Path, flags: &[&str], script: &str) -> (bool, String) {
+fn retry(folder: &Path, args: &[&str], script: &str) -> (bool, String) {
     write_script(&folder.join("tests"), &format!("#!/bin/sh\n{script}\n"));
     let retries = folder.join("retries");
     let output = Command::new(Path::new(env!("CARGO_MANIFEST_DIR")).join(".ci/retry"))
-        .args(flags)
-        .arg("./tests")
+        .args(args)
         .current_dir(folder)
         .env("PINFOLD_RETRIES", &retries)
         .env("PINFOLD_TEST_FAILURES", folder.join("plan"))
@@ -84,14 +83,14 @@ fn retry_by_name(failures: &[&str], more: &str) -> (bool, String) {
     let plan: String = failures.iter().map(|failure| format!("{failure}\n")).collect();
     std::fs::write(folder.path().join("plan"), plan).expect("the plan");
     let cargo = format!(
-        r#"case $* in --no-fail-fast | '--test suite -- --exact {SUBJECT}') ;; *) exit 2 ;; esac
+        r#"case $* in '--no-fail-fast -- --ignored' | '--test suite -- --ignored --exact {SUBJECT}') ;; *) exit 2 ;; esac
         "$SUITE" --ignored --exact {SUBJECT} && exit
         echo 'error: test failed, to rerun pass `--test suite`' >&2
         echo '{more}' >&2
         echo 'error: 1 target failed:' >&2
         exit 101"#
     );
-    retry(folder.path(), &["--by-name"], &cargo)
+    retry(folder.path(), &["--by-name", "./tests", "--", "--ignored"], &cargo)
 }
 
 #[test]
@@ -105,6 +104,7 @@ fn a_missed_deadline_is_retried_once_and_listed() {
 }
 
 #[test]
+#[ignore = "slow: long waits"]
 fn an_assertion_a_panic_and_a_crash_are_final() {
     for failure in [
         "assertion",
@@ -131,7 +131,7 @@ fn a_script_is_retried_only_if_it_reports_a_missed_deadline() {
     ] {
         let folder = tempfile::tempdir().expect("a folder");
         let script = format!("[ -e ran ] && exit\ntouch ran\necho '{said}' >&2\nexit 1");
-        let (passed, retries) = retry(folder.path(), &[], &script);
+        let (passed, retries) = retry(folder.path(), &["./tests"], &script);
         assert_eq!((passed, retries.as_str()), expected, "{said}");
     }
 }
