@@ -57,6 +57,8 @@ pub struct InitOptions {
     pub ports: Ports,
     /// The embedded IPFS node and the times of our own; otherwise exactly what ipfs-cluster writes, with Kubo.
     pub embedded: bool,
+    /// Make a dead peer's copies again, also with Kubo.
+    pub repins: bool,
     /// Name of the peer; the host's when `None`.
     pub peername: Option<String>,
     /// Key of the embedded node's private network, instead of the one derived from the secret; kept in the folder.
@@ -114,6 +116,9 @@ pub fn new_config(options: &InitOptions) -> Result<Config> {
     if let Some(name) = &options.peername {
         config.cluster.peername.clone_from(name);
     }
+    // ipfs-cluster's default is to do nothing when a peer dies; with the time of grace that it lacks, a reboot
+    // copies nothing, and what its user expects of a cluster holds.
+    config.cluster.disable_repinning = !(options.embedded || options.repins);
     if options.embedded {
         let swarm_key_file = options.swarm_key.as_ref().map_or("", |_| SWARM_KEY).to_owned();
         config.ipfs = IpfsSection::Embedded(EmbeddedSection {
@@ -125,9 +130,6 @@ pub fn new_config(options: &InitOptions) -> Result<Config> {
         // Beside Kubo it is off: that has a gateway itself, at the same port.
         config.gateway = (!options.witness).then(GatewayConfig::default);
         config.observations.metrics.enable_stats = true;
-        // ipfs-cluster's default is to do nothing when a peer dies; with the time of grace that it lacks, a reboot
-        // copies nothing, and what its user expects of a cluster holds.
-        config.cluster.disable_repinning = false;
         // There every web page may read.
         if let Some(api) = &mut config.restapi {
             api.cors_allowed_origins = vec![SAME_ORIGIN.to_owned()];

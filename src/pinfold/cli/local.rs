@@ -227,6 +227,7 @@ fn init(
         force: true,
         ports: if args.randomports { Ports::Random } else { Ports::Default },
         embedded,
+        repins: program_name == ProgramName::Pinfold,
         peername: None,
         swarm_key: read_swarm_key(args.swarm_key.as_deref())?,
         witness: args.witness,

@@ -171,6 +171,7 @@ fn create(folder: &Folder, options: InitOptions, fresh: &FreshOptions, env: &Env
     let (witness, loopback) = (fresh.witness, fresh.loopback);
     let options = InitOptions {
         embedded: !fresh.kubo,
+        repins: true,
         swarm_key,
         ports: Ports::Free,
         witness,

@@ -139,3 +139,13 @@ fn files_are_looked_at_where_they_are_named() {
     let other = pinfold(folder, &["config", "set", "cluster.repin_grace=1m"], "");
     assert!(other.code == 0 && other.err.contains("contains no PEM certificate"), "{other:?}");
 }
+
+#[test]
+fn a_new_peer_makes_lost_copies_again_with_either_kind_of_ipfs() {
+    for kind in ["embedded", "kubo"] {
+        let folder = tempfile::tempdir().expect("a folder");
+        let peer = crate::support::cluster::Peer::fresh(folder.path().join("p"));
+        peer.does(&["init", "--ipfs", kind]);
+        assert_eq!(peer.config()["cluster"]["disable_repinning"], false, "{kind}");
+    }
+}
