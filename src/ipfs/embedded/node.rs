@@ -150,6 +150,10 @@ impl Node {
             PinMode::Direct => IpfsPin::Direct,
         };
         if self.pin_state(task.cid).await? == wanted {
+            // After a crash the peer may learn of a pin again only after its damage was reported.
+            if self.store.losses().count() > 0 {
+                self.report_if_incomplete(task.cid, task.mode).await?;
+            }
             return Ok(());
         }
         self.fetch_and_pin(task, progress, Reading::Linkable).await
