@@ -23,6 +23,10 @@ impl Reporter {
         *self.0.write() = Some(listener);
     }
 
+    pub(super) fn is_connected(&self) -> bool {
+        self.0.read().is_some()
+    }
+
     pub(super) async fn report(&self, damage: Damage) {
         let listener = self.0.read().clone();
         if let Some(listener) = listener {

@@ -172,6 +172,9 @@ pub trait Wanted: Send + Sync + 'static {
     /// # Errors
     /// When the peer does not know: nothing may be collected then.
     async fn wanted(&self) -> Result<BoxStream<'static, Result<(Cid, PinMode)>>>;
+
+    /// Whether the cluster is known to have had all of this content, as it has of every file.
+    async fn was_whole(&self, root: &Cid) -> Result<bool>;
 }
 
 /// The IPFS node of this peer.

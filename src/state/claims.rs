@@ -77,7 +77,13 @@ impl Share {
 impl Shares {
     pub fn of(state: &impl Lookup, pin: &Pin) -> Result<Shares> {
         let Some(row) = state.row(&key(&pin.cid))? else { return Shares::implied(state, pin) };
-        record::decode(FORMAT_9, &row).map_err(|fault| fault.into_error("a pin's claims", Kind::Corrupt))
+        let mut shares: Shares = record::decode(FORMAT_9, &row)
+            .map_err(|fault| fault.into_error("a pin's claims", Kind::Corrupt))?;
+        // Whatever has put an entry there, it is a claim.
+        if shares.files.is_none() && state.needs(&pin.cid)? && state.checks_claims()? {
+            shares.files = Some(Share { copies: pin.factors(), public: None });
+        }
+        Ok(shares)
     }
 
     /// Every kind of claim has the record's number of copies, and the first one has its mark.
@@ -109,7 +115,7 @@ pub(super) struct Claims {
 }
 
 impl Draft {
-    fn holders(&self) -> Result<Vec<PeerId>> {
+    pub(super) fn holders(&self) -> Result<Vec<PeerId>> {
         let mut holders = Vec::new();
         for (_, row) in self.scan(Table::Members, b"\0", super::codec::MAX_ALLOCATIONS)? {
             let member = Member::decode(&row)?;

@@ -24,7 +24,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// What every pinfold speaks, and what a cluster speaks whose state does not say otherwise.
 pub const FIRST: u16 = 1;
 /// The highest version that this program speaks.
-pub const SPOKEN: u16 = 11;
+pub const SPOKEN: u16 = 12;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -51,10 +51,13 @@ pub const CLAIMS: u16 = 10;
 /// From this version on there are roles, scoped tokens, retention per folder, the terms of links, the audit log, and
 /// the cluster's name.
 pub const ROLES: u16 = 11;
+/// From this version on the leader checks and mends the claims of entries, a full board gives up its own copies, and only
+/// users' private folders make added entries ordinary.
+pub const CLAIM_CHECKS: u16 = 12;
 
 /// Which releases speak which version: from this release (major, minor) on, until the next line. A release that
 /// is not out yet is above the last line and counts as that: it speaks whatever we do.
-const RELEASES: [((u64, u64), u16); 11] = [
+const RELEASES: [((u64, u64), u16); 12] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -66,6 +69,7 @@ const RELEASES: [((u64, u64), u16); 11] = [
     ((0, 10), PUBLIC),
     ((0, 12), CLAIMS),
     ((0, 13), ROLES),
+    ((0, 14), CLAIM_CHECKS),
 ];
 
 /// What a release speaks at least, by its version (`0.2.1`, `0.3.0-rc1`): all that a joining peer tells of itself.
@@ -143,6 +147,9 @@ impl Family for RaiseVersion {
         if from < FILES && to >= FILES {
             super::tree::begin_upgrade(draft)?;
         }
+        if (FILES..CLAIM_CHECKS).contains(&from) && to >= CLAIM_CHECKS {
+            super::tree::ask_for_check(draft)?;
+        }
         Ok((Outcome::Done, Vec::new()))
     }
 }
@@ -196,8 +203,9 @@ mod tests {
             ("0.11.1", 9),
             ("0.12.0", 10),
             ("0.13.0", 11),
-            ("0.99.0+git", 11),
-            ("7.0.0", 11),
+            ("0.14.0", 12),
+            ("0.99.0+git", 12),
+            ("7.0.0", 12),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

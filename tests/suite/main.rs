@@ -86,6 +86,7 @@ mod files {
     mod downloads;
     mod drive;
     mod keeping;
+    mod losses;
     mod mfs;
     mod page;
     mod private;

@@ -114,6 +114,12 @@ pub struct Unpinned {
     pub removed: Vec<String>,
     /// Whether the CID is still on the pin list for the sake of files.
     pub still_kept: bool,
+    /// The ids of the share links among those.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub links: Vec<String>,
+    /// Whether nothing else keeps it.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub only_links: bool,
 }
 
 /// `GET /removed`

@@ -11,7 +11,7 @@ use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::runtime;
 use pinfold_base::types::Access;
 use pinfold_state::tree::{
-    Body, Entry, Folder, Id, Lookup as _, Node, Setting, Trail, Viewer, REMOVED, ROOT,
+    Body, Entry, Folder, Id, Lookup as _, Node, Setting, Trail, Viewer, DERIVED_IDS, REMOVED, ROOT,
 };
 use pinfold_state::Pin;
 use ring::digest::{digest, SHA256};
@@ -22,7 +22,7 @@ const SHORTEST_CID: usize = 40;
 /// An id that every board derives alike. Those that boards count up stay below these.
 pub(super) fn derived_id(purpose: &str, name: &str) -> Id {
     let hash = digest(&SHA256, format!("{purpose}/{name}").as_bytes());
-    hash.as_ref().iter().take(8).fold(0, |id, byte| id << 8 | Id::from(*byte)) | 3 << 62
+    hash.as_ref().iter().take(8).fold(0, |id, byte| id << 8 | Id::from(*byte)) | DERIVED_IDS
 }
 
 /// How often a user's name can have been given out while the private folders of its earlier holders still exist.

@@ -1,6 +1,8 @@
 //! How many copies files have.
 
-use super::Files;
+use super::claim_check::needs_pin;
+use super::{FileService, Files};
+use crate::placement::blocks::ASK_ROOTS;
 use crate::placement::copies::{Copies, HolderStatus};
 use crate::{PinOptions, ReplicaSummary, RequestStatus};
 use cid::Cid;
@@ -64,25 +66,52 @@ impl Files {
         self.check_copies(Some(Factors(min, min)))
     }
 
+    /// Allocates a pin of content that the cluster has already. It begins with every board that has it, since the claim
+    /// that keeps it there may end at any moment; the leader drops surplus copies once the others are verified.
+    pub(super) async fn placed_with_content(&self, pin: Pin) -> Result<Pin> {
+        let FileService { local, pins, placement, .. } = &*self.service;
+        let existing = local.find(&pin.cid)?;
+        let mut boards =
+            if pin.is_everywhere() { Vec::new() } else { placement.boards_with(&pin.cid, ASK_ROOTS).await };
+        let preferred = [&boards[..], &[local.me()]].concat();
+        let mut pin = pins.placed(pin, existing.as_ref(), &preferred).await?;
+        boards.retain(|board| !pin.allocations.contains(board));
+        pin.allocations.extend(boards);
+        Ok(pin)
+    }
+
     /// The pin that keeps an entry.
     pub(super) fn keeper_of(&self, entry: &Entry) -> Result<Option<Pin>> {
         entry.keeper.map_or(Ok(None), |keeper| self.service.local.find(&self.tree.bundle(&keeper.0)?.pin.0))
     }
 
-    /// The pins behind a node; for a large folder that has changed, some of them.
-    pub(super) fn pins_of(&self, node: &Node) -> Result<Vec<Pin>> {
-        let mut cids = BTreeSet::from_iter(node.keeper.map(|keeper| keeper.0));
-        for found in self.tree.walk(node.id).take(if node.content.is_some() { 0 } else { SAMPLE }) {
-            cids.extend(found?.1.keeper.map(|keeper| keeper.0));
+    /// The pins behind a node, or some of them for a large folder that has changed; `None` if a file there has no pin.
+    fn pins_of(&self, node: &Node) -> Result<Option<Vec<Pin>>> {
+        let mut keepers = BTreeSet::new();
+        let below = self.tree.walk(node.id).take(if node.content.is_some() { 0 } else { SAMPLE });
+        for found in [Ok(node.clone())].into_iter().chain(below.map(|found| found.map(|(_, node)| node))) {
+            let node = found?;
+            match node.keeper {
+                Some(keeper) => drop(keepers.insert(keeper.0)),
+                None if !node.is_folder() && needs_pin(&node) => return Ok(None),
+                None => {}
+            }
         }
-        let pin = |keeper: &Cid| self.service.local.find(&self.tree.bundle(keeper)?.pin.0);
-        cids.iter().filter_map(|keeper| pin(keeper).transpose()).collect()
+        keepers.iter().map(|keeper| self.service.local.find(&self.tree.bundle(keeper)?.pin.0)).collect()
     }
 
     /// The copies of a node; of a folder, those of what has fewest.
     pub async fn replica_summary(&self, node: &Node) -> Result<ReplicaSummary> {
         let boards = u16::try_from(self.service.local.holder_ids().len()).unwrap_or(u16::MAX);
-        let stands = self.stands(&self.pins_of(node)?).await;
+        let mut pins = self.pins_of(node)?;
+        if let Some(now) = self.tree.node(node.id)?.filter(|_| pins.is_none()) {
+            // Another pin may have taken over since the node was read.
+            pins = self.pins_of(&now)?;
+        }
+        let Some(pins) = pins else {
+            return Ok(ReplicaSummary { standing: RequestStatus::Failed, copies: 0, wanted: boards });
+        };
+        let stands = self.stands(&pins).await;
         let worst =
             stands.into_iter().min_by_key(|stand| (stand.standing == RequestStatus::Pinned, stand.copies));
         Ok(worst.unwrap_or(ReplicaSummary {

@@ -92,11 +92,7 @@ impl Files {
         self.principal.check_admin("reach content by its CID")?;
         let outline = Box::pin(self.outline_of_dag(cid, super::now(), MAX_ENTRIES)).await?;
         let pin = self.service.pins.described(cid, &self.pin_options(target)?)?;
-        let pin = self
-            .service
-            .pins
-            .placed(pin, self.service.local.find(&cid)?.as_ref(), &[self.service.local.me()])
-            .await?;
+        let pin = Box::pin(self.placed_with_content(pin)).await?;
         Box::pin(self.graft(self.keeping(&pin)?, outline, target, false)).await
     }
 

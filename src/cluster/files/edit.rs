@@ -130,6 +130,7 @@ impl Files {
         self.check_write(what)?;
         let mut ops = Vec::new();
         let mut copies = self.copies(what);
+        let mut is_written = false;
         for mut setting in settings {
             match &mut setting {
                 Setting::Copies(wanted) => {
@@ -150,7 +151,13 @@ impl Files {
                 Setting::Access(access) => *access = self.checked_access(what, access.take())?,
                 _ => {}
             }
+            is_written |= matches!(setting, Setting::Modified(_) | Setting::Mode(_) | Setting::Property(..));
             ops.push(Op::Set(what.node.id, setting));
+        }
+        if is_written {
+            let folder =
+                if what.node.is_folder() { Some(what.clone()) } else { self.tree.trail(what.node.folder)? };
+            ops.extend(folder.as_ref().and_then(Files::making_ordinary));
         }
         self.commit(ops).await
     }

@@ -21,8 +21,10 @@
 //! | `upgrade` | named pins become entries |
 //! | `upkeep` | the leader's workers |
 //! | `review` | the leader makes pins match what their entries need |
+//! | `claim_check` | the leader verifies that a pin covers every entry |
 //! | `split` | replacing the pin of an added folder by a smaller one, or by one for each file |
 //! | `retention`, `ages` | what ends a stay in Removed, and how it is timed |
+//! | `full_board` | making room on a board that is nearly full |
 //!
 //! Reads are local. A write first catches up with a majority, then proposes operations that name the versions it saw. It must
 //! never: return a [`Trail`] that its viewer may not see, or replace something without being asked to.
@@ -31,10 +33,12 @@ mod access;
 pub(crate) mod add;
 mod ages;
 pub(crate) mod bulk;
+mod claim_check;
 mod copies;
 mod dag;
 mod edit;
 mod expiry;
+mod full_board;
 pub(crate) mod link_addresses;
 mod links;
 mod locks;

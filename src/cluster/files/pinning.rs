@@ -114,7 +114,8 @@ impl Files {
             return Ok(None);
         };
         let mut entries = self.added(cid).await?;
-        entries.retain(|(trail, _)| trail.area() == ROOT);
+        // What is said of a pin is for all to see, so it is not recorded in a restricted folder.
+        entries.retain(|(trail, _)| trail.area() == ROOT && trail.access().is_none());
         if entries.is_empty() {
             return Ok(None);
         }

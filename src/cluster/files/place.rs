@@ -167,6 +167,14 @@ impl Files {
         Ok((to != before).then(|| Op::Repin { id, from: Box::new(from), to: Box::new(to) }))
     }
 
+    /// What makes a folder and the folders above it ordinary, if one is an added entry. A write that changes nothing needs
+    /// this: whoever has just saved a file must not lose it to an unpin.
+    pub(super) fn making_ordinary(folder: &Trail) -> Option<Op> {
+        let is_added = |node: &Node| node.own_pin().is_some() && node.terms.claim != Claim::Ordinary;
+        let form = folder.node.as_folder().filter(|_| folder.nodes().any(is_added)).map(|own| own.form);
+        form.map(|form| Op::Set(folder.node.id, Setting::Form(form)))
+    }
+
     /// The operations that place an arrival now. It gets no number that a name in the folder `beside` has.
     pub(super) fn plan(
         &self,
@@ -208,7 +216,11 @@ impl Files {
                     entry.copies.map(|own| Setting::Copies(Some(own))),
                 ];
                 let settings = given.into_iter().flatten().map(|setting| Op::Set(old.node.id, setting));
-                let ops = self.renewal(&old, arrival)?.into_iter().chain(settings).collect();
+                let mut ops: Vec<Op> = self.renewal(&old, arrival)?.into_iter().chain(settings).collect();
+                // A merge does that once for each folder.
+                if beside.is_none() {
+                    ops.extend(Files::making_ordinary(&self.folder_of(target)?));
+                }
                 return Ok((ops, Placed { path, entry: old.node.entry, existed, shortfall: None }));
             }
             self.check_removable(&old)?;
@@ -243,7 +255,14 @@ impl Files {
         let mut pairs = vec![(staged, into)];
         let mut batch = Batch::default();
         let mut lost = HashMap::new();
+        let is_added = |node: &Node| node.terms.claim.added().is_some();
+        let (new, old) = (self.tree.node(staged)?, self.tree.node(into)?);
+        // Adding the same folder again leaves it an added entry.
+        let is_repeated = new.zip(old).is_some_and(|(new, old)| is_added(&old) && new.content == old.content);
         while let Some((from, folder)) = pairs.pop() {
+            if let Some(folder) = self.tree.trail(folder)?.filter(|_| !is_repeated) {
+                self.push(&mut batch, Vec::from_iter(Files::making_ordinary(&folder))).await?;
+            }
             let mut nodes = self.visible(self.tree.list(from));
             while let Some((_, node)) = nodes.try_next().await? {
                 match self.tree.child(folder, &node.key)? {

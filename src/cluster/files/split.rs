@@ -58,7 +58,7 @@ impl Files {
     }
 
     /// The CIDs of the entries that a pin keeps.
-    async fn needed(&self, pin: Cid) -> Result<Needed> {
+    pub(super) async fn needed(&self, pin: Cid) -> Result<Needed> {
         let tree = self.tree.clone();
         runtime::unblock(move || {
             let mut needed = Needed::default();

@@ -9,10 +9,10 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime;
-use pinfold_base::types::Unpinned;
+use pinfold_base::types::{Right, Unpinned};
 use pinfold_state::tree::{
     expiries, split_folders, Added, Batch, Claim, Ending, Factors, Id, Lookup as _, Node, Op, StoredCid,
-    Trail, REMOVED, ROOT,
+    Trail, LINKED, REMOVED, ROOT,
 };
 use pinfold_state::{Pin, RequestId};
 
@@ -50,7 +50,32 @@ impl Files {
             }
         }
         went.still_kept = self.service.local.find(&cid)?.is_some();
+        if went.still_kept {
+            (went.links, went.only_links) = self.links_keeping(cid).await?;
+        }
         Ok((ended.unwrap_or(record), Some(went)))
+    }
+
+    /// The ids of the links that keep a pin, as far as the viewer may know them; and whether no file keeps it too.
+    async fn links_keeping(&self, cid: Cid) -> Result<(Vec<String>, bool)> {
+        let files = self.clone();
+        runtime::unblock(move || {
+            let (mut links, mut has_files) = (Vec::new(), false);
+            files.tree.any_user(&cid, |trail| {
+                has_files |= trail.area() != LINKED && trail.is_promised();
+                if let Some(link) = trail.top().filter(|_| trail.area() == LINKED) {
+                    let id = format!("{:016x}", link.id);
+                    let is_new = links.len() < MAX_NAMED && !links.contains(&id);
+                    if is_new && files.allowed(link.clone(), Right::Write)?.is_some() {
+                        links.push(id);
+                    }
+                }
+                Ok(false)
+            })?;
+            let only_links = !has_files && !links.is_empty();
+            Ok((links, only_links))
+        })
+        .await
     }
 
     /// The answer for a CID without a pin: there is nothing left to end if a folder was added with it, and other pins have taken
@@ -121,6 +146,12 @@ impl Files {
             ),
             _ => ("a share link or an upload".to_owned(), "`pinfold share ls` lists the links"),
         };
+        let (links, only_links) = self.links_keeping(cid).await?;
+        if let Some(link) = links.first().filter(|_| only_links) {
+            return Err(Error::conflict(format!(
+                "{cid} is not pinned, but kept by the share link {link}: `pinfold share rm {link}` ends it"
+            )));
+        }
         Err(Error::conflict(format!("{cid} is not pinned, but kept by {what}: {fix}")))
     }
 
@@ -253,11 +284,7 @@ impl Files {
         let mut pin = Pin::new(cid, Timestamp::now());
         added.describe(&mut pin);
         Factors(pin.replication_min, pin.replication_max) = copies;
-        let pin = self
-            .service
-            .pins
-            .placed(pin, self.service.local.find(&cid)?.as_ref(), &[self.service.local.me()])
-            .await?;
+        let pin = Box::pin(self.placed_with_content(pin)).await?;
         let mut ops = self.keeping(&unmarked(pin))?;
         ops.push(Op::Rekeep(node.id, Some(StoredCid(cid))));
         self.commit(ops).await?;

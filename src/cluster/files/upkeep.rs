@@ -1,7 +1,7 @@
 //! What the leader does for the tree by itself. It reads what is due from the state, so a new leader carries on.
 
 use super::ages::Ages;
-use super::retention::Pressure;
+use super::full_board::Pressure;
 use super::{FileService, Files};
 use crate::Principal;
 use async_trait::async_trait;
@@ -26,6 +26,7 @@ const ABANDONED: Duration = Duration::from_secs(3_600);
 /// One of the leader's jobs, with what it remembers between rounds.
 enum Job {
     Update,
+    CheckClaims,
     SplitPins { seen: u64 },
     ConvertPins { failures: u32 },
     ConvertLinks,
@@ -39,6 +40,7 @@ impl Job {
     fn labels(&self) -> (&'static str, &'static str) {
         match self {
             Job::Update => ("tree-update", "update the file tree"),
+            Job::CheckClaims => ("tree-check-claims", "check the claims of files"),
             Job::SplitPins { .. } => ("tree-split-pins", "release the pin of a folder"),
             Job::ConvertPins { .. } => ("tree-convert-pins", "turn named pins into files"),
             Job::ConvertLinks => ("tree-convert-links", "convert share links"),
@@ -55,6 +57,7 @@ impl Job {
                 Box::pin(files.review()).await?;
                 Box::pin(files.make_homes()).await
             }
+            Job::CheckClaims => Box::pin(files.check_claims()).await,
             Job::SplitPins { seen } => Box::pin(files.settle_bundles(seen)).await,
             Job::ConvertPins { failures } => Box::pin(files.upgrade(failures)).await,
             Job::ConvertLinks => Box::pin(files.convert_links()).await,
@@ -78,6 +81,7 @@ pub(super) fn start(service: &Arc<FileService>) -> Vec<Task<()>> {
     let ages = Ages::default();
     let jobs = [
         (Job::Update, TICK),
+        (Job::CheckClaims, TICK),
         (Job::SplitPins { seen: 0 }, TICK),
         (Job::ConvertPins { failures: 0 }, TICK),
         (Job::ConvertLinks, TICK),

@@ -28,7 +28,7 @@ pub enum Concern {
     Failed,
     /// A store is nearly full.
     Full,
-    /// A board keeps finding damaged blocks.
+    /// A board keeps finding damaged blocks, or has found a damaged block file or index.
     Disk,
     /// A certificate ends, or has ended.
     Certificate,
@@ -237,6 +237,14 @@ fn attention(health: &ConsensusHealth, content: &ContentHealth) -> Vec<Attention
             board.peername, board.status.damaged
         );
         add(Concern::Disk, &board.peer, what, "doctor");
+    }
+    for board in content.scrubs.iter().filter(|board| !board.status.failing && !board.incident.is_empty()) {
+        let what = format!(
+            "{} has found damage on its card or disk ({}): the intact blocks are kept and the others fetched again; \
+             verify the rest",
+            board.peername, board.incident
+        );
+        add(Concern::Disk, &board.peer, what, "scrub --wait");
     }
     let is_full = |store: &&crate::StoreOf| store.limit > 0 && store.used >= store.limit / 100 * FULL;
     for store in content.stores.iter().filter(is_full) {

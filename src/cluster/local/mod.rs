@@ -131,6 +131,11 @@ impl LocalPeer {
         self.cluster_version() >= version::ROLES
     }
 
+    /// Whether every member can apply what mends claims and drops a full board's copies.
+    pub fn checks_claims(&self) -> bool {
+        self.cluster_version() >= version::CLAIM_CHECKS
+    }
+
     /// Why a member did not answer, and since when it is silent.
     pub(crate) fn unreached(&self, member: &Member, error: &Error) -> String {
         match self.consensus.silent_since(member) {

@@ -76,6 +76,12 @@ impl Wanted for WantedHere {
         });
         Ok(here.chain(futures::stream::iter(folders).map(|(cid, _)| Ok((cid, PinMode::Recursive)))).boxed())
     }
+
+    async fn was_whole(&self, root: &Cid) -> Result<bool> {
+        let service = self.service.upgrade().ok_or_else(|| Error::unavailable("this peer is stopping"))?;
+        let (tree, root) = (service.local.tree(), *root);
+        runtime::unblock(move || tree.has_files(&root)).await
+    }
 }
 
 impl PinService {

@@ -33,9 +33,12 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::must_be_content;
 use pinfold_state::{Command, Outcome, Pin, PinChange, PinMode, PinType};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// What ipfs-cluster says when a CID is not pinned; clients look for this very text.
 pub(crate) const NOT_PINNED: &str = "pin is not part of the pinset";
+/// How long a new pin waits for a board to say whether it has the content.
+const ASK_FOR_CONTENT: Duration = Duration::from_millis(250);
 
 /// Changes the pin list, and asks the holders about it.
 pub struct PinService {
@@ -148,6 +151,7 @@ impl PinService {
         }
         let current = match existing {
             Some(existing) => self.placement.holders_to_keep(existing, pin.replication_max).await,
+            None if preferred.is_empty() => self.present_holders(&pin).await,
             None => Vec::new(),
         };
         self.metrics.until_settled(pin.replication_min).await;
@@ -160,6 +164,15 @@ impl PinService {
             self.placement.prefer_holders(&pin.cid, &pin.allocations).await;
         }
         Ok(pin)
+    }
+
+    /// The boards that have the content of a new pin for the sake of another claim, which may end at any moment. Asking Kubo
+    /// for every pin would slow all of them down.
+    async fn present_holders(&self, pin: &Pin) -> Vec<PeerId> {
+        if pin.is_everywhere() || self.local.ipfs.embedded().is_none() || self.local.holder_ids().len() < 2 {
+            return Vec::new();
+        }
+        Box::pin(self.placement.boards_with(&pin.cid, ASK_FOR_CONTENT)).await
     }
 
     /// A pin with defaults filled in and checked, not allocated yet.

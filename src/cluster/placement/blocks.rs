@@ -1,16 +1,17 @@
-//! Whether any board has a block.
+//! Which boards have a block.
 
 use super::PlacementService;
 use crate::rpc::{cid_of, Calls};
 use cid::Cid;
 use futures::future::join_all;
+use libp2p::PeerId;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_net::rpc::Method;
 use std::time::Duration;
 
 /// How long a board may take to look up root blocks. The overview waits for it.
-const ASK_ROOTS: Duration = Duration::from_secs(2);
+pub(crate) const ASK_ROOTS: Duration = Duration::from_secs(2);
 /// Which of these blocks do you have?
 const HAS_BLOCKS: Method<Vec<Vec<u8>>, Vec<bool>> = Method::of_members("cluster.has_blocks", ASK_ROOTS);
 
@@ -35,6 +36,18 @@ impl PlacementService {
             answers.iter().all(|answer| answer.as_ref().is_ok_and(|has| has.get(n) == Some(&false)))
         };
         cids.into_iter().enumerate().filter(|(n, _)| nobody_has(*n)).map(|(_, cid)| cid).collect()
+    }
+
+    /// The boards that say in time that they have a block.
+    pub(crate) async fn boards_with(&self, cid: &Cid, limit: Duration) -> Vec<PeerId> {
+        let consensus = &self.local.consensus;
+        let boards =
+            consensus.members().into_iter().filter(|member| !member.witness && consensus.answers(member));
+        let (method, keys) = (&HAS_BLOCKS.within(limit), &vec![cid.to_bytes()]);
+        let ask = |peer: PeerId| async move {
+            (self.local.rpc.ask(peer, method, keys).await.ok()? == [true]).then_some(peer)
+        };
+        join_all(boards.map(|board| ask(board.peer_id))).await.into_iter().flatten().collect()
     }
 
     async fn has_blocks(&self, blocks: Vec<Vec<u8>>) -> Result<Vec<bool>> {

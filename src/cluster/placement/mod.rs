@@ -6,7 +6,7 @@
 //! | `scrub` | verifying this board's blocks |
 //! | `copies`, `holders`, `blocks` | counting the copies of a pin; asking who really has it |
 
-mod blocks;
+pub(crate) mod blocks;
 pub(crate) mod copies;
 mod holders;
 pub(crate) mod repin;

@@ -2,7 +2,8 @@
 //!
 //! In the background a pass is cut into hourly slices, and within a slice the disk rests most of the time. Between
 //! slices nothing runs. The position is kept in `scrub.json`, so a pass continues after a restart. The scrub only finds
-//! damage: the node and the tracker repair it, as they do when a read finds it.
+//! damage: the node and the tracker repair it, as they do when a read finds it. At its end, it asks the leader to check
+//! the claims of all files.
 //!
 //! The embedded node is scrubbed block by block, and its pins are then walked for missing blocks. Kubo cannot list its
 //! blocks from a position, so it is scrubbed pin by pin.
@@ -22,6 +23,8 @@ use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::embedded::Pace;
 use pinfold_net::rpc::Method;
 use pinfold_state::store::Table;
+use pinfold_state::tree::{Lookup as _, Note, Op, TreeChange, LINKED, REMOVED, ROOT};
+use pinfold_state::Command;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -42,10 +45,13 @@ const REPAIR_POLL: Duration = Duration::from_millis(200);
 
 const STATUS: Method<(), ScrubStatus> = Method::of_members("cluster.scrub_status", ASK);
 const START: Method<(), ScrubStatus> = Method::of_holders("cluster.scrub", ASK);
+/// Since 0.14.
+const INCIDENT: Method<(), String> = Method::of_members("cluster.store_incident", ASK);
 
 pub(crate) fn answers(calls: &Calls<'_, PlacementService>) {
     calls.one(&STATUS, |service, _, ()| Box::pin(service.scrub_status_here()));
     calls.one(&START, |service, _, ()| Box::pin(service.start_scrub_here()));
+    calls.one(&INCIDENT, |service, _, ()| Box::pin(service.incident_here()));
 }
 
 /// How one board's scrub stands. Peers exchange it, so its fields are fixed.
@@ -78,6 +84,9 @@ pub struct BoardScrub {
     /// Only `error` is set for a board that could not be asked.
     #[serde(flatten)]
     pub status: ScrubStatus,
+    /// Damage to a whole block file or to the block index that it has found within the last day.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub incident: String,
 }
 
 pub(crate) struct Scrubber {
@@ -154,12 +163,26 @@ impl PlacementService {
     async fn ask_scrubbers(&self, method: &Method<(), ScrubStatus>) -> Vec<BoardScrub> {
         let holders = self.local.consensus.members().into_iter().filter(|member| !member.witness);
         join_all(holders.map(|member| async move {
-            let status = self.local.rpc.ask(member.peer_id, method, &()).await.unwrap_or_else(|error| {
-                ScrubStatus { error: self.local.unreached(&member, &error), ..ScrubStatus::default() }
+            let rpc = &self.local.rpc;
+            let (status, incident) =
+                futures::join!(rpc.ask(member.peer_id, method, &()), rpc.ask(member.peer_id, &INCIDENT, &()));
+            let status = status.unwrap_or_else(|error| ScrubStatus {
+                error: self.local.unreached(&member, &error),
+                ..ScrubStatus::default()
             });
-            BoardScrub { peer: member.peer_id.to_string(), peername: member.name, status }
+            BoardScrub {
+                peer: member.peer_id.to_string(),
+                peername: member.name,
+                status,
+                incident: incident.unwrap_or_default(),
+            }
         }))
         .await
+    }
+
+    async fn incident_here(&self) -> Result<String> {
+        let Some(node) = self.local.ipfs.embedded() else { return Ok(String::new()) };
+        Ok(runtime::unblock(move || node.blocks().incident()).await?.unwrap_or_default())
     }
 
     /// Saves the position and the running time before a shutdown.
@@ -308,16 +331,32 @@ impl PlacementService {
         Ok(Some((key, 1)))
     }
 
+    /// Has the leader check that a pin covers every file; whether it will. Without a majority, blocks are still scrubbed.
+    async fn ask_for_claim_check(&self) -> bool {
+        let tree = self.local.tree();
+        let has_entries = [ROOT, REMOVED, LINKED].into_iter().any(|area| tree.is_empty(area) == Ok(false));
+        if !has_entries || !self.local.checks_claims() || self.local.consensus.leader().is_none() {
+            return false;
+        }
+        let change = TreeChange { at: Timestamp::now().unix_nanos(), ops: vec![Op::Check] };
+        let asked = self.local.consensus.propose(Command::Tree(change)).await;
+        asked
+            .inspect_err(|error| log::warn!("the claims of files are not checked this time: {error}"))
+            .is_ok()
+    }
+
     async fn finish_pass(&self, pace: Pace) -> Result<()> {
         let scrubber = &self.scrubber;
         let node = self.local.ipfs.embedded();
+        let is_checking = self.ask_for_claim_check().await;
         if let Some(node) = &node {
             node.find_incomplete(pace).await?;
         }
         let deadline = Instant::now() + REPAIR_PATIENCE;
         while Instant::now() < deadline {
             let lost_blocks = node.as_ref().map_or(0, |node| node.lost_blocks());
-            if lost_blocks == 0 && self.local.tracker().damaged_copies().await? == 0 {
+            let is_checked = !is_checking || self.local.tree().note(Note::Check)?.is_none();
+            if is_checked && lost_blocks == 0 && self.local.tracker().damaged_copies().await? == 0 {
                 break;
             }
             runtime::sleep(REPAIR_POLL).await;

@@ -66,10 +66,9 @@ fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
     {
         return Ok(true);
     }
-    tree.any_added(
-        &pin.cid,
-        |trail, added| Ok(trail.area() == ROOT && mark_in(&added.metadata) == Some(true)),
-    )
+    tree.any_added(&pin.cid, |trail, added| {
+        Ok(trail.area() == ROOT && trail.access().is_none() && mark_in(&added.metadata) == Some(true))
+    })
 }
 
 /// Whether any file is in Removed or in a restricted folder, or came from one.

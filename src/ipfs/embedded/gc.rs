@@ -6,7 +6,8 @@
 //!
 //! The peer may be told to hold content that the node has no pin of yet: the log says so, the tracker is on its way, or
 //! the power went in between. What of that is here whole stays ([`Wanted`]): these may be the only copies. What is here
-//! in part goes, unless somebody is fetching the rest right now: others have it whole.
+//! in part goes, unless somebody is fetching the rest right now: others have it whole. After damage that is not certain, so
+//! then every block of it stays.
 
 use super::blocks::{BlockStore, Hash};
 use super::node::Node;
@@ -53,6 +54,7 @@ pub(super) async fn collect(
     store.begin_collection()?;
     let _collecting = Collecting(store.clone());
     store.commit().await?;
+    node.blocking(|node| node.store.verify_index()).await?;
     let mut live = mark(store, pins).await?;
     if let Some(wanted) = wanted {
         live = mark_wanted(store, pins, &*wanted, live).await?;
@@ -197,13 +199,48 @@ async fn reach(store: &BlockStore, mut live: Walk, root: Cid, what: &str) -> Res
         if !runtime::unblock(move || reader.may_hide_blocks(&cid)).await? {
             continue;
         }
-        let Some(block) = wait_for_repair(store, cid).await? else {
-            return Err(Error::corrupt(format!(
-                "nothing was {what}: block {cid} of the pinned {root} is lost, so the blocks below it cannot be told \
-                 from garbage; start a board that has it, add the content again, or remove it for good"
-            )));
+        live.arrived(&cid, &repaired(store, cid, root, what).await?)?;
+    }
+}
+
+/// A lost block below `root`, if it is repaired soon.
+async fn repaired(store: &BlockStore, cid: Cid, root: Cid, what: &str) -> Result<Bytes> {
+    wait_for_repair(store, cid).await?.ok_or_else(|| {
+        Error::corrupt(format!(
+            "nothing was {what}: block {cid} of the pinned {root} is lost, so the blocks below it cannot be told from \
+             garbage; start a board that has it, add the content again, or remove it for good"
+        ))
+    })
+}
+
+/// Marks all that is here of content without a pin; whether damage may have left it incomplete.
+async fn reach_remains(
+    store: &BlockStore,
+    mut live: Walk,
+    root: Cid,
+    wanted: &dyn Wanted,
+) -> Result<(Walk, bool)> {
+    let (mut is_damaged, was_whole) = (false, wanted.was_whole(&root).await?);
+    live.begin(root);
+    loop {
+        let (walk, missing) = follow(store, live).await;
+        live = walk;
+        let cid = match missing {
+            Ok(Some(cid)) => cid,
+            Ok(None) => return Ok((live, is_damaged)),
+            // It never was a DAG that could be pinned.
+            Err(error) if !matches!(error.kind(), Kind::Io | Kind::Unavailable) => continue,
+            Err(error) => return Err(error),
         };
-        live.arrived(&cid, &block)?;
+        let reader = store.clone();
+        let (is_lost, may_hide) =
+            runtime::unblock(move || Ok::<_, Error>((reader.is_lost(&cid)?, reader.may_hide_blocks(&cid)?)))
+                .await?;
+        // A root that was never here is no sign of damage.
+        is_damaged |= is_lost || was_whole || cid != root;
+        if may_hide && (is_lost || was_whole) {
+            live.arrived(&cid, &repaired(store, cid, root, "collected").await?)?;
+        }
     }
 }
 
@@ -239,6 +276,9 @@ async fn follow(store: &BlockStore, mut live: Walk) -> (Walk, Result<Option<Cid>
 
 /// Adds what the peer is to hold and has whole, although the node has no pin of it yet.
 async fn mark_wanted(store: &BlockStore, pins: &Pins, wanted: &dyn Wanted, mut live: Walk) -> Result<Walk> {
+    let reader = store.clone();
+    let is_after_damage = runtime::unblock(move || reader.is_after_damage()).await?;
+    let mut has_recovered = true;
     let mut pages = wanted.wanted().await?.ready_chunks(PIN_PAGE);
     while let Some(page) = pages.next().await {
         let page = page.into_iter().collect::<Result<Vec<_>>>()?;
@@ -258,6 +298,12 @@ async fn mark_wanted(store: &BlockStore, pins: &Pins, wanted: &dyn Wanted, mut l
                 live.mark(&Cid::new_v1(RAW, *root.hash()));
                 continue;
             }
+            if is_after_damage {
+                let (walk, is_damaged) = reach_remains(store, live, root, wanted).await?;
+                live = walk;
+                has_recovered &= !is_damaged;
+                continue;
+            }
             live.attempt();
             live.begin(root);
             let (walk, missing) = follow(store, live).await;
@@ -269,6 +315,9 @@ async fn mark_wanted(store: &BlockStore, pins: &Pins, wanted: &dyn Wanted, mut l
                 Err(error) => return Err(error),
             }
         }
+    }
+    if is_after_damage && has_recovered {
+        store.note_recovered().await?;
     }
     Ok(live)
 }

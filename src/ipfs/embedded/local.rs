@@ -142,6 +142,9 @@ impl Embedded {
         if after.is_none() {
             // What was put lately is not in the index yet.
             self.node.store.commit().await?;
+            self.node.blocking(|node| node.store.verify_index()).await?;
+            // A block file may have been put back.
+            self.node.store.losses().changed.notify();
         }
         let store = self.node.store.clone();
         runtime::unblock(move || {

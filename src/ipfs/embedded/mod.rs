@@ -269,6 +269,7 @@ impl Ipfs for Embedded {
         self.node.reporter.connect(listener);
         // The new listener has not heard of the blocks that were lost before.
         self.node.store.losses().suspect.notify();
+        self.node.store.losses().changed.notify();
     }
 
     async fn unpin(&self, cid: &Cid) -> Result<()> {

@@ -121,6 +121,7 @@ impl Node {
     /// Walks all pins and reports those that lack a block. Returns how many do.
     pub(super) async fn find_incomplete(&self, pace: Pace) -> Result<u64> {
         self.store.commit().await?;
+        self.blocking(|node| node.store.verify_index()).await?;
         let generation = self.store.losses().generation();
         let mut walk = Walk::reading(Reading::Branches);
         let mut incomplete = 0;
@@ -156,6 +157,11 @@ impl Node {
         let losses = self.store.losses();
         loop {
             losses.suspect.wait().await;
+            if self.reporter.is_connected() && losses.take_search() && losses.count() == 0 {
+                if let Err(error) = self.find_incomplete(Pace::Gentle).await {
+                    log::warn!("cannot find out which pins lack a block: {error}");
+                }
+            }
             while losses.count() > 0 {
                 let all_back = async {
                     while losses.count() > 0 {
@@ -175,7 +181,8 @@ impl Node {
     async fn keep_fetching(&self) {
         let losses = self.store.losses();
         loop {
-            let (found, repaired) = losses.take_tally();
+            // What opening the store has found waits for a listener.
+            let (found, repaired) = if self.reporter.is_connected() { losses.take_tally() } else { (0, 0) };
             if found + repaired > 0 {
                 self.reporter.report(Damage::Blocks { found, repaired }).await;
             }

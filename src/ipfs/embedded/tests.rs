@@ -322,6 +322,10 @@ impl Wanted for List {
     async fn wanted(&self) -> Result<BoxStream<'static, Result<(Cid, PinMode)>>> {
         Ok(futures::stream::iter(self.0.clone()).map(Ok).boxed())
     }
+
+    async fn was_whole(&self, _: &Cid) -> Result<bool> {
+        Ok(true)
+    }
 }
 
 #[test]
@@ -340,6 +344,35 @@ fn what_the_peer_is_to_hold_stays_without_a_pin_if_it_is_here_whole() {
     assert!(!removed.is_empty() && !bench.has(&free));
     for (cid, _) in blocks {
         assert_eq!(bench.has(&cid), kept.contains(cid.hash()), "{cid}");
+    }
+}
+
+#[test]
+fn after_damage_a_collection_keeps_what_is_left_of_wanted_content() {
+    for loses_root in [false, true] {
+        let bench = Bench::new();
+        let (garbage, mut blocks) = (cid_of(1, RAW, b"garbage"), vec![]);
+        let leaves = ["first", "second"].map(|text| (cid_of(1, RAW, text.as_bytes()), Bytes::from(text)));
+        let link =
+            |(cid, _): &(Cid, Bytes)| unixfs::node::PbLink { cid: *cid, name: Default::default(), size: 1 };
+        let node = Bytes::from(
+            unixfs::node::PbNode { links: leaves.iter().map(link).collect(), data: None }.encode(),
+        );
+        let root = cid_of(1, unixfs::hash::DAG_PB, &node);
+        blocks.extend([(garbage, Bytes::from("garbage")), leaves[0].clone()]);
+        blocks.extend([leaves[1].clone(), (root, node)]);
+        blocks[2..].rotate_left(usize::from(!loses_root));
+        block_on(bench.node.store.put(blocks, Durability::Flushed)).unwrap();
+        block_on(bench.node.store.close());
+        let file =
+            std::fs::File::options().write(true).open(bench.folder.path().join("00000001.blocks")).unwrap();
+        file.set_len(file.metadata().unwrap().len() - 10).unwrap();
+        std::fs::remove_file(bench.folder.path().join("data.mdb")).unwrap();
+
+        let bench = bench.restart();
+        bench.node.heed(Arc::new(List(vec![(root, PinMode::Recursive)])));
+        assert_eq!(bench.gc().ok(), (!loses_root).then(|| [garbage].into()));
+        assert!(bench.has(&leaves[0].0) && bench.has(if loses_root { &leaves[1].0 } else { &root }));
     }
 }
 
@@ -533,6 +566,11 @@ fn a_block_that_left_no_record_is_missed_by_every_pin_that_needs_it() {
 
     let bench = bench.restart();
     assert_eq!(bench.node.store.lost(10).unwrap(), [*shared.hash()]);
+    // A peer that replays its log pins again what the node has already.
+    let (listener, reports) = async_channel::unbounded();
+    bench.node.reporter.connect(listener);
+    [whole, large].into_iter().for_each(|root| bench.pin(root).unwrap());
+    assert_eq!((reports.try_recv(), reports.len()), (Ok(crate::Damage::Pin(large)), 0));
     assert!(!block_on(bench.node.verify(large, PinMode::Recursive)).unwrap());
     block_on(bench.node.repair(PinTask::new(small, PinMode::Recursive), quiet())).unwrap();
     assert!(block_on(bench.node.verify(large, PinMode::Recursive)).unwrap());

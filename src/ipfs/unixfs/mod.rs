@@ -53,7 +53,7 @@ pub use import::{build_symlink, FileImporter};
 pub use links::{is_bare_data, links_of, may_link, LINKING};
 pub use node::{size, Attributes};
 pub use options::{ImportOptions, ImportWish, Layout, Sharding};
-pub use prune::{prune, Needed, Pruned};
+pub use prune::{absent, prune, Needed, Pruned};
 pub use read::{child, describe, links, ls, resolve, Node};
 pub use stamp::restamp;
 

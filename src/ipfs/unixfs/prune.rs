@@ -8,7 +8,7 @@ use crate::Block;
 use cid::Cid;
 use futures::future::BoxFuture;
 use pinfold_base::error::{Error, Result};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 /// Deepest nesting of folders and their shards that is followed.
 const MAX_LEVELS: usize = 256;
@@ -50,9 +50,7 @@ struct Pruning<'a> {
 /// A block that cannot be read may be a lost file, or a folder with needed ones. It is left out only if all that is needed
 /// has been found elsewhere.
 pub async fn prune(blocks: &dyn BlockGetter, root: Cid, needed: Needed) -> Result<Pruned> {
-    let uncovered = needed.0.values().filter(|is_covered| !**is_covered).count();
-    let mut pruning =
-        Pruning { blocks, needed, uncovered, unread: None, written: Vec::new(), dropped_files: 0 };
+    let mut pruning = Pruning::new(blocks, needed);
     let left = pruning.keep(PbLink { cid: root, name: Default::default(), size: 0 }, 0).await?;
     if let Some(error) = pruning.unread.filter(|_| pruning.uncovered > 0) {
         return Err(error);
@@ -64,7 +62,27 @@ pub async fn prune(blocks: &dyn BlockGetter, root: Cid, needed: Needed) -> Resul
     })
 }
 
-impl Pruning<'_> {
+/// Those of the needed files and folders that are not in a folder. Reads no more of it than it takes to find the others.
+pub async fn absent(blocks: &dyn BlockGetter, root: Cid, needed: Needed) -> Result<HashSet<Cid>> {
+    let mut search = Pruning::new(blocks, needed);
+    let mut unread = if search.cover(&root) { Vec::new() } else { vec![root] };
+    let mut seen = HashSet::new();
+    while let Some(cid) = unread.pop().filter(|_| search.uncovered > 0) {
+        let links = search.folder(&cid).await?.map(|(links, _)| links).unwrap_or_default();
+        unread.extend(
+            links.into_iter().map(|link| link.cid).filter(|cid| !search.cover(cid) && seen.insert(*cid)),
+        );
+    }
+    let uncovered = search.needed.0.iter().filter(|(_, is_covered)| !**is_covered);
+    Ok(uncovered.filter_map(|(cid, _)| Cid::try_from(cid.as_slice()).ok()).collect())
+}
+
+impl<'a> Pruning<'a> {
+    fn new(blocks: &'a dyn BlockGetter, needed: Needed) -> Self {
+        let uncovered = needed.0.values().filter(|is_covered| !**is_covered).count();
+        Pruning { blocks, needed, uncovered, unread: None, written: Vec::new(), dropped_files: 0 }
+    }
+
     /// The link to what is left of its target.
     fn keep(&mut self, link: PbLink, level: usize) -> BoxFuture<'_, Result<Option<PbLink>>> {
         Box::pin(async move {

@@ -37,8 +37,8 @@ const MEND: &str = "if the other voters form a majority without this one: stop i
     start it again; it then gets everything from them. If only one of two is left, or it is the only one: run \
     `pinfold state recover` on the healthy one, or `pinfold state import` with the newest file in backups/";
 const MEND_BLOCKS: &str =
-    "`pinfold recover` fetches what is missing from the other peers; if that does not help, \
-    move the ipfs folder away and the pins will be fetched again";
+    "start the peer and run `pinfold scrub --wait`: it keeps every intact block, rebuilds a damaged \
+    index, and fetches the rest from the other peers";
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Wish {

@@ -27,7 +27,11 @@ pub(super) fn unpinned(went: &Unpinned) -> String {
         let free = here("`pinfold removed --forget` and then `pinfold ipfs gc` free its space");
         lines += &format!("\"{}\" is in Removed, because an earlier release made it; {free}\n", shown(path));
     }
-    if went.still_kept && went.removed.is_empty() {
+    for link in &went.links {
+        let end = here(format!("`pinfold share rm {}` ends that", shown(link)));
+        lines += &format!("the content stays, because the share link {} keeps it; {end}\n", shown(link));
+    }
+    if went.still_kept && went.removed.is_empty() && !went.only_links {
         lines += &here("the content stays, because files need it; `pinfold rm` removes files\n");
     }
     lines

@@ -119,14 +119,21 @@ fn pins(health: &ContentHealth, at: &str, disable_repinning: bool, private: bool
     findings
 }
 
-/// A disk that keeps damaging blocks, or has blocks that are not repaired yet.
+/// A disk that keeps damaging blocks, has damaged a whole file, or has blocks that are not repaired yet.
 fn disk(board: &BoardScrub, at: &str) -> Option<Finding> {
-    let BoardScrub { peername, status, .. } = board;
+    let BoardScrub { peername, status, incident, .. } = board;
     if status.failing {
         return Some(Finding::fail(
             "content",
             format!("{peername} keeps finding damaged blocks, {} so far", status.damaged),
             format!("replace its card or disk: add a board with a new one ({at} invite), then run {at} peers rm for this one"),
+        ));
+    }
+    if status.unrepaired == 0 && !incident.is_empty() {
+        return Some(Finding::warn(
+            "content",
+            format!("{peername} has found damage on its card or disk: {incident}"),
+            format!("verify the rest: {at} scrub --wait"),
         ));
     }
     (status.unrepaired > 0).then(|| {

@@ -175,7 +175,7 @@ fn meta_at(bytes: &[u8], number: u64) -> Result<(Meta, usize), String> {
 }
 
 /// Files up to this size are verified page by page whenever they are opened: some 150,000 pins.
-const VERIFIED: u64 = 64 << 20;
+pub const VERIFIED: u64 = 64 << 20;
 
 /// Verifies a file before LMDB trusts it: every page when there are few, else the meta pages. A file that is not there or
 /// empty is LMDB's to make.
@@ -204,7 +204,8 @@ pub fn verify(file: &Path) -> Result<()> {
     ))))
 }
 
-fn refuse_other_words(file: &Path) -> Result<()> {
+/// The part of [`verify`] that refuses the file of a system with other words.
+pub fn refuse_other_words(file: &Path) -> Result<()> {
     let mut bytes = [0; META];
     // What cannot be read is told by who needs it.
     let read = File::open(file).and_then(|file| file.read_exact_at(&mut bytes, 0));

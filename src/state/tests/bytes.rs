@@ -181,6 +181,7 @@ fn what_was_written_once_is_written_so_for_ever() {
     lines.extend(lines_of(crate::tree::tests::claims::link_and_split()));
     lines.extend(lines_of(roles()));
     lines.extend(lines_of(merge_and_audit()));
+    lines.extend(lines_of(crate::tree::tests::claims::checks()));
     let written: String = lines.iter().map(|line| format!("{line}\n")).collect();
     for (number, (line, known)) in lines.iter().zip(KNOWN.lines()).enumerate() {
         assert_eq!(line, known, "line {}", number + 1);

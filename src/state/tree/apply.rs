@@ -4,7 +4,8 @@
 use super::{
     is_area, rows, Body, Claim, FileEvent, Id, Lookup, Node, Note, Op, Seen, Setting, Stay, Terms, Trail,
 };
-use super::{DISCARDED, LINKED, REMOVED, ROOT};
+use super::{DERIVED_IDS, DISCARDED, LINKED, REMOVED, ROOT};
+use crate::codec::to_peer;
 use crate::draft::{Draft, Failure, Step};
 use crate::family::Family as _;
 use crate::store::Table;
@@ -133,6 +134,14 @@ impl<'d> Editor<'d> {
             }
             Op::Spend(link, bytes) => self.spend(link, bytes),
             Op::ForgetMove { index, id } => Ok(self.draft.replace(rows::moved(index, id), None)?),
+            Op::Check => Ok(rows::ask_for_check(self.draft)?),
+            Op::PinOwn { id, kept_by, record } => {
+                self.pin_own(id, kept_by, record.as_deref().map(crate::Pin::decode).transpose()?)
+            }
+            Op::DropCopy { cid, board, verified } => {
+                let verified = verified.iter().map(|peer| to_peer(peer)).collect::<Result<Vec<_>>>()?;
+                self.drop_copy(&cid.0, to_peer(&board)?, &verified)
+            }
         }
     }
 
@@ -213,7 +222,10 @@ impl<'d> Editor<'d> {
         let Some(mut trail) = self.draft.trail(id)?.filter(is_open) else {
             return refuse(changed());
         };
-        if matches!(setting, Setting::Form(_) | Setting::Access(Some(_))) {
+        let is_restricted = matches!(setting, Setting::Access(Some(_)));
+        if is_restricted && trail.node.id < DERIVED_IDS && self.draft.checks_claims()? {
+            self.unmark_added(&mut trail.node)?;
+        } else if is_restricted || matches!(setting, Setting::Form(_)) {
             self.demote(&mut trail)?;
             self.demote_above(&mut trail)?;
         }
@@ -303,9 +315,7 @@ impl<'d> Editor<'d> {
         self.write(&trail.node)?;
         self.tell("put", &trail);
         if self.has_claims && trail.area() == ROOT {
-            if trail.access().is_some() {
-                self.demote(&mut trail)?;
-            }
+            self.restrict(&mut trail)?;
             self.check_copies(&trail)?;
             self.relink(&trail.node)?;
             self.inherit_mark(&trail.node)?;

@@ -135,6 +135,21 @@ pub enum Op {
         index: u64,
         id: Id,
     },
+    /// Sets [`Note::Check`]. This and the following need [`version::CLAIM_CHECKS`].
+    Check,
+    /// Has the pin of this record keep a file, or without a record, no pin a folder. Does nothing unless the entry is
+    /// [promised](super::Trail::is_promised), and `kept_by` is still the recursive pin that keeps it.
+    PinOwn {
+        id: Id,
+        kept_by: Option<StoredCid>,
+        record: Option<Vec<u8>>,
+    },
+    /// Takes a board out of the holders of a pin that only entries need, if those who have verified it still hold it.
+    DropCopy {
+        cid: StoredCid,
+        board: Vec<u8>,
+        verified: Vec<Vec<u8>>,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -185,7 +200,7 @@ impl Op {
         match self {
             Op::Put { key, entry, .. } => named(key, &entry.name).and_then(|()| entry.check_new()),
             Op::Move { key, name, .. } => named(key, name),
-            Op::Keep(record) => {
+            Op::Keep(record) | Op::PinOwn { record: Some(record), .. } => {
                 Pin::decode(record).map(drop).map_err(|error| Error::invalid(error.message()))
             }
             Op::Erase(cid) | Op::Split(cid) | Op::TakeOver(cid, _) | Op::Adopt { cid, .. } => {
@@ -199,7 +214,13 @@ impl Op {
                 holders.iter().try_for_each(|holder| to_peer(holder).map(drop))?;
                 check_cid(&cid.0).and_then(|()| factors.check())
             }
+            Op::DropCopy { cid, board, verified } => {
+                verified.iter().chain([board]).try_for_each(|peer| to_peer(peer).map(drop))?;
+                check_cid(&cid.0)
+            }
             Op::Remove { .. }
+            | Op::Check
+            | Op::PinOwn { record: None, .. }
             | Op::Discard(_)
             | Op::Set(..)
             | Op::Purge
@@ -230,6 +251,9 @@ impl Op {
             | Op::Spend(..)
             | Op::ForgetMove { .. }
             | Op::Set(_, Setting::Keep(_) | Setting::Stay(_) | Setting::Link(_)) => version::ROLES,
+            Op::Check | Op::PinOwn { .. } | Op::DropCopy { .. } | Op::Note { note: Note::Check, .. } => {
+                version::CLAIM_CHECKS
+            }
             _ => version::FILES,
         }
     }

@@ -139,21 +139,27 @@ pub(crate) fn mark_added(draft: &mut Draft, cid: &Cid, on: bool) -> Step<bool> {
     let mut editor = Editor::new(draft, None)?;
     let mut ids = editor.draft.added_rows(cid, usize::MAX)?;
     ids.truncate(if on { Command::MAX_BATCH } else { usize::MAX });
+    let spares_restricted = on && editor.draft.checks_claims()?;
+    let mut has_any = false;
     for (id, _) in &ids {
-        let old = editor.indexed(*id)?.node;
+        let trail = editor.indexed(*id)?;
+        if spares_restricted && editor.draft.access(&trail)?.is_some() {
+            continue;
+        }
+        has_any = true;
+        let old = trail.node;
         let mut new = old.clone();
         if let Claim::Added(added) = &mut new.entry.terms.claim {
             added.metadata.insert(PUBLIC_KEY.to_owned(), on.to_string());
         }
         editor.rewrite(&old, &new)?;
     }
-    Ok(!ids.is_empty())
+    Ok(has_any)
 }
 
 impl Editor<'_> {
     pub(super) fn claim(&mut self, id: Id, claim: Claim) -> Step<()> {
         let Some(mut trail) = self.draft.trail(id)? else { return refuse(changed()) };
-        let is_private = trail.area() == ROOT && trail.access().is_some();
         match claim {
             Claim::Ordinary if trail.node.terms.claim.added().is_some() => self.keep_mark(&trail.node)?,
             Claim::Added(_) if trail.node.own_pin().is_none() => return refuse(changed()),
@@ -166,10 +172,28 @@ impl Editor<'_> {
             self.demote(&mut trail)?;
         }
         self.set_claim(&mut trail.node, claim)?;
-        if is_private {
-            self.demote(&mut trail)?;
+        self.restrict(&mut trail)
+    }
+
+    /// In a restricted folder an added entry has no public mark, and in a private one it becomes an ordinary file.
+    pub(super) fn restrict(&mut self, trail: &mut Trail) -> Step<()> {
+        if trail.area() != ROOT || trail.access().is_none() || trail.node.terms.claim.added().is_none() {
+            return Ok(());
         }
-        Ok(())
+        if self.draft.is_private(trail)? {
+            return self.demote(trail);
+        }
+        self.unmark_added(&mut trail.node)
+    }
+
+    pub(super) fn unmark_added(&mut self, node: &mut Node) -> Step<()> {
+        let Some(added) = node.terms.claim.added().filter(|added| mark_in(&added.metadata) == Some(true))
+        else {
+            return Ok(());
+        };
+        let mut added = Box::new(added.clone());
+        added.metadata.remove(PUBLIC_KEY);
+        self.set_claim(node, Claim::Added(added))
     }
 
     /// Writing the same bytes over a public file does not take it off the network.
@@ -201,6 +225,7 @@ impl Editor<'_> {
         }
         let claim = Claim::Added(Box::new(Added { is_presumed: old.is_presumed, ..added }));
         self.set_claim(&mut trail.node, claim)?;
+        self.restrict(&mut trail)?;
         self.announced.insert(cid);
         claims.store(self.draft).map(drop)
     }

@@ -10,6 +10,7 @@
 //! | `content` | what it does to the pins that keep their content |
 //! | `claim` | added entries and ordinary files |
 //! | `bundle` | the pin that takes over from that of an added folder |
+//! | `release` | giving an entry a pin of its own, and taking a full board's copy away |
 //! | `stay` | how long something stays in Removed |
 //! | `moves` | where entries were before they were moved |
 //! | `marks` | what removals and moves do to public marks |
@@ -37,6 +38,7 @@ mod marks;
 mod model;
 mod moves;
 mod read;
+mod release;
 mod rows;
 mod stay;
 #[cfg(test)]
@@ -57,7 +59,7 @@ pub use link::{LinkTarget, LinkTerms};
 pub use moves::{Former, Moved};
 pub use read::{Lookup, Node, Trail, Tree, Walk};
 pub use rows::Note;
-pub(super) use rows::{ask_for_review, begin_upgrade};
+pub(super) use rows::{ask_for_check, ask_for_review, begin_upgrade};
 pub use stay::Stay;
 
 /// Identifies an entry wherever it is moved. The proposer chooses it.
@@ -75,6 +77,8 @@ pub const STAGED: Id = 4;
 pub const DISCARDED: Id = 5;
 /// Lower ids are reserved for areas.
 pub const FIRST_ID: Id = 16;
+/// Ids from here on are derived from a name, as those of users' private folders are.
+pub const DERIVED_IDS: Id = 3 << 62;
 
 fn is_area(id: Id) -> bool {
     (ROOT..=DISCARDED).contains(&id)

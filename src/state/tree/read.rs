@@ -2,7 +2,7 @@
 
 use super::rows::{self, Row};
 use super::{is_area, Added, AddedRow, Body, Bundle, Claim, Entry, Factors, Folder, Id, Note, Origin, Seen};
-use super::{REMOVED, ROOT};
+use super::{DERIVED_IDS, REMOVED, ROOT};
 use crate::draft::Draft;
 use crate::store::{StateStore, Table};
 use crate::{version, Command, Pin};
@@ -260,7 +260,23 @@ pub trait Lookup {
                 Added { name: raw::shown(&node.name), is_presumed: true, ..Added::default() }
             }
         };
-        Ok(self.access(trail)?.is_none().then_some(added))
+        Ok((!self.is_private(trail)?).then_some(added))
+    }
+
+    /// Whether something is in a user's private folder, or may have come from one. Before cluster version 12, every
+    /// restricted folder counts as that.
+    fn is_private(&self, trail: &Trail) -> Result<bool> {
+        if self.access(trail)?.is_none() {
+            return Ok(false);
+        }
+        let came_from = match trail.top().and_then(|top| top.origin.as_ref()) {
+            Some(origin) if origin.folder != ROOT => {
+                self.trail(origin.folder)?.filter(|folder| folder.area() == ROOT)
+            }
+            _ => Some(trail.clone()),
+        };
+        let is_shared = came_from.is_some_and(|place| place.top().is_some_and(|top| top.id < DERIVED_IDS));
+        Ok(!is_shared || !self.checks_claims()?)
     }
 
     /// The entries of a CID that are recorded as added, newest first.
@@ -292,6 +308,11 @@ pub trait Lookup {
     /// Whether the cluster version has roles, and what came with them.
     fn has_roles(&self) -> Result<bool> {
         Ok(version::version_of(self.row(version::VERSION_KEY)?)? >= version::ROLES)
+    }
+
+    /// Whether the cluster version has checks of claims, and what came with them.
+    fn checks_claims(&self) -> Result<bool> {
+        Ok(version::version_of(self.row(version::VERSION_KEY)?)? >= version::CLAIM_CHECKS)
     }
 
     fn note(&self, note: Note) -> Result<Option<Vec<u8>>> {

@@ -46,6 +46,8 @@ pub enum Note {
     Squeezed,
     /// How long the cluster has run since things were removed.
     Ages,
+    /// The claims of all entries are to be checked, since this log index.
+    Check,
 }
 
 pub(super) fn note(note: Note) -> Vec<u8> {
@@ -57,8 +59,16 @@ pub(crate) fn begin_upgrade(draft: &mut Draft) -> Result<()> {
 }
 
 pub(crate) fn ask_for_review(draft: &mut Draft) -> Result<()> {
+    ask_for(Note::Review, draft)
+}
+
+pub(crate) fn ask_for_check(draft: &mut Draft) -> Result<()> {
+    ask_for(Note::Check, draft)
+}
+
+fn ask_for(work: Note, draft: &mut Draft) -> Result<()> {
     let index = draft.batch.applied.unwrap_or_default().index;
-    draft.put(Table::Meta, note(Note::Review), Some(index.to_be_bytes().to_vec()))
+    draft.put(Table::Meta, note(work), Some(index.to_be_bytes().to_vec()))
 }
 
 pub(super) fn added(cid: &Cid) -> Vec<u8> {

@@ -7,7 +7,8 @@ use super::{
     is_area, Batch, Claim, Entry, Id, Lookup, Op, Setting, Stay, StoredCid, Terms, Tree, Viewer, REMOVED,
     ROOT,
 };
-use crate::{Pin, Pins};
+use crate::{Pin, PinMode, Pins, Share};
+use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
@@ -191,6 +192,7 @@ pub struct Restore {
     /// What the batch uses, which the tree does not show yet.
     ids: HashSet<Id>,
     names: HashSet<(Id, Vec<u8>)>,
+    claimed: HashSet<Cid>,
     pub restored: u64,
     /// Entries whose pin or folder is missing.
     pub skipped: u64,
@@ -198,9 +200,9 @@ pub struct Restore {
 
 impl Restore {
     pub fn new(tree: Tree) -> Restore {
-        let (batch, ids, names) = Default::default();
+        let (batch, ids, names, claimed) = Default::default();
         let folders = [ROOT, REMOVED].map(|area| (area, (area, false))).into();
-        Restore { tree, batch, folders, ids, names, restored: 0, skipped: 0 }
+        Restore { tree, batch, folders, ids, names, claimed, restored: 0, skipped: 0 }
     }
 
     /// Plans one record. What is returned must be applied before the next.
@@ -223,6 +225,10 @@ impl Restore {
                 ops.extend(stay.filter(|_| folder == REMOVED).map(|stay| Op::Set(id, Setting::Stay(stay))));
             }
             ops.extend(claim.map(|claim| Op::Claim(id, claim)));
+            if let Some(Op::Put { entry, .. }) = ops.first() {
+                let claims = self.claims_for(entry)?;
+                ops.splice(..0, claims);
+            }
         }
         let pins = Pins::new(self.tree.0.clone());
         for (at, cid) in owns.into_iter().take(2).enumerate() {
@@ -235,9 +241,26 @@ impl Restore {
         Ok(self.batch.is_full().then(|| self.rest()))
     }
 
+    /// The operations that make the pins of a new entry keep it. A plain pin does that by itself, unless a pruned pin has
+    /// taken over from it, it keeps only one block, or requests share it.
+    fn claims_for(&mut self, entry: &Entry) -> Result<Vec<Op>> {
+        let mut ops = Vec::new();
+        for cid in entry.pins() {
+            let Some(mut pin) = Pins::new(self.tree.0.clone()).get(&cid)? else { continue };
+            let is_replaced = self.tree.bundle(&cid)?.pin.0 != cid;
+            let is_unclaimed = !pin.requests.is_empty() && !self.tree.needs(&cid)?;
+            if (is_replaced || is_unclaimed || pin.mode == PinMode::Direct) && self.claimed.insert(cid) {
+                Share { copies: pin.factors(), public: None }.describe(&mut pin);
+                ops.push(Op::Keep(Pin { requests: Vec::new(), only_requested: false, ..pin }.encode()));
+            }
+        }
+        Ok(ops)
+    }
+
     pub fn rest(&mut self) -> Vec<Op> {
         self.ids.clear();
         self.names.clear();
+        self.claimed.clear();
         self.batch.take()
     }
 

@@ -6,6 +6,8 @@
 //! everything reads the same (free room was hit), or reading ends with an error or a dead process. And what the check
 //! calls whole must read the same.
 //!
+//! The block store has to do better. It must open, and give back every block but the one whose data was hit.
+//!
 //! `PINFOLD_FLIPS=N` changes how many; the seed is printed and `PINFOLD_SEED` repeats it.
 
 use crate::support;
@@ -164,22 +166,32 @@ fn make_blocks(folder: &Path) {
     smol::block_on(store.close());
 }
 
-/// Every block that the store gives back. What it says it has not is fetched again, so that this is no wrong answer.
+/// Whether the data of a block is anywhere in the block files.
+fn is_on_disk(files: &[(PathBuf, Vec<u8>)], data: &[u8]) -> bool {
+    files.iter().any(|(_, bytes)| memchr::memmem::find(bytes, data).is_some())
+}
+
+/// Every block that the store gives back, and every one that it should have. An error says that a block is gone from the disk.
 fn read_blocks(folder: &Path) -> Result<Vec<String>, String> {
+    let before = files(folder);
     let config = StoreConfig { reserve: 0, ..StoreConfig::new(folder, 1 << 30) };
-    let store = BlockStore::open(config).map_err(|e| e.to_string())?;
-    let mut all = Vec::new();
-    let mut missing = 0;
+    let store = match BlockStore::open(config) {
+        Ok(store) => store,
+        // A format's number that has changed cannot be told from a newer format.
+        Err(error) if error.kind() == pinfold_base::Kind::Version => return Err(error.to_string()),
+        Err(error) => return Ok(vec![format!("it does not open: {error}")]),
+    };
+    let (mut all, mut gone) = (Vec::new(), 0);
     for (n, (cid, stored)) in BLOCKS.iter().enumerate() {
         match store.get(cid) {
-            Ok(Some(bytes)) if bytes == stored => all.push(format!("{n}")),
-            Ok(Some(_)) => all.push(format!("{n} with other bytes")),
-            Ok(None) | Err(_) => missing += 1,
+            Ok(Some(bytes)) if bytes == stored => {}
+            Ok(None) | Err(_) if !is_on_disk(&before, stored) => gone += 1,
+            other => all.push(format!("block {n}: {other:?}")),
         }
     }
     smol::block_on(store.close());
-    if missing > 0 && all.iter().all(|line| !line.contains("other")) {
-        return Err(format!("{missing} blocks are known to be missing"));
+    if gone > 0 && all.is_empty() {
+        return Err(format!("{gone} blocks are gone"));
     }
     Ok(all)
 }
@@ -408,12 +420,10 @@ fn run(what: What, files: &[(PathBuf, Vec<u8>)], pristine: &Path, seed: u64, fro
         if let Some((n, damaged)) = begun {
             tally.died += 1;
             tally.checked += u64::from(damaged);
-            if !damaged {
+            if !damaged || what == What::Blocks {
                 let (file, at, xor) = flip(files, seed, n);
                 let place = format!("flip {n}: {} at {at} by {xor:#x}", files[file].0.display());
-                tally
-                    .wrong
-                    .push(format!("{place}: state check calls whole what kills its reader ({status})"));
+                tally.wrong.push(format!("{place}: it kills its reader ({status}; state check: {damaged})"));
             }
             next = n + 1;
         } else {
@@ -430,7 +440,7 @@ fn a_flipped_byte_in_log_and_state_is_noticed_or_harmless() {
 }
 
 #[test]
-fn a_flipped_byte_in_the_block_store_is_noticed_or_harmless() {
+fn a_flipped_byte_in_the_block_store_costs_at_most_its_block() {
     let _turn = support::turn();
     sweep(What::Blocks, number("PINFOLD_FLIPS", FLIPS) / BLOCK_SHARE);
 }

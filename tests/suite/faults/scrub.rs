@@ -241,3 +241,67 @@ fn a_pin_that_the_daemon_made_just_before_a_kill_is_still_removed() {
     cluster.peers[2].start(&["daemon"]);
     becomes(0, || daemon.pins().len());
 }
+
+#[test]
+fn a_board_with_a_damaged_block_file_or_index_starts_repairs_and_raises_an_alert() {
+    let mut cluster = Cluster::of(2);
+    let names = ["first", "second"];
+    let album = add_album(&cluster, &names);
+    let store = cluster.peers[1].folder.join("ipfs");
+    let newest = || {
+        files_below(&store)
+            .into_iter()
+            .filter(|path| path.extension().is_some_and(|end| end == "blocks"))
+            .max()
+    };
+    let kinds: [(&str, fn(&std::fs::File, &Path)); 4] = [
+        ("damaged header", |file, _| file.write_all_at(b"#", 0).expect("written")),
+        ("is missing", |_, path| std::fs::remove_file(path).expect("removed")),
+        ("too short", |file, _| file.set_len(file.metadata().expect("a file").len() - 100).expect("cut")),
+        ("index was damaged", |file, _| file.write_all_at(&[0x55; 8_192], 0).expect("written")),
+    ];
+    for (n, (kind, damage)) in kinds.into_iter().enumerate() {
+        let peer = &mut cluster.peers[1];
+        // So that the newest file has blocks.
+        peer.wait_status(&peer.put(&n.to_string(), text(kind)), "pinned", 2);
+        let blocks = scrub_of(peer)["total"].take();
+        peer.stop();
+        let path =
+            if kind.contains("index") { store.join("data.mdb") } else { newest().expect("a block file") };
+        damage(&std::fs::File::options().write(true).open(&path).expect("a file"), &path);
+        peer.start(&["daemon"]);
+        becomes([blocks, json!(0)], || ["total", "unrepaired"].map(|field| scrub_of(peer)[field].take()));
+        peer.wait_status(&album, "pinned", 2);
+        becomes(["disk"], || concerns(peer));
+        assert!(peer.does(&["overview"]).contains(kind), "{kind}");
+    }
+    cluster.peers[0].kill();
+    assert_eq!(
+        cluster.peers[1].does(&["cat", "album/first", "0", "1", "2"]).len(),
+        ["first", "damaged header", "is missing", "too short"].map(text).concat().trim().len()
+    );
+}
+
+#[test]
+fn the_only_board_keeps_every_intact_file_of_a_short_block_file() {
+    let mut cluster = Cluster::of(1);
+    add_album(&cluster, &["first", "second"]);
+    let peer = &mut cluster.peers[0];
+    peer.wait_status(&peer.put("last", text("last")), "pinned", 1);
+    peer.stop();
+    let path = peer.folder.join("ipfs/00000001.blocks");
+    let whole = std::fs::read(&path).expect("a block file");
+    std::fs::write(&path, &whole[..whole.len() - 100]).expect("cut");
+    peer.start(&["daemon"]);
+    becomes("0/1  /last", || peer.does(&["ls", "--lost"]));
+    peer.does(&["ipfs", "gc"]);
+    assert_eq!(peer.read("album/second"), text("second"));
+    let doctor = String::from_utf8_lossy(&peer.ctl(&["doctor"]).stdout).into_owned();
+    assert!(doctor.contains("has damaged blocks"), "{doctor}");
+
+    peer.stop();
+    std::fs::write(&path, whole).expect("put back");
+    peer.start(&["daemon"]);
+    assert_eq!(peer.read("last"), text("last"));
+    becomes("", || peer.does(&["ls", "--lost"]));
+}

@@ -309,6 +309,51 @@ fn a_full_board_drops_its_own_copy_of_a_removed_file() {
 }
 
 #[test]
+fn a_full_board_gives_up_only_its_own_copy_of_a_file_in_an_added_folder() {
+    let Some((cluster, clock)) = watchful(2, |n| ["1GB", "10MB"][n]) else { return };
+    let peer = &cluster.peers[0];
+    let local = cluster.local("photos", &[("a", ""), ("b", "")]);
+    std::fs::write(format!("{local}/a"), content(1)).expect("a file");
+    std::fs::write(format!("{local}/b"), [2, 3].map(content).concat()).expect("a file");
+    peer.does(&["add", "--wait", &local]);
+    let cid = peer.does(&["ls", "--cid", "photos/a"]);
+    peer.does(&["keep", "photos", "52w"]);
+    peer.does(&["rm", "photos/a"]);
+    until_looked_at(peer);
+    clock.pass(2 * DAY + 60);
+    becomes(true, || peer.pinned_cids().contains(&cid));
+    becomes(json!([peer.id()]), || peer.json("GET", &format!("/allocations/{cid}"))["allocations"].take());
+    becomes(false, || {
+        peer.ctl(&["ipfs", "gc"]);
+        peer.does(&["overview"]).contains("nearly full")
+    });
+    peer.does(&["removed", "--restore", "photos/a"]);
+    assert!(peer.dav("GET photos/a", &[], "").body == content(1));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn the_full_board_loses_its_copy_although_another_has_fewer_bytes_free() {
+    let Some((cluster, clock)) = watchful(2, |n| ["10MB", "30MB"][n]) else { return };
+    let [small, large] = &cluster.peers[..] else { unreachable!("two peers") };
+    let cid = small.put("old", &content(1)[..250_000]);
+    small.wait_status(&cid, "pinned", 2);
+    small.does(&["rm", "old"]);
+    let filler = Vec::from_iter((2..11).flat_map(content));
+    for (board, bytes) in [(small, 8_700_000), (large, 28_300_000)] {
+        board.add_bytes(
+            "filler",
+            &filler[..bytes],
+            &["--rmin", "1", "--rmax", "1", "--allocations", &board.id(), "--wait"],
+        );
+    }
+    until_looked_at(large);
+    clock.pass(2 * DAY + 60);
+    becomes(json!([small.id()]), || small.json("GET", &format!("/allocations/{cid}"))["allocations"].take());
+    assert_eq!(removed(small), ["old"]);
+}
+
+#[test]
 fn without_a_majority_files_can_be_read_and_writes_say_why_not() {
     let mut cluster = Cluster::of(2);
     cluster.peers[0].put("a", "there");

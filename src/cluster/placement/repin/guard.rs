@@ -93,6 +93,31 @@ impl PlacementService {
         Ok(true)
     }
 
+    /// Asks the guard whether a board may give up its copies of these pins. Returns those for which it may, each with the
+    /// holders that have verified theirs.
+    pub(crate) async fn verify_other_copies(
+        &self,
+        board: PeerId,
+        cids: &[Cid],
+    ) -> Result<Vec<(Cid, Vec<PeerId>)>> {
+        let relied_on = Mutex::new(BTreeMap::new());
+        let choose = |pin: &MovablePin, known: &Known<'_>| {
+            let mut release = repin::removal(board, &pin.holders, known.standing);
+            // A holder that has no room for its copy must not hold up the others.
+            if release.keeping.iter().any(|peer| (known.evidence)(peer).is_complete()) {
+                release.keeping.retain(|peer| (known.evidence)(peer).is_complete());
+            }
+            relied_on.lock().insert(pin.cid, release.keeping.clone());
+            release
+        };
+        for page in cids.chunks(PAGE) {
+            for stuck in self.until_agreed(page.to_vec(), |_| true, &choose, |_| {}).await? {
+                relied_on.lock().remove(&stuck);
+            }
+        }
+        Ok(relied_on.into_inner().into_iter().collect())
+    }
+
     /// Consults the guard about at most [`PAGE`] pins until it has agreed to all that exist and still `matter`. Returns
     /// those that are stuck.
     pub(super) async fn until_agreed(

@@ -7,20 +7,25 @@
 //! Each step frees room, and copies need some before they do. So the segments in which least is alive come first, and one
 //! whose copies would not fit, or in which most is alive, is emptied in place: its dead blocks become holes. Only what is
 //! smaller than the file system's pages keeps its room then, and waits until there is enough for copies.
+//!
+//! Damage must not spread: a record's head is trusted only if the heads of its segment add up to its account, and a segment
+//! from which a lost block may yet be read is left alone.
 
-use super::recover::accounts;
+use super::env::lmdb;
+use super::recover::{accounts, mark_of};
 use super::room::Writing;
 use super::segment::{self, Location};
-use super::writer::Op;
-use super::{BlockStore, Hash, Shared};
+use super::writer::{Account, Op, MARK};
+use super::{is_bad_medium, BlockStore, Hash, Shared};
 use bytes::Bytes;
 use pinfold_base::error::{Context, Kind, Result};
 use pinfold_base::runtime;
+use std::collections::BTreeSet;
 
 /// Bytes that are copied at once: writers wait no longer than that takes.
 const MOVE_BYTES: usize = 4 << 20;
-/// Dead blocks that are emptied at once.
-const HOLLOW_BLOCKS: usize = 2_000;
+/// Records that are gathered at once.
+const RECORDS: usize = 2_000;
 
 /// A segment with dead blocks in it.
 struct Victim {
@@ -82,10 +87,14 @@ impl BlockStore {
 
     /// Makes holes of the dead blocks in a segment; how much room that gave back.
     pub(super) async fn hollow(&self, number: u32) -> Result<u64> {
+        let store = self.clone();
+        if !runtime::unblock(move || store.shared.has_sound_heads(number)).await? {
+            return Ok(0);
+        }
         let (mut freed, mut next) = (0, Some(u64::from(segment::FILE_HEADER)));
         while let Some(from) = next {
             let store = self.clone();
-            let (blocks, after) = runtime::unblock(move || store.shared.dead(number, from)).await?;
+            let (blocks, after) = runtime::unblock(move || store.shared.records(number, from, false)).await?;
             if !blocks.is_empty() {
                 freed += self.ask(|reply| Op::Hollow { segment: number, blocks, reply }).await?;
             }
@@ -96,16 +105,57 @@ impl BlockStore {
 
     /// Copies what lives in a segment, and deletes it.
     async fn move_out(&self, number: u32) -> Result<()> {
-        let mut next = Some(u64::from(segment::FILE_HEADER));
-        while let Some(from) = next {
-            let store = self.clone();
-            let (blocks, after) = runtime::unblock(move || store.shared.living(number, from)).await?;
-            if !blocks.is_empty() {
-                self.ask(|reply| Op::Move { blocks, reply }).await?;
+        let store = self.clone();
+        if runtime::unblock(move || store.shared.has_sound_heads(number)).await? {
+            let mut next = Some(u64::from(segment::FILE_HEADER));
+            while let Some(from) = next {
+                let store = self.clone();
+                let (blocks, after) =
+                    runtime::unblock(move || store.shared.records(number, from, true)).await?;
+                self.copy(blocks).await?;
+                next = after;
             }
-            next = after;
+        } else {
+            let mut next = Some(Vec::new());
+            while let Some(from) = next {
+                let store = self.clone();
+                let (blocks, after) =
+                    runtime::unblock(move || store.shared.indexed_in(&BTreeSet::from([number]), &from))
+                        .await?;
+                self.copy(blocks).await?;
+                next = after;
+            }
         }
         self.ask(|reply| Op::Drop { segment: number, reply }).await
+    }
+
+    /// Copies blocks to the end of the log, a few MiB at a time. What cannot be read stays, and keeps its segment.
+    async fn copy(&self, mut places: Vec<(Hash, Location)>) -> Result<()> {
+        while !places.is_empty() {
+            let mut bytes = 0;
+            let fits = places.iter().take_while(|(_, at)| {
+                let had_room = bytes < MOVE_BYTES;
+                bytes += at.len as usize;
+                had_room
+            });
+            let count = fits.count();
+            let (some, store): (Vec<_>, _) = (places.drain(..count).collect(), self.clone());
+            let blocks = runtime::unblock(move || {
+                let mut blocks: Vec<(Hash, Location, Bytes)> = Vec::new();
+                for (hash, at) in some {
+                    let data = store
+                        .shared
+                        .read(&hash)?
+                        .filter(|(found, _)| *found == at)
+                        .and_then(|(_, data)| data);
+                    blocks.extend(data.map(|data| (hash, at, data)));
+                }
+                Ok::<_, pinfold_base::Error>(blocks)
+            });
+            let blocks = blocks.await?;
+            self.ask(|reply| Op::Move { blocks, reply }).await?;
+        }
+        Ok(())
     }
 }
 
@@ -118,7 +168,8 @@ impl Shared {
     /// Segments with a good part of dead blocks, those in which least is alive first.
     fn victims(&self) -> Result<Vec<Victim>> {
         let mut victims = Vec::new();
-        for (number, account) in accounts(self)? {
+        let spared = self.segments_with_losses()?;
+        for (number, account) in accounts(self)?.into_iter().filter(|(number, _)| !spared.contains(number)) {
             let length = self.folder.size_of(&segment::name_of(number)).unwrap_or(0);
             let alive = account.bytes + account.hollow + u64::from(segment::FILE_HEADER);
             let victim = Victim { number, living: account.bytes, dead: length.saturating_sub(alive), length };
@@ -130,43 +181,45 @@ impl Shared {
         Ok(victims)
     }
 
-    /// Dead blocks of a segment from an offset on, some of them, and where to go on.
-    fn dead(&self, number: u32, mut from: u64) -> Result<(Vec<(Hash, Location)>, Option<u64>)> {
-        let segment = self.segment(number)?;
-        let (mut blocks, end) = (Vec::new(), segment.size()?);
-        while blocks.len() < HOLLOW_BLOCKS {
-            let head = segment.header_at(from, end).context(format!("reading block file {number}"))?;
-            let Some((hash, at, next)) = head else { return Ok((blocks, None)) };
-            if self.find(&hash)? != Some(at) {
-                blocks.push((hash, at));
-            }
-            from = next;
+    /// Whether the heads of a segment's records lead to all the blocks that the index has in it. A damaged head would make a
+    /// living block look dead.
+    fn has_sound_heads(&self, number: u32) -> Result<bool> {
+        let error = lmdb("reading the segments");
+        let txn = self.tables.read()?;
+        let account = self.tables.segments.get(&txn, &number.to_be_bytes()).map_err(&error)?;
+        let expected = account.map(Account::from_bytes).transpose()?.unwrap_or_default().blocks;
+        let mark =
+            self.tables.meta.get(&txn, MARK).map_err(&error)?.map(mark_of).transpose()?.unwrap_or_default();
+        drop(txn);
+        let (mut found, mut next) = (0, Some(u64::from(segment::FILE_HEADER)));
+        while let Some(from) = next.filter(|_| found < expected) {
+            let living;
+            (living, next) = self.records(number, from, true)?;
+            found += living.iter().filter(|(_, at)| (number, at.offset.into()) < mark).count() as u64;
         }
-        Ok((blocks, Some(from)))
+        Ok(found >= expected)
     }
 
-    /// Living blocks of a segment from an offset on, a few MiB of them, and where to go on.
-    fn living(&self, number: u32, mut from: u64) -> Result<(Vec<(Hash, Location, Bytes)>, Option<u64>)> {
-        let doing = || format!("reading block file {number}");
-        let segment = self.segment(number)?;
-        let end = segment.size()?;
-        let (mut blocks, mut bytes) = (Vec::new(), 0);
-        while bytes < MOVE_BYTES {
-            let Some((hash, at, next)) = segment.header_at(from, end).context(doing())? else {
-                // Damage inside: the scan finds the next whole record.
-                let mut found = Vec::new();
-                segment.scan(from, |hash, at| found.push((hash, at)))?;
-                for (hash, at) in found {
-                    if self.find(&hash)? == Some(at) {
-                        blocks.push((hash, at, segment.read(&hash, at).context(doing())?));
-                    }
-                }
-                return Ok((blocks, None));
+    /// Some of the living or of the dead records of a segment from an offset on, and where to go on.
+    fn records(
+        &self,
+        number: u32,
+        mut from: u64,
+        living: bool,
+    ) -> Result<(Vec<(Hash, Location)>, Option<u64>)> {
+        let segment = match self.segment(number) {
+            Err(_) if self.lacks_file(number) => return Ok((Vec::new(), None)),
+            segment => segment?,
+        };
+        let (mut blocks, end) = (Vec::new(), segment.size()?);
+        while blocks.len() < RECORDS {
+            let head = match segment.header_at(from, end) {
+                Err(error) if is_bad_medium(&error) => None,
+                head => head.context(format!("reading block file {number}"))?,
             };
-            if self.find(&hash)? == Some(at) {
-                let data = segment.read(&hash, at).context(doing())?;
-                bytes += data.len();
-                blocks.push((hash, at, data));
+            let Some((hash, at, next)) = head else { return Ok((blocks, None)) };
+            if (self.find(&hash)? == Some(at)) == living {
+                blocks.push((hash, at));
             }
             from = next;
         }

@@ -26,7 +26,7 @@ const PLENTY: u64 = SPARE * 16;
 /// With less than this free, a write that was cut short is a full disk's.
 const FULL: u64 = 64 << 10;
 /// Its file.
-const FILE: &str = "data.mdb";
+pub(super) const FILE: &str = "data.mdb";
 
 pub(crate) type Table = Database<'static, Bytes, Bytes>;
 
@@ -53,7 +53,7 @@ pub(crate) fn lmdb(doing: &str) -> impl Fn(heed::Error) -> Error + '_ {
         heed::Error::Io(e) => Error::from_io(doing, &e),
         heed::Error::Mdb(MdbError::MapFull) => Error::full(format!("{doing}: the index is full")),
         heed::Error::Mdb(e @ (MdbError::Corrupted | MdbError::PageNotFound)) => Error::corrupt(format!(
-            "{doing}: the index is damaged ({e}); restore it or remove the ipfs folder"
+            "{doing}: the index is damaged ({e}); run `pinfold scrub`, which rebuilds it"
         )),
         heed::Error::Mdb(MdbError::Other(code)) => {
             Error::from_io(doing, &std::io::Error::from_raw_os_error(code))
@@ -64,10 +64,9 @@ pub(crate) fn lmdb(doing: &str) -> impl Fn(heed::Error) -> Error + '_ {
 }
 
 impl Tables {
-    /// Opens or makes the environment in a folder.
+    /// Opens or makes the environment in a folder. LMDB trusts its file, so that is [verified](super::rebuild) first.
     pub(super) fn open(held: &Arc<Held>) -> Result<Tables> {
         let folder = held.path();
-        pinfold_state::store::pages::verify(&folder.join(FILE))?;
         // Programs up to pinfold 0.7 set room aside in a file of its own.
         let _ = held.remove("ballast");
         let mut size = MAP_SIZE;

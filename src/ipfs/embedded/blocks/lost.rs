@@ -5,7 +5,7 @@
 //! releases ignore them.
 
 use super::env::{lmdb, Tables};
-use super::segment::Location;
+use super::segment::{Location, Segment};
 use super::writer::Op;
 use super::{BlockStore, Hash, Shared};
 use crate::unixfs::{hash, is_bare_data, may_link};
@@ -15,8 +15,9 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::Notify;
 use pinfold_state::store::record;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::ops::Bound;
-use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
 /// A key is this prefix and the block's multihash.
 const PREFIX: &[u8] = b"lost/";
@@ -28,7 +29,7 @@ const FORMAT: u8 = 1;
 pub(super) struct Loss {
     /// What remained of it was a dag-pb node without links.
     leaf: bool,
-    /// Where it lies, if the disk refused to read it. That may pass, and it may be the only copy.
+    /// Where it lies, if the disk refused to read it or its file is damaged. That may pass, and it may be the only copy.
     unread: Option<[u8; 12]>,
 }
 
@@ -37,12 +38,17 @@ impl Loss {
         Loss { leaf: is_bare_data(remains, remains.len()), unread: None }
     }
 
-    pub(super) fn unreadable(at: Location) -> Loss {
-        Loss { leaf: false, unread: Some(at.to_bytes()) }
+    pub(super) fn unreadable(at: Location, leaf: bool) -> Loss {
+        Loss { leaf, unread: Some(at.to_bytes()) }
     }
 
     pub(super) fn encode(self) -> Vec<u8> {
         record::encode(FORMAT, &self)
+    }
+
+    fn decode(row: &[u8]) -> Result<Loss> {
+        record::decode(FORMAT, row)
+            .map_err(|fault| fault.into_error("the record of a lost block", Kind::Corrupt))
     }
 }
 
@@ -57,6 +63,8 @@ pub(crate) struct Losses {
     generation: AtomicU64,
     found: AtomicU64,
     repaired: AtomicU64,
+    /// Blocks may be missing that the list does not have.
+    search_is_due: AtomicBool,
     /// Notified whenever the list changes.
     pub(crate) changed: Notify,
     /// Notified when the pins have to be searched for missing blocks.
@@ -85,8 +93,17 @@ impl Losses {
         (self.found.swap(0, SeqCst), self.repaired.swap(0, SeqCst))
     }
 
-    pub(super) fn note_damage(&self) {
-        self.found.fetch_add(1, SeqCst);
+    pub(super) fn request_search(&self) {
+        self.search_is_due.store(true, SeqCst);
+    }
+
+    /// Whether the pins have to be searched even if the list is empty; true once.
+    pub(crate) fn take_search(&self) -> bool {
+        self.search_is_due.swap(false, SeqCst)
+    }
+
+    pub(super) fn note_damage(&self, blocks: u64) {
+        self.found.fetch_add(blocks, SeqCst);
         self.changed.notify();
     }
 
@@ -115,8 +132,19 @@ impl Shared {
         let txn = self.tables.read()?;
         let row = self.tables.meta.get(&txn, &key_of(&hash.to_bytes()));
         let row = row.map_err(lmdb("reading the lost blocks"))?;
-        let loss = row.map(|row| record::decode(FORMAT, row)).transpose();
-        loss.map_err(|fault| fault.into_error("the record of a lost block", Kind::Corrupt))
+        row.map(Loss::decode).transpose()
+    }
+
+    /// The segments from which a lost block may yet be read.
+    pub(super) fn segments_with_losses(&self) -> Result<BTreeSet<u32>> {
+        let error = lmdb("reading the lost blocks");
+        let txn = self.tables.read()?;
+        let mut segments = BTreeSet::new();
+        for row in self.tables.meta.range(&txn, &KEYS).map_err(&error)? {
+            let at = Loss::decode(row.map_err(&error)?.1)?.unread;
+            segments.extend(at.map(|at| Location::from_bytes(&at)).transpose()?.map(|at| at.segment));
+        }
+        Ok(segments)
     }
 }
 
@@ -139,6 +167,10 @@ impl BlockStore {
             .collect()
     }
 
+    pub(crate) fn is_lost(&self, cid: &Cid) -> Result<bool> {
+        Ok(self.shared.loss_of(cid.hash())?.is_some())
+    }
+
     /// Whether other blocks may hang below this lost one.
     pub(crate) fn may_hide_blocks(&self, cid: &Cid) -> Result<bool> {
         Ok(may_link(cid) && !self.shared.loss_of(cid.hash())?.is_some_and(|loss| loss.leaf))
@@ -147,7 +179,8 @@ impl BlockStore {
     /// A block that the disk refused to read earlier, if it can be read now.
     pub(crate) fn read_again(&self, hash: &Hash) -> Option<Bytes> {
         let at = Location::from_bytes(&self.shared.loss_of(hash).ok()??.unread?).ok()?;
-        let data = self.shared.segment(at.segment).ok()?.read(hash, at).ok()?;
+        // By its name: the file may have been replaced.
+        let data = Segment::open(&self.shared.folder, at.segment).ok()??.read(hash, at).ok()?;
         hash::matches(hash, &data).ok()?.then_some(data)
     }
 

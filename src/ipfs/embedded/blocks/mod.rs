@@ -13,6 +13,7 @@
 //! * One thread writes. Whoever waits while it flushes is served by the next flush together.
 //! * Removing is forgetting in the index; space comes back when a segment with little left alive is copied and deleted.
 //! * A block that cannot be read back is removed from the index and listed as [`lost`] until it is stored again.
+//! * Damage costs only the blocks that fail their hash ([`recover`]). A damaged index is rebuilt ([`rebuild`]).
 //! * What is on disk never exceeds `storage_max`, and the file system keeps its reserve ([`room`]).
 //!
 //! The store must never: acknowledge a durable put before the flush; serve bytes that do not have their hash; remove
@@ -20,10 +21,13 @@
 //! has read it again).
 
 mod compact;
+mod digest;
 mod env;
 mod held;
 mod leases;
 mod lost;
+mod notes;
+mod rebuild;
 mod recover;
 mod room;
 mod segment;
@@ -49,7 +53,7 @@ use pinfold_base::error::{Context, Error, Result};
 use rustix::fs::OFlags;
 use rustix::io::Errno;
 use segment::{Location, Segment};
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -64,6 +68,8 @@ const QUEUE: usize = 256;
 const OPEN_SEGMENTS: usize = 64;
 /// How often a read looks again when the block moved to another segment meanwhile.
 const MOVES: usize = 4;
+/// Rows of the index that are read in one transaction, where all are wanted.
+const INDEX_PAGE: usize = 8_192;
 /// Bytes that hold the tag and the length of a dag-pb node's data field.
 const LEAF_HEAD: usize = 8;
 
@@ -189,13 +195,13 @@ impl BlockStore {
     /// Opens or makes the store, reading again what the index does not know yet.
     ///
     /// # Errors
-    /// When the folder cannot be used, another process uses it, or files in it are damaged beyond a torn end.
+    /// When the folder cannot be used, another process uses it, or it has a newer format.
     pub fn open(config: StoreConfig) -> Result<BlockStore> {
         let folder = config.folder.clone();
         pinfold_base::durable::make_folder(&folder)?;
         let held = Arc::new(Held::open(&folder)?);
         let lock = lock_folder(&held)?;
-        let tables = Tables::open(&held)?;
+        let (tables, index_fault) = rebuild::open_index(&held)?;
         // LMDB flushes its file, not the name; whoever made it may have been killed before this.
         held.sync().context(format!("flushing the folder {}", folder.display()))?;
         // The index was opened at the path, everything else in the folder that is held.
@@ -215,7 +221,7 @@ impl BlockStore {
             _lock: lock,
             config,
         });
-        let writer = Writer::recover(shared.clone())?;
+        let writer = Writer::recover(shared.clone(), index_fault)?;
         let (ops, queue) = async_channel::bounded(QUEUE);
         let thread =
             std::thread::Builder::new().name("pinfold-blocks".into()).spawn(move || writer.run(&queue));
@@ -286,7 +292,7 @@ impl BlockStore {
                 return Ok(Some(data))
             }
             Some(data) => Loss::damaged(&data),
-            None => Loss::unreadable(at),
+            None => Loss::unreadable(at, false),
         };
         if self.shared.find(cid.hash())? != Some(at) {
             // Collected or moved while it was read.
@@ -339,14 +345,8 @@ impl BlockStore {
 
     /// Whether a block is here and its first bytes show a dag-pb node without links.
     pub(crate) fn is_dag_pb_leaf(&self, cid: &Cid) -> bool {
-        let look = || {
-            let at = self.shared.find(cid.hash()).ok()??;
-            let mut head = [0; LEAF_HEAD];
-            let head = &mut head[..LEAF_HEAD.min(at.len as usize)];
-            self.shared.segment(at.segment).ok()?.read_head(cid.hash(), at, head).ok()?;
-            Some(is_bare_data(head, at.len as usize))
-        };
-        cid.codec() == hash::DAG_PB && look() == Some(true)
+        let is_leaf = |at| self.shared.looks_like_leaf(cid.hash(), at);
+        cid.codec() == hash::DAG_PB && self.shared.find(cid.hash()).is_ok_and(|at| at.is_some_and(is_leaf))
     }
 
     /// Length of a block without reading it.
@@ -541,11 +541,62 @@ impl Shared {
                 Ok(Ok(data)) => return Ok(Some((at, Some(data)))),
                 Ok(Err(error)) if is_bad_medium(&error) => Ok(Some((at, None))),
                 Ok(Err(error)) => Err(Error::from_io(format!("reading block file {}", at.segment), &error)),
-                // Compaction may just have moved the block and deleted the file.
+                // Unless compaction has just moved the block, somebody has deleted or emptied the file.
+                Err(_) if self.lacks_file(at.segment) => Ok(Some((at, None))),
                 Err(error) => Err(error),
             };
         }
         last
+    }
+
+    /// Whether a block file is missing or empty, in a folder that is still there.
+    fn lacks_file(&self, number: u32) -> bool {
+        let name = segment::name_of(number);
+        let is_empty = self.folder.size_of(&name).is_some_and(|size| size <= segment::FILE_HEADER.into());
+        let is_missing = || {
+            self.folder.file(&name, OFlags::RDONLY).is_err_and(|e| e.kind() == std::io::ErrorKind::NotFound)
+        };
+        (is_empty || is_missing()) && self.folder.is_still_there().unwrap_or(false)
+    }
+
+    /// Whether the first bytes at a location show a dag-pb node without links.
+    fn looks_like_leaf(&self, hash: &Hash, at: Location) -> bool {
+        let mut head = [0; LEAF_HEAD];
+        let head = &mut head[..LEAF_HEAD.min(at.len as usize)];
+        self.segment(at.segment).is_ok_and(|segment| segment.read_head(hash, at, head).is_ok())
+            && is_bare_data(head, at.len as usize)
+    }
+
+    /// What is left of an indexed block, unless it reads back with its hash.
+    fn loss_at(&self, hash: &Hash, at: Location) -> Result<Option<Loss>> {
+        let data = self.read(hash)?.and_then(|(_, data)| data);
+        let is_whole = data.is_some_and(|data| hash::matches(hash, &data).unwrap_or(false));
+        Ok((!is_whole).then(|| Loss::unreadable(at, self.looks_like_leaf(hash, at))))
+    }
+
+    /// The blocks in these segments, of one page of the index; and the key to go on after.
+    fn indexed_in(
+        &self,
+        segments: &BTreeSet<u32>,
+        after: &[u8],
+    ) -> Result<(Vec<(Hash, Location)>, Option<Vec<u8>>)> {
+        let error = lmdb("reading the block index");
+        let txn = self.tables.read()?;
+        let from = if after.is_empty() { Bound::Unbounded } else { Bound::Excluded(after) };
+        let (mut blocks, mut last) = (Vec::new(), None);
+        for row in self.tables.blocks.range(&txn, &(from, Bound::Unbounded)).map_err(&error)?.take(INDEX_PAGE)
+        {
+            let (key, value) = row.map_err(&error)?;
+            let at = Location::from_bytes(value)?;
+            if segments.contains(&at.segment) {
+                blocks.push((
+                    Hash::from_bytes(key).map_err(|_| Error::corrupt("a damaged key in the block index"))?,
+                    at,
+                ));
+            }
+            last = Some(key);
+        }
+        Ok((blocks, last.map(<[u8]>::to_vec)))
     }
 
     /// A segment, opened if need be.

@@ -1,121 +1,291 @@
-//! Opening: what a crash or a power cut left, and what of it is whole.
+//! Opening: what a crash, a power cut or damage has left, and what of it is whole.
 //!
 //! The index covers everything up to its mark. Behind the mark the segments are read record by record, each checked by
 //! its hash; whole records are written once more and flushed (reading them does not prove that they are on the disk)
 //! and enter the index, damage between them is skipped and reported, a torn end is cut off. What was acknowledged was
 //! flushed, so it is among the whole ones.
+//!
+//! A block file that is missing, too short or without its header is *damaged*. It is read through, the blocks that fail
+//! their hash are listed as lost, and nothing more is written to it. A file that the index does not know is read too, and
+//! never deleted unless the store itself has deleted it before.
 
+use super::digest;
 use super::env::lmdb;
 use super::held::Held;
-use super::segment::{name_of, Segment, FILE_HEADER};
+use super::lost::Loss;
+use super::notes::{self, Note, DAMAGED, DELETED, UNREAD};
+use super::segment::{name_of, Location, Scan, Segment, FILE_HEADER};
 use super::writer::{segment_of, Account, Writer, MARK};
-use super::Shared;
+use super::{rebuild, Hash, Shared};
 use pinfold_base::error::{Context, Error, Result};
-use std::collections::HashMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
 /// Name of the format version in the table of small records.
-const VERSION: &[u8] = b"version";
+pub(super) const VERSION: &[u8] = b"version";
 /// The format version that this code writes.
 const FORMAT: &[u8] = &[1];
+const START: u64 = FILE_HEADER as u64;
 
-impl Writer {
-    /// Finds out what is on disk: reads again what the index does not cover, cuts a torn end, removes files that a
-    /// crash left over.
-    pub(super) fn recover(shared: Arc<Shared>) -> Result<Writer> {
+/// What is in the folder, compared with what the index expects.
+#[derive(Default)]
+struct Inventory {
+    /// Up to where the index covers everything.
+    mark: (u32, u64),
+    lengths: BTreeMap<u32, u64>,
+    /// Files that are read through, and whose blocks in the index are verified.
+    suspect: BTreeSet<u32>,
+    /// Files that must not be written to.
+    sealed: BTreeSet<u32>,
+    /// The highest number that a file has ever had.
+    highest: u32,
+    /// Damage that was not known before, a clause each.
+    findings: Vec<String>,
+    notes: Vec<Note>,
+}
+
+impl Inventory {
+    fn take(shared: &Shared) -> Result<Inventory> {
         let folder = &shared.folder;
-        check_version(&shared)?;
-        let mark = read_mark(&shared)?;
-        let mut numbers = segment_files(folder)?;
-        let mut bytes = 0;
-        let known: HashMap<u32, Account> = accounts(&shared)?.into_iter().collect();
-        // A segment below the mark without an account was emptied; only its file survived a crash.
-        numbers.retain(|number| {
-            let leftover = *number < mark.0 && !known.contains_key(number);
-            if leftover {
-                log::info!("removing block file {number}, which was emptied before the last stop");
-                let _ = folder.remove(&name_of(*number));
-            }
-            !leftover
-        });
-        if let Some(missing) = known.keys().find(|n| !numbers.contains(n)) {
-            return Err(Error::corrupt(format!(
-                "the block file {} is missing: restore it, or remove the folder {} and pin again",
-                folder.shown(&name_of(*missing)).display(),
-                folder.path().display()
-            )));
-        }
-        let last = numbers.last().copied();
-        let mut found = HashMap::new();
-        let mut current = None;
-        for number in numbers {
-            let Some(segment) = Segment::open(folder, number)? else {
-                // Its creation was cut short, or it is the torn last one: nothing in it was ever acknowledged.
-                if known.contains_key(&number) || Some(number) != last {
-                    return Err(Error::corrupt(format!("the header of block file {number} is missing")));
-                }
+        let known: BTreeMap<u32, Account> = accounts(shared)?.into_iter().collect();
+        let (damaged, deleted) = (shared.lengths(DAMAGED)?, shared.lengths(DELETED)?);
+        let mark = mark_row(shared)?.map_or(Ok((0, 0)), |row| mark_of(&row))?;
+        let mut found = Inventory { mark, highest: mark.0, ..Inventory::default() };
+        found.notes.extend(deleted.keys().map(|number| notes::length(DELETED, *number, None)));
+        let mut has_removed = false;
+        for number in segment_files(folder)? {
+            let length = folder.size_of(&name_of(number));
+            let segment =
+                if deleted.get(&number) == length.as_ref() { None } else { Segment::open(folder, number)? };
+            let Some(segment) = segment else {
+                log::info!("removing block file {number}, which has no blocks");
                 folder.remove(&name_of(number)).context("removing an empty block file")?;
+                has_removed = true;
                 continue;
             };
-            let mut end = segment.size()?;
-            if number >= mark.0 {
-                let from = if number == mark.0 { mark.1 } else { u64::from(FILE_HEADER) };
-                if end < from {
-                    return Err(Error::corrupt(format!(
-                        "the end of block file {number} is missing: blocks in it may be lost; pin again"
-                    )));
+            let length = segment.size()?;
+            found.lengths.insert(number, length);
+            found.highest = found.highest.max(number);
+            let account = known.get(&number);
+            let covered = if number == mark.0 { mark.1 } else { 0 };
+            let expected = account.map_or(0, |account| START + account.bytes).max(covered);
+            let fault = match damaged.get(&number) {
+                Some(examined) if *examined == notes::shape(length, segment.has_header()) => {
+                    found.sealed.insert(number);
+                    continue;
                 }
-                let (whole, skipped) = segment.scan(from, |hash, at| {
-                    found.insert(hash, at);
-                })?;
-                if skipped > 0 {
-                    log::error!("block file {number}: skipped {skipped} damaged bytes between intact blocks");
+                Some(_) => None,
+                None if !segment.has_header() => Some("has a damaged header"),
+                // The last record may lack its padding.
+                None if length.next_multiple_of(8) < expected || length < covered => Some("is too short"),
+                None if account.is_none() && number < mark.0 => {
+                    log::info!("block file {number} is back: reading it");
+                    None
                 }
-                if Some(number) == last && whole != end {
-                    if whole < end {
-                        log::warn!("block file {number}: cut off an incomplete end ({} bytes)", end - whole);
-                    }
-                    // Or the last record lacks some of its padding: the next one must begin at a multiple of 8.
-                    segment.truncate(whole).context("cutting a torn block file")?;
-                    end = whole;
+                None => continue,
+            };
+            found.suspect(number, fault);
+        }
+        if has_removed {
+            folder.sync().context("removing an empty block file")?;
+        }
+        for number in known.keys() {
+            found.highest = found.highest.max(*number);
+            if !found.lengths.contains_key(number) {
+                found.suspect(*number, Some("is missing"));
+            }
+        }
+        Ok(found)
+    }
+
+    fn suspect(&mut self, number: u32, fault: Option<&str>) {
+        self.suspect.insert(number);
+        self.sealed.insert(number);
+        self.notes.push(notes::length(DAMAGED, number, Some(UNREAD)));
+        if let Some(fault) = fault {
+            log::error!(
+                "the block file {} {fault}: looking for the blocks that it has cost",
+                name_of(number)
+            );
+            self.findings.push(format!("the block file {} {fault}", name_of(number)));
+        }
+    }
+
+    /// From where a file has records that the index may lack.
+    fn unindexed_from(&self, number: u32) -> Option<u64> {
+        match number.cmp(&self.mark.0) {
+            _ if self.suspect.contains(&number) => Some(START),
+            std::cmp::Ordering::Less => None,
+            std::cmp::Ordering::Equal => Some(self.mark.1),
+            std::cmp::Ordering::Greater => Some(START),
+        }
+    }
+}
+
+/// The segment that is written to, its end, and those of its records that the index may lack.
+struct Tail {
+    segment: Segment,
+    end: u64,
+    records: Vec<(Hash, Location)>,
+}
+
+impl Tail {
+    /// Continues the newest file without its torn end, or begins one if that is damaged.
+    fn open(shared: &Shared, found: &mut Inventory) -> Result<Tail> {
+        let number = found.highest;
+        let is_usable = found.lengths.contains_key(&number) && !found.sealed.contains(&number);
+        if let Some(from) = found.unindexed_from(number).filter(|_| is_usable) {
+            let segment = open_segment(&shared.folder, number)?;
+            let mut records = Vec::new();
+            let scan = segment.scan(from, |hash, at| {
+                records.push((hash, at));
+                Ok(())
+            })?;
+            if scan.is_readable {
+                let length = segment.size()?;
+                if scan.skipped > 0 {
+                    log::error!(
+                        "block file {number}: skipped {} damaged bytes between intact blocks",
+                        scan.skipped
+                    );
                 }
-                if whole > from {
+                if scan.end < length {
+                    log::warn!(
+                        "block file {number}: cut off an incomplete end ({} bytes)",
+                        length - scan.end
+                    );
+                }
+                if scan.skipped > 0 || scan.end < length {
+                    // It looks like a power cut, but damage would look the same.
+                    shared.losses.request_search();
+                }
+                // Or the last record lacks some of its padding: the next one must begin at a multiple of 8.
+                if scan.end != length {
+                    segment.truncate(scan.end).context("cutting a torn block file")?;
+                }
+                if scan.end > from {
                     // What can be read may be in memory only: a process before may have been told that its flush
                     // failed, and the system does not write such pages again by itself.
-                    let again = segment.rewrite(from, whole.min(end)).and_then(|()| segment.sync());
+                    let again = segment.rewrite(from, scan.end).and_then(|()| segment.sync());
                     again.context(format!("writing the end of block file {number} again"))?;
                 }
+                found.lengths.insert(number, scan.end);
+                return Ok(Tail { segment, end: scan.end, records });
             }
-            bytes += end.saturating_sub(known.get(&number).map_or(0, |account| account.hollow));
-            current = Some((segment, end));
+            found.suspect(number, Some("cannot be read to its end"));
         }
-        let (segment, end) = match current {
-            Some((segment, end)) => (segment, end),
-            None => {
-                bytes += u64::from(FILE_HEADER);
-                (Segment::create(folder, mark.0.max(1))?, u64::from(FILE_HEADER))
-            }
-        };
-        let segment = Arc::new(segment);
+        let next = number.checked_add(1).ok_or_else(|| {
+            Error::corrupt(format!(
+                "{} has the highest number that a block file can have: rename it",
+                name_of(number)
+            ))
+        })?;
+        let segment = Segment::create(&shared.folder, next)?;
+        found.lengths.insert(next, START);
+        Ok(Tail { segment, end: START, records: Vec::new() })
+    }
+}
+
+impl Writer {
+    /// Brings the index up to date with what is on disk. `index_fault` says why it is empty, if it was replaced.
+    pub(super) fn recover(shared: Arc<Shared>, index_fault: Option<String>) -> Result<Writer> {
+        check_version(&shared)?;
+        let mut found = Inventory::take(&shared)?;
+        let is_rebuilt = found.mark == (0, 0) && found.lengths.values().any(|length| *length > START);
+        if index_fault.is_some() || is_rebuilt {
+            let fault = if index_fault.is_some() { "damaged" } else { "missing" };
+            found.findings.push(format!("the block index was {fault} and has been rebuilt"));
+        }
+        let Tail { segment, end, records } = Tail::open(&shared, &mut found)?;
+        let (newest, segment) = (segment.number, Arc::new(segment));
         shared.open.lock().add(segment.clone());
         let txn = shared.tables.read()?;
         let blocks = shared.tables.blocks.len(&txn).map_err(lmdb("counting blocks"))?;
         drop(txn);
-        shared.bytes.store(bytes, Ordering::Relaxed);
         shared.blocks.store(blocks, Ordering::Relaxed);
-        let number = segment.number;
-        let mut writer = Writer::new(shared, segment, end);
-        // Every segment that exists has an account, so that an unaccounted file is known to be a leftover.
-        writer.account(number)?;
-        let mut found: Vec<_> = found.into_iter().collect();
-        found.sort_unstable_by_key(|(_, at)| *at);
-        for (hash, at) in found {
+        let sum = match mark_row(&shared)?.as_deref().and_then(digest::stated_in) {
+            Some(sum) => sum,
+            None => rebuild::check(&shared.tables)?.sum,
+        };
+        let mut writer = Writer::new(shared.clone(), segment, end, sum);
+        writer.hold_mark(Some(found.mark));
+        if !found.findings.is_empty() {
+            found.notes.extend(notes::incident(&found.findings.join(", ")));
+            shared.losses.request_search();
+        }
+        writer.write_notes(&found.notes)?;
+        let mut examined = Vec::new();
+        for (number, length) in found.lengths.range(..newest) {
+            let Some(from) = found.unindexed_from(*number) else { continue };
+            writer.hold_mark(Some(found.mark.max((*number, from))));
+            let Scan { end, is_readable, .. } = writer.read_through(*number, from)?;
+            if found.suspect.contains(number) || !is_readable || end < *length {
+                let shape = notes::shape(*length, open_segment(&shared.folder, *number)?.has_header());
+                examined.push(notes::length(
+                    DAMAGED,
+                    *number,
+                    Some(if is_readable { shape } else { UNREAD }),
+                ));
+            }
+        }
+        // Every segment that exists has an account, so that a missing one is noticed.
+        writer.account(newest)?;
+        for (hash, at) in records {
             writer.enter(hash, at)?;
         }
+        writer.hold_mark(None);
         writer.commit()?;
+        writer.list_losses(&found.suspect)?;
+        writer.write_notes(&examined)?;
+        for missing in found.suspect.iter().filter(|number| !found.lengths.contains_key(number)) {
+            writer.drop_segment(*missing)?;
+        }
+        let holes: BTreeMap<u32, Account> = accounts(&shared)?.into_iter().collect();
+        let used = |(number, length): (&u32, &u64)| {
+            length.saturating_sub(holes.get(number).map_or(0, |known| known.hollow))
+        };
+        shared.bytes.store(found.lengths.iter().map(used).sum(), Ordering::Relaxed);
         Ok(writer)
     }
+
+    /// Indexes the whole records of an older file that the index lacks.
+    fn read_through(&mut self, number: u32, from: u64) -> Result<Scan> {
+        let segment = open_segment(&self.shared.folder, number)?;
+        segment.sync().context(format!("flushing block file {number}"))?;
+        let room = segment.room().context(format!("block file {number}"))?;
+        if from == START {
+            self.account(number)?.hollow = segment.size()?.saturating_sub(room);
+        }
+        let scan = segment.scan(from, |hash, at| {
+            if self.shared.find(&hash)?.is_none_or(|known| known < at) {
+                self.enter(hash, at)?;
+            }
+            self.commit_if_due()
+        })?;
+        self.account(number)?;
+        Ok(scan)
+    }
+
+    /// Reads the blocks that the index has in these files, and lists those that fail their hash.
+    fn list_losses(&mut self, segments: &BTreeSet<u32>) -> Result<()> {
+        let mut after = (!segments.is_empty()).then(Vec::new);
+        while let Some(from) = after {
+            let blocks;
+            (blocks, after) = self.shared.indexed_in(segments, &from)?;
+            let mut lost: Vec<(Hash, Location, Loss)> = Vec::new();
+            for (hash, at) in blocks {
+                lost.extend(self.shared.loss_at(&hash, at)?.map(|loss| (hash, at, loss)));
+            }
+            self.forget(&lost)?;
+        }
+        Ok(())
+    }
+}
+
+fn open_segment(folder: &Held, number: u32) -> Result<Segment> {
+    Segment::open(folder, number)?
+        .ok_or_else(|| Error::io(format!("block file {number} has just been emptied")))
 }
 
 /// What is alive in each segment that the index knows.
@@ -135,23 +305,27 @@ fn check_version(shared: &Shared) -> Result<()> {
     let txn = shared.tables.read()?;
     let version = shared.tables.meta.get(&txn, VERSION).map_err(&error)?.map(<[u8]>::to_vec);
     drop(txn);
-    match version.as_deref() {
-        Some(FORMAT) => Ok(()),
-        None => {
-            let doing = "writing the block index";
-            shared.tables.change(doing, |tables, txn| tables.meta.put(txn, VERSION, FORMAT))
-        }
-        Some(other) => Err(Error::version(format!(
-            "the block store in {} has format {other:?}, newer than this program: use the newer pinfold",
-            shared.config.folder.display()
-        ))),
+    match version {
+        Some(format) => check_format(&format, &shared.folder),
+        None => shared
+            .tables
+            .change("writing the block index", |tables, txn| tables.meta.put(txn, VERSION, FORMAT)),
     }
 }
 
-fn read_mark(shared: &Shared) -> Result<(u32, u64)> {
+pub(super) fn check_format(format: &[u8], folder: &Held) -> Result<()> {
+    if format == FORMAT {
+        return Ok(());
+    }
+    Err(Error::version(format!(
+        "the block store in {} has format {format:?}, newer than this program: use the newer pinfold",
+        folder.path().display()
+    )))
+}
+
+fn mark_row(shared: &Shared) -> Result<Option<Vec<u8>>> {
     let txn = shared.tables.read()?;
-    let row = shared.tables.meta.get(&txn, MARK).map_err(lmdb("reading the block index"))?;
-    row.map_or(Ok((0, 0)), mark_of)
+    Ok(shared.tables.meta.get(&txn, MARK).map_err(lmdb("reading the block index"))?.map(<[u8]>::to_vec))
 }
 
 /// Up to which byte of which segment the index covers everything.
@@ -164,7 +338,7 @@ pub(super) fn mark_of(row: &[u8]) -> Result<(u32, u64)> {
 /// Numbers of all segment files, ascending.
 fn segment_files(folder: &Held) -> Result<Vec<u32>> {
     let names = folder.names().context(format!("listing {}", folder.path().display()))?;
-    let number = |name: &String| name.strip_suffix(".blocks").and_then(|n| n.parse::<u32>().ok());
+    let number = |name: &String| name.strip_suffix(".blocks")?.parse().ok().filter(|n| name_of(*n) == *name);
     let mut numbers: Vec<u32> = names.iter().filter_map(number).collect();
     numbers.sort_unstable();
     Ok(numbers)

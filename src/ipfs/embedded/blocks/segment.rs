@@ -9,9 +9,10 @@
 //! those who are about to send a block to somebody who checks the hash: they need to know only whether the disk gave back
 //! what was written. Zeros are no sum: pinfold 0.5 wrote none, and copies of records have none. The *mark* is random and
 //! the segment's own, so that nobody can craft a block that looks like a record: after damage the scan finds the next
-//! real record by its mark. All numbers are little-endian.
+//! real record by its mark. In a file whose header is damaged the mark is unknown, and only the hashes count. All numbers are little-endian.
 
 use super::held::Held;
+use super::is_bad_medium;
 use crate::unixfs::hash;
 use crate::unixfs::node::MAX_BLOCK;
 use bytes::Bytes;
@@ -20,7 +21,6 @@ use pinfold_base::error::{Context, Error, Result};
 use rustix::buffer::spare_capacity;
 use rustix::fs::{fadvise, Advice, FallocateFlags, OFlags};
 use std::fs::File;
-use std::io::Read;
 use std::num::NonZeroU64;
 use std::ops::Range;
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -95,7 +95,18 @@ pub(super) fn name_of(segment: u32) -> String {
 pub(super) struct Segment {
     pub(super) number: u32,
     file: File,
-    mark: [u8; 8],
+    /// `None` if the header is damaged.
+    mark: Option<[u8; 8]>,
+}
+
+/// How reading a segment through went.
+pub(super) struct Scan {
+    /// Where the last whole record ends.
+    pub(super) end: u64,
+    /// Bytes before that which belong to no whole record.
+    pub(super) skipped: u64,
+    /// False if the disk refused to give some of it back.
+    pub(super) is_readable: bool,
 }
 
 impl Segment {
@@ -111,7 +122,7 @@ impl Segment {
         file.write_all_at(&[*MAGIC, mark].concat(), 0).context(doing())?;
         file.sync_all().context(doing())?;
         folder.sync().context(doing())?;
-        Ok(Segment { number, file, mark })
+        Ok(Segment { number, file, mark: Some(mark) })
     }
 
     /// Opens a segment; `None` when its creation was cut short and it holds nothing.
@@ -120,29 +131,41 @@ impl Segment {
         let path = folder.shown(&name);
         folder.make_private(&name);
         let file = folder.file(&name, OFlags::RDWR);
-        let mut file = file.context(format!("opening the block file {}", path.display()))?;
-        let mut header = [0; FILE_HEADER as usize];
-        let mut filled = 0;
-        while filled < header.len() {
-            match file.read(&mut header[filled..]).context(format!("reading {}", path.display()))? {
-                0 => return Ok(None),
-                n => filled += n,
+        let file = file.context(format!("opening the block file {}", path.display()))?;
+        let mut segment = Segment { number, file, mark: None };
+        let size = segment.size()?;
+        let mut header = [[0; 8]; 2];
+        match segment.file.read_exact_at(header.as_flattened_mut(), 0) {
+            Err(error) if !is_bad_medium(&error) => {
+                return Err(error).context(format!("reading {}", path.display()))
             }
+            Err(_) => header = Default::default(),
+            Ok(()) => {}
         }
-        // No longer than its header it holds no block, whatever a power cut has left in it.
-        let nothing = file.metadata().is_ok_and(|meta| meta.len() <= u64::from(FILE_HEADER));
-        if header == [0; FILE_HEADER as usize] || (&header[..8] != MAGIC && nothing) {
-            return Ok(None);
+        let [magic, mark] = header;
+        if magic != *MAGIC {
+            // No longer than its header it holds no block, whatever a power cut has left in it.
+            if size <= u64::from(FILE_HEADER) {
+                return Ok(None);
+            }
+            if magic[..7] == MAGIC[..7] && (b'2'..=b'9').contains(&magic[7]) {
+                return Err(Error::version(format!(
+                    "the block file {} has a format that is newer than this program: use the newer pinfold",
+                    path.display()
+                )));
+            }
+            return Ok(Some(segment));
         }
-        if &header[..8] != MAGIC {
-            return Err(Error::corrupt(format!(
-                "{} is not a block file of this version: move it away and start again",
-                path.display()
-            )));
-        }
-        let mut mark = [0; 8];
-        mark.copy_from_slice(&header[8..]);
-        Ok(Some(Segment { number, file, mark }))
+        let mut first = [0; 8];
+        let is_disputed = segment.file.read_exact_at(&mut first, FILE_HEADER.into()).is_ok()
+            && first != mark
+            && segment.whole_at(FILE_HEADER.into(), size).is_ok_and(|record| record.is_some());
+        segment.mark = Some(mark).filter(|_| !is_disputed);
+        Ok(Some(segment))
+    }
+
+    pub(super) fn has_header(&self) -> bool {
+        self.mark.is_some()
     }
 
     pub(super) fn size(&self) -> Result<u64> {
@@ -162,13 +185,15 @@ impl Segment {
         blocks: &[(Hash, Bytes)],
         checked: bool,
     ) -> std::io::Result<Vec<Location>> {
+        let mark =
+            self.mark.ok_or_else(|| std::io::Error::other("the header of the block file is damaged"))?;
         let mut locations = Vec::with_capacity(blocks.len());
         let mut gathered: Vec<u8> = Vec::with_capacity(GATHER.min(64 * blocks.len() + 4_096));
         let mut start = offset;
         for (hash, data) in blocks {
             // Both fit: a segment is below 4 GiB and a block below MAX_BLOCK, which the store checks.
             locations.push(Location { segment: self.number, offset: offset as u32, len: data.len() as u32 });
-            gathered.extend_from_slice(&self.mark);
+            gathered.extend_from_slice(&mark);
             gathered.extend_from_slice(&(data.len() as u32).to_le_bytes());
             gathered.push(hash_len(hash) as u8);
             gathered.extend_from_slice(&if checked { sum_of(data) } else { [0; 3] });
@@ -260,7 +285,8 @@ impl Segment {
         // There may have been room for more than was asked for.
         record.truncate(whole);
         let sum = &record[SUM];
-        let ours = record[..8] == self.mark && record[RECORD_HEADER..head] == hash.to_bytes();
+        let ours = self.mark.is_some_and(|mark| record[..8] == mark)
+            && record[RECORD_HEADER..head] == hash.to_bytes();
         let good = ours && sum != [0; 3] && sum == sum_of(&record[head..]);
         Ok(good.then(|| Bytes::from(record).slice(head..)))
     }
@@ -276,8 +302,8 @@ impl Segment {
         Ok(())
     }
 
-    /// The record that begins at `offset`, when there is a whole header: its hash, location and end. The data is not
-    /// looked at.
+    /// The record that begins at `offset`, when there is a whole header: its hash, location and end. Neither its mark
+    /// nor its data is looked at.
     pub(super) fn header_at(&self, offset: u64, end: u64) -> std::io::Result<Option<(Hash, Location, u64)>> {
         let mut head = [0; RECORD_HEADER + MAX_HASH];
         let have = (end.saturating_sub(offset)).min(head.len() as u64) as usize;
@@ -287,7 +313,7 @@ impl Segment {
         self.file.read_exact_at(&mut head[..have], offset)?;
         let len = u32::from_le_bytes([head[8], head[9], head[10], head[11]]);
         let hash_bytes = head[12] as usize;
-        if head[..8] != self.mark[..] || len as usize > MAX_BLOCK || RECORD_HEADER + hash_bytes > have {
+        if len as usize > MAX_BLOCK || RECORD_HEADER + hash_bytes > have {
             return Ok(None);
         }
         let Ok(hash) = Hash::from_bytes(&head[RECORD_HEADER..RECORD_HEADER + hash_bytes]) else {
@@ -301,42 +327,72 @@ impl Segment {
         Ok(Some((hash, Location { segment: self.number, offset: offset as u32, len }, next)))
     }
 
-    /// Every whole record from `offset` on, each with its hash checked; damage is skipped. Returns where the last
-    /// whole record ends and how many bytes before that were skipped.
-    pub(super) fn scan(&self, mut offset: u64, mut found: impl FnMut(Hash, Location)) -> Result<(u64, u64)> {
-        let doing = || format!("checking block file {}", self.number);
-        let end = self.size()?;
-        let (mut whole, mut skipped) = (offset, 0);
-        while offset < end {
-            if let Some((hash, at, next)) = self.header_at(offset, end).context(doing())? {
-                let data = self.read(&hash, at).context(doing())?;
-                if hash::matches(&hash, &data).unwrap_or(false) {
-                    skipped += offset - whole;
-                    found(hash, at);
-                    (offset, whole) = (next, next);
-                    continue;
-                }
-            }
-            match self.find_mark(offset + 8, end).context(doing())? {
-                Some(next) => offset = next,
-                None => break,
-            }
-        }
-        Ok((whole, skipped))
+    /// The same if its data has its hash.
+    fn whole_at(&self, offset: u64, end: u64) -> std::io::Result<Option<(Hash, Location, u64)>> {
+        let Some((hash, at, next)) = self.header_at(offset, end)? else { return Ok(None) };
+        // The store never writes an identity hash, but zeros read as one.
+        let is_whole = hash.code() != 0 && hash::matches(&hash, &self.read(&hash, at)?).unwrap_or(false);
+        Ok(is_whole.then_some((hash, at, next)))
     }
 
-    /// The next place where this segment's mark stands.
-    fn find_mark(&self, from: u64, end: u64) -> std::io::Result<Option<u64>> {
-        let mut buffer = vec![0; GATHER];
+    /// Every whole record from `offset` on, each with its hash checked; damage is skipped.
+    pub(super) fn scan(
+        &self,
+        mut offset: u64,
+        mut found: impl FnMut(Hash, Location) -> Result<()>,
+    ) -> Result<Scan> {
+        let size = self.size()?;
+        let mut scan = Scan { end: offset, skipped: 0, is_readable: true };
+        while offset < size {
+            let record = self.whole_at(offset, size);
+            if let Some((hash, at, next)) = self.unless_bad(record, &mut scan)?.flatten() {
+                scan.skipped += offset - scan.end;
+                found(hash, at)?;
+                (offset, scan.end) = (next, next);
+                continue;
+            }
+            offset = self.next_record(offset + 8, size, &mut scan)?;
+        }
+        Ok(scan)
+    }
+
+    /// The next place where a record may begin, or `end`. Reads page by page, so that a bad sector hides no other.
+    fn next_record(&self, from: u64, end: u64, scan: &mut Scan) -> Result<u64> {
+        let mut buffer = [0; PAGE as usize];
         let mut at = from.next_multiple_of(8);
         while at + 8 <= end {
-            let n = (end - at).min(GATHER as u64) as usize / 8 * 8;
-            self.file.read_exact_at(&mut buffer[..n], at)?;
-            if let Some(i) = buffer[..n].chunks_exact(8).position(|word| word == &self.mark[..]) {
-                return Ok(Some(at + 8 * i as u64));
+            let page = &mut buffer[..(end - at).min(PAGE - at % PAGE) as usize / 8 * 8];
+            if self.unless_bad(self.file.read_exact_at(page, at), scan)?.is_some() {
+                if let Some(start) =
+                    (0..page.len()).step_by(8).find(|start| self.may_begin_record(&page[*start..]))
+                {
+                    return Ok(at + start as u64);
+                }
             }
-            at += n as u64;
+            at += page.len() as u64;
         }
-        Ok(None)
+        Ok(end)
+    }
+
+    fn may_begin_record(&self, bytes: &[u8]) -> bool {
+        match (self.mark, bytes.get(8..13)) {
+            (Some(mark), _) => bytes.starts_with(&mark),
+            (None, Some(&[a, b, c, d, hash_len])) => {
+                u32::from_le_bytes([a, b, c, d]) as usize <= MAX_BLOCK
+                    && (2..=MAX_HASH).contains(&hash_len.into())
+            }
+            (None, _) => true,
+        }
+    }
+
+    /// What was read; `None` where the disk is bad.
+    fn unless_bad<T>(&self, read: std::io::Result<T>, scan: &mut Scan) -> Result<Option<T>> {
+        match read {
+            Err(error) if is_bad_medium(&error) => {
+                scan.is_readable = false;
+                Ok(None)
+            }
+            read => read.map(Some).context(format!("checking block file {}", self.number)),
+        }
     }
 }

@@ -1,5 +1,6 @@
 //! The block store's files as `pinfold state check` sees them, without opening the store: nothing is cut, moved or written.
 
+use super::digest::IndexCheck;
 use super::held::Held;
 use super::recover::mark_of;
 use super::segment::{name_of, record_len, Location, Segment, FILE_HEADER};
@@ -30,6 +31,7 @@ pub struct Survey {
     mark: (u32, u64),
     /// The segment that was read last: rows of one upload are neighbours.
     open: Option<Segment>,
+    index: IndexCheck,
 }
 
 impl Survey {
@@ -40,11 +42,13 @@ impl Survey {
             blocks: 0,
             mark: (0, 0),
             open: None,
+            index: IndexCheck::default(),
         }
     }
 
     /// Takes a row of the index.
     pub fn row(&mut self, table: &str, key: &[u8], value: &[u8]) -> Result<()> {
+        self.index.row(table, key, value);
         match table {
             "segments" => {
                 self.segments.entry(segment_of(key)?).or_default().0 = Some(Account::from_bytes(value)?);
@@ -74,10 +78,12 @@ impl Survey {
         self.blocks
     }
 
-    /// Segments whose account is not what the rows add up to, and one that is shorter than the index knows it; each a
-    /// clause.
+    /// Segments whose account is not what the rows add up to, one that is shorter than the index knows it, and a wrong
+    /// checksum; each a clause.
     pub fn accounts(&self) -> Vec<String> {
-        let mut wrong = Vec::new();
+        let mut wrong = Vec::from_iter(
+            self.index.verdict().err().map(|fault| format!("the block index is damaged: {fault}")),
+        );
         let (number, covered) = self.mark;
         let size = Held::open(&self.folder).ok().and_then(|folder| folder.size_of(&name_of(number)));
         if let Some(size) = size.filter(|size| *size < covered) {
@@ -115,8 +121,11 @@ impl Survey {
             }
             self.open = Segment::open(&folder, at.segment)?;
         }
-        let Some(segment) = &self.open else {
-            return Err(Error::corrupt(format!("the header of block file {} is missing", at.segment)));
+        let Some(segment) = self.open.as_ref().filter(|segment| segment.has_header()) else {
+            return Err(Error::corrupt(format!(
+                "the header of block file {} is missing or damaged",
+                at.segment
+            )));
         };
         let end = segment.size()?;
         let head =

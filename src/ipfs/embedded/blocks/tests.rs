@@ -1,5 +1,7 @@
 //! Power cuts, damage, limits and collections of the block store.
 
+mod damage;
+
 use super::*;
 use crate::unixfs::hash::{cid_of, DAG_PB, RAW};
 use pinfold_base::error::Kind;
@@ -288,23 +290,6 @@ fn a_folder_belongs_to_one_store() {
     let folder = tempfile::tempdir().unwrap();
     let _store = BlockStore::open(config(folder.path())).unwrap();
     assert_eq!(BlockStore::open(config(folder.path())).err().unwrap().kind(), Kind::Conflict);
-}
-
-#[test]
-fn a_missing_or_foreign_block_file_is_an_error_that_says_so() {
-    let folder = tempfile::tempdir().unwrap();
-    let store = BlockStore::open(config(folder.path())).unwrap();
-    put(&store, &[block(1, 100)]).unwrap();
-    drop(store);
-    let path = last_segment(folder.path());
-    let good = std::fs::read(&path).unwrap();
-    std::fs::write(&path, b"something else entirely").unwrap();
-    assert_eq!(BlockStore::open(config(folder.path())).err().unwrap().kind(), Kind::Corrupt);
-    std::fs::remove_file(&path).unwrap();
-    let error = BlockStore::open(config(folder.path())).err().unwrap();
-    assert!(error.message().contains("missing"), "{error}");
-    std::fs::write(&path, &good).unwrap();
-    assert!(BlockStore::open(config(folder.path())).unwrap().get(&block(1, 100).0).unwrap().is_some());
 }
 
 #[test]

@@ -5,8 +5,10 @@
 //! index, so that the index never names bytes that a power cut could take.
 
 use super::compact::is_worth;
+use super::digest::{Covered, SummedTxn};
 use super::env::lmdb;
 use super::lost::{self, Loss};
+use super::notes::{self, Note, AFTER_DAMAGE, DAMAGED, DELETED};
 use super::room::Writing;
 use super::segment::{name_of, record_len, Location, Segment, FILE_HEADER};
 use super::{Durability, Hash, LeaseId, Shared};
@@ -51,6 +53,8 @@ pub(super) enum Op {
     Missing { hashes: Vec<Hash>, reply: Reply<()> },
     /// Empty that list, unless it has grown since.
     Dismiss { generation: u64, reply: Reply<()> },
+    /// Note that all wanted content is whole, unless blocks are lost.
+    Recovered { reply: Reply<()> },
     /// Begin a new segment, so that the present one can be compacted; sooner when room is `tight`. Answers which one is
     /// written to then.
     Roll { tight: bool, reply: Reply<u32> },
@@ -97,7 +101,8 @@ pub(super) fn segment_of(key: &[u8]) -> Result<u32> {
     Ok(u32::from_be_bytes(bytes))
 }
 
-/// Name of the mark in the table of small records: segment (u32) and offset (u64), both little-endian.
+/// Name of the mark in the table of small records: segment (u32) and offset (u64), both little-endian, and then the
+/// index's [checksum](super::digest).
 pub(super) const MARK: &[u8] = b"mark";
 
 /// What one transaction changes in the index, besides the accounts and the mark.
@@ -109,10 +114,13 @@ struct IndexChange<'a> {
     lost: &'a [(Hash, Loss)],
     /// A segment that is deleted.
     dropped: Option<u32>,
+    notes: &'a [Note],
+    /// Empty the list of lost blocks.
+    dismisses: bool,
 }
 
 pub(super) struct Writer {
-    shared: Arc<Shared>,
+    pub(super) shared: Arc<Shared>,
     segment: Arc<Segment>,
     /// End of what was appended to the segment.
     end: u64,
@@ -126,13 +134,32 @@ pub(super) struct Writer {
     pause: Backoff,
     /// Why nothing may be written any more.
     failed: Option<Error>,
+    /// The checksum of the index.
+    sum: u64,
+    /// What the index covers while older segments are still being read.
+    held_mark: Option<(u32, u64)>,
 }
 
 impl Writer {
     /// A writer that goes on at `end` of a segment; nothing in it is taken to be flushed yet.
-    pub(super) fn new(shared: Arc<Shared>, segment: Arc<Segment>, end: u64) -> Writer {
+    pub(super) fn new(shared: Arc<Shared>, segment: Arc<Segment>, end: u64, sum: u64) -> Writer {
         let (accounts, pause) = (BTreeMap::new(), Backoff::new(IDLE, MAX_PAUSE));
-        Writer { shared, segment, end, flushed: 0, unindexed: 0, accounts, pause, failed: None }
+        Writer {
+            shared,
+            segment,
+            end,
+            flushed: 0,
+            unindexed: 0,
+            accounts,
+            pause,
+            failed: None,
+            sum,
+            held_mark: None,
+        }
+    }
+
+    pub(super) fn hold_mark(&mut self, mark: Option<(u32, u64)>) {
+        self.held_mark = mark;
     }
 
     /// Works until the queue is closed.
@@ -186,6 +213,9 @@ impl Writer {
             }
         }
         self.commit_quietly();
+        if self.shared.trouble.lock().is_none() {
+            super::rebuild::note_closed(&self.shared.folder);
+        }
     }
 
     /// Flushes and answers all who wait for it.
@@ -207,10 +237,11 @@ impl Writer {
             Op::Missing { hashes, reply } => drop(reply.send(self.record_missing(hashes))),
             Op::Dismiss { generation, reply } => drop(reply.send(self.dismiss(generation))),
             Op::Forget { hash, at, loss } => {
-                if let Err(error) = self.forget(&hash, at, loss) {
+                if let Err(error) = self.forget(&[(hash, at, loss)]) {
                     log::error!("removing a damaged block from the index: {error}");
                 }
             }
+            Op::Recovered { reply } => drop(reply.send(self.note_recovered())),
             Op::Roll { tight, reply } => drop(reply.send(self.roll_if_worth(tight))),
             Op::Move { blocks, reply } => drop(reply.send(self.relocate(blocks))),
             Op::Hollow { segment, blocks, reply } => drop(reply.send(self.hollow(segment, &blocks))),
@@ -435,6 +466,21 @@ impl Writer {
         }
     }
 
+    pub(super) fn commit_if_due(&mut self) -> Result<()> {
+        if self.overlay_len() < INDEX_BLOCKS {
+            return Ok(());
+        }
+        self.commit()
+    }
+
+    pub(super) fn write_notes(&mut self, notes: &[Note]) -> Result<()> {
+        if notes.is_empty() {
+            return Ok(());
+        }
+        self.commit()?;
+        self.write_index(&IndexChange { notes, ..IndexChange::default() })
+    }
+
     /// Writes the overlay, the accounts and the mark, durably.
     pub(super) fn commit(&mut self) -> Result<()> {
         self.flush()?;
@@ -454,37 +500,51 @@ impl Writer {
 
     /// One durable transaction of the index.
     fn write_index(&mut self, change: &IndexChange<'_>) -> Result<()> {
-        let IndexChange { put, remove, lost, dropped } = *change;
+        let IndexChange { put, remove, lost, dropped, notes, dismisses } = *change;
         let mut rows: Vec<(Vec<u8>, Location)> =
             put.iter().map(|(hash, at)| (hash.to_bytes(), *at)).collect();
         // In key order LMDB touches each page once.
         rows.sort_unstable_by(|a, b| a.0.cmp(&b.0));
-        let mut mark = self.segment.number.to_le_bytes().to_vec();
-        mark.extend_from_slice(&self.end.to_le_bytes());
+        let mark = self.held_mark.unwrap_or((self.segment.number, self.end));
         let any_lost = self.shared.losses.count() > 0;
-        let mut repaired = 0;
+        let (mut repaired, mut sum) = (0, 0);
         self.shared.tables.change("writing the block index", |tables, txn| {
+            let mut index = SummedTxn { tables, txn, sum: self.sum };
             repaired = 0;
             for (key, at) in &rows {
-                tables.blocks.put(txn, key, &at.to_bytes())?;
-                if any_lost && tables.meta.delete(txn, &lost::key_of(key))? {
+                index.set(Covered::Blocks, key, Some(&at.to_bytes()))?;
+                if any_lost && index.set(Covered::Meta, &lost::key_of(key), None)? {
                     repaired += 1;
                 }
             }
             for (hash, loss) in lost {
-                tables.meta.put(txn, &lost::key_of(&hash.to_bytes()), &loss.encode())?;
+                index.set(Covered::Meta, &lost::key_of(&hash.to_bytes()), Some(&loss.encode()))?;
+            }
+            if !lost.is_empty() {
+                index.set(Covered::Meta, AFTER_DAMAGE, Some(b""))?;
+            }
+            while let Some(row) =
+                if dismisses { tables.meta.range(index.txn, &lost::KEYS)?.next() } else { None }
+            {
+                let key = row?.0.to_vec();
+                index.set(Covered::Meta, &key, None)?;
             }
             for hash in remove {
-                tables.blocks.delete(txn, &hash.to_bytes())?;
+                index.set(Covered::Blocks, &hash.to_bytes(), None)?;
             }
             for (number, account) in &self.accounts {
-                tables.segments.put(txn, &number.to_be_bytes(), &account.to_bytes())?;
+                index.set(Covered::Segments, &number.to_be_bytes(), Some(&account.to_bytes()))?;
             }
             if let Some(number) = dropped {
-                tables.segments.delete(txn, &number.to_be_bytes())?;
+                index.set(Covered::Segments, &number.to_be_bytes(), None)?;
             }
-            tables.meta.put(txn, MARK, &mark)
+            for (key, value) in notes {
+                index.set(Covered::Meta, key, value.as_deref())?;
+            }
+            sum = index.finish(mark)?;
+            Ok(())
         })?;
+        self.sum = sum;
         self.shared.losses.note(lost.len() as u64, repaired);
         self.accounts.clear();
         self.unindexed = 0;
@@ -516,18 +576,33 @@ impl Writer {
         Ok(gone)
     }
 
-    fn forget(&mut self, hash: &Hash, at: Location, loss: Loss) -> Result<()> {
+    /// Moves blocks from the index to the list of lost ones, those that are still where they were found damaged.
+    pub(super) fn forget(&mut self, blocks: &[(Hash, Location, Loss)]) -> Result<()> {
         self.usable()?;
         self.commit()?;
-        if self.shared.find(hash)? != Some(at) {
+        let (mut remove, mut lost) = (Vec::new(), Vec::new());
+        for (hash, at, loss) in blocks {
+            if self.shared.find(hash)? == Some(*at) {
+                self.debit(hash, *at)?;
+                remove.push(*hash);
+                lost.push((*hash, *loss));
+            }
+        }
+        if lost.is_empty() {
             return Ok(());
         }
-        self.debit(hash, at)?;
-        let change = IndexChange { remove: &[*hash], lost: &[(*hash, loss)], ..IndexChange::default() };
+        let change = IndexChange { remove: &remove, lost: &lost, ..IndexChange::default() };
         self.write_index(&change).inspect_err(|_| self.accounts.clear())?;
-        self.shared.blocks.fetch_sub(1, Ordering::Relaxed);
-        self.shared.losses.note_damage();
+        self.shared.blocks.fetch_sub(lost.len() as u64, Ordering::Relaxed);
+        self.shared.losses.note_damage(lost.len() as u64);
         Ok(())
+    }
+
+    fn note_recovered(&mut self) -> Result<()> {
+        if self.shared.losses.count() > 0 {
+            return Ok(());
+        }
+        self.write_notes(&[(AFTER_DAMAGE.to_vec(), None)])
     }
 
     fn record_missing(&mut self, hashes: Vec<Hash>) -> Result<()> {
@@ -550,9 +625,7 @@ impl Writer {
         // Blocks that have come back count as repaired.
         self.commit()?;
         if self.shared.losses.generation() == generation && self.shared.losses.count() > 0 {
-            self.shared.tables.change("writing the block index", |tables, txn| {
-                tables.meta.delete_range(txn, &lost::KEYS).map(drop)
-            })?;
+            self.write_index(&IndexChange { dismisses: true, ..IndexChange::default() })?;
             self.shared.losses.note_cleared();
         }
         Ok(())
@@ -604,7 +677,7 @@ impl Writer {
     }
 
     /// Deletes a segment: first from the index, durably, then its file.
-    fn drop_segment(&mut self, number: u32) -> Result<()> {
+    pub(super) fn drop_segment(&mut self, number: u32) -> Result<()> {
         self.usable()?;
         self.commit()?;
         let account = *self.account(number)?;
@@ -612,12 +685,16 @@ impl Writer {
         if number == self.segment.number || account.blocks > 0 {
             return Ok(());
         }
-        self.write_index(&IndexChange { dropped: Some(number), ..IndexChange::default() })?;
+        let name = name_of(number);
+        let length = self.shared.folder.size_of(&name);
+        let notes = [notes::length(DELETED, number, length), notes::length(DAMAGED, number, None)];
+        self.write_index(&IndexChange { dropped: Some(number), notes: &notes, ..IndexChange::default() })?;
         self.shared.open.lock().remove(number);
-        let (folder, name) = (&self.shared.folder, name_of(number));
-        let size = folder.size_of(&name).unwrap_or(0).saturating_sub(account.hollow);
-        folder.remove(&name).context(format!("removing {}", folder.shown(&name).display()))?;
-        self.shared.bytes.fetch_sub(size, Ordering::Relaxed);
+        if let Some(length) = length {
+            let folder = &self.shared.folder;
+            folder.remove(&name).context(format!("removing {}", folder.shown(&name).display()))?;
+            self.shared.bytes.fetch_sub(length.saturating_sub(account.hollow), Ordering::Relaxed);
+        }
         Ok(())
     }
 }

@@ -110,6 +110,89 @@ pub(crate) fn link_and_split() -> [Command; 3] {
     ]
 }
 
+/// The same for the operations that mend claims and drop a copy.
+pub(crate) fn checks() -> [Command; 3] {
+    let whole = StoredCid(cid("whole"));
+    let files = vec![
+        Op::Keep(held("whole", &[1, 2]).encode()),
+        file(125, ROOT, "part", "whole"),
+        file(126, ROOT, "rest", "whole"),
+    ];
+    let ops = vec![
+        Op::Check,
+        Op::PinOwn { id: 125, kept_by: Some(whole), record: Some(held("part", &[1, 2]).encode()) },
+        Op::DropCopy {
+            cid: StoredCid(cid("part")),
+            board: peer(1).to_bytes(),
+            verified: vec![peer(2).to_bytes()],
+        },
+    ];
+    [
+        Command::Version(RaiseVersion(version::CLAIM_CHECKS)),
+        Command::Tree(TreeChange { at: 9, ops: files }),
+        Command::Tree(TreeChange { at: 9, ops }),
+    ]
+}
+
+fn checking_world() -> World {
+    let mut world = World::new();
+    world.command(Command::Version(RaiseVersion(version::CLAIM_CHECKS))).expect("accepted");
+    world
+}
+
+#[test]
+fn an_entry_gets_its_own_pin_only_if_it_is_as_the_leader_saw_it() {
+    let mut world = checking_world();
+    world.apply([keep("whole"), keep("gone"), file(20, ROOT, "a", "whole"), file(21, ROOT, "b", "whole")]);
+    world.apply([keep("c"), file(22, ROOT, "c", "c"), added(22), Op::End(22, Ending::Unpin)]);
+    world.apply([Op::Discard(first(21))]);
+    let own = |id, kept_by: Option<&str>, content| Op::PinOwn {
+        id,
+        kept_by: kept_by.map(|keeper| StoredCid(cid(keeper))),
+        record: Some(pin(content).encode()),
+    };
+    world.apply([own(20, None, "a"), own(20, Some("gone"), "a"), own(20, Some("whole"), "b")]);
+    world.apply([own(21, Some("whole"), "b"), own(22, None, "c"), own(23, None, "d")]);
+    assert_eq!(["a", "b", "c", "d"].map(|content| world.has(content)), [false; 4]);
+    world.apply([own(20, Some("whole"), "a"), Op::Purge]);
+    assert_eq!((world.node(20).own_pin(), world.has("a"), world.has("whole")), (Some(cid("a")), true, false));
+}
+
+#[test]
+fn a_copy_is_dropped_only_while_those_who_verified_theirs_hold_the_pin() {
+    let mut world = checking_world();
+    world.apply([Op::Keep(held("a", &[1, 2, 3]).encode()), file(20, ROOT, "a", "a")]);
+    let dropped = |world: &mut World, board, verified: &[u64]| {
+        let verified = verified.iter().map(|n| peer(*n).to_bytes()).collect();
+        world.apply([Op::DropCopy { cid: StoredCid(cid("a")), board: peer(board).to_bytes(), verified }]);
+        record(world, "a").map(|pin| (pin.replication_min, pin.allocations.len()))
+    };
+    for verified in [&[][..], &[1], &[2, 4]] {
+        assert_eq!(dropped(&mut world, 1, verified), Some((3, 3)), "{verified:?}");
+    }
+    assert_eq!(dropped(&mut world, 1, &[2]), Some((2, 2)));
+    world.pin(PinChange::Claim(vec![held("a", &[2, 3])]));
+    assert_eq!(dropped(&mut world, 2, &[3]), Some((2, 2)), "a plain pin needs it");
+}
+
+#[test]
+fn an_entry_is_a_claim_however_it_came_to_a_pin_with_other_claims() {
+    for (mut world, stays) in [(checking_world(), true), (world(), false)] {
+        let request = PinRequest { id: 1, ..PinRequest::own(&pin("a")) };
+        let requested = Box::new(Pin { requests: vec![request], ..held("a", &[1, 2]) });
+        world.pin(PinChange::Claim(vec![held("a", &[1])]));
+        world
+            .command(Command::Request(RequestChange::Add { pin: requested, instead_of: None }))
+            .expect("accepted");
+        world.apply([file(20, ROOT, "a", "a")]);
+        // Past the test's own audit, which the rules of earlier versions fail.
+        let at = Applied { index: world.machine.applied().index + 1, term: 1 };
+        let unpin = Command::Pin(PinChange::Remove(cid("a"))).encode();
+        world.machine.apply_entry(at, &unpin).expect("the peer goes on").0.expect("accepted");
+        assert_eq!(world.has("a"), stays);
+    }
+}
+
 #[test]
 fn a_review_that_has_not_seen_a_file_lowers_and_releases_nothing() {
     let mut world = world();

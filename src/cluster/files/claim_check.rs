@@ -1,0 +1,131 @@
+//! The leader verifies that every entry has a pin which covers its content, and gives those that lack one a pin of their own.
+//! What no board has any more is then reported as lost, like the content of any other pin.
+//!
+//! Every scrub asks for a check, and so does the upgrade to the first cluster version that has it. It reads each entry once
+//! or twice, and the folder blocks of added folders that have changed, but no file.
+
+use super::Files;
+use cid::Cid;
+use futures::TryStreamExt as _;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::input::raw;
+use pinfold_base::runtime;
+use pinfold_ipfs::unixfs;
+use pinfold_state::tree::{
+    Batch, Factors, Id, Lookup as _, Node, Note, Op, StoredCid, Trail, LINKED, REMOVED, ROOT,
+};
+use pinfold_state::{Pin, PinMode};
+use std::collections::BTreeSet;
+
+impl Files {
+    /// Checks all entries, if that has been asked for.
+    pub(super) async fn check_claims(&self) -> Result<()> {
+        let Some(asked) = self.tree.note(Note::Check)? else { return Ok(()) };
+        let mut batch = Batch::default();
+        let mut folder_pins = BTreeSet::new();
+        for area in [ROOT, REMOVED, LINKED] {
+            let files = self.clone();
+            let nodes = self.tree.walk(area).only(|node| !node.terms.claim.is_unpinned());
+            let mut nodes = runtime::unblocked(
+                nodes.map(move |found| found.and_then(|(_, node)| Ok((files.kept_by(&node)?, node)))),
+            );
+            while let Some((kept_by, node)) = nodes.try_next().await? {
+                match kept_by {
+                    Some(pin) if node.cid() != Some(pin) => drop(folder_pins.insert(pin)),
+                    None if node.keeper.is_some() || needs_pin(&node) => {
+                        self.mend(&mut batch, node.id, None).await?
+                    }
+                    _ => {}
+                }
+            }
+        }
+        self.commit(batch.take()).await?;
+        for pin in folder_pins {
+            Box::pin(self.check_folder_pin(pin)).await?;
+        }
+        self.commit(vec![Op::Note { note: Note::Check, from: Some(asked), to: None }]).await
+    }
+
+    /// The pin that keeps an entry, if that exists and keeps more than its root block.
+    pub(super) fn kept_by(&self, node: &Node) -> Result<Option<Cid>> {
+        Ok(self.keeper_of(node)?.filter(|pin| pin.mode == PinMode::Recursive).map(|pin| pin.cid))
+    }
+
+    /// Mends the entries that rely on the pin of a folder which does not contain them.
+    async fn check_folder_pin(&self, pin: Cid) -> Result<()> {
+        let mut last = Vec::new();
+        // What is in a folder shows only after that folder has been mended.
+        loop {
+            let needed = self.needed(pin).await?;
+            let absent = match unixfs::absent(&*self.blocks()?, pin, needed).await {
+                Ok(absent) if absent.is_empty() => return Ok(()),
+                Ok(absent) => absent,
+                // It shows as lost or at risk, and the next check tries again.
+                Err(error) => {
+                    log::warn!(target: "cluster", "cannot check the files of the folder {pin}: {error}");
+                    return Ok(());
+                }
+            };
+            let files = self.clone();
+            let ids = runtime::unblock(move || {
+                let mut ids = Vec::new();
+                let note = |trail: Trail| {
+                    let is_absent = trail.node.cid().is_some_and(|cid| absent.contains(&cid));
+                    if is_absent && trail.is_promised() && files.kept_by(&trail.node)? == Some(pin) {
+                        ids.push(trail.node.id);
+                    }
+                    Ok(false)
+                };
+                files.tree.any_user(&pin, note).map(|_| ids)
+            });
+            let ids = ids.await?;
+            if ids.is_empty() || ids == last {
+                return Ok(());
+            }
+            let mut batch = Batch::default();
+            for id in &ids {
+                self.mend(&mut batch, *id, Some(pin)).await?;
+            }
+            self.commit(batch.take()).await?;
+            last = ids;
+        }
+    }
+
+    async fn mend(&self, batch: &mut Batch, id: Id, kept_by: Option<Cid>) -> Result<()> {
+        let Some(trail) = self.tree.trail(id)?.filter(Trail::is_promised) else { return Ok(()) };
+        let record = match self.own_pin(&trail)? {
+            Some(pin) => {
+                // With too few boards at hand, all are named; the leader trims them later.
+                let on_all = || Pin { allocations: self.service.local.holder_ids(), ..pin.clone() };
+                Some(
+                    Box::pin(self.placed_with_content(pin.clone()))
+                        .await
+                        .unwrap_or_else(|_| on_all())
+                        .encode(),
+                )
+            }
+            None if trail.node.is_folder() => None,
+            None => return Ok(()),
+        };
+        log::warn!(target: "cluster", "no pin covers the entry {id:016x}: giving it one");
+        self.push(batch, vec![Op::PinOwn { id, kept_by: kept_by.map(StoredCid), record }]).await
+    }
+
+    /// A pin of nothing but a file, without holders.
+    pub(super) fn own_pin(&self, file: &Trail) -> Result<Option<Pin>> {
+        let Some(cid) = file.node.cid().filter(|_| !file.node.is_folder() && needs_pin(&file.node)) else {
+            return Ok(None);
+        };
+        let Factors(replication_min, replication_max) = self.copies(file);
+        // The pins of private files have no names.
+        let name =
+            if self.tree.access(file)?.is_some() { String::new() } else { raw::shown(&file.node.name) };
+        Ok(Some(Pin { name, replication_min, replication_max, ..Pin::new(cid, Timestamp::now()) }))
+    }
+}
+
+/// Whether an entry has content that is not in its CID, as it is in one that is too long to be pinned.
+pub(super) fn needs_pin(node: &Node) -> bool {
+    node.cid().is_some_and(|cid| Pin::new(cid, Timestamp::ZERO).check().is_ok())
+}

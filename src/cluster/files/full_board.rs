@@ -1,0 +1,241 @@
+//! Making room on a board that is nearly full. It gives up its own copies of the oldest removed files, once other boards have
+//! verified theirs. Only what no other board holds is deleted early.
+
+use super::ages::Ages;
+use super::retention::Now;
+use super::{FileService, Files};
+use crate::StoreOf;
+use cid::Cid;
+use futures::{stream, StreamExt as _, TryStreamExt as _};
+use libp2p::PeerId;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_state::tree::{
+    unsettled, Batch, Factors, Lookup as _, Node, Note, Op, StoredCid, DISCARDED, REMOVED,
+};
+use pinfold_state::Pin;
+use std::collections::{BTreeSet, HashMap};
+
+/// When a store is fuller than the first percentage, removed files go until it is at the second.
+const LOW: [u64; 2] = [95, 90];
+/// It must be that full at so many looks in a row: another program may need the space only for a moment.
+const LOOKS: u32 = 10;
+/// How long people are told about that, seconds.
+const TOLD: i64 = 24 * 3_600;
+
+/// For how many looks each board has been nearly full.
+pub(super) type Pressure = HashMap<PeerId, u32>;
+
+/// How a full board gets rid of a removed file.
+#[derive(Clone, Copy, PartialEq)]
+enum Remedy {
+    /// Other boards keep its pin.
+    DropCopy,
+    /// The same for a file whose folder's pin is still needed, so it first gets a pin of its own.
+    DropPart,
+    Delete,
+    /// The board does not have it, or something else needs it.
+    Nothing,
+}
+
+/// Operations that free space, and the pins of which the board is to give up its copy after them.
+#[derive(Default)]
+struct Plan {
+    ops: Vec<Op>,
+    copies: BTreeSet<Cid>,
+}
+
+impl FileService {
+    /// Whether removed files were recently deleted early to make room.
+    pub(crate) fn was_squeezed(&self) -> Result<bool> {
+        let at =
+            self.local.tree().note(Note::Squeezed)?.and_then(|at| at.try_into().ok()).map(i64::from_be_bytes);
+        Ok(at.is_some_and(|at| Timestamp::now().secs.saturating_sub(at) < TOLD))
+    }
+}
+
+impl Files {
+    /// Frees space on a board that has been nearly full for a while.
+    pub(super) async fn make_room(&self, ages: &Ages, pressure: &mut Pressure) -> Result<()> {
+        if self.tree.is_empty(REMOVED)? {
+            pressure.clear();
+            return Ok(());
+        }
+        let marks = self.marks(ages).await?;
+        let low = self.low_stores().await;
+        pressure.retain(|board, _| low.contains_key(board));
+        for board in low.keys() {
+            *pressure.entry(*board).or_default() += 1;
+        }
+        // What was given up the last time may not have been released yet.
+        let is_releasing = !self.tree.is_empty(DISCARDED)?
+            || self.tree.note(Note::Review)?.is_some()
+            || !unsettled(&self.tree)?.is_empty();
+        let board = pressure.iter().find(|(_, looks)| **looks >= LOOKS).map(|(board, _)| *board);
+        let Some(board) = board.filter(|_| !is_releasing) else { return Ok(()) };
+        // The blocks of an upload are garbage if it fails.
+        if self.service.is_receiving(board).await {
+            return Ok(());
+        }
+        pressure.remove(&board);
+        // Garbage may be all that is in the way.
+        self.service.pins.gc_stream().count().await;
+        let Some(excess) = self.low_stores().await.remove(&board) else { return Ok(()) };
+        if self.service.is_receiving(board).await {
+            return Ok(());
+        }
+        let now = Now { marks, wall: self.service.local.confirmed_time().await? };
+        let plan = self.plan_room(board, excess, &now, &[Remedy::DropCopy, Remedy::DropPart]).await?;
+        if plan.copies.is_empty() {
+            return self.delete_early(board, excess, &now).await;
+        }
+        // Until then the board refuses writes.
+        if self.service.local.checks_claims() {
+            self.commit_all(plan.ops).await?;
+            Box::pin(self.drop_copies(board, Vec::from_iter(plan.copies))).await?;
+        }
+        Ok(())
+    }
+
+    async fn drop_copies(&self, board: PeerId, pins: Vec<Cid>) -> Result<()> {
+        let agreed = self.service.placement.verify_other_copies(board, &pins).await?;
+        if agreed.len() < pins.len() {
+            let (name, left) = (self.service.local.describe(&board), pins.len() - agreed.len());
+            log::warn!(target: "cluster", "{name} is nearly full, but keeps {left} removed pins: no other board has verified them");
+        }
+        let dropping = |(cid, verified): (Cid, Vec<PeerId>)| Op::DropCopy {
+            cid: StoredCid(cid),
+            board: board.to_bytes(),
+            verified: verified.iter().map(|peer| peer.to_bytes()).collect(),
+        };
+        self.commit_all(agreed.into_iter().map(dropping).collect()).await
+    }
+
+    async fn delete_early(&self, board: PeerId, excess: u64, now: &Now) -> Result<()> {
+        let mut ops = self.plan_room(board, excess, now, &[Remedy::Delete]).await?.ops;
+        if ops.is_empty() {
+            return Ok(());
+        }
+        log::warn!(target: "cluster", "a board is nearly full: deleting the oldest removed files early ({})", ops.len());
+        let to = Some(Timestamp::now().secs.to_be_bytes().to_vec());
+        ops.push(Op::Note { note: Note::Squeezed, from: self.tree.note(Note::Squeezed)?, to });
+        self.commit_all(ops).await
+    }
+
+    async fn commit_all(&self, ops: Vec<Op>) -> Result<()> {
+        let mut batch = Batch::default();
+        for op in ops {
+            self.push(&mut batch, vec![op]).await?;
+        }
+        self.commit(batch.take()).await
+    }
+
+    /// The boards that are nearly full, with the bytes that each has too many.
+    async fn low_stores(&self) -> HashMap<PeerId, u64> {
+        let is_low = |store: &StoreOf| store.limit > 0 && store.used >= store.limit / 100 * LOW[0];
+        let stores = self.service.placement.stores().await.into_iter().filter(is_low);
+        stores
+            .filter_map(|store| Some((store.peer.parse().ok()?, store.used - store.limit / 100 * LOW[1])))
+            .collect()
+    }
+
+    /// Frees `excess` bytes on a board by these remedies, from the oldest removed files on.
+    async fn plan_room(
+        &self,
+        board: PeerId,
+        mut excess: u64,
+        now: &Now,
+        remedies: &[Remedy],
+    ) -> Result<Plan> {
+        let mut plan = Plan::default();
+        let mut judged = HashMap::<Cid, Remedy>::new();
+        let mut removed = self.removed();
+        while let Some((origin, top)) = removed.try_next().await?.filter(|_| excess > 0) {
+            if !now.may_squeeze(&top) || !self.is_dispensable(&origin, &top).await? {
+                continue;
+            }
+            let mut files = stream::iter([Ok(top.clone())]).chain(self.walk(&top).map_ok(|(_, node)| node));
+            while let Some(file) = files.try_next().await?.filter(|_| excess > 0) {
+                let Some(pin) = self.keeper_of(&file)?.filter(|_| !file.is_folder() && file.size > 0) else {
+                    continue;
+                };
+                let remedy = match judged.get(&pin.cid) {
+                    Some(remedy) => *remedy,
+                    None => self.remedy(&pin, board, now).await?,
+                };
+                judged.insert(pin.cid, remedy);
+                if !remedies.contains(&remedy) || !self.frees_space(&file, &pin, board, now).await? {
+                    continue;
+                }
+                excess = excess.saturating_sub(file.size);
+                match remedy {
+                    Remedy::DropCopy => drop(plan.copies.insert(pin.cid)),
+                    Remedy::DropPart => self.plan_own_pin(&mut plan, &file, &pin)?,
+                    Remedy::Delete => plan.ops.push(Op::Discard(file.seen())),
+                    Remedy::Nothing => {}
+                }
+            }
+        }
+        Ok(plan)
+    }
+
+    /// The new pin begins on the holders of the folder's, which the leader then prunes.
+    fn plan_own_pin(&self, plan: &mut Plan, file: &Node, folder: &Pin) -> Result<()> {
+        let Some(mut own) = self.tree.trail(file.id)?.map(|file| self.own_pin(&file)).transpose()?.flatten()
+        else {
+            return Ok(());
+        };
+        Factors(own.replication_min, own.replication_max) = folder.factors();
+        own.allocations.clone_from(&folder.allocations);
+        plan.copies.insert(own.cid);
+        plan.ops.push(Op::PinOwn {
+            id: file.id,
+            kept_by: Some(StoredCid(folder.cid)),
+            record: Some(own.encode()),
+        });
+        Ok(())
+    }
+
+    /// False for a file of an added folder whose bytes the board also keeps for something that must stay.
+    async fn frees_space(&self, file: &Node, pin: &Pin, board: PeerId, now: &Now) -> Result<bool> {
+        let own =
+            file.cid().filter(|cid| *cid != pin.cid).map(|cid| self.service.local.find(&cid)).transpose()?;
+        match own.flatten() {
+            Some(own) => Ok(own.is_only_filed() && !self.need_of(own.cid, now).await?.0
+                || !own.is_allocated_to(&board) && self.holders_of(pin) == 1),
+            None => Ok(true),
+        }
+    }
+
+    async fn remedy(&self, pin: &Pin, board: PeerId, now: &Now) -> Result<Remedy> {
+        if !pin.is_allocated_to(&board) || !pin.is_only_filed() {
+            return Ok(Remedy::Nothing);
+        }
+        Ok(match (self.need_of(pin.cid, now).await?, self.holders_of(pin) > 1) {
+            ((_, true), _) => Remedy::Nothing,
+            ((true, _), true) => Remedy::DropPart,
+            ((false, _), true) => Remedy::DropCopy,
+            (_, false) => Remedy::Delete,
+        })
+    }
+
+    /// Whether entries that a full board must leave alone need some of a pin's content, and whether one needs all of it.
+    async fn need_of(&self, pin: Cid, now: &Now) -> Result<(bool, bool)> {
+        let (tree, now) = (self.tree.clone(), now.clone());
+        runtime::unblock(move || {
+            let mut needs_some = false;
+            let needs_all = tree.any_user(&pin, |trail| {
+                let stays = trail.area() != REMOVED || !trail.top().is_some_and(|top| now.may_squeeze(top));
+                needs_some |= stays;
+                Ok(stays && (trail.node.cid() == Some(pin) || trail.node.preview == Some(StoredCid(pin))))
+            })?;
+            Ok((needs_some, needs_all))
+        })
+        .await
+    }
+
+    fn holders_of(&self, pin: &Pin) -> usize {
+        self.service.local.holder_ids().iter().filter(|peer| pin.is_allocated_to(peer)).count()
+    }
+}

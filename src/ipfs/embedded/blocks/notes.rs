@@ -1,0 +1,78 @@
+//! What the store remembers about damage, in the table of small records. Releases before 0.14 ignore these rows.
+
+use super::env::lmdb;
+use super::writer::{segment_of, Op};
+use super::{BlockStore, Shared};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use std::collections::BTreeMap;
+
+/// By segment: the [`shape`] of a damaged block file when it was last read through. It is read again when that changes.
+pub(super) const DAMAGED: &[u8] = b"damaged/";
+/// By segment: the length of a block file that was deleted, in case a power cut undoes that.
+pub(super) const DELETED: &[u8] = b"deleted/";
+/// In place of a length: it is yet to be read through.
+pub(super) const UNREAD: u64 = u64::MAX;
+/// Set by any damage, until a collection has found all wanted content whole.
+pub(super) const AFTER_DAMAGE: &[u8] = b"after-damage";
+/// The time and a description of the last damage to a whole file.
+const INCIDENT: &[u8] = b"incident";
+/// How long people are told of that, seconds.
+const TOLD: u64 = 24 * 3_600;
+
+/// A row to write, or to delete.
+pub(super) type Note = (Vec<u8>, Option<Vec<u8>>);
+
+pub(super) fn length(kind: &[u8], segment: u32, length: Option<u64>) -> Note {
+    ([kind, &segment.to_be_bytes()].concat(), length.map(|length| length.to_le_bytes().to_vec()))
+}
+
+/// A file's length, with the top bit set if it has no header: a good copy that replaces it differs in one of the two.
+pub(super) fn shape(length: u64, has_header: bool) -> u64 {
+    length | u64::from(!has_header) << 63
+}
+
+pub(super) fn incident(what: &str) -> [Note; 2] {
+    let row = [&Timestamp::now().secs.to_le_bytes(), what.as_bytes()].concat();
+    [(INCIDENT.to_vec(), Some(row)), (AFTER_DAMAGE.to_vec(), Some(Vec::new()))]
+}
+
+impl Shared {
+    fn note(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
+        let txn = self.tables.read()?;
+        Ok(self.tables.meta.get(&txn, key).map_err(lmdb("reading the block index"))?.map(<[u8]>::to_vec))
+    }
+
+    pub(super) fn lengths(&self, kind: &[u8]) -> Result<BTreeMap<u32, u64>> {
+        let error = lmdb("reading the block index");
+        let txn = self.tables.read()?;
+        let rows = self.tables.meta.prefix_iter(&txn, kind).map_err(&error)?;
+        rows.map(|row| {
+            let (key, value) = row.map_err(&error)?;
+            let length =
+                value.try_into().map_err(|_| Error::corrupt("a damaged record in the block index"))?;
+            Ok((segment_of(&key[kind.len()..])?, u64::from_le_bytes(length)))
+        })
+        .collect()
+    }
+}
+
+impl BlockStore {
+    /// The damage that the store has found in a block file or its index within the last day.
+    pub fn incident(&self) -> Result<Option<String>> {
+        let row = self.shared.note(INCIDENT)?.unwrap_or_default();
+        let is_recent = |at: &[u8; 8]| Timestamp::now().secs.abs_diff(i64::from_le_bytes(*at)) < TOLD;
+        let recent = row.split_first_chunk().filter(|(at, _)| is_recent(at));
+        Ok(recent.map(|(_, what)| String::from_utf8_lossy(what).into_owned()))
+    }
+
+    /// Whether content that is here only in part may be what damage has left of it.
+    pub(crate) fn is_after_damage(&self) -> Result<bool> {
+        Ok(self.shared.note(AFTER_DAMAGE)?.is_some())
+    }
+
+    /// Ends that, unless blocks are lost.
+    pub(crate) async fn note_recovered(&self) -> Result<()> {
+        self.ask(|reply| Op::Recovered { reply }).await
+    }
+}

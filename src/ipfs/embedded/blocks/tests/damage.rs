@@ -1,0 +1,160 @@
+//! Damage to whole files costs only the blocks that fail their hash.
+
+use super::*;
+
+/// Blocks in three files.
+fn blocks() -> Vec<(Cid, Bytes)> {
+    (0..70).map(|n| block(n, 2_000)).collect()
+}
+
+/// A closed store with these blocks, and the file that each is in.
+fn closed_store() -> (tempfile::TempDir, Vec<u32>) {
+    let folder = memory_folder();
+    let store = BlockStore::open(config(folder.path())).unwrap();
+    put(&store, &blocks()).unwrap();
+    let files =
+        blocks().iter().map(|(cid, _)| store.shared.find(cid.hash()).unwrap().unwrap().segment).collect();
+    (folder, files)
+}
+
+/// The numbers of the blocks that cannot be read.
+fn unreadable(store: &BlockStore) -> Vec<usize> {
+    let is_lost = |(cid, data): &(Cid, Bytes)| store.get(cid).ok().flatten().as_ref() != Some(data);
+    blocks().iter().enumerate().filter(|(_, block)| is_lost(block)).map(|(n, _)| n).collect()
+}
+
+fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>)) {
+    let mut bytes = std::fs::read(path).unwrap();
+    change(&mut bytes);
+    std::fs::write(path, bytes).unwrap();
+}
+
+#[test]
+fn a_damaged_block_file_costs_only_the_blocks_that_are_gone_and_is_read_when_it_is_back() {
+    type Damage = (&'static str, fn(&Path), fn(&[usize]) -> &[usize]);
+    let kinds: [Damage; 8] = [
+        ("short", |path| edit(path, |bytes| bytes.truncate(bytes.len() - 100)), |all| &all[all.len() - 1..]),
+        ("magic", |path| edit(path, |bytes| bytes[0] ^= 1), |_| &[]),
+        ("mark", |path| edit(path, |bytes| bytes[9] ^= 1), |_| &[]),
+        ("first sector", |path| edit(path, |bytes| bytes[..512].fill(0)), |all| &all[..1]),
+        ("missing", |path| std::fs::remove_file(path).unwrap(), |all| all),
+        ("empty", |path| edit(path, Vec::clear), |all| all),
+        ("foreign", |path| std::fs::write(path, "something else entirely").unwrap(), |all| all),
+        ("garbage", |path| edit(path, |bytes| bytes.fill(7)), |all| all),
+    ];
+    for (kind, damage, cost) in kinds {
+        for (number, has_index) in [(2, true), (3, true), (2, false)] {
+            let case = format!("{kind}, file {number}, index: {has_index}");
+            let (folder, files) = closed_store();
+            let path = folder.path().join(segment::name_of(number));
+            let good = std::fs::read(&path).unwrap();
+            damage(&path);
+            if !has_index {
+                std::fs::remove_file(folder.path().join("data.mdb")).unwrap();
+            }
+            let within: Vec<usize> = (0..files.len()).filter(|n| files[*n] == number).collect();
+            let store = BlockStore::open(config(folder.path())).unwrap();
+            if has_index {
+                assert_eq!(store.losses().count(), cost(&within).len() as u64, "{case}");
+            }
+            assert!(store.incident().unwrap().is_some(), "{case}");
+            put(&store, &[block(100, 50)]).unwrap();
+            block_on(store.compact()).unwrap();
+            assert_eq!(unreadable(&store), cost(&within), "{case}");
+            drop(store);
+            assert_eq!(
+                unreadable(&BlockStore::open(config(folder.path())).unwrap()),
+                cost(&within),
+                "{case}"
+            );
+
+            std::fs::write(&path, good).unwrap();
+            let store = BlockStore::open(config(folder.path())).unwrap();
+            // What the node does with the list.
+            for hash in store.lost(100).unwrap() {
+                put(&store, &[(Cid::new_v1(RAW, hash), store.read_again(&hash).expect(&case))]).unwrap();
+            }
+            block_on(store.commit()).unwrap();
+            store.verify_index().unwrap();
+            assert_eq!((unreadable(&store), store.losses().count()), (Vec::new(), 0), "{case}");
+            assert_eq!((store.usage().blocks, store.size(&block(100, 50).0)), (71, Ok(Some(50))), "{case}");
+        }
+    }
+}
+
+#[test]
+fn a_block_file_that_is_deleted_under_an_open_store_costs_only_its_blocks() {
+    let (folder, files) = closed_store();
+    let store = BlockStore::open(config(folder.path())).unwrap();
+    std::fs::remove_file(folder.path().join(segment::name_of(1))).unwrap();
+    let gone = files.iter().filter(|number| **number == 1).count();
+    assert_eq!(unreadable(&store), Vec::from_iter(0..gone));
+    block_on(store.compact()).unwrap();
+    assert_eq!(store.losses().count(), gone as u64);
+}
+
+#[test]
+fn a_changed_row_of_the_index_is_noticed_and_costs_no_block() {
+    let key = blocks()[5].0.hash().to_bytes();
+    // The end of a key keeps its place in the order; behind it is the location.
+    for offset in [key.len() - 1, key.len() + 5] {
+        let (folder, _) = closed_store();
+        let path = folder.path().join("data.mdb");
+        let store = BlockStore::open(config(folder.path())).unwrap();
+        let bytes = std::fs::read(&path).unwrap();
+        let file = File::options().write(true).open(&path).unwrap();
+        for at in (0..bytes.len()).filter(|at| bytes[*at..].starts_with(&key)).map(|at| at + offset) {
+            file.write_all_at(&[bytes[at] ^ 1], at as u64).unwrap();
+        }
+        assert_eq!(store.verify_index().unwrap_err().kind(), Kind::Corrupt);
+        assert!(store.trouble().is_some(), "its owner opens it again");
+        drop(store);
+        let store = BlockStore::open(config(folder.path())).unwrap();
+        assert_eq!(unreadable(&store), [0; 0]);
+        assert!(store.incident().unwrap().is_some_and(|what| what.contains("index was damaged")));
+    }
+}
+
+#[test]
+fn an_index_that_an_earlier_release_wrote_last_is_not_taken_for_damaged() {
+    let (folder, _) = closed_store();
+    let store = BlockStore::open(config(folder.path())).unwrap();
+    let write = |tables: &Tables, txn: &mut heed::RwTxn<'_>| {
+        let mark = tables.meta.get(txn, writer::MARK)?.unwrap()[..12].to_vec();
+        tables.meta.put(txn, writer::MARK, &mark)
+    };
+    store.tables().change("writing", write).unwrap();
+    drop(store);
+    let store = BlockStore::open(config(folder.path())).unwrap();
+    assert_eq!((store.incident(), store.verify_index()), (Ok(None), Ok(())));
+}
+
+#[test]
+fn a_damaged_record_head_does_not_get_its_block_emptied_or_keep_its_file() {
+    let folder = memory_folder();
+    let store = BlockStore::open(config(folder.path())).unwrap();
+    let blocks: Vec<_> = (0..8).map(|n| block(n, 15_000)).collect();
+    put(&store, &blocks).unwrap();
+    block_on(store.remove(blocks[1..4].iter().map(|(cid, _)| *cid.hash()).collect())).unwrap();
+    let path = folder.path().join(segment::name_of(1));
+    // The hash in the first record's head.
+    let byte = std::fs::read(&path).unwrap()[40];
+    File::options().write(true).open(&path).unwrap().write_all_at(&[byte ^ 1], 40).unwrap();
+    block_on(store.hollow(1)).unwrap();
+    block_on(store.compact()).unwrap();
+    assert!(store.get(&blocks[0].0).unwrap() == Some(blocks[0].1.clone()) && !path.exists());
+}
+
+#[test]
+fn a_newer_format_is_refused_and_left_alone() {
+    let (folder, _) = closed_store();
+    let path = last_segment(folder.path());
+    edit(&path, |bytes| bytes[7] = b'2');
+    assert_eq!(BlockStore::open(config(folder.path())).err().unwrap().kind(), Kind::Version);
+    edit(&path, |bytes| bytes[7] = b'1');
+    let store = BlockStore::open(config(folder.path())).unwrap();
+    assert_eq!((unreadable(&store), store.incident()), (Vec::new(), Ok(None)));
+    store.tables().change("writing", |tables, txn| tables.meta.put(txn, recover::VERSION, &[2])).unwrap();
+    drop(store);
+    assert_eq!(BlockStore::open(config(folder.path())).err().unwrap().kind(), Kind::Version);
+}

@@ -1,0 +1,79 @@
+//! Changing what keeps an entry, on the leader's word: giving it a pin of its own, and taking one board's copy away. Each
+//! checks again what the leader saw, and does nothing if that has changed.
+
+use super::apply::Editor;
+use super::{Claim, Factors, Id, Lookup, Node, StoredCid, Trail, LINKED, REMOVED, ROOT};
+use crate::claims::Claims;
+use crate::draft::Step;
+use crate::{Pin, PinMode};
+use cid::Cid;
+use libp2p::PeerId;
+
+impl Trail {
+    /// Whether its content must be kept: it is in the tree, in a link, or in Removed without having been unpinned.
+    pub fn is_promised(&self) -> bool {
+        [ROOT, REMOVED, LINKED].contains(&self.area())
+            && !self.nodes().any(|node| node.terms.claim.is_unpinned())
+    }
+}
+
+impl Editor<'_> {
+    /// The pin that keeps an entry, if that exists and keeps more than its root block.
+    fn kept_by(&mut self, node: &Node) -> Step<Option<StoredCid>> {
+        let Some(keeper) = node.keeper else { return Ok(None) };
+        let pin = self.draft.bundle(&keeper.0)?.pin;
+        Ok(self.draft.pin(&pin.0)?.filter(|record| record.mode == PinMode::Recursive).map(|_| pin))
+    }
+
+    pub(super) fn pin_own(&mut self, id: Id, kept_by: Option<StoredCid>, pin: Option<Pin>) -> Step<()> {
+        let Some(mut trail) = self.draft.trail(id)?.filter(Trail::is_promised) else { return Ok(()) };
+        let fits = match &pin {
+            Some(pin) => !trail.node.is_folder() && trail.node.cid() == Some(pin.cid),
+            None => trail.node.is_folder() && !trail.above.is_empty(),
+        };
+        if !fits || self.kept_by(&trail.node)? != kept_by {
+            return Ok(());
+        }
+        let keeper = pin.as_ref().map(|pin| StoredCid(pin.cid));
+        if let Some(pin) = pin {
+            self.keep(pin)?;
+        }
+        self.unmark_added(&mut trail.node)?;
+        if keeper.is_some() && keeper == trail.node.keeper {
+            return Ok(());
+        }
+        // The folders that it was added with no longer have all their content in that pin.
+        self.demote_above(&mut trail)?;
+        for folder in trail.above.iter_mut().filter(|folder| folder.content.is_some()) {
+            folder.entry.content = None;
+            self.write(folder)?;
+        }
+        self.demote(&mut trail)?;
+        let mut new = trail.node.clone();
+        new.entry.keeper = keeper;
+        new.entry.content = new.content.filter(|_| keeper.is_some());
+        new.entry.terms.claim = Claim::Ordinary;
+        self.loosen(&trail.node, true);
+        self.ask_for_review()?;
+        Ok(self.rewrite(&trail.node, &new)?)
+    }
+
+    pub(super) fn drop_copy(&mut self, cid: &Cid, board: PeerId, verified: &[PeerId]) -> Step<()> {
+        let Some(mut claims) = Claims::load(self.draft, cid)? else { return Ok(()) };
+        let pin = &mut claims.record;
+        let mut holders = if pin.is_everywhere() { self.draft.holders()? } else { pin.allocations.clone() };
+        let is_held = holders.contains(&board);
+        holders.retain(|holder| *holder != board);
+        let is_safe = !verified.is_empty() && verified.iter().all(|peer| holders.contains(peer));
+        let Some(files) = claims.shares.files.as_mut().filter(|_| pin.is_only_filed() && is_held && is_safe)
+        else {
+            return Ok(());
+        };
+        let copies = i32::try_from(holders.len()).unwrap_or(i32::MAX);
+        files.copies = Factors(copies, copies);
+        (pin.replication_min, pin.replication_max, pin.allocations) = (copies, copies, holders);
+        self.events.push(claims.store(self.draft)?);
+        // A file may have been restored meanwhile.
+        Ok(self.ask_for_review()?)
+    }
+}
