@@ -91,6 +91,7 @@ mod files {
     mod page;
     mod private;
     mod reverse_proxy;
+    mod sequences;
     mod upgrade;
 }
 

@@ -1,0 +1,93 @@
+//! A search for sequences of ordinary commands that lose a file. Real peers run random steps from a seed, and after each
+//! collection everything that was promised must be readable, and the reports must say so.
+//!
+//! A failure prints the shortest sequence that still fails. `PINFOLD_SEQUENCES=N` tries N seeds, from `PINFOLD_SEED` on.
+
+mod driver;
+mod promises;
+mod steps;
+
+use crate::support::dice::Dice;
+use driver::Driver;
+use steps::Step;
+
+const STEPS: usize = 20;
+/// Most runs that are spent on shortening a failure.
+const SHRINK_RUNS: usize = 80;
+
+/// A broken promise.
+struct Failure {
+    what: String,
+    /// The steps up to it, and the commands that they became.
+    steps: Vec<Step>,
+    commands: Vec<String>,
+}
+
+fn number(variable: &str, default: u64) -> u64 {
+    std::env::var(variable).map_or(default, |text| text.parse().expect("a number"))
+}
+
+/// Runs steps on a new cluster, and then ends all claims. Returns how many commands succeeded.
+fn run(peers: usize, steps: &[Step]) -> Result<usize, Failure> {
+    let Some(mut driver) = Driver::start(peers) else { return Ok(steps.len()) };
+    let failure = |driver: &Driver, done: usize, what| Failure {
+        what,
+        steps: steps[..done].to_vec(),
+        commands: driver.commands.clone(),
+    };
+    for (n, step) in steps.iter().enumerate() {
+        driver.take(*step).map_err(|what| failure(&driver, n + 1, what))?;
+    }
+    let succeeded = driver.succeeded;
+    driver.wind_down().map_err(|what| failure(&driver, steps.len(), what))?;
+    Ok(succeeded)
+}
+
+/// Leaves out ever smaller stretches of steps, as long as the rest still fails.
+fn shrink(peers: usize, mut failure: Failure) -> Failure {
+    let mut runs = 0;
+    let mut stretch = failure.steps.len().div_ceil(2);
+    while stretch > 0 {
+        let mut start = 0;
+        while start < failure.steps.len() && runs < SHRINK_RUNS {
+            let mut fewer = failure.steps.clone();
+            fewer.drain(start..fewer.len().min(start + stretch));
+            runs += 1;
+            match run(peers, &fewer) {
+                Err(shorter) => failure = shorter,
+                Ok(_) => start += stretch,
+            }
+        }
+        stretch /= 2;
+    }
+    failure
+}
+
+fn search(peers: usize, seeds: u64) {
+    let first = number("PINFOLD_SEED", 1);
+    let seeds = number("PINFOLD_SEQUENCES", seeds);
+    let mut succeeded = 0;
+    for seed in first..first + seeds {
+        match run(peers, &steps::draw(&mut Dice::of(seed), STEPS)) {
+            Ok(count) => succeeded += count,
+            Err(failure) => {
+                eprintln!("seed {seed}: {}\nshortening:\n  {}", failure.what, failure.commands.join("\n  "));
+                let Failure { what, commands, .. } = shrink(peers, failure);
+                panic!("{what}\nafter:\n  {}\nagain with PINFOLD_SEED={seed}", commands.join("\n  "));
+            }
+        }
+        eprintln!("seed {seed} passed");
+    }
+    assert!(succeeded as u64 > seeds * STEPS as u64 / 4, "only {succeeded} commands succeeded");
+}
+
+#[test]
+fn no_sequence_of_commands_loses_a_file() {
+    search(1, 3);
+}
+
+#[test]
+#[ignore = "slow: three peers, in real time"]
+fn no_sequence_of_commands_loses_the_only_copy_among_three_boards() {
+    search(3, 2);
+}
