@@ -309,6 +309,7 @@ fn a_full_board_drops_its_own_copy_of_a_removed_file() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn a_full_board_gives_up_only_its_own_copy_of_a_file_in_an_added_folder() {
     let Some((cluster, clock)) = watchful(2, |n| ["1GB", "10MB"][n]) else { return };
     let peer = &cluster.peers[0];

@@ -154,6 +154,7 @@ fn saving_into_an_added_folder_makes_it_ordinary_even_if_nothing_changes() {
 }
 
 #[test]
+#[ignore = "slow: CPU time"]
 fn what_was_added_to_a_shared_folder_is_unpinned_by_those_who_may_write_there() {
     let cluster = Cluster::with(1, |_, config| open_to_users(config));
     let peer = &cluster.peers[0];

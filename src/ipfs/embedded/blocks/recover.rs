@@ -105,7 +105,7 @@ impl Inventory {
         self.notes.push(notes::length(DAMAGED, number, Some(UNREAD)));
         if let Some(fault) = fault {
             log::error!(
-                "the block file {} {fault}: looking for the blocks that it has cost",
+                "the block file {} {fault}: checking which of its blocks are intact",
                 name_of(number)
             );
             self.findings.push(format!("the block file {} {fault}", name_of(number)));
