@@ -441,8 +441,12 @@ fn backups_of_earlier_releases_come_back() {
         assert!(!restored(&from_stream.peers[0], &stream[..last_member(&stream)]).status.success());
         let results =
             [from_folder.peers[0].ctl(&["restore", text(&backup)]), restored(&from_stream.peers[0], &stream)];
-        for (peer, result) in [&from_folder.peers[0], &from_stream.peers[0]].into_iter().zip(results) {
-            assert_eq!(ok(result), "2 added, 0 changed, 0 already there, 0 rejected\n", "{release}");
+        // From a stream of the last release, the pin that was whole before the cut is there already.
+        let early = [0, usize::from(release == support::LAST_RELEASE)];
+        let peers = [&from_folder.peers[0], &from_stream.peers[0]];
+        for ((peer, result), early) in peers.into_iter().zip(results).zip(early) {
+            let summary = format!("{} added, 0 changed, {early} already there, 0 rejected\n", 2 - early);
+            assert_eq!(ok(result), summary, "{release}");
             assert!(ok(peer.ctl(&["cat", "film"])) == film, "{release}");
             assert_eq!(peer.does(&["cat", "note"]), "milk");
             becomes(options(&old), || options(peer));
