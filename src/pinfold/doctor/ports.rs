@@ -121,20 +121,24 @@ fn sockets_of(pid: u32) -> BTreeSet<u64> {
         .collect()
 }
 
-/// The process that has one of these sockets, and its name.
+/// When a process started, in clock ticks since boot.
+fn start_of(pid: u32) -> Option<u64> {
+    let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    // Field 22; the second is the name, which may contain anything.
+    stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()
+}
+
+/// The oldest process that has one of these sockets, and its name. Children inherit sockets, and process ids wrap around.
 fn holder(inodes: &BTreeSet<u64>) -> Option<(u32, String)> {
     let pids = std::fs::read_dir("/proc")
         .ok()?
         .flatten()
         .filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    for pid in pids.take(MAX_PROCESSES) {
-        if sockets_of(pid).intersection(inodes).next().is_some() {
-            let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
-            let name: String = name.trim().chars().filter(|c| !c.is_control()).collect();
-            return Some((pid, quoted(Path::new(&name))));
-        }
-    }
-    None
+    let holders = pids.take(MAX_PROCESSES).filter(|pid| !sockets_of(*pid).is_disjoint(inodes));
+    let pid = holders.min_by_key(|pid| start_of(*pid).unwrap_or(u64::MAX))?;
+    let name = std::fs::read_to_string(format!("/proc/{pid}/comm")).unwrap_or_default();
+    let name: String = name.trim().chars().filter(|c| !c.is_control()).collect();
+    Some((pid, quoted(Path::new(&name))))
 }
 
 #[cfg(test)]
