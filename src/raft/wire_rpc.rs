@@ -459,6 +459,15 @@ mod tests {
         });
     }
 
+    /// A handler whose stream ends may be cancelled instead of reading that end.
+    struct ReportEnd<'a>(&'a async_channel::Sender<Option<u8>>);
+
+    impl Drop for ReportEnd<'_> {
+        fn drop(&mut self) {
+            let _ = self.0.try_send(None);
+        }
+    }
+
     #[test]
     fn the_first_frame_after_a_reconnection_arrives() {
         block_on(async {
@@ -468,10 +477,10 @@ mod tests {
             let (frames, arrived) = async_channel::unbounded::<Option<u8>>();
             receiver.answers(frames).freely(&RAFT, |frames, call| {
                 Box::pin(async move {
+                    let _end = ReportEnd(frames);
                     while let Ok(Some(frame)) = call.recv_bytes().await {
                         frames.try_send(Some(frame[0])).unwrap();
                     }
-                    let _ = frames.try_send(None);
                     Ok(())
                 })
             });
