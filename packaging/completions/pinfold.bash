@@ -201,7 +201,7 @@ _pinfold_at() {
         flags='--content --keep -k --no-secrets --secrets --verify --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'restore')
         arguments='folder'
-        flags='--accounts --no-accounts --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--accounts --dry-run --no-accounts --only --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'notify')
         flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'completion')
@@ -1035,7 +1035,8 @@ _pinfold_value() {
     'add:hash')
         value='words sha2-256' ;;
     'add:into' | \
-    'token add:folder')
+    'token add:folder' | \
+    'restore:only')
         value='path' ;;
     'access:others')
         value='words none read write' ;;

@@ -188,7 +188,7 @@ function __pinfold_valued
         case 'backup'
             string split ' ' 'keep k config c host l encoding enc timeout t basic-auth'
         case 'restore'
-            string split ' ' 'config c host l encoding enc timeout t basic-auth'
+            string split ' ' 'only config c host l encoding enc timeout t basic-auth'
         case 'notify'
             string split ' ' 'config c loglevel l encoding enc'
         case 'completion'
@@ -1371,7 +1371,7 @@ complete -c pinfold -n "__pinfold_at 'backup'" -l content -d 'save the files the
 complete -c pinfold -n "__pinfold_at 'backup'" -l keep -s k -x -d 'how many backups to keep'
 complete -c pinfold -n "__pinfold_at 'backup'" -l no-secrets -d 'leave out users, tokens, keys and the addresses of links'
 complete -c pinfold -n "__pinfold_at 'backup'" -l secrets -d 'insist on them; standard output gets them only with this flag'
-complete -c pinfold -n "__pinfold_at 'backup'" -l verify -d 'check the backup in FOLDER, or on standard input, and save nothing'
+complete -c pinfold -n "__pinfold_at 'backup'" -l verify -d 'check the backup in FOLDER, or on standard input; the next one mends what is damaged'
 complete -c pinfold -n "__pinfold_at 'backup'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
 complete -c pinfold -n "__pinfold_at 'backup'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
 complete -c pinfold -n "__pinfold_at 'backup'" -l https -s s -d 'use HTTPS'
@@ -1386,7 +1386,9 @@ complete -c pinfold -n "__pinfold_at 'backup'" -a '(__fish_complete_directories 
 
 # restore
 complete -c pinfold -n "__pinfold_at 'restore'" -l accounts -d 'restore users, tokens, keys, links and public marks although the cluster has users'
+complete -c pinfold -n "__pinfold_at 'restore'" -l dry-run -d 'list what would change, and change nothing'
 complete -c pinfold -n "__pinfold_at 'restore'" -l no-accounts -d 'restore only files and pins'
+complete -c pinfold -n "__pinfold_at 'restore'" -l only -x -a '(__pinfold_paths)' -d 'restore nothing but this file or folder'
 complete -c pinfold -n "__pinfold_at 'restore'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
 complete -c pinfold -n "__pinfold_at 'restore'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
 complete -c pinfold -n "__pinfold_at 'restore'" -l https -s s -d 'use HTTPS'

@@ -10,9 +10,14 @@
 //! with a limit before anything is kept for it), hand out a block that does not have its hash, or take an archive that
 //! ends in the middle of a section for a whole one.
 
+mod completeness;
+mod salvage;
+
+pub use completeness::{key, Completeness};
+pub use salvage::Salvage;
+
 use super::ipld::{self, Value};
 use super::unixfs::hash::{self, DAG_CBOR};
-use super::unixfs::links_of;
 use super::unixfs::node::MAX_BLOCK;
 use super::unixfs::proto::{put_varint, read_varint};
 use super::Block;
@@ -20,9 +25,6 @@ use bytes::{Buf, Bytes, BytesMut};
 use cid::Cid;
 use futures::{Stream, StreamExt};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::types::PinMode;
-use std::collections::HashSet;
-use std::hash::{BuildHasher as _, RandomState};
 
 /// Longest header that is read, bytes: some ten thousand roots.
 const MAX_HEADER: u64 = 1 << 20;
@@ -38,8 +40,6 @@ const MAX_VARINT: usize = 10;
 const GZIP: [u8; 2] = [0x1f, 0x8b];
 /// Length of version 2's own header behind its pragma, bytes.
 const V2_HEADER: usize = 40;
-/// Most blocks of a DAG that is checked, as of one that is exported; each is remembered in eight bytes.
-const MAX_BLOCKS: usize = 20_000_000;
 
 /// The bytes that begin an archive with these roots.
 pub fn header(roots: &[Cid]) -> Vec<u8> {
@@ -59,69 +59,6 @@ pub fn section_head(cid: &Cid, length: usize) -> Vec<u8> {
     put_varint(&mut out, (cid.len() + length) as u64);
     out.extend_from_slice(&cid);
     out
-}
-
-/// Finds out whether an archive has everything that a pin keeps.
-pub struct Completeness {
-    mode: PinMode,
-    keys: RandomState,
-    arrived: HashSet<u64>,
-    awaited: HashSet<u64>,
-    root: u64,
-}
-
-impl Completeness {
-    pub fn of(root: &Cid, mode: PinMode) -> Completeness {
-        let keys = RandomState::new();
-        let mut dag = Completeness {
-            mode,
-            root: keys.hash_one(root),
-            keys,
-            arrived: HashSet::new(),
-            awaited: HashSet::new(),
-        };
-        dag.expect(vec![*root]);
-        dag
-    }
-
-    pub fn add(&mut self, block: &Block) -> Result<()> {
-        let key = self.keys.hash_one(block.cid);
-        self.awaited.remove(&key);
-        if self.arrived.insert(key) && self.mode == PinMode::Recursive {
-            // Links that cannot be followed are refused when the block is pinned, with the reason.
-            self.expect(links_of(&block.cid, &block.data).unwrap_or_default());
-        }
-        if self.arrived.len() + self.awaited.len() > MAX_BLOCKS {
-            return Err(Error::too_large(format!("the DAG has more than {MAX_BLOCKS} blocks")));
-        }
-        Ok(())
-    }
-
-    fn expect(&mut self, mut links: Vec<Cid>) {
-        while let Some(link) = links.pop() {
-            let key = self.keys.hash_one(link);
-            match hash::inline_content(&link) {
-                Some(_) if self.mode == PinMode::Direct => {}
-                Some(content) => {
-                    links.extend(links_of(&link, &Bytes::copy_from_slice(content)).unwrap_or_default())
-                }
-                None if self.arrived.contains(&key) => {}
-                None => _ = self.awaited.insert(key),
-            }
-        }
-    }
-
-    pub fn has_only_root(&self) -> bool {
-        self.arrived.len() == 1 && self.arrived.contains(&self.root)
-    }
-
-    /// Call it after the last block.
-    pub fn check(&self) -> Result<()> {
-        match self.awaited.len() {
-            0 => Ok(()),
-            count => Err(Error::corrupt(format!("it lacks at least {count} of its blocks"))),
-        }
-    }
 }
 
 pub struct Reader<S> {

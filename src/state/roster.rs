@@ -472,6 +472,11 @@ impl Family for RosterChange {
         roster.change(self.clone()).map_err(Failure::Answer)?;
         match self {
             RosterChange::RemoveAccount { key, .. } => tree::forget_user(draft, &key)?,
+            RosterChange::AddUser { key, .. } | RosterChange::AddAccount { key, .. }
+                if draft.checks_claims()? =>
+            {
+                tree::forget_user(draft, &key)?
+            }
             RosterChange::SetLinkPassword { .. } => {
                 for (link, password) in std::mem::take(&mut roster.rights.link_passwords) {
                     roster.rights.link_passwords.extend(draft.node(link)?.map(|_| (link, password)));

@@ -51,8 +51,8 @@ pub const CLAIMS: u16 = 10;
 /// From this version on there are roles, scoped tokens, retention per folder, the terms of links, the audit log, and
 /// the cluster's name.
 pub const ROLES: u16 = 11;
-/// From this version on the leader checks and mends the claims of entries, a full board gives up its own copies, and only
-/// users' private folders make added entries ordinary.
+/// From this version on the leader checks and mends the claims of entries, a full board gives up its own copies, only
+/// users' private folders make added entries ordinary, a new user inherits nothing, and a restore brings back moves and charges.
 pub const CLAIM_CHECKS: u16 = 12;
 
 /// Which releases speak which version: from this release (major, minor) on, until the next line. A release that
@@ -149,6 +149,7 @@ impl Family for RaiseVersion {
         }
         if (FILES..CLAIM_CHECKS).contains(&from) && to >= CLAIM_CHECKS {
             super::tree::ask_for_check(draft)?;
+            super::tree::ask_for_paths(draft)?;
         }
         Ok((Outcome::Done, Vec::new()))
     }

@@ -132,6 +132,9 @@ mod pins {
     mod pin_life;
     mod restore;
     mod restore_accounts;
+    mod restore_damage;
+    mod restore_merge;
+    mod restore_releases;
     mod resumed_uploads;
     mod three_states;
     mod uploads;

@@ -1,10 +1,12 @@
 //! The file tree of a test cluster, through its network drive.
 
-use super::cluster::{ok, Cluster, Peer, PATIENCE};
+use super::cluster::{ok, pinfold, Cluster, Peer, PATIENCE};
 use super::http::{send, Answer};
 use super::logins::Login;
 use super::wait_for;
 use std::fmt::Debug;
+use std::io::Write as _;
+use std::process::{Output, Stdio};
 
 impl Login {
     /// Sends `METHOD path`, with a path below `/dav/` that is escaped already.
@@ -41,6 +43,25 @@ impl Peer {
     /// The output of a command that must succeed.
     pub fn does(&self, args: &[&str]) -> String {
         ok(self.ctl(args)).trim().to_owned()
+    }
+
+    /// The exit code of a command, and its result as JSON.
+    pub fn report(&self, args: &[&str]) -> (i32, serde_json::Value) {
+        let output = self.ctl(&[&["--enc", "json"], args].concat());
+        let report =
+            serde_json::from_slice(&output.stdout).unwrap_or_else(|_| panic!("{args:?}: {output:?}"));
+        (output.status.code().expect("an exit code"), report)
+    }
+
+    /// Runs a command with these bytes on standard input.
+    pub fn fed(&self, args: &[&str], input: &[u8]) -> Output {
+        let mut command = pinfold();
+        command.args(["-c", self.path()]).args(args);
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
+        let mut child = command.spawn().expect("pinfold starts");
+        // One that refuses early reads no further.
+        let _ = child.stdin.take().expect("its input").write_all(input);
+        child.wait_with_output().expect("its end")
     }
 
     /// Runs a command that must fail with these words.

@@ -8,6 +8,7 @@ pub mod certificates;
 pub mod clock;
 pub mod cluster;
 pub mod crash;
+pub mod damage;
 pub mod disk;
 pub mod executable;
 pub mod fake_kubo;

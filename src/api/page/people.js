@@ -94,7 +94,10 @@ export async function showPeople() {
 
 function addUser() {
   showForm(["Add a user"], "Add user", [nameField("User name"), passwordField("Password"), choice("Role", "role", MEANINGS, "member")],
-    (values) => change("users", "POST", values));
+    async (values) => {
+      const { old_folder } = await change("users?report=true", "POST", values);
+      if (old_folder) agreed([named(values.name), " starts with an empty folder"], "", sentence(`That of an earlier user of this name is now "${old_folder}". On a board, \`pinfold access --owner\` hands it over.`));
+    });
 }
 
 function addToken() {

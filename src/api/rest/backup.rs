@@ -1,6 +1,7 @@
 //! `/backup` and `/restore`, which `pinfold backup` and `pinfold restore` use.
 
 use super::add::upload;
+use super::removed::objects;
 use super::{answer, as_json, switch, Rest, RestCall};
 use crate::http::stream::{written, OnSuccess};
 use crate::http::Response;
@@ -8,6 +9,7 @@ use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::pins::{Entry, List};
 use pinfold_cluster::backup::{Extra, PinRules, SavedAccounts};
+use serde::de::DeserializeOwned;
 
 /// Largest body with accounts. A cluster at all its limits has a few megabytes of them.
 const MAX_ACCOUNTS: usize = 16 << 20;
@@ -28,9 +30,24 @@ impl Rest {
             provisional: switch(&call, "provisional")?,
             public: switch(&call, "marks")?,
             requests: switch(&call, "requests")?,
+            partial: switch(&call, "partial")?,
         };
         let parts = upload(&call.headers, call.body)?;
         answer(&self.cluster.backups().restore_pins(call.principal, parts, rules).await?)
+    }
+
+    pub(super) async fn restore_tree(&self, call: RestCall) -> Result<Response> {
+        let files = self.editing(&call).await?;
+        let mut lines = objects(call.body).boxed();
+        let rules = parsed(&lines.try_next().await?.unwrap_or_default())?;
+        answer(&files.import(rules, lines.map(|line| parsed(&line?))).await?)
+    }
+
+    pub(super) async fn finish_restore(&self, call: RestCall) -> Result<Response> {
+        self.editing(&call).await?;
+        let has_versions = switch(&call, "versions")?;
+        let pins = objects(call.body).map(|line| parsed(&line?)).boxed();
+        answer(&self.cluster.backups().finish_restore(call.principal, pins, has_versions).await?)
     }
 
     pub(super) async fn restore_linked(&self, call: RestCall) -> Result<Response> {
@@ -58,6 +75,12 @@ impl Rest {
         })?;
         answer(&self.cluster.backups().restore_accounts(&saved, apply).await?)
     }
+}
+
+fn parsed<T: DeserializeOwned>(line: &[u8]) -> Result<T> {
+    serde_json::from_slice(line).map_err(|error| {
+        Error::invalid(format!("a line is not what `pinfold restore` sends ({error}): use that command"))
+    })
 }
 
 fn extra(entry: Entry) -> Result<Extra> {

@@ -5,7 +5,7 @@
 //! | a file | its bytes, with length, `Range` and an `ETag` (content never changes) |
 //! | a folder, or anything with `format=json` | one JSON object: `cid`, `size`, `kind` and `entries`, each a [`Listed`] (of a file: itself) |
 //! | anything with `format=tar` | a tar archive, made while it is sent |
-//! | anything with `format=car` | its blocks as a CAR archive; with `dag-scope=block` the first one alone |
+//! | anything with `format=car` | its blocks as a CAR archive; with `dag-scope=block` the first one alone, and with `salvage=true` without those that no board has |
 //!
 //! `as=NAME` labels a file as what its name says, for a page that shows it, and `download=true` makes a browser save it so.
 //! `X-Pinfold-Kind` says `file`, `directory` or `symlink`. Content comes from strangers: it is never
@@ -37,6 +37,7 @@ use std::sync::Arc;
 /// Longest path, bytes.
 const MAX_PATH: usize = 4096;
 const BYTES: HeaderValue = HeaderValue::from_static(media::UNKNOWN);
+const CAR: &str = "application/vnd.ipld.car";
 /// The header that says what the path points to.
 const KIND: HeaderName = HeaderName::from_static("x-pinfold-kind");
 
@@ -77,6 +78,11 @@ pub(super) fn kind_name(kind: NodeKind) -> &'static str {
 impl Rest {
     pub(super) async fn content(&self, call: &RestCall) -> Result<Response> {
         let target = self.cluster.network().target(content_path(&call.path)?, false).await?;
+        if call.query.get("format") == Some("car") && switch(call, "salvage")? && target.path.names.is_empty()
+        {
+            let archive = car::salvage(self.files(call), target.root).await?;
+            return Ok(labelled(Response::new(streamed(archive, None)), CAR));
+        }
         let ipfs = self.files(call).ipfs_for(&[target.root.to_string()]).await?;
         match self.content_at(call, Blocks::of(ipfs.block_reader(true)?, FIRST_BLOCKS), &target.path).await {
             Err(error) => self.unread(error),
@@ -103,7 +109,7 @@ impl Rest {
         if call.query.get("format") == Some("car") {
             let wish = CarWish::of(&call.query, &Wish::of(&call.query, &call.headers))?;
             let archive = car::archive(blocks, cid, &[], &wish).await?;
-            return Ok(labelled(Response::new(streamed(archive, None)), "application/vnd.ipld.car"));
+            return Ok(labelled(Response::new(streamed(archive, None)), CAR));
         }
         let (entry, entries) = unixfs::ls(blocks.clone(), cid).await?;
         let kind = entry.kind;

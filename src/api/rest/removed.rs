@@ -11,7 +11,8 @@ use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::login::fold;
 use pinfold_base::input::pins::{Entry, List};
 use pinfold_base::types::{RemovedFile, RemovedPage};
-use pinfold_state::tree::transfer::{records_in, Record};
+use pinfold_cluster::files::{SavedContent, SavedEntry, TreeRules};
+use pinfold_state::tree::transfer::records_in;
 use pinfold_state::{transfer, Pin};
 use std::collections::VecDeque;
 
@@ -69,8 +70,8 @@ impl Rest {
 
     pub(super) async fn import_tree(&self, call: RestCall) -> Result<Response> {
         let files = self.editing(&call).await?;
-        files.check_unrestricted().await?;
         if switch(&call, "convert")? {
+            files.check_unrestricted().await?;
             let has_only_versions = switch(&call, "versions")?;
             let pins = objects(call.body).try_filter_map(|object| async move {
                 transfer::read_object(None, &object)?.map(|json| Pin::from_json(&json)).transpose()
@@ -82,19 +83,18 @@ impl Rest {
             };
             return answer(&serde_json::json!({ "restored": restored, "skipped": 0 }));
         }
-        let unmarks = switch(&call, "unmark")?;
-        let records = objects(call.body).map(move |object| {
-            let mut records = records_in(&object?)?;
-            records.iter_mut().filter(|_| unmarks).for_each(Record::unmark);
-            Ok::<_, Error>(stream::iter(records).map(Ok))
+        let rules = TreeRules { unmark: switch(&call, "unmark")?, ..TreeRules::default() };
+        let entries = objects(call.body).map(|object| {
+            let saved = |record| Ok(SavedEntry { record, content: SavedContent::Absent, is_ancestor: false });
+            Ok::<_, Error>(stream::iter(records_in(&object?)?).map(saved))
         });
-        let (restored, skipped) = files.import(records.try_flatten().boxed()).await?;
-        answer(&serde_json::json!({ "restored": restored, "skipped": skipped }))
+        let report = files.import(rules, entries.try_flatten().boxed()).await?;
+        answer(&serde_json::json!({ "restored": report.restored, "skipped": report.failed }))
     }
 }
 
 /// The JSON objects of a list of pins.
-fn objects(body: Body) -> impl Stream<Item = Result<Bytes>> {
+pub(super) fn objects(body: Body) -> impl Stream<Item = Result<Bytes>> {
     let mut list = List::default();
     let pieces = body.map_ok(Some).chain(stream::iter([Ok(None)]));
     let objects = pieces.map(move |piece| {

@@ -132,6 +132,10 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.backup(&call, true).await;
         POST "/restore/pins" Owner Pinfold Holders "For `pinfold restore`: pins with their CAR archives, as a multipart form.",
             |api, call| api.restore_pins(call).await;
+        POST "/restore/tree" Owner Pinfold Holders "For `pinfold restore`: merges files and folders into the tree, and lists what that changes.",
+            |api, call| api.restore_tree(call).await;
+        POST "/restore/finish" Owner Pinfold Holders "For `pinfold restore`: releases the pins that no restored entry needs; `versions=true` makes files of paths with versions.",
+            |api, call| api.finish_restore(call).await;
         POST "/restore/links" Socket Pinfold Holders "For `pinfold restore`: the entries of share links to files.",
             |api, call| api.restore_linked(call).await;
         POST "/restore/accounts" Socket Pinfold Holders "For `pinfold restore`: names the accounts, keys, links and public marks that the cluster lacks; `apply=true` adds them.",
@@ -223,7 +227,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
 
         GET "/users" Admin Pinfold Holders "The users of the cluster.",
             |api, _| answer(&api.cluster.accounts().users()?);
-        POST "/users" Admin Pinfold Holders "Adds a user; JSON with `name`, `password`, and `role` or `read_only`.",
+        POST "/users" Admin Pinfold Holders "Adds a user; JSON with `name`, `password`, and `role` or `read_only`. With `report=true` it returns `old_folder`: where the private folder of an earlier user of that name is now.",
             |api, call| api.add_user(call).await;
         POST "/users/import" Socket Pinfold Holders "The same for a user of service.json, whose tokens stay valid.",
             |api, call| api.import_user(call).await;

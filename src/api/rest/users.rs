@@ -59,7 +59,11 @@ impl Rest {
         let NewUser { name, password, role, read_only } = form(&mut call, NEW_USER).await?;
         check_one_of(role, read_only)?;
         let role = role.unwrap_or(Role::of(read_only == Some(true)));
-        self.cluster.accounts().add_user(&call.principal, &name, &password, role).await?;
+        let has_report = switch(&call, "report")?;
+        let old_folder = self.cluster.accounts().add_user(&call.principal, &name, &password, role).await?;
+        if has_report {
+            return answer(&serde_json::json!({ "old_folder": old_folder }));
+        }
         Ok(no_content())
     }
 

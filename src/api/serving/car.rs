@@ -1,14 +1,15 @@
 //! Blocks as a CAR: those that prove the path, then as much of what it leads to as is wanted, depth first.
 
-use super::blocks::Blocks;
+use super::blocks::{Blocks, FIRST_BLOCKS};
 use super::form::{CarWish, Scope};
 use super::walk::{Visited, Walk};
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt, TryStreamExt};
-use pinfold_base::error::Result;
+use pinfold_base::error::{Kind, Result};
+use pinfold_cluster::files::Files;
 use pinfold_ipfs::car;
-use pinfold_ipfs::unixfs::{hash, BlockGetter, Node};
+use pinfold_ipfs::unixfs::{hash, may_link, BlockGetter, Node};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -42,14 +43,57 @@ pub(crate) async fn archive(
         }
         Scope::All => all(Walk::after(blocks.clone(), cid, visited, wish.repeats)),
     };
-    let sections = before.chain(content).map_ok(|(cid, block): (Cid, Bytes)| {
+    blocks.begin(encode(cid, before.chain(content).boxed())).await
+}
+
+/// The archive of a pin with every block that a board has. Where a folder's block is lost, the tree still leads to its files.
+pub(crate) async fn salvage(files: Files, pin: Cid) -> Result<BoxStream<'static, Result<Bytes>>> {
+    let blocks = Blocks::of(files.backup_reader(&pin).await?, FIRST_BLOCKS);
+    let salvage = Salvage { walk: Walk::new(blocks.clone(), pin), files, pin, roots: None };
+    let found = stream::try_unfold(salvage, |mut salvage| async move {
+        Ok(Box::pin(salvage.next()).await?.map(|block| (block, salvage)))
+    });
+    Ok(encode(pin, blocks.begin(found.boxed()).await?))
+}
+
+struct Salvage {
+    walk: Walk,
+    files: Files,
+    pin: Cid,
+    /// The files of the pin, once a block that may lead to some of them is missing.
+    roots: Option<BoxStream<'static, Result<Cid>>>,
+}
+
+impl Salvage {
+    async fn next(&mut self) -> Result<Option<(Cid, Bytes)>> {
+        loop {
+            match self.walk.next().await {
+                Ok(Some(block)) => return Ok(Some(block)),
+                Err((_, error)) if matches!(error.kind(), Kind::Unavailable | Kind::TooLarge) => {
+                    return Err(error)
+                }
+                Err((cid, _)) if may_link(&cid) && self.roots.is_none() => {
+                    self.roots = Some(self.files.files_of_pin(self.pin));
+                }
+                Err(_) => {}
+                Ok(None) => {
+                    let Some(roots) = &mut self.roots else { return Ok(None) };
+                    let Some(root) = roots.try_next().await? else { return Ok(None) };
+                    self.walk.add(root);
+                }
+            }
+        }
+    }
+}
+
+fn encode(root: Cid, blocks: BoxStream<'static, Result<(Cid, Bytes)>>) -> BoxStream<'static, Result<Bytes>> {
+    let sections = blocks.map_ok(|(cid, block)| {
         // What a CID carries in itself is no block.
         let there = hash::inline_content(&cid).is_none();
         let pieces = there.then(|| [Bytes::from(car::section_head(&cid, block.len())), block]);
         stream::iter(pieces.into_iter().flatten().map(Ok))
     });
-    let head = Bytes::from(car::header(&[cid]));
-    blocks.begin(stream::iter([Ok(head)]).chain(sections.try_flatten()).boxed()).await
+    stream::iter([Ok(Bytes::from(car::header(&[root])))]).chain(sections.try_flatten()).boxed()
 }
 
 fn all(walk: Walk) -> BoxStream<'static, Result<(Cid, Bytes)>> {

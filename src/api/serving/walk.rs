@@ -65,7 +65,12 @@ impl Walk {
         Walk { blocks, waiting, visited, repeats, ahead: 0 }
     }
 
-    /// The next block; the error says which one it was.
+    /// Walks below one more root.
+    pub(crate) fn add(&mut self, root: Cid) {
+        self.waiting.push(Waiting { cid: root, fetch: None });
+    }
+
+    /// The next block. The error says which one it was, and the walk can go on without it.
     pub(crate) async fn next(&mut self) -> Result<Option<(Cid, Bytes)>, (Cid, Error)> {
         while let Some(Waiting { cid, fetch }) = self.waiting.pop() {
             self.ahead -= usize::from(fetch.is_some());

@@ -84,17 +84,26 @@ impl AccountService {
         Ok(roster.users.iter().map(shown).collect())
     }
 
-    pub async fn add_user(&self, by: &Principal, name: &str, password: &str, role: Role) -> Result<()> {
+    /// Returns the path of the private folder that an earlier user of this name has left, if there was one.
+    pub async fn add_user(
+        &self,
+        by: &Principal,
+        name: &str,
+        password: &str,
+        role: Role,
+    ) -> Result<Option<String>> {
         by.check_admin("add users")?;
         let name = login::name(name)?;
-        self.add_hashed(name.clone(), hash(login::password(password)?).await?, role).await?;
+        let left = self.add_hashed(name.clone(), hash(login::password(password)?).await?, role).await?;
         self.audit(by, &format!("added the user {name:?} as {}", role.name())).await;
-        Ok(())
+        Ok(left)
     }
 
-    async fn add_hashed(&self, name: String, hash: String, role: Role) -> Result<()> {
+    async fn add_hashed(&self, name: String, hash: String, role: Role) -> Result<Option<String>> {
         self.local.check_writable()?;
         let key = fold(&name);
+        let (files, tree) = (self.files.view(Principal::board()), self.local.tree());
+        let old_home = files.home(&key)?;
         let created = Timestamp::now().secs;
         let change = |password| {
             let user =
@@ -108,10 +117,16 @@ impl AccountService {
         };
         self.secrets.add_secret(hash, change).await?;
         log::info!(target: "accounts", "user {name:?} was added");
-        if let Err(error) = self.files.view(Principal::board()).make_homes().await {
+        let old_home = old_home.filter(|_| tree.checks_claims() == Ok(true));
+        if let Some(old) = &old_home {
+            let settled = Box::pin(self.settle_home(old.id, Legacy::Keep)).await;
+            settled.context("the user was added, but the folder of an earlier one still has their name")?;
+        }
+        if let Err(error) = files.make_homes().await {
             log::debug!(target: "accounts", "the leader will create the private folder of {name:?}: {error}");
         }
-        Ok(())
+        let left = old_home.map(|old| tree.trail(old.id)).transpose()?.flatten();
+        Ok(left.filter(|left| left.area() == ROOT).map(|left| left.path()))
     }
 
     /// Takes over a user of service.json, whose tokens stay valid. `written` is the password as it stands there. Several boards

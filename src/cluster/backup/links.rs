@@ -102,7 +102,11 @@ impl BackupService {
                 ops.push(Op::put(folder, *entry, true)?);
                 ops.extend(terms.map(|terms| Op::Set(id, Setting::Link(terms))));
             }
-            batch.push(ops.into_iter().chain(owns.into_iter().take(2).map(|cid| Op::TakeOver(cid, 0))));
+            for cid in owns.into_iter().take(2) {
+                // Importing makes no plain pin beside entries.
+                ops.extend((!tree.needs(&cid.0)?).then_some(Op::TakeOver(cid, 0)));
+            }
+            batch.push(ops);
             if batch.is_full() {
                 self.commit_linked(batch.take()).await?;
             }

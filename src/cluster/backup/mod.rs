@@ -8,10 +8,12 @@
 //! | `placement` | which boards take that content |
 //! | `links` | share links |
 //! | `accounts` | restoring users, tokens, keys and public marks |
+//! | `finish` | releasing the pins that turned out not to be needed |
 //!
 //! A restore only adds, so it can be repeated. It must never hand out a secret that was not asked for.
 
 mod accounts;
+mod finish;
 mod format;
 mod links;
 mod pins;
@@ -19,6 +21,7 @@ mod placement;
 mod snapshot;
 
 pub use accounts::{AccountsReport, SavedAccounts};
+pub use finish::{FinishReport, InterimPin};
 pub use format::{
     check_format, Extra, Head, LeftOut, Secrets, Sharing, Snapshot, FORMAT, FORMAT_WITHOUT_LIMITS,
 };

@@ -53,6 +53,8 @@ pub struct PinRules {
     pub public: bool,
     /// Whether the requests in the lines are those of the pinning service. In 0.7 they were versions of names too.
     pub requests: bool,
+    /// Whether an archive that lacks blocks is stored and pinned all the same.
+    pub partial: bool,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -179,7 +181,7 @@ impl Restoring {
             Some(group) => group,
             None => Group { storing: self.begin(&holders).await?, lines: Vec::new() },
         };
-        let mut dag = car::Completeness::of(&root, line.pin.mode);
+        let mut dag = car::Completeness::of(&[root]);
         let read = loop {
             let Some(next) = block else { break Ok(()) };
             if let Err(error) = dag.add(&next) {
@@ -194,16 +196,17 @@ impl Restoring {
                 Err(error) => break Err(error),
             };
         };
-        let mut whole = read.clone().and_then(|()| dag.check());
-        if self.rules.provisional && read.is_ok() && whole.is_err() && dag.has_only_root() {
-            // That is what the archive of a direct pin looks like.
+        if self.rules.provisional && dag.blocks() == 1 && dag.has(&root) {
+            // That is what the archive of a direct pin looks like. It can still become recursive, but not the other way round.
             line.pin.mode = PinMode::Direct;
             line.json["mode"] = "direct".into();
-            whole = Ok(());
         }
-        group.lines.extend(whole.is_ok().then_some(line));
+        let is_whole = dag.covers(&root, line.pin.mode);
+        let lacking = || Error::corrupt(format!("it lacks at least {} of its blocks", dag.missing()));
+        let taken = read.and_then(|()| (is_whole || self.rules.partial).then_some(()).ok_or_else(lacking));
+        group.lines.extend(taken.is_ok().then_some(line));
         self.groups.insert(holders, group);
-        whole.map_err(damaged)
+        taken.map_err(damaged)
     }
 
     /// Whether a line's content is there already, on boards that would refuse its blocks.
@@ -380,10 +383,10 @@ async fn complete(service: &BackupService, files: &Files, rules: &PinRules, line
     Ok(!rules.public)
 }
 
-/// Gives the clients of the pinning service their requests back, under the same ids.
+/// Brings back the requests of the pinning service and the versions of names, under the same ids.
 async fn restore_requests(service: &BackupService, line: &Line, stored: &Pin) -> Result<()> {
     let mut missing = line.pin.requests.clone();
-    missing.retain(|saved| !saved.is_replaced() && stored.requests.iter().all(|known| known.id != saved.id));
+    missing.retain(|saved| stored.requests.iter().all(|known| known.id != saved.id));
     // Importing has made a plain pin, which would outlive the requests.
     let mut instead_of = (line.pin.only_requested && line.is_new()).then(|| plain_pin(stored.cid));
     for request in missing {
@@ -394,7 +397,7 @@ async fn restore_requests(service: &BackupService, line: &Line, stored: &Pin) ->
     Ok(())
 }
 
-fn plain_pin(cid: Cid) -> RequestId {
+pub(super) fn plain_pin(cid: Cid) -> RequestId {
     RequestId { cid, id: 0 }
 }
 

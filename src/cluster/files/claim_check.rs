@@ -13,7 +13,7 @@ use pinfold_base::input::raw;
 use pinfold_base::runtime;
 use pinfold_ipfs::unixfs;
 use pinfold_state::tree::{
-    Batch, Factors, Id, Lookup as _, Node, Note, Op, StoredCid, Trail, LINKED, REMOVED, ROOT,
+    Batch, Entry, Factors, Id, Lookup as _, Node, Note, Op, StoredCid, Trail, LINKED, REMOVED, ROOT,
 };
 use pinfold_state::{Pin, PinMode};
 use std::collections::BTreeSet;
@@ -126,6 +126,6 @@ impl Files {
 }
 
 /// Whether an entry has content that is not in its CID, as it is in one that is too long to be pinned.
-pub(super) fn needs_pin(node: &Node) -> bool {
-    node.cid().is_some_and(|cid| Pin::new(cid, Timestamp::ZERO).check().is_ok())
+pub(super) fn needs_pin(entry: &Entry) -> bool {
+    entry.cid().is_some_and(|cid| Pin::new(cid, Timestamp::ZERO).check().is_ok())
 }

@@ -12,7 +12,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::types::Status;
 use pinfold_state::tree::{Entry, Factors, Lookup as _, Node, Trail};
 use pinfold_state::Pin;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 /// Entries by which the copies of a folder that has changed are judged.
 const SAMPLE: usize = 200;
@@ -119,6 +119,16 @@ impl Files {
             copies: boards,
             wanted: boards,
         }))
+    }
+
+    /// Whether any board has all of a pin. `known` remembers the answers.
+    pub(super) async fn has_copy(&self, pin: &Pin, known: &mut HashMap<Cid, bool>) -> bool {
+        if let Some(has_copy) = known.get(&pin.cid) {
+            return *has_copy;
+        }
+        let has_copy = self.stands(std::slice::from_ref(pin)).await.iter().all(|stand| stand.copies > 0);
+        known.insert(pin.cid, has_copy);
+        has_copy
     }
 
     /// The copies of up to [`MAX_BATCH`](pinfold_state::Command::MAX_BATCH) pins, with one call to each board.

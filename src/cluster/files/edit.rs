@@ -2,10 +2,8 @@
 
 use super::place::Arrival;
 use super::{new_entry, new_id, Files, Placed, Taken, Target};
-use futures::{Stream, TryStreamExt as _};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
-use pinfold_state::tree::transfer::{Record, Restore};
 use pinfold_state::tree::{Body, Folder, FolderForm, Lookup as _, Op, Setting, Trail, Viewer, ROOT};
 
 /// How often a copy starts over because a pin of its source has gone.
@@ -160,19 +158,5 @@ impl Files {
             ops.extend(folder.as_ref().and_then(Files::making_ordinary));
         }
         self.commit(ops).await
-    }
-
-    /// Adds what the tree lacks of an export; how many entries that were, and how many could not be restored.
-    pub async fn import(
-        &self,
-        mut records: impl Stream<Item = Result<Record>> + Unpin,
-    ) -> Result<(u64, u64)> {
-        let mut restore = Restore::new(self.tree.clone());
-        while let Some(record) = records.try_next().await? {
-            self.commit(restore.take(record)?.unwrap_or_default()).await?;
-        }
-        // Pins that the cluster had already may have fewer copies than the entries need.
-        self.commit([restore.rest(), vec![Op::Review]].concat()).await?;
-        Ok((restore.restored, restore.skipped))
     }
 }

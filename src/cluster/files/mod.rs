@@ -9,6 +9,7 @@
 //! | `outline` | a folder that is built aside and then appears at once |
 //! | `dag` | from UnixFS folders to entries, and back |
 //! | `removed`, `rewind` | restoring and versions; taking a folder back in time |
+//! | `import` | merging the tree of a backup into this one |
 //! | `pinning`, `unpinning` | what pins, unpins and expiries do to added entries |
 //! | `links`, `pin_links`, `link_addresses` | share links to files, and to CIDs; their addresses |
 //! | `visit` | what the visitor of a link may see or upload |
@@ -39,6 +40,7 @@ mod dag;
 mod edit;
 mod expiry;
 mod full_board;
+mod import;
 pub(crate) mod link_addresses;
 mod links;
 mod locks;
@@ -62,6 +64,7 @@ mod visit;
 mod write;
 
 pub(super) use dag::{entry_of, folder_body};
+pub use import::{Change, ChangeKind, SavedContent, SavedEntry, TreeReport, TreeRules};
 pub use links::LinkOptions;
 pub use locks::{Lock, LockRequest, Locks};
 pub(super) use outline::Outline;

@@ -133,18 +133,17 @@ impl Files {
         }
     }
 
-    /// Whether an upload repeats an entry whose own pin has no copy left. `lost` remembers that for each pin.
-    async fn heals(&self, arrival: &Arrival, placed: &Placed, lost: &mut HashMap<Cid, bool>) -> Result<bool> {
+    /// Whether an upload repeats an entry whose own pin has no copy left.
+    async fn heals(
+        &self,
+        arrival: &Arrival,
+        placed: &Placed,
+        copies: &mut HashMap<Cid, bool>,
+    ) -> Result<bool> {
         let is_other = placed.entry.id != arrival.entry.id && placed.entry.keeper != arrival.entry.keeper;
         let old = self.keeper_of(&placed.entry)?.filter(|_| is_other && self.service.local.has_claims());
         let Some(old) = old else { return Ok(false) };
-        if let Some(is_lost) = lost.get(&old.cid) {
-            return Ok(*is_lost);
-        }
-        let cid = old.cid;
-        let is_lost = self.stands(&[old]).await.iter().any(|stand| stand.copies == 0);
-        lost.insert(cid, is_lost);
-        Ok(is_lost)
+        Ok(!self.has_copy(&old, copies).await)
     }
 
     /// What uploading the same content again changes about the claim of an entry.
@@ -254,7 +253,7 @@ impl Files {
         let taken = if matches!(taken, Taken::Expect(_)) { Taken::Replace } else { taken };
         let mut pairs = vec![(staged, into)];
         let mut batch = Batch::default();
-        let mut lost = HashMap::new();
+        let mut copies = HashMap::new();
         let is_added = |node: &Node| node.terms.claim.added().is_some();
         let (new, old) = (self.tree.node(staged)?, self.tree.node(into)?);
         // Adding the same folder again leaves it an added entry.
@@ -274,7 +273,7 @@ impl Files {
                             &Target { folder, name: None, taken, merge: false },
                             Some(from),
                         )?;
-                        if self.heals(&arrival, &placed, &mut lost).await? {
+                        if self.heals(&arrival, &placed, &mut copies).await? {
                             ops.push(Op::Rekeep(placed.entry.id, arrival.entry.keeper));
                         }
                         self.push(&mut batch, ops).await?;

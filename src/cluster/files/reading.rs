@@ -3,13 +3,14 @@
 use super::access::{cids_in, private_content};
 use super::Files;
 use cid::Cid;
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::Ipfs;
 use pinfold_raft::journal::{Behind, Place, KEPT};
 use pinfold_state::tree::{Id, Lookup as _, Node, Viewer, REMOVED, ROOT};
-use pinfold_state::Event;
+use pinfold_state::{Command, Event};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
 
@@ -43,6 +44,33 @@ impl Files {
             self.check_content(cid).await?;
         }
         Ok(self.service.local.ipfs().clone())
+    }
+
+    /// Reads the blocks of a CID for a backup. It gives up on a block as soon as no reachable board has it.
+    pub async fn backup_reader(&self, cid: &Cid) -> Result<Arc<dyn BlockGetter>> {
+        let blocks = self.ipfs_for(&[cid.to_string()]).await?.block_reader(true)?;
+        Ok(self.service.placement.only_stored(blocks))
+    }
+
+    /// The CIDs of the visible files that a pin keeps.
+    pub fn files_of_pin(&self, pin: Cid) -> BoxStream<'static, Result<Cid>> {
+        let files = self.clone();
+        let mut after = None;
+        let mut next_page = move || -> Result<Option<_>> {
+            let ids = files.tree.users(&pin, after, Command::MAX_BATCH)?;
+            let Some(last) = ids.last() else { return Ok(None) };
+            after = Some(*last);
+            let mut cids = Vec::new();
+            for id in ids {
+                let Some(file) = files.tree.trail(id)?.filter(|file| !file.node.is_folder()) else {
+                    continue;
+                };
+                let is_visible = files.principal.sees(files.tree.access(&file)?.as_ref());
+                cids.extend(file.node.cid().filter(|_| is_visible).map(Ok));
+            }
+            Ok(Some(stream::iter(cids)))
+        };
+        runtime::unblocked(std::iter::from_fn(move || next_page().transpose())).try_flatten().boxed()
     }
 
     /// Refuses the CID of something that the viewer may not see, also where that is inside an uploaded folder.

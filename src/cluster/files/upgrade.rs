@@ -2,7 +2,7 @@
 //! a tree is restored or a list with versions is imported, and when a name that a pin still has is replaced.
 //!
 //! A pin stays only a pin if it expires, is direct, is not UnixFS, is a huge folder, has no copy, or has a name that no file can
-//! have. Requests of the pinning service stay requests. Each entry takes over its pin in the same commit, which is refused if
+//! have. A name with versions can be a path, whose folders are then created. Requests of the pinning service stay requests. Each entry takes over its pin in the same commit, which is refused if
 //! the pin has changed since, so none is made twice or from an outdated version.
 
 use super::access::derived_id;
@@ -10,10 +10,10 @@ use super::{Files, Outline};
 use cid::Cid;
 use futures::{stream, Stream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Kind, Result};
-use pinfold_base::input::path::Name;
+use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::runtime;
 use pinfold_state::tree::{
-    Added, Batch, Claim, Id, Lookup as _, Node, Note, Op, Origin, StoredCid, Trail, REMOVED,
+    Added, Batch, Claim, FolderForm, Id, Lookup as _, Node, Note, Op, Origin, StoredCid, Trail, REMOVED, ROOT,
 };
 use pinfold_state::{holder, Command, Pin, PinMode, PinRequest, PinType, Pins, RequestId};
 use std::collections::{HashMap, HashSet};
@@ -57,22 +57,21 @@ struct Names {
 }
 
 impl Names {
-    fn hash(&self, name: &Name) -> u64 {
-        self.hasher.hash_one(&name.key)
+    fn hash(&self, folder: Id, name: &Name) -> u64 {
+        self.hasher.hash_one((folder, &name.key))
     }
 
     fn note(&mut self, label: &Label) {
-        let Ok(hash) = Name::new(&label.request.name).map(|name| self.hash(&name)) else { return };
         if label.request.is_replaced() {
-            self.versioned.insert(hash);
-            return;
+            self.versioned.insert(self.hasher.hash_one(&label.request.name));
+        } else if let Ok(name) = Name::new(&label.request.name) {
+            let best = self.best.entry(self.hash(ROOT, &name)).or_insert(label.rank());
+            *best = label.rank().max(*best);
         }
-        let best = self.best.entry(hash).or_insert(label.rank());
-        *best = label.rank().max(*best);
     }
 
     fn has_versions(&self, name: &str) -> bool {
-        Name::new(name).is_ok_and(|name| self.versioned.contains(&self.hash(&name)))
+        self.versioned.contains(&self.hasher.hash_one(name))
     }
 }
 
@@ -90,9 +89,7 @@ impl Files {
     pub(super) async fn upgrade(&self, failures: &mut u32) -> Result<()> {
         let mut known = None;
         while let Some(cursor) = self.tree.note(Note::Upgrade)?.filter(|_| self.service.local.has_claims()) {
-            // A board that is away may have the only copy.
-            let consensus = self.service.local.consensus();
-            if !consensus.members().iter().all(|member| member.witness || consensus.answers(member)) {
+            if self.is_board_away() {
                 return Ok(());
             }
             let names = match &mut known {
@@ -105,7 +102,7 @@ impl Files {
             let mut batch = Batch::default();
             for (pin, stand) in pins.iter().zip(self.stands(&pins).await) {
                 for label in self.labels(pin, names)?.into_iter().filter(|_| stand.copies > 0) {
-                    self.convert_at_top(&mut batch, names, label, *failures > ATTEMPTS).await?;
+                    self.convert_at_path(&mut batch, names, label, *failures > ATTEMPTS).await?;
                 }
             }
             let to = pins.get(Command::MAX_BATCH - 1).map(|last| last.cid.to_bytes());
@@ -117,7 +114,42 @@ impl Files {
                 log::info!(target: "cluster", "the named pins are now in the file tree");
             }
         }
+        if let Some(asked) = self.tree.note(Note::Paths)?.filter(|_| !self.is_board_away()) {
+            *failures += 1;
+            self.convert_paths(*failures > ATTEMPTS).await?;
+            self.commit(vec![Op::Note { note: Note::Paths, from: Some(asked), to: None }]).await?;
+        }
         Ok(())
+    }
+
+    /// A board that is away may have the only copy of a pin.
+    fn is_board_away(&self) -> bool {
+        let consensus = self.service.local.consensus();
+        !consensus.members().iter().all(|member| member.witness || consensus.answers(member))
+    }
+
+    /// Converts the names with versions that are paths, which releases before 0.12 kept as pins if the folder was missing; how
+    /// many entries it made.
+    pub(crate) async fn convert_paths(&self, gives_up: bool) -> Result<u64> {
+        let mut names = self.all_names().await?;
+        let mut pages = self.service.local.pages_of_pins(Command::MAX_BATCH, |mut pins| {
+            pins.retain(|pin| pin.requests.iter().any(|request| request.name.contains('/')));
+            pins
+        });
+        let mut batch = Batch::default();
+        let mut made = 0;
+        while let Some(pins) = pages.try_next().await? {
+            let absent = self.service.placement.on_no_board(pins.iter().map(|pin| pin.cid).collect()).await;
+            for pin in pins.iter().filter(|pin| !absent.contains(&pin.cid)) {
+                for label in self.labels(pin, &names)? {
+                    if label.request.id != 0 && label.request.name.contains('/') {
+                        made +=
+                            u64::from(self.convert_at_path(&mut batch, &mut names, label, gives_up).await?);
+                    }
+                }
+            }
+        }
+        self.commit(batch.take()).await.map(|()| made)
     }
 
     async fn all_names(&self) -> Result<Names> {
@@ -174,7 +206,7 @@ impl Files {
         let mut batch = Batch::default();
         let mut made = 0;
         for label in labels {
-            made += u64::from(self.convert_at_top(&mut batch, &mut names, label, true).await?);
+            made += u64::from(self.convert_at_path(&mut batch, &mut names, label, true).await?);
         }
         self.commit(batch.take()).await.map(|()| made)
     }
@@ -221,15 +253,33 @@ impl Files {
         Ok(())
     }
 
-    async fn convert_at_top(
+    async fn convert_at_path(
         &self,
         batch: &mut Batch,
         names: &mut Names,
         label: Label,
         gives_up: bool,
     ) -> Result<bool> {
-        let Ok(name) = Name::new(&label.request.name) else { return Ok(false) };
-        self.convert(batch, names, label, (&self.tree.root()?, name), gives_up).await
+        let text = &label.request.name;
+        let Ok(mut path) = text.split('/').map(Name::new).collect::<Result<Vec<_>>>() else {
+            return Ok(false);
+        };
+        let (Some(name), folder) = (path.pop(), TreePath(path)) else { return Ok(false) };
+        if let Some(top) = folder.0.first() {
+            let has_versions = names.has_versions(text) || holder(&*self.tree.0, text)?.is_some();
+            // A pin is for all to see.
+            let is_restricted = self.tree.child(ROOT, &top.key)?.is_some_and(|top| top.access().is_some());
+            if !has_versions || is_restricted {
+                return Ok(false);
+            }
+            self.commit(batch.take()).await?;
+            match self.make_folders(&folder, FolderForm::default()).await {
+                // A file is in the way.
+                Err(error) if error.kind().is_deterministic() => return Ok(false),
+                made => made?,
+            }
+        }
+        self.convert(batch, names, label, (&self.get(&folder)?, name), gives_up).await
     }
 
     /// Whether it made an entry. With `gives_up`, a pin whose content cannot be read now stays a pin.
@@ -317,7 +367,7 @@ impl Files {
             if let Some(there) = self.tree.child(folder, &name.key)? {
                 return Ok(is_same(&there));
             }
-            let hash = names.hash(name);
+            let hash = names.hash(folder, name);
             let is_ours = names.best.get(&hash).is_none_or(|best| name == wanted && *best <= label.rank());
             Ok(is_ours && names.taken.insert(hash))
         })

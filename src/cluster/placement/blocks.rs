@@ -2,24 +2,60 @@
 
 use super::PlacementService;
 use crate::rpc::{cid_of, Calls};
+use async_trait::async_trait;
+use bytes::Bytes;
 use cid::Cid;
 use futures::future::join_all;
 use libp2p::PeerId;
-use pinfold_base::error::Result;
+use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
+use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_net::rpc::Method;
+use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a board may take to look up root blocks. The overview waits for it.
 pub(crate) const ASK_ROOTS: Duration = Duration::from_secs(2);
 /// Which of these blocks do you have?
 const HAS_BLOCKS: Method<Vec<Vec<u8>>, Vec<bool>> = Method::of_members("cluster.has_blocks", ASK_ROOTS);
+/// How long a block may take before the boards are asked whether they have it, and between two such questions.
+const ASK_AFTER: Duration = Duration::from_millis(25);
+const ASK_AGAIN: Duration = Duration::from_secs(1);
 
 pub(crate) fn answers(calls: &Calls<'_, PlacementService>) {
     calls.one(&HAS_BLOCKS, |service, _, blocks| Box::pin(service.has_blocks(blocks)));
 }
 
+/// Reads blocks, and does not wait for one that no reachable board has.
+struct OnlyStored {
+    placement: Arc<PlacementService>,
+    blocks: Arc<dyn BlockGetter>,
+}
+
+#[async_trait]
+impl BlockGetter for OnlyStored {
+    async fn get(&self, cid: &Cid) -> Result<Bytes> {
+        let nobody_has_it = async {
+            runtime::sleep(ASK_AFTER).await;
+            // A board says that it has a damaged block until it has tried to read it.
+            while self.placement.on_no_board(vec![*cid]).await.is_empty() {
+                runtime::sleep(ASK_AGAIN).await;
+            }
+            Err(Error::not_found(format!("no board within reach has the block {cid}")))
+        };
+        smol::future::or(self.blocks.get(cid), nobody_has_it).await
+    }
+
+    async fn size(&self, cid: &Cid) -> Result<Option<u64>> {
+        self.blocks.size(cid).await
+    }
+}
+
 impl PlacementService {
+    pub(crate) fn only_stored(self: &Arc<Self>, blocks: Arc<dyn BlockGetter>) -> Arc<dyn BlockGetter> {
+        Arc::new(OnlyStored { placement: self.clone(), blocks })
+    }
+
     /// Those of these blocks that no reachable board has.
     pub(crate) async fn on_no_board(&self, cids: Vec<Cid>) -> Vec<Cid> {
         if cids.is_empty() {

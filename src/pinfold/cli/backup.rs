@@ -5,6 +5,9 @@
 //! | `manifest` | the files of one backup |
 //! | `snapshot` | fetching them from the peer |
 //! | `list`, `pack` | the pin list; archives with many pins |
+//! | `records` | the files in the list |
+//! | `source`, `checked` | reading an archive past bad sectors, and past damaged blocks |
+//! | `damage` | which pins and files that affects |
 //! | `reading` | reading a backup, for `restore` too |
 //! | `verify` | `--verify` |
 //!
@@ -12,11 +15,15 @@
 //! without pins makes none where there are others, because it is more likely a board that lost its data than a list that somebody
 //! emptied; and what would fill the disk is given up before it does.
 
+pub(super) mod checked;
+pub(super) mod damage;
 pub(super) mod list;
 pub(super) mod manifest;
 pub(super) mod pack;
 pub(super) mod reading;
+pub(super) mod records;
 mod snapshot;
+pub(super) mod source;
 mod verify;
 
 use super::archives::{self, Copied, Tar};

@@ -842,7 +842,7 @@ commands! {
         keep: Option<usize> = Flag::value("keep", &["k"], "N", "how many backups to keep").or("14"),
         no_secrets: bool = Flag::switch("no-secrets", &[], "leave out users, tokens, keys and the addresses of links"),
         secrets: bool = Flag::switch("secrets", &[], "insist on them; standard output gets them only with this flag"),
-        verify: bool = Flag::switch("verify", &[], "check the backup in FOLDER, or on standard input, and save nothing"),
+        verify: bool = Flag::switch("verify", &[], "check the backup in FOLDER, or on standard input; the next one mends what is damaged"),
         [folder: Option<String>]
     }
 
@@ -850,13 +850,17 @@ commands! {
         .args("<FOLDER>", 1, 1)
         .completed_by(Values::Folder)
         .details(
-            "Adds it to the running cluster. FOLDER can also be one of the lists in it, to restore that point in \
-             time, or - for the output of `backup -` on standard input. Users, tokens, keys, links and public marks \
+            "Merges it into the running cluster: what is missing comes back at its path, a file that differs gets a \
+             numbered name, and nothing is replaced or moved. Of a damaged backup, every intact file comes back. \
+             FOLDER can also be one of the lists in it, to restore that point in time, or - for the output of \
+             `backup -` on standard input. Users, tokens, keys, links and public marks \
              come back only if the cluster has no users yet, or with --accounts. Whatever does not come back is \
              named, and the exit code is 1. After an interruption, run it again.",
         ) => {
         accounts: bool = Flag::switch("accounts", &[], "restore users, tokens, keys, links and public marks although the cluster has users"),
+        dry_run: bool = Flag::switch("dry-run", &[], "list what would change, and change nothing"),
         no_accounts: bool = Flag::switch("no-accounts", &[], "restore only files and pins"),
+        only: Option<String> = Flag::value("only", &[], "PATH", "restore nothing but this file or folder"),
         [from: String]
     }
 

@@ -1,47 +1,55 @@
 //! `restore`: a backup back into a running cluster.
 //!
+//! | file | contents |
+//! |---|---|
+//! | `scope` | which pins and entries are wanted |
+//! | `sending` | pins, with the intact blocks of their archives |
+//! | `tree` | files and folders |
+//! | `accounts` | users, tokens, keys, links and public marks |
+//! | `copies` | waiting for the further copies |
+//! | `preview` | `--dry-run` |
+//!
 //! Each archive is pinned as it arrives, with the copies that its line of the list asks for. The file tree follows, then the
 //! accounts. What the cluster has stays as it is, so a restore that broke off is simply repeated. Pins whose content the backup
 //! lacks are made too, because a board may have it. It must never exit 0 while something that the backup holds is not back.
 
 mod accounts;
+mod copies;
+mod preview;
+mod scope;
 mod sending;
+mod tree;
 
-use super::backup::list::{key, pins, List};
+use super::backup::checked::Checked;
+use super::backup::damage::{AffectedFile, Findings};
+use super::backup::list::{key, List};
 use super::backup::manifest::Manifest;
 use super::backup::reading::{self, Saved, Visitor};
+use super::backup::source::Source;
 use super::backup::tell_left_out;
-use super::client::Client;
-use super::commands;
+use super::client::{Client, MAX_ANSWER};
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
-use super::import;
 use super::output::Encoding;
 use super::progress::{Progress, Unit};
 use super::text::plain;
+use super::{commands, import, since};
 use accounts::Permission;
 use cid::Cid;
-use hyper::Method;
 use pinfold_base::advice::{here, quoted};
-use pinfold_base::error::{Context as _, Error};
-use pinfold_base::types::GlobalPinInfo;
-use pinfold_cluster::backup::{Extra, LeftOut};
+use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::input::path::TreePath;
+use pinfold_cluster::backup::LeftOut;
+use pinfold_cluster::files::{Change, TreeReport, TreeRules};
 use pinfold_cluster::{Imported, Refused};
-use pinfold_tracker::Status;
+use pinfold_state::PinMode;
+use scope::{Role, Scope};
 use sending::{Rules, Sender, Sent};
+use serde::de::DeserializeOwned;
 use serde::Serialize;
-use serde_json::{json, Value};
-use std::collections::HashSet;
+use serde_json::json;
 use std::fs::File;
-use std::io::{self, BufReader, BufWriter, Read, Seek as _, Write as _};
-use std::time::{Duration, Instant};
-
-/// Longest answer with nothing but counts.
-const MAX_ANSWER: u64 = 64 << 10;
-/// How long further copies are waited for while none is finished.
-const PATIENCE: Duration = Duration::from_secs(30);
-/// Between two looks at them, at least.
-const LOOK: Duration = Duration::from_millis(100);
+use std::io::{self, BufWriter, Seek as _, Write as _};
 
 /// The result, as `--enc json` prints it.
 #[derive(Default, Serialize)]
@@ -56,6 +64,10 @@ struct Report {
     short_of_copies: u64,
     /// Files and folders that were added.
     entries: u64,
+    /// Files whose content the backup lacks.
+    affected_files: Vec<AffectedFile>,
+    /// What did not simply come back, or differs from the backup.
+    changes: Vec<Change>,
     /// Whether accounts were restored.
     accounts: bool,
     /// Whatever else is not back.
@@ -69,14 +81,20 @@ impl Report {
     fn is_complete(&self) -> bool {
         self.pins.refused + self.without_content + self.short_of_copies == 0 && self.missing.is_empty()
     }
+
+    fn tell_notes(&self) -> io::Result<()> {
+        self.notes.iter().try_for_each(|note| writeln!(io::stderr(), "{}", plain(note)))?;
+        self.missing.iter().try_for_each(|missing| writeln!(io::stderr(), "not restored: {}", plain(missing)))
+    }
 }
 
 struct Restoring<'a> {
     sender: Sender<'a>,
     permission: Permission,
     rules: Rules,
-    /// The keys of pins that only links keep, if those are not restored.
-    unwanted: HashSet<u64>,
+    scope: Scope,
+    findings: Findings,
+    is_dry_run: bool,
 }
 
 /// Runs `restore`.
@@ -85,40 +103,79 @@ struct Restoring<'a> {
 /// There is no backup, or one that was cut off; the API is gone; [`Failure::Found`] when something of it is not back.
 pub fn run(ctl: &mut Ctl<'_>, args: &commands::Restore) -> Outcome {
     let client = ctl.client;
-    let permission = Permission::find(client, args)?;
+    let only = args.only.as_deref().map(TreePath::parse).transpose();
+    let scope = Scope::new(only.map_err(|error| Failure::argument("parsing --only", error))?);
+    let permission = Permission::find(client, args, scope.is_everything())?;
+    let is_older_board = since::older(client, since::MERGE).is_some();
     let mut restoring = Restoring {
         sender: Sender::new(client, Progress::start("restoring", Unit::Bytes, 0)),
         permission,
-        rules: Rules { provisional: true, ..Rules::default() },
-        unwanted: HashSet::new(),
+        rules: Rules { provisional: true, partial: !is_older_board, ..Rules::default() },
+        scope,
+        findings: Findings::default(),
+        is_dry_run: args.dry_run,
     };
     let saved = reading::read(&args.from, &mut restoring)?;
+    let rules = TreeRules {
+        dry_run: args.dry_run,
+        unmark: !permission.is_granted,
+        cluster: saved
+            .manifest
+            .as_ref()
+            .map(|manifest| manifest.snapshot.cluster.clone())
+            .unwrap_or_default(),
+        no_accounts: args.no_accounts,
+        homes: std::mem::take(&mut restoring.scope.homes),
+    };
+    if args.dry_run {
+        drop(restoring.sender);
+        return preview::run(ctl, &saved, &restoring.scope, permission, &rules);
+    }
+    restoring.send_the_rest(&saved)?;
+    let Restoring { sender, scope, findings, .. } = restoring;
+    let sent = sender.finish();
     let mut report = Report { missing: saved.problems.clone(), ..Report::default() };
-    let sent = restoring.finish(&saved, &mut report)?;
-    writeln!(io::stderr(), "the content of {} pins is back", report.content)?;
+    report.add_pins(&saved, &scope, &findings, &sent)?;
+    let merged = match is_older_board {
+        true => tree::merge_on_older_board(client, &saved, &rules)?,
+        false => tree::merge(client, &saved, &scope, &findings, &rules)?,
+    };
+    let mut folders = Vec::new();
+    if let Some(mut merged) = merged {
+        let TreeReport { restored, skipped, .. } = merged;
+        writeln!(io::stderr(), "files and folders: {restored} restored, {skipped} without their pin")?;
+        folders = std::mem::take(&mut merged.folders);
+        report.add_tree(merged);
+    }
+    if !has_requests(&saved) {
+        convert_names(client, &saved.list, &scope, &findings, &mut report)?;
+    }
+    permission.restore(client, &saved, sent.total.unmarked, &folders, &mut report)?;
+    if !is_older_board && has_requests(&saved) {
+        let finished = tree::finish(client, &saved, &scope)?;
+        report.entries += finished.converted;
+        // The cluster had their files under other pins.
+        let needless = finished.released.iter().filter(|pin| findings.is_whole(&pin.0)).count() as u64;
+        let needless = needless.min(report.pins.added);
+        report.pins.added -= needless;
+        report.pins.unchanged += needless;
+    }
     if saved.list.count() == 0 {
         writeln!(io::stderr(), "there is no pin in the backup")?;
     } else if ctl.out.encoding == Encoding::Text {
         ctl.out.text(&import::text(&report.pins))?;
         ctl.out.flush()?;
     }
-    restore_tree(client, &saved, permission.is_granted, &mut report)?;
-    if !has_requests(&saved) {
-        convert_names(client, &saved.list, &sent.stored, &mut report)?;
-    }
-    permission.restore(client, &saved, sent.total.unmarked, &mut report)?;
     // Pins without content would hold up the boards' queues.
     if saved.has_content() && report.without_content == 0 {
-        wait_for_copies(client, &sent.stored, &mut report)?;
+        copies::wait(client, &sent.stored, &mut report)?;
     }
     report.left_out = saved.manifest.as_ref().map(Manifest::left_out).unwrap_or_default();
     tell_left_out(&report.left_out)?;
-    for note in &report.notes {
-        writeln!(io::stderr(), "{}", plain(note))?;
+    for change in &report.changes {
+        writeln!(io::stderr(), "{}", plain(&tree::describe(change)))?;
     }
-    for missing in &report.missing {
-        writeln!(io::stderr(), "not restored: {}", plain(missing))?;
-    }
+    report.tell_notes()?;
     if ctl.out.encoding == Encoding::Json {
         ctl.out.json(&json!(report))?;
     }
@@ -134,89 +191,83 @@ impl Visitor for Restoring<'_> {
                 quoted(list)
             )))));
         }
-        let requests = has_requests(saved);
-        self.rules = Rules { provisional: false, marks: self.permission.is_granted, requests };
-        let Some(mut entries) = saved.entries.as_ref().filter(|_| !self.permission.restores_links()) else {
-            return Ok(());
-        };
-        entries.rewind().context("reading the backup")?;
-        for extra in serde_json::Deserializer::from_reader(BufReader::new(entries)).into_iter() {
-            let extra = extra.map_err(|e| Error::invalid(format!("invalid entry in the backup: {e}")))?;
-            if let Extra::OnlyLinked(cid) = extra {
-                self.unwanted.insert(key(&cid.0));
-            }
-        }
-        Ok(())
+        let (marks, requests) = (self.permission.is_granted, has_requests(saved));
+        self.rules = Rules { provisional: false, marks, requests, ..self.rules };
+        Ok(self.scope.read(saved, self.permission.restores_links())?)
     }
 
-    fn archive(&mut self, list: Option<&List>, cid: Cid, archive: &mut dyn Read) -> Outcome {
-        if self.unwanted.contains(&key(&cid)) || self.sender.sent.stored.contains(&key(&cid)) {
-            return Ok(());
-        }
+    fn wants(&self, cid: &Cid) -> bool {
+        !self.is_dry_run && self.scope.wants(cid) && !self.findings.is_whole(cid)
+    }
+
+    fn archive(&mut self, list: Option<&List>, _: &str, cid: Cid, archive: &mut dyn Source) -> Outcome {
         let line = match list {
-            Some(list) => list.line(&cid)?,
-            None => json!({ "cid": cid.to_string() }).to_string().into_bytes(),
+            Some(list) => self.scope.line(list, &cid)?,
+            None if self.scope.is_everything() => json!({ "cid": cid.to_string() }).to_string().into_bytes(),
+            None => {
+                let why = "this stream has its list at the end: unpack it with tar, and name the folder";
+                return Err(Failure::argument("parsing --only", why));
+            }
         };
-        self.sender.push(self.rules, cid, line, Some(archive))
+        let mut archive = match self.scope.parts(&cid) {
+            Some(files) => Checked::only(files, cid, archive),
+            None => Checked::of(cid, archive),
+        };
+        self.sender.push(self.rules, cid, line, Some(&mut archive))?;
+        if list.and_then(|list| list.mode(&cid)) == Some(PinMode::Recursive) && archive.dag.awaits_any() {
+            self.sender
+                .tell(&cid, &format!("at least {} blocks, which its archive lacks", archive.dag.missing()))?;
+        }
+        self.findings.add(&cid, archive.dag);
+        Ok(())
     }
 }
 
 impl Restoring<'_> {
-    /// Sends the lines that have not gone with an archive, and names the pins that lack their content.
-    fn finish(self, saved: &Saved, report: &mut Report) -> Outcome<Sent> {
-        let Restoring { mut sender, rules, unwanted, .. } = self;
-        let wanted = || {
-            pins(&saved.list.file)
-                .filter(|pin| !pin.as_ref().is_ok_and(|pin| unwanted.contains(&key(&pin.cid))))
-        };
-        sender.flush()?;
-        for pin in wanted() {
-            let cid = pin?.cid;
-            if !sender.sent.stored.contains(&key(&cid)) && !sender.sent.rejected.contains(&key(&cid)) {
-                sender.push(rules, cid, saved.list.line(&cid)?, None)?;
+    /// Sends the lines that have not gone with an archive.
+    fn send_the_rest(&mut self, saved: &Saved) -> Outcome {
+        self.sender.flush()?;
+        for pin in self.scope.pins(&saved.list) {
+            let (cid, sent) = (pin?.cid, &self.sender.sent);
+            if !sent.stored.contains(&key(&cid)) && !sent.rejected.contains(&key(&cid)) {
+                self.sender.push(self.rules, cid, self.scope.line(&saved.list, &cid)?, None)?;
             }
         }
-        sender.flush()?;
-        drop(sender.progress);
-        let mut sent = sender.sent;
-        sent.stored.extend(std::mem::take(&mut sent.provisional));
-        for pin in wanted() {
-            let pin = pin?;
-            let key = key(&pin.cid);
-            report.pins.lines += 1;
-            if sent.rejected.contains(&key) {
-                report.pins.refused += 1;
-                let error = sent.reasons.get(&key).map(|why| format!("{}: {why}", pin.label()));
-                report.pins.errors.extend(error.map(|error| Refused { line: pin.number, error }));
-            } else if sent.stored.contains(&key) {
-                report.content += 1;
-            } else if saved.has_content() {
-                report.without_content += 1;
-                let what = if sent.damaged.contains(&key) { "damaged" } else { "not in the backup" };
-                writeln!(io::stderr(), "{what}: {}", pin.label())?;
-            }
-        }
-        report.pins.added = sent.total.added;
-        report.pins.changed = sent.total.changed;
-        report.pins.unchanged = sent.total.unchanged;
-        Ok(sent)
+        self.sender.flush()
     }
 }
 
-fn restore_tree(client: &Client, saved: &Saved, with_marks: bool, report: &mut Report) -> Outcome {
-    let records = match saved.list.count() {
-        0 => saved.entries.as_ref(),
-        _ => Some(&saved.list.file).filter(|_| saved.list.has_tree),
-    };
-    let Some(records) = records else { return Ok(()) };
-    let done = post_file(client, if with_marks { "/tree" } else { "/tree?unmark=true" }, records)?;
-    report.entries = done["restored"].as_u64().unwrap_or(0);
-    let skipped = done["skipped"].as_u64().unwrap_or(0);
-    writeln!(io::stderr(), "files and folders: {} restored, {skipped} without their pin", report.entries)?;
-    report
-        .missing
-        .extend((skipped > 0).then(|| format!("{skipped} files and folders, whose pins are missing")));
-    Ok(())
+impl Report {
+    /// Counts the pins, and names those that lack their content, with their files.
+    fn add_pins(&mut self, saved: &Saved, scope: &Scope, findings: &Findings, sent: &Sent) -> Outcome {
+        for pin in scope.pins(&saved.list) {
+            let pin = pin?;
+            let key = key(&pin.cid);
+            let has_parts = |files: &[Cid]| files.iter().all(|file| findings.has_part(file));
+            self.pins.lines += 1;
+            if sent.rejected.contains(&key) {
+                self.pins.refused += 1;
+                let error = sent.reasons.get(&key).map(|why| format!("{}: {why}", pin.label()));
+                self.pins.errors.extend(error.map(|error| Refused { line: pin.number, error }));
+            } else if findings.covers(&pin) || scope.parts(&pin.cid).is_some_and(has_parts) {
+                self.content += 1;
+            } else if saved.has_content() {
+                self.without_content += 1;
+                writeln!(io::stderr(), "{}", findings.verdict(&pin))?;
+            }
+        }
+        if self.without_content > 0 {
+            self.affected_files =
+                findings.name_affected(&saved.list.file, |file| scope.role(file) == Role::Wanted)?;
+        }
+        self.pins.added = sent.total.added;
+        self.pins.changed = sent.total.changed;
+        self.pins.unchanged = sent.total.unchanged;
+        self.notes.extend(
+            (scope.expired > 0).then(|| format!("{} pins have expired, and are left out", scope.expired)),
+        );
+        Ok(writeln!(io::stderr(), "the content of {} pins is back", self.content)?)
+    }
 }
 
 /// Whether a backup is from a cluster with a file tree, in which requests are those of the pinning service.
@@ -225,20 +276,19 @@ fn has_requests(saved: &Saved) -> bool {
 }
 
 /// Makes files of the named pins that were restored with their content, as an upgrade from 0.7 does.
-fn convert_names(client: &Client, list: &List, stored: &HashSet<u64>, report: &mut Report) -> Outcome {
-    if stored.is_empty() {
+fn convert_names(
+    client: &Client,
+    list: &List,
+    scope: &Scope,
+    findings: &Findings,
+    report: &mut Report,
+) -> Outcome {
+    if report.content == 0 {
         return Ok(());
     }
-    let mut lines = BufWriter::new(tempfile::tempfile().context("creating a temporary file")?);
-    for pin in pins(&list.file) {
-        let cid = pin?.cid;
-        if stored.contains(&key(&cid)) {
-            lines.write_all(&[&list.line(&cid)?[..], b"\n"].concat()).context("writing a temporary file")?;
-        }
-    }
-    lines.flush().context("writing a temporary file")?;
-    match post_file(client, "/tree?convert=true", lines.get_ref()) {
-        Ok(done) => report.entries += done["restored"].as_u64().unwrap_or(0),
+    let whole = scope.pins(list).filter(|pin| pin.as_ref().map_or(true, |pin| findings.covers(pin)));
+    match post::<TreeReport>(client, "/tree?convert=true", whole.map(|pin| scope.line(list, &pin?.cid))) {
+        Ok(done) => report.entries += done.restored,
         // The pins are back, which is all that such a backup holds.
         Err(Failure::Api(refusal)) => {
             report.notes.push(format!("named pins did not become files: {}", refusal.message))
@@ -248,63 +298,25 @@ fn convert_names(client: &Client, list: &List, stored: &HashSet<u64>, report: &m
     Ok(writeln!(io::stderr(), "files and folders: {} made from named pins", report.entries)?)
 }
 
-fn post_file(client: &Client, path: &str, file: &File) -> Outcome<Value> {
+/// Posts lines of JSON.
+fn post<T: DeserializeOwned>(
+    client: &Client,
+    path: &str,
+    lines: impl Iterator<Item = Result<Vec<u8>>>,
+) -> Outcome<T> {
+    const WRITING: &str = "writing a temporary file";
+    let mut file = BufWriter::new(tempfile::tempfile().context(WRITING)?);
+    for line in lines {
+        file.write_all(&line?).and_then(|()| file.write_all(b"\n")).context(WRITING)?;
+    }
+    file.flush().context(WRITING)?;
+    post_file(client, path, file.get_ref())
+}
+
+fn post_file<T: DeserializeOwned>(client: &Client, path: &str, file: &File) -> Outcome<T> {
     let mut file = file.try_clone().context("reading the backup")?;
     file.rewind().context("reading the backup")?;
     let upload = import::read(Box::new(file), "the backup", Progress::none().counter())?;
     serde_json::from_slice(&client.upload(path, upload)?.read_whole(MAX_ANSWER)?)
         .map_err(|e| Failure::Transport(format!("unexpected answer to POST {path}: {e}")))
-}
-
-/// Waits while the holders pin what was restored, and names the pins on which one has failed.
-fn wait_for_copies(client: &Client, restored: &HashSet<u64>, report: &mut Report) -> Outcome {
-    let mut fewest = u64::MAX;
-    let mut deadline = Instant::now() + PATIENCE;
-    loop {
-        let began = Instant::now();
-        let mut waiting = 0;
-        each_with_status(client, restored, "unpinned,pin_queued,pinning", |_| {
-            waiting += 1;
-            Ok(())
-        })?;
-        if waiting < fewest {
-            fewest = waiting;
-            deadline = Instant::now() + PATIENCE;
-        }
-        if waiting == 0 {
-            break;
-        }
-        if Instant::now() >= deadline {
-            report
-                .notes
-                .push(here(format!("boards are still copying {waiting} pins: `pinfold status` shows them")));
-            break;
-        }
-        std::thread::sleep(LOOK.max(began.elapsed()));
-    }
-    each_with_status(client, restored, "pin_error", |pin| {
-        report.short_of_copies += 1;
-        for board in pin.peer_map.values().filter(|board| board.status == Status::PinError) {
-            let line = format!("{} {}: {} has no copy: {}", pin.cid, pin.name, board.peername, board.error);
-            writeln!(io::stderr(), "{}", plain(&line))?;
-        }
-        Ok(())
-    })
-}
-
-fn each_with_status(
-    client: &Client,
-    restored: &HashSet<u64>,
-    statuses: &str,
-    mut visit: impl FnMut(GlobalPinInfo) -> Outcome,
-) -> Outcome {
-    let mut answer = client.open(&Method::GET, &format!("/pins?filter={statuses}"))?;
-    while let Some(line) = answer.next_line()? {
-        let pin: GlobalPinInfo = serde_json::from_slice(&line)
-            .map_err(|e| Failure::Transport(format!("unexpected answer to GET /pins: {e}")))?;
-        if pin.cid.parse().is_ok_and(|cid| restored.contains(&key(&cid))) {
-            visit(pin)?;
-        }
-    }
-    Ok(())
 }

@@ -13,12 +13,17 @@ use pinfold_base::types::{ErrorBody, Version};
 /// A release: major and minor.
 type Release = (u64, u64);
 
+/// The first release with snapshots for backups.
+pub(super) const SNAPSHOTS: Release = (0, 12);
 /// The first release with roles.
 pub(super) const ROLES: Release = (0, 13);
+/// The first release that merges a restore by path, and takes damaged archives.
+pub(super) const MERGE: Release = (0, 14);
 
 /// The release from which on boards know an option of this command that older ones would ignore.
 fn ignored(command: &Parsed) -> Option<Release> {
     match command {
+        Parsed::Restore(args) if args.dry_run || args.only.is_some() => Some(MERGE),
         Parsed::UserRm(args) if args.remove_folder || args.give_to.is_some() => Some(ROLES),
         Parsed::TokenAdd(args) if args.folder.is_some() || args.append_only => Some(ROLES),
         Parsed::Share(args) if args.is_restricted() => Some(ROLES),

@@ -94,7 +94,14 @@ impl Ctl<'_> {
         };
         let mut user = self.role_fields(chosen.unwrap_or(Role::Admin))?;
         (user["name"], user["password"]) = (json!(name), json!(new_password(args.password_stdin)?));
-        self.client.call_with(&Method::POST, "/users", &user)?;
+        let added = self.client.call_with(&Method::POST, "/users?report=true", &user)?.unwrap_or_default();
+        if let Some(folder) = added["old_folder"].as_str() {
+            let (name, folder) = (plain(&name), plain(folder));
+            writeln!(
+                std::io::stderr(),
+                "{name} starts with an empty folder. That of an earlier {name} is now {folder:?}; `access --owner` hands it over."
+            )?;
+        }
         if chosen.is_none() {
             writeln!(
                 std::io::stderr(),

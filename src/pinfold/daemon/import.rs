@@ -13,7 +13,7 @@ use pinfold_config::{Config, Env, Folder, Identity};
 use pinfold_net::split_p2p;
 use pinfold_raft::{bootstrap, Start};
 use pinfold_state::store::{self, rotate, LogBatch, LogStore, StateStore};
-use pinfold_state::tree::{transfer::Restore, Note, Op, Tree, TreeChange};
+use pinfold_state::tree::{Load, Note, Op, Tree, TreeChange};
 use pinfold_state::{seed, transfer, Applied, Command, Machine, Pin, PinRequest, Pins};
 use raft::eraftpb::HardState;
 use std::collections::{BTreeMap, BTreeSet};
@@ -162,7 +162,7 @@ fn restore_tree(data: &Path, mut records: tempfile::SpooledTempFile, has_version
     records.rewind().context(SPOOLING)?;
     let (mut log, state) = store::open(data)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
-    let (mut machine, mut restore) = (Machine::open(state.clone())?, Restore::new(Tree(state.clone())));
+    let (mut machine, mut load) = (Machine::open(state.clone())?, Load::new(Tree(state.clone())));
     let mut apply = |ops| {
         let (command, last) =
             (Command::Tree(TreeChange { at: Timestamp::now().unix_nanos(), ops }), machine.applied());
@@ -171,11 +171,13 @@ fn restore_tree(data: &Path, mut records: tempfile::SpooledTempFile, has_version
         state.flush()
     };
     for record in serde_json::Deserializer::from_reader(BufReader::new(records)).into_iter() {
-        restore.take(record.map_err(std::io::Error::from).context(SPOOLING)?)?.map(&mut apply).transpose()?;
+        load.take(record.map_err(std::io::Error::from).context(SPOOLING)?)?.map(&mut apply).transpose()?;
     }
-    let mut rest = restore.rest();
-    rest.extend((!has_tree).then_some(Op::Note { note: Note::Upgrade, from: None, to: Some(Vec::new()) }));
-    begin_after(&mut log, apply(rest)?)
+    for ops in load.finish() {
+        apply(ops)?;
+    }
+    let upgrade = (!has_tree).then_some(Op::Note { note: Note::Upgrade, from: None, to: Some(Vec::new()) });
+    begin_after(&mut log, apply(Vec::from_iter(upgrade))?)
 }
 
 fn begin_after(log: &mut store::LmdbLog, at: Applied) -> Result<()> {

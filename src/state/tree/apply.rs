@@ -134,6 +134,7 @@ impl<'d> Editor<'d> {
             }
             Op::Spend(link, bytes) => self.spend(link, bytes),
             Op::ForgetMove { index, id } => Ok(self.draft.replace(rows::moved(index, id), None)?),
+            Op::NoteMove(id, former) => Ok(self.note_former(id, &former)?),
             Op::Check => Ok(rows::ask_for_check(self.draft)?),
             Op::PinOwn { id, kept_by, record } => {
                 self.pin_own(id, kept_by, record.as_deref().map(crate::Pin::decode).transpose()?)
@@ -232,6 +233,10 @@ impl<'d> Editor<'d> {
         if let Setting::Keep(keep) | Setting::Stay(Stay { keep, .. }) = setting {
             self.note_keep(&mut trail, keep)?;
         }
+        let charge = match setting {
+            Setting::Stay(stay) if self.draft.checks_claims()? => self.charge_restored(stay)?,
+            _ => None,
+        };
         let old = trail.node.clone();
         let entry = &mut *trail.node.entry;
         match (setting, &mut entry.body) {
@@ -245,7 +250,7 @@ impl<'d> Editor<'d> {
             }
             (Setting::MinBoards(count), _) => entry.terms.min_boards = count,
             (Setting::Keep(keep), _) => entry.terms.keep = keep,
-            (Setting::Stay(stay), _) => entry.terms.stay = Stay { charge: None, ..stay },
+            (Setting::Stay(stay), _) => entry.terms.stay = Stay { charge, ..stay },
             (Setting::Link(terms), _) => entry.terms.link = Some(terms),
             (Setting::Property(name, Some(xml)), _) => drop(entry.properties.insert(name, xml)),
             (Setting::Property(name, None), _) => drop(entry.properties.remove(&name)),

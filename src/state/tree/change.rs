@@ -5,7 +5,7 @@
 use super::apply::Editor;
 use super::model::Model;
 use super::{
-    rows, Added, Body, Bundle, Claim, Ending, Entry, Factors, FolderForm, Id, LinkTerms, Note, Stay,
+    rows, Added, Body, Bundle, Claim, Ending, Entry, Factors, FolderForm, Former, Id, LinkTerms, Note, Stay,
     StoredCid,
 };
 use crate::codec::{check_cid, to_peer, FORMAT_7};
@@ -150,6 +150,8 @@ pub enum Op {
         board: Vec<u8>,
         verified: Vec<Vec<u8>>,
     },
+    /// Records a place that a restored entry has had.
+    NoteMove(Id, Box<Former>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -166,7 +168,7 @@ pub enum Setting {
     MinBoards(Option<u16>),
     /// Seconds in Removed. This and the following need [`version::ROLES`].
     Keep(Option<u64>),
-    /// For what a restore has put into Removed; it is charged to no folder.
+    /// For what a restore has put into Removed; before [`version::CLAIM_CHECKS`] it is charged to no folder.
     Stay(Stay),
     Link(Box<LinkTerms>),
 }
@@ -200,6 +202,8 @@ impl Op {
         match self {
             Op::Put { key, entry, .. } => named(key, &entry.name).and_then(|()| entry.check_new()),
             Op::Move { key, name, .. } => named(key, name),
+            // Any key will do, since the rewind derives it from the name.
+            Op::NoteMove(_, former) => named(b"-", &former.name),
             Op::Keep(record) | Op::PinOwn { record: Some(record), .. } => {
                 Pin::decode(record).map(drop).map_err(|error| Error::invalid(error.message()))
             }
@@ -251,9 +255,11 @@ impl Op {
             | Op::Spend(..)
             | Op::ForgetMove { .. }
             | Op::Set(_, Setting::Keep(_) | Setting::Stay(_) | Setting::Link(_)) => version::ROLES,
-            Op::Check | Op::PinOwn { .. } | Op::DropCopy { .. } | Op::Note { note: Note::Check, .. } => {
-                version::CLAIM_CHECKS
-            }
+            Op::Check
+            | Op::PinOwn { .. }
+            | Op::DropCopy { .. }
+            | Op::NoteMove(..)
+            | Op::Note { note: Note::Check | Note::Paths, .. } => version::CLAIM_CHECKS,
             _ => version::FILES,
         }
     }

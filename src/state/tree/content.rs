@@ -25,6 +25,18 @@ pub(crate) fn erase(draft: &mut Draft, cid: &Cid) -> Step<Vec<Event>> {
     editor.finish()
 }
 
+/// The pin that takes over one file from the pin of a folder, on the same holders.
+pub fn pin_of_part(whole: &Pin, file: Cid, name: &str) -> Pin {
+    Pin {
+        // The pins of private files have no names.
+        name: if whole.name.is_empty() { String::new() } else { raw::shown(name) },
+        replication_min: whole.replication_min,
+        replication_max: whole.replication_max,
+        allocations: whole.allocations.clone(),
+        ..Pin::new(file, whole.timestamp)
+    }
+}
+
 impl Editor<'_> {
     pub(super) fn check_pins(&mut self, node: &Node) -> Step<()> {
         for cid in node.pins() {
@@ -160,14 +172,7 @@ impl Editor<'_> {
             // A CID too long to be pinned contains its content.
             new.entry.keeper = new.cid().filter(|own| check_cid(own).is_ok()).map(StoredCid);
             if let Some(StoredCid(own)) = new.keeper {
-                self.keep(Pin {
-                    // The pins of private files have no names.
-                    name: if whole.name.is_empty() { String::new() } else { raw::shown(&old.name) },
-                    replication_min: whole.replication_min,
-                    replication_max: whole.replication_max,
-                    allocations: whole.allocations.clone(),
-                    ..Pin::new(own, whole.timestamp)
-                })?;
+                self.keep(pin_of_part(&whole, own, &old.name))?;
             }
             self.rewrite(&old, &new)?;
         }

@@ -1,5 +1,5 @@
 //! What the removal of a user does to the tree. It happens in the same log entry, so that the next user of that name inherits
-//! nothing.
+//! nothing. Adding a user does the same, since a restore or an earlier release may have left the name behind.
 
 use super::{rows, Body, Entry, Lookup as _, Viewer, LINKED, REMOVED, ROOT};
 use crate::draft::Draft;
@@ -31,14 +31,21 @@ fn without(user: &str, mut entry: Entry, is_link: bool) -> Entry {
     if is_link && is_link_of(user, &entry) {
         entry.expires = Some(0);
     }
-    let own = if let Body::Folder(folder) = &mut entry.body { folder.access.as_mut() } else { None };
-    for access in own.into_iter().chain(entry.origin.as_mut().and_then(|origin| origin.access.as_mut())) {
-        access.users.remove(user);
-        if access.owner.as_deref() == Some(user) {
-            access.owner = Some(Access::NOBODY.to_owned());
+    entry.forget_user(user);
+    entry
+}
+
+impl Entry {
+    /// Takes a user out of its permissions. What they owned is left to the admins.
+    pub fn forget_user(&mut self, user: &str) {
+        let own = if let Body::Folder(folder) = &mut self.body { folder.access.as_mut() } else { None };
+        for access in own.into_iter().chain(self.origin.as_mut().and_then(|origin| origin.access.as_mut())) {
+            access.users.remove(user);
+            if access.owner.as_deref() == Some(user) {
+                access.owner = Some(Access::NOBODY.to_owned());
+            }
         }
     }
-    entry
 }
 
 /// A link of an earlier release that does not name its author counts as that of its folder's owner.

@@ -16,7 +16,8 @@
 //! | `marks` | what removals and moves do to public marks |
 //! | `link` | the terms of share links |
 //! | `departure` | what the removal of a user does to the tree |
-//! | `transfer` | the tree in an export, and back |
+//! | `transfer` | the tree in an export |
+//! | `load` | building it from one |
 //! | `audit` | whether the rows agree with each other |
 //! | `model` | the same rules over plain maps, for the simulator |
 //!
@@ -34,6 +35,7 @@ mod content;
 mod departure;
 mod entry;
 mod link;
+mod load;
 mod marks;
 mod model;
 mod moves;
@@ -51,15 +53,17 @@ pub use change::{Batch, FileEvent, Op, Seen, Setting, TreeChange};
 pub(super) use claim::mark_added;
 pub use claim::{expiries, Added, AddedRow, Claim, Ending};
 pub(super) use content::erase;
+pub use content::pin_of_part;
 pub(super) use departure::forget_user;
 pub use entry::{
     Body, Content, Entry, Factors, Folder, FolderForm, Origin, StoredCid, Terms, Viewer, MAX_SIZE,
 };
 pub use link::{LinkTarget, LinkTerms};
-pub use moves::{Former, Moved};
+pub use load::Load;
+pub use moves::{noting_moves, Former, Moved};
 pub use read::{Lookup, Node, Trail, Tree, Walk};
 pub use rows::Note;
-pub(super) use rows::{ask_for_check, ask_for_review, begin_upgrade};
+pub(super) use rows::{ask_for_check, ask_for_paths, ask_for_review, begin_upgrade};
 pub use stay::Stay;
 
 /// Identifies an entry wherever it is moved. The proposer chooses it.

@@ -1,12 +1,15 @@
 //! Where entries were before they were moved, renamed or restored. A rewind takes them back there.
 
 use super::apply::Editor;
-use super::{rows, Id, Lookup as _, Trail, Tree, REMOVED, ROOT};
+use super::{rows, Batch, Id, Lookup as _, Op, Trail, Tree, REMOVED, ROOT};
 use crate::codec::FORMAT_10;
 use crate::store::{record, Table};
 use crate::Command;
 use pinfold_base::error::{Kind, Result};
 use serde::{Deserialize, Serialize};
+
+/// Most places of one entry that an export has: the latest.
+const MAX_EXPORTED: usize = 100;
 
 /// A place that an entry has left. This type is its own encoding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -38,16 +41,62 @@ impl Editor<'_> {
             (ROOT | REMOVED, _) => (self.at.unwrap_or_default(), node.folder, trail.keep()),
             _ => return Ok(()),
         };
-        let key = rows::moved(self.draft.batch.applied.unwrap_or_default().index, node.id);
+        self.note_former(node.id, &Former { until, folder, name: node.name.clone(), line: node.line, keep })
+    }
+
+    /// Records the first place that an entry leaves in this command.
+    pub(super) fn note_former(&mut self, id: Id, former: &Former) -> Result<()> {
+        let key = rows::moved(self.draft.batch.applied.unwrap_or_default().index, id);
         if self.draft.row(&key)?.is_some() {
             return Ok(());
         }
-        let former = Former { until, folder, name: node.name.clone(), line: node.line, keep };
-        self.draft.put(Table::Meta, key, Some(record::encode(FORMAT_10, &former)))
+        self.draft.put(Table::Meta, key, Some(record::encode(FORMAT_10, former)))
+    }
+}
+
+/// The operations of the commands that record earlier places of entries, each given oldest first. A command has one place
+/// of an entry at most.
+pub fn noting_moves(mut moves: Vec<(Id, Vec<Former>)>) -> impl Iterator<Item = Vec<Op>> {
+    std::iter::from_fn(move || {
+        let mut batch = Batch::default();
+        let mut unfinished = Vec::new();
+        while let Some((id, mut places)) = moves.pop_if(|_| !batch.is_full()) {
+            batch.push(places.drain(..places.len().min(1)).map(|place| Op::NoteMove(id, Box::new(place))));
+            unfinished.extend((!places.is_empty()).then_some((id, places)));
+        }
+        moves.append(&mut unfinished);
+        Some(batch.take()).filter(|ops| !ops.is_empty())
+    })
+}
+
+/// The ids and log indexes of all recorded moves, sorted.
+pub(super) struct MoveHistory(Vec<(Id, u64)>);
+
+impl MoveHistory {
+    /// The places that an entry has left, oldest first.
+    pub(super) fn of(&self, tree: &Tree, id: Id) -> Result<Vec<Former>> {
+        let end = self.0.partition_point(|(moved, _)| *moved <= id);
+        let start = self.0.partition_point(|(moved, _)| *moved < id).max(end.saturating_sub(MAX_EXPORTED));
+        let rows =
+            self.0[start..end].iter().filter_map(|(_, index)| tree.row(&rows::moved(*index, id)).transpose());
+        rows.map(|row| Former::decode(&row?)).collect()
+    }
+}
+
+impl Former {
+    fn decode(row: &[u8]) -> Result<Former> {
+        record::decode(FORMAT_10, row).map_err(|fault| fault.into_error("a move", Kind::Corrupt))
     }
 }
 
 impl Tree {
+    pub(super) fn move_history(&self) -> Result<MoveHistory> {
+        let mut moves: Vec<_> =
+            self.moves().map(|moved| moved.map(|moved| (moved.id, moved.index))).collect::<Result<_>>()?;
+        moves.sort_unstable();
+        Ok(MoveHistory(moves))
+    }
+
     pub fn has_moves(&self) -> Result<bool> {
         Ok(!self.rows(rows::MOVED, b"", 1)?.is_empty())
     }
@@ -70,6 +119,5 @@ impl Tree {
 
 fn decode(key: &[u8], row: &[u8]) -> Result<Moved> {
     let (index, rest) = rows::split_id(key)?;
-    let former = record::decode(FORMAT_10, row).map_err(|fault| fault.into_error("a move", Kind::Corrupt))?;
-    Ok(Moved { index, id: rows::split_id(rest)?.0, former })
+    Ok(Moved { index, id: rows::split_id(rest)?.0, former: Former::decode(row)? })
 }

@@ -48,6 +48,8 @@ pub enum Note {
     Ages,
     /// The claims of all entries are to be checked, since this log index.
     Check,
+    /// Names with versions that are paths are still to be turned into entries.
+    Paths,
 }
 
 pub(super) fn note(note: Note) -> Vec<u8> {
@@ -64,6 +66,10 @@ pub(crate) fn ask_for_review(draft: &mut Draft) -> Result<()> {
 
 pub(crate) fn ask_for_check(draft: &mut Draft) -> Result<()> {
     ask_for(Note::Check, draft)
+}
+
+pub(crate) fn ask_for_paths(draft: &mut Draft) -> Result<()> {
+    ask_for(Note::Paths, draft)
 }
 
 fn ask_for(work: Note, draft: &mut Draft) -> Result<()> {

@@ -36,6 +36,17 @@ impl Editor<'_> {
         Ok(self.write(&folder)?)
     }
 
+    /// Counts what a restore has put into Removed in the history of its folder, even beyond the quota. Returns the charge,
+    /// unless that folder is gone.
+    pub(super) fn charge_restored(&mut self, stay: Stay) -> Step<Option<(Id, u64)>> {
+        let Some((id, bytes)) = stay.charge else { return Ok(None) };
+        let Some(mut folder) = self.draft.node(id)? else { return Ok(None) };
+        self.sizes.entry(id).and_modify(|before| *before = before.saturating_add(bytes));
+        folder.entry.terms.history = folder.terms.history.saturating_add(bytes);
+        self.write(&folder)?;
+        Ok(stay.charge)
+    }
+
     /// Tells the folders above an entry of a time that was set on it. An area tells itself.
     pub(super) fn note_keep(&mut self, trail: &mut Trail, keep: Option<u64>) -> Step<()> {
         if trail.above.is_empty() {

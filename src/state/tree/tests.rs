@@ -1,6 +1,6 @@
 pub(crate) mod claims;
 
-use super::transfer::{records_in, Restore};
+use super::transfer::records_in;
 use super::*;
 use crate::store::memory::MemoryState;
 use crate::tests::cid;
@@ -271,16 +271,12 @@ fn an_export_has_only_pins_for_lines_and_restores_the_tree_once() {
     );
     assert_eq!(world.tree.export(Viewer::Other).count(), 0);
     other.pin(PinChange::Put(Box::new(pin("a"))));
-    for restored in [1_103, 0] {
-        let mut restore = Restore::new(other.tree.clone());
-        for record in lines.iter().flat_map(|line| records_in(line).expect("records")) {
-            restore.take(record).expect("planned").into_iter().for_each(|ops| other.apply(ops));
-        }
-        other.apply(restore.rest());
-        assert_eq!(
-            (restore.restored, other.paths(ROOT), other.paths(REMOVED)),
-            (restored, world.paths(ROOT), world.paths(REMOVED))
-        );
+    let mut load = super::Load::new(other.tree.clone());
+    // As if all had been moved while it was exported.
+    for record in lines.iter().chain(&lines).flat_map(|line| records_in(line).expect("records")) {
+        load.take(record).expect("planned").into_iter().for_each(|ops| other.apply(ops));
     }
+    load.finish().for_each(|ops| other.apply(ops));
+    assert_eq!((other.paths(ROOT), other.paths(REMOVED)), (world.paths(ROOT), world.paths(REMOVED)));
     assert_eq!(other.tree.export(Viewer::Other).count(), 0, "it is as private as it was");
 }

@@ -1,20 +1,16 @@
-//! The tree in an export, and back.
+//! The tree in an export.
 //!
 //! ipfs-cluster and older releases read exports too, and refuse any line that is not a pin. So the tree's records travel in an
 //! extra field, `tree`, of the first lines, folders before their contents. If the pins run out first, the last one is repeated.
 
 use super::{
-    is_area, Batch, Claim, Entry, Id, Lookup, Op, Setting, Stay, StoredCid, Terms, Tree, Viewer, REMOVED,
-    ROOT,
+    Claim, Entry, Former, Id, Lookup, Op, Setting, Stay, StoredCid, Terms, Tree, Viewer, REMOVED, ROOT,
 };
-use crate::{Pin, PinMode, Pins, Share};
-use cid::Cid;
+use crate::{Pin, Pins};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::path::Name;
 use pinfold_base::types::{json, PinJson};
 use serde::{Deserialize, Serialize};
-use std::collections::{HashMap, HashSet};
 use std::io::{self, BufRead, Read as _};
 
 /// A line takes no further record once it has this many bytes.
@@ -23,23 +19,26 @@ const FIELD: &[u8] = b",\"tree\":[";
 /// No line of an export is longer.
 const MAX_LINE: u64 = 4 << 20;
 
-#[derive(Serialize, Deserialize)]
+#[derive(Clone, Serialize, Deserialize)]
 pub struct Record {
-    folder: Id,
-    entry: Entry,
+    pub folder: Id,
+    pub entry: Entry,
     /// Its pins that have no plain pin.
     owns: Vec<StoredCid>,
     /// When those were made, in seconds. A plain pin of another time is not the one that importing the list has made.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pinned: Vec<i64>,
     #[serde(default)]
-    claim: Claim,
+    pub claim: Claim,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    min_boards: Option<u16>,
+    pub min_boards: Option<u16>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    keep: Option<u64>,
+    pub keep: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    stay: Option<Stay>,
+    pub stay: Option<Stay>,
+    /// Where it was before it was moved, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<Former>,
 }
 
 impl Record {
@@ -48,6 +47,54 @@ impl Record {
         if let Claim::Added(added) = &mut self.claim {
             added.metadata.remove(pinfold_base::types::PUBLIC_KEY);
         }
+    }
+
+    /// Takes the pins that a tree lacks off the entry. Returns false for a file that is left without its content.
+    pub fn drop_missing_pins(&mut self, tree: &Tree) -> Result<bool> {
+        let (pins, entry) = (Pins::new(tree.0.clone()), &mut self.entry);
+        for cid in [&mut entry.preview, &mut entry.keeper] {
+            if cid.map_or(Ok(false), |cid| pins.get(&cid.0).map(|pin| pin.is_none()))? {
+                *cid = None;
+            }
+        }
+        let is_inline = entry.cid().is_some_and(|cid| crate::codec::check_cid(&cid).is_err());
+        entry.content = entry.content.filter(|_| entry.keeper.is_some() || is_inline);
+        Ok(entry.is_folder() || entry.content.is_some())
+    }
+
+    /// The operations that give the entry its [`Terms`] once it has been put, as far as the cluster version has them.
+    pub fn terms(&self, tree: &Tree) -> Result<Vec<Op>> {
+        let id = self.entry.id;
+        let mut ops = Vec::new();
+        if tree.has_roles()? {
+            ops.extend(self.keep.map(|keep| Op::Set(id, Setting::Keep(Some(keep)))));
+            ops.extend(
+                self.stay.filter(|_| self.folder == REMOVED).map(|stay| Op::Set(id, Setting::Stay(stay))),
+            );
+        }
+        if tree.has_claims()? {
+            ops.extend(self.min_boards.map(|count| Op::Set(id, Setting::MinBoards(Some(count)))));
+            if matches!(self.claim, Claim::Added(_) | Claim::Unrecorded) && self.entry.own_pin().is_some() {
+                ops.push(Op::Claim(id, self.claim.clone()));
+            }
+        }
+        Ok(ops)
+    }
+
+    /// The operations that end the plain pins which importing the list has made for this entry alone.
+    pub fn handovers(&self, tree: &Tree) -> Result<Vec<Op>> {
+        let pins = Pins::new(tree.0.clone());
+        let mut ops = Vec::new();
+        for (at, cid) in self.owns.iter().take(2).enumerate() {
+            let is_imported = |pin: Pin| {
+                !pin.only_requested && self.pinned.get(at).is_none_or(|then| *then == pin.timestamp.secs)
+            };
+            // Importing makes no plain pin beside entries.
+            if pins.get(&cid.0)?.is_some_and(is_imported) && !tree.needs(&cid.0)? {
+                ops.push(Op::TakeOver(*cid, 0));
+            }
+        }
+        Ok(ops)
     }
 }
 
@@ -78,6 +125,7 @@ impl Tree {
 
     pub fn records(&self, viewer: Viewer) -> impl Iterator<Item = Result<Record>> {
         let (tree, pins) = (self.clone(), Pins::new(self.0.clone()));
+        let reader = viewer.clone();
         let is_seen = move |node: &super::Node| match &node.origin {
             _ if node.terms.claim.is_unpinned() => false,
             Some(origin) => tree.access_at(origin).is_ok_and(|access| viewer.sees(access.as_ref())),
@@ -90,6 +138,7 @@ impl Tree {
             })
         });
         let tree = self.clone();
+        let mut history = None;
         top.into_iter().chain(below.map(|found| Ok(found?.1))).map(move |node| {
             let node = node?;
             let entry = tree.with_present_keeper(*node.entry)?;
@@ -103,7 +152,17 @@ impl Tree {
             }
             let Terms { claim, min_boards, keep, stay, .. } = entry.terms.clone();
             let stay = Some(stay).filter(|stay| *stay != Stay::default());
-            Ok(Record { folder: node.folder, entry, owns, pinned, claim, min_boards, keep, stay })
+            let history = match &mut history {
+                Some(history) => history,
+                None => history.insert(tree.move_history()?),
+            };
+            let mut moves = Vec::new();
+            for former in history.of(&tree, entry.id)? {
+                // The name that it had in a folder is as private as that folder.
+                let folder = tree.trail(former.folder)?.map(|folder| tree.access(&folder)).transpose()?;
+                moves.extend(folder.is_some_and(|access| reader.sees(access.as_ref())).then_some(former));
+            }
+            Ok(Record { folder: node.folder, entry, owns, pinned, claim, min_boards, keep, stay, moves })
         })
     }
 
@@ -181,142 +240,4 @@ pub fn records_in(object: &[u8]) -> Result<Vec<Record>> {
         Error::invalid(format!("the file tree in the list is damaged ({error}): use another list"))
     })?;
     Ok(line.tree)
-}
-
-/// Turns records into operations that add what a tree lacks, so a restore can be repeated. The pins must exist already.
-pub struct Restore {
-    tree: Tree,
-    batch: Batch,
-    /// For each folder of the export, its id here and whether it is new.
-    folders: HashMap<Id, (Id, bool)>,
-    /// What the batch uses, which the tree does not show yet.
-    ids: HashSet<Id>,
-    names: HashSet<(Id, Vec<u8>)>,
-    claimed: HashSet<Cid>,
-    pub restored: u64,
-    /// Entries whose pin or folder is missing.
-    pub skipped: u64,
-}
-
-impl Restore {
-    pub fn new(tree: Tree) -> Restore {
-        let (batch, ids, names, claimed) = Default::default();
-        let folders = [ROOT, REMOVED].map(|area| (area, (area, false))).into();
-        Restore { tree, batch, folders, ids, names, claimed, restored: 0, skipped: 0 }
-    }
-
-    /// Plans one record. What is returned must be applied before the next.
-    pub fn take(&mut self, record: Record) -> Result<Option<Vec<Op>>> {
-        let Record { folder, entry, owns, pinned, claim, min_boards, keep, stay } = record;
-        let id = entry.id;
-        let mut ops = Vec::from_iter(self.place(folder, entry)?);
-        self.restored += ops.len() as u64;
-        if let Some(placed) = ops.first().filter(|_| self.tree.has_claims() == Ok(true)) {
-            let claim = match (placed, claim) {
-                (Op::Put { entry, .. }, claim @ Claim::Added(_)) if entry.own_pin().is_some() => Some(claim),
-                (Op::Put { entry, .. }, Claim::Unrecorded) if entry.own_pin().is_some() => {
-                    Some(Claim::Unrecorded)
-                }
-                _ => None,
-            };
-            ops.extend(min_boards.map(|count| Op::Set(id, Setting::MinBoards(Some(count)))));
-            if self.tree.has_roles()? {
-                ops.extend(keep.map(|keep| Op::Set(id, Setting::Keep(Some(keep)))));
-                ops.extend(stay.filter(|_| folder == REMOVED).map(|stay| Op::Set(id, Setting::Stay(stay))));
-            }
-            ops.extend(claim.map(|claim| Op::Claim(id, claim)));
-            if let Some(Op::Put { entry, .. }) = ops.first() {
-                let claims = self.claims_for(entry)?;
-                ops.splice(..0, claims);
-            }
-        }
-        let pins = Pins::new(self.tree.0.clone());
-        for (at, cid) in owns.into_iter().take(2).enumerate() {
-            let made = pins.get(&cid.0)?.map(|pin| pin.timestamp.secs);
-            if pinned.get(at).is_none_or(|then| Some(*then) == made) {
-                ops.push(Op::TakeOver(cid, 0));
-            }
-        }
-        self.batch.push(ops);
-        Ok(self.batch.is_full().then(|| self.rest()))
-    }
-
-    /// The operations that make the pins of a new entry keep it. A plain pin does that by itself, unless a pruned pin has
-    /// taken over from it, it keeps only one block, or requests share it.
-    fn claims_for(&mut self, entry: &Entry) -> Result<Vec<Op>> {
-        let mut ops = Vec::new();
-        for cid in entry.pins() {
-            let Some(mut pin) = Pins::new(self.tree.0.clone()).get(&cid)? else { continue };
-            let is_replaced = self.tree.bundle(&cid)?.pin.0 != cid;
-            let is_unclaimed = !pin.requests.is_empty() && !self.tree.needs(&cid)?;
-            if (is_replaced || is_unclaimed || pin.mode == PinMode::Direct) && self.claimed.insert(cid) {
-                Share { copies: pin.factors(), public: None }.describe(&mut pin);
-                ops.push(Op::Keep(Pin { requests: Vec::new(), only_requested: false, ..pin }.encode()));
-            }
-        }
-        Ok(ops)
-    }
-
-    pub fn rest(&mut self) -> Vec<Op> {
-        self.ids.clear();
-        self.names.clear();
-        self.claimed.clear();
-        self.batch.take()
-    }
-
-    fn place(&mut self, folder: Id, mut entry: Entry) -> Result<Option<Op>> {
-        if is_area(entry.id) {
-            let is_unset = self.tree.area(ROOT)?.copies.is_none();
-            return Ok(is_unset.then_some(Op::Set(ROOT, Setting::Copies(entry.copies))));
-        }
-        let pins = Pins::new(self.tree.0.clone());
-        for cid in [&mut entry.preview, &mut entry.keeper] {
-            if cid.map_or(Ok(false), |cid| pins.get(&cid.0).map(|pin| pin.is_none()))? {
-                *cid = None;
-            }
-        }
-        let is_inline = entry.cid().is_some_and(|cid| crate::codec::check_cid(&cid).is_err());
-        entry.content = entry.content.filter(|_| entry.keeper.is_some() || is_inline);
-        let Some(&(folder, is_new)) =
-            self.folders.get(&folder).filter(|_| entry.is_folder() || entry.content.is_some())
-        else {
-            self.skipped += 1;
-            return Ok(None);
-        };
-        let (name, known) = (Name::new(&entry.name)?, self.tree.trail(entry.id)?);
-        let is_same = |there: &super::Node| match entry.is_folder() {
-            true => there.is_folder() && there.access() == entry.access(),
-            false => there.content == entry.content,
-        };
-        let twin = self.tree.child(folder, &name.key)?.filter(is_same);
-        let comes_back =
-            known.as_ref().is_some_and(|known| known.node.folder == REMOVED) && folder != REMOVED;
-        let twin = twin.filter(|_| known.is_none() || comes_back).map(|twin| twin.id);
-        if entry.is_folder() {
-            self.folders.insert(entry.id, (twin.unwrap_or(entry.id), twin.is_none() && known.is_none()));
-        }
-        // Nothing can be added to a folder that stays in Removed.
-        let is_open = is_new
-            || is_area(folder)
-            || self.ids.contains(&folder)
-            || self
-                .tree
-                .trail(folder)?
-                .is_some_and(|to| to.area() == ROOT || to.nodes().any(|node| self.ids.contains(&node.id)));
-        if !is_open && known.is_none() {
-            self.folders.remove(&entry.id);
-        }
-        if twin.is_some() || known.is_some() && !comes_back || !is_open || !self.ids.insert(entry.id) {
-            return Ok(None);
-        }
-        let name = name.or_numbered(entry.is_folder(), |name| {
-            Ok(folder == REMOVED
-                || self.tree.child(folder, &name.key)?.is_none()
-                    && self.names.insert((folder, name.key.clone())))
-        })?;
-        match known {
-            Some(known) => Ok(Some(Op::moving(&known.node, folder, name))),
-            None => Op::put(folder, Entry { name: name.text, ..entry }, is_new).map(Some),
-        }
-    }
 }

@@ -126,6 +126,7 @@ impl<'p> Targets<'p> {
             (_, "/previews/PATH/..") => with(format!("/previews/{}", file()), &[], &"GIF89a"),
             (_, "/removed/ID") => format!("/removed/{}", id("DELETE", &format!("/files/{}", file()))),
             (_, "/rewind/../") => format!("/rewind/Shared?to={}", Timestamp::now()),
+            (_, "/restore/tree") => with(plain, &[], &json!({ "dry_run": true })),
             (_, "/restore/pins") => with(plain, &is_form, &"--b--\r\n"),
             ("PUT" | "MKCOL", "/dav/../") => format!("/dav/{new}"),
             ("PROPPATCH", _) => with(

@@ -4,9 +4,10 @@ use crate::support;
 
 use serde_json::{json, Value};
 use std::os::unix::fs::FileExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use support::browser::Browser;
 use support::cluster::{cid_of, Cluster, Peer};
+use support::damage::{files_below, overwrite};
 use support::fake_kubo::{free_port, FakeKubo, Mood};
 use support::files::becomes;
 use support::fold::{error_of, listed, Fold, Node};
@@ -15,26 +16,6 @@ use support::logins::open_to_users;
 /// A text of one block that no other name shares a line with.
 fn text(name: &str) -> String {
     format!("<{name}>\n").repeat(200)
-}
-
-fn files_below(folder: &Path) -> Vec<PathBuf> {
-    let paths = std::fs::read_dir(folder).expect("a folder").map(|entry| entry.expect("an entry").path());
-    paths.flat_map(|path| if path.is_dir() { files_below(&path) } else { vec![path] }).collect()
-}
-
-/// Overwrites the end of every copy of these bytes in the block files below a folder.
-fn overwrite(folder: &Path, bytes: &[u8]) {
-    let mut hits = 0;
-    for path in files_below(folder) {
-        let is_block_file = path.extension().is_some_and(|end| end == "blocks" || end == "data");
-        let content = if is_block_file { std::fs::read(&path).expect("a block file") } else { Vec::new() };
-        for (at, _) in content.windows(bytes.len()).enumerate().filter(|(_, window)| *window == bytes) {
-            let file = std::fs::File::options().write(true).open(&path).expect("a block file");
-            file.write_all_at(b"####", (at + bytes.len() - 4) as u64).expect("written");
-            hits += 1;
-        }
-    }
-    assert!(hits > 0, "nothing to damage in {}", folder.display());
 }
 
 fn damage(peer: &Peer, name: &str) {

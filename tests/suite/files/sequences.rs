@@ -3,6 +3,7 @@
 //!
 //! A failure prints the shortest sequence that still fails. `PINFOLD_SEQUENCES=N` tries N seeds, from `PINFOLD_SEED` on.
 
+mod backups;
 mod driver;
 mod promises;
 mod steps;
@@ -14,6 +15,15 @@ use steps::Step;
 const STEPS: usize = 20;
 /// Most runs that are spent on shortening a failure.
 const SHRINK_RUNS: usize = 80;
+
+/// Where a search runs.
+#[derive(Clone, Copy)]
+struct Setup {
+    peers: usize,
+    /// Whether every sequence has a backup and a restore, and its last backup goes into a fresh cluster too.
+    recovers: bool,
+    seed: u64,
+}
 
 /// A broken promise.
 struct Failure {
@@ -28,7 +38,7 @@ fn number(variable: &str, default: u64) -> u64 {
 }
 
 /// Runs steps on a new cluster, and then ends all claims. Returns how many commands succeeded.
-fn run(peers: usize, steps: &[Step]) -> Result<usize, Failure> {
+fn run(Setup { peers, recovers, seed }: Setup, steps: &[Step]) -> Result<usize, Failure> {
     let Some(mut driver) = Driver::start(peers) else { return Ok(steps.len()) };
     let failure = |driver: &Driver, done: usize, what| Failure {
         what,
@@ -39,12 +49,19 @@ fn run(peers: usize, steps: &[Step]) -> Result<usize, Failure> {
         driver.take(*step).map_err(|what| failure(&driver, n + 1, what))?;
     }
     let succeeded = driver.succeeded;
+    if recovers {
+        let damage = seed.is_multiple_of(2).then(|| Dice::of(seed));
+        driver
+            .unpin_all()
+            .and_then(|()| driver.recover(damage))
+            .map_err(|what| failure(&driver, steps.len(), what))?;
+    }
     driver.wind_down().map_err(|what| failure(&driver, steps.len(), what))?;
     Ok(succeeded)
 }
 
 /// Leaves out ever smaller stretches of steps, as long as the rest still fails.
-fn shrink(peers: usize, mut failure: Failure) -> Failure {
+fn shrink(setup: Setup, mut failure: Failure) -> Failure {
     let mut runs = 0;
     let mut stretch = failure.steps.len().div_ceil(2);
     while stretch > 0 {
@@ -53,7 +70,7 @@ fn shrink(peers: usize, mut failure: Failure) -> Failure {
             let mut fewer = failure.steps.clone();
             fewer.drain(start..fewer.len().min(start + stretch));
             runs += 1;
-            match run(peers, &fewer) {
+            match run(setup, &fewer) {
                 Err(shorter) => failure = shorter,
                 Ok(_) => start += stretch,
             }
@@ -63,16 +80,17 @@ fn shrink(peers: usize, mut failure: Failure) -> Failure {
     failure
 }
 
-fn search(peers: usize, seeds: u64) {
+fn search(peers: usize, recovers: bool, seeds: u64) {
     let first = number("PINFOLD_SEED", 1);
     let seeds = number("PINFOLD_SEQUENCES", seeds);
     let mut succeeded = 0;
     for seed in first..first + seeds {
-        match run(peers, &steps::draw(&mut Dice::of(seed), STEPS)) {
+        let setup = Setup { peers, recovers, seed };
+        match run(setup, &steps::draw(&mut Dice::of(seed), STEPS, recovers)) {
             Ok(count) => succeeded += count,
             Err(failure) => {
                 eprintln!("seed {seed}: {}\nshortening:\n  {}", failure.what, failure.commands.join("\n  "));
-                let Failure { what, commands, .. } = shrink(peers, failure);
+                let Failure { what, commands, .. } = shrink(setup, failure);
                 panic!("{what}\nafter:\n  {}\nagain with PINFOLD_SEED={seed}", commands.join("\n  "));
             }
         }
@@ -83,11 +101,17 @@ fn search(peers: usize, seeds: u64) {
 
 #[test]
 fn no_sequence_of_commands_loses_a_file() {
-    search(1, 3);
+    search(1, false, 3);
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn no_sequence_of_commands_keeps_a_backup_from_coming_back() {
+    search(1, true, 6);
 }
 
 #[test]
 #[ignore = "slow: three peers, in real time"]
 fn no_sequence_of_commands_loses_the_only_copy_among_three_boards() {
-    search(3, 2);
+    search(3, false, 2);
 }

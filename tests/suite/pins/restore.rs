@@ -5,10 +5,9 @@ use crate::support;
 
 use serde_json::Value;
 use std::fs;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::{Output, Stdio};
-use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, SECRET};
+use std::process::Output;
+use support::cluster::{cid_of, ok, Cluster, Peer, SECRET};
 use support::disk::SmallDisk;
 use support::files::becomes;
 use support::kubo::KuboDaemon;
@@ -120,17 +119,7 @@ fn an_archive_stays_as_long_as_a_list_names_it() {
 
 /// `restore` from standard input.
 fn restored(peer: &Peer, stream: &[u8]) -> Output {
-    let mut command = pinfold();
-    command.args(["-c", peer.path(), "restore", "-"]);
-    let mut child = command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("pinfold starts");
-    // One that refuses early reads no further.
-    let _ = child.stdin.take().expect("its input").write_all(stream);
-    child.wait_with_output().expect("its end")
+    peer.fed(&["restore", "-"], stream)
 }
 
 /// Where the last file of a tar archive begins: cut off there, it looks complete.

@@ -2,30 +2,34 @@
 
 use crate::cli::text::plain;
 use cid::Cid;
+use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_state::PinMode;
+use serde::de::IgnoredAny;
 use serde::Deserialize;
 use serde_json::{Map, Value};
 use std::fs::File;
-use std::hash::{BuildHasher as _, RandomState};
 use std::io::{self, BufRead as _, BufReader, Read};
 use std::os::unix::fs::FileExt as _;
-use std::sync::LazyLock;
+
+pub use pinfold_ipfs::car::key;
 
 /// No line of a list is longer.
 const MAX_LINE: u64 = 4 << 20;
-
-/// Stands for a CID in sets and maps. It is keyed, so nobody can construct two CIDs that are taken for one.
-pub fn key(cid: &Cid) -> u64 {
-    static KEYS: LazyLock<RandomState> = LazyLock::new(RandomState::new);
-    KEYS.hash_one(cid)
-}
 
 /// What a line says about the content that its pin keeps.
 pub struct Listed {
     pub cid: Cid,
     pub mode: PinMode,
     name: String,
+    /// Whether it has a plain pin, and when that expires.
+    pub is_plain: bool,
+    expire_at: Option<Timestamp>,
+    /// When it was made, in seconds.
+    pub made: i64,
+    pub has_requests: bool,
+    /// Whether it is an older version of a name.
+    pub is_version: bool,
     /// From 1.
     pub number: u64,
     offset: u64,
@@ -38,23 +42,42 @@ impl Listed {
         format!("{} {}", self.cid, plain(&self.name)).trim_end().to_owned()
     }
 
+    pub fn has_expired(&self, now: Timestamp) -> bool {
+        self.expire_at.is_some_and(|end| !end.is_zero() && end <= now)
+    }
+
     fn parse(text: &[u8], number: u64, offset: u64) -> Result<Listed> {
+        #[derive(Deserialize)]
+        struct Request {
+            replaced: Option<Timestamp>,
+        }
         #[derive(Deserialize)]
         struct Line {
             cid: String,
             #[serde(default)]
             name: String,
             max_depth: Option<i32>,
-            tree: Option<serde::de::IgnoredAny>,
+            #[serde(default)]
+            only_requested: bool,
+            expire_at: Option<Timestamp>,
+            timestamp: Option<Timestamp>,
+            requests: Option<Vec<Request>>,
+            tree: Option<IgnoredAny>,
         }
         let invalid = |why: &dyn std::fmt::Display| {
             Error::invalid(format!("line {number} of the pin list is invalid ({why}): use another list"))
         };
         let line: Line = serde_json::from_slice(text).map_err(|error| invalid(&error))?;
+        let requests = line.requests.unwrap_or_default();
         Ok(Listed {
             cid: line.cid.parse().map_err(|error| invalid(&error))?,
             mode: if line.max_depth == Some(0) { PinMode::Direct } else { PinMode::Recursive },
             name: line.name,
+            is_plain: !line.only_requested,
+            expire_at: line.expire_at,
+            made: line.timestamp.map_or(0, |made| made.secs),
+            has_requests: !requests.is_empty(),
+            is_version: requests.iter().any(|request| request.replaced.is_some_and(|at| !at.is_zero())),
             number,
             offset,
             has_tree: line.tree.is_some(),
@@ -79,26 +102,25 @@ fn read_line(from: &mut BufReader<At<'_>>) -> Result<Vec<u8>> {
     Ok(line)
 }
 
+pub fn lines(list: &File) -> impl Iterator<Item = Result<Vec<u8>>> + '_ {
+    let mut reader = BufReader::new(At(list, 0));
+    std::iter::from_fn(move || {
+        Some(read_line(&mut reader)).filter(|line| !line.as_ref().is_ok_and(Vec::is_empty))
+    })
+}
+
 /// The pins of a list, each once.
 pub fn pins(list: &File) -> impl Iterator<Item = Result<Listed>> + '_ {
-    let mut reader = BufReader::new(At(list, 0));
-    let mut number = 0;
     let mut offset = 0;
     let mut last = None;
-    let mut next = move || loop {
-        let line = read_line(&mut reader)?;
-        if line.is_empty() {
-            return Ok(None);
-        }
-        number += 1;
+    let mut parse = move |line: Result<Vec<u8>>, number: u64| {
+        let line = line?;
         let pin = Listed::parse(&line, number, offset)?;
         offset += line.len() as u64;
         // The last pin is repeated if the tree needs more lines.
-        if last.replace(pin.cid) != Some(pin.cid) {
-            return Ok(Some(pin));
-        }
+        Ok((last.replace(pin.cid) != Some(pin.cid)).then_some(pin))
     };
-    std::iter::from_fn(move || next().transpose())
+    lines(list).zip(1..).filter_map(move |(line, number)| parse(line, number).transpose())
 }
 
 pub struct List {
@@ -134,13 +156,13 @@ impl List {
         self.find(cid).map(|found| if found & 1 == 1 { PinMode::Direct } else { PinMode::Recursive })
     }
 
-    /// The line of a pin, without the part of the file tree that it carries.
-    pub fn line(&self, cid: &Cid) -> Result<Vec<u8>> {
+    /// The fields of a pin's line, without the part of the file tree that it carries.
+    pub fn fields(&self, cid: &Cid) -> Result<Map<String, Value>> {
         let found = self.find(cid).ok_or_else(|| Error::not_found(format!("{cid} is not in the list")))?;
         let line = read_line(&mut BufReader::with_capacity(1 << 10, At(&self.file, found >> 1)))?;
         let mut fields: Map<String, Value> = serde_json::from_slice(&line)
             .map_err(|_| Error::conflict("the pin list changed while it was read: try again"))?;
         fields.remove("tree");
-        Ok(Value::Object(fields).to_string().into_bytes())
+        Ok(fields)
     }
 }

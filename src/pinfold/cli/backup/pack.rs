@@ -2,20 +2,24 @@
 //!
 //! A pack's roots are its pins. Its first block is an index in JSON, which `ipfs dag import` takes for one more block that
 //! nothing pins. Then come the blocks of each pin, in the order of the index. Pins share no blocks, so damage to one spares
-//! the others.
+//! the others. Without the index, the pin list tells which blocks belong together.
 
+use super::list::{key, List};
+use super::records::records;
 use bytes::Bytes;
 use cid::Cid;
 use data_encoding::HEXLOWER;
 use futures::{stream, Stream};
-use pinfold_base::error::{Context as _, Error, Result};
+use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_cluster::backup::{check_format, FORMAT, MAX_PINS};
-use pinfold_ipfs::car;
+use pinfold_ipfs::car::{self, Salvage};
 use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
+use pinfold_ipfs::unixfs::links_of;
 use pinfold_state::tree::StoredCid;
 use pinfold_state::PinMode;
 use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, HashSet};
 use std::io::Read;
 
 const PREFIX: &str = "pack-";
@@ -69,6 +73,8 @@ impl Packed {
 #[derive(Default)]
 pub struct Pack {
     pub pins: Vec<Packed>,
+    /// Its index could not be read.
+    pub is_rescued: bool,
 }
 
 pub fn is_pack(name: &str) -> bool {
@@ -77,7 +83,7 @@ pub fn is_pack(name: &str) -> bool {
 }
 
 /// What a reader has, for [`car::Reader`]. Polling it blocks.
-pub fn pieces(mut from: impl Read) -> impl Stream<Item = Result<Bytes>> + Unpin {
+fn pieces(mut from: impl Read) -> impl Stream<Item = Result<Bytes>> + Unpin {
     stream::iter(std::iter::from_fn(move || {
         let mut piece = Vec::new();
         let read = from.by_ref().take(PIECE).read_to_end(&mut piece).context("reading it");
@@ -93,6 +99,9 @@ fn read_index(from: impl Read) -> Result<(Index, usize)> {
         let index: Index =
             serde_json::from_slice(&block.data).map_err(|_| Error::corrupt("it has no index"))?;
         check_format(index.format)?;
+        if !index.pins.iter().map(|pin| &pin.cid.0).eq(reader.roots()) {
+            return Err(Error::corrupt("its header does not match its index"));
+        }
         let heads = car::header(reader.roots()).len() + car::section_head(&block.cid, block.data.len()).len();
         Ok((index, heads + block.data.len()))
     })
@@ -103,18 +112,66 @@ pub fn contents(from: impl Read) -> Result<Vec<(Cid, PinMode)>> {
     Ok(read_index(from)?.0.pins.iter().map(|pin| (pin.cid.0, pin.mode())).collect())
 }
 
+/// Those of the blocks that some roots lead to, each once.
+fn below(blocks: &BTreeMap<Cid, Bytes>, mut open: Vec<Cid>) -> Vec<(Cid, &Bytes)> {
+    let mut seen = HashSet::new();
+    let mut found = Vec::new();
+    while let Some(cid) = open.pop() {
+        if let Some(data) = blocks.get(&cid).filter(|_| seen.insert(key(&cid))) {
+            open.extend(links_of(&cid, data).unwrap_or_default().into_iter().rev());
+            found.push((cid, data));
+        }
+    }
+    found
+}
+
 impl Pack {
-    /// Checks the index alone. Of a pack that was cut off, the last pins lack blocks.
-    pub fn read(from: impl Read) -> Result<Pack> {
+    /// Checks the index alone. Of a pack that was cut off, the last pins lack blocks. If the index is damaged, it finds the
+    /// pins of `lists`.
+    pub fn read(from: impl Read, lists: &[&List]) -> Result<Pack> {
         let mut bytes = Vec::new();
         from.take(MAX_BYTES).read_to_end(&mut bytes).context("reading it")?;
-        let (index, start) = read_index(&bytes[..])?;
+        let (index, start) = match read_index(&bytes[..]) {
+            Err(error) if error.kind() != Kind::Version => return Pack::rescue(&bytes, lists),
+            index => index?,
+        };
         let mut rest = Bytes::from(bytes);
         let mut take = |length: usize| rest.split_to(length.min(rest.len()));
         take(start);
         let pins =
             index.pins.iter().map(|pin| Packed { cid: pin.cid.0, mode: pin.mode(), blocks: take(pin.bytes) });
-        Ok(Pack { pins: pins.collect() })
+        Ok(Pack { pins: pins.collect(), is_rescued: false })
+    }
+
+    fn rescue(mut bytes: &[u8], lists: &[&List]) -> Result<Pack> {
+        let mut blocks = BTreeMap::new();
+        let mut salvage = Salvage::of(&Cid::default());
+        while let Some(block) = salvage.next(&mut bytes)? {
+            blocks.insert(block.cid, block.data);
+        }
+        // The blocks that each pin is read from: its root, or else those files of it that nothing else accounts for.
+        let mut roots: BTreeMap<Cid, Vec<Cid>> = BTreeMap::new();
+        let mut reached = HashSet::new();
+        for cid in blocks.keys().filter(|cid| lists.iter().any(|list| list.mode(cid).is_some())) {
+            roots.insert(*cid, vec![*cid]);
+            reached.extend(below(&blocks, vec![*cid]).into_iter().map(|(cid, _)| key(&cid)));
+        }
+        for file in lists.iter().flat_map(|list| records(&list.file)) {
+            let entry = file?.record.entry;
+            let stray = entry.cid().filter(|cid| blocks.contains_key(cid) && !reached.contains(&key(cid)));
+            if let Some((pin, stray)) = entry.keeper.zip(stray) {
+                roots.entry(pin.0).or_default().push(stray);
+            }
+        }
+        let packed = |(cid, roots)| {
+            let sections = below(&blocks, roots)
+                .into_iter()
+                .map(|(cid, data)| [&car::section_head(&cid, data.len())[..], data].concat());
+            let is_recursive = lists.iter().any(|list| list.mode(&cid) == Some(PinMode::Recursive));
+            let mode = if is_recursive { PinMode::Recursive } else { PinMode::Direct };
+            Packed { cid, mode, blocks: sections.collect::<Vec<_>>().concat().into() }
+        };
+        Ok(Pack { pins: roots.into_iter().map(packed).collect(), is_rescued: true })
     }
 
     pub fn is_full(&self) -> bool {

@@ -2,9 +2,10 @@
 
 use super::list::List;
 use super::manifest::{read_json, sha256, Content, Manifest, Part};
-use super::pack::{is_pack, Pack};
+use super::pack::{self, is_pack, Pack};
+use super::source::{ArchiveFile, PastBadSectors, Source};
 use super::STANDARD_STREAM;
-use crate::cli::archives::{archive_of, names_in, FOLDER};
+use crate::cli::archives::{names_in, Archive, FOLDER};
 use crate::cli::failure::Outcome;
 use crate::cli::text::plain;
 use cid::Cid;
@@ -14,9 +15,14 @@ use pinfold_state::transfer::Shelf;
 use pinfold_state::PinMode;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read};
 use std::iter::Peekable;
+use std::os::fd::AsFd as _;
 use std::path::{Path, PathBuf};
+
+const CUT_OFF: &str = "standard input was cut off: try again with the whole backup";
+/// Most blocks of 512 bytes in a row that are skipped in search of a file in a stream.
+const MAX_SKIPPED: u32 = 128 << 10;
 
 /// A backup without its archives.
 pub struct Saved {
@@ -35,8 +41,14 @@ pub trait Visitor {
     /// Called once: before the archives, unless the list comes after them in a stream.
     fn begin(&mut self, saved: &Saved) -> Outcome;
 
-    /// The CAR archive of one pin. One that cannot be read to its end looks cut off.
-    fn archive(&mut self, list: Option<&List>, cid: Cid, archive: &mut dyn Read) -> Outcome;
+    /// Whether the archive of a pin is to be read.
+    fn wants(&self, cid: &Cid) -> bool;
+
+    /// An archive of one pin, in the file `name`. It may be damaged, and a pin may have several.
+    fn archive(&mut self, list: Option<&List>, name: &str, cid: Cid, archive: &mut dyn Source) -> Outcome;
+
+    /// A pack whose index is damaged. What can be found in it follows.
+    fn damaged_pack(&mut self, _name: &str) {}
 }
 
 /// Shows `visitor` the archives of the backup `from`: a folder, one of its lists, or standard input.
@@ -52,18 +64,22 @@ fn reading(path: &Path) -> String {
     format!("reading {}", path.display())
 }
 
-fn read_folder(from: &Path, visitor: &mut dyn Visitor) -> Outcome<Saved> {
-    let (folder, list) = if fs::metadata(from).context(reading(from))?.is_dir() {
-        let none = || {
-            Error::not_found(format!(
-                "{} has no list of pins: name the folder that `backup` wrote, or one of its lists",
-                from.display()
-            ))
-        };
-        (from, Shelf::of(from)?.newest().ok_or_else(none)?)
-    } else {
-        (from.parent().unwrap_or(Path::new("")), from.to_owned())
+/// The folder of a backup, and its list. `from` is either.
+pub fn locate(from: &Path) -> Result<(&Path, PathBuf)> {
+    if !fs::metadata(from).context(reading(from))?.is_dir() {
+        return Ok((from.parent().unwrap_or(Path::new("")), from.to_owned()));
+    }
+    let none = || {
+        Error::not_found(format!(
+            "{} has no list of pins: name the folder that `backup` wrote, or one of its lists",
+            from.display()
+        ))
     };
+    Ok((from, Shelf::of(from)?.newest().ok_or_else(none)?))
+}
+
+fn read_folder(from: &Path, visitor: &mut dyn Visitor) -> Outcome<Saved> {
+    let (folder, list) = locate(from)?;
     let number = list.file_name().and_then(|name| Shelf::number_of(name.to_str()?));
     let mut files = BTreeMap::from([(Part::List, File::open(&list).context(reading(&list))?)]);
     for (part, number) in
@@ -85,16 +101,10 @@ fn read_folder(from: &Path, visitor: &mut dyn Visitor) -> Outcome<Saved> {
         saved.lone_list = Some(list);
     }
     visitor.begin(&saved)?;
-    let is_wanted = |name: &String| archive_of(name).is_none_or(|(cid, _)| saved.list.mode(&cid).is_some());
-    let members = names.into_iter().filter(is_wanted).map(|name| {
-        let path = place.join(&name);
-        let content: Box<dyn Read> = match File::open(&path) {
-            Ok(file) => Box::new(file),
-            Err(error) => {
-                writeln!(io::stderr(), "{}", Error::from_io(reading(&path), &error))?;
-                Box::new(io::empty())
-            }
-        };
+    // What is left of an archive counts only if there is no whole one.
+    names.sort_by_key(|name| matches!(Archive::of(name), Some(Archive::Partial(_))));
+    let members = names.into_iter().map(|name| {
+        let content = Box::new(ArchiveFile::at(place.join(&name)));
         Ok(Member { name, content })
     });
     let mut members = members.peekable();
@@ -104,27 +114,48 @@ fn read_folder(from: &Path, visitor: &mut dyn Visitor) -> Outcome<Saved> {
     Ok(saved)
 }
 
+/// A stream whose end is an error: a tar archive says itself where it ends, and a file in it must not look complete.
+struct Endless<R>(R);
+
+impl<R: Read> Read for Endless<R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        match self.0.read(buffer)? {
+            0 if !buffer.is_empty() => Err(io::Error::new(io::ErrorKind::UnexpectedEof, CUT_OFF)),
+            read => Ok(read),
+        }
+    }
+}
+
+impl<R: Read> Source for tar::Entry<'_, R> {}
+
 fn read_stream(visitor: &mut dyn Visitor) -> Outcome<Saved> {
     let broken = |error: io::Error| Error::from_io("reading the backup", &error);
-    let mut archive = tar::Archive::new(BufReader::new(io::stdin().lock()));
-    let members = archive.entries().map_err(broken)?.map(|entry| {
-        let entry = entry?;
-        let name = entry.path()?.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        Ok(Member { name, content: Box::new(entry) })
-    });
-    let mut members = members.peekable();
+    let stdin = File::from(io::stdin().as_fd().try_clone_to_owned().map_err(broken)?);
+    let mut input = BufReader::with_capacity(64 << 10, PastBadSectors::of(stdin));
     let mut parts = Parts::default();
     let mut saved = None;
-    while let Some(member) = members.next() {
-        let mut member = member.map_err(broken)?;
-        if let Some((part, number)) = Part::of(&member.name) {
-            parts.take(part, number, &mut member.content).map_err(broken)?;
-            continue;
+    let mut skipped = 0;
+    // A damaged header looks like garbage or like the end, and costs only the file behind it.
+    while skipped < MAX_SKIPPED && !input.fill_buf().map_err(broken)?.is_empty() {
+        skipped += 1;
+        let mut archive = tar::Archive::new(Endless(&mut input));
+        let members = archive.entries().map_err(broken)?.map(|entry| {
+            let entry = entry?;
+            let name = entry.path()?.file_name().unwrap_or_default().to_string_lossy().into_owned();
+            Ok(Member { name, content: Box::new(entry) })
+        });
+        let mut members = members.peekable();
+        while let Some(Ok(mut member)) = members.next() {
+            skipped = 0;
+            if let Some((part, number)) = Part::of(&member.name) {
+                parts.take(part, number, &mut member.content).map_err(broken)?;
+                continue;
+            }
+            if saved.is_none() && parts.is_complete_stream() {
+                visitor.begin(saved.insert(parts.saved()?))?;
+            }
+            visit(member, &mut members, saved.as_ref().map(|saved| &saved.list), visitor)?;
         }
-        if saved.is_none() && parts.is_complete_stream() {
-            visitor.begin(saved.insert(parts.saved()?))?;
-        }
-        visit(member, &mut members, saved.as_ref().map(|saved| &saved.list), visitor)?;
     }
     let has_begun = saved.take().is_some();
     let saved = parts.saved()?;
@@ -133,7 +164,7 @@ fn read_stream(visitor: &mut dyn Visitor) -> Outcome<Saved> {
         .as_ref()
         .is_some_and(|manifest| manifest.streamed && manifest.content == Content::Unfinished)
     {
-        return Err(Error::invalid("standard input was cut off: try again with the whole backup").into());
+        return Err(Error::invalid(CUT_OFF).into());
     }
     if !has_begun {
         visitor.begin(&saved)?;
@@ -223,6 +254,14 @@ impl Saved {
         })
     }
 
+    /// The file with its records, if it has any. Only a tree without any pin is not in the list.
+    pub fn tree(&self) -> Option<&File> {
+        match self.list.count() {
+            0 => self.entries.as_ref(),
+            _ => Some(&self.list.file).filter(|_| self.list.has_tree),
+        }
+    }
+
     /// Whether every pin should have an archive.
     pub fn has_content(&self) -> bool {
         self.manifest.as_ref().map_or(self.lone_list.is_none(), |manifest| manifest.content != Content::None)
@@ -232,7 +271,7 @@ impl Saved {
 /// A file of a backup.
 struct Member<'a> {
     name: String,
-    content: Box<dyn Read + 'a>,
+    content: Box<dyn Source + 'a>,
 }
 
 fn visit<'a>(
@@ -241,26 +280,37 @@ fn visit<'a>(
     list: Option<&List>,
     visitor: &mut dyn Visitor,
 ) -> Outcome {
-    let is_wanted = |cid: &Cid, has: PinMode| {
-        list.is_none_or(|list| {
-            list.mode(cid).is_some_and(|wanted| has == PinMode::Recursive || has == wanted)
-        })
+    let is_wanted = |visitor: &dyn Visitor, cid: &Cid, has: PinMode| {
+        let is_listed =
+            |list: &List| list.mode(cid).is_some_and(|wanted| has == PinMode::Recursive || has == wanted);
+        list.is_none_or(is_listed) && visitor.wants(cid)
     };
-    if let Some((cid, piece)) = archive_of(&member.name) {
-        // Later pieces are read with the first.
-        if piece.is_none_or(|piece| piece == 1) && is_wanted(&cid, PinMode::Recursive) {
-            visitor.archive(list, cid, &mut Pieces { cid, piece, current: Some(member), rest })?;
+    let name = member.name.clone();
+    match Archive::of(&name) {
+        Some(archive) if !is_wanted(visitor, &archive.cid(), PinMode::Recursive) => {}
+        Some(Archive::Piece(cid, _)) => {
+            visitor.archive(list, &name, cid, &mut Pieces { cid, current: Some(member), rest })?
         }
-    } else if is_pack(&member.name) {
-        let pack = match Pack::read(&mut member.content) {
-            Ok(pack) => pack,
-            Err(error) if error.kind() == Kind::Version => return Err(error.into()),
-            // Its pins are named as missing.
-            Err(error) => return Ok(writeln!(io::stderr(), "{} is damaged: {error}", plain(&member.name))?),
-        };
-        for pin in pack.pins.iter().filter(|pin| is_wanted(&pin.cid, pin.mode)) {
-            visitor.archive(list, pin.cid, &mut &pin.archive()[..])?;
+        Some(archive) => visitor.archive(list, &name, archive.cid(), &mut *member.content)?,
+        None if is_pack(&name) => {
+            if member.content.restart() {
+                let pins = pack::contents(&mut member.content);
+                if pins.is_ok_and(|pins| !pins.iter().any(|(cid, mode)| is_wanted(visitor, cid, *mode))) {
+                    return Ok(());
+                }
+                member.content.restart();
+            }
+            let pack = Pack::read(&mut member.content, list.as_slice()).context(plain(&name).into_owned())?;
+            if pack.is_rescued {
+                visitor.damaged_pack(&name);
+            }
+            for pin in &pack.pins {
+                if is_wanted(visitor, &pin.cid, pin.mode) {
+                    visitor.archive(list, &name, pin.cid, &mut &pin.archive()[..])?;
+                }
+            }
         }
+        None => {}
     }
     Ok(())
 }
@@ -268,7 +318,6 @@ fn visit<'a>(
 /// An archive, put together from its numbered pieces.
 struct Pieces<'a, 'r, I: Iterator<Item = io::Result<Member<'a>>>> {
     cid: Cid,
-    piece: Option<u32>,
     current: Option<Member<'a>>,
     rest: &'r mut Peekable<I>,
 }
@@ -276,23 +325,21 @@ struct Pieces<'a, 'r, I: Iterator<Item = io::Result<Member<'a>>>> {
 impl<'a, I: Iterator<Item = io::Result<Member<'a>>>> Read for Pieces<'a, '_, I> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while let Some(member) = self.current.as_mut().filter(|_| !buffer.is_empty()) {
-            match member.content.read(buffer) {
-                Ok(0) => {}
-                Ok(read) => return Ok(read),
-                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
-                // One unreadable archive must not cost the others.
-                Err(error) => {
-                    writeln!(io::stderr(), "{}", Error::from_io(format!("reading {}", member.name), &error))?;
-                    self.piece = None;
-                }
+            match member.content.read(buffer)? {
+                0 => {}
+                read => return Ok(read),
             }
-            self.piece = self.piece.map(|number| number.saturating_add(1));
-            let wanted = self.piece.map(|number| (self.cid, Some(number)));
-            let is_next = |next: &io::Result<Member<'a>>| {
-                wanted.is_some() && next.as_ref().is_ok_and(|next| archive_of(&next.name) == wanted)
+            // If the stream ends here, more pieces may have been to come.
+            let is_next = |next: &io::Result<Member<'a>>| match next {
+                Ok(next) => {
+                    matches!(Archive::of(&next.name), Some(Archive::Piece(cid, _)) if cid == self.cid)
+                }
+                Err(error) => error.kind() == io::ErrorKind::UnexpectedEof,
             };
-            self.current = self.rest.next_if(is_next).and_then(io::Result::ok);
+            self.current = self.rest.next_if(is_next).transpose()?;
         }
         Ok(0)
     }
 }
+
+impl<'a, I: Iterator<Item = io::Result<Member<'a>>>> Source for Pieces<'a, '_, I> {}

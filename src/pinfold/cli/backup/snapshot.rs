@@ -5,6 +5,7 @@ use super::Room;
 use crate::cli::client::stream::Answer;
 use crate::cli::client::Client;
 use crate::cli::failure::{Failure, Outcome};
+use crate::cli::since;
 use hyper::Method;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
@@ -55,7 +56,9 @@ pub fn ask(client: &Client, secrets: WithSecrets) -> Outcome<Arriving> {
         };
     }
     let mut answer = match opened.map_or_else(|| client.open(&Method::GET, "/backup"), Ok) {
-        Err(Failure::Api(refusal)) if refusal.code == 404 && secrets != WithSecrets::Required => {
+        Err(Failure::Api(refusal))
+            if secrets != WithSecrets::Required && is_unknown(client, refusal.code) =>
+        {
             return ask_older(client)
         }
         answer => answer?,
@@ -72,6 +75,11 @@ pub fn ask(client: &Client, secrets: WithSecrets) -> Outcome<Arriving> {
         left_out.text = format!("{}: {why}", left_out.text);
     }
     Ok(Arriving { head, answer })
+}
+
+/// Whether a refusal is that of a board without snapshots, which forbids a read-only caller what it does not know.
+fn is_unknown(client: &Client, code: u16) -> bool {
+    code == 404 || code == 403 && since::older(client, since::SNAPSHOTS).is_some()
 }
 
 /// A board before 0.12 has nothing but its list to give.

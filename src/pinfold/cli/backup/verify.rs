@@ -1,59 +1,59 @@
-//! `backup --verify`: whether a backup would restore. It hashes every block, and needs no running peer.
+//! `backup --verify`: whether a backup would restore. It hashes every block, and needs no running peer. It changes nothing
+//! but the inventory, so that the next backup mends what is damaged.
 
-use super::list::{key, pins, List};
+use super::checked::Checked;
+use super::damage::Findings;
+use super::list::{pins, List};
 use super::manifest::Manifest;
-use super::pack::pieces;
 use super::reading::{self, Saved, Visitor};
-use super::tell_left_out;
+use super::source::Source;
+use super::{tell_left_out, STANDARD_STREAM};
+use crate::cli::archives::inventory::Inventory;
+use crate::cli::archives::Archive;
 use crate::cli::failure::{Failure, Outcome};
 use crate::cli::humanize;
 use crate::cli::output::{Encoding, Output};
 use crate::cli::progress::{Progress, Unit};
 use crate::cli::text::plain;
 use cid::Cid;
-use pinfold_base::error::Result;
-use pinfold_base::runtime;
-use pinfold_ipfs::car;
+use pinfold_base::error::Context as _;
 use pinfold_state::PinMode;
 use serde_json::json;
-use std::collections::HashSet;
-use std::io::{self, Read, Write as _};
+use std::collections::BTreeSet;
+use std::io::{self, Write as _};
+use std::path::Path;
 
 struct Checking {
     progress: Progress,
-    whole: HashSet<u64>,
-    /// Archives with an intact root block and no other, which is all that a direct pin needs.
-    only_root: HashSet<u64>,
-    damaged: HashSet<u64>,
+    findings: Findings,
+    /// The names of files with damage, whether or not a block is lost by it.
+    damaged: BTreeSet<String>,
     bytes: u64,
 }
 
 pub fn run(from: &str, out: &mut Output) -> Outcome {
-    let mut checking = Checking {
-        progress: Progress::start("verifying", Unit::Bytes, 0),
-        whole: HashSet::new(),
-        only_root: HashSet::new(),
-        damaged: HashSet::new(),
-        bytes: 0,
-    };
-    let saved = reading::read(from, &mut checking)?;
-    let Checking { progress, whole, only_root, damaged, bytes } = checking;
+    let progress = Progress::start("verifying", Unit::Bytes, 0);
+    let mut checking =
+        Checking { progress, findings: Findings::default(), damaged: BTreeSet::new(), bytes: 0 };
+    let mut saved = reading::read(from, &mut checking)?;
+    let Checking { progress, findings, damaged, bytes } = checking;
     drop(progress);
     let mut lost = 0;
     for pin in pins(&saved.list.file).filter(|_| saved.has_content()) {
         let pin = pin?;
-        let key = key(&pin.cid);
-        if whole.contains(&key) || pin.mode == PinMode::Direct && only_root.contains(&key) {
-            continue;
+        if !findings.covers(&pin) {
+            lost += 1;
+            writeln!(io::stderr(), "{}", findings.verdict(&pin))?;
         }
-        lost += 1;
-        let has_archive = damaged.contains(&key) || only_root.contains(&key);
-        writeln!(
-            io::stderr(),
-            "{}: {}",
-            if has_archive { "damaged" } else { "not in the backup" },
-            pin.label()
-        )?;
+    }
+    let affected = if lost > 0 { findings.name_affected(&saved.list.file, |_| true)? } else { Vec::new() };
+    saved.problems.extend(damaged.iter().map(|name| format!("{} is damaged", plain(name))));
+    if from != STANDARD_STREAM && !damaged.is_empty() {
+        if let Err(error) = Inventory::distrust(reading::locate(Path::new(from))?.0, &damaged) {
+            saved.problems.push(format!(
+                "{error}: check the backup again where it can be written, or the next one will not mend it"
+            ));
+        }
     }
     for problem in &saved.problems {
         writeln!(io::stderr(), "{problem}")?;
@@ -69,13 +69,14 @@ pub fn run(from: &str, out: &mut Output) -> Outcome {
             "content": saved.has_content(),
             "bytes": bytes,
             "lost": lost,
+            "affected_files": affected,
             "problems": saved.problems,
             "secrets": saved.secrets.is_some(),
             "taken": saved.manifest.as_ref().map(|manifest| manifest.snapshot.taken),
             "left_out": left_out,
         }))?,
         Encoding::Text if !is_whole => out.text(&format!(
-            "the backup is not whole ({lost} of {count} pins lack content): back up into an empty folder\n"
+            "the backup is not whole ({lost} of {count} pins lack content): back up again to mend it\n"
         ))?,
         Encoding::Text if saved.has_content() => out.text(&format!(
             "the backup is whole: {count} pins with their content ({})\n",
@@ -87,35 +88,33 @@ pub fn run(from: &str, out: &mut Output) -> Outcome {
     is_whole.then_some(()).ok_or(Failure::Found)
 }
 
-impl Checking {
-    async fn hash(&mut self, archive: &mut dyn Read, dag: &mut car::Completeness) -> Result<()> {
-        let counter = self.progress.counter();
-        let mut reader = car::Reader::open(pieces(archive)).await?;
-        while let Some(block) = reader.next().await? {
-            dag.add(&block)?;
-            self.bytes += block.data.len() as u64;
-            counter.add(block.data.len() as u64);
-        }
-        Ok(())
-    }
-}
-
 impl Visitor for Checking {
     fn begin(&mut self, _: &Saved) -> Outcome {
         Ok(())
     }
 
-    fn archive(&mut self, _: Option<&List>, cid: Cid, archive: &mut dyn Read) -> Outcome {
-        let mut dag = car::Completeness::of(&cid, PinMode::Recursive);
-        match runtime::block_on(self.hash(archive, &mut dag)).map(|()| dag.check()) {
-            Ok(Ok(())) => self.whole.insert(key(&cid)),
-            Ok(Err(_)) if dag.has_only_root() => self.only_root.insert(key(&cid)),
-            Ok(Err(error)) | Err(error) => {
-                self.progress
-                    .print(|| writeln!(io::stderr(), "the archive of {cid}: {}", plain(error.message())))?;
-                self.damaged.insert(key(&cid))
-            }
-        };
+    fn wants(&self, _: &Cid) -> bool {
+        true
+    }
+
+    fn archive(&mut self, list: Option<&List>, name: &str, cid: Cid, archive: &mut dyn Source) -> Outcome {
+        let mut archive = Checked::of(cid, archive);
+        let counter = self.progress.counter();
+        while let Some(block) = archive.next_block().context("reading the backup")? {
+            self.bytes += block.data.len() as u64;
+            counter.add(block.data.len() as u64);
+        }
+        // Without the list, an archive of one block may be that of a direct pin.
+        let needs_all = list.is_some_and(|list| list.mode(&cid) == Some(PinMode::Recursive));
+        let is_short = needs_all && !archive.dag.is_whole(&cid) || !archive.dag.has(&cid);
+        if (is_short || archive.has_garbage()) && !matches!(Archive::of(name), Some(Archive::Partial(_))) {
+            self.damaged.insert(name.to_owned());
+        }
+        self.findings.add(&cid, archive.dag);
         Ok(())
+    }
+
+    fn damaged_pack(&mut self, name: &str) {
+        self.damaged.insert(name.to_owned());
     }
 }

@@ -60,6 +60,7 @@ const OF_FLAGS: &[(&str, &str, Values)] = &[
     ("managed", "FILE", Values::File),
     ("into", "PATH", Values::Path),
     ("folder", "PATH", Values::Path),
+    ("only", "PATH", Values::Path),
     ("role", "ROLE", Values::Words(&["admin", "member", "guest", "read-only"])),
     ("others", "RIGHT", Values::Words(&["none", "read", "write"])),
     ("output", "PATH", Values::File),

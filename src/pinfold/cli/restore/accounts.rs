@@ -8,6 +8,8 @@ use crate::cli::{commands, since};
 use hyper::Method;
 use pinfold_base::error::Error;
 use pinfold_cluster::backup::{AccountsReport, SavedAccounts, Sharing, FORMAT_WITHOUT_LIMITS};
+use pinfold_cluster::files::TreeReport;
+use pinfold_state::tree::Id;
 
 const ROUTE: &str = "/restore/accounts";
 const ON_A_BOARD: &str = "run `restore` on a board, as the owner of its folder or with sudo";
@@ -25,7 +27,14 @@ pub struct Permission {
 }
 
 impl Permission {
-    pub fn find(client: &Client, args: &commands::Restore) -> Outcome<Permission> {
+    /// Accounts come back only with the `whole` backup.
+    pub fn find(client: &Client, args: &commands::Restore, whole: bool) -> Outcome<Permission> {
+        if args.accounts && !whole {
+            return Err(Failure::argument(
+                "parsing flags",
+                "--only restores no accounts: leave out one of it and --accounts",
+            ));
+        }
         if args.accounts && args.no_accounts {
             return Err(Failure::argument(
                 "parsing flags",
@@ -42,16 +51,34 @@ impl Permission {
         }
         let users = unless_refused(client.call(&Method::GET, "/users"))?.flatten();
         let has_no_users = users.is_some_and(|users| users.as_array().is_some_and(Vec::is_empty));
-        let is_granted = args.accounts || has_no_users && !args.no_accounts;
-        Ok(Permission { is_granted, is_on_board, is_declined: args.no_accounts })
+        let is_declined = args.no_accounts || !whole;
+        Ok(Permission { is_granted: args.accounts || has_no_users && !is_declined, is_on_board, is_declined })
     }
 
     pub fn restores_links(self) -> bool {
         self.is_granted && self.is_on_board
     }
 
-    /// Restores what it may, and reports the rest. `unmarked` pins have not got their public marks.
-    pub fn restore(self, client: &Client, saved: &Saved, unmarked: u64, report: &mut Report) -> Outcome {
+    /// Returns what it would restore, and reports what it would not.
+    pub fn preview(self, client: &Client, saved: &Saved, report: &mut Report) -> Outcome<Vec<String>> {
+        if !self.restores_links() {
+            return self.restore(client, saved, 0, &[], report).map(|()| Vec::new());
+        }
+        let found = post(client, &accounts_of(saved, &[]), false)?;
+        report.notes.extend(found.notes);
+        Ok(found.missing)
+    }
+
+    /// Restores what it may, and reports the rest. `unmarked` pins have not got their public marks. `folders` has the saved and
+    /// the present id of those that have another one now.
+    pub fn restore(
+        self,
+        client: &Client,
+        saved: &Saved,
+        unmarked: u64,
+        folders: &[(Id, Id)],
+        report: &mut Report,
+    ) -> Outcome {
         if self.is_declined {
             return Ok(());
         }
@@ -60,14 +87,7 @@ impl Permission {
         {
             since::require(client, since::ROLES)?;
         }
-        let accounts = SavedAccounts {
-            sharing: saved
-                .manifest
-                .as_ref()
-                .map(|manifest| manifest.snapshot.sharing.clone())
-                .unwrap_or_default(),
-            secrets: saved.secrets.clone().unwrap_or_default(),
-        };
+        let accounts = accounts_of(saved, folders);
         let mut withheld =
             Vec::from_iter((unmarked > 0).then(|| format!("the public marks of {unmarked} pins")));
         let has_any = accounts.sharing != Sharing::default() || !accounts.secrets.vault.is_empty();
@@ -75,7 +95,7 @@ impl Permission {
             withheld.push("users, tokens, keys, links and public marks".to_owned());
         } else if has_any {
             if let Some(entries) = saved.entries.as_ref().filter(|_| self.is_granted) {
-                let skipped = post_file(client, "/restore/links", entries)?["skipped"].as_u64().unwrap_or(0);
+                let skipped = post_file::<TreeReport>(client, "/restore/links", entries)?.skipped;
                 report
                     .missing
                     .extend((skipped > 0).then(|| format!("{skipped} files and folders of share links")));
@@ -92,6 +112,17 @@ impl Permission {
         }
         Ok(())
     }
+}
+
+fn accounts_of(saved: &Saved, folders: &[(Id, Id)]) -> SavedAccounts {
+    let mut secrets = saved.secrets.clone().unwrap_or_default();
+    for scope in secrets.roster.rights.grants.values_mut().filter_map(|grant| grant.scope.as_mut()) {
+        scope.folder =
+            folders.iter().find(|(then, _)| *then == scope.folder).map_or(scope.folder, |(_, now)| *now);
+    }
+    let sharing =
+        saved.manifest.as_ref().map(|manifest| manifest.snapshot.sharing.clone()).unwrap_or_default();
+    SavedAccounts { sharing, secrets }
 }
 
 fn unless_refused<T>(answer: Outcome<T>) -> Outcome<Option<T>> {

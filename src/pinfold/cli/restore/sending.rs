@@ -27,6 +27,7 @@ pub struct Rules {
     pub provisional: bool,
     pub marks: bool,
     pub requests: bool,
+    pub partial: bool,
 }
 
 struct Waiting {
@@ -39,11 +40,10 @@ struct Waiting {
 /// What has come of the pins so far, by their [`key`]s.
 #[derive(Default)]
 pub struct Sent {
-    /// Its content is back, and a pin keeps it.
+    /// What its archive has is back, and a pin keeps it.
     pub stored: HashSet<u64>,
     /// The same, but its own line is still to be sent.
-    pub provisional: HashSet<u64>,
-    pub damaged: HashSet<u64>,
+    provisional: HashSet<u64>,
     /// The cluster could not take it.
     pub rejected: HashSet<u64>,
     pub reasons: HashMap<u64, String>,
@@ -52,7 +52,7 @@ pub struct Sent {
 
 pub struct Sender<'a> {
     client: &'a Client,
-    pub progress: Progress,
+    progress: Progress,
     rules: Rules,
     waiting: Vec<Waiting>,
     bytes: usize,
@@ -105,6 +105,16 @@ impl<'a> Sender<'a> {
         self.send(&mut io::empty())
     }
 
+    pub fn tell(&self, pin: &Cid, why: &str) -> io::Result<()> {
+        self.progress.print(|| writeln!(io::stderr(), "not restored: {pin}: {}", plain(why)))
+    }
+
+    /// Call it after the last [`Sender::flush`].
+    pub fn finish(mut self) -> Sent {
+        self.sent.stored.extend(std::mem::take(&mut self.sent.provisional));
+        self.sent
+    }
+
     /// Sends what waits. `rest` continues the last archive.
     fn send(&mut self, rest: &mut dyn Read) -> Outcome {
         let pins = std::mem::take(&mut self.waiting);
@@ -114,6 +124,7 @@ impl<'a> Sender<'a> {
         query.switch("provisional", self.rules.provisional);
         query.switch("marks", self.rules.marks);
         query.switch("requests", self.rules.requests);
+        query.switch("partial", self.rules.partial);
         let (mut form, upload) = Form::start(self.progress.counter())?;
         let client = self.client;
         let answer = std::thread::scope(|scope| {
@@ -130,20 +141,20 @@ impl<'a> Sender<'a> {
     }
 
     fn record(&mut self, pins: &[Waiting], report: PinsReport) -> Outcome {
-        let sent = &mut self.sent;
         let failed: HashMap<usize, &FailedPin> =
             report.failed.iter().map(|failed| (failed.index, failed)).collect();
         for (index, pin) in pins.iter().enumerate() {
             let key = key(&pin.cid);
             let Some(FailedPin { error, .. }) = failed.get(&index) else {
-                let done = if self.rules.provisional { &mut sent.provisional } else { &mut sent.stored };
+                let done =
+                    if self.rules.provisional { &mut self.sent.provisional } else { &mut self.sent.stored };
                 done.extend(pin.content.is_some().then_some(key));
                 continue;
             };
-            self.progress
-                .print(|| writeln!(io::stderr(), "not restored: {}: {}", pin.cid, plain(error.message())))?;
+            self.tell(&pin.cid, error.message())?;
+            let sent = &mut self.sent;
+            // A board of an earlier release takes nothing of a damaged archive.
             if error.kind() == Kind::Corrupt {
-                sent.damaged.insert(key);
                 continue;
             }
             sent.rejected.insert(key);
@@ -152,6 +163,7 @@ impl<'a> Sender<'a> {
             }
         }
         if !self.rules.provisional {
+            let sent = &mut self.sent;
             sent.total.added += report.added;
             sent.total.changed += report.changed;
             sent.total.unchanged += report.unchanged;

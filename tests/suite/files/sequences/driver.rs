@@ -1,7 +1,8 @@
 //! Runs steps on real peers, and checks the promises by reading.
 
+use super::backups::Backup;
 use super::promises::{Effect, Promises};
-use super::steps::{content_of_size, Action, Step};
+use super::steps::{content_of_size, pick, Action, Step};
 use crate::support::clock::Clock;
 use crate::support::cluster::{pinfold, Cluster, Peer, PATIENCE, SECRET};
 use crate::support::http::{send, send_over};
@@ -19,13 +20,13 @@ pub struct Driver {
     pub cluster: Cluster,
     /// Only a single peer has one: a jump would cost several their leader.
     clock: Option<Clock>,
-    passed: i64,
+    pub passed: i64,
     /// The peer that the present step goes to.
     at: usize,
     pub promises: Promises,
     /// The CID that the last step was about.
     pub focus: Option<String>,
-    pub backups: Vec<String>,
+    pub backups: Vec<Backup>,
     pub commands: Vec<String>,
     pub succeeded: usize,
 }
@@ -54,7 +55,7 @@ impl Driver {
         Some(Driver { cluster, clock, passed: 0, at: 0, promises, focus, backups, commands, succeeded: 0 })
     }
 
-    fn peer(&self) -> &Peer {
+    pub fn peer(&self) -> &Peer {
         &self.cluster.peers[self.at]
     }
 
@@ -122,7 +123,7 @@ impl Driver {
         JOBS.iter().map(rounds).collect()
     }
 
-    fn jump(&mut self, seconds: i64) {
+    pub fn jump(&mut self, seconds: i64) {
         if let Some(clock) = &self.clock {
             clock.pass(seconds);
             self.passed += seconds;
@@ -162,7 +163,7 @@ impl Driver {
         }
     }
 
-    fn observe(&mut self, effect: Option<Effect>) -> Result<(), String> {
+    pub fn observe(&mut self, effect: Option<Effect>) -> Result<(), String> {
         // An export is no snapshot, so it counts only if nothing has been applied meanwhile.
         let (export, removed) = wait_for("a quiet moment", PATIENCE, || {
             let applied = || self.peer().consensus()["applied"].clone();
@@ -179,6 +180,9 @@ impl Driver {
 
     pub fn take(&mut self, step: Step) -> Result<(), String> {
         self.at = step.choices.iter().sum::<usize>() % self.cluster.peers.len();
+        if step.action == Action::Restore {
+            return pick(&self.backups, step.choices[0]).map_or(Ok(()), |backup| self.restore(&backup));
+        }
         let effect = self.perform(step);
         self.observe(effect)?;
         if step.action == Action::Collect {
@@ -191,7 +195,7 @@ impl Driver {
         self.take(Step { action: Action::Collect, choices: [0; 3] })
     }
 
-    fn read(&self, path: &str, size: Option<u64>) -> Result<(), String> {
+    pub fn read(&self, path: &str, size: Option<u64>) -> Result<(), String> {
         let (status, body) = match size {
             Some(_) => {
                 self.peer().request("GET", path).map_err(|error| format!("{path} cannot be read: {error}"))?

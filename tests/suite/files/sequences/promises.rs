@@ -47,10 +47,14 @@ pub struct Entry {
     pub size: u64,
     pub is_folder: bool,
     pub is_removed: bool,
+    /// Where it is, or was before it was removed; not escaped.
+    pub origin: String,
+    /// Its own number of copies and time in Removed.
+    pub settings: [Value; 2],
     /// Its id and those of the folders above it, from the top.
     lineage: Vec<u64>,
     /// The CIDs of the added entries among those.
-    added: Vec<String>,
+    pub added: Vec<String>,
 }
 
 pub struct Link {
@@ -78,7 +82,7 @@ pub struct Promises {
     known: Vec<String>,
 }
 
-fn entries_of(export: &[Value]) -> Vec<Entry> {
+pub fn entries_of(export: &[Value]) -> Vec<Entry> {
     let mut entries: Vec<Entry> = Vec::new();
     for record in export.iter().filter_map(|line| line["tree"].as_array()).flatten() {
         let (entry, folder) = (&record["entry"], record["folder"].as_u64().expect("a folder"));
@@ -96,6 +100,12 @@ fn entries_of(export: &[Value]) -> Vec<Entry> {
         entries.push(Entry {
             id,
             path: above.map_or(name.clone(), |above| format!("{}/{name}", above.path)),
+            origin: match (above, entry["origin"]["path"].as_str()) {
+                (Some(above), _) => format!("{}/{name}", above.origin),
+                (None, origin) => origin.map_or(name, str::to_owned),
+            }
+            .replace("%20", " "),
+            settings: [entry["copies"].clone(), record["keep"].clone()],
             cid,
             size: entry["size"].as_u64().expect("a size"),
             is_folder: entry["body"].get("folder").is_some(),
@@ -128,6 +138,15 @@ impl Promises {
     pub fn readable_cids(&self) -> Vec<String> {
         let kept = self.entries.iter().filter_map(|entry| entry.cid.as_ref()).chain(self.pinned());
         Vec::from_iter(kept.cloned().collect::<BTreeSet<_>>())
+    }
+
+    pub fn known_cids(&self) -> Vec<String> {
+        self.known.clone()
+    }
+
+    /// From now on no unpin or expiry may affect these files.
+    pub fn promise_ordinary(&mut self, ids: Vec<u64>) {
+        self.ordinary.extend(ids);
     }
 
     pub fn known_cid(&self, choice: usize) -> Option<String> {

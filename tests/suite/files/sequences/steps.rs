@@ -93,13 +93,13 @@ pub struct Step {
 
 /// Every sequence leaves most actions out, so that the others meet more often. Half of them take a backup early, and restore it
 /// late.
-pub fn draw(dice: &mut Dice, count: usize) -> Vec<Step> {
+pub fn draw(dice: &mut Dice, count: usize, always_restores: bool) -> Vec<Step> {
     let allowed = ACTIONS.into_iter().filter(|(_, weight)| dice.below(6) < *weight);
     let mut urn: Vec<Action> = allowed.flat_map(|(action, weight)| vec![action; weight]).collect();
     urn.push(Action::Collect);
     let mut actions: Vec<Action> = (0..count).map(|_| *dice.pick(&urn)).collect();
     actions[..2].copy_from_slice(&[Action::AddFolder, *dice.pick(&[Action::Write, Action::AddFile])]);
-    if dice.one_in(2) {
+    if dice.one_in(2) || always_restores {
         actions[2 + dice.below(count / 4)] = Action::Backup;
         actions[count - 1 - dice.below(count / 4)] = Action::Restore;
     }
@@ -120,7 +120,7 @@ pub fn content_of_size(size: u64) -> Option<String> {
     (0..CONTENTS).map(content).find(|content| content.len() as u64 == size)
 }
 
-fn pick<T: Clone>(from: &[T], choice: usize) -> Option<T> {
+pub fn pick<T: Clone>(from: &[T], choice: usize) -> Option<T> {
     from.get(choice % from.len().max(1)).cloned()
 }
 
@@ -300,18 +300,8 @@ impl Driver {
                 self.request(&format!("PATCH /files/{}", self.folder(one)), &keep.to_string())
                     .map(|_| Effect::Adds)
             }
-            Action::Backup => {
-                let folder = format!("backup-{}", self.backups.len());
-                self.command(&["backup", "--content", &folder])?;
-                self.backups.push(folder);
-                Some(Effect::Adds)
-            }
-            Action::Restore => {
-                let folder = pick(&self.backups, one)?;
-                // It may have restored a part.
-                self.command(&["restore", &folder]);
-                Some(Effect::Adds)
-            }
+            Action::Backup => self.back_up().map(|()| Effect::Adds),
+            Action::Restore => unreachable!("a restore is judged as it is taken"),
             Action::Wait => {
                 self.pass([0, 0, 0, 2 * HOUR, 3 * DAY, 31 * DAY][one % 6]);
                 Some(Effect::Adds)

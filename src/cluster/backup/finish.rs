@@ -1,0 +1,56 @@
+//! The last step of a restore, once the entries have their claims.
+
+use super::pins::plain_pin;
+use super::BackupService;
+use crate::Principal;
+use futures::{Stream, TryStreamExt as _};
+use pinfold_base::error::Result;
+use pinfold_state::tree::{Lookup as _, StoredCid};
+use serde::{Deserialize, Serialize};
+
+#[derive(Default, Serialize, Deserialize)]
+pub struct FinishReport {
+    /// Pins that nothing needed.
+    pub released: Vec<StoredCid>,
+    /// Entries that were made from the versions of names.
+    pub converted: u64,
+}
+
+/// A plain pin that a restore has made to keep content until its entries are back.
+#[derive(Serialize, Deserialize)]
+pub struct InterimPin {
+    pub cid: StoredCid,
+    /// In seconds. A plain pin of another time is somebody else's.
+    pub made: i64,
+    /// Whether entries that need it have taken it over. A plain pin beside them is then somebody else's too.
+    pub is_handed_over: bool,
+}
+
+impl BackupService {
+    /// Ends the interim pins that are left. If the backup `has_versions` of names, turns those into files.
+    pub async fn finish_restore(
+        &self,
+        by: Principal,
+        mut interim: impl Stream<Item = Result<InterimPin>> + Unpin,
+        has_versions: bool,
+    ) -> Result<FinishReport> {
+        by.check_admin("restore pins")?;
+        let tree = self.local.tree();
+        let mut report = FinishReport::default();
+        while let Some(InterimPin { cid, made, is_handed_over }) = interim.try_next().await? {
+            if !self.local.find(&cid.0)?.is_some_and(|pin| !pin.only_requested && pin.timestamp.secs == made)
+            {
+                continue;
+            }
+            let is_needed = tree.needs(&cid.0)?;
+            if !is_needed || !is_handed_over {
+                self.pins.end_request(plain_pin(cid.0)).await?;
+                report.released.extend((!is_needed).then_some(cid));
+            }
+        }
+        if has_versions && self.local.has_claims() {
+            report.converted = Box::pin(self.files.view(by).convert_paths(true)).await?;
+        }
+        Ok(report)
+    }
+}

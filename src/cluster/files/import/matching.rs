@@ -1,0 +1,117 @@
+//! Which present entry a saved one is: the one with its id, or one like it at its path.
+
+use super::{Destination, Merge, Place, TreeRules};
+use crate::files::Files;
+use pinfold_base::error::Result;
+use pinfold_base::input::path::Name;
+use pinfold_state::tree::transfer::Record;
+use pinfold_state::tree::{Entry, Lookup as _, Node, Trail, DERIVED_IDS, REMOVED, ROOT};
+
+pub(super) struct Match {
+    /// Its own name, or one with a number if something else has that.
+    pub(super) name: Name,
+    /// What stands for it already, and has that name.
+    pub(super) twin: Option<Node>,
+    /// The entry itself, wherever it is, if its content is still kept.
+    pub(super) known: Option<Trail>,
+}
+
+fn owner(entry: &Entry) -> Option<&str> {
+    entry.access()?.owner.as_deref()
+}
+
+/// Whether both are private folders of the same user.
+fn is_same_home(a: &Entry, b: &Entry) -> bool {
+    a.id >= DERIVED_IDS && b.id >= DERIVED_IDS && owner(a) == owner(b)
+}
+
+/// Whether a saved folder may be merged into another one: nobody gets to see its files who could not, and common files do
+/// not vanish into a private folder.
+fn may_merge(saved: &Entry, present: &Entry) -> bool {
+    saved.access() == present.access()
+        || saved.access().is_none() && present.id < DERIVED_IDS
+        || is_same_home(saved, present)
+}
+
+fn is_twin(saved: &Entry, present: &Entry, has_its_name: bool) -> bool {
+    if saved.is_folder() {
+        present.is_folder() && (present.created == saved.created || has_its_name && may_merge(saved, present))
+    } else {
+        present.body == saved.body && present.cid() == saved.cid()
+    }
+}
+
+impl Files {
+    /// The users whose accounts are not those of their name in the backup. In another cluster that is only assumed if the
+    /// backup's accounts are declined: people who have lost everything set up their own account before they restore.
+    pub(super) fn namesakes(&self, rules: &TreeRules) -> Result<Vec<String>> {
+        let local = &self.service.local;
+        if !rules.no_accounts && rules.cluster != format!("{:016x}", local.consensus().status().cluster_id) {
+            return Ok(Vec::new());
+        }
+        let mut namesakes = Vec::new();
+        for user in local.accounts().roster()?.users.keys() {
+            let created = self.home(user)?.map(|home| home.created);
+            let mut saved = rules.homes.iter().filter(|(owner, _)| owner == user).peekable();
+            if saved.peek().is_some() && saved.all(|(_, then)| Some(*then) != created) {
+                namesakes.push(user.clone());
+            }
+        }
+        Ok(namesakes)
+    }
+}
+
+impl Merge {
+    /// Looks for a record of the folder at `depth`.
+    pub(super) fn find(&self, depth: usize, record: &Record) -> Result<Match> {
+        let (tree, entry, level) = (&self.files.tree, &record.entry, &self.levels[depth]);
+        let wanted = Name::new(&entry.name)?;
+        // The ids of private folders are derived from names, which can be given out again.
+        let is_same = |known: &Trail| {
+            known.is_promised() && (known.node.created == entry.created || is_same_home(entry, &known.node))
+        };
+        let known = tree.trail(entry.id)?.filter(is_same);
+        // A private folder and what is in Removed have no path to return to.
+        let is_found_by_id = |known: &&Trail| match level.is_removed {
+            true => known.area() == REMOVED,
+            false => known.area() == ROOT && entry.id >= DERIVED_IDS,
+        };
+        if let Some(twin) = known.as_ref().filter(is_found_by_id).map(|known| known.node.clone()) {
+            return Ok(Match { name: wanted, twin: Some(twin), known });
+        }
+        let Place::At(folder) = &level.place else { return Ok(Match { name: wanted, twin: None, known }) };
+        if folder.id == REMOVED {
+            let removed_at = |entry: &Entry| entry.origin.as_ref().map(|origin| origin.at);
+            let is_copy = |version: &Node| {
+                removed_at(version) == removed_at(entry)
+                    && !version.terms.claim.is_unpinned()
+                    && is_twin(entry, version, false)
+            };
+            return Ok(Match {
+                name: wanted,
+                twin: tree.versions(entry.line)?.into_iter().find(is_copy),
+                known,
+            });
+        }
+        let mut twin = None;
+        let name = wanted.or_numbered(entry.is_folder(), |name| {
+            let Some(there) = tree.child(folder.id, &name.key)? else {
+                return Ok(!self.queue.is_reserved(folder.id, name));
+            };
+            twin = Some(there).filter(|there| is_twin(entry, there, *name == wanted));
+            Ok(twin.is_some())
+        })?;
+        Ok(Match { name, twin, known })
+    }
+
+    /// Whether an entry in Removed can be moved to a folder without opening to anybody. A file there has the saved content,
+    /// but a folder may have got more since.
+    pub(super) fn keeps_rights(&self, known: &Trail, record: &Record, to: &Destination) -> Result<bool> {
+        if !known.node.is_folder() {
+            return Ok(true);
+        }
+        let then = if to.id == ROOT { known.node.access() } else { to.access.as_ref() };
+        Ok(self.files.tree.access(known)?.as_ref() == then
+            && (then.is_some() || record.entry.access().is_none()))
+    }
+}

@@ -1,0 +1,506 @@
+//! Merges the tree of a backup or an export into the present one. See decision 42.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `matching` | which present entry a saved one is |
+//! | `claims` | the pins that keep what comes back |
+//! | `settings` | what a present entry gets of the saved one's settings |
+//! | `queue` | committing in batches, in which one entry can fail alone |
+//! | `report` | what the caller is told |
+//!
+//! Records come folders first, and their pins exist already. It must never replace or move a live entry, change present
+//! rights, or do anything when it is repeated.
+
+mod claims;
+mod matching;
+mod queue;
+mod report;
+mod settings;
+
+pub use report::{Change, ChangeKind, TreeReport};
+
+use super::place::Arrival;
+use super::{new_id, Files, Taken, Target};
+use crate::Principal;
+use cid::Cid;
+use futures::{Stream, TryStreamExt as _};
+use matching::Match;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::Name;
+use pinfold_base::types::Access;
+use pinfold_state::tree::transfer::Record;
+use pinfold_state::tree::{
+    noting_moves, Body, Claim, FolderForm, Former, Id, Lookup as _, Node, Op, Setting, Trail, DERIVED_IDS,
+    REMOVED, ROOT,
+};
+use queue::Queue;
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+
+/// Most files that wait for a numbered name in one folder.
+const MAX_DEFERRED: usize = 10_000;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TreeRules {
+    pub dry_run: bool,
+    /// Whether added entries lose their public marks.
+    pub unmark: bool,
+    /// The id of the cluster that the backup is of.
+    pub cluster: String,
+    /// Whether the backup's accounts were declined.
+    pub no_accounts: bool,
+    /// The owner of each private folder in the backup, and when that was created.
+    pub homes: Vec<(String, i64)>,
+}
+
+/// What has arrived of the content of an entry.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum SavedContent {
+    #[default]
+    Absent,
+    /// All that its pin keeps.
+    Whole,
+    /// All of its own, but not all that its pin keeps.
+    Intact,
+    /// Only a part of its own.
+    Damaged,
+}
+
+#[derive(Serialize, Deserialize)]
+pub struct SavedEntry {
+    pub record: Record,
+    #[serde(default)]
+    pub content: SavedContent,
+    /// It is not restored for its own sake, but only leads to what is.
+    #[serde(default)]
+    pub is_ancestor: bool,
+}
+
+/// A folder of the backup whose records are being read.
+struct Level {
+    saved_id: Id,
+    /// Its path in the present tree; in Removed, the one that it had.
+    path: String,
+    is_removed: bool,
+    /// Whether it, or a folder above it, was an added entry in the backup.
+    is_added: bool,
+    place: Place,
+    /// Files that need a number. They wait, so that they take no name that a later record has.
+    deferred: Vec<SavedEntry>,
+}
+
+enum Place {
+    At(Destination),
+    /// The folder is elsewhere now. Another one takes its place once something is to go there.
+    Vacant(Box<SavedEntry>),
+    Skipped,
+}
+
+/// The present folder that stands for a saved one.
+#[derive(Clone, Default)]
+struct Destination {
+    id: Id,
+    access: Option<Access>,
+    /// This restore has created it.
+    is_new: bool,
+    /// It is being put together as it was, and so keeps its CID and its time.
+    rebuilds: bool,
+    form: FolderForm,
+    /// It is known not to be in an added entry.
+    is_ordinary: bool,
+}
+
+struct Merge {
+    files: Files,
+    rules: TreeRules,
+    /// Users who only have the name of one in the backup.
+    namesakes: Vec<String>,
+    levels: Vec<Level>,
+    queue: Queue,
+    /// The present ids of saved folders that have another one.
+    folders: HashMap<Id, Id>,
+    /// Whether a pin has a whole copy.
+    copies: HashMap<Cid, bool>,
+    /// Quotas come last, so that they refuse nothing that had fitted.
+    quotas: Vec<(Op, Change)>,
+    moves: Vec<(Id, Vec<Former>)>,
+}
+
+impl Files {
+    /// Adds what the tree lacks of saved entries.
+    pub async fn import(
+        &self,
+        rules: TreeRules,
+        mut entries: impl Stream<Item = Result<SavedEntry>> + Unpin,
+    ) -> Result<TreeReport> {
+        self.check_unrestricted().await?;
+        // The caller may not be named in the rights that come back.
+        let files = self.service.view(Principal::board());
+        let mut merge = Box::new(Merge {
+            namesakes: files.namesakes(&rules)?,
+            queue: Queue::new(files.clone(), rules.dry_run),
+            files,
+            rules,
+            levels: Vec::new(),
+            folders: HashMap::new(),
+            copies: HashMap::new(),
+            quotas: Vec::new(),
+            moves: Vec::new(),
+        });
+        while let Some(saved) = entries.try_next().await? {
+            Box::pin(merge.take(saved)).await?;
+        }
+        Box::pin(merge.finish()).await
+    }
+}
+
+fn joined(folder: &str, name: &str) -> String {
+    if folder.is_empty() {
+        name.to_owned()
+    } else {
+        format!("{folder}/{name}")
+    }
+}
+
+impl Merge {
+    async fn take(&mut self, mut saved: SavedEntry) -> Result<()> {
+        let folder = saved.record.folder;
+        if saved.record.entry.id == ROOT {
+            return self.restore_settings(&self.files.tree.area(ROOT)?, &saved.record, "/").await;
+        }
+        let depth = self.levels.iter().rposition(|level| level.saved_id == folder);
+        if depth.is_none() && ![ROOT, REMOVED].contains(&folder) {
+            let name = saved.record.entry.name;
+            self.queue.fail(name, &Error::not_found("its folder is not in the backup"));
+            return Ok(());
+        }
+        self.close_levels(depth.map_or(0, |depth| depth + 1)).await?;
+        if depth.is_none() {
+            self.levels.push(Level {
+                saved_id: folder,
+                path: String::new(),
+                is_removed: folder == REMOVED,
+                is_added: false,
+                place: Place::At(Destination { id: folder, ..Destination::default() }),
+                deferred: Vec::new(),
+            });
+        }
+        self.adapt(&mut saved.record);
+        self.restore(saved, true).await
+    }
+
+    async fn close_levels(&mut self, left: usize) -> Result<()> {
+        while self.levels.len() > left {
+            for saved in std::mem::take(&mut self.level().deferred) {
+                Box::pin(self.restore(saved, false)).await?;
+            }
+            self.levels.pop();
+        }
+        Ok(())
+    }
+
+    fn level(&mut self) -> &mut Level {
+        self.levels.last_mut().expect("an area is open")
+    }
+
+    /// Makes a record refer to present users and folders.
+    fn adapt(&self, record: &mut Record) {
+        if self.rules.unmark {
+            record.unmark();
+        }
+        for user in &self.namesakes {
+            record.entry.forget_user(user);
+        }
+        let origin = record.entry.origin.as_mut().map(|origin| &mut origin.folder);
+        let charged = record.stay.as_mut().and_then(|stay| stay.charge.as_mut()).map(|(folder, _)| folder);
+        for folder in origin.into_iter().chain(charged) {
+            *folder = self.present_id(*folder);
+        }
+    }
+
+    fn present_id(&self, folder: Id) -> Id {
+        self.folders.get(&folder).copied().unwrap_or(folder)
+    }
+
+    /// Restores one entry into the innermost level, and opens a level for a folder.
+    async fn restore(&mut self, saved: SavedEntry, may_defer: bool) -> Result<()> {
+        let Record { entry, claim, .. } = &saved.record;
+        let parent = self.level();
+        let path = match &entry.origin {
+            Some(origin) if parent.saved_id == REMOVED => origin.path.clone(),
+            _ => joined(&parent.path, &entry.name),
+        };
+        let is_folder = entry.is_folder();
+        let mut level = Level {
+            saved_id: entry.id,
+            path,
+            is_removed: parent.is_removed,
+            is_added: parent.is_added || entry.own_pin().is_some() && *claim != Claim::Ordinary,
+            place: Place::Skipped,
+            deferred: Vec::new(),
+        };
+        if !matches!(parent.place, Place::Skipped) {
+            match Box::pin(self.place(saved, &mut level, may_defer)).await {
+                Err(error) if error.kind().is_deterministic() => {
+                    self.queue.fail(level.path.clone(), &error);
+                    self.note_gap().await?;
+                }
+                placed => placed?,
+            }
+        }
+        self.levels.extend(is_folder.then_some(level));
+        Ok(())
+    }
+
+    async fn place(&mut self, mut saved: SavedEntry, level: &mut Level, may_defer: bool) -> Result<()> {
+        if has_expired(&mut saved.record) {
+            self.queue.tell(Change::new(ChangeKind::Expired, &level.path));
+            return self.note_gap().await;
+        }
+        let Match { name, twin, known } = self.find(self.levels.len() - 1, &saved.record)?;
+        let entry = &saved.record.entry;
+        let elsewhere = known.as_ref().filter(|known| known.area() == ROOT || level.is_removed);
+        let has_moved = |known: &&Trail| {
+            let is_in_place =
+                known.node.folder == self.present_id(saved.record.folder) && known.node.name == entry.name;
+            let is_numbered = twin.as_ref().is_some_and(|twin| twin.id == entry.id);
+            !level.is_removed && !is_in_place && !is_numbered
+        };
+        if let Some(known) = elsewhere.filter(has_moved) {
+            self.queue.tell(Change::new(ChangeKind::Moved, &level.path).with(known.path()));
+        }
+        if let Some(twin) = twin {
+            if !level.is_removed {
+                level.path = joined(&self.level().path, &twin.name);
+            }
+            if twin.id != entry.id && entry.is_folder() && elsewhere.is_none() {
+                self.folders.insert(entry.id, twin.id);
+            }
+            return self.complete(&twin, &saved, level).await;
+        }
+        if elsewhere.is_some() || saved.is_ancestor {
+            self.note_gap().await?;
+            return match known {
+                Some(known) if !entry.is_folder() => self.heal(&known.node, &saved, &level.path).await,
+                known => {
+                    level.place = Place::Vacant(Box::new(stand_in(saved, known.as_ref())));
+                    Ok(())
+                }
+            };
+        }
+        let is_numbered = name.text != entry.name;
+        if is_numbered && may_defer && !entry.is_folder() && self.level().deferred.len() < MAX_DEFERRED {
+            self.level().deferred.push(saved);
+            return Ok(());
+        }
+        let to = Box::pin(self.destination()).await?;
+        let mut change = level.arrival();
+        if is_numbered {
+            level.path = joined(&self.level().path, &name.text);
+            change = Change::new(ChangeKind::Renamed, &change.path).with(level.path.clone());
+        }
+        if let Some(known) = known {
+            if self.keeps_rights(&known, &saved.record, &to)? {
+                return self.bring_back(known.node, &saved, (&to, name), level, change).await;
+            }
+            saved.record.entry.line = new_id()?;
+        }
+        level.place = Place::At(Box::pin(self.create(saved, &to, name, change)).await?);
+        Ok(())
+    }
+
+    /// The present folder for the innermost level. Creates those that are vacant.
+    async fn destination(&mut self) -> Result<Destination> {
+        let mut to = Destination::default();
+        for depth in 0..self.levels.len() {
+            to = match std::mem::replace(&mut self.levels[depth].place, Place::Skipped) {
+                Place::At(found) => found,
+                Place::Vacant(saved) => {
+                    let name = self.find(depth - 1, &saved.record)?.name;
+                    let change = self.levels[depth].arrival();
+                    Box::pin(self.create(*saved, &to, name, change)).await?
+                }
+                Place::Skipped => return Err(Error::not_found("its folder could not be restored")),
+            };
+            self.levels[depth].place = Place::At(to.clone());
+        }
+        Ok(to)
+    }
+
+    /// Puts a saved entry into a folder.
+    async fn create(
+        &mut self,
+        mut saved: SavedEntry,
+        to: &Destination,
+        name: Name,
+        mut change: Change,
+    ) -> Result<Destination> {
+        let handovers = saved.record.handovers(&self.files.tree)?;
+        let mut ops = self.claim(&mut saved).await?;
+        let record = &mut saved.record;
+        let saved_id = record.entry.id;
+        if self.files.tree.node(saved_id)?.is_some() {
+            // A private folder stays one.
+            record.entry.id = new_id()? | if saved_id >= DERIVED_IDS { DERIVED_IDS } else { 0 };
+        } else if !record.moves.is_empty() {
+            self.moves.push((saved_id, std::mem::take(&mut record.moves)));
+        }
+        record.entry.name.clone_from(&name.text);
+        let entry = &record.entry;
+        if entry.is_folder() && entry.id != saved_id && !saved.is_ancestor {
+            self.folders.insert(saved_id, entry.id);
+        }
+        if entry.access().is_some_and(Access::is_ownerless) && to.id == ROOT {
+            change = Change::new(ChangeKind::Ownerless, &entry.name);
+        }
+        let mut rebuilds = !saved.is_ancestor;
+        if to.rebuilds || self.level().is_removed || self.rules.dry_run {
+            ops.push(Op::put(to.id, entry.clone(), true)?);
+        } else {
+            ops.extend(self.plan(&Arrival::created(entry.clone()), to, name.clone()).await?);
+            // Quotas are not checked while a folder is rebuilt.
+            rebuilds &= !entry.is_folder() || self.fits(entry.size, to).await?;
+        }
+        ops.extend(record.terms(&self.files.tree)?.into_iter().chain(handovers));
+        self.queue.reserve(to.id, name);
+        self.queue.push(ops, Some(change)).await?;
+        Ok(Destination {
+            id: entry.id,
+            access: if to.id == ROOT { entry.access().cloned() } else { to.access.clone() },
+            is_new: true,
+            rebuilds: rebuilds || self.level().is_removed,
+            form: entry.as_folder().map(|folder| folder.form).unwrap_or_default(),
+            is_ordinary: true,
+        })
+    }
+
+    /// The operations that give an entry a free name in a live folder.
+    async fn plan(&mut self, arrival: &Arrival, to: &Destination, name: Name) -> Result<Vec<Op>> {
+        if self.files.tree.node(to.id)?.is_none() {
+            self.queue.flush().await?;
+        }
+        let target = Target { folder: to.id, name: Some(name), taken: Taken::Refuse, merge: false };
+        Ok(self.files.plan(arrival, &target, None)?.0)
+    }
+
+    async fn fits(&mut self, bytes: u64, to: &Destination) -> Result<bool> {
+        let room = |files: &Files| Ok::<_, Error>(files.tree.trail(to.id)?.and_then(|folder| folder.room()));
+        if room(&self.files)?.is_some() {
+            self.queue.flush().await?;
+        }
+        Ok(room(&self.files)?.is_none_or(|room| bytes <= room))
+    }
+
+    /// Moves an entry out of Removed, with its id, and so with its links and tokens.
+    async fn bring_back(
+        &mut self,
+        node: Node,
+        saved: &SavedEntry,
+        (to, name): (&Destination, Name),
+        level: &mut Level,
+        change: Change,
+    ) -> Result<()> {
+        let mut ops = Vec::new();
+        if !self.rules.dry_run {
+            ops = self.plan(&Arrival::moved(node.clone()), to, name.clone()).await?;
+            Box::pin(self.files.unmark_added(&node)).await?;
+        }
+        self.queue.reserve(to.id, name);
+        self.queue.push(ops, Some(change)).await?;
+        if node.is_folder() {
+            self.queue.flush().await?;
+        }
+        self.complete(&node, saved, level).await
+    }
+
+    /// Gives a present entry what it lacks of the saved one.
+    async fn complete(&mut self, present: &Node, saved: &SavedEntry, level: &mut Level) -> Result<()> {
+        if let Body::Folder(folder) = &present.body {
+            let above = match &self.level().place {
+                Place::At(above) if above.id != ROOT => above.access.clone(),
+                _ => None,
+            };
+            level.place = Place::At(Destination {
+                id: present.id,
+                access: folder.access.clone().or(above),
+                // An earlier restore may have been interrupted in it.
+                rebuilds: level.is_removed
+                    || present.content.is_some() && present.content == saved.record.entry.content,
+                form: folder.form,
+                ..Destination::default()
+            });
+        }
+        if saved.is_ancestor {
+            return Ok(());
+        }
+        if !level.is_removed {
+            self.restore_settings(present, &saved.record, &level.path).await?;
+        }
+        if !level.is_removed && !level.is_added && !present.is_folder() && present.id != saved.record.entry.id
+        {
+            self.make_ordinary(present).await?;
+        }
+        self.heal(present, saved, &level.path).await
+    }
+
+    /// Notes that the innermost folder will not have all that its CID has.
+    async fn note_gap(&mut self) -> Result<()> {
+        let level = self.level();
+        let Place::At(to) = &mut level.place else { return Ok(()) };
+        if !to.is_new || !to.rebuilds || level.is_removed {
+            return Ok(());
+        }
+        to.is_new = false;
+        let changed = Op::Set(to.id, Setting::Form(to.form));
+        self.queue.push(vec![changed], None).await
+    }
+
+    async fn finish(mut self: Box<Self>) -> Result<TreeReport> {
+        self.close_levels(0).await?;
+        for (quota, change) in std::mem::take(&mut self.quotas) {
+            self.queue.push(vec![quota], Some(change)).await?;
+        }
+        self.queue.flush().await?;
+        let mut moves = std::mem::take(&mut self.moves);
+        for former in moves.iter_mut().flat_map(|(_, places)| places) {
+            former.folder = self.present_id(former.folder);
+        }
+        if !self.rules.dry_run && self.files.tree.checks_claims()? {
+            for ops in noting_moves(moves) {
+                self.files.commit(ops).await?;
+            }
+        }
+        Ok(TreeReport { folders: self.folders.into_iter().collect(), ..self.queue.finish().await? })
+    }
+}
+
+impl Level {
+    fn arrival(&self) -> Change {
+        Change::new(
+            if self.is_removed { ChangeKind::RestoredToRemoved } else { ChangeKind::Restored },
+            &self.path,
+        )
+    }
+}
+
+/// Whether an added entry would end as soon as it is back. One that may be an ordinary file loses its expiry instead.
+fn has_expired(record: &mut Record) -> bool {
+    let Claim::Added(added) = &mut record.claim else { return false };
+    let now = Timestamp::now().secs;
+    added.expires.take_if(|end| *end <= now).is_some() && !added.is_presumed
+}
+
+/// The folder that takes the place of one that has moved, or of which only a part is restored.
+fn stand_in(mut saved: SavedEntry, known: Option<&Trail>) -> SavedEntry {
+    let record = &mut saved.record;
+    (record.entry.content, record.entry.keeper, record.claim) = (None, None, Claim::Ordinary);
+    // Rights that were tightened since hold here too.
+    let present = known.and_then(|known| known.node.access());
+    if let (Body::Folder(folder), Some(present)) = (&mut record.entry.body, present) {
+        folder.access = Some(present.clone());
+    }
+    SavedEntry { is_ancestor: true, ..saved }
+}

@@ -1,0 +1,100 @@
+//! Commits the operations of many entries together. If the state refuses them, it commits each entry alone, so that one
+//! cannot hold up the others.
+
+use super::{Change, ChangeKind, TreeReport};
+use crate::files::Files;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::Name;
+use pinfold_state::tree::{Batch, Id, Op};
+use std::collections::HashSet;
+
+pub(super) struct Queue {
+    files: Files,
+    batch: Batch,
+    /// For each entry in the batch, how many operations it has and what they do.
+    items: Vec<(usize, Option<Change>)>,
+    /// Names that the batch uses, which the tree does not show yet.
+    names: HashSet<(Id, Vec<u8>)>,
+    is_dry_run: bool,
+    has_committed: bool,
+    report: TreeReport,
+}
+
+impl Queue {
+    pub(super) fn new(files: Files, is_dry_run: bool) -> Queue {
+        let (batch, items, names, report) = Default::default();
+        Queue { files, batch, items, names, is_dry_run, has_committed: false, report }
+    }
+
+    pub(super) fn reserve(&mut self, folder: Id, name: Name) {
+        self.names.insert((folder, name.key));
+    }
+
+    pub(super) fn is_reserved(&self, folder: Id, name: &Name) -> bool {
+        self.names.contains(&(folder, name.key.clone()))
+    }
+
+    pub(super) fn tell(&mut self, change: Change) {
+        self.report.add(change, self.is_dry_run);
+    }
+
+    pub(super) fn fail(&mut self, path: String, error: &Error) {
+        self.tell(Change { kind: ChangeKind::Failed, path, detail: error.message().to_owned() });
+    }
+
+    pub(super) fn count_skipped(&mut self) {
+        self.report.skipped += 1;
+    }
+
+    pub(super) async fn push(&mut self, ops: Vec<Op>, change: Option<Change>) -> Result<()> {
+        if ops.is_empty() && change.is_none() {
+            return Ok(());
+        }
+        self.items.push((ops.len(), change));
+        self.batch.push(ops);
+        if self.batch.is_full() {
+            self.flush().await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn flush(&mut self) -> Result<()> {
+        let (ops, items) = (self.batch.take(), std::mem::take(&mut self.items));
+        self.names.clear();
+        // The files of a folder all claim the same pin.
+        let mut claimed = HashSet::new();
+        let is_needed = |op: &&Op| !matches!(op, Op::Keep(pin) if !claimed.insert(pin.clone()));
+        let together = ops.iter().filter(is_needed).cloned().collect();
+        let is_done = self.commit(together).await?.is_none();
+        let mut ops = ops.into_iter();
+        for (count, change) in items {
+            let refusal =
+                if is_done { None } else { self.commit(ops.by_ref().take(count).collect()).await? };
+            match (change, refusal) {
+                (Some(change), None) => self.tell(change),
+                (Some(change), Some(error)) => self.fail(change.path, &error),
+                // Its entry has just been changed by somebody, or has failed itself.
+                (None, _) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns why the state has refused, if it has.
+    async fn commit(&mut self, ops: Vec<Op>) -> Result<Option<Error>> {
+        if self.is_dry_run {
+            return Ok(None);
+        }
+        self.has_committed |= !ops.is_empty();
+        match self.files.commit(ops).await {
+            Err(error) if error.kind().is_deterministic() => Ok(Some(error)),
+            done => done.map(|()| None),
+        }
+    }
+
+    pub(super) async fn finish(self) -> Result<TreeReport> {
+        // Pins that the cluster had already may have fewer copies than the entries need.
+        self.files.commit(Vec::from_iter(self.has_committed.then_some(Op::Review))).await?;
+        Ok(self.report)
+    }
+}

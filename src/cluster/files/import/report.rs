@@ -1,0 +1,77 @@
+//! What a merge has done, or would do.
+
+use pinfold_state::tree::Id;
+use serde::{Deserialize, Serialize};
+
+/// Most changes that are listed; more are counted.
+const MAX_LISTED: usize = 100_000;
+
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TreeReport {
+    /// Files and folders that are back.
+    pub restored: u64,
+    /// Those that are not, because their pin is missing.
+    pub skipped: u64,
+    /// Those that are not, for whatever reason.
+    pub failed: u64,
+    /// What simply came back is listed only in a dry run.
+    pub changes: Vec<Change>,
+    pub unlisted: u64,
+    /// The saved and the present id of each folder that has another one now.
+    pub folders: Vec<(Id, Id)>,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Change {
+    pub kind: ChangeKind,
+    pub path: String,
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub detail: String,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ChangeKind {
+    Restored,
+    RestoredToRemoved,
+    /// It is back at the path in `detail`, because something else has its own.
+    Renamed,
+    /// It is back, but belongs to no user.
+    Ownerless,
+    /// It was there, but its content was lost.
+    Repaired,
+    /// It stays at the path in `detail`.
+    Moved,
+    /// The setting in `detail` is back.
+    Setting,
+    /// The setting in `detail` differs, and stays.
+    KeptSetting,
+    Expired,
+    /// `detail` says why.
+    Failed,
+}
+
+impl Change {
+    pub(super) fn new(kind: ChangeKind, path: &str) -> Change {
+        Change { kind, path: path.to_owned(), detail: String::new() }
+    }
+
+    pub(super) fn with(self, detail: String) -> Change {
+        Change { detail, ..self }
+    }
+}
+
+impl TreeReport {
+    pub(super) fn add(&mut self, change: Change, lists_all: bool) {
+        let is_plain = matches!(change.kind, ChangeKind::Restored | ChangeKind::RestoredToRemoved);
+        self.restored +=
+            u64::from(is_plain || matches!(change.kind, ChangeKind::Renamed | ChangeKind::Ownerless));
+        self.failed += u64::from(change.kind == ChangeKind::Failed);
+        match self.changes.len() {
+            _ if is_plain && !lists_all => {}
+            MAX_LISTED.. => self.unlisted += 1,
+            _ => self.changes.push(change),
+        }
+    }
+}

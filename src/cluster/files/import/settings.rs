@@ -1,0 +1,85 @@
+//! A present entry gets the saved settings of which it has none of its own.
+
+use super::{Change, ChangeKind, Merge};
+use pinfold_base::error::Result;
+use pinfold_state::tree::transfer::Record;
+use pinfold_state::tree::{Entry, Factors, Lookup as _, Node, Op, Setting, ROOT};
+
+/// One setting of both entries.
+struct Comparison {
+    name: &'static str,
+    /// What would set the saved value, if there is one and it is not the present one.
+    saved: Option<Setting>,
+    is_set: bool,
+}
+
+impl Comparison {
+    fn of<T: PartialEq>(
+        name: &'static str,
+        present: Option<T>,
+        saved: Option<T>,
+        set: fn(Option<T>) -> Setting,
+    ) -> Self {
+        let differs = saved.is_some() && saved != present;
+        Comparison { name, saved: differs.then(|| set(saved)), is_set: present.is_some() }
+    }
+}
+
+fn quota(entry: &Entry) -> Option<u64> {
+    entry.as_folder()?.quota
+}
+
+impl Merge {
+    pub(super) async fn restore_settings(
+        &mut self,
+        present: &Node,
+        record: &Record,
+        path: &str,
+    ) -> Result<()> {
+        let (tree, saved) = (self.files.tree.clone(), &record.entry);
+        let as_pin: Option<Factors> = present.terms.claim.added().and_then(|added| added.copies);
+        let saved_as_pin = record.claim.added().and_then(|added| added.copies);
+        let (has_claims, has_roles) = (tree.has_claims()?, tree.has_roles()?);
+        let is_top = record.folder == ROOT;
+        let settings = [
+            Comparison::of(
+                "number of copies",
+                present.copies.or(as_pin),
+                saved.copies.or(saved_as_pin),
+                Setting::Copies,
+            ),
+            Comparison::of(
+                "minimum of boards",
+                present.terms.min_boards,
+                record.min_boards.filter(|_| has_claims),
+                Setting::MinBoards,
+            ),
+            Comparison::of(
+                "time in Removed",
+                present.terms.keep,
+                record.keep.filter(|_| has_roles),
+                Setting::Keep,
+            ),
+            Comparison::of("quota", quota(present), quota(saved).filter(|_| is_top), Setting::Quota),
+        ];
+        for Comparison { name, saved, is_set } in settings {
+            let change = |kind| Change::new(kind, path).with(name.to_owned());
+            match saved {
+                None => {}
+                Some(_) if is_set => self.queue.tell(change(ChangeKind::KeptSetting)),
+                Some(quota @ Setting::Quota(_)) => {
+                    self.quotas.push((Op::Set(present.id, quota), change(ChangeKind::Setting)))
+                }
+                Some(setting) => {
+                    self.queue
+                        .push(vec![Op::Set(present.id, setting)], Some(change(ChangeKind::Setting)))
+                        .await?
+                }
+            }
+        }
+        if present.access() != saved.access() {
+            self.queue.tell(Change::new(ChangeKind::KeptSetting, path).with("rights".to_owned()));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,163 @@
+//! Which parts of a DAG an archive has whole, whatever the order of its blocks.
+
+use crate::unixfs::{hash, links_of};
+use crate::Block;
+use bytes::Bytes;
+use cid::Cid;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::types::PinMode;
+use std::collections::{HashMap, HashSet};
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::LazyLock;
+
+/// Most blocks of a DAG that is checked, as of one that is exported; each is remembered in eight bytes.
+const MAX_BLOCKS: usize = 20_000_000;
+
+/// Stands for a CID in sets and maps. It is keyed, so nobody can construct two CIDs that are taken for one.
+pub fn key(cid: &Cid) -> u64 {
+    static KEYS: LazyLock<RandomState> = LazyLock::new(RandomState::new);
+    KEYS.hash_one(cid)
+}
+
+/// All blocks are known by their [`key`]s.
+#[derive(Default)]
+pub struct Completeness {
+    /// Blocks that have arrived, with everything below them.
+    whole: HashSet<u64>,
+    /// Other blocks that have arrived, and how many of their links are not whole.
+    unfinished: HashMap<u64, usize>,
+    /// Blocks that are needed and not whole, and the blocks that link to them.
+    needed: HashMap<u64, Vec<u64>>,
+}
+
+impl Completeness {
+    pub fn of(roots: &[Cid]) -> Completeness {
+        let needed = stored_blocks(roots.to_vec()).into_iter().map(|root| (root, Vec::new())).collect();
+        Completeness { needed, ..Completeness::default() }
+    }
+
+    /// Returns whether the block is new.
+    pub fn add(&mut self, block: &Block) -> Result<bool> {
+        if self.has(&block.cid) {
+            return Ok(false);
+        }
+        if self.whole.len() + self.unfinished.len() + self.needed.len() > MAX_BLOCKS {
+            return Err(Error::too_large(format!("the DAG has more than {MAX_BLOCKS} blocks")));
+        }
+        let parent = key(&block.cid);
+        // Links that cannot be followed are refused when the block is pinned, with the reason.
+        let mut links = stored_blocks(links_of(&block.cid, &block.data).unwrap_or_default());
+        links.retain(|link| !self.whole.contains(link));
+        for link in &links {
+            self.needed.entry(*link).or_default().push(parent);
+        }
+        if links.is_empty() {
+            self.finish(parent);
+        } else {
+            self.unfinished.insert(parent, links.len());
+        }
+        Ok(true)
+    }
+
+    fn finish(&mut self, block: u64) {
+        let mut finished = vec![block];
+        while let Some(block) = finished.pop() {
+            self.whole.insert(block);
+            self.unfinished.remove(&block);
+            for parent in self.needed.remove(&block).unwrap_or_default() {
+                let Some(left) = self.unfinished.get_mut(&parent) else { continue };
+                *left -= 1;
+                finished.extend((*left == 0).then_some(parent));
+            }
+        }
+    }
+
+    /// Whether a block has arrived, or is in its CID.
+    pub fn has(&self, cid: &Cid) -> bool {
+        let key = key(cid);
+        self.whole.contains(&key) || self.unfinished.contains_key(&key) || hash::inline_content(cid).is_some()
+    }
+
+    /// Whether a block has arrived with everything below it.
+    pub fn is_whole(&self, cid: &Cid) -> bool {
+        stored_blocks(vec![*cid]).iter().all(|block| self.whole.contains(block))
+    }
+
+    /// Whether all has arrived that a pin keeps.
+    pub fn covers(&self, cid: &Cid, mode: PinMode) -> bool {
+        match mode {
+            PinMode::Direct => self.has(cid),
+            PinMode::Recursive => self.is_whole(cid),
+        }
+    }
+
+    /// Whether a block is a root, or one that has arrived links to it, and it has not arrived.
+    pub fn awaits(&self, cid: &Cid) -> bool {
+        self.needed.contains_key(&key(cid)) && !self.has(cid)
+    }
+
+    pub fn awaits_any(&self) -> bool {
+        !self.needed.is_empty()
+    }
+
+    /// How many blocks have arrived.
+    pub fn blocks(&self) -> usize {
+        self.whole.len() + self.unfinished.len()
+    }
+
+    /// How many blocks are known to be missing.
+    pub fn missing(&self) -> usize {
+        self.needed.keys().filter(|block| !self.unfinished.contains_key(block)).count()
+    }
+
+    /// Counts what another archive has whole as whole here, for [`Completeness::is_whole`].
+    pub fn include(&mut self, other: Completeness) {
+        self.whole.extend(other.whole);
+    }
+}
+
+/// The keys of links. One that contains its block stands for the links of that.
+fn stored_blocks(mut links: Vec<Cid>) -> Vec<u64> {
+    let mut keys = Vec::with_capacity(links.len());
+    while let Some(link) = links.pop() {
+        match hash::inline_content(&link) {
+            Some(content) => {
+                links.extend(links_of(&link, &Bytes::copy_from_slice(content)).unwrap_or_default())
+            }
+            None => keys.push(key(&link)),
+        }
+    }
+    keys
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::unixfs::node::{PbLink, PbNode};
+
+    fn node(name: &str, links: &[&Block]) -> Block {
+        let link = |block: &&Block| PbLink { cid: block.cid, name: "".into(), size: 1 };
+        let data =
+            PbNode { links: links.iter().map(link).collect(), data: Some(name.to_owned().into()) }.encode();
+        Block::hashed(hash::cid_of(0, hash::DAG_PB, &data), data.into())
+    }
+
+    #[test]
+    fn a_missing_block_spoils_exactly_what_is_above_it_in_any_order() {
+        let (shared, own) = (node("shared", &[]), node("own", &[]));
+        let (a, b) = (node("a", &[&shared, &shared]), node("b", &[&shared, &own]));
+        let root = node("root", &[&a, &b]);
+        let blocks = [&root, &a, &shared, &b, &own];
+        let spoiled = [vec![0], vec![0, 1], vec![0, 1, 2, 3], vec![0, 3], vec![0, 3, 4], vec![]];
+        for (lost, spoiled) in spoiled.iter().enumerate() {
+            for (first, step) in (0..5).flat_map(|first| (1..5).map(move |step| (first, step))) {
+                let mut dag = Completeness::of(&[root.cid]);
+                for at in (0..5).map(|n| (first + n * step) % 5).filter(|at| *at != lost) {
+                    assert_eq!((dag.add(blocks[at]), dag.add(blocks[at])), (Ok(true), Ok(false)));
+                }
+                let found: Vec<usize> = (0..5).filter(|at| !dag.is_whole(&blocks[*at].cid)).collect();
+                assert_eq!((&found, dag.missing()), (spoiled, usize::from(lost < 5)), "without block {lost}");
+            }
+        }
+    }
+}

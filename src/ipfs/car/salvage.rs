@@ -1,0 +1,122 @@
+//! Reads every intact block of an archive that may be damaged.
+//!
+//! Where the bytes are no section whose block has its hash, the next byte is tried. So damage costs the sections that it
+//! touches, also if it hits a length.
+
+use super::{MAX_CID, MAX_SECTION, MAX_VARINT};
+use crate::unixfs::hash;
+use crate::unixfs::proto::read_varint;
+use crate::Block;
+use bytes::{Buf as _, BytesMut};
+use cid::Cid;
+use std::io::{self, Read};
+
+/// Bytes that are read at once, at most.
+const PIECE: usize = 64 << 10;
+/// The first read is smaller, since most archives are.
+const FIRST_PIECE: usize = 4 << 10;
+
+pub struct Salvage {
+    buffer: BytesMut,
+    /// What the archive should begin with, until that has been read.
+    header: Option<Vec<u8>>,
+    has_ended: bool,
+    has_skipped: bool,
+}
+
+impl Salvage {
+    /// For a version 1 archive with one root.
+    pub fn of(root: &Cid) -> Salvage {
+        let header = Some(super::header(&[*root]));
+        Salvage { buffer: BytesMut::new(), header, has_ended: false, has_skipped: false }
+    }
+
+    /// Whether any bytes so far were neither the header nor an intact section.
+    pub fn has_skipped(&self) -> bool {
+        self.has_skipped
+    }
+
+    /// The next block whose hash is right; `None` at the end.
+    pub fn next(&mut self, from: &mut dyn Read) -> io::Result<Option<Block>> {
+        if let Some(header) = self.header.take() {
+            self.fill(from, header.len())?;
+            if self.buffer.starts_with(&header) {
+                self.buffer.advance(header.len());
+            }
+        }
+        loop {
+            self.fill(from, MAX_VARINT + MAX_CID)?;
+            if self.buffer.is_empty() {
+                return Ok(None);
+            }
+            if let Some((cid, start, end)) = self.section() {
+                self.fill(from, end)?;
+                if self.buffer.get(start..end).is_some_and(|data| hash::matches(cid.hash(), data) == Ok(true))
+                {
+                    return Ok(Some(Block::hashed(cid, self.buffer.split_to(end).freeze().slice(start..))));
+                }
+            }
+            self.has_skipped = true;
+            self.buffer.advance(1);
+        }
+    }
+
+    /// The CID of the section that may begin here, and where its block begins and ends.
+    fn section(&self) -> Option<(Cid, usize, usize)> {
+        let (length, mut rest) = read_varint(&self.buffer).filter(|(length, _)| *length <= MAX_SECTION)?;
+        let end = self.buffer.len() - rest.len() + length as usize;
+        let cid = Cid::read_bytes(&mut rest).ok()?;
+        let start = self.buffer.len() - rest.len();
+        // Four bytes can make a valid section whose CID contains its block, and archives have none of those.
+        (start <= end && hash::inline_content(&cid).is_none()).then_some((cid, start, end))
+    }
+
+    fn fill(&mut self, from: &mut dyn Read, wanted: usize) -> io::Result<()> {
+        while self.buffer.len() < wanted && !self.has_ended {
+            let had = self.buffer.len();
+            self.buffer.resize(had + (wanted - had).clamp(FIRST_PIECE, PIECE), 0);
+            let read = from.read(&mut self.buffer[had..]);
+            self.buffer.truncate(had + *read.as_ref().unwrap_or(&0));
+            match read {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+                read => self.has_ended = read? == 0,
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::car::{header, section_head};
+
+    #[test]
+    fn damage_costs_exactly_the_sections_that_it_touches() {
+        // Sections of 64 bytes, so that a flipped bit in a length can lead to the start of another.
+        let blocks = [vec![1; 27], vec![2; 27], vec![3; 27], vec![], vec![0; 300]];
+        let cids = blocks.clone().map(|data| hash::cid_of(1, hash::RAW, &data));
+        let mut archive = header(&cids[..1]);
+        let mut sections = Vec::new();
+        for (cid, data) in cids.iter().zip(&blocks) {
+            let start = archive.len();
+            archive.extend([section_head(cid, data.len()), data.clone()].concat());
+            sections.push((*cid, start..archive.len()));
+        }
+        let read = |mut bytes: &[u8]| {
+            let mut salvage = Salvage::of(&cids[0]);
+            let blocks = std::iter::from_fn(|| salvage.next(&mut bytes).expect("readable"));
+            (blocks.map(|block| *block.cid.hash()).collect::<Vec<_>>(), salvage.has_skipped())
+        };
+        let hashes = |keep: &dyn Fn(&std::ops::Range<usize>) -> bool| -> Vec<_> {
+            sections.iter().filter(|(_, range)| keep(range)).map(|(cid, _)| *cid.hash()).collect()
+        };
+        assert_eq!(read(&archive), (hashes(&|_| true), false));
+        for at in 0..archive.len() {
+            assert_eq!(read(&archive[..at]).0, hashes(&|range| range.end <= at), "cut at {at}");
+            let mut damaged = archive.clone();
+            damaged[at] ^= 0xc0;
+            assert_eq!(read(&damaged), (hashes(&|range| !range.contains(&at)), true), "byte {at}");
+        }
+    }
+}

@@ -1,0 +1,95 @@
+//! What the archives of a backup have of each pin, and which files that affects.
+
+use super::list::{key, Listed};
+use super::records::{records, Located};
+use crate::cli::text::plain;
+use cid::Cid;
+use pinfold_base::error::Result;
+use pinfold_cluster::files::SavedContent;
+use pinfold_ipfs::car::Completeness;
+use pinfold_state::tree::Entry;
+use pinfold_state::PinMode;
+use serde::Serialize;
+use std::collections::HashSet;
+use std::fs::File;
+use std::io::{self, Write as _};
+
+/// All pins are known by their [`key`]s.
+#[derive(Default)]
+pub struct Findings {
+    whole: HashSet<u64>,
+    /// Pins with an archive that lacks blocks.
+    partial: HashSet<u64>,
+    /// Those of them that have their root block, which is all that a direct pin needs.
+    rooted: HashSet<u64>,
+    /// What those archives have whole.
+    parts: Completeness,
+}
+
+/// A file whose content a backup lacks, in whole or in part.
+#[derive(Serialize)]
+pub struct AffectedFile {
+    path: String,
+    /// Whether it is in Removed. `path` is then where it was.
+    removed: bool,
+}
+
+impl Findings {
+    /// Takes in what one archive of a pin has.
+    pub fn add(&mut self, pin: &Cid, dag: Completeness) {
+        if dag.is_whole(pin) {
+            return self.add_whole(pin);
+        }
+        self.partial.insert(key(pin));
+        self.rooted.extend(dag.has(pin).then(|| key(pin)));
+        self.parts.include(dag);
+    }
+
+    pub fn add_whole(&mut self, pin: &Cid) {
+        self.whole.insert(key(pin));
+    }
+
+    pub fn is_whole(&self, pin: &Cid) -> bool {
+        self.whole.contains(&key(pin))
+    }
+
+    pub fn covers(&self, pin: &Listed) -> bool {
+        self.is_whole(&pin.cid) || pin.mode == PinMode::Direct && self.rooted.contains(&key(&pin.cid))
+    }
+
+    /// What to call a pin that is not covered.
+    pub fn verdict(&self, pin: &Listed) -> String {
+        let what = if self.partial.contains(&key(&pin.cid)) { "damaged" } else { "not in the backup" };
+        format!("{what}: {}", pin.label())
+    }
+
+    pub fn content(&self, entry: &Entry) -> SavedContent {
+        match entry.keeper {
+            None => SavedContent::Whole,
+            Some(pin) if self.is_whole(&pin.0) => SavedContent::Whole,
+            Some(pin) if !self.partial.contains(&key(&pin.0)) => SavedContent::Absent,
+            Some(_) if entry.cid().is_some_and(|cid| self.has_part(&cid)) => SavedContent::Intact,
+            Some(_) => SavedContent::Damaged,
+        }
+    }
+
+    pub fn has_part(&self, cid: &Cid) -> bool {
+        self.is_whole(cid) || self.parts.is_whole(cid)
+    }
+
+    /// Names on standard error those of a list's `wanted` files whose content is not all there.
+    pub fn name_affected(&self, list: &File, wanted: impl Fn(&Located) -> bool) -> Result<Vec<AffectedFile>> {
+        let mut affected = Vec::new();
+        for file in records(list) {
+            let file = file?;
+            let entry = &file.record.entry;
+            let is_lacking = matches!(self.content(entry), SavedContent::Absent | SavedContent::Damaged);
+            if is_lacking && !entry.is_folder() && wanted(&file) {
+                let place = if file.is_removed { " (in Removed)" } else { "" };
+                writeln!(io::stderr(), "affected file: {}{place}", plain(&file.path))?;
+                affected.push(AffectedFile { path: file.path, removed: file.is_removed });
+            }
+        }
+        Ok(affected)
+    }
+}

@@ -1,0 +1,72 @@
+//! Waits for the further copies of what was restored.
+
+use super::Report;
+use crate::cli::backup::list::key;
+use crate::cli::client::Client;
+use crate::cli::failure::{Failure, Outcome};
+use crate::cli::text::plain;
+use hyper::Method;
+use pinfold_base::advice::here;
+use pinfold_base::types::GlobalPinInfo;
+use pinfold_tracker::Status;
+use std::collections::HashSet;
+use std::io::{self, Write as _};
+use std::time::{Duration, Instant};
+
+/// How long further copies are waited for while none is finished.
+const PATIENCE: Duration = Duration::from_secs(30);
+/// Between two looks at them, at least.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// Waits while the holders pin what was restored, and names the pins on which one has failed.
+pub fn wait(client: &Client, restored: &HashSet<u64>, report: &mut Report) -> Outcome {
+    let mut fewest = u64::MAX;
+    let mut deadline = Instant::now() + PATIENCE;
+    loop {
+        let began = Instant::now();
+        let mut waiting = 0;
+        each_with_status(client, restored, "unpinned,pin_queued,pinning", |_| {
+            waiting += 1;
+            Ok(())
+        })?;
+        if waiting < fewest {
+            fewest = waiting;
+            deadline = Instant::now() + PATIENCE;
+        }
+        if waiting == 0 {
+            break;
+        }
+        if Instant::now() >= deadline {
+            report
+                .notes
+                .push(here(format!("boards are still copying {waiting} pins: `pinfold status` shows them")));
+            break;
+        }
+        std::thread::sleep(LOOK.max(began.elapsed()));
+    }
+    each_with_status(client, restored, "pin_error", |pin| {
+        report.short_of_copies += 1;
+        for board in pin.peer_map.values().filter(|board| board.status == Status::PinError) {
+            let line = format!("{} {}: {} has no copy: {}", pin.cid, pin.name, board.peername, board.error);
+            writeln!(io::stderr(), "{}", plain(&line))?;
+        }
+        Ok(())
+    })
+}
+
+fn each_with_status(
+    client: &Client,
+    restored: &HashSet<u64>,
+    statuses: &str,
+    mut visit: impl FnMut(GlobalPinInfo) -> Outcome,
+) -> Outcome {
+    let mut answer = client.open(&Method::GET, &format!("/pins?filter={statuses}"))?;
+    while let Some(line) = answer.next_line()? {
+        let pin: GlobalPinInfo = serde_json::from_slice(&line)
+            .map_err(|e| Failure::Transport(format!("unexpected answer to GET /pins: {e}")))?;
+        if pin.cid.parse().is_ok_and(|cid| restored.contains(&key(&cid))) {
+            visit(pin)?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,68 @@
+//! `restore --dry-run`: what a restore would change. It reads no content, and so knows nothing of damage.
+
+use super::accounts::Permission;
+use super::scope::Scope;
+use super::{tree, Report};
+use crate::cli::backup::damage::Findings;
+use crate::cli::backup::list::key;
+use crate::cli::backup::reading::Saved;
+use crate::cli::client::Client;
+use crate::cli::ctl::Ctl;
+use crate::cli::failure::{Failure, Outcome};
+use crate::cli::output::Encoding;
+use crate::cli::text::plain;
+use hyper::Method;
+use pinfold_base::types::PinJson;
+use pinfold_cluster::files::TreeRules;
+use serde_json::json;
+use std::collections::HashSet;
+use std::io::{self, Write as _};
+
+pub fn run(
+    ctl: &mut Ctl<'_>,
+    saved: &Saved,
+    scope: &Scope,
+    permission: Permission,
+    rules: &TreeRules,
+) -> Outcome {
+    let client = ctl.client;
+    let (existing, mut pins) = (existing_pins(client)?, Vec::new());
+    for pin in scope.pins(&saved.list) {
+        let pin = pin?;
+        if scope.interim(&pin).is_none() && !existing.contains(&key(&pin.cid)) {
+            pins.push(pin.label());
+        }
+    }
+    let mut report = Report { missing: saved.problems.clone(), ..Report::default() };
+    report.add_tree(tree::merge(client, saved, scope, &Findings::default(), rules)?.unwrap_or_default());
+    let accounts = permission.preview(client, saved, &mut report)?;
+    report.tell_notes()?;
+    if ctl.out.encoding == Encoding::Json {
+        let Report { entries, changes, missing, notes, .. } = report;
+        let plan = json!({ "pins": pins, "entries": entries, "changes": changes, "accounts": accounts, "missing": missing, "notes": notes });
+        return ctl.out.json(&plan);
+    }
+    let pinned = pins.iter().map(|pin| format!("the pin {pin}"));
+    let lines = pinned.chain(accounts).map(|what| format!("{what}: comes back"));
+    for line in report.changes.iter().map(tree::describe).chain(lines) {
+        ctl.out.text(&format!("{}\n", plain(&line)))?;
+    }
+    ctl.out.flush()?;
+    Ok(writeln!(
+        io::stderr(),
+        "dry run: {} files and folders and {} pins would be restored",
+        report.entries,
+        pins.len()
+    )?)
+}
+
+fn existing_pins(client: &Client) -> Outcome<HashSet<u64>> {
+    let mut answer = client.open(&Method::GET, "/allocations")?;
+    let mut keys = HashSet::new();
+    while let Some(line) = answer.next_line()? {
+        let pin: PinJson = serde_json::from_slice(&line)
+            .map_err(|e| Failure::Transport(format!("unexpected answer to GET /allocations: {e}")))?;
+        keys.extend(pin.cid.parse().map(|cid| key(&cid)));
+    }
+    Ok(keys)
+}

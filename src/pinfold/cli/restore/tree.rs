@@ -1,0 +1,87 @@
+//! Restores files and folders, once their pins are there.
+
+use super::scope::{Role, Scope};
+use super::{post, post_file, Report};
+use crate::cli::backup::damage::Findings;
+use crate::cli::backup::reading::Saved;
+use crate::cli::backup::records::records;
+use crate::cli::client::Client;
+use crate::cli::failure::Outcome;
+use pinfold_base::error::{Error, Result};
+use pinfold_cluster::backup::FinishReport;
+use pinfold_cluster::files::{Change, ChangeKind, SavedContent, SavedEntry, TreeReport, TreeRules};
+use serde::Serialize;
+
+fn line(value: &impl Serialize) -> Result<Vec<u8>> {
+    serde_json::to_vec(value).map_err(|error| Error::internal(error.to_string()))
+}
+
+pub fn merge(
+    client: &Client,
+    saved: &Saved,
+    scope: &Scope,
+    findings: &Findings,
+    rules: &TreeRules,
+) -> Outcome<Option<TreeReport>> {
+    let Some(file) = saved.tree() else { return Ok(None) };
+    let entries = records(file).filter_map(|located| {
+        let located = match located {
+            Ok(located) => located,
+            Err(error) => return Some(Err(error)),
+        };
+        let role = Some(scope.role(&located)).filter(|role| *role != Role::Unwanted)?;
+        let content = match rules.dry_run && saved.has_content() {
+            true => SavedContent::Whole,
+            false => findings.content(&located.record.entry),
+        };
+        Some(line(&SavedEntry { record: located.record, content, is_ancestor: role == Role::Ancestor }))
+    });
+    post(client, "/restore/tree", [line(rules)].into_iter().chain(entries)).map(Some)
+}
+
+/// The same on a board of an earlier release, which has rules of its own.
+pub fn merge_on_older_board(
+    client: &Client,
+    saved: &Saved,
+    rules: &TreeRules,
+) -> Outcome<Option<TreeReport>> {
+    let path = if rules.unmark { "/tree?unmark=true" } else { "/tree" };
+    saved.tree().map(|file| post_file(client, path, file)).transpose()
+}
+
+/// Releases the pins that were sent for entries, and which these have not taken over.
+pub fn finish(client: &Client, saved: &Saved, scope: &Scope) -> Outcome<FinishReport> {
+    let interim = scope.pins(&saved.list).filter_map(|pin| pin.map(|pin| scope.interim(&pin)).transpose());
+    post(client, &format!("/restore/finish?versions={}", scope.has_versions), interim.map(|pin| line(&pin?)))
+}
+
+impl Report {
+    pub(super) fn add_tree(&mut self, done: TreeReport) {
+        self.entries += done.restored;
+        let (failed, changes): (Vec<_>, _) =
+            done.changes.into_iter().partition(|change| change.kind == ChangeKind::Failed);
+        let unnamed = done.failed.max(done.skipped).saturating_sub(failed.len() as u64);
+        self.missing.extend(failed.iter().map(describe));
+        self.missing.extend((unnamed > 0).then(|| format!("{unnamed} more files and folders")));
+        self.notes
+            .extend((done.unlisted > 0).then(|| format!("{} more changes are not listed", done.unlisted)));
+        self.changes = changes;
+    }
+}
+
+pub fn describe(Change { kind, path, detail }: &Change) -> String {
+    match kind {
+        ChangeKind::Restored => format!("{path}: comes back"),
+        ChangeKind::RestoredToRemoved => format!("{path}: returns to Removed"),
+        ChangeKind::Renamed => format!("{path}: comes back as {detail}, because something else has its name"),
+        ChangeKind::Ownerless => {
+            format!("{path}: is left to the admins, because its owner is no user here; `access --owner` hands it over")
+        }
+        ChangeKind::Repaired => format!("{path}: gets its lost content back"),
+        ChangeKind::Moved => format!("{path}: has moved, and stays at {detail}"),
+        ChangeKind::Setting => format!("{path}: gets its {detail} back"),
+        ChangeKind::KeptSetting => format!("{path}: keeps its present {detail}, unlike in the backup"),
+        ChangeKind::Expired => format!("{path}: has expired, and is left out"),
+        ChangeKind::Failed => format!("{path}: {detail}"),
+    }
+}

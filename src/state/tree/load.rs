@@ -1,0 +1,62 @@
+//! Builds the tree of an export in a state that has its pins and no tree yet, for `state import`.
+
+use super::transfer::Record;
+use super::{Batch, Former, Id, Lookup as _, Op, Setting, Tree, REMOVED, ROOT};
+use pinfold_base::error::Result;
+use pinfold_base::input::path::Name;
+use std::collections::HashSet;
+
+pub struct Load {
+    tree: Tree,
+    batch: Batch,
+    folders: HashSet<Id>,
+    /// What the batch uses, which the tree does not show yet.
+    ids: HashSet<Id>,
+    names: HashSet<(Id, Vec<u8>)>,
+    moves: Vec<(Id, Vec<Former>)>,
+}
+
+impl Load {
+    pub fn new(tree: Tree) -> Load {
+        let (batch, ids, names, moves) = Default::default();
+        Load { tree, batch, folders: [ROOT, REMOVED].into(), ids, names, moves }
+    }
+
+    /// Plans one record. What is returned must be applied before the next.
+    pub fn take(&mut self, mut record: Record) -> Result<Option<Vec<Op>>> {
+        let (id, folder) = (record.entry.id, record.folder);
+        let first = if id == ROOT {
+            Op::Set(ROOT, Setting::Copies(record.entry.copies))
+        } else if self.folders.contains(&folder)
+            && record.drop_missing_pins(&self.tree)?
+            && self.reserve(&record)?
+        {
+            self.folders.extend(record.entry.is_folder().then_some(id));
+            Op::put(folder, record.entry.clone(), true)?
+        } else {
+            return Ok(None);
+        };
+        self.batch.push([vec![first], record.terms(&self.tree)?, record.handovers(&self.tree)?].concat());
+        self.moves.extend((!record.moves.is_empty()).then_some((id, record.moves)));
+        if !self.batch.is_full() {
+            return Ok(None);
+        }
+        self.ids.clear();
+        self.names.clear();
+        Ok(Some(self.batch.take()))
+    }
+
+    /// Whether a record's id and name are free. The export of a running peer has twice what was moved meanwhile.
+    fn reserve(&mut self, Record { folder, entry, .. }: &Record) -> Result<bool> {
+        let key = Name::new(&entry.name)?.key;
+        Ok(self.tree.node(entry.id)?.is_none()
+            && self.ids.insert(entry.id)
+            && (*folder == REMOVED
+                || self.tree.child(*folder, &key)?.is_none() && self.names.insert((*folder, key))))
+    }
+
+    /// The operations of the remaining commands, of which there is at least one.
+    pub fn finish(mut self) -> impl Iterator<Item = Vec<Op>> {
+        [self.batch.take()].into_iter().chain(super::noting_moves(self.moves))
+    }
+}
