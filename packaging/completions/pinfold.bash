@@ -112,10 +112,10 @@ _pinfold_at() {
         arguments='path'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'removed')
-        flags='--search -s --limit -n --restore --forget --empty --config -c --host -l --https --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--search -s --in --limit -n --restore --forget --empty --config -c --host -l --https --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'rewind')
         arguments='path'
-        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--dry-run --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'versions')
         arguments='path'
         flags='--back-to --forget --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
@@ -151,7 +151,7 @@ _pinfold_at() {
         children='add ls rm'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'token add')
-        flags='--for --read-only --user --folder --append-only --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--for --read-only --user --folder --append-only --private --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'token ls')
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'token rm')
@@ -592,6 +592,7 @@ _pinfold_value() {
     'rm:basic-auth' | \
     'removed:search' | \
     'removed:s' | \
+    'removed:in' | \
     'removed:limit' | \
     'removed:n' | \
     'removed:restore' | \

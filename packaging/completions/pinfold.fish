@@ -114,7 +114,7 @@ function __pinfold_valued
         case 'rm'
             string split ' ' 'config c host l encoding enc timeout t basic-auth'
         case 'removed'
-            string split ' ' 'search s limit n restore forget config c host l encoding enc timeout t basic-auth'
+            string split ' ' 'search s in limit n restore forget config c host l encoding enc timeout t basic-auth'
         case 'rewind'
             string split ' ' 'config c host l encoding enc timeout t basic-auth'
         case 'versions'
@@ -283,7 +283,7 @@ complete -c pinfold -n "__pinfold_at ''" -a keep -d 'Shows or sets for how long 
 complete -c pinfold -n "__pinfold_at ''" -a access -d 'Shows or sets who may use a top-level folder'
 complete -c pinfold -n "__pinfold_at ''" -a user -d 'Manages who may sign in'
 complete -c pinfold -n "__pinfold_at ''" -a token -d 'Manages tokens for programs'
-complete -c pinfold -n "__pinfold_at ''" -a audit -d 'Shows who changed users, tokens, boards and publishing, or deleted for good'
+complete -c pinfold -n "__pinfold_at ''" -a audit -d 'Shows who changed users, tokens, boards, settings and sharing, or deleted for good'
 complete -c pinfold -n "__pinfold_at ''" -a pin -d 'Pins, unpins and lists content'
 complete -c pinfold -n "__pinfold_at ''" -a status -d 'Shows which peer holds what, and its state'
 complete -c pinfold -n "__pinfold_at ''" -a sync -d 'Compares the known state with what IPFS has now; shows differences and errors'
@@ -836,7 +836,8 @@ complete -c pinfold -n "__pinfold_at 'rm'" -l help -s h -d 'show help'
 complete -c pinfold -n "__pinfold_at 'rm'" -a '(__pinfold_paths)'
 
 # removed
-complete -c pinfold -n "__pinfold_at 'removed'" -l search -s s -x -d 'only paths that contain this'
+complete -c pinfold -n "__pinfold_at 'removed'" -l search -s s -x -d 'only paths that contain this, also inside removed folders'
+complete -c pinfold -n "__pinfold_at 'removed'" -l in -x -d 'list this removed folder, by its id or the path that it had'
 complete -c pinfold -n "__pinfold_at 'removed'" -l limit -s n -x -d 'how many to show; 0 shows up to 10,000'
 complete -c pinfold -n "__pinfold_at 'removed'" -l restore -x -d 'bring this back, by its id or the path that it had'
 complete -c pinfold -n "__pinfold_at 'removed'" -l forget -x -d 'delete this for good'
@@ -853,6 +854,7 @@ complete -c pinfold -n "__pinfold_at 'removed'" -l debug -s d -d 'log everything
 complete -c pinfold -n "__pinfold_at 'removed'" -l help -s h -d 'show help'
 
 # rewind
+complete -c pinfold -n "__pinfold_at 'rewind'" -l dry-run -d 'list what would change, and change nothing'
 complete -c pinfold -n "__pinfold_at 'rewind'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
 complete -c pinfold -n "__pinfold_at 'rewind'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
 complete -c pinfold -n "__pinfold_at 'rewind'" -l https -s s -d 'use HTTPS'
@@ -1062,6 +1064,7 @@ complete -c pinfold -n "__pinfold_at 'token add'" -l read-only -d 'may see every
 complete -c pinfold -n "__pinfold_at 'token add'" -l user -x -d 'end it when this user is changed or removed'
 complete -c pinfold -n "__pinfold_at 'token add'" -l folder -x -a '(__pinfold_paths)' -d 'the only folder that it sees; created if missing'
 complete -c pinfold -n "__pinfold_at 'token add'" -l append-only -d 'with --folder: whatever it deletes or overwrites stays restorable'
+complete -c pinfold -n "__pinfold_at 'token add'" -l private -d 'with --folder: keep that folder for this token and you alone'
 complete -c pinfold -n "__pinfold_at 'token add'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
 complete -c pinfold -n "__pinfold_at 'token add'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
 complete -c pinfold -n "__pinfold_at 'token add'" -l https -s s -d 'use HTTPS'

@@ -1,8 +1,9 @@
 //! On whose behalf a service acts. Access control makes one for each request, and the services judge by it.
 
 use pinfold_base::error::{Error, Result};
+use pinfold_base::input::login::fold;
 use pinfold_base::types::{Access, Right, Role};
-use pinfold_state::roster::{Author, TokenScope};
+use pinfold_state::roster::{Author, Roster, TokenScope};
 use pinfold_state::tree::Viewer;
 use std::net::IpAddr;
 
@@ -29,6 +30,21 @@ impl Principal {
 
     pub fn admin(viewer: Viewer) -> Principal {
         Principal { viewer, role: Role::Admin, scope: None, author: Author::default(), address: None }
+    }
+
+    /// A named token, by its key.
+    pub(crate) fn of_token(roster: &Roster, key: &str) -> Option<Principal> {
+        let (token, (role, scope)) = (roster.tokens.get(key)?, roster.token_rights(key)?);
+        let user = token.user.as_ref().map(|(user, _)| user.clone());
+        let author =
+            Author { name: format!("{}{key}", Access::TOKEN), user: user.clone(), token: Some(token.secret) };
+        Some(Principal {
+            viewer: user.map_or(Viewer::Other, Viewer::User),
+            role,
+            scope,
+            author,
+            address: None,
+        })
     }
 
     pub fn is_admin(&self) -> bool {
@@ -82,7 +98,16 @@ impl Principal {
     /// What their role and these permissions allow, within their scope.
     pub fn right(&self, access: Option<&Access>) -> Right {
         let granted = if self.owns(access) { Right::Write } else { self.viewer.right(access) };
+        let as_token = access
+            .filter(|_| self.is_folder_token())
+            .and_then(|access| access.users.get(&fold(&self.author.name)));
+        let granted = granted.max(as_token.copied().unwrap_or_default());
         granted.min(if self.role.writes() { Right::Write } else { Right::Read })
+    }
+
+    /// Whether they are a token for one folder that acts for no user, and so is named in permissions itself.
+    fn is_folder_token(&self) -> bool {
+        self.scope.is_some() && self.author.token.is_some() && self.author.user.is_none()
     }
 
     pub fn sees(&self, access: Option<&Access>) -> bool {

@@ -64,7 +64,7 @@ fn a_new_user_gets_a_folder_that_others_do_not_see() {
         pinfold_base::types::Role::Member,
     ))
     .unwrap();
-    assert_eq!(cluster.accounts().users().unwrap().len(), 1);
+    assert_eq!(smol::block_on(cluster.accounts().users()).unwrap().len(), 1);
     let home = TreePath::parse("ann").unwrap();
     assert!(cluster.files().view(Principal::board()).find(&home).unwrap().is_some());
     assert!(cluster.files().view(Principal::stranger()).find(&home).unwrap().is_none());

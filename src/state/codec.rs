@@ -42,6 +42,8 @@ pub(super) const FORMAT_8: u8 = 8;
 pub(super) const FORMAT_9: u8 = 9;
 /// Format of what came with cluster version 11.
 pub(super) const FORMAT_10: u8 = 10;
+/// Format of what came with cluster version 12.
+pub(super) const FORMAT_11: u8 = 11;
 
 /// Longest CID in bytes; a CIDv1 of a 64-byte hash has 68. It is a key of the store.
 pub const MAX_CID: usize = 128;

@@ -187,6 +187,10 @@ mod without_rights {
 }
 
 impl Roster {
+    pub(crate) fn load(draft: &mut Draft) -> Result<Roster> {
+        Roster::decode(draft.get(Table::Meta, ROSTER_KEY)?.as_deref())
+    }
+
     /// The stored row, for [`Roster::decode`].
     pub fn row(store: &dyn StateStore) -> Result<Option<Vec<u8>>> {
         store.get(Table::Meta, ROSTER_KEY)
@@ -468,7 +472,7 @@ impl Family for RosterChange {
             addresses::set(draft, masks)?;
             return Ok((Outcome::Done, Vec::new()));
         }
-        let mut roster = Roster::decode(draft.get(Table::Meta, ROSTER_KEY)?.as_deref())?;
+        let mut roster = Roster::load(draft)?;
         roster.change(self.clone()).map_err(Failure::Answer)?;
         match self {
             RosterChange::RemoveAccount { key, .. } => tree::forget_user(draft, &key)?,

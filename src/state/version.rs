@@ -52,7 +52,8 @@ pub const CLAIMS: u16 = 10;
 /// the cluster's name.
 pub const ROLES: u16 = 11;
 /// From this version on the leader checks and mends the claims of entries, a full board gives up its own copies, only
-/// users' private folders make added entries ordinary, a new user inherits nothing, and a restore brings back moves and charges.
+/// users' private folders make added entries ordinary, a new user inherits nothing, a restore brings back moves and charges,
+/// moves leave remnants and keep rights, and a restriction ends public marks.
 pub const CLAIM_CHECKS: u16 = 12;
 
 /// Which releases speak which version: from this release (major, minor) on, until the next line. A release that

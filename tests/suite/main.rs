@@ -12,6 +12,7 @@ mod access {
     mod model;
     mod roles;
     mod tokens;
+    mod undo;
 }
 
 mod commands {

@@ -54,6 +54,10 @@ impl DavCall {
                 ("etag", &tag(&placed.entry).unwrap_or_default()),
                 ("x-oc-mtime", time),
                 (Shortfall::HEADER, &copies),
+                (
+                    "x-pinfold-left-in-removed",
+                    &placed.remnant.map(|id| format!("{id:016x}")).unwrap_or_default(),
+                ),
             ],
             String::new(),
         )

@@ -226,7 +226,7 @@ impl DavCall {
             element(if setting.is_some() { &mut allowed } else { &mut refused }, key, "");
         }
         let status = match patches.into_iter().map(|(_, setting)| setting).collect() {
-            Some(settings) => self.files.set(&found, settings).await.map(|()| StatusCode::OK)?,
+            Some(settings) => self.files.set(&found, settings).await.map(|_| StatusCode::OK)?,
             None => StatusCode::FAILED_DEPENDENCY,
         };
         let result = resource(

@@ -1,9 +1,10 @@
 // What can be done with files and folders.
 
-import { ask, at, button, changed, escaped, items, latest, make, number, order, route } from "./common.js";
+import { ask, at, button, changed, escaped, items, latest, make, order, route } from "./common.js";
 import { attempt, field, showForm, toast } from "./controls.js";
 import { share } from "./links.js";
 import { named } from "./names.js";
+import { rewind } from "./rewind.js";
 import { isLimited } from "./roles.js";
 import { showSettings } from "./settings.js";
 import { showVersions } from "./versions.js";
@@ -26,7 +27,7 @@ export function choices(entry, writable, isOpen = false) {
     !isOpen && change("Move", () => move([entry])),
     !isOpen && { text: "Copy", run: () => move([entry], "copy"), changes: true },
     !isOpen && { text: "Versions", run: () => showVersions(path) },
-    isFolder && change("Go back in time", () => rewind(entry)),
+    isFolder && change("Go back in time", () => rewind(entry.path, nameOf(entry))),
     isFolder && (path.length || !isLimited()) && change("Settings", () => attempt(() => showSettings(path))),
     !isOpen && change("Remove", () => remove([entry])),
   ].filter(Boolean);
@@ -89,15 +90,18 @@ export function move(entries, verb = "move") {
     folders.append(...(path.length ? [line("Up one level", path.slice(0, -1))] : []), ...names.map((name) => line(named(name), [...path, name])));
   };
   showForm([`${word} `, named(called(entries))], `${word} here`, [where, folders], async () => {
-    let numbered = 0;
+    let [numbered, copied] = [0, 0];
     try {
       for (; left.length; left.shift()) {
         const name = nameOf(left[0]);
         const made = await ask(`${route("files", [...into, name])}?taken=keep`, "POST", JSON.stringify({ [verb]: left[0].path.join("/") }));
         numbered += made.path.split("/").at(-1) !== name;
+        copied += Boolean(made.left_in_removed);
       }
     } finally {
-      if (numbered) toast(`${items(numbered)} got a number, because the name was taken.`);
+      const notes = [numbered && `${items(numbered)} got a number, because the name was taken.`,
+        copied && `A copy of ${items(copied)} stays in Removed, because the new place has fewer readers or less protection.`].filter(Boolean);
+      if (notes.length) toast(notes.join(" "));
       changed();
     }
   });
@@ -112,14 +116,5 @@ export function remove(entries) {
       for (const id of ids) await ask(`removed/${id}`, "POST");
     });
     at("toast").querySelector("button").focus();
-  });
-}
-
-function rewind(entry) {
-  const words = make("p", { textContent: "What was removed or replaced since then comes back, and moves are undone. What was added since goes to Removed." });
-  showForm(["Take ", named(nameOf(entry)), " back in time"], "Go back", [field("To", { name: "to", type: "datetime-local" }), words], async ({ to }) => {
-    const { restored, removed } = await ask(`${route("rewind", entry.path)}?to=${new Date(to).toISOString()}`, "POST");
-    toast(`${number(restored)} restored, ${number(removed)} moved to Removed.`);
-    changed();
   });
 }

@@ -13,14 +13,14 @@ const HERE = /^(localhost|127\..*|\[::1\])$/;
 const addressOf = (link) => (HERE.test(location.hostname) && link.url) || new URL(link.path.slice(1), document.baseURI).href;
 
 function line(link, run) {
-  const name = [link.name || link.cid, link.inside].filter(Boolean).join("/");
+  const name = [link.name || link.cid, link.inside].filter(Boolean).join("/") || "Something private";
   const kind = link.upload !== undefined ? `For uploads, ${bytes(link.upload)} left` : link.follows ? "Follows changes" : "As it was when shared";
-  const lasting = underClusterName(link.path);
+  const lasting = link.path && underClusterName(link.path);
   const about = [`${kind}, until ${moment(link.until)}`, link.password && "with a password", link.by && `by ${plain(link.by)}`].filter(Boolean).join(" · ");
   return make("li", {}, make("div", { className: "row described" },
     make("span", { className: "name" }, named(name), make("span", { className: "quiet", textContent: about })),
     button("Revoke", () => run(() => ask(`links/${link.id}`, "DELETE")), { ariaLabel: `Revoke the link to ${plain(name)}` })),
-  command(addressOf(link)), ...(lasting ? [sentence("At home, this address also works while this board is off:", "quiet"), command(lasting)] : []));
+  ...(link.path ? [command(addressOf(link))] : []), ...(lasting ? [sentence("At home, this address also works while this board is off:", "quiet"), command(lasting)] : []));
 }
 
 /** The place that lists all links. */

@@ -61,6 +61,7 @@ pub fn part(name: &str) -> Result<Response> {
                 "places.js" => include_str!("places.js"),
                 "previews.js" => include_str!("previews.js"),
                 "removed.js" => include_str!("removed.js"),
+                "rewind.js" => include_str!("rewind.js"),
                 "roles.js" => include_str!("roles.js"),
                 "session.js" => include_str!("session.js"),
                 "settings.js" => include_str!("settings.js"),

@@ -1,13 +1,14 @@
 // Users and tokens, for those who may manage them.
 
 import { showAudit } from "./audit.js";
-import { ask, at, day, make, moment, renewLines, route } from "./common.js";
+import { ask, at, bytes, day, make, moment, renewLines, route } from "./common.js";
 import { agreed, checkbox, choice, command, field, menu, sentence, showForm } from "./controls.js";
 import { named, plain } from "./names.js";
 
 const LIVES = [["90d", "90 days"], ["365d", "a year"], ["", "as long as it is not revoked"]];
 const READ_ONLY = "Read-only: changes nothing";
 const APPEND_ONLY = "Append-only, for backups: what it deletes or overwrites stays restorable";
+const PRIVATE = "Private: only this token and I can see that folder";
 const NO_QUOTA = "Its folder has no quota, so this token can fill the boards with old versions. An admin can set one in the folder's settings.";
 const ENDS = "This signs them out everywhere, and revokes their tokens.";
 
@@ -37,17 +38,28 @@ function line(name, details, control) {
   return make("li", { className: "row person" }, words, control);
 }
 
+/**
+ * Changes a user, and names the tokens that this has ended.
+ * @param {string} name
+ * @param {object} values
+ */
+async function changeUser(name, values) {
+  const { ended_tokens: ended } = await ask(`${userPath(name)}?report=true`, "PATCH", JSON.stringify(values));
+  if (ended.length) await agreed(["Tokens have ended"], "", sentence(`Programs that use these need new ones: ${ended.join(", ")}.`));
+  await showPeople();
+}
+
 /** Asks for a user's new password and sets it, then calls `done`. */
 export function setPassword(name, done = () => {}) {
   const note = sentence("All of this user's sessions and tokens will end.", "quiet");
   showForm(["New password for ", named(name)], "Set password", [passwordField("New password"), note],
-    ({ password }) => change(userPath(name), "PATCH", { password }).then(done));
+    ({ password }) => changeUser(name, { password }).then(done));
 }
 
 /** @param {{ name: string, role: string }} user */
 function changeRole({ name, role }) {
   showForm(["Role of ", named(name)], "Change role", [choice("Role", "role", MEANINGS, role), sentence(ENDS)],
-    (values) => change(userPath(name), "PATCH", values));
+    (values) => changeUser(name, values));
 }
 
 /** @param {string} name */
@@ -60,7 +72,9 @@ async function removeUser(name) {
 }
 
 function userLine(user) {
-  return line(user.name, [ROLES[user.role], `added ${day(user.created)}`], menu(`Manage ${plain(user.name)}`, () => [
+  const used = (user.used || user.quota) && `${bytes(user.used)}${user.quota ? ` of ${bytes(user.quota)}` : ""} used`;
+  const links = user.links && (user.links === 1 ? "1 link" : `${user.links} links`);
+  return line(user.name, [ROLES[user.role], `added ${day(user.created)}`, used, links].filter(Boolean), menu(`Manage ${plain(user.name)}`, () => [
     { text: "Set a new password", run: () => setPassword(user.name) },
     { text: "Change role", run: () => changeRole(user) },
     { text: "Remove user", run: () => removeUser(user.name) },
@@ -69,6 +83,7 @@ function userLine(user) {
 
 function tokenLine(token) {
   const details = [rights(token), token.last_used ? `last used ${moment(token.last_used)}` : "never used"];
+  if (token.locked_out) details.push("shut out by the permissions of its folder");
   if (token.expires) details.push(`${new Date(token.expires) < new Date() ? "expired" : "expires"} ${day(token.expires)}`);
   if (token.user) details.push(`belongs to ${token.user}`);
   if (token.by && token.by !== token.user) details.push(`created by ${token.by}`);
@@ -95,18 +110,22 @@ export async function showPeople() {
 function addUser() {
   showForm(["Add a user"], "Add user", [nameField("User name"), passwordField("Password"), choice("Role", "role", MEANINGS, "member")],
     async (values) => {
-      const { old_folder } = await change("users?report=true", "POST", values);
+      const { folder, old_folder } = await change("users?report=true", "POST", values);
       if (old_folder) agreed([named(values.name), " starts with an empty folder"], "", sentence(`That of an earlier user of this name is now "${old_folder}". On a board, \`pinfold access --owner\` hands it over.`));
+      else if (folder && folder !== values.name.normalize()) agreed(["The private folder of ", named(values.name)], "", sentence(`It is "${folder}", because that name was taken.`));
     });
 }
 
 function addToken() {
   const lives = make("select", { name: "life" }, ...LIVES.map(([value, textContent]) => make("option", { value, textContent })));
+  const privacy = checkbox(PRIVATE, "hides");
+  privacy.firstChild.checked = true;
   const fields = [nameField("Name, such as backup-script"), make("label", {}, "Valid for", lives),
-    field("Only this folder (empty for all)", { name: "folder", required: false }), checkbox(APPEND_ONLY, "appends"), checkbox(READ_ONLY, "reads")];
-  showForm(["Create a token"], "Create token", fields, async ({ name, life, folder, appends, reads }) => {
+    field("Only this folder (empty for all)", { name: "folder", required: false }), privacy, checkbox(APPEND_ONLY, "appends"), checkbox(READ_ONLY, "reads")];
+  showForm(["Create a token"], "Create token", fields, async ({ name, life, folder, hides, appends, reads }) => {
     if (appends && !folder) throw new Error("An append-only token needs a folder: name one.");
-    const made = await change("tokens", "POST", { name, for: life || null, read_only: Boolean(reads), folder: folder || null, append_only: Boolean(appends) });
+    const made = await change("tokens", "POST", { name, for: life || null, read_only: Boolean(reads), folder: folder || null, append_only: Boolean(appends),
+      private: Boolean(hides && folder) });
     const top = appends && await ask(`${route("files", [made.folder.split("/")[0]])}?format=stat`).catch(() => null);
     const warning = top && top.quota === undefined ? [sentence(NO_QUOTA, "state")] : [];
     agreed(["Token for ", named(name)], "", "Copy it now: it cannot be shown again. It works as a bearer token, and as the password for any user name.", command(made.token), ...warning);

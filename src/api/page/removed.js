@@ -8,32 +8,53 @@ const SHOWN = 500;
 const FINAL = "This cannot be undone.";
 
 const list = latest();
+/**
+ * The removed folders that were opened, outermost first.
+ * @type {{ id: string, path: string }[]}
+ */
+let opened = [];
+
+/** @param {typeof opened} folders */
+function browse(folders) {
+  opened = folders;
+  at("removed-search").value = "";
+  at("removed-title").focus();
+  showRemoved();
+}
 
 export async function showRemoved() {
   const search = at("removed-search").value;
+  if (search) opened = [];
+  const folder = opened.at(-1);
+  at("removed-up").hidden = !folder;
   try {
-    const { count, size, results } = await list(`removed?${new URLSearchParams({ search, limit: SHOWN })}`);
-    const more = count > results.length ? ` These are the last ${number(results.length)}; search to find others.` : "";
-    at("removed-size").textContent = count ? `${items(count)}, ${bytes(size)}.${more}` : "Nothing here.";
-    at("empty").hidden = !count || Boolean(search);
+    const { count, size, results } = await list(`removed?${new URLSearchParams({ ...(folder ? { in: folder.id } : { search }), limit: SHOWN })}`);
+    const more = count > results.length ? ` These are the ${folder ? "first" : "last"} ${number(results.length)}; search to find others.` : "";
+    at("removed-size").replaceChildren(...(folder ? ["In ", named(folder.path), ": "] : []), count ? `${items(count)}, ${bytes(size)}.${more}` : "Nothing here.");
+    at("empty").hidden = !count || Boolean(search || folder);
     renewLines(at("removed"), results, ({ id }) => id, line);
   } catch (error) {
-    at("removed-size").textContent = error.message;
+    // The folder was restored or deleted meanwhile.
+    if (folder && error.status === 404) browse(opened.slice(0, -1));
+    else at("removed-size").textContent = error.message;
   }
 }
 
-function line({ id, path, kind, size, removed, until, replaced, unpinned }) {
+function line({ id, path, kind, size, removed, until, replaced, unpinned, moved, by }) {
   const restore = () => attempt(async () => toast(`${(await ask(`removed/${id}`, "POST")).path} is back.`));
   const forget = async () => { if (await agreed(["Delete ", named(path), " for good?"], "Delete", FINAL)) attempt(() => ask(`removed/${id}`, "DELETE")); };
-  const about = `${bytes(size)} · ${unpinned ? "unpinned" : replaced ? "replaced" : "removed"} ${moment(removed)} · kept until ${unpinned ? "garbage is collected" : day(until)}`;
+  const name = kind === "directory" ? button("", () => browse([...opened, { id, path }]), { className: "link" }) : make("span");
+  name.append(named(kind === "directory" ? `${path}/` : path));
+  const about = `${bytes(size)} · ${unpinned ? "unpinned" : moved ? "moved away" : replaced ? "replaced" : "removed"} ${moment(removed)}${by ? ` by ${plain(by)}` : ""} · kept until ${unpinned ? "garbage is collected" : day(until)}`;
   return make("li", { className: "row described" },
-    make("span", { className: "name" }, named(kind === "directory" ? `${path}/` : path), make("span", { className: "quiet", textContent: about })),
+    make("span", { className: "name" }, name, make("span", { className: "quiet", textContent: about })),
     button("Restore", restore, { className: "changes", ariaLabel: `Restore ${plain(path)}` }),
     Object.assign(menu(`More for ${plain(path)}`, () => [{ text: "Delete for good", run: forget }]), { className: "menu changes" }));
 }
 
 export function prepareRemoved() {
   onSearch(at("removed-search"), showRemoved);
+  at("removed-up").onclick = () => browse(opened.slice(0, -1));
   at("empty").onclick = async () => {
     if (await agreed(["Empty Removed?"], "Delete all", `All removed files and older versions are deleted. ${FINAL}`)) attempt(() => ask("removed/empty", "POST"));
   };

@@ -1,7 +1,7 @@
 // A folder's copies, time in Removed and public mark, and for a top-level folder its quota and who may use it.
 
 import { ask, changed, route } from "./common.js";
-import { choice, field, showForm } from "./controls.js";
+import { choice, field, showForm, toast } from "./controls.js";
 import { named } from "./names.js";
 import { isLimited } from "./roles.js";
 
@@ -19,7 +19,7 @@ export async function showSettings(path) {
     [ask(`${address}?format=stat`), isLimited() ? { members: [] } : ask("health/consensus"), ask("users").catch(() => []), ask("session")]);
   const access = folder.access ?? { owner: visitor.user && folded(visitor.user), users: {}, others: "write" };
   // A member gets no list of users, and keeps those that the folder names.
-  const known = everyone.length ? everyone : Object.keys(access.users).map((name) => ({ name }));
+  const known = everyone.length ? everyone : Object.keys(access.users).filter((name) => !name.startsWith("token:")).map((name) => ({ name }));
   const users = path.length === 1 ? known.filter(({ name }) => folded(name) !== access.owner) : [];
   const most = Math.max(folder.copies, members.filter(({ role }) => role !== "witness").length);
   const counts = Array.from({ length: most }, (_, n) => [n + 1, n ? `${n + 1} boards` : "1 board"]);
@@ -48,7 +48,8 @@ export async function showSettings(path) {
         patch.access = { others: values.others, users: Object.fromEntries(users.map(({ name }, n) => [name, values[`user${n}`]]).filter(([, right]) => right)) };
       }
     }
-    await ask(address, "PATCH", JSON.stringify(patch));
+    const notes = (await ask(address, "PATCH", JSON.stringify(patch)))?.notes;
+    if (notes) toast(`Saved: ${notes.join("; ")}.`);
     changed();
   });
 }

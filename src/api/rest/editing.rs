@@ -7,8 +7,8 @@ use crate::http::Response;
 use crate::serving::preview::{picture_type, SMALL};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
-use pinfold_base::types::Access;
-use pinfold_cluster::files::{Files, Taken, Target};
+use pinfold_base::types::{Access, FileStat};
+use pinfold_cluster::files::{Files, Placed, Taken, Target};
 use pinfold_cluster::AddOptions;
 use pinfold_state::tree::{Factors, Folder, FolderForm, Setting};
 use serde::{Deserialize, Deserializer};
@@ -52,6 +52,15 @@ fn taken(call: &RestCall, default: Taken) -> Result<Taken> {
     }
 }
 
+/// The answer to a move or a restore.
+pub(super) fn placement(placed: &Placed) -> serde_json::Value {
+    let mut answer = serde_json::json!({ "path": placed.path });
+    if let Some(id) = placed.remnant {
+        answer["left_in_removed"] = format!("{id:016x}").into();
+    }
+    answer
+}
+
 impl Rest {
     /// The tree, ready for a write.
     pub(super) async fn editing(&self, call: &RestCall) -> Result<Files> {
@@ -69,7 +78,9 @@ impl Rest {
         let target = || files.target(&path, taken(&call, Taken::Refuse)?);
         let found = |path: &str| files.get(&TreePath::parse(path)?);
         let made = match source {
-            Some(Source::Move(from)) => files.rename(found(&from)?, &target()?).await?.path,
+            Some(Source::Move(from)) => {
+                return answer(&placement(&files.rename(found(&from)?, &target()?).await?))
+            }
             Some(Source::Copy(from)) => files.copy(&found(&from)?, &target()?, true).await?.path,
             None if switch(&call, "parents")? => {
                 files.make_folders(&path, FolderForm::default()).await.map(|()| path.to_string())?
@@ -105,12 +116,13 @@ impl Rest {
             files.set_quota(&path, quota).await?;
         }
         let settings: Vec<Setting> = settings.into_iter().flatten().collect();
+        let mut notes = Vec::new();
         if !settings.is_empty() || quota.is_none() {
-            files.set(&files.get(&path)?, settings).await?;
+            notes = files.set(&files.get(&path)?, settings).await?;
         }
         // Its owner may have given it away, and an admin need not see a folder to set its quota.
         let Some(trail) = files.find(&path)? else { return Ok(no_content()) };
-        answer(&stat(&files, &trail).await?)
+        answer(&FileStat { notes, ..stat(&files, &trail).await? })
     }
 
     pub(super) async fn remove_file(&self, call: &RestCall) -> Result<Response> {

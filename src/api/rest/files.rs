@@ -61,6 +61,8 @@ pub(super) async fn stat(files: &Files, trail: &Trail) -> Result<FileStat> {
         history: Some(trail.node.terms.history).filter(|bytes| *bytes > 0),
         public: files.is_marked(trail)?,
         writable: files.may_write(trail)?,
+        stored: None,
+        notes: Vec::new(),
     })
 }
 
@@ -105,6 +107,10 @@ impl Rest {
         let mut stat = stat(&files, &trail).await?;
         if switch(call, "cid")? {
             stat.info.cid = files.content(&trail.node).await?.cid.to_string();
+        }
+        if switch(call, "copies")? {
+            let summary = files.replica_summary(&trail.node).await?;
+            stat.stored = Some((summary.copies, summary.wanted));
         }
         if format == Some("stat") {
             return answer(&stat);

@@ -47,7 +47,7 @@ use crate::http::{empty, Request, Response, Service};
 use async_trait::async_trait;
 use hyper::header::{HeaderMap, HeaderName, HeaderValue, CONTENT_TYPE, USER_AGENT};
 use hyper::StatusCode;
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::value::boolean;
 use pinfold_base::runtime;
 use pinfold_base::types::ErrorBody;
@@ -173,7 +173,13 @@ impl Routed for Rest {
         }
         let files = self.files(&call);
         call.words().try_for_each(|word| files.check_named(word))?;
-        (route.answer)(self, call).await
+        let is_account = ["users", "tokens"].contains(&call.word(0));
+        match (route.answer)(self, call).await {
+            Err(error) if is_account && error.kind() == Kind::Conflict => {
+                Ok(self.failed(StatusCode::CONFLICT, &error))
+            }
+            answer => answer,
+        }
     }
 
     fn failed(&self, status: StatusCode, error: &Error) -> Response {

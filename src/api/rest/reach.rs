@@ -67,7 +67,10 @@ impl Rest {
         let base = page.as_ref().and_then(|page| page.by_address.first());
         Ok(links
             .into_iter()
-            .map(|link| Link { url: base.map(|base| format!("{base}{}", link.path)), ..link })
+            .map(|link| Link {
+                url: base.filter(|_| !link.path.is_empty()).map(|base| format!("{base}{}", link.path)),
+                ..link
+            })
             .collect())
     }
 }

@@ -1,6 +1,7 @@
 //! Ways back: Removed, rewinding a folder, and the tree of a backup.
 
 use super::content::kind_name;
+use super::editing::placement;
 use super::{answer, no_content, switch, Rest, RestCall};
 use crate::http::{Body, Response};
 use crate::serving::entries::kind;
@@ -11,7 +12,7 @@ use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::login::fold;
 use pinfold_base::input::pins::{Entry, List};
 use pinfold_base::types::{RemovedFile, RemovedPage};
-use pinfold_cluster::files::{SavedContent, SavedEntry, TreeRules};
+use pinfold_cluster::files::{RemovedItem, SavedContent, SavedEntry, TreeRules};
 use pinfold_state::tree::transfer::records_in;
 use pinfold_state::{transfer, Pin};
 use std::collections::VecDeque;
@@ -30,24 +31,32 @@ impl Rest {
             (self.files(call), call.query.number("limit")?.unwrap_or(LIMITS[0]).min(LIMITS[1]));
         self.cluster.local().consensus().check_version(pinfold_state::version::FILES)?;
         let search = fold(call.query.get("search").unwrap_or_default());
-        let (mut page, mut newest, mut all) = (RemovedPage::default(), VecDeque::new(), files.removed());
-        while let Some((origin, node)) = all.try_next().await? {
-            if !fold(&origin.path).contains(&search) {
-                continue;
-            }
-            let unpinned = node.terms.claim.is_unpinned();
+        let mut all = match call.query.get("in") {
+            Some(folder) => files.removed_in(id(folder)?)?,
+            None => files.search_removed(search),
+        };
+        let (mut page, mut newest) = (RemovedPage::default(), VecDeque::new());
+        while let Some(RemovedItem { origin, node, until, is_unpinned, remnant }) = all.try_next().await? {
             page.count += 1;
-            page.size = page.size.saturating_add(if unpinned { 0 } else { node.size });
-            newest.push_front(RemovedFile {
+            page.size = page.size.saturating_add(if is_unpinned { 0 } else { node.size });
+            let item = RemovedFile {
                 id: format!("{:016x}", node.id),
                 kind: kind_name(kind(&node)).into(),
                 size: node.size,
                 removed: Timestamp::from_unix_nanos(origin.at),
-                until: files.kept_until(&origin, &node)?,
+                until,
                 replaced: origin.replaced,
-                unpinned,
+                unpinned: is_unpinned,
+                moved: remnant.is_some(),
+                by: remnant.and_then(|remnant| remnant.mover.shown()),
                 path: origin.path,
-            });
+            };
+            // A folder is listed by name.
+            if call.query.get("in").is_some() {
+                newest.push_back(item);
+            } else {
+                newest.push_front(item);
+            }
             newest.truncate(limit);
         }
         answer(&RemovedPage { results: newest.into(), ..page })
@@ -55,7 +64,7 @@ impl Rest {
 
     pub(super) async fn restore_removed(&self, call: &RestCall) -> Result<Response> {
         let placed = self.editing(call).await?.restore(id(call.word(1))?).await?;
-        answer(&serde_json::json!({ "path": placed.path }))
+        answer(&placement(&placed))
     }
 
     pub(super) async fn forget_removed(&self, call: &RestCall) -> Result<Response> {
@@ -65,7 +74,7 @@ impl Rest {
     pub(super) async fn rewind(&self, call: &RestCall) -> Result<Response> {
         let to = Timestamp::parse(call.query.get("to").unwrap_or_default()).context("to")?;
         let files = self.editing(call).await?;
-        answer(&files.rewind(&files.get(&call.tree_path()?)?, to).await?)
+        answer(&files.rewind(&files.get(&call.tree_path()?)?, to, switch(call, "dry-run")?).await?)
     }
 
     pub(super) async fn import_tree(&self, call: RestCall) -> Result<Response> {

@@ -114,7 +114,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.remove_file(&call).await;
         PUT "/previews/PATH/.." Member Pinfold Holders "Attaches a picture of at most 128 KiB to a file.",
             |api, call| api.put_preview(call).await;
-        GET "/removed" Guest Pinfold Holders "What was removed or replaced, newest first: `search`, `limit`.",
+        GET "/removed" Guest Pinfold Holders "What was removed or replaced, newest first: `search`, which also looks inside folders; `in`, the id of a folder to list; `limit`.",
             |api, call| api.removed(&call).await;
         POST "/removed/empty" Member Pinfold Holders "Deletes everything in Removed for good; for a member, what was in their own folders.",
             |api, call| api.editing(&call).await?.forget(None).await.map(|()| no_content());
@@ -122,7 +122,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.restore_removed(&call).await;
         DELETE "/removed/ID" Member Pinfold Holders "Deletes it for good.",
             |api, call| api.forget_removed(&call).await;
-        POST "/rewind/../" Member Pinfold Holders "Takes a folder back to the time `to`.",
+        POST "/rewind/../" Member Pinfold Holders "Takes a folder back to the time `to`, and lists what it had to skip; `dry-run=true` only lists the steps.",
             |api, call| api.rewind(&call).await;
         POST "/tree" Owner Pinfold Holders "Adds the files and folders of an export whose pins exist; `unmark=true` drops their public marks; `convert=true` makes files of the named pins in a list without a tree, or with `versions=true` of those that have older versions.",
             |api, call| api.import_tree(call).await;
@@ -225,19 +225,19 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         POST "/token" Guest IpfsCluster AllPeers "Issues a token for the user; `expire-in` limits its life.",
             |api, call| api.middleware.token(&call);
 
-        GET "/users" Admin Pinfold Holders "The users of the cluster.",
-            |api, _| answer(&api.cluster.accounts().users()?);
-        POST "/users" Admin Pinfold Holders "Adds a user; JSON with `name`, `password`, and `role` or `read_only`. With `report=true` it returns `old_folder`: where the private folder of an earlier user of that name is now.",
+        GET "/users" Admin Pinfold Holders "The users of the cluster, with their usage and their number of links.",
+            |api, _| answer(&api.cluster.accounts().users().await?);
+        POST "/users" Admin Pinfold Holders "Adds a user; JSON with `name`, `password`, and `role` or `read_only`. With `report=true` it returns their private `folder`, and the `old_folder` of an earlier user of that name.",
             |api, call| api.add_user(call).await;
         POST "/users/import" Socket Pinfold Holders "The same for a user of service.json, whose tokens stay valid.",
             |api, call| api.import_user(call).await;
-        PATCH "/users/NAME" Guest Pinfold Holders "Changes `password`, and `role` or `read_only`; JSON. Only for admins, except for one's own password.",
+        PATCH "/users/NAME" Guest Pinfold Holders "Changes `password`, and `role` or `read_only`; JSON. Only for admins, except for one's own password. With `report=true` it returns the `ended_tokens`.",
             |api, call| api.change_user(call).await;
         DELETE "/users/NAME" Admin Pinfold Holders "Removes a user. Their private folder stays for the admins, unless `remove-folder=true` or `give-to=USER`.",
             |api, call| api.remove_user(&call).await;
         GET "/tokens" Person Pinfold Holders "The named tokens, with their last use; for a member, their own.",
             |api, call| answer(&api.cluster.accounts().tokens(&call.principal)?);
-        POST "/tokens" Person Pinfold Holders "Creates a named token; JSON with `name`, `for`, `read_only`, `user`, `folder`, `append_only`.",
+        POST "/tokens" Person Pinfold Holders "Creates a named token; JSON with `name`, `for`, `read_only`, `user`, `folder`, `append_only`, `private`.",
             |api, call| api.add_token(call).await;
         DELETE "/tokens/NAME" Person Pinfold Holders "Revokes a named token.",
             |api, call| api.cluster.accounts().remove_token(&call.principal, call.word(1)).await.map(|()| no_content());

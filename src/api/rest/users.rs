@@ -45,6 +45,8 @@ struct TokenRequest {
     folder: Option<String>,
     #[serde(default)]
     append_only: bool,
+    #[serde(default)]
+    private: bool,
 }
 
 fn check_one_of(role: Option<Role>, read_only: Option<bool>) -> Result<()> {
@@ -60,9 +62,9 @@ impl Rest {
         check_one_of(role, read_only)?;
         let role = role.unwrap_or(Role::of(read_only == Some(true)));
         let has_report = switch(&call, "report")?;
-        let old_folder = self.cluster.accounts().add_user(&call.principal, &name, &password, role).await?;
+        let folders = self.cluster.accounts().add_user(&call.principal, &name, &password, role).await?;
         if has_report {
-            return answer(&serde_json::json!({ "old_folder": old_folder }));
+            return answer(&folders);
         }
         Ok(no_content())
     }
@@ -98,7 +100,15 @@ impl Rest {
         if password.is_none() && role.is_none() {
             return Err(Error::invalid("there is nothing to change: send password or role"));
         }
-        self.cluster.accounts().change_user(&call.principal, call.word(1), password.as_deref(), role).await?;
+        let has_report = switch(&call, "report")?;
+        let ended = self
+            .cluster
+            .accounts()
+            .change_user(&call.principal, call.word(1), password.as_deref(), role)
+            .await?;
+        if has_report {
+            return answer(&serde_json::json!({ "ended_tokens": ended }));
+        }
         Ok(no_content())
     }
 
@@ -118,12 +128,12 @@ impl Rest {
     }
 
     pub(super) async fn add_token(&self, mut call: RestCall) -> Result<Response> {
-        let TokenRequest { name, life, read_only, user, folder, append_only } =
+        let TokenRequest { name, life, read_only, user, folder, append_only, private } =
             form(&mut call, r#"{"name": "laptop", "for": "90d", "folder": "Backups", "append_only": true}"#)
                 .await?;
         let life = life.as_deref().map(duration).transpose().context("for")?;
         let folder = folder.as_deref().map(TreePath::parse).transpose()?;
-        let new = NewToken { name, life, read_only, user, folder, append_only };
+        let new = NewToken { name, life, read_only, user, folder, append_only, is_private: private };
         answer(&self.cluster.accounts().add_token(&call.principal, new).await?)
     }
 

@@ -78,6 +78,14 @@ pub struct UserInfo {
     /// The password has not reached the board that answers.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub password_missing: bool,
+    /// Bytes that count towards the quota of their private folder, and that quota.
+    #[serde(default)]
+    pub used: u64,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub quota: Option<u64>,
+    /// How many of the open share links they have made.
+    #[serde(default)]
+    pub links: u64,
 }
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -97,6 +105,9 @@ pub struct TokenInfo {
     pub folder: Option<String>,
     #[serde(default, skip_serializing_if = "Not::not")]
     pub append_only: bool,
+    /// Whether the permissions of its folder keep it from doing what it was made for.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub locked_out: bool,
     /// Who created it, if they had logged in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,

@@ -28,6 +28,9 @@ impl Access {
     /// The owner of what a removed user has left. No user's name has a colon.
     pub const NOBODY: &str = ":removed";
 
+    /// What the names of tokens begin with among `users`.
+    pub const TOKEN: &str = "token:";
+
     /// Whether its owner was removed, so that the admins decide about it.
     pub fn is_ownerless(&self) -> bool {
         self.owner.as_deref() == Some(Access::NOBODY)
@@ -82,6 +85,12 @@ pub struct FileStat {
     /// Whether it is marked public, or in a folder that is.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub public: bool,
+    /// With `copies=true`, how many boards have it, and how many are to.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stored: Option<(u16, u16)>,
+    /// What else a change of settings has done, in sentences.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub notes: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -99,6 +108,12 @@ pub struct RemovedFile {
     /// Whether it was unpinned, and so can be restored only until garbage is collected.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub unpinned: bool,
+    /// Whether it is a copy of something that was moved out of people's sight, or into a shorter time in Removed.
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub moved: bool,
+    /// Who has moved it, if they had logged in.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by: Option<String>,
 }
 
 /// What an unpin has ended of a CID that files have too: the field `unpinned` of its answer.
@@ -133,8 +148,35 @@ pub struct RemovedPage {
 }
 
 /// `POST /rewind/PATH`
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rewound {
+    /// Files and folders that are back in their places.
     pub restored: u64,
+    /// Files that went to Removed.
     pub removed: u64,
+    /// In a dry run, the first of those changes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub steps: Vec<RewindStep>,
+    /// The first of the things that cannot be taken back.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub skipped: Vec<Skipped>,
+    /// How many of both are not listed.
+    #[serde(default)]
+    pub unlisted: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RewindStep {
+    /// `restore`, `move` or `remove`.
+    pub action: String,
+    pub path: String,
+    /// Where a moved entry is now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub from: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Skipped {
+    pub path: String,
+    pub reason: String,
 }

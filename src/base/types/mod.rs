@@ -18,7 +18,9 @@ pub use accounts::{
     Addresses, AuditRecord, BoardPage, Certificates, FailedLogins, OpenListener, Role, TokenInfo, UserInfo,
 };
 pub use content::{AddedOutput, GcKey, GlobalRepoGc, RepoGc, Shortfall};
-pub use files::{Access, FileInfo, FileStat, RemovedFile, RemovedPage, Rewound, Right, Unpinned};
+pub use files::{
+    Access, FileInfo, FileStat, RemovedFile, RemovedPage, RewindStep, Rewound, Right, Skipped, Unpinned,
+};
 pub use names::{ContentVersion, Link, NameMatch, Named, NamedPage};
 pub use peer::{
     Alert, Bandwidth, ConnectGraph, ConsensusHealth, Id, Invitation, InvitedPeer, IpfsIdJson, MemberHealth,

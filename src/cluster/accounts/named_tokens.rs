@@ -7,9 +7,9 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::{self, fold};
 use pinfold_base::input::path::TreePath;
-use pinfold_base::types::TokenInfo;
+use pinfold_base::types::{Access, TokenInfo};
 use pinfold_state::roster::{Grant, Roster, RosterChange, Token, TokenScope};
-use pinfold_state::tree::{FolderForm, Id, Lookup as _, Viewer, ROOT};
+use pinfold_state::tree::{Id, Lookup as _, ROOT};
 use pinfold_state::version;
 use std::time::Duration;
 
@@ -28,6 +28,8 @@ pub struct NewToken {
     /// The only folder that it sees, which is created if necessary.
     pub folder: Option<TreePath>,
     pub append_only: bool,
+    /// Whether that folder is to be for the token and its maker alone.
+    pub is_private: bool,
 }
 
 fn manages(by: &Principal, token: &Token) -> bool {
@@ -53,9 +55,20 @@ impl AccountService {
             role,
             folder: scope.map(|scope| self.shown_folder(by, scope.folder)).transpose()?,
             append_only: scope.is_some_and(|scope| scope.is_append_only),
+            locked_out: self.is_locked_out(roster, key)?,
             by: roster.rights.grants.get(key).and_then(|grant| grant.author.shown()),
             token: None,
         })
+    }
+
+    fn is_locked_out(&self, roster: &Roster, key: &str) -> Result<bool> {
+        let Some((token, scope)) =
+            Principal::of_token(roster, key).and_then(|token| Some((token.clone(), token.scope?)))
+        else {
+            return Ok(false);
+        };
+        let folder = self.local.tree().trail(scope.folder)?.filter(|folder| folder.area() == ROOT);
+        Ok(folder.is_some_and(|folder| token.right(folder.access()) < token.right(None)))
     }
 
     /// A token's folder; of one in somebody else's private folder, only the top level.
@@ -87,7 +100,14 @@ impl AccountService {
             )));
         }
         let user = owner.as_ref().map(|key| roster.user(key)).transpose()?;
-        let scope = Box::pin(self.scope(by, &new, owner.clone().map_or(Viewer::Other, Viewer::User))).await?;
+        let key = fold(&name);
+        // Before its folder is changed.
+        if roster.tokens.contains_key(&key) {
+            return Err(Error::conflict(format!(
+                "the token {key:?} already exists: choose another name, or remove it first"
+            )));
+        }
+        let scope = Box::pin(self.scope(by, &new, &key, owner.as_ref())).await?;
 
         let word = tokens::generate()?;
         let now = Timestamp::now();
@@ -101,7 +121,7 @@ impl AccountService {
             expires: new.life.map(|life| now.plus(life).secs),
             last_used: None,
         };
-        let (key, grant) = (fold(&name), Grant { scope, author: by.author.clone() });
+        let grant = Grant { scope, author: by.author.clone() };
         let change = if scope.is_some() || self.local.has_roles() {
             RosterChange::GrantToken { key: key.clone(), token: token.clone(), grant }
         } else {
@@ -115,10 +135,16 @@ impl AccountService {
         Ok(TokenInfo { token: Some(word), ..shown })
     }
 
-    /// The scope of a new token that will have the permissions of `viewer`.
-    async fn scope(&self, by: &Principal, new: &NewToken, viewer: Viewer) -> Result<Option<TokenScope>> {
+    /// The scope of a new token that will act for `user`.
+    async fn scope(
+        &self,
+        by: &Principal,
+        new: &NewToken,
+        key: &str,
+        user: Option<&String>,
+    ) -> Result<Option<TokenScope>> {
         let Some(path) = new.folder.as_ref().filter(|path| !path.0.is_empty()) else {
-            if new.append_only || new.folder.is_some() {
+            if new.append_only || new.is_private || new.folder.is_some() {
                 return Err(Error::invalid(
                     "this token needs a folder below the top one: name it with --folder",
                 ));
@@ -128,15 +154,9 @@ impl AccountService {
         let files = self.files.view(by.clone());
         files.prepare().await?;
         self.local.consensus().check_version(version::ROLES)?;
-        files.make_folders(path, FolderForm::default()).await?;
-        let folder = files.get(path)?;
-        if !viewer.sees(folder.access()) {
-            return Err(Error::invalid(format!(
-                "the token could not see {:?}: name a user who may with --user",
-                folder.path()
-            )));
-        }
-        Ok(Some(TokenScope { folder: folder.node.id, is_append_only: new.append_only }))
+        let name = user.cloned().unwrap_or_else(|| format!("{}{key}", Access::TOKEN));
+        let folder = files.folder_for_token(path, &name, new.is_private).await?;
+        Ok(Some(TokenScope { folder, is_append_only: new.append_only }))
     }
 
     pub async fn remove_token(&self, by: &Principal, name: &str) -> Result<()> {

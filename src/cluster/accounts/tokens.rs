@@ -17,8 +17,11 @@ const REPLICATE_USE: i64 = 3_600;
 /// How far a clock may lag behind that of the board that created a token, seconds.
 const SKEW: i64 = 24 * 3_600;
 
+/// One digit gives way to a dot: rclone takes a password of nothing but base64url for one that it has obscured itself.
 pub fn generate() -> Result<String> {
-    Ok(format!("{PREFIX}{}", HEXLOWER.encode(&random::bytes::<RANDOM_BYTES>()?)))
+    let mut digits = HEXLOWER.encode(&random::bytes::<RANDOM_BYTES>()?);
+    digits.replace_range(RANDOM_BYTES..=RANDOM_BYTES, ".");
+    Ok(format!("{PREFIX}{digits}"))
 }
 
 pub fn is_token(text: &str) -> bool {

@@ -16,9 +16,10 @@ use pinfold_base::password::{Hashed, Password};
 use pinfold_base::runtime;
 use pinfold_base::types::{Access, Role, UserInfo};
 use pinfold_base::worker::{Round, Worker};
-use pinfold_state::roster::{RosterChange, User};
+use pinfold_state::roster::{RosterChange, Token, User};
 use pinfold_state::tree::{Id, Lookup as _, Setting, Viewer, ROOT};
 use pinfold_state::Command;
+use serde::Serialize;
 use smol::Task;
 use std::sync::Arc;
 use std::time::Duration;
@@ -44,6 +45,15 @@ pub enum Legacy {
     Keep,
     Remove,
     GiveTo(String),
+}
+
+/// The private folders of a user who has just been added.
+#[derive(Serialize)]
+pub struct NewUserFolders {
+    /// Their own. It has a number if its name was taken.
+    pub folder: Option<String>,
+    /// That of an earlier user of the name.
+    pub old_folder: Option<String>,
 }
 
 /// Changes users, tokens and the certificate authority.
@@ -72,26 +82,36 @@ impl AccountService {
         AuditLog(&self.local).record(by, action).await;
     }
 
-    pub fn users(&self) -> Result<Vec<UserInfo>> {
-        let roster = self.local.accounts().roster()?;
-        let shown = |(key, user): (&String, &User)| UserInfo {
-            name: user.name.clone(),
-            read_only: user.read_only,
-            role: roster.role(key).unwrap_or_default(),
-            created: Timestamp::from_secs(user.created),
-            password_missing: self.local.accounts().password(user).is_err(),
-        };
-        Ok(roster.users.iter().map(shown).collect())
+    pub async fn users(self: &Arc<Self>) -> Result<Vec<UserInfo>> {
+        let (roster, files) = (self.local.accounts().roster()?, self.files.view(Principal::board()));
+        let service = self.clone();
+        runtime::unblock(move || {
+            let links = files.links_by_user()?;
+            let shown = |(key, user): (&String, &User)| {
+                let (used, quota) = files.usage(key)?;
+                Ok(UserInfo {
+                    name: user.name.clone(),
+                    read_only: user.read_only,
+                    role: roster.role(key).unwrap_or_default(),
+                    created: Timestamp::from_secs(user.created),
+                    password_missing: service.local.accounts().password(user).is_err(),
+                    used,
+                    quota,
+                    links: links.get(key).copied().unwrap_or(0),
+                })
+            };
+            roster.users.iter().map(shown).collect()
+        })
+        .await
     }
 
-    /// Returns the path of the private folder that an earlier user of this name has left, if there was one.
     pub async fn add_user(
         &self,
         by: &Principal,
         name: &str,
         password: &str,
         role: Role,
-    ) -> Result<Option<String>> {
+    ) -> Result<NewUserFolders> {
         by.check_admin("add users")?;
         let name = login::name(name)?;
         let left = self.add_hashed(name.clone(), hash(login::password(password)?).await?, role).await?;
@@ -99,7 +119,7 @@ impl AccountService {
         Ok(left)
     }
 
-    async fn add_hashed(&self, name: String, hash: String, role: Role) -> Result<Option<String>> {
+    async fn add_hashed(&self, name: String, hash: String, role: Role) -> Result<NewUserFolders> {
         self.local.check_writable()?;
         let key = fold(&name);
         let (files, tree) = (self.files.view(Principal::board()), self.local.tree());
@@ -126,7 +146,8 @@ impl AccountService {
             log::debug!(target: "accounts", "the leader will create the private folder of {name:?}: {error}");
         }
         let left = old_home.map(|old| tree.trail(old.id)).transpose()?.flatten();
-        Ok(left.filter(|left| left.area() == ROOT).map(|left| left.path()))
+        let old_folder = left.filter(|left| left.area() == ROOT).map(|left| left.path());
+        Ok(NewUserFolders { folder: files.home(&fold(&name))?.map(|home| home.name.clone()), old_folder })
     }
 
     /// Takes over a user of service.json, whose tokens stay valid. `written` is the password as it stands there. Several boards
@@ -160,14 +181,15 @@ impl AccountService {
         self.secrets.save_vault().await
     }
 
-    /// Ends the user's sessions and tokens. Everyone may change their own password.
+    /// Ends the user's sessions and tokens. Everyone may change their own password. Returns the names of the named
+    /// tokens that have ended.
     pub async fn change_user(
         &self,
         by: &Principal,
         name: &str,
         password: Option<&str>,
         role: Option<Role>,
-    ) -> Result<()> {
+    ) -> Result<Vec<String>> {
         self.local.check_writable()?;
         let key = fold(name);
         if role.is_some() || !by.author.is_user(&key) {
@@ -175,6 +197,7 @@ impl AccountService {
         }
         let keeps_admin =
             self.check_last_admin(by, &key, role.is_none_or(|role| role == Role::Admin)).await?;
+        let before = self.local.accounts().roster()?;
         let change = |password| match role {
             Some(role) if role.is_limited() || self.local.has_roles() => {
                 RosterChange::ChangeAccount { key, password, role, keeps_admin }
@@ -194,7 +217,11 @@ impl AccountService {
         if let Some(role) = role {
             self.audit(by, &format!("changed the role of {name:?} to {}", role.name())).await;
         }
-        Ok(())
+        let after = self.local.accounts().roster()?;
+        let is_theirs = |token: &Token| token.user.as_ref().is_some_and(|(user, _)| *user == fold(name));
+        let ended =
+            before.tokens.iter().filter(|(key, token)| is_theirs(token) && !after.tokens.contains_key(*key));
+        Ok(ended.map(|(_, token)| token.name.clone()).collect())
     }
 
     /// Whether the state has to refuse the change for the last admin. Older boards cannot, so it is checked here too.
@@ -211,6 +238,11 @@ impl AccountService {
         self.local.check_writable()?;
         let key = fold(name);
         let keeps_admin = self.check_last_admin(by, &key, false).await?;
+        let fate = match &legacy {
+            Legacy::Keep => String::new(),
+            Legacy::Remove => " and their folder".to_owned(),
+            Legacy::GiveTo(heir) => format!(", and gave their folder to {heir:?}"),
+        };
         if legacy == Legacy::Keep && !self.local.has_roles() {
             self.secrets.change_roster(RosterChange::RemoveUser { key }).await?;
         } else {
@@ -231,7 +263,7 @@ impl AccountService {
             }
         }
         log::info!(target: "accounts", "user {name:?} was removed");
-        self.audit(by, &format!("removed the user {name:?}")).await;
+        self.audit(by, &format!("removed the user {name:?}{fate}")).await;
         Ok(())
     }
 

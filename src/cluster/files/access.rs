@@ -111,8 +111,9 @@ impl Files {
     /// Sets the quota of a top-level folder, which the admin need not be able to see.
     pub async fn set_quota(&self, path: &TreePath, quota: Option<u64>) -> Result<()> {
         self.principal.check_admin("set quotas")?;
-        let files = if path.0.len() == 1 { self.service.view(Principal::board()) } else { self.clone() };
-        files.set(&files.get(path)?, vec![Setting::Quota(quota)]).await
+        let anywhere = Principal { viewer: Viewer::Board, ..(*self.principal).clone() };
+        let files = if path.0.len() == 1 { self.service.view(anywhere) } else { self.clone() };
+        files.set(&files.get(path)?, vec![Setting::Quota(quota)]).await.map(drop)
     }
 
     /// Refuses an upload that would do more than add files, unless it is an admin's.
@@ -171,7 +172,7 @@ impl Files {
         let old = folder.node.access();
         let is_named = |key: &String| old.is_some_and(|old| old.users.contains_key(key));
         let known = |name: &String| match fold(name) {
-            key if is_named(&key) => Ok(key),
+            key if is_named(&key) || key.starts_with(Access::TOKEN) => Ok(key),
             key => roster.user(&key).map(|_| key),
         };
         let before = old.and_then(|old| old.owner.clone());
@@ -179,7 +180,14 @@ impl Files {
         if let Some(access) = &mut access {
             let caller =
                 if let Viewer::User(user) = &self.principal.viewer { Some(user.clone()) } else { None };
-            access.owner = access.owner.as_ref().map(known).transpose()?.or(before.clone()).or(caller);
+            access.owner = access
+                .owner
+                .as_ref()
+                .filter(|owner| !owner.starts_with(Access::TOKEN))
+                .map(known)
+                .transpose()?
+                .or(before.clone())
+                .or(caller);
             access.users =
                 access.users.iter().map(|(name, right)| Ok((known(name)?, *right))).collect::<Result<_>>()?;
         }

@@ -4,7 +4,7 @@ use super::place::Arrival;
 use super::{new_entry, new_id, Files, Placed, Taken, Target};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
-use pinfold_state::tree::{Body, Folder, FolderForm, Lookup as _, Op, Setting, Trail, Viewer, ROOT};
+use pinfold_state::tree::{Body, Folder, FolderForm, Id, Lookup as _, Op, Trail, Viewer, ROOT};
 
 /// How often a copy starts over because a pin of its source has gone.
 const COPY_ATTEMPTS: usize = 3;
@@ -38,33 +38,17 @@ impl Files {
     }
 
     pub async fn rename(&self, from: Trail, to: &Target) -> Result<Placed> {
-        if from.node.folder == to.folder {
-            self.check_owner(&from)?
-        } else {
-            self.check_removable(&from)?
-        }
-        self.check_nothing_lifted(&from, &self.folder_of(to)?)?;
+        self.check_movable(&from, to.folder)?;
         let first = self.check_way(&from, to)?;
         self.place(&first, &Arrival::moved(from.node), to).await
     }
 
-    /// Refuses a move that would end a folder's permissions unnoticed, or let an append-only token shorten its own history.
-    fn check_nothing_lifted(&self, from: &Trail, to: &Trail) -> Result<()> {
-        if from.node.access().is_some() && to.node.id != ROOT && to.access().is_none() {
-            return Err(Error::forbidden(format!(
-                "{:?} is restricted, and everyone would see it in {:?}: lift its permissions first, or choose a private folder",
-                from.node.name,
-                to.path()
-            )));
+    pub(super) fn check_movable(&self, from: &Trail, folder: Id) -> Result<()> {
+        if from.node.folder == folder {
+            self.check_owner(from)
+        } else {
+            self.check_removable(from)
         }
-        if self.principal.is_append_only()
-            && from.node.terms.keep.is_none()
-            && self.keep(to) < self.keep(from)
-        {
-            self.principal
-                .check_unscoped("move something to where it would stay in Removed for a shorter time")?;
-        }
-        Ok(())
     }
 
     /// Copies records; the content is shared. Unless `deep`, a folder's copy is empty.
@@ -85,12 +69,18 @@ impl Files {
 
     async fn copy_once(&self, from: &Trail, to: &Target, deep: bool) -> Result<Placed> {
         let first = self.check_way(from, to)?;
-        let mut outline = self.outline_of(&from.node, new_id()?, deep).await?;
+        let user = if let Viewer::User(user) = &self.principal.viewer { Some(user) } else { None };
+        // A member's shares the quota of their private folder.
+        let member =
+            user.filter(|_| !self.principal.is_admin() && to.folder == ROOT && from.node.access().is_some());
+        let id = member.map_or_else(new_id, |user| self.id_for_copy(user))?;
+        let mut outline = self.outline_of(&from.node, id, deep).await?;
         // The copy of a restricted folder is as restricted, and belongs to whoever made it.
-        if let (Body::Folder(Folder { access: Some(access), .. }), Viewer::User(user)) =
-            (&mut outline.top.body, &self.principal.viewer)
+        if let (Body::Folder(Folder { access: Some(access), quota, .. }), Some(user)) =
+            (&mut outline.top.body, user)
         {
             access.owner = Some(user.clone());
+            quota.take_if(|_| member.is_some());
         }
         self.graft(first, outline, to, false).await
     }
@@ -122,41 +112,5 @@ impl Files {
     pub async fn remove(&self, what: &Trail) -> Result<()> {
         self.check_removable(what)?;
         self.commit(vec![self.removal(&what.node, false)]).await
-    }
-
-    pub async fn set(&self, what: &Trail, settings: Vec<Setting>) -> Result<()> {
-        self.check_write(what)?;
-        let mut ops = Vec::new();
-        let mut copies = self.copies(what);
-        let mut is_written = false;
-        for mut setting in settings {
-            match &mut setting {
-                Setting::Copies(wanted) => {
-                    self.principal.check_admin("set the number of copies")?;
-                    self.check_copies(*wanted)?;
-                    copies = wanted.unwrap_or(copies);
-                    ops.push(Op::Review);
-                }
-                Setting::MinBoards(count) => {
-                    self.principal.check_admin("set the number of copies")?;
-                    self.check_min_boards(what, *count, copies)?;
-                }
-                Setting::Quota(_) => {
-                    self.principal.check_admin("set quotas")?;
-                    self.check_owner(what)?;
-                }
-                Setting::Keep(keep) => self.check_keep(what, *keep)?,
-                Setting::Access(access) => *access = self.checked_access(what, access.take())?,
-                _ => {}
-            }
-            is_written |= matches!(setting, Setting::Modified(_) | Setting::Mode(_) | Setting::Property(..));
-            ops.push(Op::Set(what.node.id, setting));
-        }
-        if is_written {
-            let folder =
-                if what.node.is_folder() { Some(what.clone()) } else { self.tree.trail(what.node.folder)? };
-            ops.extend(folder.as_ref().and_then(Files::making_ordinary));
-        }
-        self.commit(ops).await
     }
 }

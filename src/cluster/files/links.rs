@@ -1,19 +1,21 @@
 //! Share links to files and folders. Each is an entry in [`LINKED`] with the link's id: a pointer to an entry, or a copy, which
 //! keeps its content until the link ends.
 
+use super::access::audited;
 use super::link_addresses::check_life;
 use super::{link_to_pin, new_id, now, FileService, Files, Outline};
 use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
-use pinfold_base::random;
 use pinfold_base::types::{Access, Link, Right, Role};
+use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
-    Batch, Body, Entry, Id, LinkTarget, LinkTerms, Lookup as _, Op, Origin, Setting, Trail, Viewer, FIRST_ID,
-    LINKED, ROOT,
+    Batch, Body, Entry, Id, LinkTarget, LinkTerms, Lookup as _, Node, Op, Origin, Setting, Trail, Viewer,
+    FIRST_ID, LINKED, ROOT,
 };
 use pinfold_state::{version, MAX_LINKS};
+use std::collections::HashMap;
 use std::time::Duration;
 
 /// What a new link is to be.
@@ -112,6 +114,8 @@ impl Files {
         self.stage(&mut batch, outline).await?;
         batch.push([Op::moving(&link, LINKED, Name::new(&link.name)?)].into_iter().chain(terms));
         self.commit(batch.take()).await?;
+        let kind = if options.upload.is_some() { "an upload link" } else { "a link" };
+        self.audit(&format!("created {kind} to {}", audited(&what.path(), what.access()))).await;
         self.shown(&link)
     }
 
@@ -155,22 +159,46 @@ impl Files {
             return Ok(self.principal.scope.is_none());
         }
         let target = self.linked(link.id)?.filter(|target| target.area() == ROOT);
-        let access =
-            target.map_or_else(|| self.tree.access_at(origin), |target| Ok(target.access().cloned()))?;
-        Ok(self.principal.manages(access.as_ref()))
+        Ok(self.principal.manages(target.as_ref().map_or(origin.access.as_ref(), Trail::access)))
+    }
+
+    /// A link that the caller manages, as they may see it: an admin sees of any other only who made it, and until when.
+    fn managed(&self, link: Node) -> Result<Option<Link>> {
+        let is_theirs = match self.allowed(link.clone(), Right::Write)? {
+            Some((origin, link)) => self.manages_link(&origin, &link)?,
+            None => false,
+        };
+        if is_theirs {
+            return self.shown(&link).map(Some);
+        }
+        let (path, cid, inside, name) = Default::default();
+        let shown = self.principal.is_admin().then(|| self.shown(&link)).transpose()?;
+        Ok(shown.map(|shown| Link { path, cid, inside, name, ..shown }))
+    }
+
+    /// How many open links each user has made. Blocks.
+    pub(crate) fn links_by_user(&self) -> Result<HashMap<String, u64>> {
+        let mut counts = HashMap::new();
+        for link in self.tree.list(LINKED) {
+            let link = link?.1;
+            if let Some(user) = link.terms.link.as_ref().and_then(|terms| terms.author.user.clone()) {
+                *counts.entry(user).or_default() += u64::from(self.service.is_open(&link)?);
+            }
+        }
+        Ok(counts)
     }
 
     /// The open links that the viewer may know of, including those to pins, oldest first.
     pub async fn links(&self) -> Result<Vec<Link>> {
         let mut all = self.service.given_links()?;
         all.retain(|link| self.principal.is_admin() && self.check_named(&link.cid).is_ok());
-        let mut links = self.set_aside(LINKED, Right::Write);
-        while let Some((origin, link)) = links.try_next().await? {
+        let mut links = runtime::unblocked(self.tree.list(LINKED));
+        while let Some((_, link)) = links.try_next().await? {
             let follows = link.terms.link.as_ref().is_some_and(|terms| terms.follows.is_some());
             let is_open =
                 if follows { self.linked(link.id)?.is_some() } else { self.service.is_open(&link)? };
-            if is_open && self.manages_link(&origin, &link)? {
-                all.push(self.shown(&link)?);
+            if is_open {
+                all.extend(self.managed(link)?);
             }
         }
         all.sort_by_key(|link| link.made);
@@ -181,13 +209,15 @@ impl Files {
     pub async fn unshare(&self, id: Id) -> Result<()> {
         self.service.local.consensus().majority().await?;
         let link = self.tree.node(id)?.filter(|node| node.folder == LINKED);
-        match link.map(|link| self.allowed(link, Right::Write)).transpose()?.flatten() {
-            Some((origin, link)) if self.manages_link(&origin, &link)? => {
-                self.commit(vec![Op::Discard(link.seen())]).await
+        match link {
+            Some(link) if self.managed(link.clone())?.is_some() => {
+                self.commit(vec![Op::Discard(link.seen())]).await?
             }
-            None if self.principal.is_admin() => self.service.take_back_link(id).await,
-            _ => Err(Error::not_found(format!("no such link: {id:016x}"))),
+            None if self.principal.is_admin() => self.service.take_back_link(id).await?,
+            _ => return Err(Error::not_found(format!("no such link: {id:016x}"))),
         }
+        self.audit(&format!("revoked the link {id:016x}")).await;
+        Ok(())
     }
 
     /// The file or folder of an open link.

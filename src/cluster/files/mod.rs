@@ -3,12 +3,15 @@
 //! | file | contents |
 //! |---|---|
 //! | `place` | giving something a name that may be taken |
-//! | `edit` | mkdir, move, copy, remove, settings |
+//! | `moving` | what a change of place may do to rights and to the time in Removed |
+//! | `quota` | what counts towards a quota |
+//! | `edit`, `settings` | mkdir, move, copy, remove; settings |
 //! | `write`, `add` | new content; uploads |
 //! | `bulk`, `expiry` | lists of pins and files; ending the claims that have expired |
 //! | `outline` | a folder that is built aside and then appears at once |
 //! | `dag` | from UnixFS folders to entries, and back |
-//! | `removed`, `rewind` | restoring and versions; taking a folder back in time |
+//! | `removed`, `restoring` | who sees what in Removed, and versions; bringing something back |
+//! | `rewind` | taking a folder back in time |
 //! | `import` | merging the tree of a backup into this one |
 //! | `pinning`, `unpinning` | what pins, unpins and expiries do to added entries |
 //! | `links`, `pin_links`, `link_addresses` | share links to files, and to CIDs; their addresses |
@@ -44,18 +47,22 @@ mod import;
 pub(crate) mod link_addresses;
 mod links;
 mod locks;
+mod moving;
 mod outline;
 mod pin_links;
 mod pin_view;
 mod pinning;
 mod place;
 mod public;
+mod quota;
 mod reading;
 mod removed;
+mod restoring;
 mod retention;
 mod review;
 mod rewind;
 mod scope;
+mod settings;
 mod split;
 mod unpinning;
 mod upgrade;
@@ -72,8 +79,9 @@ pub(super) use pin_links::link_to_pin;
 pub use pin_view::PinView;
 pub(super) use pinning::unmarked;
 pub use place::{Placed, Taken, Target};
+pub(super) use quota::Room;
+pub use removed::RemovedItem;
 pub use visit::{DropBox, Shown, Visit};
-pub(super) use write::Room;
 
 use crate::local::LocalPeer;
 use crate::metrics::MetricsService;
@@ -89,11 +97,13 @@ use pinfold_base::input::path::TreePath;
 use pinfold_base::types::Right;
 use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
-    Batch, Body, Entry, Lookup as _, Node, Op, Trail, Tree, TreeChange, Viewer, Walk, FIRST_ID,
+    Batch, Body, Entry, Id, Lookup as _, MoveHistory, Node, Op, Trail, Tree, TreeChange, Viewer, Walk,
+    FIRST_ID,
 };
 use pinfold_state::{version, Command};
 use smol::Task;
-use std::sync::Arc;
+use std::collections::HashSet;
+use std::sync::{Arc, OnceLock};
 
 /// The tree as one [`Principal`] may use it; clone is cheap.
 #[derive(Clone)]
@@ -101,6 +111,8 @@ pub struct Files {
     service: Arc<FileService>,
     tree: Tree,
     principal: Arc<Principal>,
+    /// Read when it is first needed.
+    moves: Arc<OnceLock<Result<MoveHistory>>>,
 }
 
 /// The file tree and its uploads. [`FileService::view`] gives it to one caller.
@@ -148,7 +160,12 @@ impl FileService {
     }
 
     pub fn view(self: &Arc<Self>, principal: Principal) -> Files {
-        Files { service: self.clone(), tree: self.local.tree(), principal: Arc::new(principal) }
+        Files {
+            service: self.clone(),
+            tree: self.local.tree(),
+            principal: Arc::new(principal),
+            moves: Arc::default(),
+        }
     }
 }
 
@@ -162,6 +179,15 @@ pub(super) fn new_id() -> Result<u64> {
     let mut last = LAST.lock();
     *last = if *last == 0 { FIRST_ID + random::id()? / 2 } else { *last + 1 };
     Ok(*last)
+}
+
+/// The path of a name in a folder.
+fn joined(folder: &str, name: &str) -> String {
+    if folder.is_empty() {
+        name.to_owned()
+    } else {
+        format!("{folder}/{name}")
+    }
 }
 
 fn new_entry(name: &str, body: Body) -> Result<Entry> {
@@ -211,8 +237,24 @@ impl Files {
     }
 
     pub fn may_write(&self, trail: &Trail) -> Result<bool> {
-        Ok(self.principal.right(self.tree.access(trail)?.as_ref()) == Right::Write
-            && self.is_in_scope(trail.node.id)?)
+        Ok(self.right(trail)? == Right::Write)
+    }
+
+    /// What the caller may do with something in any area.
+    fn right(&self, trail: &Trail) -> Result<Right> {
+        match trail.top().and_then(|top| Some((top, top.origin.as_ref()?))) {
+            Some((top, origin)) => self.right_to_set_aside(top, origin),
+            None if self.is_in_scope(trail.node.id)? => {
+                Ok(self.principal.right(self.tree.access(trail)?.as_ref()))
+            }
+            None => Ok(Right::None),
+        }
+    }
+
+    /// A folder and those that were above it at a time, from the inside out.
+    fn ancestors_at(&self, folder: Id, time: i64) -> Result<Vec<Node>> {
+        let history = self.moves.get_or_init(|| self.tree.move_history()).as_ref().map_err(Error::clone)?;
+        history.ancestors_at(&self.tree, folder, time)
     }
 
     pub fn check_write(&self, trail: &Trail) -> Result<()> {
@@ -245,7 +287,36 @@ impl Files {
         if self.principal.is_append_only() {
             ops.insert(0, Op::Protect);
         }
+        // The folder's pin is withheld from now on, until its other files have pins of their own.
+        let is_bundled = |id| self.tree.node(id).is_ok_and(|node| node.is_some_and(|node| node.is_bundled()));
+        if ops.iter().any(|op| matches!(op, Op::Remove { what, .. } if self.service.network.shares_everything() && is_bundled(what.id))) {
+            ops.push(Op::Review);
+        }
         self.service.local.consensus().propose(Command::Tree(TreeChange { at: now(), ops })).await.map(drop)
+    }
+
+    /// Commits the operations of several items together. If the state refuses that, it commits each item alone, so that one
+    /// cannot hold up the others. `sizes` has how many operations each has. Returns why each was refused, if it was.
+    async fn commit_each(&self, ops: Vec<Op>, sizes: Vec<usize>) -> Result<Vec<Option<Error>>> {
+        let try_commit = |ops: Vec<Op>| async move {
+            match self.commit(ops).await {
+                Err(error) if error.kind().is_deterministic() => Ok(Some(error)),
+                done => done.map(|()| None),
+            }
+        };
+        // The files of a folder all claim the same pin.
+        let mut claimed = HashSet::new();
+        let is_needed = |op: &&Op| !matches!(op, Op::Keep(pin) if !claimed.insert(pin.clone()));
+        let together = ops.iter().filter(is_needed).cloned().collect();
+        if try_commit(together).await?.is_none() {
+            return Ok(vec![None; sizes.len()]);
+        }
+        let mut ops = ops.into_iter();
+        let mut refusals = Vec::new();
+        for size in sizes {
+            refusals.push(try_commit(ops.by_ref().take(size).collect()).await?);
+        }
+        Ok(refusals)
     }
 
     /// Adds to a batch, and commits that if it is full.

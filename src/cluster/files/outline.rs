@@ -48,13 +48,18 @@ impl Outline {
     }
 }
 
+/// The number of copies for a copy of an entry, which is an ordinary file even if that is an added one.
+pub(super) fn own_copies(entry: &Entry) -> Option<Factors> {
+    let pinned = entry.terms.claim.added().and_then(|added| added.copies);
+    entry.copies.into_iter().chain(pinned).reduce(Factors::highest)
+}
+
 impl Files {
     /// A copy of something under the id `top`, with new ids below it.
     pub(super) async fn outline_of(&self, node: &Node, top: Id, deep: bool) -> Result<Outline> {
         let copy = |entry: &Entry| {
             let id = new_id()?;
-            let pinned = entry.terms.claim.added().and_then(|added| added.copies);
-            let copies = entry.copies.into_iter().chain(pinned).reduce(Factors::highest);
+            let copies = own_copies(entry);
             let terms = Terms::default();
             Ok::<_, Error>(Entry {
                 id,
@@ -67,7 +72,8 @@ impl Files {
                 ..entry.clone()
             })
         };
-        let mut outline = Outline { top: Box::new(Entry { id: top, ..copy(node)? }), ..Outline::default() };
+        let mut outline =
+            Outline { top: Box::new(Entry { id: top, line: top, ..copy(node)? }), ..Outline::default() };
         if node.is_folder() && !deep {
             (outline.top.content, outline.top.keeper) = (None, None);
         } else if node.is_folder() {
@@ -128,8 +134,14 @@ impl Files {
             let Some(there) = merged else { return self.place(&last, &arrival, target).await };
             let there = self.folder_of(target)?.down(there);
             self.check_write(&there)?;
+            // Part of it may be there already, and the state checks the folder's own size.
+            let growth = self
+                .tree
+                .node(arrival.entry.id)?
+                .map_or(0, |staged| staged.size.saturating_sub(there.node.size));
+            self.check_shared_quota(&there, growth).await?;
             self.merge(arrival.entry.id, there.node.id, target.taken).await?;
-            Ok(Placed { path: there.path(), entry: there.node.entry, existed: true, shortfall: None })
+            Ok(Placed { path: there.path(), entry: there.node.entry, existed: true, ..Placed::default() })
         };
         let placed = Box::pin(placing).await;
         if let Some(rest) = self.tree.node(arrival.entry.id)?.filter(|node| node.folder == STAGED) {

@@ -73,6 +73,7 @@ impl Files {
         } else {
             self.service.local.consensus().propose(Command::Link(LinkChange::Give(link.clone()))).await?;
         }
+        self.audit("created a link to a pin").await;
         Ok(Link {
             by: self.principal.author.shown().filter(|_| self.service.local.has_roles()),
             password: options.has_password,

@@ -28,7 +28,9 @@ impl Files {
             return Ok(());
         }
         for cid in super::access::forms_of(cid) {
-            if self.tree.any_user(&cid, |trail| Ok(trail.area() != DISCARDED && !self.may_write(&trail)?))? {
+            if self.tree.any_user(&cid, |trail| {
+                Ok(trail.area() != DISCARDED && trail.remnant().is_none() && !self.may_write(&trail)?)
+            })? {
                 return Err(Error::forbidden(format!(
                     "{cid} is in a folder that you may not change: use the path of your own file"
                 )));

@@ -1,6 +1,7 @@
 //! Giving something a name that may be taken. Every upload, move, copy and restore ends here.
 
-use super::Files;
+use super::moving::Conditions;
+use super::{joined, Files};
 use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Kind, Result};
@@ -36,6 +37,7 @@ pub struct Target {
     pub merge: bool,
 }
 
+#[derive(Default)]
 pub struct Placed {
     pub path: String,
     pub entry: Box<Entry>,
@@ -43,6 +45,10 @@ pub struct Placed {
     pub existed: bool,
     /// Set if fewer boards could take its content than are to keep it.
     pub shortfall: Option<Shortfall>,
+    /// The copy that a move has left in Removed.
+    pub remnant: Option<Id>,
+    /// Where it comes from, if it has to leave one.
+    pub(super) leaves: Option<Box<Trail>>,
 }
 
 pub(super) struct Arrival {
@@ -110,13 +116,24 @@ impl Files {
     /// Commits an arrival, after the operations in `first`.
     pub(super) async fn place(&self, first: &[Op], arrival: &Arrival, target: &Target) -> Result<Placed> {
         let mut attempts = 0;
+        let mut remnant = None;
         loop {
-            let (mut ops, placed) = self.plan(arrival, target, None)?;
+            let (mut ops, mut placed) = self.plan(arrival, target, None)?;
+            if placed.entry.id == arrival.entry.id {
+                Box::pin(self.check_arrival(arrival, target)).await?;
+            }
+            if let Some(from) = placed.leaves.take() {
+                if remnant.is_none() {
+                    remnant = Some(Box::pin(self.stage_remnant(&from)).await?);
+                }
+                placed.remnant = remnant.as_ref().map(|(_, id)| *id);
+                ops.extend(remnant.iter().flat_map(|(ops, _)| ops.clone()));
+            }
             let heals = self.heals(arrival, &placed, &mut HashMap::new()).await?;
             ops.extend(heals.then_some(Op::Rekeep(placed.entry.id, arrival.entry.keeper)));
             let error = match self.commit([first, &ops].concat()).await {
                 Err(error) if error.kind() == Kind::Conflict => error,
-                Err(error) => return Err(error),
+                Err(error) => return Err(self.explain_quota(target, error)),
                 Ok(()) => {
                     if let Some(healed) = self.tree.node(placed.entry.id)?.filter(|_| heals) {
                         self.rekeep_below(&healed, arrival.entry.keeper).await?;
@@ -186,7 +203,7 @@ impl Files {
         let wanted = target.name.clone().map_or_else(|| Name::new(&entry.name), Ok)?;
         let repeats = |node: &Node| arrival.repeats(node) && self.principal.sees(node.access());
         let (name, old) = choose_name(&self.tree, &entry, &wanted, target, beside, repeats)?;
-        let path = [folder.path(), name.text.clone()].join("/").trim_start_matches('/').to_owned();
+        let path = joined(&folder.path(), &name.text);
         match target.taken {
             Taken::Refuse if old.is_some() => {
                 return Err(Error::conflict(format!(
@@ -206,7 +223,7 @@ impl Files {
         let mut settings = Vec::new();
         let existed = old.is_some();
         if let Some(old) = old {
-            let old = folder.down(old);
+            let old = folder.clone().down(old);
             if repeats(&old.node) {
                 self.check_write(&old)?;
                 let given = [
@@ -220,12 +237,18 @@ impl Files {
                 if beside.is_none() {
                     ops.extend(Files::making_ordinary(&self.folder_of(target)?));
                 }
-                return Ok((ops, Placed { path, entry: old.node.entry, existed, shortfall: None }));
+                return Ok((ops, Placed { path, entry: old.node.entry, existed, ..Placed::default() }));
             }
             self.check_removable(&old)?;
             ops.push(self.removal(&old.node, true));
             is_private |= old.access().is_some() && entry.is_folder();
             settings = inherit(&mut entry, &old.node, arrival);
+        }
+        let from = if arrival.is_new { None } else { self.tree.trail(entry.id)? };
+        let mut leaves = None;
+        if let Some(from) = from {
+            let to = conditions(&from.node, &folder, &settings);
+            leaves = self.judge_move(&from, &to)?.then(|| Box::new(from.clone()));
         }
         entry.name.clone_from(&name.text);
         ops.push(if arrival.is_new {
@@ -245,7 +268,7 @@ impl Files {
                 });
             }
         }
-        Ok((ops, Placed { path, entry, existed, shortfall: None }))
+        Ok((ops, Placed { path, entry, existed, leaves, ..Placed::default() }))
     }
 
     /// Moves the contents of a staged folder into an existing one.
@@ -284,6 +307,21 @@ impl Files {
         batch.push([Op::Review]);
         self.commit(batch.take()).await
     }
+}
+
+/// What an entry would have in a folder, with the settings that it takes over.
+fn conditions<'a>(entry: &'a Entry, folder: &'a Trail, inherited: &'a [Setting]) -> Conditions<'a> {
+    let access = if folder.node.id == ROOT { entry.own_access() } else { folder.access() };
+    let mut conditions =
+        Conditions { access, keep: entry.terms.keep.or(folder.keep()), folder_keep: folder.keep() };
+    for setting in inherited {
+        match setting {
+            Setting::Access(access) => conditions.access = access.as_ref(),
+            Setting::Keep(keep) => conditions.keep = *keep,
+            _ => {}
+        }
+    }
+    conditions
 }
 
 /// The name that an entry gets in the target, and the node that has it now. To keep both, it is a free name, or that of a

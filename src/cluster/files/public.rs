@@ -10,7 +10,7 @@ use pinfold_base::runtime;
 use pinfold_base::types::PUBLIC_KEY;
 use pinfold_state::mark_in;
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{Batch, Claim, Node, Op, StoredCid, Trail, Viewer, ROOT};
+use pinfold_state::tree::{Batch, Claim, Lookup as _, Node, Op, StoredCid, Trail, Viewer, ROOT};
 
 fn marking(what: &str, public: bool) -> String {
     format!("marked {what} as {}", if public { "public" } else { "private" })
@@ -80,10 +80,12 @@ impl Files {
         Box::pin(self.audit(&marking(&what, public))).await;
     }
 
-    /// Takes the public marks off the added entries in something removed, so that restoring it publishes nothing.
-    pub(super) async fn unmark_added(&self, top: &Node) -> Result<()> {
+    /// Takes the public marks off the added entries in something, so that restoring it publishes nothing. Returns whether there
+    /// were any.
+    pub(super) async fn unmark_added(&self, top: &Node) -> Result<bool> {
         let mut nodes = stream::iter([Ok(top.clone())]).chain(self.walk(top).map_ok(|(_, node)| node));
         let mut batch = Batch::default();
+        let mut has_any = false;
         while let Some(node) = nodes.try_next().await? {
             let Some(added) = node.terms.claim.added().filter(|added| mark_in(&added.metadata) == Some(true))
             else {
@@ -91,9 +93,27 @@ impl Files {
             };
             let mut added = Box::new(added.clone());
             added.metadata.remove(PUBLIC_KEY);
+            has_any = true;
             self.push(&mut batch, vec![Op::Claim(node.id, Claim::Added(added))]).await?;
         }
-        self.commit(batch.take()).await
+        self.commit(batch.take()).await.map(|()| has_any)
+    }
+
+    /// Ends the marks in a top-level folder that is about to be hidden; whether there were any. The state ends those that
+    /// are set meanwhile.
+    pub(super) async fn end_marks(&self, folder: &Trail) -> Result<bool> {
+        let mut has_any = self.unmark_added(&folder.node).await?;
+        for id in self.service.local.publicity()?.entries {
+            if self
+                .tree
+                .trail(id)?
+                .is_some_and(|marked| marked.top().is_some_and(|top| top.id == folder.node.id))
+            {
+                self.service.network.change_publicity(PublicChange::MarkEntry(id, false)).await?;
+                has_any = true;
+            }
+        }
+        Ok(has_any)
     }
 
     /// Making a pin private also unmarks the files and folders with its CID.

@@ -1,16 +1,17 @@
-//! What was removed or replaced: listing it, bringing it back, and deleting it for good.
+//! What was removed or replaced: who sees it, listing it, and deleting it for good.
 
 use super::access::audited;
-use super::place::Arrival;
-use super::{Files, Placed, Taken, Target};
-use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
+use super::Files;
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::input::login::fold;
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::runtime;
 use pinfold_base::types::Right;
+use pinfold_state::roster::Author;
 use pinfold_state::tree::{
-    Batch, Claim, Folder, FolderForm, Id, Lookup as _, Node, Op, Origin, DISCARDED, REMOVED, ROOT,
+    Batch, Id, Lookup as _, Node, Op, Origin, Remnant, Trail, DISCARDED, REMOVED, ROOT,
 };
 use pinfold_state::{Pin, PinRequest};
 use std::collections::BTreeMap;
@@ -18,12 +19,27 @@ use std::collections::BTreeMap;
 /// An empty file that is replaced within this time only held the place for its content; nanoseconds.
 const PLACEHOLDER: i64 = 60 * 1_000_000_000;
 
-/// Explorer and Finder create an empty file before they send its content. Only a rewind has a use for it.
+/// The time of a folder whose contents were restored into another.
+pub(super) const EMPTIED: i64 = i64::MIN;
+
+/// Something that can be restored.
+pub struct RemovedItem {
+    /// With its own path, also if it was removed inside a folder.
+    pub origin: Origin,
+    pub node: Node,
+    /// When it is deleted for good.
+    pub until: Timestamp,
+    pub is_unpinned: bool,
+    pub remnant: Option<Box<Remnant>>,
+}
+
+/// What only a rewind has a use for: the empty file that Explorer and Finder create before they send its content, and a folder
+/// whose contents were restored into another.
 pub(super) fn is_placeholder(origin: &Origin, node: &Node) -> bool {
-    origin.replaced
-        && !node.is_folder()
-        && node.size == 0
-        && origin.at.saturating_sub(node.created) < PLACEHOLDER
+    if node.is_folder() {
+        return node.files() == 0 && node.modified == EMPTIED;
+    }
+    origin.replaced && node.size == 0 && origin.at.saturating_sub(node.created) < PLACEHOLDER
 }
 
 impl Files {
@@ -38,9 +54,26 @@ impl Files {
 
     pub(super) fn allowed(&self, node: Node, right: Right) -> Result<Option<(Origin, Node)>> {
         let Some(origin) = node.origin.as_deref().cloned() else { return Ok(None) };
-        let is_allowed = self.principal.right(self.tree.access_at(&origin)?.as_ref()) >= right
-            && self.is_in_scope(origin.folder)?;
-        Ok(is_allowed.then_some((origin, node)))
+        Ok((self.right_to_set_aside(&node, &origin)? >= right).then_some((origin, node)))
+    }
+
+    /// What the caller may do with something that is directly in [`REMOVED`] or `LINKED`: as much as they could then and may do
+    /// in its folder now, or everything if they managed it then. A remnant is only for those, and for its mover.
+    pub(super) fn right_to_set_aside(&self, node: &Node, origin: &Origin) -> Result<Right> {
+        let (principal, then) = (&self.principal, origin.access.as_ref());
+        if principal.manages(then) {
+            return Ok(Right::Write);
+        }
+        let is_mover = |mover: &Author| match &principal.author {
+            Author { user: Some(user), .. } => mover.is_user(user),
+            Author { token, .. } => token.is_some() && *token == mover.token,
+        };
+        if node.terms.remnant.as_ref().is_some_and(|remnant| !is_mover(&remnant.mover))
+            || !self.was_in_scope(origin)?
+        {
+            return Ok(Right::None);
+        }
+        Ok(principal.right(then).min(principal.right(self.tree.folder_access(origin)?.as_ref())))
     }
 
     /// Everything that can be restored, oldest first.
@@ -49,64 +82,85 @@ impl Files {
         all.try_filter(|(origin, node)| std::future::ready(!is_placeholder(origin, node))).boxed()
     }
 
-    fn one_removed(&self, id: Id) -> Result<(Origin, Node)> {
-        let node = self.tree.node(id)?.filter(|node| node.folder == REMOVED);
-        node.map(|node| self.allowed(node, Right::Write)).transpose()?.flatten().ok_or_else(|| {
-            Error::not_found(format!(
-                "nothing that you may change was removed with the id {id:016x}: list Removed again"
-            ))
+    /// The same with what is in those folders, as far as its path has `search` and that of its folder has not.
+    pub fn search_removed(&self, search: String) -> BoxStream<'static, Result<RemovedItem>> {
+        let files = self.clone();
+        let found = move |(origin, top): (Origin, Node)| {
+            let item = files.item(origin, &top)?;
+            if fold(&item.origin.path).contains(&search) {
+                return Ok(stream::iter([Ok(item)]).boxed());
+            }
+            // An unpinned folder comes back only as a whole.
+            let mut below =
+                (top.is_folder() && !item.is_unpinned).then(|| files.tree.walk(top.id)).into_iter().flatten();
+            let (search, mut listed) = (search.clone(), None::<String>);
+            let matches = std::iter::from_fn(move || loop {
+                let inner = match below.next()? {
+                    Ok((path, node)) => item.inner(&path, node),
+                    Err(error) => return Some(Err(error)),
+                };
+                let path = &inner.origin.path;
+                if !listed.as_ref().is_some_and(|folder| path.starts_with(folder))
+                    && fold(path).contains(&search)
+                {
+                    listed = Some(format!("{path}/"));
+                    return Some(Ok(inner));
+                }
+            });
+            Ok(if top.is_folder() { runtime::unblocked(matches) } else { stream::empty().boxed() })
+        };
+        self.removed().and_then(move |item| std::future::ready(found(item))).try_flatten().boxed()
+    }
+
+    /// What is directly in a folder that is in Removed.
+    pub fn removed_in(&self, folder: Id) -> Result<BoxStream<'static, Result<RemovedItem>>> {
+        let trail = self.one_removed(folder, Right::Read)?;
+        let top = trail.top().unwrap_or(&trail.node);
+        let item = self.item(trail.removed_from().unwrap_or_default(), top)?;
+        Ok(runtime::unblocked(
+            self.tree.list(folder).map(move |found| found.map(|(name, node)| item.inner(&name, node))),
+        ))
+    }
+
+    fn item(&self, origin: Origin, top: &Node) -> Result<RemovedItem> {
+        let (is_unpinned, remnant) = (top.terms.claim.is_unpinned(), top.terms.remnant.clone());
+        Ok(RemovedItem {
+            until: self.kept_until(&origin, top)?,
+            origin,
+            node: top.clone(),
+            is_unpinned,
+            remnant,
         })
     }
 
-    /// Puts something back where it was; if that name is taken, it gets a number.
-    pub async fn restore(&self, id: Id) -> Result<Placed> {
-        let (origin, node) = self.one_removed(id)?;
-        let folder = match self.tree.trail(origin.folder)? {
-            Some(folder) if folder.area() == ROOT => origin.folder,
-            _ => self.recreate(&origin).await?,
-        };
-        let target = Target { folder, name: None, taken: Taken::KeepBoth, merge: false };
-        let mut first = vec![Op::Review];
-        if let Claim::Unpinned(added) = &node.terms.claim {
-            let copies = added.copies.or(node.copies).or(self.copies_at(&target)?);
-            first
-                .push(Box::pin(self.pin_again(&node, added, copies.unwrap_or(self.default_copies()))).await?);
+    /// Something in Removed, at any depth.
+    pub(super) fn one_removed(&self, id: Id, right: Right) -> Result<Trail> {
+        match self.tree.trail(id)?.filter(|trail| trail.area() == REMOVED && id != REMOVED) {
+            Some(trail)
+                if self.right(&trail)? >= right && (trail.node.folder == REMOVED || trail.is_promised()) =>
+            {
+                Ok(trail)
+            }
+            _ => Err(Error::not_found(format!(
+                "nothing that you may change was removed with the id {id:016x}: list Removed again"
+            ))),
         }
-        Box::pin(self.unmark_added(&node)).await?;
-        self.place(&first, &Arrival::moved(node), &target).await
-    }
-
-    /// Creates the folder that something came from, never with other permissions than it had.
-    async fn recreate(&self, origin: &Origin) -> Result<Id> {
-        let ((mut path, _), access) = (TreePath::parse(&origin.path)?.split()?, self.tree.access_at(origin)?);
-        let Some(top) = path.0.first_mut() else { return Ok(ROOT) };
-        let fits = |node: Node| node.is_folder() && node.access() == access.as_ref();
-        // One look at each name: a folder that appears after it may have other permissions.
-        let mut exists = false;
-        *top = top.or_numbered(true, |name| {
-            let there = self.tree.child(ROOT, &name.key)?;
-            exists = there.is_some();
-            Ok(there.is_none_or(fits))
-        })?;
-        if !exists {
-            let target = Target { folder: ROOT, name: Some(top.clone()), taken: Taken::Refuse, merge: false };
-            self.make_folder(&target, Folder { access, ..Folder::default() }).await?;
-        }
-        self.make_folders(&path, FolderForm::default()).await?;
-        Ok(self.get(&path)?.node.id)
     }
 
     /// Deletes one removed thing for good, or all that the caller may: a member only what was in their own folders.
     pub async fn forget(&self, id: Option<Id>) -> Result<()> {
         self.principal.check_unscoped("delete anything for good")?;
         let mut all = match id {
-            Some(id) => futures::stream::iter([self.one_removed(id)]).boxed(),
+            Some(id) => {
+                let trail = self.one_removed(id, Right::Write)?;
+                stream::iter([Ok((trail.removed_from().unwrap_or_default(), trail.node))]).boxed()
+            }
             None => self.set_aside(REMOVED, Right::Write),
         };
         let mut batch = Batch::default();
         let (mut count, mut last) = (0_u64, String::new());
         while let Some((origin, node)) = all.try_next().await? {
-            let access = self.tree.access_at(&origin)?;
+            let access = origin.access;
             if self.principal.manages(access.as_ref()) {
                 (count, last) = (count + 1, audited(&origin.path, access.as_ref()));
                 self.push(&mut batch, vec![Op::Discard(node.seen())]).await?;
@@ -144,7 +198,7 @@ impl Files {
         }
         let mut all = Vec::from_iter(current);
         let is_version = |(origin, node): &(Origin, Node)| {
-            !is_placeholder(origin, node) && !node.terms.claim.is_unpinned()
+            !is_placeholder(origin, node) && !node.terms.claim.is_unpinned() && node.terms.remnant.is_none()
         };
         for node in line.map(|line| self.tree.versions(line)).transpose()?.unwrap_or_default() {
             all.extend(self.allowed(node, Right::Read)?.filter(is_version).map(|(_, node)| node));
@@ -174,10 +228,12 @@ impl Files {
         pin.requests.extend(version.filter(|_| !is_in_use));
         Ok(pin)
     }
+}
 
-    /// Gives a path back to one of its [versions](Files::versions).
-    pub async fn revert(&self, path: &TreePath, version: Id) -> Result<()> {
-        let (_, node) = self.one_removed(version)?;
-        self.place(&[Op::Review], &Arrival::moved(node), &self.target(path, Taken::Replace)?).await.map(drop)
+impl RemovedItem {
+    /// An entry at a path below this folder.
+    fn inner(&self, path: &str, node: Node) -> RemovedItem {
+        let origin = Origin { path: format!("{}/{path}", self.origin.path), ..self.origin.clone() };
+        RemovedItem { origin, node, remnant: self.remnant.clone(), ..*self }
     }
 }

@@ -46,7 +46,7 @@ impl Now {
 }
 
 impl Files {
-    fn or_default(&self, seconds: Option<u64>) -> Duration {
+    pub(super) fn or_default(&self, seconds: Option<u64>) -> Duration {
         seconds.map_or(self.service.local.settings.versions_kept_for, Duration::from_secs)
     }
 
@@ -87,9 +87,8 @@ impl Files {
     async fn expire_moves(&self, now: &Now, batch: &mut Batch) -> Result<()> {
         let mut moves = runtime::unblocked(self.tree.moves());
         while let Some(moved) = moves.try_next().await? {
-            if now.marks.age(moved.index) >= self.or_default(moved.former.keep)
-                || self.tree.node(moved.id)?.is_none()
-            {
+            // A remnant may stand in for an entry that is gone.
+            if now.marks.age(moved.index) >= self.or_default(moved.former.keep) {
                 self.push(batch, vec![Op::ForgetMove { index: moved.index, id: moved.id }]).await?;
             }
         }
@@ -127,7 +126,13 @@ impl Files {
         let mut versions = HashMap::<Id, Vec<(u64, i64, Id)>>::new();
         // A folder with a quota may have as much again in Removed.
         let mut used = HashMap::<Id, u64>::new();
-        let is_counted = |node: &Node| !node.terms.stay.is_protected && !node.terms.claim.is_unpinned();
+        let is_live =
+            |id: Id| self.tree.trail(id).is_ok_and(|trail| trail.is_some_and(|trail| trail.area() == ROOT));
+        let is_counted = |node: &Node| {
+            !node.terms.stay.is_protected
+                && !node.terms.claim.is_unpinned()
+                && !node.terms.remnant.as_ref().is_some_and(|remnant| is_live(remnant.of))
+        };
         let mut removed = self.removed();
         while let Some((origin, node)) = removed.try_next().await? {
             if let Some((folder, _)) = self.quota_at(&origin)?.filter(|_| is_counted(&node)) {

@@ -38,6 +38,8 @@ struct Users {
     permissions: Vec<Option<Access>>,
     /// One of them is in the tree, but not in a folder that has all of the content.
     has_strays: bool,
+    /// One of its files is in Removed.
+    has_removed: bool,
     /// The folders that have all of the pin's content, each with its number of copies unless that differs within it.
     whole_folders: HashMap<Id, Option<Factors>>,
 }
@@ -103,10 +105,12 @@ impl Files {
                 trail.area() == STAGED || trail.top().is_some_and(|top| top.terms.claim.is_unpinned());
             users.has_parts |= is_part;
             users.is_whole |= !is_part && trail.area() != DISCARDED || is_in_flux;
-            if [ROOT, REMOVED].contains(&trail.area()) {
+            if [ROOT, REMOVED].contains(&trail.area()) && trail.remnant().is_none() {
                 let access = self.tree.access(&trail)?;
                 users.permissions.extend((!users.permissions.contains(&access)).then_some(access));
             }
+            users.has_removed |=
+                is_part && trail.area() == REMOVED && !trail.node.is_folder() && trail.remnant().is_none();
             if trail.area() == ROOT {
                 users.is_explicit |= trail.copies().is_some();
                 users.is_recorded |= trail.node.terms.claim != Claim::Unrecorded;
@@ -134,7 +138,10 @@ impl Files {
         let is_all_needed = users.whole_folders.values().any(|own| *own == Some(wish));
         // Those who see only the files that were taken out do not see its pin, and their backups would lack them.
         let is_scattered = pin.name.is_empty() && users.has_strays && users.permissions.len() > 1;
-        let is_mixed = may_change && (users.wishes.len() > 1 && !is_all_needed || is_scattered);
+        // Strangers get all of a pin or none of it.
+        let is_withheld = users.has_removed && users.has_strays && self.service.network.shares_everything();
+        let is_mixed =
+            may_change && (users.wishes.len() > 1 && !is_all_needed || is_scattered || is_withheld);
         let is_outdated = may_change && !users.is_whole;
         // The default is a setting of whichever board leads, so it never lowers a number. Nor does it overrule a `pin add` that
         // an earlier release applied to the file.

@@ -3,7 +3,7 @@
 use super::Files;
 use pinfold_base::error::Result;
 use pinfold_base::input::path::{TreePath, MAX_DEPTH};
-use pinfold_state::tree::{Body, FileEvent, Id, Lookup as _, Node, Trail, ROOT};
+use pinfold_state::tree::{Body, FileEvent, Id, Lookup as _, Node, Origin, Trail, ROOT};
 
 /// The way from the top folder to a token's own. The default hides nothing.
 #[derive(Clone, Default)]
@@ -65,6 +65,13 @@ impl Files {
             id = origin.folder;
         }
         Ok(false)
+    }
+
+    /// Whether something was removed from a token's folder, and from one that is still there.
+    pub(super) fn was_in_scope(&self, origin: &Origin) -> Result<bool> {
+        let Some(scope) = self.principal.scope else { return Ok(true) };
+        Ok(self.is_in_scope(origin.folder)?
+            && self.ancestors_at(origin.folder, origin.at)?.iter().any(|folder| folder.id == scope.folder))
     }
 
     /// Whether the caller may hear of a change.

@@ -6,7 +6,7 @@
 //! the pin has changed since, so none is made twice or from an outdated version.
 
 use super::access::derived_id;
-use super::{Files, Outline};
+use super::{joined, Files, Outline};
 use cid::Cid;
 use futures::{stream, Stream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Kind, Result};
@@ -324,7 +324,7 @@ impl Files {
         let line = derived_id("line", &label.request.name);
         let is_same = |node: &Node| node.cid() == Some(label.cid) && !node.terms.claim.is_unpinned();
         let (into, name, exists) = if label.request.is_replaced() {
-            let path = [folder.path(), wanted.text.clone()].join("/").trim_start_matches('/').to_owned();
+            let path = joined(&folder.path(), &wanted.text);
             let at = label.request.replaced.unix_nanos();
             let access = folder.access().cloned();
             top.origin = Some(Box::new(Origin { folder: folder.node.id, path, access, at, replaced: true }));

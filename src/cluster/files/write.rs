@@ -86,7 +86,7 @@ impl Files {
                 about.mode.map(Setting::Mode),
                 about.nanos().map(Setting::Modified),
             ];
-            return self.set(what, settings.into_iter().flatten().collect()).await;
+            return self.set(what, settings.into_iter().flatten().collect()).await.map(drop);
         }
         let cid = what.node.cid().filter(|_| what.node.body == Body::File);
         let cid = cid.ok_or_else(|| Error::invalid("a symbolic link has no mode or time of its own"))?;
@@ -124,20 +124,11 @@ impl Files {
     }
 
     /// What a write would replace or merge with, or else its folder.
-    fn reached(&self, target: &Target) -> Result<Trail> {
+    pub(super) fn reached(&self, target: &Target) -> Result<Trail> {
         let folder = self.folder_of(target)?;
         let name = target.name.as_ref().filter(|_| target.merge || target.taken != Taken::KeepBoth);
         let old = name.map(|name| self.tree.child(target.folder, &name.key)).transpose()?.flatten();
         Ok(old.into_iter().fold(folder, Trail::down))
-    }
-
-    /// How much may be written to a place. The commit decides; this spares sending what cannot fit.
-    pub fn room(&self, target: &Target) -> Result<Room> {
-        let trail = self.reached(target)?;
-        let frees = trail.node.id != target.folder && !self.principal.is_append_only();
-        let freed = if frees { trail.node.size } else { 0 };
-        let folder = trail.top().map(|top| top.name.clone()).unwrap_or_default();
-        Ok(Room { left: trail.room().map_or(u64::MAX, |room| room.saturating_add(freed)), folder })
     }
 
     /// The operations that keep content which the holders of `pin` have just stored.
@@ -160,22 +151,4 @@ impl Files {
 fn copies_options(copies: Option<Factors>) -> PinOptions {
     let Factors(replication_min, replication_max) = copies.unwrap_or(Factors(0, 0));
     PinOptions { replication_min, replication_max, ..PinOptions::default() }
-}
-
-/// What is left of a quota.
-pub struct Room {
-    left: u64,
-    folder: String,
-}
-
-impl Room {
-    pub fn take(&mut self, bytes: u64) -> Result<()> {
-        self.left = self.left.checked_sub(bytes).ok_or_else(|| {
-            Error::too_large(format!(
-                "this would exceed the quota of {:?}: remove something there, or raise the quota",
-                self.folder
-            ))
-        })?;
-        Ok(())
-    }
 }

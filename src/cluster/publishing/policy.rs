@@ -43,14 +43,24 @@ fn is_public(pin: &Pin, scope: Scope, tree: &Tree) -> bool {
         (Scope::Off, _) | (_, Some(false)) => false,
         (_, Some(true)) if is_in_use() => true,
         (Scope::Marked, _) => false,
-        (Scope::All, _) => {
-            let is_wanted = !pin.is_only_filed()
-                || tree.any_user(&pin.cid, |trail| Ok([ROOT, LINKED].contains(&trail.area()))) == Ok(true);
-            is_wanted
-                && tree.any_user(&pin.cid, |trail| Ok(!Viewer::Other.sees(tree.access(&trail)?.as_ref())))
-                    == Ok(false)
-        }
+        (Scope::All, _) => is_shared_with_all(pin, tree) == Ok(true),
     }
+}
+
+/// Whether a pin is in use, and keeps nothing that is private or only in Removed.
+fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
+    let (mut is_used, mut is_used_whole, mut has_removed) = (false, false, false);
+    let has_private = tree.any_user(&pin.cid, |trail| {
+        let is_in_use = [ROOT, LINKED].contains(&trail.area());
+        is_used |= is_in_use;
+        is_used_whole |= is_in_use && trail.node.cid() == Some(pin.cid);
+        if trail.remnant().is_some() {
+            return Ok(false);
+        }
+        has_removed |= !is_in_use && trail.node.is_bundled() && !trail.node.is_folder();
+        Ok(!Viewer::Other.sees(tree.access(&trail)?.as_ref()))
+    })?;
+    Ok(!has_private && (!pin.is_only_filed() || is_used_whole || is_used && !has_removed))
 }
 
 /// The mark of a file ends with its removal, and that of an added entry also when it becomes an ordinary file.

@@ -6,7 +6,7 @@
 use super::client::Query;
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
-use super::files::tell_renamed;
+use super::files::{tell_renamed, tree_path};
 use super::look::Look;
 use super::output::Encoding;
 use super::pinning::PinWords;
@@ -116,6 +116,11 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         Ok((pin, _)) => pin,
         // The files of a merged folder may have pins of their own by now.
         Err(Failure::Api(refusal)) if args.merge && refusal.code == 404 => return Ok(()),
+        // Members and tokens for a folder see files, but no pins.
+        Err(Failure::Api(refusal)) if waiting.wait && refusal.code == 403 => match merged {
+            Some(path) => return wait::until_stored(ctl.client, &tree_path(&path)?, &waiting, limit),
+            None => return Err(Failure::Api(refusal)),
+        },
         Err(failure) if waiting.wait => return Err(failure),
         // Everything is done; only the word about the expiry is missing.
         Err(_) => return Ok(()),

@@ -300,6 +300,7 @@ commands! {
         user: Option<String> = Flag::value("user", &[], "NAME", "end it when this user is changed or removed").or("whoever is logged in"),
         folder: Option<String> = Flag::value("folder", &[], "PATH", "the only folder that it sees; created if missing"),
         append_only: bool = Flag::switch("append-only", &[], "with --folder: whatever it deletes or overwrites stays restorable"),
+        private: bool = Flag::switch("private", &[], "with --folder: keep that folder for this token and you alone"),
         [name: String]
     }
 
@@ -310,7 +311,7 @@ commands! {
         [name: String]
     }
 
-    Audit = command("audit", Programs::P, Side::Client, "Shows who changed users, tokens, boards and publishing, or deleted for good")
+    Audit = command("audit", Programs::P, Side::Client, "Shows who changed users, tokens, boards, settings and sharing, or deleted for good")
         .details("Newest first, with times in UTC. The cluster keeps the last 10,000 records.") => {
         limit: Option<usize> = Flag::value("limit", &[], "N", "how many records to show; 0 for all").or("50"),
     }
@@ -626,7 +627,8 @@ commands! {
         [paths: Vec<String>]
     }
     Removed = command("removed", Programs::P, Side::Client, "Lists, restores or deletes what was removed or replaced") => {
-        search: Option<String> = Flag::value("search", &["s"], "WORD", "only paths that contain this"),
+        search: Option<String> = Flag::value("search", &["s"], "WORD", "only paths that contain this, also inside removed folders"),
+        inside: Option<String> = Flag::value("in", &[], "WHAT", "list this removed folder, by its id or the path that it had"),
         limit: Option<usize> = Flag::value("limit", &["n"], "N", "how many to show; 0 shows up to 10,000").or("50"),
         restore: Option<String> = Flag::value("restore", &[], "WHAT", "bring this back, by its id or the path that it had"),
         forget: Option<String> = Flag::value("forget", &[], "WHAT", "delete this for good"),
@@ -637,8 +639,10 @@ commands! {
         .completed_by(Values::Path)
         .details(
             "The time is a date (2026-12-24), a date and time in UTC, or a span such as 3d. What was removed or \
-             replaced since comes back, moves are undone, and what was added since goes to Removed.",
+             replaced since comes back, moves are undone, and what was added or restored since goes to Removed. What cannot be \
+             taken back is listed, and the exit code is then 1.",
         ) => {
+        dry_run: bool = Flag::switch("dry-run", &[], "list what would change, and change nothing"),
         [words: Vec<String>]
     }
     Copies = command("copies", Programs::P, Side::Client, "Shows or sets on how many boards a folder is kept")
@@ -651,7 +655,7 @@ commands! {
     Quota = command("quota", Programs::P, Side::Client, "Shows or limits the size of a top-level folder")
         .args("<folder> [SIZE | none]", 1, 2)
         .completed_by(Values::Path)
-        .details("SIZE is written like 200GB. Every file counts in full, once; what is in Removed counts only if an append-only token put it there.") => {
+        .details("SIZE is written like 200GB. Every file counts in full, once; what is in Removed counts only if an append-only token put it there; what a link keeps counts too.") => {
         [words: Vec<String>]
     }
     Keep = command("keep", Programs::P, Side::Client, "Shows or sets for how long what is removed from a folder can be restored")

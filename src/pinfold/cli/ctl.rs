@@ -71,7 +71,7 @@ impl Ctl<'_> {
             Parsed::Cp(args) => self.transfer("copy", &args.paths, args.replace),
             Parsed::Rm(args) => self.rm(&args.paths),
             Parsed::Removed(args) => self.removed(&args),
-            Parsed::Rewind(args) => self.rewind(&args.words),
+            Parsed::Rewind(args) => self.rewind(&args),
             Parsed::Copies(args) => self.copies(&args),
             Parsed::Quota(args) => self.quota(&args.words),
             Parsed::Keep(args) => self.keep(&args.words),

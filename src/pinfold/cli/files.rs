@@ -71,6 +71,7 @@ impl Ctl<'_> {
             let answer =
                 self.client.call_with(&Method::POST, &call, &json!({ verb: source }))?.unwrap_or_default();
             tell_renamed(&wanted, answer["path"].as_str().unwrap_or_default(), "--replace replaces it");
+            tell_left_behind(&answer);
             self.print(&answer, "")?;
         }
         Ok(())
@@ -93,8 +94,11 @@ impl Ctl<'_> {
         let path = tree_path(word)?;
         // There is no answer about a folder that the caller does not see.
         if let Some(change) = change {
-            if self.client.call_with(&Method::PATCH, &address(&path), &change)?.is_none() {
+            let Some(answer) = self.client.call_with(&Method::PATCH, &address(&path), &change)? else {
                 return Ok(());
+            };
+            for note in answer["notes"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+                writeln!(std::io::stderr(), "{}", shown(note))?;
             }
         }
         let (stat, value) = self.stat(&path)?;
@@ -243,6 +247,17 @@ pub(super) fn tell_renamed(wanted: &TreePath, got: &str, advice: &str) {
             "\"{}\" already exists, so this one is \"{}\"; {advice}",
             shown(&wanted.to_string()),
             shown(got)
+        );
+    }
+}
+
+/// Says so if a move or a restore has left a copy in Removed.
+pub(super) fn tell_left_behind(answer: &Value) {
+    if answer["left_in_removed"].is_string() {
+        let _ = writeln!(
+            std::io::stderr(),
+            "\"{}\" now has fewer readers or less protection, so a copy stays in Removed where it was",
+            shown(answer["path"].as_str().unwrap_or_default())
         );
     }
 }

@@ -3,15 +3,16 @@
 use super::client::Query;
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
-use super::files::{shown, tree_path};
+use super::files::{shown, tell_left_behind, tree_path};
 use super::{commands, humanize};
 use hyper::Method;
 use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::value::duration;
-use pinfold_base::types::{RemovedFile, RemovedPage, Rewound, Unpinned};
+use pinfold_base::types::{RemovedFile, RemovedPage, RewindStep, Rewound, Unpinned};
 use serde_json::Value;
+use std::io::Write as _;
 
 /// What is listed unless --limit says otherwise.
 const USUAL: usize = 50;
@@ -40,10 +41,15 @@ pub(super) fn unpinned(went: &Unpinned) -> String {
 impl Ctl<'_> {
     pub(super) fn removed(&mut self, args: &commands::Removed) -> Outcome {
         match (&args.restore, &args.forget, args.empty) {
+            (None, None, false) if args.inside.is_some() && args.search.is_some() => {
+                Err(Failure::Usage("--in and --search cannot be combined".into()))
+            }
             (None, None, false) => self.list_removed(args),
+            _ if args.inside.is_some() => Err(Failure::Usage("--in only lists: name the file itself".into())),
             (Some(word), None, false) => {
                 let answer =
                     self.client.call(&Method::POST, &self.removed_address(word)?)?.unwrap_or_default();
+                tell_left_behind(&answer);
                 self.print(
                     &answer,
                     &format!("restored {}\n", shown(answer["path"].as_str().unwrap_or_default())),
@@ -59,37 +65,45 @@ impl Ctl<'_> {
         }
     }
 
-    fn removed_page(&self, search: Option<&str>, limit: usize) -> Outcome<(RemovedPage, Value)> {
-        let mut query = Query::default();
-        query.option("search", search);
+    fn removed_page(&self, mut query: Query, limit: usize) -> Outcome<(RemovedPage, Value)> {
         query.add("limit", &limit.min(u32::MAX as usize).to_string());
         self.client.ask(&Method::GET, &query.on("/removed"))
     }
 
     /// By an id, or by the path that it had; of several, the one removed last.
-    fn removed_address(&self, word: &str) -> Outcome<String> {
+    fn removed_id(&self, word: &str) -> Outcome<String> {
         let wanted = tree_path(word)?;
         let is_it = |one: &RemovedFile| {
             TreePath::parse(&one.path).is_ok_and(|path| path.is_within(&wanted) && wanted.is_within(&path))
         };
-        let named =
-            self.removed_page(Some(&wanted.to_string()), usize::MAX)?.0.results.into_iter().find(is_it);
+        let mut query = Query::default();
+        query.add("search", &wanted.to_string());
+        let named = self.removed_page(query, usize::MAX)?.0.results.into_iter().find(is_it);
         let id = u64::from_str_radix(named.as_ref().map_or(word, |one| &one.id), 16).map_err(|_| {
             Failure::argument(
                 format!("finding \"{}\"", shown(word)),
                 "nothing was removed under this path; `removed` lists what was",
             )
         })?;
-        Ok(format!("/removed/{id:016x}"))
+        Ok(format!("{id:016x}"))
+    }
+
+    fn removed_address(&self, word: &str) -> Outcome<String> {
+        Ok(format!("/removed/{}", self.removed_id(word)?))
     }
 
     fn list_removed(&mut self, args: &commands::Removed) -> Outcome {
         let limit = Some(args.limit.unwrap_or(USUAL)).filter(|limit| *limit > 0).unwrap_or(usize::MAX);
-        let (page, value) = self.removed_page(args.search.as_deref(), limit)?;
+        let mut query = Query::default();
+        query.option("search", args.search.as_deref());
+        query.option("in", args.inside.as_deref().map(|word| self.removed_id(word)).transpose()?);
+        let (page, value) = self.removed_page(query, limit)?;
         let line = |one: &RemovedFile| {
             let (how, slash) = (
                 if one.unpinned {
                     "unpinned"
+                } else if one.moved {
+                    "moved   "
                 } else if one.replaced {
                     "replaced"
                 } else {
@@ -97,8 +111,9 @@ impl Ctl<'_> {
                 },
                 if one.kind == "directory" { "/" } else { "" },
             );
+            let by = one.by.as_deref().map(|by| format!("  (by {})", shown(by))).unwrap_or_default();
             format!(
-                "{}  {how} {}  {:>8}  {}{slash}\n",
+                "{}  {how} {}  {:>8}  {}{slash}{by}\n",
                 shown(&one.id),
                 one.removed.plain(),
                 humanize::bytes(one.size),
@@ -114,8 +129,8 @@ impl Ctl<'_> {
         self.print(&value, &page.results.iter().map(line).chain([total]).collect::<String>())
     }
 
-    pub(super) fn rewind(&mut self, words: &[String]) -> Outcome {
-        let (path, when) = (tree_path(&words[0])?, &words[1]);
+    pub(super) fn rewind(&mut self, args: &commands::Rewind) -> Outcome {
+        let (path, when) = (tree_path(&args.words[0])?, &args.words[1]);
         let ago = |span: std::time::Duration| {
             Timestamp::from_secs(Timestamp::now().secs.saturating_sub_unsigned(span.as_secs()))
         };
@@ -128,11 +143,32 @@ impl Ctl<'_> {
         })?;
         let mut query = Query::default();
         query.add("to", &to.to_string());
-        let (Rewound { restored, removed }, value) =
+        query.switch("dry-run", args.dry_run);
+        let (Rewound { restored, removed, steps, skipped, unlisted }, value) =
             self.client.ask(&Method::POST, &query.on(&format!("/rewind{}", path.escaped())))?;
-        self.print(
-            &value,
-            &format!("back at {} UTC: {restored} restored, {removed} moved to Removed\n", to.plain()),
-        )
+        let total = match args.dry_run {
+            true => format!(
+                "to go back to {} UTC: {restored} to restore, {removed} to move to Removed\n",
+                to.plain()
+            ),
+            false => format!("back at {} UTC: {restored} restored, {removed} moved to Removed\n", to.plain()),
+        };
+        self.print(&value, &steps.iter().map(step_line).chain([total]).collect::<String>())?;
+        self.out.flush()?;
+        for one in &skipped {
+            writeln!(std::io::stderr(), "cannot take back \"{}\": {}", shown(&one.path), shown(&one.reason))?;
+        }
+        if unlisted > 0 {
+            writeln!(std::io::stderr(), "{unlisted} more are not listed")?;
+        }
+        match skipped.is_empty() || args.dry_run {
+            true => Ok(()),
+            false => Err(Failure::Found),
+        }
     }
+}
+
+fn step_line(step: &RewindStep) -> String {
+    let from = step.from.as_deref().map(|from| format!("{} -> ", shown(from))).unwrap_or_default();
+    format!("{:<7}  {from}{}\n", shown(&step.action), shown(&step.path))
 }

@@ -29,6 +29,12 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Share) -> Outcome {
                     .unwrap_or_default();
                 let (password, by) =
                     (if link.password { " | password" } else { "" }, author(link.by.as_deref()));
+                if link.path.is_empty() {
+                    return format!(
+                        "{} | something private until {until}{upload}{password}{by}\n",
+                        plain(&link.id)
+                    );
+                }
                 format!(
                     "{} | {} until {until}{upload}{password}{by}\n  > {}\n",
                     plain(&link.id),

@@ -19,11 +19,16 @@ pub(super) const SNAPSHOTS: Release = (0, 12);
 pub(super) const ROLES: Release = (0, 13);
 /// The first release that merges a restore by path, and takes damaged archives.
 pub(super) const MERGE: Release = (0, 14);
+/// The first release that plans a rewind, looks into removed folders and makes a token's folder private.
+const UNDO: Release = (0, 14);
 
 /// The release from which on boards know an option of this command that older ones would ignore.
 fn ignored(command: &Parsed) -> Option<Release> {
     match command {
         Parsed::Restore(args) if args.dry_run || args.only.is_some() => Some(MERGE),
+        Parsed::Rewind(args) if args.dry_run => Some(UNDO),
+        Parsed::Removed(args) if args.inside.is_some() => Some(UNDO),
+        Parsed::TokenAdd(args) if args.private => Some(UNDO),
         Parsed::UserRm(args) if args.remove_folder || args.give_to.is_some() => Some(ROLES),
         Parsed::TokenAdd(args) if args.folder.is_some() || args.append_only => Some(ROLES),
         Parsed::Share(args) if args.is_restricted() => Some(ROLES),

@@ -8,14 +8,14 @@ use super::files::{shown, tree_path};
 use super::output::Encoding;
 use super::questions::{ask, is_attended};
 use super::secrets::new_password;
-use super::since;
 use super::text::plain;
+use super::{humanize, since};
 use hyper::Method;
 use pinfold_base::advice::{here, quoted};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::{login, percent};
-use pinfold_base::types::{AuditRecord, Role, TokenInfo, UserInfo};
+use pinfold_base::types::{Access, AuditRecord, Right, Role, TokenInfo, UserInfo};
 use serde_json::{json, Value};
 use std::io::Write as _;
 use std::path::Path;
@@ -72,13 +72,25 @@ fn token_line(token: &TokenInfo) -> String {
             format!(" | only {}{}", shown(folder), if token.append_only { ", append-only" } else { "" })
         }
     };
+    let locked_out = if token.locked_out { " | shut out by the permissions of its folder" } else { "" };
     format!(
-        "{} | {} | {} | {used}{user}{folder}{}\n",
+        "{} | {} | {} | {used}{user}{folder}{}{locked_out}\n",
         plain(&token.name),
         mode(token.read_only),
         validity(token),
         author(token.by.as_deref())
     )
+}
+
+/// Who can read a folder besides its owner and its tokens.
+fn other_readers(access: Option<&Access>) -> Option<String> {
+    let Some(access) = access.filter(|access| access.others == Right::None) else {
+        return Some("all users, including guests,".to_owned());
+    };
+    let named =
+        access.users.iter().filter(|(name, right)| **right > Right::None && !name.starts_with(Access::TOKEN));
+    let names: Vec<_> = named.map(|(name, _)| plain(name)).collect();
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 impl Ctl<'_> {
@@ -100,6 +112,14 @@ impl Ctl<'_> {
             writeln!(
                 std::io::stderr(),
                 "{name} starts with an empty folder. That of an earlier {name} is now {folder:?}; `access --owner` hands it over."
+            )?;
+        }
+        if let Some(folder) = added["folder"].as_str().filter(|folder| *folder != name) {
+            writeln!(
+                std::io::stderr(),
+                "The private folder of {} is \"{}\", because that name was taken.",
+                plain(&name),
+                shown(folder)
             )?;
         }
         if chosen.is_none() {
@@ -125,8 +145,18 @@ impl Ctl<'_> {
     pub(super) fn user_ls(&mut self) -> Outcome {
         self.list::<UserInfo>("/users", |user| {
             let role = user.role.lowered(user.read_only).name();
+            let quota = user.quota.map(|quota| format!(" of {}", humanize::bytes(quota))).unwrap_or_default();
+            let used = match user.used > 0 || user.quota.is_some() {
+                true => format!(" | {}{quota} used", humanize::bytes(user.used)),
+                false => String::new(),
+            };
+            let links = match user.links {
+                0 => String::new(),
+                1 => " | 1 link".to_owned(),
+                count => format!(" | {count} links"),
+            };
             format!(
-                "{} | {} | added {} | {role}\n",
+                "{} | {} | added {} | {role}{used}{links}\n",
                 plain(&user.name),
                 mode(user.read_only),
                 user.created.plain()
@@ -143,7 +173,13 @@ impl Ctl<'_> {
     }
 
     fn change_user(&self, name: &str, change: &Value) -> Outcome {
-        self.client.call_with(&Method::PATCH, &path("users", name)?, change).map(drop)
+        let address = format!("{}?report=true", path("users", name)?);
+        let answer = self.client.call_with(&Method::PATCH, &address, change)?.unwrap_or_default();
+        for token in answer["ended_tokens"].as_array().into_iter().flatten().filter_map(Value::as_str) {
+            let fix = here("`pinfold token add` creates a new one");
+            writeln!(std::io::stderr(), "This has ended the token \"{}\"; {fix}.", plain(token))?;
+        }
+        Ok(())
     }
 
     pub(super) fn user_rm(&self, args: &UserRm) -> Outcome {
@@ -176,9 +212,12 @@ impl Ctl<'_> {
         if args.folder.is_some() || args.append_only {
             (wanted["folder"], wanted["append_only"]) = (json!(args.folder), json!(args.append_only));
         }
+        if args.private {
+            wanted["private"] = json!(true);
+        }
         let value = self.client.call_with(&Method::POST, "/tokens", &wanted)?.unwrap_or_default();
-        if let Some(folder) = args.folder.as_deref().filter(|_| args.append_only) {
-            self.warn_without_quota(&tree_path(folder)?)?;
+        if let Some(folder) = &args.folder {
+            self.describe_folder(&tree_path(folder)?, args.append_only)?;
         }
         if self.out.encoding == Encoding::Json {
             return self.out.json(&value);
@@ -197,10 +236,18 @@ impl Ctl<'_> {
         )?)
     }
 
-    fn warn_without_quota(&self, folder: &TreePath) -> Outcome {
+    /// Says who else can read the folder of a new token, and warns if nothing limits its history.
+    fn describe_folder(&self, folder: &TreePath, is_append_only: bool) -> Outcome {
         let top = TreePath(folder.0.iter().take(1).cloned().collect());
-        if self.stat(&top).is_ok_and(|(stat, _)| stat.info.quota.is_none()) {
-            let top = shown(&top.to_string());
+        let Ok((stat, _)) = self.stat(&top) else { return Ok(()) };
+        let top = shown(&top.to_string());
+        if let Some(readers) = other_readers(stat.info.access.as_ref()) {
+            writeln!(
+                std::io::stderr(),
+                "{readers} can read \"{top}\" too; a token made with --private has its folder to itself"
+            )?;
+        }
+        if is_append_only && stat.info.quota.is_none() {
             let fix = here(format!("`pinfold quota {} SIZE` sets one", quoted(Path::new(&top))));
             writeln!(
                 std::io::stderr(),

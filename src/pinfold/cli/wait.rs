@@ -6,12 +6,14 @@
 
 use super::client::Client;
 use super::failure::{Failure, Outcome};
+use super::files::{address, shown};
 use super::progress::{Progress, Unit};
 use super::text;
 use hyper::Method;
 use pinfold_base::clock::format_duration;
+use pinfold_base::input::path::TreePath;
 use pinfold_base::input::value::duration;
-use pinfold_base::types::{GlobalPinInfo, PinJson};
+use pinfold_base::types::{FileStat, GlobalPinInfo, PinJson};
 use pinfold_tracker::Status;
 use serde_json::Value;
 use std::collections::BTreeSet;
@@ -103,16 +105,45 @@ pub fn until(
         if enough {
             return Ok(answer);
         }
-        let rest = timeout.map(|t| t.saturating_sub(started.elapsed()));
-        if rest.is_some_and(|r| r.is_zero()) {
-            return Err(Failure::Deadline(format!(
-                "{} is {target} on {there} of {of} peers after {}",
-                pin.cid,
-                format_duration(timeout.unwrap_or_default())
-            )));
-        }
-        std::thread::sleep(rest.map_or(INTERVAL, |r| r.min(INTERVAL)));
+        pause(started, timeout, || format!("{} is {target} on {there} of {of} peers", pin.cid))?;
     }
+}
+
+/// Waits until a file or folder is on as many boards as are to have it, or on as many as the limit says.
+pub fn until_stored(
+    client: &Client,
+    path: &TreePath,
+    waiting: &Waiting,
+    timeout: Option<Duration>,
+) -> Outcome {
+    let started = Instant::now();
+    let progress = Progress::start("pinning", Unit::Peers, 0);
+    loop {
+        let (stat, _): (FileStat, _) =
+            client.ask(&Method::GET, &format!("{}?format=stat&copies=true", address(path)))?;
+        // An older board does not say, and has acknowledged the upload.
+        let Some((there, of)) = stat.stored else { return Ok(()) };
+        progress.set_total(of.into());
+        progress.counter().set(there.into());
+        if there >= of || (1..=there.into()).contains(&waiting.limit) {
+            return Ok(());
+        }
+        pause(started, timeout, || format!("\"{}\" is on {there} of {of} boards", shown(&stat.path)))?;
+    }
+}
+
+/// Sleeps until the next question, or fails with what `reached` says when the time is up.
+fn pause(started: Instant, timeout: Option<Duration>, reached: impl Fn() -> String) -> Outcome {
+    let rest = timeout.map(|t| t.saturating_sub(started.elapsed()));
+    if rest.is_some_and(|r| r.is_zero()) {
+        return Err(Failure::Deadline(format!(
+            "{} after {}",
+            reached(),
+            format_duration(timeout.unwrap_or_default())
+        )));
+    }
+    std::thread::sleep(rest.map_or(INTERVAL, |r| r.min(INTERVAL)));
+    Ok(())
 }
 
 /// How many peers are there, of how many, and whether that is enough.

@@ -48,7 +48,22 @@ pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
             format!("the token {:?} may change every file, pin and board", token.name),
             format!(
                 "unless its program needs that, replace it with one for a single folder: {}",
-                own("token add NAME --folder FOLDER --append-only")
+                own("token add NAME --folder FOLDER --private --append-only")
+            ),
+        ));
+    }
+    for token in tokens.iter().flatten().filter(|token| token.locked_out) {
+        let top = token.folder.as_deref().and_then(|folder| folder.split('/').next()).unwrap_or_default();
+        let user = token
+            .user
+            .as_deref()
+            .map_or_else(|| "USER".to_owned(), |user| quoted(Path::new(user)).to_string());
+        findings.push(Finding::warn(
+            "tokens",
+            format!("the permissions of {top:?} shut out the token {:?}, so its program fails", token.name),
+            format!(
+                "let its user in, or replace it with a token of a user who may: {}",
+                own(&format!("access {} --write {user}", quoted(Path::new(top))))
             ),
         ));
     }

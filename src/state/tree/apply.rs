@@ -81,10 +81,11 @@ impl<'d> Editor<'d> {
                         trail.node.name
                     )));
                 }
-                self.note_move(&trail)?;
+                self.note_move(&trail, line)?;
                 self.unmark_if_hidden(&trail, folder)?;
                 let mut entry = self.detach(trail)?.entry;
                 (entry.name, entry.line) = (name, line);
+                self.carry_rights(&mut entry, folder)?;
                 self.attach(Node { folder, key, entry }, false)
             }
             Op::Remove { what, replaced } => self.remove(self.seen(what)?, replaced),
@@ -215,7 +216,8 @@ impl<'d> Editor<'d> {
     fn set(&mut self, id: Id, setting: Setting) -> Step<()> {
         let is_open = |trail: &Trail| match setting {
             // A restore brings these back to what is in Removed too.
-            Setting::MinBoards(_) | Setting::Keep(_) => true,
+            Setting::MinBoards(_) | Setting::Keep(_) | Setting::Dormant(_) => true,
+            Setting::Remnant(_) | Setting::Emptied(_) => trail.node.folder == REMOVED,
             Setting::Stay(_) => trail.node.folder == REMOVED && trail.node.terms.stay.charge.is_none(),
             Setting::Link(_) => trail.node.folder == LINKED,
             _ => trail.area() == ROOT,
@@ -224,6 +226,9 @@ impl<'d> Editor<'d> {
             return refuse(changed());
         };
         let is_restricted = matches!(setting, Setting::Access(Some(_)));
+        if let Setting::Access(access) = &setting {
+            self.unmark_if_restricted(&trail.node, access.as_ref())?;
+        }
         if is_restricted && trail.node.id < DERIVED_IDS && self.draft.checks_claims()? {
             self.unmark_added(&mut trail.node)?;
         } else if is_restricted || matches!(setting, Setting::Form(_)) {
@@ -240,7 +245,7 @@ impl<'d> Editor<'d> {
         let old = trail.node.clone();
         let entry = &mut *trail.node.entry;
         match (setting, &mut entry.body) {
-            (Setting::Modified(at), _) => entry.modified = at,
+            (Setting::Modified(at) | Setting::Emptied(at), _) => entry.modified = at,
             (Setting::Mode(mode), _) => entry.mode = Some(mode),
             (Setting::Copies(copies), _) => {
                 entry.copies = copies;
@@ -252,6 +257,8 @@ impl<'d> Editor<'d> {
             (Setting::Keep(keep), _) => entry.terms.keep = keep,
             (Setting::Stay(stay), _) => entry.terms.stay = Stay { charge, ..stay },
             (Setting::Link(terms), _) => entry.terms.link = Some(terms),
+            (Setting::Remnant(remnant), _) => entry.terms.remnant = Some(remnant),
+            (Setting::Dormant(dormant), _) => entry.terms.dormant = Some(dormant),
             (Setting::Property(name, Some(xml)), _) => drop(entry.properties.insert(name, xml)),
             (Setting::Property(name, None), _) => drop(entry.properties.remove(&name)),
             (Setting::Preview(cid), Body::File) => entry.preview = Some(cid),
@@ -301,6 +308,7 @@ impl<'d> Editor<'d> {
         }
         if node.folder != REMOVED {
             node.entry.terms.stay = Stay::default();
+            node.entry.terms.remnant = None;
         }
         let is_dated = self.has_claims && node.folder == REMOVED;
         node.entry.terms.removed_in = self.draft.batch.applied.filter(|_| is_dated).unwrap_or_default().index;

@@ -5,8 +5,8 @@
 use super::apply::Editor;
 use super::model::Model;
 use super::{
-    rows, Added, Body, Bundle, Claim, Ending, Entry, Factors, FolderForm, Former, Id, LinkTerms, Note, Stay,
-    StoredCid,
+    rows, Added, Body, Bundle, Claim, Dormant, Ending, Entry, Factors, FolderForm, Former, Id, LinkTerms,
+    Note, Remnant, Stay, StoredCid,
 };
 use crate::codec::{check_cid, to_peer, FORMAT_7};
 use crate::draft::{Draft, Step};
@@ -171,6 +171,11 @@ pub enum Setting {
     /// For what a restore has put into Removed; before [`version::CLAIM_CHECKS`] it is charged to no folder.
     Stay(Stay),
     Link(Box<LinkTerms>),
+    /// This and the following need [`version::CLAIM_CHECKS`].
+    Remnant(Box<Remnant>),
+    Dormant(Box<Dormant>),
+    /// When a folder in Removed was emptied by restoring what it had.
+    Emptied(i64),
 }
 
 /// A change that people can see.
@@ -259,6 +264,7 @@ impl Op {
             | Op::PinOwn { .. }
             | Op::DropCopy { .. }
             | Op::NoteMove(..)
+            | Op::Set(_, Setting::Remnant(_) | Setting::Dormant(_) | Setting::Emptied(_))
             | Op::Note { note: Note::Check | Note::Paths, .. } => version::CLAIM_CHECKS,
             _ => version::FILES,
         }

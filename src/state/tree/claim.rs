@@ -127,7 +127,7 @@ impl Draft {
     pub(crate) fn file_name(&self, cid: &Cid) -> Result<Option<String>> {
         let Some(id) = self.users(cid, None, 1)?.pop() else { return Ok(None) };
         let Some(trail) = self.trail(id)? else { return Ok(None) };
-        if self.access(&trail)?.is_some() {
+        if self.is_restricted(&trail)? {
             return Ok(Some(String::new()));
         }
         Ok((!trail.node.is_bundled()).then(|| raw::shown(&trail.node.name)))
@@ -143,7 +143,7 @@ pub(crate) fn mark_added(draft: &mut Draft, cid: &Cid, on: bool) -> Step<bool> {
     let mut has_any = false;
     for (id, _) in &ids {
         let trail = editor.indexed(*id)?;
-        if spares_restricted && editor.draft.access(&trail)?.is_some() {
+        if spares_restricted && editor.draft.is_restricted(&trail)? {
             continue;
         }
         has_any = true;

@@ -38,6 +38,9 @@ fn without(user: &str, mut entry: Entry, is_link: bool) -> Entry {
 impl Entry {
     /// Takes a user out of its permissions. What they owned is left to the admins.
     pub fn forget_user(&mut self, user: &str) {
+        if let Some(remnant) = &mut self.terms.remnant {
+            remnant.mover.user.take_if(|mover| mover == user);
+        }
         let own = if let Body::Folder(folder) = &mut self.body { folder.access.as_mut() } else { None };
         for access in own.into_iter().chain(self.origin.as_mut().and_then(|origin| origin.access.as_mut())) {
             access.users.remove(user);

@@ -3,8 +3,8 @@
 //! These types are their own encoding, in rows, in the log and in exports: a new field means a new format, and new variants go
 //! to the end. Times are nanoseconds since 1970, by the proposer's clock.
 
-use super::{Claim, Id, LinkTerms, Stay, FIRST_ID};
-use crate::codec::{check_cid, FORMAT_10, FORMAT_7, FORMAT_9};
+use super::{Claim, Dormant, Id, LinkTerms, Remnant, Stay, FIRST_ID};
+use crate::codec::{check_cid, FORMAT_10, FORMAT_11, FORMAT_7, FORMAT_9};
 use crate::store::record::{self, Blob};
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
@@ -93,6 +93,12 @@ pub struct Terms {
     pub stay: Stay,
     /// Set on what is directly in [`LINKED`](super::LINKED), unless an earlier release made it.
     pub link: Option<Box<LinkTerms>>,
+    /// Set on what a move has left directly in [`REMOVED`](super::REMOVED). This and the following are from cluster version 12,
+    /// and follow the others in a row.
+    #[serde(skip)]
+    pub remnant: Option<Box<Remnant>>,
+    #[serde(skip)]
+    pub dormant: Option<Box<Dormant>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -285,7 +291,21 @@ impl Entry {
         if self.terms == Terms::default() {
             return record::encode(FORMAT_7, self);
         }
-        let Terms { claim, min_boards, removed_in, keep, longest_keep, history, stay, link } = &self.terms;
+        let Terms {
+            claim,
+            min_boards,
+            removed_in,
+            keep,
+            longest_keep,
+            history,
+            stay,
+            link,
+            remnant,
+            dormant,
+        } = &self.terms;
+        if remnant.is_some() || dormant.is_some() {
+            return record::encode(FORMAT_11, &(self, &self.terms, remnant, dormant));
+        }
         if (*keep, *longest_keep, *history, *stay) == Default::default() && link.is_none() {
             return record::encode(FORMAT_9, &(self, claim, min_boards, removed_in));
         }
@@ -298,7 +318,11 @@ impl Entry {
             Some(&FORMAT_9) => record::decode(FORMAT_9, row).map(|(entry, claim, min_boards, removed_in)| {
                 Entry { terms: Terms { claim, min_boards, removed_in, ..Terms::default() }, ..entry }
             }),
-            _ => record::decode(FORMAT_10, row).map(|(entry, terms)| Entry { terms, ..entry }),
+            Some(&FORMAT_10) => record::decode(FORMAT_10, row).map(|(entry, terms)| Entry { terms, ..entry }),
+            _ => record::decode(FORMAT_11, row).map(|(entry, terms, remnant, dormant)| Entry {
+                terms: Terms { remnant, dormant, ..terms },
+                ..entry
+            }),
         };
         entry.map_err(|fault| fault.into_error("a file's record", Kind::Corrupt))
     }

@@ -5,6 +5,7 @@ use super::{Id, Lookup as _, Node, Trail, Viewer, ROOT};
 use crate::public::Publicity;
 use crate::Event;
 use pinfold_base::error::Result;
+use pinfold_base::types::Access;
 
 impl Editor<'_> {
     /// Ends the marks on an entry and below it. Returns whether it had one itself.
@@ -38,6 +39,14 @@ impl Editor<'_> {
         let top = |trail: &Trail| trail.top().map(|top| top.id);
         if to.is_some_and(|to| top(&to) != top(moved)) {
             self.unmark(&moved.node)?;
+        }
+        Ok(())
+    }
+
+    /// Ends the marks in a folder whose new permissions hide it from others. From cluster version 12 on.
+    pub(super) fn unmark_if_restricted(&mut self, folder: &Node, access: Option<&Access>) -> Result<()> {
+        if Viewer::Other.sees(folder.access()) && !Viewer::Other.sees(access) && self.draft.checks_claims()? {
+            self.unmark(folder)?;
         }
         Ok(())
     }

@@ -12,6 +12,8 @@
 //! | `bundle` | the pin that takes over from that of an added folder |
 //! | `release` | giving an entry a pin of its own, and taking a full board's copy away |
 //! | `stay` | how long something stays in Removed |
+//! | `readers` | who may read it there |
+//! | `dormant` | the rights of a top-level folder while it is inside another |
 //! | `moves` | where entries were before they were moved |
 //! | `marks` | what removals and moves do to public marks |
 //! | `link` | the terms of share links |
@@ -33,6 +35,7 @@ mod change;
 mod claim;
 mod content;
 mod departure;
+mod dormant;
 mod entry;
 mod link;
 mod load;
@@ -40,6 +43,7 @@ mod marks;
 mod model;
 mod moves;
 mod read;
+mod readers;
 mod release;
 mod rows;
 mod stay;
@@ -55,16 +59,18 @@ pub use claim::{expiries, Added, AddedRow, Claim, Ending};
 pub(super) use content::erase;
 pub use content::pin_of_part;
 pub(super) use departure::forget_user;
+pub use dormant::Dormant;
 pub use entry::{
     Body, Content, Entry, Factors, Folder, FolderForm, Origin, StoredCid, Terms, Viewer, MAX_SIZE,
 };
 pub use link::{LinkTarget, LinkTerms};
 pub use load::Load;
-pub use moves::{noting_moves, Former, Moved};
+pub use moves::{noting_moves, Former, MoveHistory, Moved, OwnSettings};
 pub use read::{Lookup, Node, Trail, Tree, Walk};
+pub use readers::opens_wider;
 pub use rows::Note;
 pub(super) use rows::{ask_for_check, ask_for_paths, ask_for_review, begin_upgrade};
-pub use stay::Stay;
+pub use stay::{Remnant, Stay};
 
 /// Identifies an entry wherever it is moved. The proposer chooses it.
 pub type Id = u64;

@@ -1,11 +1,13 @@
 //! Where entries were before they were moved, renamed or restored. A rewind takes them back there.
 
 use super::apply::Editor;
-use super::{rows, Batch, Id, Lookup as _, Op, Trail, Tree, REMOVED, ROOT};
-use crate::codec::FORMAT_10;
+use super::{is_area, rows, Batch, Entry, Factors, Id, Lookup as _, Node, Op, Trail, Tree, REMOVED, ROOT};
+use crate::codec::{FORMAT_10, FORMAT_11};
 use crate::store::{record, Table};
 use crate::Command;
 use pinfold_base::error::{Kind, Result};
+use pinfold_base::input::path::MAX_DEPTH;
+use pinfold_base::types::Access;
 use serde::{Deserialize, Serialize};
 
 /// Most places of one entry that an export has: the latest.
@@ -21,6 +23,37 @@ pub struct Former {
     pub line: Id,
     /// As in [`Stay`](super::Stay).
     pub keep: Option<u64>,
+    /// If it left for Removed, when it came back. This and the following are recorded from cluster version 12 on.
+    #[serde(default)]
+    pub restored: Option<i64>,
+    /// What it had before it replaced something, whose settings it took over.
+    #[serde(default)]
+    pub settings: Option<Box<OwnSettings>>,
+    /// If it was restored from a [`Remnant`](super::Remnant), the entry of which it is a copy.
+    #[serde(default)]
+    pub copy_of: Option<Id>,
+}
+
+/// This type is its own encoding.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OwnSettings {
+    pub copies: Option<Factors>,
+    pub min_boards: Option<u16>,
+    pub keep: Option<u64>,
+    pub quota: Option<u64>,
+    pub access: Option<Access>,
+}
+
+impl OwnSettings {
+    pub fn of(entry: &Entry) -> OwnSettings {
+        OwnSettings {
+            copies: entry.copies,
+            min_boards: entry.terms.min_boards,
+            keep: entry.terms.keep,
+            quota: entry.as_folder().and_then(|folder| folder.quota),
+            access: entry.access().cloned(),
+        }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -32,8 +65,8 @@ pub struct Moved {
 }
 
 impl Editor<'_> {
-    /// Records the place of an entry that is about to be moved.
-    pub(super) fn note_move(&mut self, trail: &Trail) -> Result<()> {
+    /// Records the place of an entry that is about to be moved, and will continue `line`.
+    pub(super) fn note_move(&mut self, trail: &Trail, line: Id) -> Result<()> {
         let node = &trail.node;
         let (until, folder, keep) = match (trail.area(), &node.origin) {
             _ if !self.draft.has_roles()? => return Ok(()),
@@ -41,7 +74,14 @@ impl Editor<'_> {
             (ROOT | REMOVED, _) => (self.at.unwrap_or_default(), node.folder, trail.keep()),
             _ => return Ok(()),
         };
-        self.note_former(node.id, &Former { until, folder, name: node.name.clone(), line: node.line, keep })
+        let is_recorded = self.draft.checks_claims()?;
+        let restored = self.at.filter(|_| is_recorded && node.folder == REMOVED);
+        let settings = (is_recorded && line != node.line).then(|| Box::new(OwnSettings::of(node)));
+        let (name, copy_of) = (node.name.clone(), node.terms.remnant.as_ref().map(|remnant| remnant.of));
+        self.note_former(
+            node.id,
+            &Former { until, folder, name, line: node.line, keep, restored, settings, copy_of },
+        )
     }
 
     /// Records the first place that an entry leaves in this command.
@@ -50,7 +90,7 @@ impl Editor<'_> {
         if self.draft.row(&key)?.is_some() {
             return Ok(());
         }
-        self.draft.put(Table::Meta, key, Some(record::encode(FORMAT_10, former)))
+        self.draft.put(Table::Meta, key, Some(former.encode()))
     }
 }
 
@@ -70,9 +110,23 @@ pub fn noting_moves(mut moves: Vec<(Id, Vec<Former>)>) -> impl Iterator<Item = V
 }
 
 /// The ids and log indexes of all recorded moves, sorted.
-pub(super) struct MoveHistory(Vec<(Id, u64)>);
+pub struct MoveHistory(Vec<(Id, u64)>);
 
 impl MoveHistory {
+    /// A folder and the folders that were above it at a time, from the inside out and as far as they still exist.
+    pub fn ancestors_at(&self, tree: &Tree, mut id: Id, time: i64) -> Result<Vec<Node>> {
+        let mut ancestors = Vec::new();
+        while let Some(node) = tree.node(id)?.filter(|_| !is_area(id) && ancestors.len() <= MAX_DEPTH) {
+            let then = self.of(tree, id)?.into_iter().find(|former| former.until >= time);
+            id = then
+                .map(|former| former.folder)
+                .or(node.origin.as_ref().map(|origin| origin.folder))
+                .unwrap_or(node.folder);
+            ancestors.push(node);
+        }
+        Ok(ancestors)
+    }
+
     /// The places that an entry has left, oldest first.
     pub(super) fn of(&self, tree: &Tree, id: Id) -> Result<Vec<Former>> {
         let end = self.0.partition_point(|(moved, _)| *moved <= id);
@@ -84,13 +138,28 @@ impl MoveHistory {
 }
 
 impl Former {
+    fn encode(&self) -> Vec<u8> {
+        match self {
+            Former { until, folder, name, line, keep, restored: None, settings: None, copy_of: None } => {
+                record::encode(FORMAT_10, &(until, folder, name, line, keep))
+            }
+            _ => record::encode(FORMAT_11, self),
+        }
+    }
+
     fn decode(row: &[u8]) -> Result<Former> {
-        record::decode(FORMAT_10, row).map_err(|fault| fault.into_error("a move", Kind::Corrupt))
+        let former = match row.first() {
+            Some(&FORMAT_10) => record::decode(FORMAT_10, row).map(|(until, folder, name, line, keep)| {
+                Former { until, folder, name, line, keep, restored: None, settings: None, copy_of: None }
+            }),
+            _ => record::decode(FORMAT_11, row),
+        };
+        former.map_err(|fault| fault.into_error("a move", Kind::Corrupt))
     }
 }
 
 impl Tree {
-    pub(super) fn move_history(&self) -> Result<MoveHistory> {
+    pub fn move_history(&self) -> Result<MoveHistory> {
         let mut moves: Vec<_> =
             self.moves().map(|moved| moved.map(|moved| (moved.id, moved.index))).collect::<Result<_>>()?;
         moves.sort_unstable();

@@ -2,7 +2,7 @@
 
 use super::rows::{self, Row};
 use super::{is_area, Added, AddedRow, Body, Bundle, Claim, Entry, Factors, Folder, Id, Note, Origin, Seen};
-use super::{DERIVED_IDS, REMOVED, ROOT};
+use super::{readers, DERIVED_IDS, REMOVED, ROOT};
 use crate::draft::Draft;
 use crate::store::{StateStore, Table};
 use crate::{version, Command, Pin};
@@ -103,6 +103,15 @@ impl Trail {
         })
     }
 
+    /// Where something in [`REMOVED`] came from, also if it went there inside a folder.
+    pub fn removed_from(&self) -> Option<Origin> {
+        let mut origin = self.top()?.origin.as_deref()?.clone();
+        for node in self.nodes().skip(2) {
+            origin.path = format!("{}/{}", origin.path, node.name);
+        }
+        Some(origin)
+    }
+
     #[must_use]
     pub fn down(mut self, node: Node) -> Trail {
         self.above.push(std::mem::replace(&mut self.node, node));
@@ -194,16 +203,32 @@ pub trait Lookup {
         Ok(Trail { above: Vec::new(), node: self.area(ROOT)? })
     }
 
-    /// Who may use something. What was removed or linked goes by the folder that it came from.
+    /// Who may use something. A remnant opens to nobody by its content.
     fn access(&self, trail: &Trail) -> Result<Option<Access>> {
         match trail.top().and_then(|top| top.origin.as_ref()) {
+            _ if trail.remnant().is_some() => Ok(Some(Access::default())),
             Some(origin) => self.access_at(origin),
             None if trail.area() == ROOT => Ok(trail.access().cloned()),
             None => Ok(Some(Access::default())),
         }
     }
 
+    /// Whether applying the log takes something to be restricted. Before cluster version 12, what was removed goes by its folder
+    /// alone.
+    fn is_restricted(&self, trail: &Trail) -> Result<bool> {
+        match trail.top().and_then(|top| top.origin.as_ref()) {
+            Some(origin) if !self.checks_claims()? => Ok(self.folder_access(origin)?.is_some()),
+            _ => Ok(self.access(trail)?.is_some()),
+        }
+    }
+
+    /// Who may use what was removed or linked: those who could then and may use its folder now, and its owner then.
     fn access_at(&self, origin: &Origin) -> Result<Option<Access>> {
+        Ok(readers::narrowed(origin.access.clone(), self.folder_access(origin)?.as_ref()))
+    }
+
+    /// The permissions of the folder that something came from, or the last ones that it had.
+    fn folder_access(&self, origin: &Origin) -> Result<Option<Access>> {
         let folder = self.trail(origin.folder)?.filter(|folder| !folder.above.is_empty());
         Ok(match folder.as_ref().and_then(|folder| Some((folder, folder.top()?.origin.as_ref()))) {
             Some((folder, None)) if folder.area() == ROOT => folder.access().cloned(),
@@ -266,7 +291,7 @@ pub trait Lookup {
     /// Whether something is in a user's private folder, or may have come from one. Before cluster version 12, every
     /// restricted folder counts as that.
     fn is_private(&self, trail: &Trail) -> Result<bool> {
-        if self.access(trail)?.is_none() {
+        if !self.is_restricted(trail)? {
             return Ok(false);
         }
         let came_from = match trail.top().and_then(|top| top.origin.as_ref()) {

@@ -5,6 +5,7 @@
 use super::apply::Editor;
 use super::{Id, Lookup as _, Trail};
 use crate::draft::Step;
+use crate::roster::Author;
 use serde::{Deserialize, Serialize};
 
 /// The terms of an entry that is directly in Removed. This type is its own encoding.
@@ -16,6 +17,22 @@ pub struct Stay {
     pub is_protected: bool,
     /// The top-level folder that it counts towards, and with how many bytes.
     pub charge: Option<(Id, u64)>,
+}
+
+/// Marks the copy that a move leaves in Removed if it hides something from people, or shortens its time there. This type is its
+/// own encoding.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Remnant {
+    /// The entry that was moved. The ids below the copy differ from the original ones in the same bits as these two.
+    pub of: Id,
+    pub mover: Author,
+}
+
+impl Trail {
+    /// The mark of the remnant that this is, or is in.
+    pub fn remnant(&self) -> Option<&Remnant> {
+        self.top()?.terms.remnant.as_deref()
+    }
 }
 
 impl Stay {

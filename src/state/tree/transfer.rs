@@ -4,7 +4,8 @@
 //! extra field, `tree`, of the first lines, folders before their contents. If the pins run out first, the last one is repeated.
 
 use super::{
-    Claim, Entry, Former, Id, Lookup, Op, Setting, Stay, StoredCid, Terms, Tree, Viewer, REMOVED, ROOT,
+    Claim, Dormant, Entry, Former, Id, Lookup, Op, Remnant, Setting, Stay, StoredCid, Terms, Tree, Viewer,
+    REMOVED, ROOT,
 };
 use crate::{Pin, Pins};
 use pinfold_base::clock::Timestamp;
@@ -36,6 +37,10 @@ pub struct Record {
     pub keep: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stay: Option<Stay>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub remnant: Option<Box<Remnant>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    dormant: Option<Box<Dormant>>,
     /// Where it was before it was moved, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub moves: Vec<Former>,
@@ -71,6 +76,10 @@ impl Record {
             ops.extend(
                 self.stay.filter(|_| self.folder == REMOVED).map(|stay| Op::Set(id, Setting::Stay(stay))),
             );
+        }
+        if tree.checks_claims()? {
+            ops.extend(self.remnant.clone().map(|remnant| Op::Set(id, Setting::Remnant(remnant))));
+            ops.extend(self.dormant.clone().map(|dormant| Op::Set(id, Setting::Dormant(dormant))));
         }
         if tree.has_claims()? {
             ops.extend(self.min_boards.map(|count| Op::Set(id, Setting::MinBoards(Some(count)))));
@@ -115,7 +124,7 @@ impl Tree {
         let is_shown = self.any_user(&pin.cid, |trail| {
             let sees = viewer.sees(self.access(&trail)?.as_ref());
             sees_some |= sees;
-            sees_all &= sees || ![ROOT, REMOVED].contains(&trail.area());
+            sees_all &= sees || ![ROOT, REMOVED].contains(&trail.area()) || trail.remnant().is_some();
             let is_whole = trail.nodes().any(|node| node.cid() == Some(pin.cid))
                 || trail.node.preview == Some(StoredCid(pin.cid));
             Ok(sees && (is_whole || !pin.name.is_empty()))
@@ -128,6 +137,7 @@ impl Tree {
         let reader = viewer.clone();
         let is_seen = move |node: &super::Node| match &node.origin {
             _ if node.terms.claim.is_unpinned() => false,
+            _ if node.terms.remnant.is_some() => viewer == Viewer::Board,
             Some(origin) => tree.access_at(origin).is_ok_and(|access| viewer.sees(access.as_ref())),
             None => viewer.sees(node.access()),
         };
@@ -150,7 +160,7 @@ impl Tree {
                     pinned.push(pin.timestamp.secs);
                 }
             }
-            let Terms { claim, min_boards, keep, stay, .. } = entry.terms.clone();
+            let Terms { claim, min_boards, keep, stay, remnant, dormant, .. } = entry.terms.clone();
             let stay = Some(stay).filter(|stay| *stay != Stay::default());
             let history = match &mut history {
                 Some(history) => history,
@@ -162,7 +172,19 @@ impl Tree {
                 let folder = tree.trail(former.folder)?.map(|folder| tree.access(&folder)).transpose()?;
                 moves.extend(folder.is_some_and(|access| reader.sees(access.as_ref())).then_some(former));
             }
-            Ok(Record { folder: node.folder, entry, owns, pinned, claim, min_boards, keep, stay, moves })
+            Ok(Record {
+                folder: node.folder,
+                entry,
+                owns,
+                pinned,
+                claim,
+                min_boards,
+                keep,
+                stay,
+                remnant,
+                dormant,
+                moves,
+            })
         })
     }
 

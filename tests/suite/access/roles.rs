@@ -202,7 +202,7 @@ fn a_restricted_folder_is_not_opened_by_a_move() {
     let peer = &cluster.peers[0];
     peer.does(&["mkdir", "Secret", "Common"]);
     peer.does(&["access", "Secret", "--others", "none"]);
-    peer.refuses(&["mv", "Secret", "Common"], "everyone would see it");
+    peer.refuses(&["mv", "Secret", "Common"], "more people would see it");
 }
 
 #[test]

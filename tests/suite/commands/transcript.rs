@@ -2,7 +2,7 @@
 //!
 //! Each `$` line is a shell command for a cluster of one board, followed by its standard output and, unless it is 0, its exit
 //! code. This build must give the same exit code, every recorded line in its order, and every recorded JSON field. It may
-//! add lines and fields. `…` stands for a word or a value that differs from run to run.
+//! add lines, fields and audit records. `…` stands for a word or a value that differs from run to run.
 //!
 //! To record one for a new release, copy the latest to its name, add commands, and run:
 //!
@@ -139,6 +139,12 @@ fn has_fields(recorded: &Value, found: &Value) -> bool {
     }
 }
 
+/// The audit log may record more kinds of changes.
+fn has_records(recorded: &Value, found: &Value) -> bool {
+    let mut rest = found.as_array().into_iter().flatten();
+    recorded.as_array().expect("records").iter().all(|record| rest.any(|found| has_fields(record, found)))
+}
+
 fn has_words(recorded: &str, found: &str) -> bool {
     recorded.split(' ').count() == found.split(' ').count()
         && recorded.split(' ').zip(found.split(' ')).all(|(word, found)| word == ANY || word == found)
@@ -146,7 +152,9 @@ fn has_words(recorded: &str, found: &str) -> bool {
 
 fn agrees(recorded: &Step, found: &Step) -> bool {
     let has = |line: &str, found: &str| {
-        if is_json(&recorded.command) {
+        if recorded.command == "pinfold --enc json audit" {
+            has_records(&json_of(line), &json_of(found))
+        } else if is_json(&recorded.command) {
             has_fields(&json_of(line), &json_of(found))
         } else {
             has_words(line, found)

@@ -5,6 +5,7 @@
 
 mod backups;
 mod driver;
+mod household;
 mod promises;
 mod steps;
 
@@ -26,10 +27,10 @@ struct Setup {
 }
 
 /// A broken promise.
-struct Failure {
+struct Failure<S = Step> {
     what: String,
     /// The steps up to it, and the commands that they became.
-    steps: Vec<Step>,
+    steps: Vec<S>,
     commands: Vec<String>,
 }
 
@@ -61,7 +62,7 @@ fn run(Setup { peers, recovers, seed }: Setup, steps: &[Step]) -> Result<usize, 
 }
 
 /// Leaves out ever smaller stretches of steps, as long as the rest still fails.
-fn shrink(setup: Setup, mut failure: Failure) -> Failure {
+fn shrink<S: Clone>(mut failure: Failure<S>, run: impl Fn(&[S]) -> Result<usize, Failure<S>>) -> Failure<S> {
     let mut runs = 0;
     let mut stretch = failure.steps.len().div_ceil(2);
     while stretch > 0 {
@@ -70,7 +71,7 @@ fn shrink(setup: Setup, mut failure: Failure) -> Failure {
             let mut fewer = failure.steps.clone();
             fewer.drain(start..fewer.len().min(start + stretch));
             runs += 1;
-            match run(setup, &fewer) {
+            match run(&fewer) {
                 Err(shorter) => failure = shorter,
                 Ok(_) => start += stretch,
             }
@@ -80,23 +81,36 @@ fn shrink(setup: Setup, mut failure: Failure) -> Failure {
     failure
 }
 
-fn search(peers: usize, recovers: bool, seeds: u64) {
+/// Draws steps from each of so many seeds, and runs them.
+fn try_seeds<S: Clone>(
+    seeds: u64,
+    draw: impl Fn(&mut Dice) -> Vec<S>,
+    run: impl Fn(u64, &[S]) -> Result<usize, Failure<S>>,
+) {
     let first = number("PINFOLD_SEED", 1);
-    let seeds = number("PINFOLD_SEQUENCES", seeds);
-    let mut succeeded = 0;
-    for seed in first..first + seeds {
-        let setup = Setup { peers, recovers, seed };
-        match run(setup, &steps::draw(&mut Dice::of(seed), STEPS, recovers)) {
+    let (mut succeeded, mut drawn) = (0, 0);
+    for seed in first..first + number("PINFOLD_SEQUENCES", seeds) {
+        let steps = draw(&mut Dice::of(seed));
+        drawn += steps.len();
+        match run(seed, &steps) {
             Ok(count) => succeeded += count,
             Err(failure) => {
                 eprintln!("seed {seed}: {}\nshortening:\n  {}", failure.what, failure.commands.join("\n  "));
-                let Failure { what, commands, .. } = shrink(setup, failure);
+                let Failure { what, commands, .. } = shrink(failure, |fewer| run(seed, fewer));
                 panic!("{what}\nafter:\n  {}\nagain with PINFOLD_SEED={seed}", commands.join("\n  "));
             }
         }
         eprintln!("seed {seed} passed");
     }
-    assert!(succeeded as u64 > seeds * STEPS as u64 / 4, "only {succeeded} commands succeeded");
+    assert!(succeeded > drawn / 4, "only {succeeded} of {drawn} commands succeeded");
+}
+
+fn search(peers: usize, recovers: bool, seeds: u64) {
+    try_seeds(
+        seeds,
+        |dice| steps::draw(dice, STEPS, recovers),
+        |seed, steps| run(Setup { peers, recovers, seed }, steps),
+    );
 }
 
 #[test]

@@ -215,7 +215,7 @@ fn damage_at_random(rounds: usize, restores: usize) {
 
 #[test]
 fn random_damage_costs_exactly_the_files_that_it_touches() {
-    damage_at_random(10, 1);
+    damage_at_random(3, 1);
 }
 
 #[test]

@@ -113,6 +113,40 @@ fn a_mark_ends_in_removed_and_in_private_folders_but_passes_to_a_new_version() {
 }
 
 #[test]
+fn a_restriction_ends_a_mark_and_a_rewind_brings_none_back() {
+    let home = boards(1, &json!({}));
+    let board = &home.peers[0];
+    let spy = Stranger::at(&board.go_public("--marked"));
+    board.add_user("ann", &[]);
+    board.does(&["mkdir", "Site", "Other"]);
+    let (page, poster) =
+        (board.put("Site/page", "a page"), board.add_bytes("poster", "a poster", &["--public"]));
+    board.does(&["public", "Site"]);
+    becomes([true; 2], || [&page, &poster].map(|cid| spy.gets(cid)));
+
+    let before = pinfold_base::clock::Timestamp::now().to_string();
+    board.does(&["rm", "poster"]);
+    board.does(&["rewind", "/", &before]);
+    let restricted = board.ctl(&["access", "Site", "--write", "ann"]);
+    assert!(String::from_utf8_lossy(&restricted.stderr).contains("marked public in it no longer is"));
+    let (added, control) = (board.put("Site/added", "by ann"), board.put("Other/control", "for all"));
+    board.does(&["public", "Other"]);
+    becomes([true, false, false, false], || [&control, &page, &added, &poster].map(|cid| spy.gets(cid)));
+}
+
+#[test]
+fn sharing_everything_spares_a_file_that_was_removed_from_an_added_folder() {
+    let home = boards(1, &json!({}));
+    let board = &home.peers[0];
+    let spy = Stranger::at(&board.go_public("--all"));
+    board.does(&["add", &home.local("album", &[("kept", "a keeper"), ("regret", "a regret")])]);
+    let cids = ["album/kept", "album/regret"].map(|path| cid_at(board, path));
+    becomes([true; 2], || cids.each_ref().map(|cid| spy.gets(cid)));
+    board.does(&["rm", "album/regret"]);
+    becomes([true, false], || cids.each_ref().map(|cid| spy.gets(cid)));
+}
+
+#[test]
 fn sharing_everything_spares_private_folders() {
     let home = boards(1, &json!({}));
     let board = &home.peers[0];

@@ -20,7 +20,7 @@ mod settings;
 pub use report::{Change, ChangeKind, TreeReport};
 
 use super::place::Arrival;
-use super::{new_id, Files, Taken, Target};
+use super::{joined, new_id, Files, Taken, Target};
 use crate::Principal;
 use cid::Cid;
 use futures::{Stream, TryStreamExt as _};
@@ -157,14 +157,6 @@ impl Files {
     }
 }
 
-fn joined(folder: &str, name: &str) -> String {
-    if folder.is_empty() {
-        name.to_owned()
-    } else {
-        format!("{folder}/{name}")
-    }
-}
-
 impl Merge {
     async fn take(&mut self, mut saved: SavedEntry) -> Result<()> {
         let folder = saved.record.folder;
@@ -213,6 +205,7 @@ impl Merge {
         }
         for user in &self.namesakes {
             record.entry.forget_user(user);
+            record.remnant.as_mut().and_then(|remnant| remnant.mover.user.take_if(|mover| mover == user));
         }
         let origin = record.entry.origin.as_mut().map(|origin| &mut origin.folder);
         let charged = record.stay.as_mut().and_then(|stay| stay.charge.as_mut()).map(|(folder, _)| folder);

@@ -1,5 +1,4 @@
-//! Commits the operations of many entries together. If the state refuses them, it commits each entry alone, so that one
-//! cannot hold up the others.
+//! Collects the operations of many entries into batches, and reports what has come of each.
 
 use super::{Change, ChangeKind, TreeReport};
 use crate::files::Files;
@@ -61,15 +60,10 @@ impl Queue {
     pub(super) async fn flush(&mut self) -> Result<()> {
         let (ops, items) = (self.batch.take(), std::mem::take(&mut self.items));
         self.names.clear();
-        // The files of a folder all claim the same pin.
-        let mut claimed = HashSet::new();
-        let is_needed = |op: &&Op| !matches!(op, Op::Keep(pin) if !claimed.insert(pin.clone()));
-        let together = ops.iter().filter(is_needed).cloned().collect();
-        let is_done = self.commit(together).await?.is_none();
-        let mut ops = ops.into_iter();
-        for (count, change) in items {
-            let refusal =
-                if is_done { None } else { self.commit(ops.by_ref().take(count).collect()).await? };
+        let (sizes, changes): (Vec<_>, Vec<_>) = items.into_iter().unzip();
+        let ops = if self.is_dry_run { Vec::new() } else { ops };
+        self.has_committed |= !ops.is_empty();
+        for (change, refusal) in changes.into_iter().zip(self.files.commit_each(ops, sizes).await?) {
             match (change, refusal) {
                 (Some(change), None) => self.tell(change),
                 (Some(change), Some(error)) => self.fail(change.path, &error),
@@ -78,18 +72,6 @@ impl Queue {
             }
         }
         Ok(())
-    }
-
-    /// Returns why the state has refused, if it has.
-    async fn commit(&mut self, ops: Vec<Op>) -> Result<Option<Error>> {
-        if self.is_dry_run {
-            return Ok(None);
-        }
-        self.has_committed |= !ops.is_empty();
-        match self.files.commit(ops).await {
-            Err(error) if error.kind().is_deterministic() => Ok(Some(error)),
-            done => done.map(|()| None),
-        }
     }
 
     pub(super) async fn finish(self) -> Result<TreeReport> {

@@ -1,0 +1,145 @@
+//! Bringing something back from Removed.
+
+use super::place::Arrival;
+use super::removed::EMPTIED;
+use super::{new_id, now, Files, Placed, Taken, Target};
+use futures::TryStreamExt as _;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::{Name, TreePath};
+use pinfold_base::types::Right;
+use pinfold_state::tree::{
+    Body, Claim, Entry, Folder, Id, Lookup as _, Node, Op, Origin, OwnSettings, Setting, Trail, REMOVED, ROOT,
+};
+
+/// The operations that give a folder those of some settings of which it has none. Rights and quotas come with its record.
+fn inheriting(folder: &Entry, old: &Entry) -> Vec<Op> {
+    let (own, old) = (OwnSettings::of(folder), OwnSettings::of(old));
+    let settings = [
+        (own.copies.is_none() && old.copies.is_some()).then_some(Setting::Copies(old.copies)),
+        (own.min_boards.is_none() && old.min_boards.is_some()).then_some(Setting::MinBoards(old.min_boards)),
+        (own.keep.is_none() && old.keep.is_some()).then_some(Setting::Keep(old.keep)),
+    ];
+    settings.into_iter().flatten().map(|setting| Op::Set(folder.id, setting)).collect()
+}
+
+impl Files {
+    /// Puts something back where it was. A folder merges with one of its name; anything else gets a number if that is taken.
+    pub async fn restore(&self, id: Id) -> Result<Placed> {
+        let trail = self.one_removed(id, Right::Write)?;
+        let folder = Box::pin(self.folder_for(&trail)).await?;
+        let node = trail.node;
+        let target = Target { folder, name: None, taken: Taken::KeepBoth, merge: false };
+        let mut first = vec![Op::Review];
+        if let Claim::Unpinned(added) = &node.terms.claim {
+            let copies = added.copies.or(node.copies).or(self.copies_at(&target)?);
+            first
+                .push(Box::pin(self.pin_again(&node, added, copies.unwrap_or(self.default_copies()))).await?);
+        }
+        Box::pin(self.unmark_added(&node)).await?;
+        match self.merges_with(&node, folder)? {
+            Some(there) => Box::pin(self.restore_into(node, there)).await,
+            None => self.place(&first, &Arrival::moved(node), &target).await,
+        }
+    }
+
+    /// Gives a path back to one of its [versions](Files::versions).
+    pub async fn revert(&self, path: &TreePath, version: Id) -> Result<()> {
+        let node = self.one_removed(version, Right::Write)?.node;
+        self.place(&[Op::Review], &Arrival::moved(node), &self.target(path, Taken::Replace)?).await.map(drop)
+    }
+
+    /// The folder that a removed one is merged into. An earlier version is not, nor one that is still a pin or a token's folder.
+    fn merges_with(&self, removed: &Node, folder: Id) -> Result<Option<Node>> {
+        let roster = self.service.local.accounts().roster()?;
+        let mut scopes = roster.rights.grants.values().filter_map(|grant| grant.scope);
+        let stays_apart = !removed.is_folder()
+            || removed.origin.as_ref().is_some_and(|origin| origin.replaced)
+            || removed.content.is_some()
+            || scopes.any(|scope| scope.folder == removed.id);
+        let there = self.tree.child(folder, &Name::new(&removed.name)?.key)?;
+        Ok(there.filter(|there| !stays_apart && there.is_folder() && there.access() == removed.own_access()))
+    }
+
+    /// Moves what a removed folder has into a present one.
+    async fn restore_into(&self, removed: Node, there: Node) -> Result<Placed> {
+        let target =
+            |folder: &Node| Target { folder: folder.id, name: None, taken: Taken::KeepBoth, merge: false };
+        let path = self.folder_of(&target(&there))?.path();
+        let mut pairs = vec![(removed.id, there.clone())];
+        while let Some((from, into)) = pairs.pop() {
+            let mut nodes = self.visible(self.tree.list(from));
+            while let Some((_, node)) = nodes.try_next().await? {
+                match self
+                    .tree
+                    .child(into.id, &node.key)?
+                    .filter(|there| there.is_folder() && node.is_folder())
+                {
+                    Some(there) => pairs.push((node.id, there)),
+                    None => drop(self.place(&[], &Arrival::moved(node), &target(&into)).await?),
+                }
+            }
+        }
+        // It stays for a rewind.
+        let is_marked = removed.folder == REMOVED && self.service.local.checks_claims();
+        let emptied = is_marked.then_some(Op::Set(removed.id, Setting::Emptied(EMPTIED)));
+        self.commit(emptied.into_iter().chain([Op::Review]).collect()).await?;
+        Ok(Placed { path, entry: there.entry, existed: true, ..Placed::default() })
+    }
+
+    /// The folder that something returns to: the one that it came from, unless that is gone or has moved to other readers.
+    /// What is missing on the way is created with the rights and settings that it had.
+    async fn folder_for(&self, removed: &Trail) -> Result<Id> {
+        let origin = removed.removed_from().unwrap_or_default();
+        let path = TreePath::parse(&origin.path)?.split()?.0;
+        // From the inside out; the outer ones are missing if they were deleted for good.
+        let mut old: Vec<Node> = removed.above.iter().skip(1).rev().cloned().collect();
+        old.extend(self.ancestors_at(origin.folder, origin.at)?);
+        let old_top = old.get(path.0.len().wrapping_sub(1)).map(|top| top.id);
+        let mut missing = path.0.len();
+        let mut folder = None;
+        for (above, ancestor) in old.iter().enumerate().take(missing) {
+            let has_same_readers = |now: &Trail| {
+                now.access() == origin.access.as_ref() || now.top().map(|top| top.id) == old_top
+            };
+            if let Some(now) =
+                self.tree.trail(ancestor.id)?.filter(|now| now.area() == ROOT && has_same_readers(now))
+            {
+                (missing, folder) = (above, Some(now.node.id));
+                break;
+            }
+        }
+        let mut folder = folder.unwrap_or(ROOT);
+        for (name, above) in path.0.iter().rev().zip(0..missing).rev() {
+            folder = Box::pin(self.recreate(folder, name, old.get(above), &origin)).await?;
+        }
+        Ok(folder)
+    }
+
+    /// Finds or creates one folder on the way, never with other permissions than it had.
+    async fn recreate(&self, above: Id, name: &Name, old: Option<&Node>, origin: &Origin) -> Result<Id> {
+        let removed_top = old.filter(|old| old.origin.as_ref().is_some_and(|origin| origin.folder == ROOT));
+        let access = removed_top.map_or(origin.access.as_ref(), |top| top.access()).filter(|_| above == ROOT);
+        // One look at each name: a folder that appears after it may have other permissions.
+        let mut there = None;
+        let name = name.or_numbered(true, |name| {
+            there = self.tree.child(above, &name.key)?;
+            Ok(there.as_ref().is_none_or(|there| there.is_folder() && there.access() == access))
+        })?;
+        if let Some(there) = there {
+            return Ok(there.id);
+        }
+        if self.principal.right(access) < Right::Write {
+            return Err(Error::forbidden(format!(
+                "you may not change {:?}: ask the folder's owner",
+                name.text
+            )));
+        }
+        let quota = old.and_then(|old| old.as_folder()?.quota.or(old.terms.dormant.as_ref()?.quota));
+        let body = Body::Folder(Folder { access: access.cloned(), quota, ..Folder::default() });
+        let folder = Entry::new(new_id()?, &name.text, body, now());
+        let target = Target { folder: above, name: Some(name), taken: Taken::Refuse, merge: false };
+        let (mut ops, _) = self.plan(&Arrival::created(folder.clone()), &target, None)?;
+        ops.extend(old.map(|old| inheriting(&folder, old)).unwrap_or_default());
+        self.commit(ops).await.map(|()| folder.id)
+    }
+}

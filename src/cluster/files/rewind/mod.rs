@@ -1,0 +1,98 @@
+//! Taking a folder back to an earlier time. See decision 43.
+//!
+//! | file | contents |
+//! |---|---|
+//! | `timeline` | where each entry was then, and what can stand for it now |
+//! | `plan` | the steps from the present tree to that one, within the quotas |
+//!
+//! Planning changes nothing. A step that is refused holds up only those that depend on it.
+
+mod plan;
+mod timeline;
+
+use super::Files;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime;
+use pinfold_base::types::{Rewound, Skipped};
+use pinfold_state::tree::{Batch, Lookup as _, Op, Trail, REMOVED};
+use plan::{Plan, Step};
+
+/// Most steps, and most things that were skipped, that an answer lists.
+const MAX_LISTED: usize = 1_000;
+
+impl Files {
+    /// What was removed, replaced or moved since a time returns, and what was added or restored since goes to Removed. What was
+    /// moved in from elsewhere stays.
+    pub async fn rewind(&self, folder: &Trail, to: Timestamp, is_dry_run: bool) -> Result<Rewound> {
+        self.check_write(folder)?;
+        if !folder.node.is_folder() {
+            return Err(Error::invalid(format!(
+                "{:?} is a file: restore one of its versions instead",
+                folder.path()
+            )));
+        }
+        let (files, top) = (self.clone(), folder.clone());
+        let Plan { mut steps, mut skipped } =
+            runtime::unblock(move || plan::plan(&files, top, to.unix_nanos())).await?;
+        if !is_dry_run && !steps.is_empty() {
+            // A step may need room that a later one makes.
+            let (mut done, refused) = Box::pin(self.take_steps(steps)).await?;
+            let (late, refused) =
+                Box::pin(self.take_steps(refused.into_iter().map(|(step, _)| step).collect())).await?;
+            done.extend(late);
+            steps = done;
+            skipped.extend(
+                refused
+                    .into_iter()
+                    .map(|(step, why)| Skipped { path: step.path, reason: why.message().to_owned() }),
+            );
+            self.commit(vec![Op::Review]).await?;
+        }
+        let listed: Vec<_> = steps.iter().filter(|_| is_dry_run).filter_map(Step::shown).collect();
+        Ok(Rewound {
+            restored: steps.iter().map(|step| u64::from(step.returning.is_some())).sum(),
+            removed: steps.iter().map(|step| step.removed_files).sum(),
+            unlisted: (listed.len().saturating_sub(MAX_LISTED) + skipped.len().saturating_sub(MAX_LISTED))
+                as u64,
+            steps: listed.into_iter().take(MAX_LISTED).collect(),
+            skipped: skipped.into_iter().take(MAX_LISTED).collect(),
+        })
+    }
+
+    /// Returns the steps that were taken, and those that the state has refused.
+    async fn take_steps(&self, steps: Vec<Step>) -> Result<(Vec<Step>, Vec<(Step, Error)>)> {
+        let (mut done, mut refused) = (Vec::new(), Vec::new());
+        let mut steps = steps.into_iter().peekable();
+        while steps.peek().is_some() {
+            let (mut batch, mut waiting) = (Batch::default(), Vec::new());
+            while let Some(mut step) = steps.next_if(|_| !batch.is_full()) {
+                Box::pin(self.prepare_step(&mut step)).await?;
+                batch.push(step.ops.clone());
+                waiting.push(step);
+            }
+            let refusals =
+                self.commit_each(batch.take(), waiting.iter().map(|step| step.ops.len()).collect()).await?;
+            for (step, refusal) in waiting.into_iter().zip(refusals) {
+                match refusal {
+                    Some(error) => refused.push((step, error)),
+                    None => done.push(step),
+                }
+            }
+        }
+        Ok((done, refused))
+    }
+
+    /// Does what has to precede the return of an entry, as it does any other move or restore.
+    async fn prepare_step(&self, step: &mut Step) -> Result<()> {
+        let Some(returning) = &mut step.returning else { return Ok(()) };
+        let Some(from) = self.tree.trail(returning.id)? else { return Ok(()) };
+        if from.area() == REMOVED {
+            self.unmark_added(&from.node).await?;
+        }
+        if std::mem::take(&mut returning.leaves_remnant) {
+            step.ops.extend(self.stage_remnant(&from).await?.0);
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,393 @@
+//! The steps from the present tree to an earlier one.
+//!
+//! Folders are visited from the top down, so each is in its place before anything is moved into it. What goes to Removed from a
+//! folder that stays where it is goes first, and so makes room. All calls block.
+
+use super::timeline::{Fate, Spot, Timeline};
+use crate::files::{joined, Files};
+use pinfold_base::error::Result;
+use pinfold_base::input::path::Name;
+use pinfold_base::types::{RewindStep, Right, Skipped};
+use pinfold_state::tree::{Entry, Id, Lookup as _, Node, Op, OwnSettings, Setting, Trail, ROOT};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::rc::Rc;
+
+pub(super) struct Plan {
+    pub(super) steps: Vec<Step>,
+    pub(super) skipped: Vec<Skipped>,
+}
+
+#[derive(Default)]
+pub(super) struct Step {
+    pub(super) ops: Vec<Op>,
+    pub(super) path: String,
+    pub(super) returning: Option<Returning>,
+    pub(super) removed_files: u64,
+    /// It only frees a name, for an entry that has its own turn.
+    is_interim: bool,
+    /// The top-level folder that it changes, and by how many bytes that grows.
+    growth: (Id, i128),
+    /// The step that brings back the folder around it.
+    after: Option<usize>,
+}
+
+pub(super) struct Returning {
+    pub(super) id: Id,
+    pub(super) leaves_remnant: bool,
+    /// Its present path, unless it is in Removed.
+    from: Option<String>,
+}
+
+impl Step {
+    pub(super) fn shown(&self) -> Option<RewindStep> {
+        let from = self.returning.as_ref().and_then(|returning| returning.from.clone());
+        let action = match (&self.returning, &from) {
+            (None, _) => "remove",
+            (Some(_), None) => "restore",
+            (Some(_), Some(_)) => "move",
+        };
+        (!self.is_interim).then(|| RewindStep { action: action.to_owned(), path: self.path.clone(), from })
+    }
+}
+
+/// A folder whose contents are to be compared.
+#[derive(Clone)]
+struct Visit {
+    id: Id,
+    mask: Id,
+    path: String,
+    top: Id,
+    /// It was in Removed then, or another folder stands for it. So what it has always had goes too.
+    is_surplus: bool,
+    after: Option<usize>,
+}
+
+#[derive(PartialEq)]
+enum Verdict {
+    Stays,
+    /// It stays, because what it has replaced cannot come back.
+    Irreplaceable,
+    Returns,
+    Goes,
+}
+
+struct Planner<'f> {
+    files: &'f Files,
+    timeline: Timeline<'f>,
+    /// What is to return, by its folder and its key there.
+    wanted: HashMap<Id, BTreeMap<Vec<u8>, Rc<Spot>>>,
+    returning: HashSet<Id>,
+    /// Those of them that have been given a step, and those that wait in Removed for it.
+    returned: HashSet<Id>,
+    parked: HashMap<Id, usize>,
+    /// The folders and keys of what cannot be taken back.
+    lost: HashSet<(Id, Vec<u8>)>,
+    first: Vec<Step>,
+    steps: Vec<Step>,
+    skipped: Vec<Skipped>,
+}
+
+pub(super) fn plan(files: &Files, top: Trail, time: i64) -> Result<Plan> {
+    let (wanted, returning, returned, parked, lost, first, steps, skipped) = Default::default();
+    let timeline = Timeline::read(files, &top, time)?;
+    let mut planner =
+        Planner { files, timeline, wanted, returning, returned, parked, lost, first, steps, skipped };
+    planner.find_returning()?;
+    let top_id = top.top().map_or(ROOT, |top| top.id);
+    let mut open = vec![Visit {
+        id: top.node.id,
+        mask: 0,
+        path: top.path(),
+        top: top_id,
+        is_surplus: false,
+        after: None,
+    }];
+    while let Some(folder) = open.pop() {
+        planner.visit(&folder, &mut open)?;
+    }
+    planner.finish()
+}
+
+/// The operations that give an entry the settings that it had before it replaced something.
+fn resetting(entry: &Entry, then: &OwnSettings, is_top: bool) -> Vec<Op> {
+    let now = OwnSettings::of(entry);
+    let is_top = is_top && entry.is_folder();
+    let settings = [
+        (now.copies != then.copies).then_some(Setting::Copies(then.copies)),
+        (now.min_boards != then.min_boards).then_some(Setting::MinBoards(then.min_boards)),
+        (now.keep != then.keep).then_some(Setting::Keep(then.keep)),
+        (is_top && now.quota != then.quota).then_some(Setting::Quota(then.quota)),
+        (is_top && now.access != then.access).then(|| Setting::Access(then.access.clone())),
+    ];
+    settings.into_iter().flatten().map(|setting| Op::Set(entry.id, setting)).collect()
+}
+
+impl Planner<'_> {
+    fn find_returning(&mut self) -> Result<()> {
+        for id in self.timeline.displaced() {
+            let Fate::Kept(spot) = self.timeline.fate(id)? else { continue };
+            let Some(trip) = &spot.return_trip else { continue };
+            let Fate::Kept(folder) = self.timeline.fate(trip.former.folder)? else { continue };
+            let wanted = self.wanted.entry(folder.node.id).or_default();
+            let best = wanted.entry(Name::new(&trip.former.name)?.key).or_insert(spot.clone());
+            if best.node.created < spot.node.created {
+                *best = spot;
+            }
+        }
+        self.returning = self.wanted.values().flat_map(BTreeMap::values).map(|spot| spot.node.id).collect();
+        for (folder, name, path, why) in std::mem::take(&mut self.timeline.lost) {
+            let is_old = |there: Node| !self.timeline.is_newer(&there) && !self.returning.contains(&there.id);
+            let is_wanted = self.wanted.get(&folder).is_some_and(|wanted| wanted.contains_key(&name.key));
+            // A copy of it may have been restored.
+            if !is_wanted
+                && !self.files.tree.child(folder, &name.key)?.is_some_and(is_old)
+                && self.lost.insert((folder, name.key))
+            {
+                self.skipped.push(Skipped { path, reason: why.message().to_owned() });
+            }
+        }
+        Ok(())
+    }
+
+    fn verdict(&mut self, node: &Node, folder: &Visit) -> Result<Verdict> {
+        let id = node.id ^ folder.mask;
+        Ok(if self.returning.contains(&node.id) {
+            Verdict::Returns
+        } else if self.timeline.is_newer(node) {
+            let is_irreplaceable =
+                !node.is_folder() && !folder.is_surplus && self.timeline.has_lost_predecessor(node)?;
+            if is_irreplaceable {
+                Verdict::Irreplaceable
+            } else {
+                Verdict::Goes
+            }
+        } else if self.timeline.has_moved(id) {
+            match self.timeline.fate(id)? {
+                Fate::Kept(spot) if spot.node.id != node.id => Verdict::Goes,
+                Fate::Absent => Verdict::Goes,
+                Fate::Kept(_) | Fate::Elsewhere => Verdict::Stays,
+            }
+        } else if folder.is_surplus {
+            Verdict::Goes
+        } else {
+            Verdict::Stays
+        })
+    }
+
+    fn inside(&self, node: &Node, folder: &Visit, verdict: &Verdict) -> Visit {
+        Visit {
+            id: node.id,
+            path: joined(&folder.path, &node.name),
+            top: if folder.id == ROOT { node.id } else { folder.top },
+            is_surplus: *verdict == Verdict::Goes && (folder.is_surplus || !self.timeline.is_newer(node)),
+            ..*folder
+        }
+    }
+
+    /// How many files go with a folder that goes; `None` if something in it stays.
+    fn files_that_go(&mut self, top: Visit) -> Result<Option<u64>> {
+        let mut open = vec![top];
+        let mut count = 0;
+        while let Some(folder) = open.pop() {
+            for found in self.files.tree.list(folder.id) {
+                let node = found?.1;
+                match self.verdict(&node, &folder)? {
+                    Verdict::Returns => {}
+                    Verdict::Goes if node.is_folder() => {
+                        open.push(self.inside(&node, &folder, &Verdict::Goes))
+                    }
+                    // The folder did not exist, so neither did an earlier version in it.
+                    Verdict::Goes | Verdict::Irreplaceable => count += 1,
+                    Verdict::Stays => return Ok(None),
+                }
+            }
+        }
+        Ok(Some(count))
+    }
+
+    fn visit(&mut self, folder: &Visit, open: &mut Vec<Visit>) -> Result<()> {
+        let files = self.files;
+        let mut wanted = self.wanted.remove(&folder.id).unwrap_or_default();
+        // What has the name of something that returns: the step that removes it, or `None` if it stays.
+        let mut blockers = HashMap::new();
+        for found in files.tree.list(folder.id) {
+            let node = found?.1;
+            let is_blocking = wanted.contains_key(&node.key);
+            if files.principal.right(node.access()) < Right::Write {
+                blockers.extend(is_blocking.then_some((node.key, None)));
+                continue;
+            }
+            let verdict = match self.verdict(&node, folder)? {
+                Verdict::Irreplaceable if is_blocking => Verdict::Goes,
+                verdict => verdict,
+            };
+            let inside = self.inside(&node, folder, &verdict);
+            let removal = match verdict {
+                Verdict::Goes => self.removal(&node, &inside, is_blocking)?,
+                Verdict::Returns if is_blocking && !self.returned.contains(&node.id) => {
+                    self.parked.insert(node.id, self.steps.len());
+                    let ops = vec![Op::Remove { what: node.seen(), replaced: false }];
+                    self.steps.push(Step {
+                        ops,
+                        path: inside.path,
+                        is_interim: true,
+                        after: folder.after,
+                        ..Step::default()
+                    });
+                    continue;
+                }
+                Verdict::Returns => continue,
+                Verdict::Irreplaceable if !self.lost.contains(&(folder.id, node.key.clone())) => {
+                    let reason =
+                        "the version that it had then was deleted for good, so the present one stays"
+                            .to_owned();
+                    self.skipped.push(Skipped { path: inside.path, reason });
+                    continue;
+                }
+                Verdict::Stays | Verdict::Irreplaceable => None,
+            };
+            match removal {
+                Some(step) if is_blocking => drop(blockers.insert(node.key, Some(step))),
+                Some(step) if step.after.is_none() => self.first.push(step),
+                Some(step) => self.steps.push(step),
+                None => {
+                    let is_same = |spot: &Rc<Spot>| {
+                        verdict == Verdict::Stays
+                            && node.line == spot.node.line
+                            && node.created >= spot.node.created
+                    };
+                    if wanted.get(&node.key).is_some_and(is_same) {
+                        wanted.remove(&node.key);
+                    }
+                    open.extend(node.is_folder().then_some(inside));
+                    blockers.extend(is_blocking.then_some((node.key, None)));
+                }
+            }
+        }
+        let keys: HashSet<Vec<u8>> = wanted.keys().cloned().collect();
+        for (key, spot) in wanted {
+            let is_free = |name: &Name| {
+                Ok(!keys.contains(&name.key) && files.tree.child(folder.id, &name.key)?.is_none())
+            };
+            let Some(mut name) =
+                spot.return_trip.as_ref().map(|trip| Name::new(&trip.former.name)).transpose()?
+            else {
+                continue;
+            };
+            let blocker = blockers.remove(&key);
+            if matches!(blocker, Some(None)) {
+                name = name.or_numbered(spot.node.is_folder(), is_free)?;
+            }
+            self.bring_back(&spot, name, blocker.flatten().unwrap_or_default(), folder, open);
+        }
+        Ok(())
+    }
+
+    /// The step that removes an entry; `None` if it has to stay.
+    fn removal(&mut self, node: &Node, inside: &Visit, replaced: bool) -> Result<Option<Step>> {
+        let files = self.files;
+        if node.folder == ROOT && files.check_removable(&files.tree.root()?.down(node.clone())).is_err() {
+            return Ok(None);
+        }
+        let count = if node.is_folder() { self.files_that_go(inside.clone())? } else { Some(1) };
+        let freed = if files.principal.is_append_only() { 0 } else { node.size };
+        Ok(count.map(|removed_files| Step {
+            ops: vec![Op::Remove { what: node.seen(), replaced }],
+            path: inside.path.clone(),
+            removed_files,
+            growth: (inside.top, -i128::from(freed)),
+            after: inside.after,
+            ..Step::default()
+        }))
+    }
+
+    /// Adds the step that returns an entry, together with the removal of what it replaces.
+    fn bring_back(
+        &mut self,
+        spot: &Spot,
+        name: Name,
+        replacing: Step,
+        folder: &Visit,
+        open: &mut Vec<Visit>,
+    ) {
+        let (node, Some(trip)) = (&spot.node, &spot.return_trip) else { return };
+        let path = joined(&folder.path, &name.text);
+        let version = node.version.wrapping_add(u64::from(self.parked.remove(&node.id).is_some()));
+        let mut ops = replacing.ops;
+        ops.push(Op::moving(
+            &Entry { version, line: trip.former.line, ..(*node.entry).clone() },
+            folder.id,
+            name,
+        ));
+        ops.extend(trip.former.settings.iter().flat_map(|then| resetting(node, then, folder.id == ROOT)));
+        let charged =
+            node.terms.stay.charge.filter(|(top, _)| *top == spot.top).map_or(0, |(_, bytes)| bytes);
+        let is_there = trip.from.as_ref().is_some_and(|(_, top)| *top == spot.top);
+        let growth =
+            i128::from(if is_there { 0 } else { node.size }) - i128::from(charged) + replacing.growth.1;
+        let (top, after) = (spot.top, Some(self.steps.len()));
+        open.extend(node.is_folder().then(|| Visit {
+            id: node.id,
+            mask: spot.mask,
+            path: path.clone(),
+            top,
+            is_surplus: false,
+            after,
+        }));
+        self.returned.insert(node.id);
+        let from = trip.from.as_ref().map(|(path, _)| path.clone());
+        let returning = Some(Returning { id: node.id, leaves_remnant: trip.leaves_remnant, from });
+        self.steps.push(Step {
+            ops,
+            path,
+            returning,
+            growth: (top, growth),
+            after: folder.after,
+            ..Step::default()
+        });
+    }
+
+    /// Leaves out the returns after which a folder would exceed its quota, and the steps that depend on those.
+    fn finish(mut self) -> Result<Plan> {
+        // They have had no turn.
+        for step in self.parked.values() {
+            self.steps[*step].ops.clear();
+        }
+        let mut rooms = HashMap::new();
+        for (top, growth) in self.first.iter().chain(&self.steps).map(|step| step.growth) {
+            let room = match rooms.get(&top) {
+                Some(room) => *room,
+                None => self
+                    .files
+                    .tree
+                    .node(top)?
+                    .and_then(|top| Some(i128::from(top.as_folder()?.quota?.saturating_sub(top.used())))),
+            };
+            rooms.insert(top, room.map(|room: i128| room - growth.min(0)));
+        }
+        let mut is_dropped = Vec::with_capacity(self.steps.len());
+        for step in &self.steps {
+            let (top, growth) = step.growth;
+            let is_top = step.returning.as_ref().is_some_and(|returning| returning.id == top);
+            let room = rooms.get_mut(&top).and_then(Option::as_mut).filter(|_| growth > 0 && !is_top);
+            let is_orphan = step.after.is_some_and(|after| is_dropped[after]);
+            let is_over = !is_orphan && room.as_ref().is_some_and(|room| growth > **room);
+            match room {
+                _ if is_over => {
+                    let reason = "its folder would exceed its quota: raise that, and rewind again".to_owned();
+                    self.skipped.push(Skipped { path: step.path.clone(), reason });
+                }
+                Some(room) if !is_orphan => *room -= growth,
+                _ => {}
+            }
+            is_dropped.push(is_orphan || is_over);
+        }
+        let kept = self
+            .steps
+            .into_iter()
+            .zip(is_dropped)
+            .filter(|(_, is_dropped)| !is_dropped)
+            .map(|(step, _)| step);
+        Ok(Plan { steps: self.first.into_iter().chain(kept).collect(), skipped: self.skipped })
+    }
+}

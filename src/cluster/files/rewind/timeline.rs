@@ -1,0 +1,412 @@
+//! Where each entry was at a time, and what can stand for it now: the entry itself, or its copy in a remnant.
+//!
+//! Entries are known by their own ids here, also where only a copy is left. All calls block.
+
+use crate::files::moving::{readers, Conditions};
+use crate::files::{joined, Files};
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::{is_clutter, too_deep, Name, TreePath, MAX_DEPTH};
+use pinfold_base::types::{Access, Right};
+use pinfold_state::tree::{opens_wider, Former, Id, Lookup as _, Node, Origin, Trail, REMOVED, ROOT};
+use std::collections::hash_map::Entry;
+use std::collections::{HashMap, HashSet};
+use std::rc::Rc;
+
+/// What the rewound folder had of an entry.
+#[derive(Clone)]
+pub(super) enum Fate {
+    /// It had it, and this is how it gets it back.
+    Kept(Rc<Spot>),
+    /// The entry was somewhere else, or cannot be taken back.
+    Elsewhere,
+    /// It did not exist, or was in Removed.
+    Absent,
+}
+
+/// The place that an entry had, and what is to have it again.
+pub(super) struct Spot {
+    pub(super) node: Node,
+    /// The bits in which the ids of `node` and its contents differ from those of the entries that they stand for.
+    pub(super) mask: Id,
+    pub(super) path: String,
+    /// The top-level folder that it is to be in, or that it is.
+    pub(super) top: Id,
+    pub(super) return_trip: Option<Box<ReturnTrip>>,
+    access: Option<Access>,
+    keep: Option<u64>,
+    depth: usize,
+}
+
+/// For an entry that is not in its place.
+pub(super) struct ReturnTrip {
+    pub(super) former: Former,
+    /// Its present path and top-level folder, unless it is in Removed.
+    pub(super) from: Option<(String, Id)>,
+    pub(super) leaves_remnant: bool,
+}
+
+pub(super) struct Timeline<'f> {
+    files: &'f Files,
+    time: i64,
+    /// The places of the entries that have moved since; `None` for those that were in Removed.
+    past: HashMap<Id, Option<Former>>,
+    /// The masks of the remnants that were left since, by the entry that was moved; and of those that are folders.
+    remnants: HashMap<Id, Vec<Id>>,
+    folder_remnants: Vec<Id>,
+    /// Newer folders that count as old, because they hold older entries of which no earlier place is known.
+    adopted: HashSet<Id>,
+    /// Whether the rewound folder has moved to another top-level folder since.
+    has_changed_top: bool,
+    fates: HashMap<Id, Fate>,
+    /// What cannot be taken back: the folder that it was in, its name, its path, and why.
+    pub(super) lost: Vec<(Id, Name, String, Error)>,
+}
+
+fn former_of(node: &Node, origin: Option<&Origin>, mask: Id) -> Former {
+    Former {
+        until: origin.map_or(i64::MAX, |origin| origin.at),
+        folder: origin.map_or(node.folder ^ mask, |origin| origin.folder),
+        name: node.name.clone(),
+        line: node.line,
+        keep: None,
+        restored: None,
+        settings: None,
+        copy_of: None,
+    }
+}
+
+impl<'f> Timeline<'f> {
+    pub(super) fn read(files: &'f Files, top: &Trail, time: i64) -> Result<Timeline<'f>> {
+        let top_then = files.ancestors_at(top.node.id, time)?.pop().map(|folder| folder.id);
+        let (past, remnants, folder_remnants, adopted, lost) = Default::default();
+        let spot = Spot {
+            node: top.node.clone(),
+            mask: 0,
+            path: top.path(),
+            top: top.top().map_or(ROOT, |top| top.id),
+            return_trip: None,
+            access: top.access().cloned(),
+            keep: top.keep(),
+            depth: top.above.len(),
+        };
+        let has_changed_top = top_then.is_some_and(|then| then != spot.top);
+        let fates = HashMap::from([(top.node.id, Fate::Kept(Rc::new(spot)))]);
+        let mut timeline =
+            Timeline { files, time, past, remnants, folder_remnants, adopted, has_changed_top, fates, lost };
+        let mut copies = Vec::new();
+        for moved in files.tree.moves() {
+            let moved = moved?;
+            let Former { copy_of, until, .. } = moved.former;
+            copies.extend(copy_of.filter(|_| until > time).map(|original| (until, original, moved.id)));
+            if moved.former.restored.unwrap_or(moved.former.until) > time {
+                timeline.past.entry(moved.id).or_insert((moved.former.until > time).then_some(moved.former));
+            }
+        }
+        // A restore from a backup can have put older entries into newer folders.
+        let places: Vec<_> =
+            timeline.past.iter().filter_map(|(id, past)| Some((*id, past.as_ref()?.folder))).collect();
+        for (id, folder) in places {
+            if files.tree.node(id)?.is_some_and(|node| node.created <= time) {
+                timeline.adopt(folder)?;
+            }
+        }
+        timeline.read_removed()?;
+        copies.sort_unstable();
+        for (made, original, copy) in copies.into_iter().rev() {
+            timeline.settle_twins(original, copy, made, top.nodes().any(|folder| folder.id == copy))?;
+            timeline.fates.retain(|id, _| *id == top.node.id);
+            timeline.lost.clear();
+        }
+        Ok(timeline)
+    }
+
+    /// Lets only one of an entry and its restored remnant have existed: the entry if it can return, unless it is the copy that
+    /// is being rewound.
+    fn settle_twins(&mut self, original: Id, copy: Id, made: i64, is_rewound: bool) -> Result<()> {
+        // Nothing is recorded of an original that is deleted for good.
+        let Some(past) = self.past.get(&original).cloned() else { return Ok(()) };
+        let is_missing = match &past {
+            Some(_) if is_rewound => true,
+            Some(former) => {
+                matches!((self.fate(original)?, self.fate(former.folder)?), (Fate::Elsewhere, Fate::Kept(_)))
+            }
+            None => false,
+        };
+        if !is_missing {
+            self.past.insert(copy, None);
+            return Ok(());
+        }
+        self.past.extend([(original, None), (copy, past)]);
+        // What happened in the original before the copy was made has happened in the copy.
+        let mask = original ^ copy;
+        let earlier = self
+            .past
+            .iter()
+            .filter(|(id, _)| **id != copy)
+            .filter_map(|(id, past)| Some((*id, past.clone()?)));
+        for (id, former) in earlier.filter(|(_, former)| former.until <= made).collect::<Vec<_>>() {
+            let has_twin = |id: Id| self.files.tree.node(id ^ mask).map(|twin| twin.is_some());
+            let inside =
+                has_twin(former.folder)?.then_some(Former { folder: former.folder ^ mask, ..former });
+            match (has_twin(id)?, inside) {
+                (true, Some(inside)) => self.past.extend([(id, None), (id ^ mask, Some(inside))]),
+                (true, None) => self.past.extend([(id ^ mask, None)]),
+                (false, inside) => self.past.extend(inside.map(|inside| (id, Some(inside)))),
+            }
+        }
+        Ok(())
+    }
+
+    fn read_removed(&mut self) -> Result<()> {
+        let tree = &self.files.tree;
+        let mut newer = Vec::new();
+        for item in tree.list(REMOVED) {
+            let item = item?.1;
+            let Some(origin) = item
+                .origin
+                .as_deref()
+                .filter(|origin| origin.at > self.time && !item.terms.claim.is_unpinned())
+            else {
+                continue;
+            };
+            let id = item.terms.remnant.as_ref().map_or(item.id, |remnant| remnant.of);
+            if id != item.id {
+                self.remnants.entry(id).or_default().push(id ^ item.id);
+                self.folder_remnants.extend(item.is_folder().then_some(id ^ item.id));
+            }
+            if item.created > self.time {
+                newer.extend((item.is_folder() && id == item.id).then_some(item));
+            } else if let Entry::Vacant(unrecorded) = self.past.entry(id) {
+                unrecorded.insert(Some(former_of(&item, Some(origin), 0)));
+                self.adopt(origin.folder)?;
+            }
+        }
+        for folder in newer {
+            let mut unrecorded = tree
+                .walk(folder.id)
+                .only(|node| node.created > self.time || !self.past.contains_key(&node.id));
+            let has_older =
+                unrecorded.find(|found| !found.as_ref().is_ok_and(|(_, node)| node.created > self.time));
+            drop(unrecorded);
+            if has_older.transpose()?.is_some() {
+                self.adopt(folder.id)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Lets a folder and those above it count as old.
+    fn adopt(&mut self, mut id: Id) -> Result<()> {
+        while let Some(folder) =
+            self.files.tree.node(id)?.filter(|folder| folder.created > self.time && self.adopted.insert(id))
+        {
+            if let Some(origin) = folder.origin.as_deref() {
+                self.past.entry(id).or_insert(Some(former_of(&folder, Some(origin), 0)));
+            }
+            id = folder.origin.as_ref().map_or(folder.folder, |origin| origin.folder);
+        }
+        Ok(())
+    }
+
+    /// The entries that have moved or were removed since, in an order that does not depend on chance.
+    pub(super) fn displaced(&self) -> Vec<Id> {
+        let mut ids: Vec<Id> = self.past.keys().copied().collect();
+        ids.sort_unstable();
+        ids
+    }
+
+    pub(super) fn has_moved(&self, id: Id) -> bool {
+        self.past.contains_key(&id)
+    }
+
+    pub(super) fn is_newer(&self, node: &Node) -> bool {
+        node.created > self.time && !self.adopted.contains(&node.id)
+    }
+
+    /// Whether a newer file has replaced one that existed at the time, or may have, and that is deleted for good.
+    pub(super) fn has_lost_predecessor(&self, file: &Node) -> Result<bool> {
+        if file.line == file.id || is_clutter(&file.name) {
+            return Ok(false);
+        }
+        let versions = self.files.tree.versions(file.line)?;
+        Ok(
+            match versions
+                .iter()
+                .filter(|version| version.created <= self.time)
+                .max_by_key(|version| version.created)
+            {
+                Some(last) => {
+                    last.origin.as_ref().is_some_and(|origin| origin.replaced && origin.at <= self.time)
+                }
+                None => self.files.tree.node(file.line)?.is_none(),
+            },
+        )
+    }
+
+    pub(super) fn fate(&mut self, id: Id) -> Result<Fate> {
+        // Folders come first. The provisional fate ends a cycle, which records that have expired can leave.
+        let mut open = Vec::new();
+        let mut next = id;
+        while !self.fates.contains_key(&next) {
+            self.fates.insert(next, Fate::Elsewhere);
+            let candidates = self.candidates(next)?;
+            match self.place(next, &candidates)? {
+                _ if next == ROOT => {}
+                Some(former) => {
+                    let entry = std::mem::replace(&mut next, former.folder);
+                    open.push((entry, former, candidates));
+                }
+                None => drop(self.fates.insert(next, Fate::Absent)),
+            }
+        }
+        let mut fate = self.fates[&next].clone();
+        while let Some((id, former, candidates)) = open.pop() {
+            if let Fate::Kept(folder) = &fate {
+                fate = self.choose(&folder.clone(), former, candidates)?;
+            }
+            self.fates.insert(id, fate.clone());
+        }
+        Ok(fate)
+    }
+
+    /// The entry itself, then its copies from the oldest on; each with its mask.
+    fn candidates(&self, id: Id) -> Result<Vec<(Trail, Id)>> {
+        let own = self.remnants.get(&id).into_iter().flatten();
+        let mut found = Vec::new();
+        for mask in [0].iter().chain(own).chain(&self.folder_remnants) {
+            let is_there =
+                |trail: &Trail| trail.is_promised() && found.iter().all(|(_, known)| known != mask);
+            let trail = self.files.tree.trail(id ^ mask)?.filter(is_there);
+            found.extend(trail.map(|trail| (trail, *mask)));
+        }
+        Ok(found)
+    }
+
+    /// Where an entry was; `None` if it was nowhere in the tree.
+    fn place(&self, id: Id, candidates: &[(Trail, Id)]) -> Result<Option<Former>> {
+        let first = candidates.first();
+        let mut former = match (self.past.get(&id), first) {
+            (_, Some((trail, _))) if self.is_newer(&trail.node) => None,
+            (Some(past), _) => past.clone(),
+            (None, Some((trail, mask))) if trail.node.folder != REMOVED => {
+                Some(former_of(&trail.node, None, *mask))
+            }
+            (None, _) => None,
+        };
+        // Its folder is deleted for good, but a copy of that has been restored in its place.
+        let origin = first.and_then(|(trail, _)| trail.node.origin.as_ref());
+        if let Some((former, origin)) =
+            former.as_mut().zip(origin).filter(|(former, origin)| former.folder == origin.folder)
+        {
+            if self.candidates(former.folder)?.is_empty() {
+                let tree = &self.files.tree;
+                let copy = tree.descend(tree.root()?, &TreePath::parse(&origin.path)?.split()?.0)?;
+                former.folder = copy
+                    .filter(|copy| copy.node.line == former.folder)
+                    .map_or(former.folder, |copy| copy.node.id);
+            }
+        }
+        Ok(former)
+    }
+
+    /// Picks what stands for an entry in a folder.
+    fn choose(&mut self, folder: &Spot, former: Former, candidates: Vec<(Trail, Id)>) -> Result<Fate> {
+        let mut refusal = None;
+        let is_displaced = former.until != i64::MAX;
+        let has_remnant = candidates.iter().any(|(_, mask)| *mask != 0);
+        for (trail, mask) in candidates.iter().filter(|(_, mask)| is_displaced || *mask == folder.mask) {
+            let is_top = folder.node.id == ROOT;
+            let own = former.settings.as_ref().map_or(trail.node.own_access(), |own| own.access.as_ref());
+            let access = if is_top { own.cloned() } else { folder.access.clone() };
+            // Nothing is said of a folder that is none of the caller's business.
+            if self.files.principal.right(access.as_ref()) < Right::Write {
+                continue;
+            }
+            let mut spot = Spot {
+                node: trail.node.clone(),
+                mask: *mask,
+                path: joined(&folder.path, &former.name),
+                top: if is_top { trail.node.id } else { folder.top },
+                return_trip: None,
+                access,
+                keep: former.settings.as_ref().map_or(trail.node.terms.keep, |own| own.keep).or(folder.keep),
+                depth: folder.depth + 1,
+            };
+            if trail.node.folder == folder.node.id && trail.node.name == former.name {
+                return Ok(Fate::Kept(Rc::new(spot)));
+            }
+            match self.judge(trail, &spot, folder, has_remnant) {
+                Ok(leaves_remnant) => {
+                    let from = trail.top().filter(|_| trail.area() == ROOT).map(|top| (trail.path(), top.id));
+                    spot.return_trip = Some(Box::new(ReturnTrip { former, from, leaves_remnant }));
+                    return Ok(Fate::Kept(Rc::new(spot)));
+                }
+                Err(error) if error.kind().is_deterministic() => refusal = refusal.or(Some(error)),
+                Err(error) => return Err(error),
+            }
+        }
+        // Of what is gone, the records do not tell whether it existed yet, or who could see it at the top level.
+        let is_known = refusal.is_some() || candidates.is_empty() && folder.node.id != ROOT;
+        if is_known {
+            let why = refusal.unwrap_or_else(|| Error::not_found("it was deleted for good"));
+            self.lost.push((
+                folder.node.id,
+                Name::new(&former.name)?,
+                joined(&folder.path, &former.name),
+                why,
+            ));
+        }
+        Ok(Fate::Elsewhere)
+    }
+
+    /// Refuses a return that the caller may not make; otherwise whether it leaves a remnant.
+    fn judge(&self, from: &Trail, to: &Spot, folder: &Spot, has_remnant: bool) -> Result<bool> {
+        let files = self.files;
+        if !files.may_write(from)? {
+            return Err(Error::forbidden(
+                "it has been moved or removed where you may not change it: ask an admin",
+            ));
+        }
+        if from.area() == ROOT {
+            files.check_movable(from, folder.node.id)?;
+        }
+        if to.depth + from.node.as_folder().map_or(0, |own| usize::from(own.height)) > MAX_DEPTH {
+            return Err(too_deep());
+        }
+        if opens_wider(readers(from), to.access.as_ref()) && !self.may_open(from, to, has_remnant)? {
+            return Err(Error::forbidden(
+                "more people would see it there than may now: move or restore it yourself",
+            ));
+        }
+        files.judge_move(
+            from,
+            &Conditions { access: to.access.as_ref(), keep: to.keep, folder_keep: folder.keep },
+        )
+    }
+
+    /// Whether an entry may return to more readers than it has: if they had all of it then, or have got their rights since.
+    fn may_open(&self, from: &Trail, to: &Spot, has_remnant: bool) -> Result<bool> {
+        let top = match from.removed_from() {
+            Some(origin) if origin.folder != ROOT => self.files.ancestors_at(origin.folder, origin.at)?.pop(),
+            _ => from.top().cloned(),
+        };
+        let is_own_top = to.top == from.node.id;
+        if !is_own_top && top.is_some_and(|top| top.id ^ to.mask == to.top || top.id == to.top) {
+            return Ok(true);
+        }
+        if self.has_changed_top {
+            return Ok(false);
+        }
+        // Earlier releases dropped the rights of a folder that left the top level, and left no remnant.
+        if is_own_top && from.node.is_folder() && !has_remnant {
+            return Ok(false);
+        }
+        for found in self.files.tree.walk(from.node.id) {
+            let node = found?.1;
+            if node.created > self.time || self.has_moved(node.id ^ to.mask) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,52 @@
+//! Only top-level folders have rights and a quota. From cluster version 12 on, one that is moved into another keeps them for its
+//! return.
+
+use super::apply::Editor;
+use super::{is_area, Body, Entry, Id, Lookup as _, ROOT};
+use crate::roster::Roster;
+use pinfold_base::error::Result;
+use pinfold_base::types::Access;
+use serde::{Deserialize, Serialize};
+
+/// This type is its own encoding.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Dormant {
+    pub access: Option<Access>,
+    pub quota: Option<u64>,
+    /// When it left the top level, in nanoseconds since 1970.
+    pub since: i64,
+}
+
+impl Entry {
+    /// The permissions that it has, or would have at the top level.
+    pub fn own_access(&self) -> Option<&Access> {
+        self.access().or(self.terms.dormant.as_ref().and_then(|dormant| dormant.access.as_ref()))
+    }
+}
+
+impl Editor<'_> {
+    /// Sets the rights of an entry aside, or brings them back, as it is moved to a folder.
+    pub(super) fn carry_rights(&mut self, entry: &mut Entry, to: Id) -> Result<()> {
+        let Body::Folder(folder) = &mut entry.body else { return Ok(()) };
+        if !is_area(to)
+            && (folder.access.is_some() || folder.quota.is_some())
+            && self.draft.checks_claims()?
+        {
+            let since = self.at.unwrap_or_default();
+            entry.terms.dormant =
+                Some(Box::new(Dormant { access: folder.access.take(), quota: folder.quota.take(), since }));
+            return Ok(());
+        }
+        let Some(dormant) = entry.terms.dormant.take_if(|_| to == ROOT) else { return Ok(()) };
+        (folder.access, folder.quota) = (dormant.access.clone(), dormant.quota);
+        // Removing a user does not reach into folders.
+        let users = Roster::load(self.draft)?.users;
+        for name in dormant.access.iter().flat_map(|access| access.owner.iter().chain(access.users.keys())) {
+            let is_same = users.get(name).is_some_and(|user| user.created <= dormant.since / 1_000_000_000);
+            if !is_same && !name.starts_with(Access::TOKEN) {
+                entry.forget_user(name);
+            }
+        }
+        Ok(())
+    }
+}

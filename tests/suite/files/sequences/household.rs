@@ -1,0 +1,388 @@
+//! The same search with people in it: two members, a guest, an admin and an append-only token, among restricted folders, quotas
+//! and different times in Removed. It keeps no model of the rules, and only watches what each of them can read.
+//!
+//! Every content has a size of its own, by which listings identify it.
+
+use super::{try_seeds, Failure};
+use crate::support::cluster::{Cluster, Peer};
+use crate::support::dice::Dice;
+use crate::support::logins::{opened, Login};
+use pinfold_base::clock::Timestamp;
+use pinfold_base::input::percent;
+use serde_json::{json, Value};
+use std::collections::{BTreeMap, BTreeSet};
+
+const STEPS: usize = 30;
+const PEOPLE: [&str; 5] = ["ann", "tim", "laptop", "boss", "gus"];
+const BOSS: usize = 3;
+const GUEST: usize = 4;
+/// A time in Removed of more than this many seconds is the long one.
+const LONG: i64 = 50 * 7 * 86_400;
+const FOLDERS: [&str; 9] = [
+    "Family/Trip",
+    "Family/tmp",
+    "Scratch",
+    "Taxes",
+    "Duo",
+    "Backups/repo",
+    "Backups/tmp",
+    "ann/Own",
+    "tim/Own",
+];
+
+type Content = u64;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Kind {
+    Write,
+    Overwrite,
+    MakeFolder,
+    Move,
+    MoveOver,
+    Rename,
+    Copy,
+    Remove,
+    Restore,
+    Rewind,
+    Empty,
+}
+
+#[derive(Clone, Copy)]
+struct Step {
+    kind: Kind,
+    who: usize,
+    /// Whether it is about the last step's path or the folder of that, as real mischief is.
+    goes_on: bool,
+    picks: [usize; 2],
+}
+
+fn draw(dice: &mut Dice) -> Vec<Step> {
+    use Kind::*;
+    let kinds = [
+        Write, Overwrite, MakeFolder, Move, Move, Move, Move, MoveOver, Rename, Copy, Remove, Remove, Remove,
+        Restore, Restore, Rewind, Empty,
+    ];
+    let mut who = 0;
+    let mut step = || {
+        let goes_on = dice.one_in(2);
+        if !goes_on {
+            who = *dice.pick(&[0, 0, 1, 1, 2, 2, BOSS]);
+        }
+        Step { kind: *dice.pick(&kinds), who, goes_on, picks: [dice.below(1_000), dice.below(1_000)] }
+    };
+    (0..STEPS).map(|_| step()).collect()
+}
+
+fn escaped(path: &str) -> String {
+    path.split('/').map(|name| percent::encode(name.as_bytes())).collect::<Vec<_>>().join("/")
+}
+
+fn is_within(path: &str, folder: &str) -> bool {
+    path.strip_prefix(folder).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
+/// Paths with their contents; `None` for a folder.
+type Tree = BTreeMap<String, Option<Content>>;
+
+struct Household {
+    cluster: Cluster,
+    logins: Vec<Login>,
+    /// The last content that was tried.
+    written: Content,
+    /// What each person could ever read by right.
+    allowed: Vec<BTreeSet<Content>>,
+    /// What was ever in a common folder with the long time, and where.
+    protected: BTreeMap<Content, String>,
+    examined: BTreeSet<(String, Content)>,
+    times: Vec<Timestamp>,
+    last_path: String,
+    commands: Vec<String>,
+}
+
+impl Household {
+    fn start() -> Household {
+        let cluster = opened();
+        let peer = &cluster.peers[0];
+        for (name, role) in [("boss", "admin"), ("ann", "member"), ("tim", "member"), ("gus", "guest")] {
+            peer.add_user(name, &["--role", role]);
+        }
+        let board = Login::default();
+        for folder in FOLDERS {
+            board.json(peer, &format!("POST /files/{folder}?parents=true"), "");
+        }
+        for (folder, settings) in [
+            ("", json!({ "keep": 7_200 })),
+            ("Family", json!({ "keep": LONG + 86_400 })),
+            ("Family/tmp", json!({ "keep": 3_600 })),
+            ("Backups", json!({ "keep": LONG + 86_400, "quota": 100_000 })),
+            ("Backups/tmp", json!({ "keep": 3_600 })),
+            (
+                "Taxes",
+                json!({ "access": { "users": { "ann": "write" }, "others": "none" }, "quota": 50_000 }),
+            ),
+            ("Duo", json!({ "access": { "users": { "ann": "write", "tim": "write" }, "others": "none" } })),
+            ("tim", json!({ "quota": 100 })),
+        ] {
+            board.json(peer, &format!("PATCH /files/{folder}"), &settings.to_string());
+        }
+        let token = |name| match name {
+            "laptop" => json!({ "name": name, "folder": "Backups", "append_only": true }),
+            _ => json!({ "name": name, "user": name }),
+        };
+        let login = |name| {
+            Login::bearer(
+                board.json(peer, "POST /tokens", &token(name).to_string())["token"]
+                    .as_str()
+                    .expect("a token"),
+            )
+        };
+        let (written, protected, examined, times, last_path, commands) = Default::default();
+        let (logins, allowed) = (PEOPLE.map(login).into(), vec![BTreeSet::new(); PEOPLE.len()]);
+        let mut home =
+            Household { cluster, logins, written, allowed, protected, examined, times, last_path, commands };
+        for folder in FOLDERS {
+            for name in ["a", "b"] {
+                home.write(&board, &format!("{folder}/{name}.txt")).expect("written");
+            }
+        }
+        home.watch(&(1..=home.written).collect()).expect("the first contents are anybody's who sees them");
+        assert_eq!((home.allowed[GUEST].len(), home.protected.len()), (10, 4));
+        home
+    }
+
+    fn peer(&self) -> &Peer {
+        &self.cluster.peers[0]
+    }
+
+    fn write(&mut self, login: &Login, path: &str) -> Option<Content> {
+        self.written += 1;
+        let answer =
+            login.dav(self.peer(), &format!("PUT {}", escaped(path)), &[], "x".repeat(self.written as usize));
+        (answer.status < 300).then_some(self.written)
+    }
+
+    fn tree(&self, login: &Login) -> Tree {
+        let archive = login.send(self.peer(), "GET", "/files/?format=tar", &Value::Null).body;
+        let entry = |entry: std::io::Result<tar::Entry<'_, &[u8]>>| {
+            let entry = entry.expect("an entry");
+            let path = entry.path().expect("a path").display().to_string();
+            let path = path.trim_end_matches('/').split_once('/')?.1.to_owned();
+            Some((path, entry.header().entry_type().is_file().then(|| entry.size())))
+        };
+        tar::Archive::new(&archive[..]).entries().expect("an archive").filter_map(entry).collect()
+    }
+
+    fn removed(&self, login: &Login, search: &str) -> Vec<Value> {
+        let mut page = login.json(self.peer(), &format!("GET /removed?search={search}"), "");
+        serde_json::from_value(page["results"].take()).expect("results")
+    }
+
+    fn stat(&self, path: &str) -> Value {
+        Login::default().json(self.peer(), &format!("GET /files/{}?format=stat", escaped(path)), "")
+    }
+
+    /// Returns what the step has put in a new place in plain view, or `None` if it was refused.
+    fn take(&mut self, step: Step) -> Option<BTreeSet<Content>> {
+        let login = self.logins[step.who].clone();
+        let tree = self.tree(&login);
+        let pick = |n: usize, fits: &dyn Fn(&str, bool) -> bool| {
+            let all: Vec<&String> = tree
+                .iter()
+                .filter(|(path, content)| fits(path, content.is_none()))
+                .map(|(path, _)| path)
+                .collect();
+            let near: Vec<&String> = all
+                .iter()
+                .copied()
+                .filter(|path| n == 0 && step.goes_on && is_within(&self.last_path, path))
+                .collect();
+            let from = if near.is_empty() { &all } else { &near[near.len().saturating_sub(2)..] };
+            from.get(step.picks[n].checked_rem(from.len())?).map(|path| (*path).clone())
+        };
+        let any = pick(0, &|_, _| true)?;
+        let folder = |n| pick(n, &|_, is_folder| is_folder);
+        let (parent, name) = any.rsplit_once('/').unwrap_or(("", &any));
+        let mut plain: BTreeSet<Content> = tree
+            .iter()
+            .filter(|(path, _)| is_within(path, &any))
+            .filter_map(|(_, content)| *content)
+            .collect();
+        let (path, request, body) = match step.kind {
+            Kind::Write | Kind::Overwrite => {
+                let path = match step.kind {
+                    Kind::Write => format!("{}/{}.txt", folder(0)?, self.written),
+                    _ => pick(0, &|_, is_folder| !is_folder)?,
+                };
+                let content = self.write(&login, &path)?;
+                self.commands.push(format!("{}: PUT {path} ({content} bytes)", PEOPLE[step.who]));
+                self.last_path = path;
+                return Some([content].into());
+            }
+            Kind::Move | Kind::MoveOver | Kind::Rename | Kind::Copy => {
+                let (to, taken) = match step.kind {
+                    Kind::MoveOver => {
+                        (pick(1, &|_, is_folder| is_folder == tree[&any].is_none())?, "replace")
+                    }
+                    Kind::Rename => {
+                        (format!("{parent}/{}", ["tmp", "repo", "a.txt"][step.picks[1] % 3]), "keep")
+                    }
+                    _ if step.picks[1].is_multiple_of(8) => (name.to_owned(), "keep"),
+                    _ => (format!("{}/{name}", folder(1)?), "keep"),
+                };
+                let to = to.trim_start_matches('/').to_owned();
+                let verb = if step.kind == Kind::Copy { "copy" } else { "move" };
+                (
+                    to.clone(),
+                    format!("POST /files/{}?taken={taken}", escaped(&to)),
+                    json!({ verb: any }).to_string(),
+                )
+            }
+            kind => {
+                plain.clear();
+                let request = match kind {
+                    Kind::MakeFolder => format!("POST /files/{}/new", escaped(&folder(0)?)),
+                    Kind::Remove => format!("DELETE /files/{}", escaped(&any)),
+                    Kind::Restore => {
+                        let items = self.removed(&login, ["", "", ".txt"][step.picks[1] % 3]);
+                        let item = items.get(step.picks[0].checked_rem(items.len())?)?;
+                        format!(
+                            "POST /removed/{}?was={}",
+                            item["id"].as_str()?,
+                            escaped(item["path"].as_str()?)
+                        )
+                    }
+                    Kind::Rewind => {
+                        let folder = if step.picks[0].is_multiple_of(3) { String::new() } else { folder(0)? };
+                        let ago = step.picks[1] % self.times.len();
+                        format!(
+                            "POST /rewind/{}?to={}&commands-ago={ago}",
+                            escaped(&folder),
+                            self.times[self.times.len() - 1 - ago]
+                        )
+                    }
+                    // An admin may delete anything for good.
+                    _ if step.who == BOSS => return None,
+                    _ => "POST /removed/empty".to_owned(),
+                };
+                (any.clone(), request, String::new())
+            }
+        };
+        let (status, answer) = login.ask(self.peer(), &request, &body);
+        self.commands.push(format!("{}: {request} {body} -> {status} {}", PEOPLE[step.who], answer.trim()));
+        self.last_path = path;
+        (status < 300).then_some(plain)
+    }
+
+    /// Fails if somebody can read something new that was not put before them in plain view.
+    fn watch(&mut self, plain: &BTreeSet<Content>) -> Result<(), String> {
+        for (who, login) in self.logins.clone().iter().enumerate() {
+            let tree = self.tree(login);
+            self.allowed[who].extend(tree.values().flatten().filter(|content| plain.contains(content)));
+            let removed = self.removed(login, ".txt");
+            let removed =
+                removed.iter().filter(|item| item["kind"] == "file").filter_map(|item| item["size"].as_u64());
+            let mut listed: Vec<Content> = tree.values().flatten().copied().chain(removed).collect();
+            for (path, _) in
+                tree.iter().filter(|(path, content)| content.is_some() && is_within(path, &self.last_path))
+            {
+                let versions = login.json(self.peer(), &format!("GET /versions/{}", escaped(path)), "");
+                listed.extend(
+                    versions
+                        .as_array()
+                        .expect("versions")
+                        .iter()
+                        .filter_map(|version| version["size"].as_u64()),
+                );
+            }
+            if let Some(content) = listed.iter().find(|content| !self.allowed[who].contains(content)) {
+                return Err(format!("{} can read the file of {content} bytes", PEOPLE[who]));
+            }
+        }
+        for (path, content) in self.tree(&self.logins[GUEST]) {
+            let is_new = content.is_some_and(|content| self.examined.insert((path.clone(), content)));
+            if is_new && self.stat(&path)["keep"].as_i64() > Some(LONG) {
+                self.protected.extend(content.map(|content| (content, path)));
+            }
+        }
+        self.times.push(Timestamp::now());
+        Ok(())
+    }
+
+    /// The admin restores whatever would still be in Removed in a year, and must then have all that was protected.
+    fn check_retention(&self) -> Result<(), String> {
+        let (peer, boss) = (self.peer(), &self.logins[BOSS]);
+        for top in self.tree(boss).iter().filter(|(path, content)| content.is_none() && !path.contains('/')) {
+            boss.ask(peer, &format!("PATCH /files/{}", escaped(top.0)), r#"{"quota":null}"#);
+        }
+        for item in self.removed(boss, "") {
+            let until = Timestamp::parse(item["until"].as_str().expect("a time")).expect("a time");
+            if until.secs > self.times[0].secs + LONG {
+                boss.ask(peer, &format!("POST /removed/{}", item["id"].as_str().expect("an id")), "");
+            }
+        }
+        let live: BTreeSet<Content> = self.tree(boss).into_values().flatten().collect();
+        match self.protected.iter().find(|(content, _)| !live.contains(content)) {
+            Some((content, path)) => {
+                Err(format!("the file of {content} bytes that was {path} is lost before its time"))
+            }
+            None => Ok(()),
+        }
+    }
+
+    /// Every path with its content, rights, quota and time in Removed.
+    fn snapshot(&self) -> BTreeSet<String> {
+        let line = |(path, content): (String, Option<Content>)| {
+            let stat = self.stat(&path);
+            format!(
+                "{path}: {content:?}, keep {}, quota {}, access {}",
+                stat["keep"], stat["quota"], stat["access"]
+            )
+        };
+        self.tree(&Login::default()).into_iter().map(line).collect()
+    }
+
+    fn check_rewind(&mut self, to: Timestamp, then: &BTreeSet<String>) -> Result<(), String> {
+        let answer = Login::default().json(self.peer(), &format!("POST /rewind/?to={to}"), "");
+        self.commands.push(format!("on the board: rewind / to {to} -> {answer}"));
+        let now = self.snapshot();
+        if now != *then {
+            return Err(format!("a rewind lacks {:#?}, and leaves {:#?}", then - &now, &now - then));
+        }
+        self.watch(&BTreeSet::new())
+    }
+}
+
+/// Even seeds end with a rewind, and so delete nothing for good. Odd ones end with restoring what was protected.
+fn run(seed: u64, steps: &[Step]) -> Result<usize, Failure<Step>> {
+    let mut home = Household::start();
+    let rewinds = seed.is_multiple_of(2);
+    let mut earlier = None;
+    let mut succeeded = 0;
+    let mut check = || {
+        for (n, step) in steps.iter().enumerate().filter(|(_, step)| !rewinds || step.kind != Kind::Empty) {
+            if rewinds && earlier.is_none() && n >= steps.len() * (seed as usize % 3) / 4 {
+                home.commands.push("(the time of the last rewind)".to_owned());
+                earlier = Some((Timestamp::now(), home.snapshot()));
+            }
+            if let Some(plain) = home.take(*step) {
+                succeeded += 1;
+                home.watch(&plain)?;
+            }
+        }
+        match &earlier {
+            Some((to, then)) => home.check_rewind(*to, then),
+            None => home.check_retention(),
+        }
+    };
+    check().map(|()| succeeded).map_err(|what| Failure {
+        what,
+        steps: steps.to_vec(),
+        commands: home.commands,
+    })
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn nobody_gets_round_a_right_or_a_retention_time() {
+    try_seeds(12, draw, run);
+}
