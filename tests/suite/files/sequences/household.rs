@@ -14,6 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 const STEPS: usize = 30;
 const PEOPLE: [&str; 5] = ["ann", "tim", "laptop", "boss", "gus"];
+const LAPTOP: usize = 2;
 const BOSS: usize = 3;
 const GUEST: usize = 4;
 /// A time in Removed of more than this many seconds is the long one.
@@ -66,7 +67,7 @@ fn draw(dice: &mut Dice) -> Vec<Step> {
     let mut step = || {
         let goes_on = dice.one_in(2);
         if !goes_on {
-            who = *dice.pick(&[0, 0, 1, 1, 2, 2, BOSS]);
+            who = *dice.pick(&[0, 0, 1, 1, LAPTOP, LAPTOP, BOSS]);
         }
         Step { kind: *dice.pick(&kinds), who, goes_on, picks: [dice.below(1_000), dice.below(1_000)] }
     };
@@ -239,6 +240,10 @@ impl Household {
             }
             kind => {
                 plain.clear();
+                // A common file returns to its folder also if that has moved into the token's, which is common too.
+                if matches!(kind, Kind::Restore | Kind::Rewind) && step.who != LAPTOP {
+                    plain.clone_from(&self.allowed[GUEST]);
+                }
                 let request = match kind {
                     Kind::MakeFolder => format!("POST /files/{}/new", escaped(&folder(0)?)),
                     Kind::Remove => format!("DELETE /files/{}", escaped(&any)),
@@ -308,9 +313,13 @@ impl Household {
         Ok(())
     }
 
-    /// The admin restores whatever would still be in Removed in a year, and must then have all that was protected.
+    /// The token deletes every file. The admin restores whatever would still be in Removed in a year, and must then have all
+    /// that was protected.
     fn check_retention(&self) -> Result<(), String> {
         let (peer, boss) = (self.peer(), &self.logins[BOSS]);
+        for (path, _) in self.tree(&self.logins[LAPTOP]).iter().filter(|(_, content)| content.is_some()) {
+            self.logins[LAPTOP].ask(peer, &format!("DELETE /files/{}", escaped(path)), "");
+        }
         for top in self.tree(boss).iter().filter(|(path, content)| content.is_none() && !path.contains('/')) {
             boss.ask(peer, &format!("PATCH /files/{}", escaped(top.0)), r#"{"quota":null}"#);
         }
