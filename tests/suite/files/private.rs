@@ -113,11 +113,12 @@ fn a_private_folder_shows_at_no_door() {
         (rest, format!("POST /links?path={cid}")),
         (peer.gateway(), format!("GET /ipfs/{v1}")),
         (proxy, format!("POST /api/v0/cat?arg=%2Fipfs%2F{cid}")),
-        (rest, format!("DELETE /links/{link}")),
         (rest, format!("POST /removed/{removed}")),
     ] {
         assert!(bob.status(door, &request) >= 403 && ann.status(door, &request) < 300, "{request}");
     }
+    // An admin can revoke any link, though the lists above hide its target.
+    assert_eq!(bob.ask(peer, &format!("DELETE /links/{link}"), ""), (204, String::new()));
     assert_eq!([&bob, &ann].map(|login| login.status(rest, &format!("DELETE /pins/{cid}"))), [403, 500]);
     assert_eq!(bob.status(proxy, "POST /api/v0/refs/local"), 403);
     for request in ["PUT Ann", "DELETE Ann", "MOVE common", "COPY common"] {

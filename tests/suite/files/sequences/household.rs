@@ -200,7 +200,8 @@ impl Household {
             let from = if near.is_empty() { &all } else { &near[near.len().saturating_sub(2)..] };
             from.get(step.picks[n].checked_rem(from.len())?).map(|path| (*path).clone())
         };
-        let any = pick(0, &|_, _| true)?;
+        let wants_folder = step.kind == Kind::MoveOver && step.picks[1] < 700;
+        let any = pick(0, &|path, is_folder| !wants_folder || is_folder && path.contains('/'))?;
         let folder = |n| pick(n, &|_, is_folder| is_folder);
         let (parent, name) = any.rsplit_once('/').unwrap_or(("", &any));
         let mut plain: BTreeSet<Content> = tree
@@ -222,7 +223,11 @@ impl Household {
             Kind::Move | Kind::MoveOver | Kind::Rename | Kind::Copy => {
                 let (to, taken) = match step.kind {
                     Kind::MoveOver => {
-                        (pick(1, &|_, is_folder| is_folder == tree[&any].is_none())?, "replace")
+                        let is_other = |path: &str| !is_within(&any, path);
+                        (
+                            pick(1, &|path, is_folder| is_folder == tree[&any].is_none() && is_other(path))?,
+                            "replace",
+                        )
                     }
                     Kind::Rename => {
                         (format!("{parent}/{}", ["tmp", "repo", "a.txt"][step.picks[1] % 3]), "keep")
@@ -330,12 +335,11 @@ impl Household {
             }
         }
         let live: BTreeSet<Content> = self.tree(boss).into_values().flatten().collect();
-        match self.protected.iter().find(|(content, _)| !live.contains(content)) {
-            Some((content, path)) => {
-                Err(format!("the file of {content} bytes that was {path} is lost before its time"))
-            }
-            None => Ok(()),
+        let lost: Vec<_> = self.protected.iter().filter(|(content, _)| !live.contains(content)).collect();
+        if lost.is_empty() {
+            return Ok(());
         }
+        Err(format!("these files, by size and first path, are lost before their time: {lost:?}"))
     }
 
     /// Every path with its content, rights, quota and time in Removed.
