@@ -33,14 +33,14 @@ install_programs() {
     # What tests need besides: network namespaces (iproute2), a renderer of graphs (graphviz), certificates (openssl), file
     # systems to freeze and to pull out (e2fsprogs), readers of manual pages, the shells that complete commands, and emulators
     # of ARM (one of them linked dynamically: a clock after 2038 is put before its C library), a browser, WebDAV clients, and
-    # the routers and servers of the small Internet, a resolver for .local names, and a floating address.
+    # the routers and servers of the small Internet, a resolver for .local names, a floating address, and readers of ZIP.
     export DEBIAN_FRONTEND=noninteractive
     local need packages missing=()
     for need in ip:iproute2 dot:graphviz openssl:openssl c++:g++ mkfs.ext4:e2fsprogs man:man-db groff:groff mandoc:mandoc \
         col:bsdextrautils zsh:zsh fish:fish qemu-arm-static:qemu-user-static qemu-arm:qemu-user shellcheck:shellcheck \
         systemd-analyze:systemd chromedriver:chromium-driver certutil:libnss3-tools litmus:litmus rclone:rclone restic:restic duplicity:duplicity \
         nft:nftables miniupnpd:miniupnpd-nftables dnsmasq:dnsmasq-base nginx:nginx-light npm:npm \
-        avahi-daemon:avahi-daemon,libnss-mdns keepalived:keepalived; do
+        avahi-daemon:avahi-daemon,libnss-mdns keepalived:keepalived unzip:unzip 7zz:7zip; do
         if ! command -v "${need%%:*}" >/dev/null; then
             IFS=, read -ra packages <<< "${need##*:}"
             missing+=("${packages[@]}")

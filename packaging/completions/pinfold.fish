@@ -762,7 +762,7 @@ complete -c pinfold -n "__pinfold_at 'cat'" -l help -s h -d 'show help'
 complete -c pinfold -n "__pinfold_at 'cat'" -a '(__pinfold_paths)'
 
 # ls
-complete -c pinfold -n "__pinfold_at 'ls'" -l search -s s -x -d 'only names that contain this'
+complete -c pinfold -n "__pinfold_at 'ls'" -l search -s s -x -d 'only names that contain these words, or match a pattern such as *.pdf'
 complete -c pinfold -n "__pinfold_at 'ls'" -l limit -s n -x -d 'how many to show; 0 shows all'
 complete -c pinfold -n "__pinfold_at 'ls'" -l pins -d 'only what was pinned, without the file tree'
 complete -c pinfold -n "__pinfold_at 'ls'" -l cid -d 'print only the CID of this file or folder, computing it if necessary'

@@ -82,11 +82,13 @@ mod faults {
 }
 
 mod files {
+    mod archives;
     mod claims;
     mod commands;
     mod downloads;
     mod drive;
     mod keeping;
+    mod listing;
     mod losses;
     mod mfs;
     mod page;

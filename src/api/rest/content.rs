@@ -4,7 +4,7 @@
 //! |---|---|
 //! | a file | its bytes, with length, `Range` and an `ETag` (content never changes) |
 //! | a folder, or anything with `format=json` | one JSON object: `cid`, `size`, `kind` and `entries`, each a [`Listed`] (of a file: itself) |
-//! | anything with `format=tar` | a tar archive, made while it is sent |
+//! | anything with `format=tar` or `format=zip` | an archive, made while it is sent |
 //! | anything with `format=car` | its blocks as a CAR archive; with `dag-scope=block` the first one alone, and with `salvage=true` without those that no board has |
 //!
 //! `as=NAME` labels a file as what its name says, for a page that shows it, and `download=true` makes a browser save it so.
@@ -21,7 +21,7 @@ use crate::serving::file::File;
 use crate::serving::form::{CarWish, Wish};
 use crate::serving::name::disposition;
 use crate::serving::tar::{Archive, Reading};
-use crate::serving::{car, media, together};
+use crate::serving::{car, media, together, zip};
 use bstr::{BString, ByteSlice as _};
 use futures::stream::{self, BoxStream, StreamExt};
 use hyper::header::{self, HeaderName, HeaderValue};
@@ -115,10 +115,15 @@ impl Rest {
         let kind = entry.kind;
         let mut response = match (call.query.get("format"), kind) {
             (Some("tar"), _) => {
-                let name = archived_name(call.query.get("as"), path);
+                let name = archived_name(call.query.get("as"), ".tar", path);
                 let archive = Archive::new(Arc::new(Reading(blocks.clone())), name, 0, entry, entries);
                 let archive = blocks.begin(archive.into_stream().boxed()).await?;
                 labelled(Response::new(streamed(archive, None)), "application/x-tar")
+            }
+            (Some("zip"), _) => {
+                let name = archived_name(call.query.get("as"), ".zip", path);
+                let plan = zip::Plan::of_dag(&Reading(blocks.clone()), name, entry).await?;
+                labelled(zip::send(blocks, plan, call.head).await?, zip::MEDIA)
             }
             (Some("json"), NodeKind::File | NodeKind::Symlink) => {
                 let itself = DirEntry { name: path.last(), ..entry.clone() };
@@ -129,7 +134,7 @@ impl Rest {
             (None, NodeKind::File) => file(call, blocks, &entry).await?,
             (Some(other), _) => {
                 return Err(Error::invalid(format!(
-                    "parameter format invalid: \"{other}\" is none of \"json\", \"tar\" and \"car\""
+                    "parameter format invalid: \"{other}\" is none of \"json\", \"tar\", \"zip\" and \"car\""
                 )))
             }
         };
@@ -171,8 +176,8 @@ async fn file(call: &RestCall, blocks: Arc<Blocks>, entry: &DirEntry) -> Result<
 }
 
 /// What the one thing in an archive is called: as the archive that is being saved, or as it is in its folder.
-fn archived_name(archive: Option<&str>, path: &ContentPath) -> BString {
-    let name = archive.and_then(|name| name.strip_suffix(".tar")).map(raw::bytes);
+fn archived_name(archive: Option<&str>, suffix: &str, path: &ContentPath) -> BString {
+    let name = archive.and_then(|name| name.strip_suffix(suffix)).map(raw::bytes);
     let is_name = |name: &BString| {
         ![&b""[..], b".", b".."].contains(&name.as_slice()) && name.find_byteset(b"/\0").is_none()
     };
@@ -286,7 +291,7 @@ mod tests {
             (Some("...tar"), "2024"),
             (Some("../x.tar"), "2024"),
         ] {
-            assert_eq!(archived_name(archive, &path), name, "{archive:?}");
+            assert_eq!(archived_name(archive, ".tar", &path), name, "{archive:?}");
         }
     }
 

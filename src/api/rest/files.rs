@@ -5,28 +5,53 @@
 //! | none | a file's bytes; for a folder, the same as `json` |
 //! | `stat` | a [`FileStat`]; `cid=true` computes the CID of a folder that has changed |
 //! | `json` | that, with `entries`: what is in the folder, or with `search`, what matches at any depth |
-//! | `tar` | an archive with modes and times; `only=NAME`, repeated, selects from the folder |
+//! | `json` with `sort` | one page of those entries, see [`super::sorting`]; with `count` and `next` |
+//! | `tar`, `zip` | an archive with modes and times; `only=NAME`, repeated, selects from the folder |
 //! | `preview` | a small picture |
 
 use super::content::{kind_name, labelled, with_entries};
+use super::sorting::{PageRequest, SortedPage};
 use super::{answer, switch, Rest, RestCall};
 use crate::http::{streamed, Response};
 use crate::query::decode_cid;
 use crate::serving::blocks::Blocks;
+use crate::serving::category::category;
 use crate::serving::name::disposition;
-use crate::serving::{entries, preview};
+use crate::serving::{entries, preview, zip};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_DISPOSITION};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::login::fold;
 use pinfold_base::input::path::{is_clutter, TreePath};
 use pinfold_base::input::raw;
-use pinfold_base::types::{FileInfo, FileStat};
+use pinfold_base::input::search::NameSearch;
+use pinfold_base::runtime;
+use pinfold_base::types::{Action, FileInfo, FileStat};
 use pinfold_cluster::files::{Files, PinView};
 use pinfold_state::tree::{Entry, Node, Trail};
+use serde::Serialize;
 use std::collections::HashSet;
 use std::future::ready;
+
+/// What a sorted listing says of the folder.
+#[derive(Serialize)]
+struct SortedHead {
+    #[serde(flatten)]
+    stat: FileStat,
+    can: Vec<Action>,
+    count: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    next: Option<String>,
+}
+
+#[derive(Serialize)]
+struct SortedEntry {
+    #[serde(flatten)]
+    info: FileInfo,
+    can: Vec<Action>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    category: Option<&'static str>,
+}
 
 impl RestCall {
     /// What follows the first word of the path.
@@ -59,6 +84,7 @@ pub(super) async fn stat(files: &Files, trail: &Trail) -> Result<FileStat> {
         min: trail.min_boards(),
         keep: Some(files.keep(trail).as_secs()),
         history: Some(trail.node.terms.history).filter(|bytes| *bytes > 0),
+        free: trail.node.is_folder().then(|| files.free_space(trail)).flatten(),
         public: files.is_marked(trail)?,
         writable: files.may_write(trail)?,
         stored: None,
@@ -72,13 +98,35 @@ pub(super) fn shown(
     folder: &Node,
     search: Option<&str>,
 ) -> BoxStream<'static, Result<(String, Node)>> {
-    let (all, search) =
-        (if search.is_some() { files.walk(folder) } else { files.list(folder) }, search.map(fold));
-    let is_wanted = move |node: &Node| {
-        (node.is_folder() || !is_clutter(&node.name))
-            && search.as_ref().is_none_or(|search| fold(&node.name).contains(search))
-    };
+    let all = if search.is_some() { files.walk(folder) } else { files.list(folder) };
+    let search = search.map(NameSearch::new);
+    let is_wanted =
+        move |node: &Node| is_listed(node) && search.as_ref().is_none_or(|search| search.matches(&node.name));
     all.try_filter(move |(_, node)| ready(is_wanted(node))).boxed()
+}
+
+/// What a Mac has written for its own use is only for the network drive.
+fn is_listed(node: &Node) -> bool {
+    node.is_folder() || !is_clutter(&node.name)
+}
+
+/// What is below a folder, as far as the values of `only` select it.
+fn selected(files: &Files, folder: &Node, call: &RestCall) -> BoxStream<'static, Result<(String, Node)>> {
+    let only: HashSet<String> = call.query.all("only").map(str::to_owned).collect();
+    let is_chosen = move |path: &str| {
+        let mut prefixes = path.match_indices('/').map(|(end, _)| &path[..end]).chain([path]);
+        only.is_empty() || prefixes.any(|prefix| only.contains(prefix))
+    };
+    files.walk(folder).try_filter(move |(path, _)| ready(is_chosen(path))).boxed()
+}
+
+fn sorted_listing(files: Files, folder: &Node, stat: FileStat, page: SortedPage) -> Result<Response> {
+    let head = SortedHead { stat, can: files.actions(folder.id)?, count: page.count, next: page.next };
+    let entries = page.entries.into_iter().map(move |(name, node)| {
+        let category = category(&node.name).filter(|_| !node.is_folder());
+        Ok(SortedEntry { info: info(name, &node), can: files.actions(node.id)?, category })
+    });
+    with_entries(&head, runtime::unblocked(entries))
 }
 
 impl Rest {
@@ -116,11 +164,13 @@ impl Rest {
             return answer(&stat);
         }
         let entries = match trail.node.is_folder() {
-            true => shown(&files, &trail.node, call.query.get("search"))
-                .map_ok(|(name, node)| info(name, &node))
-                .boxed(),
-            false => stream::iter([Ok(stat.info.clone())]).boxed(),
+            true => shown(&files, &trail.node, call.query.get("search")),
+            false => stream::iter([Ok((trail.node.name.clone(), trail.node.clone()))]).boxed(),
         };
+        if let Some(request) = PageRequest::of(&call.query)? {
+            return sorted_listing(files, &trail.node, stat, request.select(entries).await?);
+        }
+        let entries = entries.map_ok(|(name, node)| info(name, &node));
         with_entries(&stat, entries.take(call.query.number("limit")?.unwrap_or(usize::MAX)).boxed())
     }
 
@@ -134,16 +184,7 @@ impl Rest {
                 switch(call, "download")?,
             ),
             Some("tar") => {
-                let only: HashSet<String> = call.query.all("only").map(str::to_owned).collect();
-                let is_chosen = move |path: &str| {
-                    only.is_empty()
-                        || path
-                            .match_indices('/')
-                            .map(|(end, _)| &path[..end])
-                            .chain([path])
-                            .any(|part| only.contains(part))
-                };
-                let below = files.walk(node).try_filter(move |(path, _)| ready(is_chosen(path))).boxed();
+                let below = selected(files, node, call);
                 let archive =
                     entries::archive(Blocks::of_entry(files, node)?, entries::listed(name, node), below)
                         .await?;
@@ -152,6 +193,13 @@ impl Rest {
                     format!("{name}.tar"),
                     true,
                 )
+            }
+            Some("zip") => {
+                let below =
+                    selected(files, node, call).try_filter(|(_, node)| ready(is_listed(node))).boxed();
+                let plan = entries::zip_plan(entries::listed(name, node), below).await?;
+                let archive = zip::send(Blocks::of_entry(files, node)?, plan, call.head).await?;
+                (labelled(archive, zip::MEDIA), format!("{name}.zip"), true)
             }
             Some("preview") => {
                 let cid = node.preview.map(|preview| preview.0).or(node.cid()).filter(|_| !node.is_folder());
@@ -170,7 +218,7 @@ impl Rest {
                 return Ok(response);
             }
             Some(other) => {
-                return Err(Error::invalid(format!("format={other} must be stat, json, tar or preview")))
+                return Err(Error::invalid(format!("format={other} must be stat, json, tar, zip or preview")))
             }
         };
         response.headers_mut().insert(

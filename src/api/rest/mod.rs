@@ -26,6 +26,7 @@ mod removed;
 mod routes;
 mod session;
 mod shared;
+mod sorting;
 mod token;
 mod trust;
 mod uploads;

@@ -9,10 +9,11 @@ use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_base::input::login::fold;
 use pinfold_base::input::pins::{Entry, List};
+use pinfold_base::input::search::NameSearch;
+use pinfold_base::runtime;
 use pinfold_base::types::{RemovedFile, RemovedPage};
-use pinfold_cluster::files::{RemovedItem, SavedContent, SavedEntry, TreeRules};
+use pinfold_cluster::files::{Files, RemovedItem, SavedContent, SavedEntry, TreeRules};
 use pinfold_state::tree::transfer::records_in;
 use pinfold_state::{transfer, Pin};
 use std::collections::VecDeque;
@@ -25,12 +26,20 @@ fn id(text: &str) -> Result<u64> {
         .map_err(|_| Error::invalid(format!("{text:?} is not the id of something removed")))
 }
 
+/// Blocks.
+fn with_actions(files: &Files, mut page: RemovedPage) -> Result<RemovedPage> {
+    for item in &mut page.results {
+        item.can = Some(files.actions(id(&item.id)?)?);
+    }
+    Ok(page)
+}
+
 impl Rest {
     pub(super) async fn removed(&self, call: &RestCall) -> Result<Response> {
         let (files, limit) =
             (self.files(call), call.query.number("limit")?.unwrap_or(LIMITS[0]).min(LIMITS[1]));
         self.cluster.local().consensus().check_version(pinfold_state::version::FILES)?;
-        let search = fold(call.query.get("search").unwrap_or_default());
+        let search = NameSearch::new(call.query.get("search").unwrap_or_default());
         let mut all = match call.query.get("in") {
             Some(folder) => files.removed_in(id(folder)?)?,
             None => files.search_removed(search),
@@ -50,6 +59,7 @@ impl Rest {
                 moved: remnant.is_some(),
                 by: remnant.and_then(|remnant| remnant.mover.shown()),
                 path: origin.path,
+                can: None,
             };
             // A folder is listed by name.
             if call.query.get("in").is_some() {
@@ -59,7 +69,11 @@ impl Rest {
             }
             newest.truncate(limit);
         }
-        answer(&RemovedPage { results: newest.into(), ..page })
+        page.results = newest.into();
+        if switch(call, "can")? {
+            page = runtime::unblock(move || with_actions(&files, page)).await?;
+        }
+        answer(&page)
     }
 
     pub(super) async fn restore_removed(&self, call: &RestCall) -> Result<Response> {

@@ -104,17 +104,17 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.bring_back(&call).await;
         DELETE "/versions/NAME/.." Member Pinfold Holders "Drops an older version: `cid`.",
             |api, call| api.forget_version(&call).await;
-        GET "/files/../" Guest Pinfold Holders "A file, or a folder of the file tree: `format` (`stat`, `json`, `tar`, `preview`), `search`, `cid`; `version=CID` for an older version.",
+        GET "/files/../" Guest Pinfold Holders "A file, or a folder of the file tree: `format` (`stat`, `json`, `zip`, `tar`, `preview`), `search`, `cid`; `version=CID` for an older version; `copies=true` adds `stored`, how many boards have it and should. `sort` (`name`, `date`, `size`, `type`) and `reverse` return up to `limit` entries, at most 5,000, with their total `count`, what the caller `can` do with each, and the `next` value for `after`.",
             |api, call| api.read_file(&call).await;
-        POST "/files/PATH/.." Member Pinfold Holders "Creates a folder (`parents`), or with JSON `move` or `copy` puts that path here; `taken` is `refuse`, `keep` or `replace`.",
+        POST "/files/PATH/.." Member Pinfold Holders "Creates a folder (`parents`), or with JSON `move` or `copy` puts that path here; `taken` is `refuse`, `keep` or `replace`. A move that leaves a copy in Removed returns its id as `left_in_removed`.",
             |api, call| api.create_file(call).await;
-        PATCH "/files/../" Member Pinfold Holders "Sets `copies`, `min`, `public`, `keep` (seconds), `quota` or `access`; JSON. The last two need a password. A member sets only `keep` and `access`, on their own folders.",
+        PATCH "/files/../" Member Pinfold Holders "Sets `copies`, `min`, `public`, `keep` (seconds), `quota` or `access`; JSON. The last two need a password. A member sets only `keep` and `access`, on their own folders. `notes` in the response says what else has changed.",
             |api, call| api.change_file(call).await;
         DELETE "/files/PATH/.." Member Pinfold Holders "Moves a file or folder to Removed.",
             |api, call| api.remove_file(&call).await;
         PUT "/previews/PATH/.." Member Pinfold Holders "Attaches a picture of at most 128 KiB to a file.",
             |api, call| api.put_preview(call).await;
-        GET "/removed" Guest Pinfold Holders "What was removed or replaced, newest first: `search`, which also looks inside folders; `in`, the id of a folder to list; `limit`.",
+        GET "/removed" Guest Pinfold Holders "What was removed or replaced, newest first: `search`, which also looks inside folders; `in`, the id of a folder to list; `limit`; `can=true` adds what the caller may do with each.",
             |api, call| api.removed(&call).await;
         POST "/removed/empty" Member Pinfold Holders "Deletes everything in Removed for good; for a member, what was in their own folders.",
             |api, call| api.editing(&call).await?.forget(None).await.map(|()| no_content());

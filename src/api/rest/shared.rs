@@ -1,6 +1,6 @@
 //! `GET /shared/WORD[/path]`: what somebody sees who has a link, and nothing else. No login is asked for.
 //!
-//! A folder is a page with its entries, a file is itself; `format=tar` is a folder as archive, `download=true` saves a file.
+//! A folder is a page with its entries, a file is itself; `format=zip` or `tar` is a folder as archive, `download=true` saves a file.
 //! What there is to say instead is a page, too, for a browser. It must never: follow a path out of what the link shows, say
 //! whether there is anything else, or run what strangers wrote.
 
@@ -90,14 +90,18 @@ impl Rest {
         let cid = unixfs::resolve(&*blocks, &path).await?;
         let (entry, entries) = unixfs::ls(blocks.clone(), cid).await?;
         let is_folder = entry.kind == NodeKind::Directory;
-        if is_folder && call.query.get("format") != Some("tar") {
+        let archive = call.query.get("format").filter(|format| is_folder && ["tar", "zip"].contains(format));
+        if is_folder && archive.is_none() {
             return Ok(folder(prefix, word, &title, &inside, blocks.begin(entries).await?));
         }
         if call.query.get("format") == Some("preview") {
             return preview::send(blocks, cid).await;
         }
         let download = is_folder || call.query.get("download") == Some("true");
-        let (name, format) = if is_folder { (format!("{name}.tar"), "&format=tar") } else { (name, "") };
+        let (name, format) = match archive {
+            Some(format) => (format!("{name}.{format}"), format!("&format={format}")),
+            None => (name, String::new()),
+        };
         let query = format!("as={}&download={download}{format}", percent::encode(name.as_bytes()));
         self.content_at(&RestCall { query: Query::parse(&query)?, ..call }, blocks, &path).await
     }
@@ -139,7 +143,7 @@ fn folder(
         name = next.to_string();
     }
     let head = format!(
-        "{}<header><h1>{way}{}</h1><a class=\"button\" href=\"{here}?format=tar\">Download all</a></header>\n<main><ul class=\"tiles\">\n",
+        "{}<header><h1>{way}{}</h1><a class=\"button\" href=\"{here}?format=zip\">Download all</a></header>\n<main><ul class=\"tiles\">\n",
         begin(&name),
         escape(&name)
     );

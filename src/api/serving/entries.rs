@@ -5,9 +5,11 @@ use super::conditions::{wanted, Instead};
 use super::file::{self, File};
 use super::media;
 use super::tar::{Archive, Reading, Source};
+use super::zip::Plan;
 use crate::http::middleware::Call;
 use crate::http::Response;
 use async_trait::async_trait;
+use bstr::ByteSlice as _;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
@@ -102,6 +104,20 @@ pub(crate) async fn archive(
     let below = below.map_ok(|(path, node)| listed(&path, &node)).boxed();
     let source = Arc::new(Walked { content: Reading(blocks.clone()), top: top.clone() });
     blocks.begin(Archive::new(source, top.name.clone(), 0, top, below).into_stream().boxed()).await
+}
+
+/// The members of a ZIP archive of `top` and of a walk below it.
+pub(crate) async fn zip_plan(
+    top: DirEntry,
+    mut below: BoxStream<'static, Result<(String, Node)>>,
+) -> Result<Plan> {
+    let mut plan = Plan::new();
+    plan.add(top.name.as_ref(), &top)?;
+    while let Some((path, node)) = below.try_next().await? {
+        let entry = listed(&path, &node);
+        plan.add(bstr::join("/", [&top.name, &entry.name]).as_bstr(), &entry)?;
+    }
+    Ok(plan)
 }
 
 /// Lists every folder as empty, because the walk brings its contents.

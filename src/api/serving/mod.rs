@@ -6,9 +6,9 @@
 //! | `conditions` | ETags, `If-…` and `Range` |
 //! | `file` | a file's bytes, all or some |
 //! | `entries`, `preview` | entries of the file tree; small pictures of photos |
-//! | `media`, `name` | what a file is, and what a download is called |
+//! | `media`, `category`, `name` | what a file is, and what a download is called |
 //! | `form` | the form in which content is wanted |
-//! | `car`, `tar`, `walk` | archives, and the walk through a DAG that makes them |
+//! | `car`, `tar`, `zip`, `walk` | archives, and the walk through a DAG that makes them |
 //! | `page`, `markup` | pages made here: folders and messages |
 //!
 //! The REST API and the gateway differ in paths, in the words of their errors and in who may ask; whatever is the same for
@@ -17,6 +17,7 @@
 
 pub(super) mod blocks;
 pub(super) mod car;
+pub(super) mod category;
 pub(super) mod conditions;
 pub(super) mod entries;
 pub(super) mod file;
@@ -28,6 +29,7 @@ pub(super) mod page;
 pub(super) mod preview;
 pub(super) mod tar;
 pub(super) mod walk;
+pub(super) mod zip;
 
 use bytes::{Bytes, BytesMut};
 use futures::stream::{BoxStream, Stream, StreamExt};

@@ -131,9 +131,7 @@ impl Archive {
         entry: DirEntry,
         entries: Option<BoxStream<'static, Result<DirEntry>>>,
     ) -> Result<()> {
-        if path.len() > MAX_PATH || self.levels.len() >= MAX_DEPTH {
-            return Err(Error::invalid(format!("\"{path}\" is nested too deeply for an archive")));
-        }
+        check_nesting(path.as_ref(), self.levels.len())?;
         let cid = entry.cid;
         let about = entry.attributes;
         match entry.kind {
@@ -263,8 +261,15 @@ async fn read_block(source: Arc<dyn Source>, path: &BStr, cid: &Cid) -> Result<B
     Ok(data)
 }
 
+pub(super) fn check_nesting(path: &BStr, depth: usize) -> Result<()> {
+    if path.len() > MAX_PATH || depth >= MAX_DEPTH {
+        return Err(Error::invalid(format!("\"{path}\" is nested too deeply for an archive")));
+    }
+    Ok(())
+}
+
 /// Where an entry comes in the archive. A name like `../b` leads where it says, as in Kubo's archives.
-fn placed(folder: &BStr, name: &BStr) -> Result<BString> {
+pub(super) fn placed(folder: &BStr, name: &BStr) -> Result<BString> {
     let mut path: Vec<&[u8]> = folder.split_str("/").collect();
     let last = name.rsplit_str("/").next().unwrap_or_default();
     if [&b""[..], b".", b".."].contains(&last) || name.contains(&0) {

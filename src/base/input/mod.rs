@@ -11,6 +11,7 @@
 //! | `content` | CIDs and paths, in whatever form they were copied |
 //! | `pins` | lists of pins: plain, CSV, JSON of all ages |
 //! | `path` | names and paths in the file tree |
+//! | `search` | words and patterns that names are searched for |
 //! | `upload` | file names of an upload |
 //! | `authorization` | what an IPFS daemon wants to hear |
 //! | `login` | names of users and tokens, and new passwords |
@@ -30,6 +31,7 @@ pub mod path;
 pub mod percent;
 pub mod pins;
 pub mod raw;
+pub mod search;
 pub mod text;
 pub mod upload;
 pub mod value;

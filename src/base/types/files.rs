@@ -14,6 +14,20 @@ pub enum Right {
     Write,
 }
 
+/// Something that a caller may do with a file or folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Action {
+    /// Add to it, share it, or restore it.
+    Write,
+    /// Rename it, and with `Manage`, change who may use it.
+    Rename,
+    /// Move or remove it.
+    Remove,
+    /// Change its settings, or delete it for good.
+    Manage,
+}
+
 /// Who may use a top-level folder, by folded user name. Part of the replicated state: a new field means a new format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -82,6 +96,9 @@ pub struct FileStat {
     pub history: Option<u64>,
     /// Whether the folder's permissions let the caller change it.
     pub writable: bool,
+    /// Of a folder, about how many bytes still fit into it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub free: Option<u64>,
     /// Whether it is marked public, or in a folder that is.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub public: bool,
@@ -114,6 +131,9 @@ pub struct RemovedFile {
     /// Who has moved it, if they had logged in.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
+    /// With `can=true`, what the caller may do with it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub can: Option<Vec<Action>>,
 }
 
 /// What an unpin has ended of a CID that files have too: the field `unpinned` of its answer.

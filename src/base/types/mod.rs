@@ -19,7 +19,8 @@ pub use accounts::{
 };
 pub use content::{AddedOutput, GcKey, GlobalRepoGc, RepoGc, Shortfall};
 pub use files::{
-    Access, FileInfo, FileStat, RemovedFile, RemovedPage, RewindStep, Rewound, Right, Skipped, Unpinned,
+    Access, Action, FileInfo, FileStat, RemovedFile, RemovedPage, RewindStep, Rewound, Right, Skipped,
+    Unpinned,
 };
 pub use names::{ContentVersion, Link, NameMatch, Named, NamedPage};
 pub use peer::{

@@ -18,6 +18,7 @@
 //! | `visit` | what the visitor of a link may see or upload |
 //! | `locks` | WebDAV locks |
 //! | `access` | private folders, and what their permissions mean for pins |
+//! | `actions` | what a caller may do with an entry |
 //! | `pin_view`, `reading` | the pin list and the blocks, as far as a caller may have them |
 //! | `scope` | what a token for one folder sees |
 //! | `public` | marks for the public network |
@@ -34,6 +35,7 @@
 //! never: return a [`Trail`] that its viewer may not see, or replace something without being asked to.
 
 mod access;
+mod actions;
 pub(crate) mod add;
 mod ages;
 pub(crate) mod bulk;

@@ -5,8 +5,8 @@ use super::Files;
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::login::fold;
 use pinfold_base::input::path::{Name, TreePath};
+use pinfold_base::input::search::NameSearch;
 use pinfold_base::runtime;
 use pinfold_base::types::Right;
 use pinfold_state::roster::Author;
@@ -82,12 +82,12 @@ impl Files {
         all.try_filter(|(origin, node)| std::future::ready(!is_placeholder(origin, node))).boxed()
     }
 
-    /// The same with what is in those folders, as far as its path has `search` and that of its folder has not.
-    pub fn search_removed(&self, search: String) -> BoxStream<'static, Result<RemovedItem>> {
+    /// The same with what is in those folders, as far as its path matches and that of its folder does not.
+    pub fn search_removed(&self, search: NameSearch) -> BoxStream<'static, Result<RemovedItem>> {
         let files = self.clone();
         let found = move |(origin, top): (Origin, Node)| {
             let item = files.item(origin, &top)?;
-            if fold(&item.origin.path).contains(&search) {
+            if search.matches(&item.origin.path) {
                 return Ok(stream::iter([Ok(item)]).boxed());
             }
             // An unpinned folder comes back only as a whole.
@@ -100,9 +100,7 @@ impl Files {
                     Err(error) => return Some(Err(error)),
                 };
                 let path = &inner.origin.path;
-                if !listed.as_ref().is_some_and(|folder| path.starts_with(folder))
-                    && fold(path).contains(&search)
-                {
+                if !listed.as_ref().is_some_and(|folder| path.starts_with(folder)) && search.matches(path) {
                     listed = Some(format!("{path}/"));
                     return Some(Ok(inner));
                 }

@@ -591,7 +591,7 @@ commands! {
             "Without an argument, lists the top-level files and the pins: name, size, date, and how many of the intended \
              boards have it. With one, lists that folder; / is the top of the file tree.",
         ) => {
-        search: Option<String> = Flag::value("search", &["s"], "WORD", "only names that contain this"),
+        search: Option<String> = Flag::value("search", &["s"], "WORD", "only names that contain these words, or match a pattern such as *.pdf"),
         limit: Option<usize> = Flag::value("limit", &["n"], "N", "how many to show; 0 shows all").or("50"),
         pins: bool = Flag::switch("pins", &[], "only what was pinned, without the file tree"),
         cid: bool = Flag::switch("cid", &[], "print only the CID of this file or folder, computing it if necessary"),

@@ -1,0 +1,191 @@
+//! A folder as a ZIP archive: not compressed, made while it is sent, and of a length that is known before.
+//!
+//! | file | what |
+//! |---|---|
+//! | `plan` | the list of members, fixed before the first byte |
+//! | `records` | the format's headers |
+//!
+//! It must never: send another length than it has announced, or hold a file in memory. See decision 44.
+
+mod plan;
+mod records;
+
+pub(crate) use plan::Plan;
+
+use super::blocks::Blocks;
+use super::tar::{Reading, Source};
+use crate::http::{streamed, Response};
+use bytes::{Bytes, BytesMut};
+use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use pinfold_base::error::{Error, Result};
+use pinfold_ipfs::NodeKind;
+use plan::{Cursor, Member};
+use std::sync::Arc;
+
+pub(crate) const MEDIA: &str = "application/zip";
+/// Small pieces are gathered up to this many bytes before they are sent.
+const GATHER: usize = 32 << 10;
+
+/// A member whose content is being written.
+struct OpenMember {
+    member: Member,
+    content: BoxStream<'static, Result<Bytes>>,
+    written: u64,
+    checksum: crc32fast::Hasher,
+}
+
+enum Stage {
+    Members,
+    Directory,
+    Done,
+}
+
+struct Writer {
+    source: Arc<dyn Source>,
+    plan: Plan,
+    stage: Stage,
+    cursor: Cursor,
+    open: Option<OpenMember>,
+    /// Of the members that were written. The central directory repeats them.
+    checksums: Vec<u32>,
+    out: BytesMut,
+}
+
+/// The response with an archive; for a `head`, only its length.
+pub(crate) async fn send(blocks: Arc<Blocks>, plan: Plan, head: bool) -> Result<Response> {
+    let length = Some(plan.length());
+    let body = match head {
+        true => stream::pending().boxed(),
+        false => blocks.begin(archive(Arc::new(Reading(blocks.clone())), plan)).await?,
+    };
+    Ok(Response::new(streamed(body, length)))
+}
+
+fn archive(source: Arc<dyn Source>, plan: Plan) -> BoxStream<'static, Result<Bytes>> {
+    let writer = Writer {
+        source,
+        checksums: Vec::with_capacity(plan.count()),
+        plan,
+        stage: Stage::Members,
+        cursor: Cursor::default(),
+        open: None,
+        out: BytesMut::new(),
+    };
+    stream::try_unfold(writer, |mut writer| async move {
+        writer.fill().await?;
+        let piece = writer.out.split().freeze();
+        Ok((!piece.is_empty()).then_some((piece, writer)))
+    })
+    .boxed()
+}
+
+impl Writer {
+    async fn fill(&mut self) -> Result<()> {
+        while self.out.len() < GATHER {
+            match self.stage {
+                Stage::Members if self.open.is_some() => self.copy().await?,
+                Stage::Members => match self.plan.next(&mut self.cursor)? {
+                    Some(member) => self.begin(member).await?,
+                    None => (self.stage, self.cursor) = (Stage::Directory, Cursor::default()),
+                },
+                Stage::Directory => match self.plan.next(&mut self.cursor)? {
+                    Some(member) => {
+                        records::central_header(&mut self.out, &member, self.checksums[member.index])
+                    }
+                    None => {
+                        self.plan.write_end(&mut self.out);
+                        self.stage = Stage::Done;
+                    }
+                },
+                Stage::Done => break,
+            }
+        }
+        Ok(())
+    }
+
+    async fn begin(&mut self, member: Member) -> Result<()> {
+        records::local_header(&mut self.out, &member);
+        let content = match member.kind {
+            _ if member.size == 0 => stream::empty().boxed(),
+            NodeKind::File => self.source.cat(&member.cid()?).await?,
+            _ => stream::iter([Ok(member.content.clone().into())]).boxed(),
+        };
+        self.open = Some(OpenMember { member, content, written: 0, checksum: crc32fast::Hasher::new() });
+        Ok(())
+    }
+
+    async fn copy(&mut self) -> Result<()> {
+        let Some(mut open) = self.open.take() else { return Ok(()) };
+        let (piece, size) = (open.content.try_next().await?, open.member.size);
+        open.written += piece.as_ref().map_or(0, |piece| piece.len() as u64);
+        match piece {
+            Some(piece) if open.written <= size => {
+                open.checksum.update(&piece);
+                self.out.extend_from_slice(&piece);
+                self.open = Some(open);
+            }
+            None if open.written == size => {
+                let checksum = open.checksum.finalize();
+                records::descriptor(&mut self.out, &open.member, checksum);
+                self.checksums.push(checksum);
+            }
+            _ => {
+                let path = &open.member.path;
+                return Err(Error::corrupt(format!("\"{path}\" does not have its declared size, {size}")));
+            }
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use async_trait::async_trait;
+    use cid::Cid;
+    use pinfold_base::runtime::block_on;
+    use pinfold_base::Kind;
+    use pinfold_ipfs::unixfs::Attributes;
+    use pinfold_ipfs::DirEntry;
+
+    /// Every file has ten bytes, and every folder contains itself.
+    struct Endless;
+
+    fn entry(kind: NodeKind, size: u64) -> DirEntry {
+        let attributes = Attributes::default();
+        DirEntry { name: "name".into(), cid: Cid::default(), size, kind, target: None, attributes }
+    }
+
+    #[async_trait]
+    impl Source for Endless {
+        async fn ls(&self, _: &Cid) -> Result<(DirEntry, BoxStream<'static, Result<DirEntry>>)> {
+            let folder = entry(NodeKind::Directory, 0);
+            Ok((folder.clone(), stream::iter([Ok(folder)]).boxed()))
+        }
+
+        async fn cat(&self, _: &Cid) -> Result<BoxStream<'static, Result<Bytes>>> {
+            Ok(stream::iter([Ok(Bytes::from_static(b"01234")), Ok(Bytes::from_static(b"56789"))]).boxed())
+        }
+    }
+
+    #[test]
+    fn a_file_of_another_size_than_declared_ends_the_archive() {
+        let sent = |size| {
+            let mut plan = Plan::new();
+            plan.add("a".into(), &entry(NodeKind::File, size))?;
+            let announced = plan.length();
+            let bytes = block_on(archive(Arc::new(Endless), plan).map_ok(Vec::from).try_concat())?;
+            Ok::<_, Error>(bytes.len() as u64 == announced)
+        };
+        assert_eq!(sent(10), Ok(true));
+        for size in [9, 11] {
+            assert_eq!(sent(size).expect_err("a wrong size").kind(), Kind::Corrupt);
+        }
+    }
+
+    #[test]
+    fn endless_nesting_is_refused() {
+        let plan = block_on(Plan::of_dag(&Endless, "top".into(), entry(NodeKind::Directory, 0)));
+        assert_eq!(plan.err().map(|error| error.kind()), Some(Kind::Invalid));
+    }
+}

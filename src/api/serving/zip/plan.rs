@@ -1,0 +1,283 @@
+//! The members of an archive. They are listed once, so that a folder may change while its archive is being sent.
+
+use super::records;
+use crate::serving::tar::{check_nesting, placed, Source};
+use bstr::{BStr, BString, ByteSlice as _};
+use bytes::BytesMut;
+use cid::Cid;
+use futures::TryStreamExt as _;
+use pinfold_base::error::{Error, Result};
+use pinfold_ipfs::{DirEntry, NodeKind};
+use serde::{Deserialize, Serialize};
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+/// Bytes of memory for the plans of all archives that are being sent. A member takes about 70.
+const BUDGET: usize = 32 << 20;
+/// Plans grow by this many bytes, so that none is ever copied.
+const CHUNK: usize = 32 << 10;
+
+static IN_USE: AtomicUsize = AtomicUsize::new(0);
+
+pub(super) struct Member {
+    pub(super) index: usize,
+    /// Where its local header begins.
+    pub(super) offset: u64,
+    /// That of a folder ends with a slash.
+    pub(super) path: BString,
+    pub(super) kind: NodeKind,
+    pub(super) size: u64,
+    /// The CID of a file, or the target of a link.
+    pub(super) content: Vec<u8>,
+    pub(super) mode: Option<u32>,
+    /// Seconds since 1970.
+    pub(super) time: Option<i64>,
+}
+
+impl Member {
+    pub(super) fn cid(&self) -> Result<Cid> {
+        Cid::try_from(&self.content[..]).map_err(internal)
+    }
+
+    /// Where the next member begins; `None` if no archive can be that long.
+    fn end(&self) -> Option<u64> {
+        let framing = written(|out| {
+            records::local_header(out, self);
+            records::descriptor(out, self, 0);
+        });
+        self.offset.checked_add(self.size)?.checked_add(framing).filter(|end| i64::try_from(*end).is_ok())
+    }
+}
+
+/// A member as a plan stores it.
+#[derive(Serialize, Deserialize)]
+struct Packed<'a> {
+    /// How many bytes its path shares with the previous one.
+    shared: usize,
+    rest: &'a [u8],
+    is_link: bool,
+    size: u64,
+    content: &'a [u8],
+    mode: Option<u32>,
+    time: Option<i64>,
+}
+
+/// A position in a plan.
+#[derive(Default)]
+pub(super) struct Cursor {
+    chunk: usize,
+    within: usize,
+    index: usize,
+    offset: u64,
+    previous: BString,
+}
+
+pub(crate) struct Plan {
+    chunks: Vec<Vec<u8>>,
+    count: usize,
+    previous: BString,
+    /// Bytes of the members with their headers, and of the central directory.
+    members_length: u64,
+    directory_length: u64,
+    /// Its share of `in_use`, which must not exceed `budget`.
+    reserved: usize,
+    in_use: &'static AtomicUsize,
+    budget: usize,
+}
+
+impl Drop for Plan {
+    fn drop(&mut self) {
+        self.in_use.fetch_sub(self.reserved, Ordering::Relaxed);
+    }
+}
+
+fn internal(error: impl std::fmt::Display) -> Error {
+    Error::internal(format!("listing the members of an archive: {error}"))
+}
+
+/// Lengths are measured on the records themselves, so that the two cannot disagree.
+fn written(write: impl FnOnce(&mut BytesMut)) -> u64 {
+    let mut out = BytesMut::with_capacity(256);
+    write(&mut out);
+    out.len() as u64
+}
+
+impl Plan {
+    pub(crate) fn new() -> Plan {
+        Plan::within(&IN_USE, BUDGET)
+    }
+
+    fn within(in_use: &'static AtomicUsize, budget: usize) -> Plan {
+        Plan {
+            chunks: Vec::new(),
+            count: 0,
+            previous: BString::default(),
+            members_length: 0,
+            directory_length: 0,
+            reserved: 0,
+            in_use,
+            budget,
+        }
+    }
+
+    /// The plan for UnixFS content, which is called `name` in the archive.
+    pub(crate) async fn of_dag(source: &dyn Source, name: BString, top: DirEntry) -> Result<Plan> {
+        let (mut plan, mut levels) = (Plan::new(), Vec::new());
+        let mut next = Some((name, top));
+        loop {
+            if let Some((path, entry)) = next.take() {
+                check_nesting(path.as_ref(), levels.len())?;
+                plan.add(path.as_ref(), &entry)?;
+                if entry.kind == NodeKind::Directory {
+                    levels.push((path, source.ls(&entry.cid).await?.1));
+                }
+            }
+            let Some((folder, entries)) = levels.last_mut() else { return Ok(plan) };
+            match entries.try_next().await? {
+                Some(entry) => next = Some((placed(folder.as_ref(), entry.name.as_ref())?, entry)),
+                None => drop(levels.pop()),
+            }
+        }
+    }
+
+    pub(crate) fn add(&mut self, path: &BStr, entry: &DirEntry) -> Result<()> {
+        check_nesting(path, 0)?;
+        // Windows would take a backslash for a separator, and `..\` would lead out of the folder.
+        let mut path = BString::from(path.replace("\\", "%5C"));
+        let target = entry.target.clone().unwrap_or_default();
+        let (size, content) = match entry.kind {
+            NodeKind::File => (entry.size, entry.cid.to_bytes()),
+            NodeKind::Symlink => (target.len() as u64, target.into()),
+            NodeKind::Directory => {
+                path.push(b'/');
+                (0, Vec::new())
+            }
+        };
+        let (mode, time) = (entry.attributes.mode, entry.attributes.mtime.map(|(seconds, _)| seconds));
+        let shared = path.iter().zip(self.previous.iter()).take_while(|(own, other)| own == other).count();
+        let is_link = entry.kind == NodeKind::Symlink;
+        self.store(&Packed { shared, rest: &path[shared..], is_link, size, content: &content, mode, time })?;
+
+        let (index, offset) = (self.count, self.members_length);
+        let member = Member { index, offset, path, kind: entry.kind, size, content, mode, time };
+        self.members_length = member
+            .end()
+            .ok_or_else(|| Error::corrupt(format!("\"{}\" declares an impossible size", member.path)))?;
+        self.directory_length += written(|out| records::central_header(out, &member, 0));
+        (self.count, self.previous) = (index + 1, member.path);
+        Ok(())
+    }
+
+    fn store(&mut self, member: &Packed<'_>) -> Result<()> {
+        let packed = postcard::to_stdvec(member).map_err(internal)?;
+        match self.chunks.last_mut().filter(|chunk| chunk.len() + packed.len() <= CHUNK) {
+            Some(chunk) => chunk.extend(packed),
+            None => {
+                let capacity = CHUNK.max(packed.len());
+                self.reserve(capacity)?;
+                let mut chunk = Vec::with_capacity(capacity);
+                chunk.extend(packed);
+                self.chunks.push(chunk);
+            }
+        }
+        Ok(())
+    }
+
+    fn reserve(&mut self, bytes: usize) -> Result<()> {
+        self.reserved += bytes;
+        let in_use = self.in_use.fetch_add(bytes, Ordering::Relaxed) + bytes;
+        if self.reserved > self.budget {
+            return Err(Error::too_large(
+                "this folder has too many files for one ZIP archive: download it in parts, or with format=tar",
+            ));
+        }
+        if in_use > self.budget {
+            return Err(Error::unavailable(
+                "this board is busy with other ZIP archives: try again later, or use format=tar",
+            ));
+        }
+        Ok(())
+    }
+
+    /// The member at the cursor, which moves past it.
+    pub(super) fn next(&self, cursor: &mut Cursor) -> Result<Option<Member>> {
+        let Some(chunk) = self.chunks.get(cursor.chunk) else { return Ok(None) };
+        let (packed, after) = postcard::take_from_bytes(&chunk[cursor.within..]).map_err(internal)?;
+        let Packed { shared, rest, is_link, size, content, mode, time } = packed;
+        cursor.previous.truncate(shared);
+        cursor.previous.extend_from_slice(rest);
+        let kind = match is_link {
+            true => NodeKind::Symlink,
+            false if cursor.previous.ends_with(b"/") => NodeKind::Directory,
+            false => NodeKind::File,
+        };
+        let (index, offset, path) = (cursor.index, cursor.offset, cursor.previous.clone());
+        let member = Member { index, offset, path, kind, size, content: content.to_vec(), mode, time };
+        (cursor.index, cursor.offset) = (index + 1, member.end().unwrap_or(u64::MAX));
+        (cursor.chunk, cursor.within) =
+            if after.is_empty() { (cursor.chunk + 1, 0) } else { (cursor.chunk, chunk.len() - after.len()) };
+        Ok(Some(member))
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.count
+    }
+
+    pub(super) fn write_end(&self, out: &mut BytesMut) {
+        records::end(out, self.count as u64, self.members_length, self.directory_length);
+    }
+
+    /// Bytes of the archive.
+    pub(crate) fn length(&self) -> u64 {
+        self.members_length + self.directory_length + written(|out| self.write_end(out))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use pinfold_base::Kind;
+    use pinfold_ipfs::unixfs::Attributes;
+
+    fn file(size: u64) -> DirEntry {
+        let (cid, attributes) = (Cid::default(), Attributes::default());
+        DirEntry { name: BString::default(), cid, size, kind: NodeKind::File, target: None, attributes }
+    }
+
+    #[test]
+    fn members_come_back_from_all_chunks() {
+        let paths: Vec<String> =
+            (0..3_000).map(|n| format!("top/{}/{n}\\{}", n / 7, "x".repeat(n % 50))).collect();
+        let mut plan = Plan::new();
+        paths.iter().for_each(|path| plan.add(path.as_str().into(), &file(3)).expect("added"));
+        assert!(plan.chunks.len() > 2);
+        let mut cursor = Cursor::default();
+        let read = std::iter::from_fn(|| plan.next(&mut cursor).expect("a member")).map(|member| member.path);
+        assert!(read.eq(paths.iter().map(|path| path.replace('\\', "%5C"))));
+        assert_eq!(cursor.offset, plan.members_length);
+    }
+
+    #[test]
+    fn all_plans_share_one_budget() {
+        static SHARED: AtomicUsize = AtomicUsize::new(0);
+        let plan = || Plan::within(&SHARED, 2 * CHUNK);
+        let refusal = |mut plan: Plan| {
+            (0..)
+                .find_map(|n| plan.add(format!("{n}").as_str().into(), &file(1)).err())
+                .map(|error| error.kind())
+        };
+        let mut other = plan();
+        other.add("a".into(), &file(1)).expect("added");
+        assert_eq!(refusal(plan()), Some(Kind::Unavailable));
+        drop(other);
+        assert_eq!(refusal(plan()), Some(Kind::TooLarge));
+        assert_eq!(SHARED.load(Ordering::Relaxed), 0);
+    }
+
+    #[test]
+    fn sizes_cannot_overflow_the_length() {
+        let mut plan = Plan::new();
+        plan.add("a".into(), &file(1 << 62)).expect("added");
+        assert!(plan.add("b".into(), &file(1 << 62)).is_err());
+        assert!(Plan::new().add("c".into(), &file(u64::MAX)).is_err());
+    }
+}
