@@ -51,4 +51,5 @@ install_programs() {
 
 # The real Kubo and ipfs-cluster: every test that wants them must run here.
 export PINFOLD_TEST_KUBO="$PWD/target/peers/ipfs" PINFOLD_REQUIRE_ALL=1
+export PINFOLD_TEST_AXE="$PWD/target/peers/node_modules/axe-core/axe.min.js"
 export PINFOLD_TEST_IPFS_CLUSTER="$PWD/target/peers/ipfs-cluster-service"

@@ -87,6 +87,7 @@ mod files {
     mod commands;
     mod downloads;
     mod drive;
+    mod evening;
     mod keeping;
     mod listing;
     mod losses;

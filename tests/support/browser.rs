@@ -59,7 +59,7 @@ impl Browser {
         Some(browser)
     }
 
-    fn post(&self, path: &str, body: &Value) -> Result<Value, String> {
+    pub(super) fn post(&self, path: &str, body: &Value) -> Result<Value, String> {
         let answer = self.agent.post(format!("{}{path}", self.session)).send_json(body);
         let text =
             answer.and_then(|mut answer| answer.body_mut().read_to_string()).map_err(
@@ -101,7 +101,7 @@ impl Browser {
     pub fn click(&self, text: &str) {
         self.wait(&format!(
             "(() => {{ const found = [...document.querySelectorAll(document.querySelector(':modal') ? ':modal button' : 'button, a')].find((b) => \
-             b.checkVisibility() && [b.textContent, b.ariaLabel] \
+             b.checkVisibility({{ visibilityProperty: true }}) && [b.textContent, b.ariaLabel] \
              .includes({})); found?.click(); return Boolean(found); }})()",
             json!(text)
         ));

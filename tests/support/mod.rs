@@ -15,6 +15,7 @@ pub mod fake_kubo;
 pub mod files;
 pub mod fold;
 pub mod foreign;
+pub mod gestures;
 pub mod history;
 pub mod household;
 pub mod http;

@@ -1,44 +1,49 @@
 // What can be done with files and folders.
 
-import { ask, at, button, changed, escaped, items, latest, make, order, route } from "./common.js";
-import { attempt, field, showForm, toast } from "./controls.js";
+import { ask, button, changed, escaped, items, latest, make, route } from "./common.js";
+import { attempt, field, showError, showForm, toast } from "./controls.js";
 import { share } from "./links.js";
+import { can } from "./listing.js";
 import { named } from "./names.js";
+import { folderLink } from "./places.js";
 import { rewind } from "./rewind.js";
-import { isLimited } from "./roles.js";
 import { showSettings } from "./settings.js";
 import { showVersions } from "./versions.js";
 
+/** @typedef {import("./listing.js").Entry} Entry */
+
 /** Longest address of a download that the board and common proxies accept. */
 const LONGEST_ADDRESS = 7_500;
+const FOLDERS_AT_A_TIME = 500;
 
 const nameOf = (entry) => entry.path.at(-1) ?? "Files";
 const called = (entries) => (entries.length === 1 ? nameOf(entries[0]) : items(entries.length));
 
 /** The menu of an entry, or of the folder that is open. */
-export function choices(entry, writable, isOpen = false) {
+export function choices(entry, isOpen = false) {
   const { path } = entry;
   const isFolder = entry.kind === "directory";
-  const change = (text, run) => writable && { text, run, changes: true };
+  const change = (action, text, run) => can(entry, action) && { text, run, changes: true };
   return [
+    !isOpen && entry.name.includes("/") && { text: "Open its folder", run: () => location.assign(folderLink(path.slice(0, -1))) },
     { text: "Download", run: () => download(entry) },
-    path.length && change("Share", () => share({ file: path, isFolder }, nameOf(entry))),
-    !isOpen && change("Rename", () => rename(entry)),
-    !isOpen && change("Move", () => move([entry])),
+    path.length && change("write", "Share", () => share({ file: path, isFolder }, nameOf(entry))),
+    !isOpen && change("rename", "Rename", () => rename(entry)),
+    !isOpen && change("remove", "Move", () => move([entry])),
     !isOpen && { text: "Copy", run: () => move([entry], "copy"), changes: true },
-    !isOpen && { text: "Versions", run: () => showVersions(path) },
-    isFolder && change("Go back in time", () => rewind(entry.path, nameOf(entry))),
-    isFolder && (path.length || !isLimited()) && change("Settings", () => attempt(() => showSettings(path))),
-    !isOpen && change("Remove", () => remove([entry])),
+    !isOpen && { text: "Versions", run: () => showVersions(path, entry.can) },
+    isFolder && change("write", "Go back in time", () => rewind(entry.path, nameOf(entry))),
+    isFolder && change("manage", "Settings", () => attempt(() => showSettings(path, can(entry, "rename")))),
+    !isOpen && change("remove", "Remove", () => remove([entry])),
   ].filter(Boolean);
 }
 
 /** Saves a file, or a folder as an archive: all of it, or only some entries. */
 export function download(entry, only = []) {
   if (only.length === 1) return download(only[0]);
-  const query = entry.kind === "directory" ? ["format=tar", ...only.map(({ name }) => `only=${escaped(name)}`)] : ["download=true"];
+  const query = entry.kind === "directory" ? ["format=zip", ...only.map(({ name }) => `only=${escaped(name)}`)] : ["download=true"];
   const href = `${route("files", entry.path)}?${query.join("&")}`;
-  if (href.length > LONGEST_ADDRESS) return toast("These are too many for one download: select fewer, or download the whole folder.");
+  if (href.length > LONGEST_ADDRESS) return showError(new Error("These are too many for one download: select fewer, or download the whole folder."));
   return make("a", { href, download: "" }).click();
 }
 
@@ -55,7 +60,7 @@ export function makeFolder(path) {
   });
 }
 
-function rename(entry) {
+export function rename(entry) {
   const [old, input] = [nameOf(entry), field("Name", { name: "name", value: nameOf(entry) })];
   showForm(["Rename ", named(old)], "Rename", [input], async ({ name }) => {
     await ask(route("files", entry.path.with(-1, checked(name))), "POST", JSON.stringify({ move: entry.path.join("/") }));
@@ -70,51 +75,80 @@ function outermost(entries) {
   return entries.filter(({ path }) => !path.some((_, depth) => paths.has(path.slice(0, depth).join("/"))));
 }
 
-/** Asks for a folder, then moves or copies there. Where a name is taken, both are kept. */
+/**
+ * Moves or copies entries into a folder, and says so. Where a name is taken, both are kept.
+ * @param {Entry[]} entries
+ * @param {string[]} into
+ * @param {"move" | "copy"} verb
+ */
+export async function moveInto(entries, into, verb) {
+  const isThere = ({ path }) => verb === "move" && path.slice(0, -1).join("/") === into.join("/");
+  const left = outermost(entries).filter((entry) => !isThere(entry));
+  const done = [];
+  const undo = async () => {
+    for (const { from, path } of done) {
+      if (verb === "move") await ask(`${route("files", from)}?taken=keep`, "POST", JSON.stringify({ move: path }));
+      else await ask(route("files", path.split("/")), "DELETE");
+    }
+  };
+  try {
+    for (const { path: from } of left) {
+      done.push({ from, ...await ask(`${route("files", [...into, from.at(-1)])}?taken=keep`, "POST", JSON.stringify({ [verb]: from.join("/") })) });
+    }
+    const numbered = done.filter(({ from, path }) => path.split("/").at(-1) !== from.at(-1)).length;
+    const copied = done.filter((one) => one.left_in_removed).length;
+    const notes = [`${called(left)} ${left.length === 1 ? "was" : "were"} ${verb === "move" ? "moved" : "copied"} to ${into.at(-1) ?? "Files"}.`,
+      numbered && `${items(numbered)} got a number, because the name was taken.`,
+      copied && `A copy of ${items(copied)} stays in Removed, because the new place has fewer readers or less protection.`];
+    if (done.length) toast(notes.filter(Boolean).join(" "), undo);
+  } catch (error) {
+    showError(error, done.length ? undo : undefined);
+  }
+  changed();
+}
+
+/** Asks for a folder, then moves or copies there. */
 export function move(entries, verb = "move") {
   const [where, folders, list] = [make("p", { role: "status", tabIndex: -1 }), make("ul", { className: "folders" }), latest()];
-  const [left, word] = [outermost(entries), verb === "move" ? "Move" : "Copy"];
+  const word = verb === "move" ? "Move" : "Copy";
+  const moving = new Set(entries.map(({ path }) => path.join("/")));
   let into;
+  const line = (label, to) => {
+    const link = button("", () => open(to), { className: "link" });
+    link.append(label);
+    return make("li", {}, link);
+  };
   const open = async (path) => {
     into = path;
     where.replaceChildren("To ", named(["Files", ...path].join(" / ")));
     where.focus();
-    folders.replaceChildren();
-    const { entries: inside } = await list(`${route("files", path)}?format=json`).catch(() => ({ entries: [] }));
-    const line = (label, to) => {
-      const link = button("", () => open(to), { className: "link" });
-      link.append(label);
-      return make("li", {}, link);
-    };
-    const names = inside.filter(({ kind }) => kind === "directory").map(({ name }) => name).sort(order.compare);
-    folders.append(...(path.length ? [line("Up one level", path.slice(0, -1))] : []), ...names.map((name) => line(named(name), [...path, name])));
-  };
-  showForm([`${word} `, named(called(entries))], `${word} here`, [where, folders], async () => {
-    let [numbered, copied] = [0, 0];
-    try {
-      for (; left.length; left.shift()) {
-        const name = nameOf(left[0]);
-        const made = await ask(`${route("files", [...into, name])}?taken=keep`, "POST", JSON.stringify({ [verb]: left[0].path.join("/") }));
-        numbered += made.path.split("/").at(-1) !== name;
-        copied += Boolean(made.left_in_removed);
-      }
-    } finally {
-      const notes = [numbered && `${items(numbered)} got a number, because the name was taken.`,
-        copied && `A copy of ${items(copied)} stays in Removed, because the new place has fewer readers or less protection.`].filter(Boolean);
-      if (notes.length) toast(notes.join(" "));
-      changed();
+    folders.replaceChildren(...(path.length ? [line("Up one level", path.slice(0, -1))] : []));
+    // Folders come first, so the files need not be listed.
+    for (let after = ""; after !== undefined;) {
+      const page = await list(`${route("files", path)}?sort=name&limit=${FOLDERS_AT_A_TIME}&after=${after}`).catch(() => ({ entries: [] }));
+      const inside = page.entries.filter(({ kind }) => kind === "directory");
+      const offered = inside.filter((one) => (!one.can || can(one, "write")) && !moving.has([...path, one.name].join("/")));
+      folders.append(...offered.map(({ name }) => line(named(name), [...path, name])));
+      after = inside.length === page.entries.length ? page.next : undefined;
     }
-  });
-  open(entries[0].path.slice(0, -1));
+  };
+  showForm([`${word} `, named(called(entries))], `${word} here`, [where, folders], () => moveInto(entries, into, verb));
+  const from = entries[0].path.slice(0, -1);
+  open(can(entries[0], "write") ? from : []);
 }
 
-export function remove(entries) {
-  attempt(async () => {
-    const ids = [];
-    for (const { path } of outermost(entries)) ids.push((await ask(route("files", path), "DELETE")).id);
-    toast(`${called(entries)} ${entries.length === 1 ? "was" : "were"} removed.`, async () => {
-      for (const id of ids) await ask(`removed/${id}`, "POST");
-    });
-    at("toast").querySelector("button").focus();
-  });
+/** Moves entries to Removed, and tells whether all have gone. */
+export async function remove(entries) {
+  const [left, ids] = [outermost(entries), []];
+  const undo = async () => {
+    for (const id of ids) await ask(`removed/${id}`, "POST");
+  };
+  try {
+    for (const { path } of left) ids.push((await ask(route("files", path), "DELETE")).id);
+    toast(`${called(entries)} ${entries.length === 1 ? "was" : "were"} removed.`, undo);
+  } catch (error) {
+    showError(error, ids.length ? undo : undefined);
+  }
+  changed();
+  return ids.length === left.length;
 }

@@ -3,32 +3,70 @@
 import { at, button, changed, make } from "./common.js";
 import { named } from "./names.js";
 
+/** Pixels between a menu and the edge of the screen. */
+const MARGIN = 8;
+/** How long a message stays, in milliseconds: this long, twice that if it offers Undo, and more for each character. */
+const TOAST_TIME = 5_000;
+const READING_TIME = 60;
+
 let close = () => {};
+let toastTimer;
 
 document.addEventListener("pointerdown", (event) => { if (!event.target.closest(".menu")) close(); });
 
 /**
  * A button that opens a menu. `choices()` gives what there is to choose when it opens: `{ text, run, changes }`, the last for
- * what is not there for people who may only look.
+ * what is not there for people who may only look; also `checked` for a setting, and `endsGroup`.
  */
-export function menu(label, choices) {
-  const button = make("button", { type: "button", className: "dots", textContent: "…", ariaLabel: label, ariaHasPopup: "menu", ariaExpanded: "false" });
+export function menu(label, choices, className = "icon dots") {
+  const button = make("button", { type: "button", className, ariaLabel: label, title: label, ariaHasPopup: "menu", ariaExpanded: "false" });
+  if (button.matches(".wide")) button.textContent = label;
   const place = make("span", { className: "menu" }, button);
   button.addEventListener("click", () => {
     const isOpen = button.ariaExpanded === "true";
     close();
-    if (!isOpen) open(place, button, choices());
+    if (isOpen) return;
+    button.ariaExpanded = "true";
+    open(place, label, choices(), button, () => { button.ariaExpanded = "false"; });
   });
   return place;
 }
 
-function open(place, button, choices) {
-  const items = choices.map(({ text, run, changes }) => {
+/**
+ * Opens a menu where somebody has clicked.
+ * @param {MouseEvent} event
+ * @param {object[]} choices
+ */
+export function contextMenu({ pageX, pageY, target }, choices) {
+  close();
+  const place = make("span", { className: "menu context" });
+  Object.assign(place.style, { left: `${pageX}px`, top: `${pageY}px` });
+  target.closest("main").append(place);
+  const line = target.closest("li");
+  line?.classList.add("targeted");
+  open(place, "Actions", choices, line?.firstChild ?? document.activeElement, () => { place.remove(); line?.classList.remove("targeted"); });
+}
+
+/**
+ * Shifts a menu so that all of it is on the screen.
+ * @param {HTMLElement} list
+ */
+function keepOnScreen(list) {
+  const { left, right, top, bottom } = list.getBoundingClientRect();
+  const { clientWidth, clientHeight } = document.documentElement;
+  const shift = (start, end, room) => Math.max(Math.min(0, room - MARGIN - end), MARGIN - start);
+  list.style.translate = `${shift(left, right, clientWidth)}px ${shift(top, bottom, clientHeight)}px`;
+}
+
+function open(place, label, choices, button, onClose) {
+  const items = choices.map(({ text, run, changes, checked, endsGroup }) => {
     const item = make("button", { type: "button", role: "menuitem", tabIndex: -1, textContent: text, className: changes ? "changes" : "" });
-    item.addEventListener("click", () => { close(); button.focus(); run(); });
+    if (checked !== undefined) Object.assign(item, { role: "menuitemcheckbox", ariaChecked: String(checked) });
+    item.classList.toggle("last", Boolean(endsGroup));
+    item.addEventListener("click", () => { close(); button.focus({ preventScroll: true }); run(); });
     return item;
   });
-  const list = make("div", { role: "menu", ariaLabel: button.ariaLabel }, ...items);
+  const list = make("div", { role: "menu", ariaLabel: label }, ...items);
   list.addEventListener("keydown", (event) => {
     const seen = items.filter((item) => item.offsetParent);
     const now = seen.indexOf(document.activeElement);
@@ -45,14 +83,13 @@ function open(place, button, choices) {
     if (event.key === "Escape") event.preventDefault();
   });
   place.append(list);
-  button.ariaExpanded = "true";
   close = () => {
     close = () => {};
     list.remove();
-    button.ariaExpanded = "false";
+    onClose();
   };
-  list.scrollIntoView({ block: "nearest" });
-  items.find((item) => item.offsetParent)?.focus();
+  keepOnScreen(list);
+  items.find((item) => item.offsetParent)?.focus({ preventScroll: true });
 }
 
 /** Asks before something is done, and tells whether the answer is yes; without a `yes` it only tells. */
@@ -94,6 +131,16 @@ export function onSubmit(form, send) {
     button.disabled = false;
   };
 }
+
+/**
+ * A handler that has Enter in a field press a button. In a question, it would otherwise close the window.
+ * @param {HTMLElement} button
+ */
+export const enterPresses = (button) => (/** @type {KeyboardEvent} */ event) => {
+  if (event.key !== "Enter" || !event.target.matches("input")) return;
+  event.preventDefault();
+  button.click();
+};
 
 /** A form in a window, which stays open until `send` has succeeded. */
 export function showForm(title, yes, fields, send) {
@@ -144,11 +191,38 @@ export function choice(text, name, options, value) {
   return make("label", {}, text, select);
 }
 
-/** Says what has happened, until it is dismissed or something else happens. */
+function dismiss() {
+  clearTimeout(toastTimer);
+  at("toast").replaceChildren();
+}
+
+/** Says what has happened, for a while. */
 export function toast(text, undo) {
-  const dismiss = () => at("toast").replaceChildren();
-  at("toast").replaceChildren(make("div", { className: "row" }, make("span", { className: "name" }, named(text)),
-    ...(undo ? [button("Undo", () => { dismiss(); attempt(undo); })] : []), button("OK", dismiss)));
+  dismiss();
+  at("toast").append(make("div", { className: "row" }, make("span", { className: "name" }, named(text)),
+    ...(undo ? [button("Undo", () => { dismiss(); attempt(undo); }, { id: "undo" })] : []), button("OK", dismiss)));
+  const expire = () => {
+    const isHeld = document.hidden || at("toast").matches(":focus-within") || (at("toast").matches(":hover") && matchMedia("(hover: hover)").matches);
+    if (isHeld) toastTimer = setTimeout(expire, TOAST_TIME);
+    else dismiss();
+  };
+  toastTimer = setTimeout(expire, (undo ? 2 : 1) * TOAST_TIME + READING_TIME * text.length);
+}
+
+/**
+ * Says what has failed, until it is dismissed or the visitor goes elsewhere.
+ * @param {Error} error
+ * @param {() => Promise<unknown>} [undo] Takes back what was done before.
+ */
+export function showError(error, undo) {
+  if (error.name === "AbortError") return;
+  toast(error.message, undo);
+  clearTimeout(toastTimer);
+  at("toast").firstChild.classList.add("failed");
+}
+
+export function dismissError() {
+  if (at("toast").querySelector(".failed")) dismiss();
 }
 
 /** Makes a change, says why if it fails, and shows the result. */
@@ -156,7 +230,7 @@ export async function attempt(change) {
   try {
     await change();
   } catch (error) {
-    toast(error.message);
+    showError(error);
   }
   changed();
 }

@@ -12,6 +12,9 @@ const PATIENCE = 3_000;
 /** @type {Addresses} */
 let addresses = { cluster: null, own: null, others: [], boards: 1 };
 
+/** Whether the page was reached at an address that only this machine finds. */
+export const isLocal = () => /^(localhost|127\..*|\[::1\])$/.test(location.hostname);
+
 /** Asks where else the page is. The last answer stays while the board is silent. */
 export async function learnAddresses() {
   addresses = await ask("addresses").catch(() => addresses);

@@ -3,7 +3,7 @@
 import { mediumOf, prepareViewer, viewFiles } from "./viewer.js";
 
 const links = [...document.querySelectorAll(".file a")].filter((link) => ["img", "video", "audio"].includes(mediumOf(link.textContent)));
-const files = links.map((link) => ({ name: link.textContent, source: `${link.href}?` }));
+const files = links.map((link) => ({ name: link.textContent, source: `${link.href}?`, modified: link.closest("li").querySelector("time")?.dateTime }));
 
 prepareViewer();
 links.forEach((link, place) => link.addEventListener("click", (event) => {

@@ -1,16 +1,14 @@
 // Links to give away: whoever has one sees one thing, and nothing else.
 
 import { ask, at, button, bytes, make, moment, renewLines } from "./common.js";
-import { agreed, attempt, choice, command, field, sentence } from "./controls.js";
-import { underClusterName } from "./failover.js";
+import { agreed, attempt, choice, command, enterPresses, field, sentence } from "./controls.js";
+import { isLocal, underClusterName } from "./failover.js";
 import { named, plain } from "./names.js";
 
 const LIVES = [["24h", "a day"], ["168h", "a week"], ["720h", "30 days"], ["8760h", "a year"], ["", "until a date"]];
 const GB = 1e9;
-/** Where only this machine finds the page. */
-const HERE = /^(localhost|127\..*|\[::1\])$/;
 
-const addressOf = (link) => (HERE.test(location.hostname) && link.url) || new URL(link.path.slice(1), document.baseURI).href;
+const addressOf = (link) => (isLocal() && link.url) || new URL(link.path.slice(1), document.baseURI).href;
 
 function line(link, run) {
   const name = [link.name || link.cid, link.inside].filter(Boolean).join("/") || "Something private";
@@ -45,8 +43,8 @@ export function share({ file, cid, isFolder }, name) {
       await run();
       const links = (await ask("links")).filter((link) => (file ? link.name.normalize() === file.join("/").normalize() : link.cid === cid));
       list.replaceChildren(...links.map((link) => line(link, tried)));
-      if (HERE.test(location.hostname) && links.some((link) => !link.url)) {
-        said.append(sentence("So far it works only on this machine: `pinfold open` lets others in.", "state"));
+      if (isLocal() && links.some((link) => !link.url)) {
+        said.replaceChildren(sentence("So far it works only on this machine: `pinfold open` lets others in.", "state"));
       }
     } catch (error) {
       said.replaceChildren(sentence(error.message, "state"));
@@ -68,7 +66,7 @@ export function share({ file, cid, isFolder }, name) {
     return ask("links", "POST", JSON.stringify({ ...what, ...terms, ...(until.hidden && { for: value(life) }) }));
   };
   const give = button("Make a link", () => tried(create), { className: "main" });
-  const fields = make("div", { className: "fields", onchange: adjust }, life, until, ...(file ? [follow, limit] : []), password, give);
+  const fields = make("div", { className: "fields", onchange: adjust, onkeydown: enterPresses(give) }, life, until, ...(file ? [follow, limit] : []), password, give);
   adjust();
   tried(() => {});
   return agreed(["Share ", named(name)], "", "Whoever has the link gets to this and nothing else, without signing in.", fields, said, list);

@@ -1,7 +1,7 @@
 // On a card image: new boards and disks nearby, updates, the clock, restart and reset.
 
 import { ask, at, button, bytes, make, moment, renewLines, seconds } from "./common.js";
-import { agreed, checkbox, field, report, showForm, toast } from "./controls.js";
+import { agreed, checkbox, field, report, showError, showForm, toast } from "./controls.js";
 import { ownHost } from "./failover.js";
 import { named } from "./names.js";
 
@@ -22,7 +22,7 @@ async function order(action, values) {
   if (action !== "package") await renew();
 }
 
-const offer = (text, run) => button(text, async () => { try { await run(); } catch (error) { toast(error.message); } });
+const offer = (text, run) => button(text, async () => { try { await run(); } catch (error) { showError(error); } });
 
 async function adopt({ name, address }) {
   if (!await agreed(["Add ", named(name), "?"], "Add it", `The device at ${address} will get a copy of your files, and a vote. Add it only if you have just plugged it in yourself.`)) return;
@@ -102,7 +102,10 @@ async function renew() {
       machine = await ask("machine");
       showMachine();
       const { job } = machine;
-      if (before && job && job.state !== "running" && job.text !== before.job?.text) toast(job.text);
+      if (before && job && job.state !== "running" && job.text !== before.job?.text) {
+        if (job.state === "failed") showError(new Error(job.text));
+        else toast(job.text);
+      }
     }
   } catch (error) {
     // Not a card. Anything else passes: a job may have stopped the peer for a while.

@@ -1,92 +1,177 @@
 //! The page that a browser gets at the address of the REST API. It is made of a few files, asks that API like any other
 //! client, and loads nothing from elsewhere.
+//!
+//! The page names its files below `assets/VERSION/`, where the version is a hash of them all. Browsers keep those for good, so a
+//! second visit asks only whether the page itself has changed.
 
+use super::serving::conditions::judge;
 use super::serving::page::is_wanted;
 use crate::http::middleware::Call;
 use crate::http::{full, Response};
-use hyper::header::{HeaderName, HeaderValue, CACHE_CONTROL, CONTENT_TYPE};
-use hyper::header::{CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
-use pinfold_base::error::{Error, Result};
+use flate2::{write::GzEncoder, Compression};
+use hyper::header::{self as names, HeaderMap, HeaderValue};
+use pinfold_base::error::{Context as _, Error, Result};
+use sha2::{Digest as _, Sha256};
+use std::io::Write as _;
+use std::sync::LazyLock;
 
 pub const HTML: &str = "text/html; charset=utf-8";
 pub const SCRIPT: &str = "text/javascript; charset=utf-8";
+const PNG: &str = "image/png";
 
 /// What the page may load, and who may show it: itself, and nobody.
 const POLICY: &str =
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; media-src 'self' blob:; \
-    connect-src 'self'; frame-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+    connect-src 'self'; frame-src 'self'; manifest-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'";
+const REVALIDATE: &str = "no-cache";
+const FOR_GOOD: &str = "public, max-age=31536000, immutable";
+
+const PAGE: &str = include_str!("page.html");
+const STYLE: &str = concat!(
+    include_str!("../serving/colours.css"),
+    include_str!("../serving/icons.css"),
+    include_str!("icons.css"),
+    include_str!("page.css"),
+    include_str!("../serving/tiles.css"),
+    include_str!("../serving/viewer.css"),
+    include_str!("files.css")
+);
+
+/// The name, media type and content of each file.
+macro_rules! assets {
+    ($($script:literal)*) => {
+        &[
+            ("page.css", "text/css; charset=utf-8", STYLE.as_bytes()),
+            ("icon.svg", "image/svg+xml", include_bytes!("icon.svg")),
+            ("icon.png", PNG, include_bytes!("icon.png")),
+            ("app.webmanifest", "application/manifest+json", include_bytes!("app.webmanifest")),
+            $(($script, SCRIPT, include_bytes!($script)),)*
+        ]
+    };
+}
+
+static ASSETS: &[(&str, &str, &[u8])] = assets! {
+    "actions.js" "audit.js" "boards.js" "browse.js" "common.js" "controls.js" "damage.js" "devices.js"
+    "dragging.js" "drop.js" "failover.js" "files.js" "gallery.js" "guest.js" "invitations.js" "keys.js"
+    "links.js" "listing.js" "machine.js" "names.js" "page.js" "people.js" "pins.js" "places.js"
+    "previews.js" "progress.js" "removed.js" "rewind.js" "roles.js" "selection.js" "session.js"
+    "settings.js" "tiles.js" "toolbar.js" "transfer.js" "uploads.js" "versions.js" "viewer.js" "welcome.js"
+};
+
+static VERSION: LazyLock<String> = LazyLock::new(|| {
+    let hash =
+        ASSETS.iter().fold(Sha256::new_with_prefix(PAGE), |hash, (.., content)| hash.chain_update(content));
+    data_encoding::HEXLOWER.encode(&hash.finalize()[..6])
+});
 
 /// One of its files; the page itself only for who reads pages: programs get what they always got.
 pub(super) fn file(call: &Call) -> Result<Response> {
     match call.word(0) {
-        "" if is_wanted(&call.headers) => Ok(served(HTML, include_str!("page.html"))),
-        name => part(name),
+        "" if is_wanted(&call.headers) => {
+            let page = PAGE.replace("/VERSION/", &format!("/{}/", *VERSION));
+            negotiated(&call.headers, HTML, page.as_bytes(), REVALIDATE)
+        }
+        name => part(name, &call.headers),
     }
 }
 
-/// The style sheet or a script, by name. The card's set-up page uses them too.
-pub fn part(name: &str) -> Result<Response> {
-    let (kind, text) = match name {
-        "page.css" => (
-            "text/css; charset=utf-8",
-            concat!(
-                include_str!("../serving/colours.css"),
-                include_str!("page.css"),
-                include_str!("../serving/tiles.css"),
-                include_str!("../serving/viewer.css"),
-                include_str!("files.css")
-            ),
-        ),
-        script => (
-            SCRIPT,
-            match script {
-                "page.js" => include_str!("page.js"),
-                "actions.js" => include_str!("actions.js"),
-                "audit.js" => include_str!("audit.js"),
-                "boards.js" => include_str!("boards.js"),
-                "browse.js" => include_str!("browse.js"),
-                "common.js" => include_str!("common.js"),
-                "controls.js" => include_str!("controls.js"),
-                "damage.js" => include_str!("damage.js"),
-                "drop.js" => include_str!("drop.js"),
-                "failover.js" => include_str!("failover.js"),
-                "files.js" => include_str!("files.js"),
-                "guest.js" => include_str!("guest.js"),
-                "invitations.js" => include_str!("invitations.js"),
-                "links.js" => include_str!("links.js"),
-                "machine.js" => include_str!("machine.js"),
-                "names.js" => include_str!("names.js"),
-                "people.js" => include_str!("people.js"),
-                "pins.js" => include_str!("pins.js"),
-                "places.js" => include_str!("places.js"),
-                "previews.js" => include_str!("previews.js"),
-                "removed.js" => include_str!("removed.js"),
-                "rewind.js" => include_str!("rewind.js"),
-                "roles.js" => include_str!("roles.js"),
-                "session.js" => include_str!("session.js"),
-                "settings.js" => include_str!("settings.js"),
-                "transfer.js" => include_str!("transfer.js"),
-                "uploads.js" => include_str!("uploads.js"),
-                "versions.js" => include_str!("versions.js"),
-                "viewer.js" => include_str!("viewer.js"),
-                _ => return Err(Error::not_found("not found")),
-            },
-        ),
-    };
-    Ok(served(kind, text))
+/// A file below `assets/VERSION/`. During an upgrade, the page may have come from a board with other files.
+pub(super) fn versioned(call: &Call) -> Result<Response> {
+    let (kind, content) = asset(call.word(2))?;
+    if call.word(1) != *VERSION {
+        return Err(Error::not_found("this board has another version of the page: load it again"));
+    }
+    negotiated(&call.headers, kind, content, FOR_GOOD)
 }
 
-/// A text of this media type, with the headers that every part of a page has.
-pub fn served(kind: &'static str, text: &'static str) -> Response {
-    let mut response = Response::new(full(text));
-    let said: [(HeaderName, &str); 5] = [
-        (CONTENT_TYPE, kind),
-        (CONTENT_SECURITY_POLICY, POLICY),
-        (X_CONTENT_TYPE_OPTIONS, "nosniff"),
-        (REFERRER_POLICY, "no-referrer"),
-        // After an upgrade all of them are new.
-        (CACHE_CONTROL, "no-cache"),
+/// A file by its plain name. The card's set-up page and the pages behind links use those.
+pub fn part(name: &str, request: &HeaderMap) -> Result<Response> {
+    let (kind, content) = asset(name)?;
+    negotiated(request, kind, content, REVALIDATE)
+}
+
+fn asset(name: &str) -> Result<(&'static str, &'static [u8])> {
+    let found = ASSETS.iter().find(|(known, ..)| *known == name);
+    found.map(|(_, kind, content)| (*kind, *content)).ok_or_else(|| Error::not_found("not found"))
+}
+
+fn accepts_gzip(request: &HeaderMap) -> bool {
+    let codings = request.get_all(names::ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
+    codings.flat_map(|value| value.split(',')).any(|coding| {
+        let (name, weight) = coding.split_once(';').unwrap_or((coding, ""));
+        let weight = weight.trim().strip_prefix("q=").and_then(|weight| weight.parse::<f32>().ok());
+        name.trim().eq_ignore_ascii_case("gzip") && weight != Some(0.0)
+    })
+}
+
+/// Compresses each time: that takes milliseconds, and a cache would take memory on every idle board.
+fn negotiated(
+    request: &HeaderMap,
+    kind: &'static str,
+    content: &[u8],
+    caching: &'static str,
+) -> Result<Response> {
+    let tag = format!("W/\"{}\"", *VERSION);
+    let mut response = match judge(request, &[&tag]) {
+        Err(instead) => instead.response(&tag, ""),
+        Ok(()) if kind != PNG && accepts_gzip(request) => {
+            let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
+            let compressed =
+                encoder.write_all(content).and_then(|()| encoder.finish()).context("compressing")?;
+            let mut response = served(kind, compressed);
+            response.headers_mut().insert(names::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+            response
+        }
+        Ok(()) => served(kind, content.to_vec()),
+    };
+    let headers = response.headers_mut();
+    headers.extend(HeaderValue::try_from(tag).ok().map(|tag| (names::ETAG, tag)));
+    headers.insert(names::CACHE_CONTROL, HeaderValue::from_static(caching));
+    headers.insert(names::VARY, HeaderValue::from_static("Accept-Encoding"));
+    // A 304 updates the headers that a browser has stored, and the policy is not part of the version.
+    headers.insert(names::CONTENT_SECURITY_POLICY, HeaderValue::from_static(POLICY));
+    Ok(response)
+}
+
+/// Content of this media type, with the headers that every part of a page has.
+pub fn served(kind: &'static str, content: impl Into<bytes::Bytes>) -> Response {
+    let mut response = Response::new(full(content));
+    let headers = [
+        (names::CONTENT_TYPE, kind),
+        (names::CONTENT_SECURITY_POLICY, POLICY),
+        (names::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        (names::REFERRER_POLICY, "no-referrer"),
+        (names::CACHE_CONTROL, REVALIDATE),
     ];
-    response.headers_mut().extend(said.map(|(name, value)| (name, HeaderValue::from_static(value))));
+    response.headers_mut().extend(headers.map(|(name, value)| (name, HeaderValue::from_static(value))));
     response
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_script_that_is_imported_is_served() {
+        let scripts = ASSETS.iter().filter(|(_, kind, _)| *kind == SCRIPT);
+        let texts = scripts.map(|(.., content)| std::str::from_utf8(content).expect("text"));
+        let imported: Vec<&str> = texts
+            .flat_map(|text| text.split(" from \"./").skip(1))
+            .filter_map(|rest| rest.split('"').next())
+            .collect();
+        assert!(imported.contains(&"common.js"));
+        for name in imported {
+            assert!(asset(name).is_ok(), "{name}");
+        }
+    }
+
+    #[test]
+    fn gzip_is_sent_only_to_those_who_accept_it() {
+        for (codings, is_accepted) in
+            [("br, GZIP", true), ("gzip;q=0.5", true), ("gzip; q=0", false), ("br", false)]
+        {
+            let request = HeaderMap::from_iter([(names::ACCEPT_ENCODING, HeaderValue::from_static(codings))]);
+            assert_eq!(accepts_gzip(&request), is_accepted, "{codings}");
+        }
+    }
 }

@@ -2,7 +2,9 @@
 
 import { at } from "./common.js";
 import { showOverview } from "./boards.js";
+import { dismissError } from "./controls.js";
 import { prepareScrub } from "./damage.js";
+import { connectDevice } from "./devices.js";
 import { learnAddresses, watchBoard } from "./failover.js";
 import { prepareFiles, showFiles } from "./files.js";
 import { prepareInviting, showInvitations } from "./invitations.js";
@@ -14,14 +16,15 @@ import { here, openPlace } from "./places.js";
 import { prepareRemoved, showRemoved } from "./removed.js";
 import { applyRole, isLimited } from "./roles.js";
 import { enter } from "./session.js";
-import { chosen, dropped, upload } from "./uploads.js";
+import { chosen, upload } from "./uploads.js";
 import { prepareViewer } from "./viewer.js";
+import { prepareWelcome } from "./welcome.js";
 
 const RENEWED_EVERY = 30_000;
 /** Much may happen at once: it is looked at so long after the first of it, in milliseconds. */
 const GATHERED = 1_000;
 
-const PLACES = { files: showFiles, shared: showLinks, removed: showRemoved, pins: renewPins, tokens: showTokens, boards: () => { showInvitations(); showPeople(); } };
+const PLACES = { files: showFiles, shared: showLinks, removed: showRemoved, pins: renewPins, tokens: showTokens, people: showPeople, boards: showInvitations };
 const showPlace = () => PLACES[here().place]();
 
 let overview = null;
@@ -51,10 +54,10 @@ function listen() {
   }
 }
 
+prepareViewer();
 prepareFiles();
 prepareRemoved();
 preparePins();
-prepareViewer();
 prepareInviting();
 prepareScrub(showOverview);
 for (const input of [at("files"), at("folder")]) {
@@ -63,26 +66,14 @@ for (const input of [at("files"), at("folder")]) {
     input.value = "";
   });
 }
-const mayAdd = (event) => event.dataTransfer.types.includes("Files") && at("new-folder").offsetParent !== null;
-document.addEventListener("dragover", (event) => {
-  event.preventDefault();
-  document.body.classList.toggle("dropping", mayAdd(event));
-});
-document.addEventListener("dragleave", (event) => { if (!event.relatedTarget) document.body.classList.remove("dropping"); });
-document.addEventListener("drop", async (event) => {
-  event.preventDefault();
-  document.body.classList.remove("dropping");
-  if (!mayAdd(event)) return;
-  const entries = [...event.dataTransfer.items].map((item) => item.webkitGetAsEntry()).filter(Boolean);
-  const { path } = here();
-  upload(await dropped(entries), path);
-});
+for (const offer of document.querySelectorAll(".connect")) offer.addEventListener("click", connectDevice);
 
 const visitor = await enter();
 if (visitor) {
   applyRole(visitor);
-  preparePeople(visitor);
+  preparePeople();
   prepareMachine(visitor);
+  prepareWelcome(visitor);
   document.addEventListener("visibilitychange", () => { listen(); renew(); });
   setInterval(() => {
     // A browser does not try again where it was refused.
@@ -92,6 +83,7 @@ if (visitor) {
   document.addEventListener("changed", showPlace);
   addEventListener("hashchange", () => {
     const part = openPlace();
+    dismissError();
     showPlace();
     part.querySelector("h2[tabindex]")?.focus({ preventScroll: true });
   });

@@ -4,6 +4,7 @@ import { showAudit } from "./audit.js";
 import { ask, at, bytes, day, make, moment, renewLines, route } from "./common.js";
 import { agreed, checkbox, choice, command, field, menu, sentence, showForm } from "./controls.js";
 import { named, plain } from "./names.js";
+import { currentVisitor, isLimited } from "./roles.js";
 
 const LIVES = [["90d", "90 days"], ["365d", "a year"], ["", "as long as it is not revoked"]];
 const READ_ONLY = "Read-only: changes nothing";
@@ -29,7 +30,7 @@ const userPath = (name) => `users/${encodeURIComponent(name)}`;
 
 async function change(path, method, values) {
   const answer = await ask(path, method, JSON.stringify(values));
-  await (at("people").hidden ? showTokens() : showPeople());
+  await (isLimited() ? showTokens() : showPeople());
   return answer;
 }
 
@@ -99,7 +100,7 @@ export async function showTokens() {
 }
 
 export async function showPeople() {
-  if (at("people").hidden) return;
+  if (!currentVisitor().admin) return;
   try {
     const [users] = await Promise.all([ask("users"), showTokens(), showAudit()]);
     at("nobody").hidden = users.length > 0;
@@ -107,7 +108,7 @@ export async function showPeople() {
   } catch { /* The summary says that the board does not answer. */ }
 }
 
-function addUser() {
+export function addUser() {
   showForm(["Add a user"], "Add user", [nameField("User name"), passwordField("Password"), choice("Role", "role", MEANINGS, "member")],
     async (values) => {
       const { folder, old_folder } = await change("users?report=true", "POST", values);
@@ -132,8 +133,7 @@ function addToken() {
   });
 }
 
-export function preparePeople(visitor) {
-  at("people").hidden = !visitor.admin;
+export function preparePeople() {
   at("add-user").addEventListener("click", addUser);
   at("add-token").addEventListener("click", addToken);
 }

@@ -1,4 +1,4 @@
-// Where somebody is: `#/files/Fotos/2024`, `#/shared`, `#/removed`, `#/pins`, `#/boards` or `#/tokens`.
+// Where somebody is: `#/files/Fotos/2024`, `#/shared`, `#/removed`, `#/pins`, `#/people`, `#/boards` or `#/tokens`.
 
 import { at } from "./common.js";
 
@@ -8,8 +8,14 @@ function decoded(word) {
   try { return decodeURIComponent(word); } catch { return word; }
 }
 
-export function here() {
-  const [place, ...path] = location.hash.slice(2).split("/").filter(Boolean).map(decoded);
+export const here = () => placeOf(location.hash);
+
+/**
+ * @param {string} hash
+ * @returns {{ place: string, path: string[] }}
+ */
+export function placeOf(hash) {
+  const [place, ...path] = hash.slice(2).split("/").filter(Boolean).map(decoded);
   const isKnown = [...at("places").children].some((link) => link.hash === `#/${place}`);
   return { place: isKnown ? place : "files", path: place === "files" ? path : [] };
 }

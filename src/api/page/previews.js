@@ -8,7 +8,7 @@ const SIDE = 320;
 /** How long a film may take to show a frame, in milliseconds. */
 const PATIENCE = 10_000;
 
-export const isFilm = (name) => mediumOf(name) === "video";
+const isFilm = (name) => mediumOf(name) === "video";
 export const isVisual = (name) => isFilm(name) || mediumOf(name) === "img" || /\.hei[cf]$/i.test(name);
 
 async function frameOf(file) {

@@ -28,10 +28,10 @@ export async function showRemoved() {
   const folder = opened.at(-1);
   at("removed-up").hidden = !folder;
   try {
-    const { count, size, results } = await list(`removed?${new URLSearchParams({ ...(folder ? { in: folder.id } : { search }), limit: SHOWN })}`);
+    const { count, size, results } = await list(`removed?${new URLSearchParams({ ...(folder ? { in: folder.id } : { search }), limit: SHOWN, can: true })}`);
     const more = count > results.length ? ` These are the ${folder ? "first" : "last"} ${number(results.length)}; search to find others.` : "";
     at("removed-size").replaceChildren(...(folder ? ["In ", named(folder.path), ": "] : []), count ? `${items(count)}, ${bytes(size)}.${more}` : "Nothing here.");
-    at("empty").hidden = !count || Boolean(search || folder);
+    at("empty").hidden = Boolean(search || folder) || !(count > results.length || results.some(({ can }) => can?.includes("manage")));
     renewLines(at("removed"), results, ({ id }) => id, line);
   } catch (error) {
     // The folder was restored or deleted meanwhile.
@@ -40,7 +40,7 @@ export async function showRemoved() {
   }
 }
 
-function line({ id, path, kind, size, removed, until, replaced, unpinned, moved, by }) {
+function line({ id, path, kind, size, removed, until, replaced, unpinned, moved, by, can = [] }) {
   const restore = () => attempt(async () => toast(`${(await ask(`removed/${id}`, "POST")).path} is back.`));
   const forget = async () => { if (await agreed(["Delete ", named(path), " for good?"], "Delete", FINAL)) attempt(() => ask(`removed/${id}`, "DELETE")); };
   const name = kind === "directory" ? button("", () => browse([...opened, { id, path }]), { className: "link" }) : make("span");
@@ -48,8 +48,8 @@ function line({ id, path, kind, size, removed, until, replaced, unpinned, moved,
   const about = `${bytes(size)} · ${unpinned ? "unpinned" : moved ? "moved away" : replaced ? "replaced" : "removed"} ${moment(removed)}${by ? ` by ${plain(by)}` : ""} · kept until ${unpinned ? "garbage is collected" : day(until)}`;
   return make("li", { className: "row described" },
     make("span", { className: "name" }, name, make("span", { className: "quiet", textContent: about })),
-    button("Restore", restore, { className: "changes", ariaLabel: `Restore ${plain(path)}` }),
-    Object.assign(menu(`More for ${plain(path)}`, () => [{ text: "Delete for good", run: forget }]), { className: "menu changes" }));
+    button("Restore", restore, { className: "changes", hidden: !can.includes("write"), ariaLabel: `Restore ${plain(path)}` }),
+    Object.assign(menu(`More for ${plain(path)}`, () => [{ text: "Delete for good", run: forget }]), { className: "menu changes", hidden: !can.includes("manage") }));
 }
 
 export function prepareRemoved() {

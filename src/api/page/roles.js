@@ -3,20 +3,34 @@
 import { at } from "./common.js";
 
 /** @typedef {"admin" | "member" | "guest" | "read-only"} Role */
+/** @typedef {{ user: string | null, role: Role | null, admin: boolean, login_required: boolean, folder?: string }} Visitor */
 
-/** @type {Role} */
-let role = "admin";
+/** @type {Record<Role, string[]>} */
+const HIDDEN_PLACES = {
+  admin: ["tokens"],
+  member: ["pins", "people", "boards"],
+  guest: ["shared", "pins", "people", "boards", "tokens"],
+  "read-only": ["shared", "people", "tokens"],
+};
+
+/** @type {Visitor} */
+let visitor = { user: null, role: "admin", admin: false, login_required: false };
+
+export const currentVisitor = () => visitor;
 
 /** Whether the visitor uses only files, and sees nothing of pins and boards. */
-export const isLimited = () => role === "member" || role === "guest";
+export const isLimited = () => visitor.role === "member" || visitor.role === "guest";
 
-/** @param {{ role: Role | null }} visitor */
-export function applyRole(visitor) {
-  role = visitor.role ?? "admin";
-  const gone = { admin: ["tokens"], "read-only": ["tokens"], member: ["pins", "boards"], guest: ["shared", "pins", "boards", "tokens"] };
-  for (const place of gone[role]) at("places").querySelector(`[href="#/${place}"]`).remove();
+/** Whether the visitor may write at all, and the cluster can. */
+export const mayChange = () => !document.body.matches(".looks-only, .no-majority");
+
+/** @param {Visitor} found */
+export function applyRole(found) {
+  const role = found.role ?? "admin";
+  visitor = { ...found, role };
+  for (const place of [...HIDDEN_PLACES[role], ...(visitor.admin ? [] : ["people"])]) at("places").querySelector(`[href="#/${place}"]`)?.remove();
   if (isLimited()) at("summary").textContent = "";
-  if (role === "guest") document.body.classList.add("looks-only");
+  if (role === "guest" || role === "read-only") document.body.classList.add("looks-only");
   if (role === "member") {
     at("places").querySelector('[href="#/tokens"]').removeAttribute("hidden");
     at("own-tokens").append(at("token-list"));

@@ -2,6 +2,7 @@
 
 import { ask, at, make } from "./common.js";
 import { agreed, menu, onSubmit, sentence } from "./controls.js";
+import { connectDevice } from "./devices.js";
 import { named } from "./names.js";
 import { setPassword } from "./people.js";
 
@@ -41,6 +42,7 @@ async function signOut(everywhere) {
 function showAccount({ user, admin, can_change_password }) {
   if (user) {
     at("account").append(named(user), menu("Your account", () => [
+      { text: "Connect a device", run: connectDevice },
       ...(can_change_password ? [{ text: "Change password", run: () => setPassword(user, reload) }] : []),
       { text: "Sign out", run: () => signOut(false) },
       { text: "Sign out everywhere", run: () => signOut(true) },

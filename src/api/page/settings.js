@@ -13,10 +13,14 @@ const RIGHTS = [["none", "No access"], ["read", "May look"], ["write", "May chan
 /** As the board compares users' names. */
 const folded = (name) => name.toLowerCase().normalize();
 
-export async function showSettings(path) {
+/**
+ * @param {string[]} path
+ * @param {boolean} isOwner Whether the visitor may change the folder's quota and who uses it.
+ */
+export async function showSettings(path, isOwner) {
   const address = route("files", path);
   const [folder, { members }, everyone, visitor] = await Promise.all(
-    [ask(`${address}?format=stat`), isLimited() ? { members: [] } : ask("health/consensus"), ask("users").catch(() => []), ask("session")]);
+    [ask(`${address}?format=stat`), isLimited() ? { members: [] } : ask("health/consensus"), isLimited() ? [] : ask("users").catch(() => []), ask("session")]);
   const access = folder.access ?? { owner: visitor.user && folded(visitor.user), users: {}, others: "write" };
   // A member gets no list of users, and keeps those that the folder names.
   const known = everyone.length ? everyone : Object.keys(access.users).filter((name) => !name.startsWith("token:")).map((name) => ({ name }));
@@ -25,12 +29,16 @@ export async function showSettings(path) {
   const counts = Array.from({ length: most }, (_, n) => [n + 1, n ? `${n + 1} boards` : "1 board"]);
   const fields = isLimited() ? [] : [choice("Kept on", "copies", [[-1, "Every board"], ...counts, ["", "As many as the folder above"]], folder.copies)];
   fields.push(field("Days in Removed (empty for as many as the folder above)", { name: "keep", type: "number", min: 0, step: "any", required: false, value: folder.keep / DAY }));
-  if (path.length === 1 && !isLimited()) {
+  if (path.length === 1 && isOwner && !isLimited()) {
     fields.push(field("Quota in GB (empty for none)", { name: "quota", type: "number", min: 0, step: "any", required: false, value: folder.quota === undefined ? "" : folder.quota / GB }));
   }
-  if (path.length === 1 && (everyone.length || (isLimited() && folder.access))) {
+  if (path.length === 1 && isOwner && (everyone.length || (isLimited() && folder.access))) {
     const own = (name) => (Object.hasOwn(access.users, folded(name)) ? access.users[folded(name)] : "");
     fields.push(...users.map(({ name }, n) => choice(named(name), `user${n}`, [["", "Like everyone else"], ...RIGHTS], own(name))));
+    if (!everyone.length) {
+      fields.push(field("Add a person, by their user name", { name: "newcomer", required: false, autocomplete: "off", autocapitalize: "none" }),
+        choice("That person", "right", RIGHTS.slice(1), "read"));
+    }
     fields.push(choice("Everyone else", "others", RIGHTS, access.others));
   }
   if (path.length && !isLimited() && (folder.public || members.some((board) => board.public?.scope === "marked"))) {
@@ -45,7 +53,8 @@ export async function showSettings(path) {
       } else if (key === "public") {
         patch.public = values.public === "yes";
       } else {
-        patch.access = { others: values.others, users: Object.fromEntries(users.map(({ name }, n) => [name, values[`user${n}`]]).filter(([, right]) => right)) };
+        const rights = [...users.map(({ name }, n) => [name, values[`user${n}`]]), [folded(values.newcomer?.trim() ?? ""), values.right]];
+        patch.access = { others: values.others, users: Object.fromEntries(rights.filter(([name, right]) => name && right)) };
       }
     }
     const notes = (await ask(address, "PATCH", JSON.stringify(patch)))?.notes;

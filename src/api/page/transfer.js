@@ -15,6 +15,13 @@ const SOON = [0, 408, 409, 429, 502, 503, 504];
 /** Why an upload of files that are no longer what was chosen cannot go on. */
 export class Changed extends Error {}
 
+/** Stands for a folder with nothing in it, which no file's path would bring about. */
+export class EmptyFolder extends File {
+  constructor() {
+    super([], "");
+  }
+}
+
 /** The places of uploads that are not over. */
 const open = new Set();
 
@@ -34,8 +41,9 @@ function form(parts) {
   const put = (piece) => { pieces.push(piece); size += piece.size ?? piece.length; };
   for (const [path, file] of parts) {
     const name = path.split("/").map(encodeURIComponent).join("/");
-    put(`--${boundary}\r\nContent-Disposition: form-data; name="file?mtime=${Math.floor(file.lastModified / 1_000)}"; filename="${name}"\r\nContent-Type: application/octet-stream\r\n\r\n`);
-    files.push({ path, file, from: size });
+    const type = file instanceof EmptyFolder ? "x-directory" : "octet-stream";
+    put(`--${boundary}\r\nContent-Disposition: form-data; name="file?mtime=${Math.floor(file.lastModified / 1_000)}"; filename="${name}"\r\nContent-Type: application/${type}\r\n\r\n`);
+    if (!(file instanceof EmptyFolder)) files.push({ path, file, from: size });
     put(file);
     put("\r\n");
   }
@@ -98,7 +106,7 @@ function reasonOf(request) {
 
 /**
  * Uploads `parts`, pairs of a path and a file, with these options of `POST /add`, for as long as it takes.
- * `sent` hears the share that has gone, `waits` why it does not go on now. Throws what a person has to mend.
+ * `sent` hears the share that has gone and how many files are in it, `waits` why it does not go on now. Throws what a person has to mend.
  * Returns the last line of the answer, or nothing if it was stopped.
  */
 export async function transfer(parts, query, signal, { sent, waits }) {
@@ -110,6 +118,7 @@ export async function transfer(parts, query, signal, { sent, waits }) {
   let piece = PIECE;
   let pause = PAUSES[0];
   const fail = (error) => { end(place); throw error; };
+  const reach = (position) => sent(position / body.size, files.findLastIndex(({ from, file }) => from + file.size <= position) + 1);
   while (!signal.aborted) {
     let request;
     if (place === null) {
@@ -118,9 +127,9 @@ export async function transfer(parts, query, signal, { sent, waits }) {
       request = await speak("HEAD", place, {}, signal);
     } else if (offset < body.size) {
       const headers = { "Content-Type": "application/offset+octet-stream", "Upload-Offset": offset };
-      request = await speak("PATCH", place, headers, signal, body.slice(offset, offset + piece), (more) => sent((offset + more) / body.size));
+      request = await speak("PATCH", place, headers, signal, body.slice(offset, offset + piece), (more) => reach(offset + more));
     } else {
-      sent(1);
+      reach(body.size);
       request = await speak("GET", place, {}, signal);
     }
     if (signal.aborted) break;

@@ -1,9 +1,11 @@
 // Files and folders on their way to the board.
 
-import { ask, at, button, bytes, changed, escaped, make, number, route } from "./common.js";
+import { ask, at, button, changed, escaped, make, number, route } from "./common.js";
+import { toast } from "./controls.js";
 import { named } from "./names.js";
 import { addPreview } from "./previews.js";
-import { Changed, transfer } from "./transfer.js";
+import { UploadProgress } from "./progress.js";
+import { Changed, EmptyFolder, transfer } from "./transfer.js";
 
 /** All files below what was dropped, each with its path. */
 async function filesOf(entry, path = entry.name) {
@@ -13,7 +15,7 @@ async function filesOf(entry, path = entry.name) {
   for (;;) {
     // A browser gives a hundred at a time.
     const some = await new Promise((done, fail) => reader.readEntries(done, fail));
-    if (!some.length) return found;
+    if (!some.length) return found.length ? found : [[path, new EmptyFolder()]];
     for (const inner of some) found.push(...await filesOf(inner, `${path}/${inner.name}`));
   }
 }
@@ -31,6 +33,8 @@ export function chosen(files) {
 
 /** Uploads at once; the others wait for their turn. */
 const AT_ONCE = 2;
+/** Up to so many names are looked up one by one, because a folder's listing can be long. */
+const FEW = 20;
 
 /** Everything since the bar was last empty; `null` while nothing is on its way. */
 let run = null;
@@ -46,9 +50,21 @@ export function upload(things, folder) {
   placed = placed.then(() => place(things.filter(({ parts }) => parts.length), folder)).finally(() => { unplaced -= 1; });
 }
 
+/**
+ * The entries of a folder that may have the names of these things. Without an answer, the upload waits for the board and
+ * replaces nothing.
+ * @param {{ name: string }[]} things
+ * @param {string[]} folder
+ * @returns {Promise<{ name: string, kind: string }[]>}
+ */
+async function namesakes(things, folder) {
+  if (things.length > FEW) return (await ask(`${route("files", folder)}?format=json`).catch(() => ({ entries: [] }))).entries;
+  const found = await Promise.all(things.map(({ name }) => ask(`${route("files", [...folder, name])}?format=stat`).catch(() => null)));
+  return found.filter(Boolean);
+}
+
 async function place(things, folder) {
-  // Without an answer, the upload waits for the board and replaces nothing.
-  const { entries } = await ask(`${route("files", folder)}?format=json`).catch(() => ({ entries: [] }));
+  const entries = await namesakes(things, folder);
   const kinds = new Map(entries.map(({ name, kind }) => [name.normalize(), kind]));
   const clashing = [];
   for (const thing of things) {
@@ -90,16 +106,24 @@ function begin() {
   const line = make("li", {}, make("div", { className: "row described" }, make("span", { className: "name" }, title, said), button("Stop", () => stop.abort())), bar);
   at("uploads").append(line);
   stop.signal.addEventListener("abort", () => { line.remove(); run = null; changed(); });
-  return { stop, title, said, bar, queue: [], running: 0, files: 0, size: 0, sent: 0 };
+  return { stop, title, said, bar, queue: [], running: 0, progress: new UploadProgress(), stored: 0, failed: 0 };
 }
+
+/**
+ * @param {string | null} name Of the only thing in an upload.
+ * @param {number} files
+ */
+const subject = (name, files) => name ?? (files === 1 ? "1 file" : `${number(files)} files`);
 
 function enqueue(thing) {
   const own = run ??= begin();
   const size = thing.parts.reduce((sum, [, file]) => sum + file.size, 0);
-  own.title.replaceChildren("Adding ", own.files ? `${number(own.files + thing.parts.length)} files` : named(thing.name));
-  own.files += thing.parts.length;
-  own.size += size;
-  own.queue.push({ ...thing, size });
+  const files = thing.parts.filter(([, file]) => !(file instanceof EmptyFolder)).length;
+  own.progress.files += files;
+  own.progress.size += size;
+  own.name = own.name === undefined ? thing.name : null;
+  own.title.replaceChildren("Uploading ", named(subject(own.name, own.progress.files)));
+  own.queue.push({ ...thing, size, files });
   if (own.running < AT_ONCE) work(own);
 }
 
@@ -107,28 +131,35 @@ async function work(own) {
   own.running += 1;
   while (own.queue.length && !own.stop.signal.aborted) await send(own.queue.shift(), own);
   own.running -= 1;
-  if (!own.running) own.stop.abort();
+  if (own.running || own.stop.signal.aborted) return;
+  own.stop.abort();
+  if (!own.failed) toast(`Done: ${subject(own.name, own.stored)} uploaded.`);
+  else if (own.stored) toast(`${number(own.stored)} of ${subject(null, own.progress.files)} uploaded.`);
 }
 
 async function send(thing, own) {
-  const { name, parts, folder, answer, size } = thing;
+  const { name, parts, folder, answer, size, files } = thing;
   const options = { "stream-channels": false, "keep": true, "name-if-none": name, "tree": true, "taken": answer === "replace" ? answer : "keep", "merge": answer === "merge" };
   // Without a folder it also works while the boards are being upgraded.
   const query = `${new URLSearchParams(options)}&into=${escaped(folder.join("/"))}`;
-  let counted = 0;
-  const sent = (share) => {
-    own.sent += share * size - counted;
-    counted = share * size;
-    own.bar.value = own.sent / (own.size || 1);
-    own.said.textContent = `${bytes(own.sent)} of ${bytes(own.size)}`;
+  const { progress } = own;
+  let counted = { bytes: 0, files: 0 };
+  const sent = (share, filesSent) => {
+    progress.sent += share * size - counted.bytes;
+    progress.filesSent += filesSent - counted.files;
+    counted = { bytes: share * size, files: filesSent };
+    own.bar.value = progress.sent / (progress.size || 1);
+    own.said.textContent = progress.describe();
   };
   try {
     const added = await transfer(parts, query, own.stop.signal, { sent, waits: (reason) => { own.said.textContent = `Waiting to continue: ${reason}`; } });
+    own.stored += files;
     for (const [path, file] of added?.path ? parts : []) {
       if (!own.stop.signal.aborted) await addPreview([...added.path.split("/"), ...path.split("/").slice(1)], file);
     }
   } catch (error) {
-    sent(1);
+    sent(1, 0);
+    own.failed += 1;
     const isGone = error instanceof Changed;
     const line = make("li", { className: "row", ariaLive: "assertive" }, make("span", { className: "name state" }, named(isGone ? error.message : `${name}: ${error.message}`)),
       ...(isGone ? [] : [button("Try again", () => { line.remove(); enqueue(thing); })]), button("Dismiss", () => line.remove()));

@@ -7,8 +7,8 @@ import { browse } from "./browse.js";
 import { isLimited } from "./roles.js";
 import { viewFiles } from "./viewer.js";
 
-/** Shows the versions of a path, given as its names. */
-export function showVersions(names) {
+/** Shows the versions of a path, given as its names, and offers what the visitor `can` do. */
+export function showVersions(names, can = ["write", "manage"]) {
   const [name, path] = [names.at(-1), route("versions", names)];
   const list = make("ul", { ariaBusy: "true" });
   const renew = async () => {
@@ -41,9 +41,9 @@ export function showVersions(names) {
       else browse(version.cid, [], name);
     });
     const state = version.replaced ? [
-      button("Go back to it", "changes", () => act(version, "POST")),
-      button("Delete", "changes", () => act(version, "DELETE")),
-    ] : [make("span", { className: "quiet", textContent: "this is it now" })];
+      can.includes("write") && button("Go back to it", "changes", () => act(version, "POST")),
+      can.includes("manage") && button("Delete", "changes", () => act(version, "DELETE")),
+    ].filter(Boolean) : [make("span", { className: "quiet", textContent: "this is it now" })];
     return make("li", { className: "row" }, open, make("span", { className: "quiet", textContent: bytes(version.size) }), ...state);
   };
   renew();

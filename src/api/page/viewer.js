@@ -1,6 +1,6 @@
 // The full-screen viewer. It has an entry in the history, so that Back closes it.
 
-import { at, button, make } from "./common.js";
+import { at, button, make, moment, number } from "./common.js";
 import { named, plain } from "./names.js";
 
 /** A swipe moves at least this far sideways, in pixels. */
@@ -21,9 +21,12 @@ export const mediumOf = (name) => MEDIA.find(([ending]) => ending.test(name))?.[
 
 export function prepareViewer() {
   const shown = make("div", { id: "shown", role: "group", tabIndex: 0 });
-  const viewer = make("dialog", { id: "viewer" }, make("div", { className: "bar" }, make("h2", { id: "viewer-title", tabIndex: -1 }),
-    button("Previous", null, { id: "previous" }), button("Next", null, { id: "next" }),
-    make("a", { id: "download", className: "button", textContent: "Download" }), button("Close", null, { id: "close" })), shown);
+  const control = (text, id, className = "") => button(text, null, { id, title: text, className: `icon ${id} ${className}` });
+  const viewer = make("dialog", { id: "viewer" },
+    make("div", { className: "bar" }, make("div", {}, make("h2", { id: "viewer-title", tabIndex: -1 }), make("p", { id: "viewer-about" })),
+      control("Share", "share", "changes writes"), make("a", { id: "download", className: "icon download", textContent: "Download", title: "Download" }),
+      control("Remove", "remove", "changes writes"), control("Close", "close")),
+    control("Previous", "previous"), control("Next", "next"), shown);
   for (const part of [viewer, shown]) part.setAttribute("aria-labelledby", "viewer-title");
   document.body.append(viewer);
   const leave = (event) => { event.preventDefault(); history.back(); };
@@ -34,8 +37,10 @@ export function prepareViewer() {
     at("shown").replaceChildren();
     viewer.close();
   });
-  document.addEventListener("keydown", ({ key, target, altKey }) => {
-    if (viewer.open && !altKey && !target.matches("input, video, audio")) at({ ArrowLeft: "previous", ArrowRight: "next" }[key])?.click();
+  document.addEventListener("keydown", ({ key, target, altKey, repeat }) => {
+    const isInFront = viewer.open && document.querySelectorAll(":modal").length === 1;
+    const pressed = at({ ArrowLeft: "previous", ArrowRight: "next", Delete: !repeat && "remove" }[key]);
+    if (isInFront && !altKey && !target.matches("input, video, audio") && pressed?.offsetParent) pressed.click();
   });
   let start = null;
   viewer.addEventListener("touchstart", ({ touches }) => { start = touches.length === 1 && visualViewport.scale <= 1 ? touches[0] : null; }, { passive: true });
@@ -45,28 +50,39 @@ export function prepareViewer() {
   });
 }
 
-/** Shows what `load` makes. `steps` has the functions behind `previous` and `next`. */
-export async function present(title, load, steps = {}) {
+/** Shows what `load` makes. `actions` has the functions behind `previous`, `next`, `share` and `remove`. */
+export async function present(title, load, actions = {}, about = "") {
   asked.abort();
   const { signal } = asked = new AbortController();
-  for (const id of ["previous", "next"]) Object.assign(at(id), { onclick: steps[id] || null, disabled: !steps[id], hidden: !steps.previous && !steps.next });
+  for (const id of ["previous", "next", "share", "remove"]) Object.assign(at(id), { onclick: actions[id] || null, hidden: !actions[id] });
+  at("viewer-about").textContent = about;
   at("viewer-title").replaceChildren(named(title));
   at("shown").replaceChildren(make("p", { className: "quiet", textContent: "Fetching …" }));
   if (!at("viewer").open) {
     history.pushState(null, "");
     at("viewer").showModal();
   }
-  if (!document.activeElement.matches("#viewer :enabled")) at("viewer-title").focus();
+  if (!document.activeElement.matches("#viewer :enabled:not([hidden])")) at("viewer-title").focus();
   const shown = await load(signal).catch((error) => make("p", { className: "state", textContent: error.message }));
   if (!signal.aborted) at("shown").replaceChildren(shown);
 }
 
-/** Shows one of a folder's files, each `{ name, source }` with a query in its address. */
-export function viewFiles(files, place) {
-  const { name, source } = files[place];
-  const step = (by) => files[place + by] && (() => viewFiles(files, place + by));
+/**
+ * @param {{ name: string, source: string, modified?: string }} file Its `source` has a query.
+ * @param {number} place Its index among `total` files.
+ * @param {number} total
+ * @param {Record<string, (() => unknown) | false>} actions
+ */
+export function showFile({ name, source, modified }, place, total, actions) {
+  const about = [total > 1 && `${number(place + 1)} of ${number(total)}`, modified && moment(modified)];
   at("download").href = `${source}&download=true`;
-  present(name, (signal) => content(source, name, signal), { previous: step(-1), next: step(1) });
+  present(name, (signal) => content(source, name, signal), actions, about.filter(Boolean).join(" · "));
+}
+
+/** Shows one of several files, each as `showFile` takes it. */
+export function viewFiles(files, place) {
+  const step = (by) => files[place + by] && (() => viewFiles(files, place + by));
+  showFile(files[place], place, files.length, { previous: step(-1), next: step(1) });
 }
 
 export async function content(source, name, signal) {

@@ -243,7 +243,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.cluster.accounts().remove_token(&call.principal, call.word(1)).await.map(|()| no_content());
         GET "/audit" Admin Pinfold Holders "Who changed users, tokens, boards and publishing, or deleted something for good, newest first: `limit`.",
             |api, call| api.audit_log(&call).await;
-        GET "/session" Anyone Pinfold AllPeers "Who is asking, their role, and whether a login is required.",
+        GET "/session" Anyone Pinfold AllPeers "Who is asking, their role and private folder, and whether a login is required.",
             |api, call| api.visitor(&call).await;
         POST "/session" Anyone Pinfold AllPeers "Signs in and sets a cookie; JSON with `name`, `password`, `stay`.",
             |api, call| api.sign_in(call).await;
@@ -267,6 +267,14 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.change_machine(call).await;
 
         GET "/" Anyone Pinfold AllPeers "The web page, for browsers.",
+            |_, call| page::file(&call);
+        GET "/assets/VERSION/NAME" Anyone Pinfold AllPeers "A part of the page that browsers may keep for good.",
+            |_, call| page::versioned(&call);
+        GET "/app.webmanifest" Anyone Pinfold AllPeers "A part of the page.",
+            |_, call| page::file(&call);
+        GET "/icon.png" Anyone Pinfold AllPeers "A part of the page.",
+            |_, call| page::file(&call);
+        GET "/icon.svg" Anyone Pinfold AllPeers "A part of the page.",
             |_, call| page::file(&call);
         GET "/page.css" Anyone Pinfold AllPeers "A part of the page.",
             |_, call| page::file(&call);

@@ -35,6 +35,9 @@ struct Visitor {
     role: Option<Role>,
     /// A user of the cluster, and not of service.json.
     can_change_password: bool,
+    /// The name of their private folder.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    folder: Option<String>,
 }
 
 impl Rest {
@@ -44,7 +47,12 @@ impl Rest {
         let caller = identified.as_ref().ok().and_then(Option::as_ref);
         let principal =
             access_control.principal(caller, headers, call.remote).ok().filter(|_| identified.is_ok());
+        let person = principal.clone().filter(|_| caller.is_some_and(|caller| caller.is_person()));
         let mut response = answer(&Visitor {
+            folder: person
+                .map(|person| self.cluster.files().view(person).own_folder())
+                .transpose()?
+                .flatten(),
             role: principal.map(|principal| principal.role),
             user: caller.map(|caller| caller.name()),
             login_required: access_control.requires_login(headers, call.remote),

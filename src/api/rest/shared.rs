@@ -18,6 +18,7 @@ use crate::serving::{entries::listed, preview, together};
 use bstr::BString;
 use futures::stream::{self, BoxStream, StreamExt};
 use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, REFERRER_POLICY};
+use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::path::TreePath;
@@ -159,7 +160,19 @@ fn row(here: &str, entry: &DirEntry) -> String {
     let address = format!("{here}/{}", percent::encode(&entry.name));
     match entry.kind {
         NodeKind::Directory => tile(&address, format!("{}/", entry.name).as_str().into(), true, ""),
-        _ => tile(&address, entry.name.as_ref(), false, &human::bytes(entry.size)),
+        _ => {
+            // For the viewer.
+            let time = entry
+                .attributes
+                .mtime
+                .map(|(seconds, _)| format!("<time datetime=\"{}\"></time>", Timestamp::from_secs(seconds)));
+            tile(
+                &address,
+                entry.name.as_ref(),
+                false,
+                &(human::bytes(entry.size) + &time.unwrap_or_default()),
+            )
+        }
     }
 }
 

@@ -3,13 +3,15 @@
 //! Names are written by strangers: they stand escaped in text and in addresses, and never run. All look like the
 //! page of the boards, whose colours they share.
 
+use super::category::category;
 use super::markup::escape;
-use super::media;
 use bstr::BStr;
 use hyper::header::{HeaderMap, ACCEPT};
+use pinfold_base::input::percent;
 
 const STYLE: &str = concat!(
     include_str!("colours.css"),
+    include_str!("icons.css"),
     include_str!("page.css"),
     include_str!("tiles.css"),
     include_str!("viewer.css")
@@ -26,8 +28,10 @@ pub(crate) fn is_wanted(headers: &HeaderMap) -> bool {
 pub(crate) fn begin(title: &str) -> String {
     format!(
         "<!DOCTYPE html>\n<html lang=\"en\"><head><meta charset=\"utf-8\"><meta name=\"viewport\" \
-         content=\"width=device-width\"><title>{}</title><style>{STYLE}</style></head>\n<body>",
-        escape(title)
+         content=\"width=device-width\"><title>{}</title><link rel=\"icon\" href=\"data:image/svg+xml,{}\">\
+         <style>{STYLE}</style></head>\n<body>",
+        escape(title),
+        percent::encode(include_bytes!("../page/icon.svg"))
     )
 }
 
@@ -40,15 +44,18 @@ pub(crate) fn message(title: &str, text: &str) -> String {
 
 /// An entry of a folder. `address` is percent-encoded, and `about` is markup.
 pub(crate) fn tile(address: &str, name: &BStr, is_folder: bool, about: &str) -> String {
-    let is_visual =
-        media::by_name(name).is_some_and(|media| media.starts_with("image/") || media.starts_with("video/"));
-    let picture = match is_visual && !is_folder {
-        true => format!("<img src=\"{address}?format=preview\" alt=\"\" loading=\"lazy\">"),
-        false => String::new(),
+    let name = name.to_string();
+    let category = category(&name).filter(|_| !is_folder);
+    let picture = match category {
+        Some("image" | "video") => {
+            format!("<img src=\"{address}?format=preview\" alt=\"\" loading=\"lazy\">")
+        }
+        _ => String::new(),
     };
-    let (kind, name) = (if is_folder { "folder" } else { "file" }, escape(&name.to_string()));
+    let category = category.map(|category| format!(" data-category=\"{category}\"")).unwrap_or_default();
+    let (kind, name) = (if is_folder { "folder" } else { "file" }, escape(&name));
     format!(
-        "<li class=\"{kind}\"><div><span class=\"face\">{picture}</span><a href=\"{address}\">{name}</a></div>\
+        "<li class=\"{kind}\"{category}><div><span class=\"face\">{picture}</span><a href=\"{address}\">{name}</a></div>\
          <small>{about}</small></li>\n"
     )
 }

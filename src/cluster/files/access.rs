@@ -52,6 +52,12 @@ impl Files {
         Ok(None)
     }
 
+    /// The name of the caller's private folder.
+    pub fn own_folder(&self) -> Result<Option<String>> {
+        let home = self.principal.author.user.as_ref().map(|user| self.home(user)).transpose()?.flatten();
+        Ok(home.filter(|home| home.folder == ROOT).map(|home| home.entry.name))
+    }
+
     /// Gives every user a private folder.
     pub(crate) async fn make_homes(&self) -> Result<()> {
         for (key, user) in &self.service.local.accounts().roster()?.users {

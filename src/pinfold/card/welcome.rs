@@ -4,7 +4,7 @@ use crate::card::board::{Board, Job, JobState};
 use crate::card::stage::Stage;
 use crate::card::{peer, qr, settings, setup, web};
 use async_trait::async_trait;
-use hyper::header::{HeaderValue, CACHE_CONTROL, HOST, LOCATION};
+use hyper::header::{HeaderMap, HeaderValue, CACHE_CONTROL, HOST, LOCATION};
 use hyper::{Method, StatusCode};
 use pinfold_api::http::browsers::{is_from_own_page, is_local, without_port};
 use pinfold_api::http::{Remote, Request, Response, Service};
@@ -125,7 +125,7 @@ impl Welcome {
         Welcome { board, reading: smol::lock::Mutex::new(()) }
     }
 
-    async fn read(&self, path: &str, host: String) -> Result<Response> {
+    async fn read(&self, path: &str, headers: &HeaderMap, host: String) -> Result<Response> {
         let board = self.board.clone();
         let state = runtime::unblock(move || State::of(&board, &host));
         match path {
@@ -141,7 +141,7 @@ impl Welcome {
             },
             "/state" => web::answer(&state.await),
             "/setup.js" => Ok(page::served(SCRIPT, include_str!("page/setup.js"))),
-            _ => page::part(path.trim_start_matches('/')),
+            _ => page::part(path.trim_start_matches('/'), headers),
         }
     }
 
@@ -183,7 +183,10 @@ impl Service for Welcome {
 
     async fn call(&self, request: Request) -> Response {
         let answer = match admit(&request) {
-            Ok(host) if is_reading(&request) => self.read(request.into_parts().0.uri.path(), host).await,
+            Ok(host) if is_reading(&request) => {
+                let (head, _) = request.into_parts();
+                self.read(head.uri.path(), &head.headers, host).await
+            }
             Ok(_) => self.change(request).await,
             Err(refusal) => Err(refusal),
         };

@@ -331,7 +331,7 @@ fn the_page_shows_each_role_what_it_may_use() {
     browser.resize(1100, 1300);
     browser.visit(&peer.url());
     browser.sign_in("ann", PASSWORD);
-    browser.click("Boards");
+    browser.click("People");
     browser.click("Add a user");
     browser.choose("#form [name=name]", "kim");
     browser.picture("role");

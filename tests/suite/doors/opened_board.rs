@@ -156,7 +156,7 @@ fn first_evening(boards: &Boards, with_authority: bool) {
         browser.run("document.querySelector('details').open = true");
         picture("sign-in");
         browser.sign_in("Ann", PASSWORD);
-        browser.click("Boards");
+        browser.click("People");
         shows("Admin");
         browser.click("Add a user");
         browser.choose("#form [name=name]", "bob<i>");

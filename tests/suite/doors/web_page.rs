@@ -251,7 +251,7 @@ fn who_may_only_look_is_offered_nothing_else() {
     std::fs::write(&file, "dear all").expect("a file");
     ok(cluster.peers[0].ctl(&["add", file.to_str().expect("UTF-8")]));
     browser.visit(&cluster.peers[0].url());
-    let offered = "[...document.querySelectorAll('main button, main .button')].filter((one) => one.checkVisibility()).map((one) => one.textContent)";
+    let offered = "[...document.querySelectorAll('main button, main .button')].filter((one) => one.checkVisibility()).map((one) => one.ariaLabel ?? one.textContent).filter((label) => !label.startsWith('Sort by'))";
     browser.wait(&format!("{offered}.includes('New folder') && {offered}.includes('letter.txt')"));
     browser.run(
         "const ask = fetch; window.fetch = async (path, how) => { const answer = await ask(path, how); \
@@ -260,7 +260,14 @@ fn who_may_only_look_is_offered_nothing_else() {
     );
     browser.wait("document.querySelector('header').innerText.includes('You may look')");
     browser.click("What to do with letter.txt");
-    let reading = ["List", "\u{2026}", "letter.txt", "\u{2026}", "Download", "Versions"];
+    let reading = [
+        "Sort and view",
+        "What to do with this folder",
+        "letter.txt",
+        "What to do with letter.txt",
+        "Download",
+        "Versions",
+    ];
     assert_eq!(browser.run(&format!("return {offered}")), serde_json::json!(reading));
     browser.click("Boards");
     browser.wait(&format!("{offered}.length === 0"));
