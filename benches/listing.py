@@ -2,7 +2,7 @@
 """How soon the page shows a folder of 100,000 entries sorted by date, and what a first and a second visit load.
 
 usage: benches/listing.py [--files 100000]
-Needs chromedriver and Pillow. The yardstick is `ls -lt` of the same files. Bytes are those of the page and its parts, with headers.
+Needs chromedriver and Pillow. The yardstick is `ls -lt` of the same files. Bytes are those of the page and its parts.
 """
 import argparse
 import contextlib
@@ -19,6 +19,7 @@ import fleet
 from page import DRIVER_PORT, drive
 
 RUNS = 5
+FLAGS = ["--headless", "--no-sandbox", "--disable-background-networking", "--disable-component-update", "--window-size=1280,900"]
 FIRST_SCREEN = """const done = arguments[0];
 (function look() {
   const first = document.querySelector('#names .name');
@@ -56,13 +57,13 @@ def main() -> None:
         peers = running.enter_context(fleet.Fleet(1, embedded=True))
         folder = Path(tmp, "scans")
         newest = make_files(folder, count)
-        subprocess.run([fleet.PINFOLD, "-c", f"{peers.folder}/0", "add", "-Q", "--wait", folder], check=True, stdout=subprocess.DEVNULL)
+        add = [fleet.PINFOLD, "-c", f"{peers.folder}/0", "add", "-Q", "--wait", str(folder)]
+        subprocess.run(add, check=True, stdout=subprocess.DEVNULL)
         began = time.monotonic()
         subprocess.run(["ls", "-lt", folder], check=True, stdout=subprocess.DEVNULL)
         yardstick = time.monotonic() - began
 
-        flags = ["--headless", "--no-sandbox", "--disable-background-networking", "--disable-component-update", "--window-size=1280,900"]
-        session = "/" + drive("", {"capabilities": {"alwaysMatch": {"goog:chromeOptions": {"args": flags}}}})["sessionId"]
+        session = "/" + drive("", {"capabilities": {"alwaysMatch": {"goog:chromeOptions": {"args": FLAGS}}}})["sessionId"]
         running.callback(drive, session, {}, "DELETE")
         url = f"{peers.url()}/#/files/scans"
         for label in ("first", "second"):

@@ -19,7 +19,7 @@ _pinfold_at() {
         arguments='words ls rm'
         flags='--boards -n --for --witness --closed --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'open')
-        flags='--user --password-stdin --name --new-authority --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
+        flags='--user --password-stdin --name --floating --new-authority --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'close')
         flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'public')
@@ -471,6 +471,7 @@ _pinfold_value() {
     'invite:for' | \
     'open:user' | \
     'open:name' | \
+    'open:floating' | \
     'doctor:host' | \
     'doctor:l' | \
     'doctor:timeout' | \

@@ -6,7 +6,7 @@
 may_be_dynamic() {
     case $options in
     *--allow-dynamic*)
-        for unit in pinfold.service pinfold@.service pinfold-backup.service pinfold-notifier@.service; do
+        for unit in pinfold.service pinfold@.service pinfold-backup.service pinfold-notifier@.service pinfold-redirect.service; do
             install -D -m 644 "$root/systemd/examples/dynamic-executable.conf" \
                 "$work/$1/etc/systemd/system/$unit.d/dynamic.conf"
         done
@@ -94,10 +94,19 @@ if grep -q "0\.0\.0\.0" "$work/invited"; then fail "a second invitation opened t
 on attic sh -c 'echo "sun and sea" | pinfold open --user ann --password-stdin' >"$work/opened" 2>&1 || fail "open: $(cat "$work/opened")"
 expect "what open prints" "$(cat "$work/opened")" ".local:9094"
 expect "the opened page" "$(listeners attic)" "0.0.0.0:9094"
+expect "how open says to free port 80" "$(cat "$work/opened")" "systemctl mask --now pinfold-redirect.socket"
+typed='exec 3<>/dev/tcp/127.0.0.1/80; printf "GET / HTTP/1.0\r\nHost: pinfold.local\r\n\r\n" >&3; cat <&3'
+expect "the typed name" "$(on attic bash -c "$typed")" "https://pinfold.local:9094/"
 refused "users without sudo" "requires a login" as_user attic pinfold user ls
 expect "the users" "$(on attic pinfold user ls)" "ann"
 on attic pinfold close >/dev/null 2>&1 || fail "close"
 expect "the closed page" "$(listeners attic)" "127.0.0.1:9094"
+port_80() { listeners attic | grep -c '0\.0\.0\.0:80\b' || true; }
+expect "port 80 after close" "$(port_80)" 0
+on attic systemctl mask --now pinfold-redirect.socket 2>/dev/null
+on attic pinfold open --user ann >/dev/null 2>&1 || fail "open with a masked socket unit"
+expect "port 80 with a masked socket unit" "$(port_80)" 0
+on attic sh -c 'pinfold close && systemctl unmask pinfold-redirect.socket' >/dev/null 2>&1 || fail "close"
 
 refused "a token that lost its end" "incomplete" on cellar pinfold join "$(printf %.60s "$token")"
 [ "$(pid cellar pinfold)" = "$first" ] || fail "a token that is none stopped the service"

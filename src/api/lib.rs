@@ -39,6 +39,7 @@ pub mod page;
 pub mod pinning;
 pub mod proxy;
 pub mod query;
+pub mod redirect;
 pub mod rest;
 mod serving;
 

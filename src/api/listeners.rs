@@ -1,9 +1,9 @@
 //! The HTTP APIs of a running peer: opened at its start, reopened when `pinfold open` or `close` has changed their sections,
 //! and closed at its end.
 
-use super::certificate::BoardCertificate;
+use super::certificate::{BoardCertificate, CertificateSet};
 use super::rest::{Rest, Uploads};
-use super::{gateway, metrics, pinning, proxy};
+use super::{gateway, metrics, pinning, proxy, redirect};
 use crate::http::access_control::AccessControl;
 use crate::http::auth::{Logins, ReadOnly};
 use crate::http::encryption::Encryption;
@@ -15,11 +15,10 @@ use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::OpenListener;
-use pinfold_cluster::accounts::authority::Issued;
 use pinfold_cluster::{Cluster, OpenPage, Page};
 use pinfold_config::{host_port, reach, Api, Config, Env, Folder, HttpListener, Listener, RestApiConfig};
 
-use pinfold_net::lan::{self, LocalName};
+use pinfold_net::lan;
 use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -51,9 +50,15 @@ struct Open {
     server: Server,
     scheme: &'static str,
     issued_tls: bool,
-    /// Lasts as long as the page is open.
-    name: Option<LocalName>,
+    /// These last as long as the page is open.
+    redirect: Option<Server>,
     _page: Option<OpenPage>,
+}
+
+impl Open {
+    fn into_servers(self) -> impl Iterator<Item = Server> {
+        [self.server].into_iter().chain(self.redirect)
+    }
 }
 
 /// The peer that an API speaks for.
@@ -146,7 +151,7 @@ impl Listeners {
             .lock()
             .extract_if(.., |open| api(old, open.listener) != api(new, open.listener))
             .collect();
-        close(changed.into_iter().map(|open| open.server)).await;
+        close(changed.into_iter().flat_map(Open::into_servers)).await;
         for http in new.http_listeners().collect::<Vec<_>>() {
             let (listener, section) = (http.listener, http.listener.section);
             if self.with_server(section, |_| ()).is_some() {
@@ -184,13 +189,22 @@ impl Listeners {
         let is_announced =
             matches!(http.api, Api::Rest(_)) && http.issued_tls() && !config.cluster.mdns_interval.is_zero();
         let everywhere = server.local_addrs().into_iter().find(|at| is_announced && at.ip().is_unspecified());
-        let name =
-            everywhere.and_then(|at| LocalName::announce(&lan::label(&config.cluster.peername), at.port()));
         let beyond =
             everywhere.or_else(|| server.local_addrs().into_iter().find(|at| !at.ip().is_loopback()));
         let page = beyond.filter(|_| matches!(http.api, Api::Rest(_)) && !config.consensus.witness);
+        let redirect = match (http.api, page) {
+            (Api::Rest(section), Some(page)) if section.redirect_port != 0 && http.scheme() == "https" => {
+                let bound = redirect::bind(section.redirect_port, page.port()).await;
+                bound.inspect_err(|error| log::warn!(target: "service", "api.restapi.redirect_port stays off until the next start: {error}")).ok()
+            }
+            _ => None,
+        };
         let page = page.map(|listen| {
-            self.cluster.naming().open(Page { scheme: http.scheme(), listen, is_announced: name.is_some() })
+            self.cluster.naming().open(Page {
+                scheme: http.scheme(),
+                listen,
+                is_announced: everywhere.is_some(),
+            })
         });
         Ok(Open {
             listener: http.listener,
@@ -198,7 +212,7 @@ impl Listeners {
             server,
             scheme: http.scheme(),
             issued_tls: http.issued_tls(),
-            name,
+            redirect,
         })
     }
 
@@ -209,8 +223,9 @@ impl Listeners {
 
     /// The listeners that listen on the network.
     pub fn reachable(&self) -> Vec<OpenListener> {
-        let (ips, all) = (lan::addresses(), self.open.lock());
-        let name = all.iter().find_map(|open| open.name.as_ref());
+        let (mut ips, all, naming) = (lan::addresses(), self.open.lock(), self.cluster.naming());
+        let (name, floating) = (naming.board_name(), naming.floating_address());
+        ips.retain(|ip| Some(*ip) != floating);
         let concrete = |at: &SocketAddr| match at.ip().is_unspecified() {
             true => ips
                 .iter()
@@ -226,11 +241,12 @@ impl Listeners {
             let mut shown = OpenListener {
                 section: listener.section.to_owned(),
                 by_cluster_name: None,
-                by_name: name.map(|local| format!("{scheme}://{}:{port}", local.name)),
+                by_floating_address: None,
+                by_name: name.as_ref().map(|name| format!("{scheme}://{name}:{port}")),
                 by_address: beyond.iter().flat_map(concrete).map(|at| format!("{scheme}://{at}")).collect(),
             };
             if shown.is_page() {
-                shown.by_cluster_name = self.cluster.naming().url();
+                (shown.by_cluster_name, shown.by_floating_address) = (naming.url(), naming.floating_url());
             }
             Some(shown)
         };
@@ -242,19 +258,19 @@ impl Listeners {
         reach::is_page_open(&*self.config.lock().await)
     }
 
-    /// The certificate from the cluster, if a listener shows it.
-    pub(super) async fn certificate(&self) -> Result<Issued> {
+    /// The certificates from the cluster, if a listener shows them.
+    pub(super) async fn certificates(&self) -> Result<CertificateSet> {
         if !self.open.lock().iter().any(|open| open.issued_tls) {
             return Err(Error::not_found("this board uses no certificate from the cluster"));
         }
-        self.certificate.issued().await
+        self.certificate.shown().await
     }
 
     pub async fn close(&self) {
         let _unchanged = self.config.lock().await;
         let open = std::mem::take(&mut *self.open.lock());
         let socket = self.socket.lock().take();
-        close(open.into_iter().map(|open| open.server).chain(socket)).await;
+        close(open.into_iter().flat_map(Open::into_servers).chain(socket)).await;
     }
 }
 

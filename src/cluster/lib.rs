@@ -70,7 +70,7 @@ pub use membership::joining::{join, JoinReply, JoinRequest};
 pub use membership::trust::{Introduction, JoinHandler, Welcome};
 pub use membership::witness::join as join_as_witness;
 pub use membership::{content_key, founding, MembershipService};
-pub use metrics::{Informer, Measure, MetricsService};
+pub use metrics::{Informer, Measure, MetricsService, NotReady};
 pub use naming::{NameService, OpenPage, Page};
 pub use pinfold_raft::journal::Expired;
 pub use pins::holding::Holding;

@@ -307,6 +307,8 @@ section! {
         open_to_users: bool = false, Optional;
         /// Answer only private addresses and this board's own network. Set when an invitation opens the page.
         local_network_only: bool = false, Optional;
+        /// A port that redirects to the open page, for the local network; 0: none. `pinfold open` sets 80 where the peer may use it.
+        redirect_port: u32 = 0, Optional;
         /// Require a user or token from everyone, also from programs on this machine.
         require_login: bool = false, Optional;
         /// Users of this section who may only read; those listed in api.restapi may only read on every API.

@@ -14,6 +14,10 @@ use pinfold_base::error::{Error, Result};
 use std::net::{Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
+/// The usual port of the page, and the one that browsers try when none is typed.
+pub const PAGE_PORT: u16 = 9094;
+pub const REDIRECT_PORT: u16 = 80;
+
 /// Whether an address leads to this machine only. What is not TCP is not listened to, and counts for neither side.
 pub fn is_local(address: &Multiaddr) -> bool {
     host_port(address).is_some_and(|at| at.is_loopback())
@@ -97,6 +101,22 @@ pub fn is_page_open(config: &Config) -> bool {
         .is_some_and(|api| api.open_to_users && api.http_listen_multiaddress.iter().any(is_beyond))
 }
 
+/// Has port 80 lead to the page, if that is open at its usual port and `is_free` agrees; whether that is a change.
+pub fn add_redirect(config: &mut Config, is_free: impl FnOnce() -> bool) -> bool {
+    let is_open = is_page_open(config);
+    let Some(api) = config.restapi.as_mut().filter(|api| is_open && api.redirect_port == 0) else {
+        return false;
+    };
+    let is_usual = |address: &Multiaddr| {
+        is_beyond(address) && address.iter().any(|part| part == Protocol::Tcp(PAGE_PORT))
+    };
+    let is_added = api.http_listen_multiaddress.iter().any(is_usual) && is_free();
+    if is_added {
+        api.redirect_port = REDIRECT_PORT.into();
+    }
+    is_added
+}
+
 fn lift_local_limit(config: &mut Config) {
     if let Some(api) = &mut config.restapi {
         api.local_network_only = false;
@@ -111,6 +131,7 @@ pub fn close_to_users(config: &mut Config) -> Vec<String> {
         changes.extend(set_open_to_users(listener, config, false));
     }
     lift_local_limit(config);
+    config.restapi.iter_mut().for_each(|api| api.redirect_port = 0);
     changes
 }
 

@@ -1,7 +1,7 @@
 //! How people on the local network find this machine: its name under `.local`, and its addresses.
 
 use if_addrs::IfAddr;
-use mdns_sd::{IfKind, ServiceDaemon, ServiceInfo};
+use mdns_sd::{IfKind, Receiver, ServiceDaemon, ServiceEvent, ServiceInfo};
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
@@ -9,8 +9,11 @@ use std::path::Path;
 pub const MAX_LABEL: usize = 50;
 /// Exists while Avahi answers for the machine's host name.
 const AVAHI: &str = "/run/avahi-daemon/socket";
-/// The page and the network drive.
-const SERVICES: [(&str, &str); 2] = [("_https._tcp.local.", "/"), ("_webdavs._tcp.local.", "/dav")];
+
+/// A type of service, and its path.
+pub type Service = (&'static str, &'static str);
+pub const PAGE: Service = ("_https._tcp.local.", "/");
+pub const DRIVE: Service = ("_webdavs._tcp.local.", "/dav");
 
 /// The first label of a host name, or what comes closest to it for any other name.
 pub fn label(name: &str) -> String {
@@ -20,13 +23,24 @@ pub fn label(name: &str) -> String {
     Some(label.trim_matches('-')).filter(|label| !label.is_empty()).unwrap_or("pinfold").to_owned()
 }
 
-/// A second label for a machine whose own one belongs to Avahi.
+/// A second label for a machine whose own one belongs to Avahi, or to its cluster.
 pub fn alias(label: &str) -> String {
     format!("{label}-files")
 }
 
 pub fn host_label() -> String {
     label(&rustix::system::uname().nodename().to_string_lossy())
+}
+
+/// Whether Avahi runs here, and this is the machine's host name.
+pub fn belongs_to_avahi(label: &str) -> bool {
+    label == host_label() && Path::new(AVAHI).exists()
+}
+
+/// Whether any interface with an IPv4 address is plugged in.
+pub fn has_link() -> bool {
+    let is_linked = |one: &if_addrs::Interface| !one.is_loopback() && one.ip().is_ipv4() && one.is_oper_up();
+    if_addrs::get_if_addrs().map_or(true, |all| all.iter().any(is_linked))
 }
 
 /// The addresses that other machines can put into a URL. Those of the default route's interface come first, since the others
@@ -55,14 +69,54 @@ pub fn is_on_link(ip: Ipv4Addr) -> bool {
         })
 }
 
-/// A multicast DNS responder on IPv4, which withdraws its records when it is dropped.
-pub(crate) struct Responder(pub(crate) ServiceDaemon);
+/// A multicast DNS responder, which withdraws its records when it is dropped.
+pub struct Responder(pub(crate) ServiceDaemon);
 
 impl Responder {
-    pub(crate) fn start() -> mdns_sd::Result<Responder> {
+    /// Answers queries over IPv6 too, which Android prefers.
+    pub fn start() -> mdns_sd::Result<Responder> {
+        Responder::without(IfKind::LoopbackV6)
+    }
+
+    /// For records that only other boards ask for.
+    pub(crate) fn between_boards() -> mdns_sd::Result<Responder> {
+        Responder::without(IfKind::IPv6)
+    }
+
+    fn without(interfaces: IfKind) -> mdns_sd::Result<Responder> {
         let responder = Responder(ServiceDaemon::new()?);
-        responder.0.disable_interface(vec![IfKind::IPv6, IfKind::LoopbackV4])?;
+        responder.0.disable_interface(vec![interfaces, IfKind::LoopbackV4])?;
         Ok(responder)
+    }
+
+    /// A service at `LABEL.local`. That has IPv4 addresses only, because the page need not listen on others.
+    pub(crate) fn service(
+        kind: &str,
+        instance: &str,
+        label: &str,
+        port: u16,
+        properties: &[(&str, String)],
+    ) -> mdns_sd::Result<ServiceInfo> {
+        let mut service = ServiceInfo::new(kind, instance, &format!("{label}.local."), "", port, properties)?;
+        service.set_interfaces(vec![IfKind::IPv4]);
+        Ok(service.enable_addr_auto())
+    }
+
+    /// Announces `LABEL.local` with these services, or repeats that.
+    pub fn announce(
+        &self,
+        services: &[Service],
+        instance: &str,
+        label: &str,
+        port: u16,
+    ) -> mdns_sd::Result<()> {
+        services.iter().try_for_each(|(kind, path)| {
+            self.0.register(Responder::service(kind, instance, label, port, &[("path", (*path).to_owned())])?)
+        })
+    }
+
+    pub fn browse(&self, kind: &str) -> mdns_sd::Result<Receiver<ServiceEvent>> {
+        self.0.browse(kind)
     }
 }
 
@@ -79,17 +133,12 @@ pub struct LocalName {
 }
 
 impl LocalName {
-    /// Announces the name, and the services on this port; `None`, with a line in the log, where that is impossible.
+    /// Announces the name, and the page on this port; `None`, with a line in the log, where that is impossible.
     pub fn announce(label: &str, port: u16) -> Option<LocalName> {
-        // Avahi would see a second claim to its name as a conflict, and rename the machine. The services then use the alias.
-        let host =
-            if label == host_label() && Path::new(AVAHI).exists() { alias(label) } else { label.to_owned() };
+        // Avahi would see a second claim to its name as a conflict, and rename the machine. The page then uses the alias.
+        let host = if belongs_to_avahi(label) { alias(label) } else { label.to_owned() };
         let started = Responder::start().and_then(|responder| {
-            let (instance, host) = (format!("pinfold on {label}"), format!("{host}.local."));
-            for (kind, path) in SERVICES {
-                let service = ServiceInfo::new(kind, &instance, &host, "", port, &[("path", path)][..])?;
-                responder.0.register(service.enable_addr_auto())?;
-            }
+            responder.announce(&[PAGE], &format!("pinfold on {label}"), &host, port)?;
             Ok(LocalName { name: format!("{label}.local"), _responder: responder })
         });
         started.map_err(|error| log::warn!("cannot announce {label}.local by multicast DNS: {error}")).ok()

@@ -16,6 +16,7 @@
 mod behaviour;
 mod book;
 mod discovery;
+mod endpoints;
 pub mod guest;
 mod handshake;
 mod handshakes;

@@ -1,61 +1,71 @@
 //! A name under `.local` that one of several machines answers at a time.
 //!
-//! Every machine that could answer it advertises a [`Claim`], and all watch each other's. The one whose turn it is takes a
+//! Every machine that could answer it publishes an [`Advert`], and all watch each other's. The one whose turn it is takes a
 //! [`Lease`], which probes first (RFC 6762, section 8) and so never takes a name from a machine that still answers. Anyone on
-//! the network can advertise a claim: it decides who answers, and lets nobody in.
+//! the network can publish an advert: it decides who answers, and lets nobody in.
 
-use crate::lan::Responder;
+use crate::lan::{Responder, Service};
 use libp2p::PeerId;
-use mdns_sd::{DaemonEvent, Receiver, ServiceEvent, ServiceInfo};
+use mdns_sd::{DaemonEvent, Receiver, ServiceEvent};
 use pinfold_base::error::{Error, Result};
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 /// The name of a cluster unless that is taken, and of a card that is not set up.
 pub const DEFAULT_LABEL: &str = "pinfold";
-/// How long the others' claims may take to arrive after a start.
+/// How long the others' adverts may take to arrive after a start.
 pub const LISTEN: Duration = Duration::from_secs(2);
 /// Between two looks at whose turn it is.
 pub const LOOK: Duration = Duration::from_secs(1);
 
-const CLAIMS: &str = "_pinfold-name._tcp.local.";
-/// Most claims that are remembered.
-const MAX_CLAIMS: usize = 256;
+const ADVERTS: &str = "_pinfold-name._tcp.local.";
+/// Most adverts that are remembered.
+const MAX_ADVERTS: usize = 256;
+/// Shortest time between two calls for all adverts. A responder repeats a record at most once a second.
+const REFRESH: Duration = Duration::from_millis(1_800);
+/// An advert that was heard within this time is from a machine that is running.
+const FRESH: Duration = Duration::from_secs(4);
+/// An advert that answers no call for this long is forgotten.
+const FORGET: Duration = Duration::from_secs(10);
 /// Conflicts in a row that a hand-over can explain.
 const HAND_OVER_CONFLICTS: u32 = 3;
 /// Before a name that another device answers is tried again. That may be a board which is about to give it up.
 const RETRY: Duration = Duration::from_secs(10);
+/// Seconds between the announcements of a name. Each is sent twice, which makes the eight that RFC 6762, section 8.3, allows.
+const ANNOUNCE_AFTER: [u64; 3] = [4, 8, 16];
 
 /// A board's offer to answer for its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Claim {
+pub struct Advert {
     pub peer: PeerId,
     pub cluster: u64,
     pub label: String,
     /// Since when the cluster has this name, in Unix nanoseconds.
     pub since: i64,
-    /// Since when this board offers it, in Unix nanoseconds.
-    pub offered: i64,
+    /// Whether the board can take uploads. Releases before 0.15 do not say.
+    pub is_ready: Option<bool>,
 }
 
-impl Claim {
-    fn record(&self) -> [(&'static str, String); 5] {
-        [
+impl Advert {
+    fn record(&self) -> Vec<(&'static str, String)> {
+        let fields = [
             ("peer", self.peer.to_string()),
             ("cluster", self.cluster.to_string()),
             ("name", self.label.clone()),
             ("since", self.since.to_string()),
-            ("offered", self.offered.to_string()),
-        ]
+            // Releases before 0.15 ask those with a lower value before they answer the name.
+            ("offered", i64::MIN.to_string()),
+        ];
+        fields.into_iter().chain(self.is_ready.map(|is_ready| ("ready", is_ready.to_string()))).collect()
     }
 
-    fn parse<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Option<Claim> {
-        Some(Claim {
+    fn parse<'a>(value: impl Fn(&str) -> Option<&'a str>) -> Option<Advert> {
+        Some(Advert {
             peer: value("peer")?.parse().ok()?,
             cluster: value("cluster")?.parse().ok()?,
             label: value("name")?.to_owned(),
             since: value("since")?.parse().ok()?,
-            offered: value("offered")?.parse().ok()?,
+            is_ready: value("ready").map(|is_ready| is_ready == "true"),
         })
     }
 }
@@ -64,76 +74,110 @@ fn failed(error: mdns_sd::Error) -> Error {
     Error::io(format!("multicast DNS does not work here: {error}"))
 }
 
-/// The claims on the local network.
-pub struct Claims {
-    responder: Responder,
-    events: Receiver<ServiceEvent>,
-    heard: BTreeMap<String, Claim>,
-    own: Option<Claim>,
+struct HeardAdvert {
+    advert: Advert,
+    at: Instant,
+    /// The first call that it has not answered.
+    called: Option<Instant>,
 }
 
-impl Claims {
-    pub fn watch() -> Result<Claims> {
-        let responder = Responder::start().map_err(failed)?;
-        let events = responder.0.browse(CLAIMS).map_err(failed)?;
-        Ok(Claims { responder, events, heard: BTreeMap::new(), own: None })
+/// The adverts on the local network.
+pub struct Adverts {
+    responder: Responder,
+    events: Receiver<ServiceEvent>,
+    heard: BTreeMap<String, HeardAdvert>,
+    own: Option<Advert>,
+    refreshed: Instant,
+}
+
+impl Adverts {
+    pub fn watch() -> Result<Adverts> {
+        let responder = Responder::between_boards().map_err(failed)?;
+        let events = responder.browse(ADVERTS).map_err(failed)?;
+        Ok(Adverts { responder, events, heard: BTreeMap::new(), own: None, refreshed: Instant::now() })
     }
 
-    /// Advertises this board's claim, in place of the previous one.
-    pub fn advertise(&mut self, claim: &Claim, port: u16) -> Result<()> {
-        if self.own.as_ref() == Some(claim) {
+    /// Publishes this board's advert, in place of the previous one.
+    pub fn publish(&mut self, advert: &Advert, port: u16) -> Result<()> {
+        if self.own.as_ref() == Some(advert) {
             return Ok(());
         }
-        let id = claim.peer.to_string();
-        let host = format!("page-{}.local.", id[id.len().saturating_sub(16)..].to_lowercase());
-        let mut service =
-            ServiceInfo::new(CLAIMS, &id, &host, "", port, &claim.record()[..]).map_err(failed)?;
-        // A peer id is unique, and a probe would take the previous claim for a rival's.
+        let id = advert.peer.to_string();
+        let label = format!("page-{}", id[id.len().saturating_sub(16)..].to_lowercase());
+        let mut service = Responder::service(ADVERTS, &id, &label, port, &advert.record()).map_err(failed)?;
+        // A peer id is unique, and a probe would take the previous advert for a rival's.
         service.set_requires_probe(false);
-        self.responder.0.register(service.enable_addr_auto()).map_err(failed)?;
-        self.own = Some(claim.clone());
+        self.responder.0.register(service).map_err(failed)?;
+        self.own = Some(advert.clone());
         Ok(())
     }
 
-    /// The claims that have been heard. Those of a board that lost power linger for about two minutes.
-    pub fn current(&mut self) -> Vec<Claim> {
+    /// Has every machine repeat its advert; whether it was time for that.
+    pub fn refresh(&mut self) -> Result<bool> {
+        if self.refreshed.elapsed() < REFRESH {
+            return Ok(false);
+        }
+        self.take_events();
+        // This empties the responder's cache, so that it reports only what arrives from now on.
+        self.responder.0.stop_browse(ADVERTS).map_err(failed)?;
+        self.events = self.responder.browse(ADVERTS).map_err(failed)?;
+        self.refreshed = Instant::now();
+        self.heard.values_mut().for_each(|heard| heard.called = heard.called.or(Some(self.refreshed)));
+        Ok(true)
+    }
+
+    fn take_events(&mut self) {
         for event in self.events.try_iter() {
             match event {
                 ServiceEvent::ServiceResolved(service) => {
                     let has_room =
-                        self.heard.len() < MAX_CLAIMS || self.heard.contains_key(&service.fullname);
-                    let claim = Claim::parse(|key| service.txt_properties.get_property_val_str(key));
+                        self.heard.len() < MAX_ADVERTS || self.heard.contains_key(&service.fullname);
+                    let advert = Advert::parse(|key| service.txt_properties.get_property_val_str(key));
+                    let heard = advert.map(|advert| HeardAdvert { advert, at: Instant::now(), called: None });
                     self.heard
-                        .extend(claim.filter(|_| has_room).map(|claim| (service.fullname.clone(), claim)));
+                        .extend(heard.filter(|_| has_room).map(|heard| (service.fullname.clone(), heard)));
                 }
                 ServiceEvent::ServiceRemoved(_, name) => drop(self.heard.remove(&name)),
                 _ => {}
             }
         }
-        self.heard.values().cloned().collect()
+        self.heard.retain(|_, heard| heard.called.is_none_or(|called| called.elapsed() < FORGET));
     }
+
+    /// The adverts that have been heard. Without a refresh, those of a board that lost power linger for about two minutes.
+    pub fn current(&mut self) -> Vec<Advert> {
+        self.take_events();
+        self.heard.values().map(|heard| heard.advert.clone()).collect()
+    }
+
+    /// Whether a board was heard just now.
+    pub fn is_fresh(&self, peer: &PeerId) -> bool {
+        self.heard.values().any(|heard| heard.advert.peer == *peer && heard.at.elapsed() < FRESH)
+    }
+}
+
+/// A responder is used for one attempt only, because after a conflict it would keep a name of its own choice.
+struct Attempt {
+    responder: Responder,
+    events: Receiver<DaemonEvent>,
+    /// When the name was last announced, and how often that was repeated. `None` while it is being probed.
+    announced: Option<(Instant, usize)>,
 }
 
 /// Answers a name for as long as it is asked to and no other device does.
 pub struct Lease {
-    /// The kind of service that goes with the name, its instance and its port.
-    service: (&'static str, String, u16),
+    services: &'static [Service],
+    port: u16,
     label: Option<String>,
-    /// A responder is used for one attempt only, because after a conflict it would keep a name of its own choice.
-    attempt: Option<(Responder, Receiver<DaemonEvent>)>,
+    attempt: Option<Attempt>,
     conflicts: u32,
     last_conflict: Instant,
 }
 
 impl Lease {
-    pub fn new(kind: &'static str, instance: String, port: u16) -> Lease {
-        Lease {
-            service: (kind, instance, port),
-            label: None,
-            attempt: None,
-            conflicts: 0,
-            last_conflict: Instant::now(),
-        }
+    /// These services are announced with the name.
+    pub fn new(services: &'static [Service], port: u16) -> Lease {
+        Lease { services, port, label: None, attempt: None, conflicts: 0, last_conflict: Instant::now() }
     }
 
     /// Answers `LABEL.local`, or nothing. To be called every [`LOOK`].
@@ -142,24 +186,37 @@ impl Lease {
             (self.label, self.attempt, self.conflicts) = (label.map(str::to_owned), None, 0);
         }
         let Some(label) = label else { return Ok(()) };
-        let Some((_, events)) = &self.attempt else {
+        let Some(attempt) = &mut self.attempt else {
             if !self.is_taken() || self.last_conflict.elapsed() >= RETRY {
-                self.attempt = Some(self.announce(label).map_err(failed)?);
+                self.attempt = Some(self.probe(label).map_err(failed)?);
             }
             return Ok(());
         };
-        for event in events.try_iter().collect::<Vec<_>>() {
+        for event in attempt.events.try_iter().collect::<Vec<_>>() {
             match event {
                 DaemonEvent::NameChange(change) if change.original == format!("{label}.local.") => {
                     (self.attempt, self.last_conflict) = (None, Instant::now());
                     self.conflicts = self.conflicts.saturating_add(1);
-                    break;
+                    return Ok(());
                 }
-                DaemonEvent::Announce(..) => self.conflicts = 0,
+                DaemonEvent::Announce(..) => {
+                    attempt.announced.get_or_insert((Instant::now(), 0));
+                    self.conflicts = 0;
+                }
                 _ => {}
             }
         }
+        let Some((last, repeats)) = attempt.announced else { return Ok(()) };
+        if ANNOUNCE_AFTER.get(repeats).is_some_and(|pause| last.elapsed().as_secs() >= *pause) {
+            attempt.announced = Some((Instant::now(), repeats + 1));
+            attempt.responder.announce(self.services, label, label, self.port).map_err(failed)?;
+        }
         Ok(())
+    }
+
+    /// Whether it has won the probe, and answers.
+    pub fn is_held(&self) -> bool {
+        self.attempt.as_ref().is_some_and(|attempt| attempt.announced.is_some())
     }
 
     /// Whether another device keeps answering the name.
@@ -167,14 +224,16 @@ impl Lease {
         self.conflicts > HAND_OVER_CONFLICTS
     }
 
-    fn announce(&self, label: &str) -> mdns_sd::Result<(Responder, Receiver<DaemonEvent>)> {
-        let (kind, instance, port) = &self.service;
+    /// For conflicts that a board of the same cluster may have caused.
+    pub fn forget_conflicts(&mut self) {
+        self.conflicts = 0;
+    }
+
+    fn probe(&self, label: &str) -> mdns_sd::Result<Attempt> {
         let responder = Responder::start()?;
         let events = responder.0.monitor()?;
-        let service =
-            ServiceInfo::new(kind, instance, &format!("{label}.local."), "", *port, &[("path", "/")][..])?;
-        responder.0.register(service.enable_addr_auto())?;
-        Ok((responder, events))
+        responder.announce(self.services, label, label, self.port)?;
+        Ok(Attempt { responder, events, announced: None })
     }
 }
 
@@ -183,22 +242,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_claim_is_read_back_and_a_broken_one_is_ignored() {
-        let claim = Claim {
-            peer: PeerId::random(),
-            cluster: u64::MAX,
-            label: "home".into(),
-            since: i64::MAX,
-            offered: -1,
-        };
-        let record = BTreeMap::from(claim.record());
-        assert_eq!(Claim::parse(|key| record.get(key).map(String::as_str)), Some(claim));
-        for missing in record.keys() {
-            assert_eq!(
-                Claim::parse(|key| record.get(key).filter(|_| key != *missing).map(String::as_str)),
-                None
-            );
+    fn an_advert_is_read_back_and_a_broken_one_is_ignored() {
+        for is_ready in [None, Some(true), Some(false)] {
+            let advert = Advert {
+                peer: PeerId::random(),
+                cluster: u64::MAX,
+                label: "home".into(),
+                since: i64::MAX,
+                is_ready,
+            };
+            let record = BTreeMap::from_iter(advert.record());
+            assert_eq!(Advert::parse(|key| record.get(key).map(String::as_str)), Some(advert));
+            for missing in ["peer", "cluster", "name", "since"] {
+                assert_eq!(
+                    Advert::parse(|key| record.get(key).filter(|_| key != missing).map(String::as_str)),
+                    None
+                );
+            }
         }
-        assert_eq!(Claim::parse(|_| Some("x")), None);
+        assert_eq!(Advert::parse(|_| Some("x")), None);
     }
 }

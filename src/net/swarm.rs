@@ -11,6 +11,7 @@
 use super::behaviour::{Behaviour, BehaviourEvent, PING_FAILURES};
 use super::book::Book;
 use super::discovery::{Announcement, Discovery};
+use super::endpoints::Endpoints;
 use super::keepalive::Keeper;
 use super::keys::Keys;
 use super::strangers::{ip_of, Backlog, Dht, Kademlia, Order};
@@ -248,6 +249,7 @@ pub(super) struct Task {
 #[derive(Default)]
 pub(super) struct Dials {
     under_way: HashMap<ConnectionId, Dial>,
+    endpoints: Endpoints,
     keeper: Keeper,
     failed_pings: HashMap<ConnectionId, u8>,
     outgoing: HashSet<ConnectionId>,
@@ -497,6 +499,9 @@ impl Task {
             }
             SwarmEvent::ExpiredListenAddr { address, .. } => {
                 self.shared.lock().listening.retain(|known| *known != address);
+                for dead in ip_of(&address).map(|ip| self.dials.endpoints.from(ip)).unwrap_or_default() {
+                    self.swarm.close_connection(dead);
+                }
                 self.on_own_addresses();
             }
             SwarmEvent::ListenerError { error, .. } => {
@@ -511,8 +516,14 @@ impl Task {
             SwarmEvent::Behaviour(BehaviourEvent::Identify(identify::Event::Received {
                 peer_id,
                 info,
-                ..
+                connection_id,
             })) => {
+                let listed: Vec<_> = info.listen_addrs.iter().filter_map(ip_of).collect();
+                for dead in
+                    self.dials.endpoints.identified(connection_id, ip_of(&info.observed_addr), &listed)
+                {
+                    self.swarm.close_connection(dead);
+                }
                 self.on_identified(peer_id, info);
             }
             SwarmEvent::Behaviour(BehaviourEvent::Dht(event)) => {
@@ -546,6 +557,7 @@ impl Task {
 
     fn on_connected(&mut self, peer: PeerId, id: ConnectionId, endpoint: &ConnectedPoint, count: u32) {
         log::debug!("connected to peer {peer} at {}", endpoint.get_remote_address());
+        self.dials.endpoints.opened(id, peer, ip_of(endpoint.get_remote_address()));
         if let Some(backlog) = &self.backlog {
             backlog.connected(peer);
         }
@@ -584,6 +596,7 @@ impl Task {
         cause: Option<libp2p::swarm::ConnectionError>,
     ) {
         self.dials.failed_pings.remove(&id);
+        self.dials.endpoints.closed(id);
         if self.dials.outgoing.remove(&id) {
             self.swarm.behaviour_mut().set_outgoing(self.max_connections, self.dials.outgoing.len());
         }

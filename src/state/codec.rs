@@ -44,6 +44,8 @@ pub(super) const FORMAT_9: u8 = 9;
 pub(super) const FORMAT_10: u8 = 10;
 /// Format of what came with cluster version 12.
 pub(super) const FORMAT_11: u8 = 11;
+/// Format of what came with cluster version 13.
+pub(super) const FORMAT_12: u8 = 12;
 
 /// Longest CID in bytes; a CIDv1 of a 64-byte hash has 68. It is a key of the store.
 pub const MAX_CID: usize = 128;

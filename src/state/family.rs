@@ -18,6 +18,7 @@ use super::pins::PinChange;
 use super::public::PublicChange;
 use super::requests::RequestChange;
 use super::roster::RosterChange;
+use super::shared_address::AddressChange;
 use super::tree::TreeChange;
 use super::trust::Trust;
 use super::types::{Event, Outcome};
@@ -281,4 +282,6 @@ families! {
     Audit(Append),
     /// Change the name at which the cluster answers.
     Name(ClusterName),
+    /// Change the floating address, or the certificate that all boards show.
+    Address(AddressChange),
 }

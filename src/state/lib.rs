@@ -34,6 +34,7 @@ mod query;
 mod requests;
 pub mod roster;
 mod seed;
+mod shared_address;
 pub mod store;
 #[cfg(test)]
 mod tests;
@@ -59,6 +60,7 @@ pub use pins::PinChange;
 pub use query::{Iter, Pins, PAGE};
 pub use requests::{PinRequest, RequestChange, RequestId, MAX_REQUESTS, MAX_REQUEST_METADATA};
 pub use seed::seed;
+pub use shared_address::{AddressChange, CertificateSecret, SharedAddress};
 pub use trust::{
     came_as_witness, content_key, content_mark, invitations, is_membership_proof, membership_key,
     membership_proof, secrets, Guest, Invitation, Secrets, Trust,

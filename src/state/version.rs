@@ -24,7 +24,7 @@ use pinfold_base::error::{Error, Kind, Result};
 /// What every pinfold speaks, and what a cluster speaks whose state does not say otherwise.
 pub const FIRST: u16 = 1;
 /// The highest version that this program speaks.
-pub const SPOKEN: u16 = 12;
+pub const SPOKEN: u16 = 13;
 
 /// From this version on members' records carry the version of their software.
 pub const MEMBER_VERSIONS: u16 = 2;
@@ -55,10 +55,12 @@ pub const ROLES: u16 = 11;
 /// users' private folders make added entries ordinary, a new user inherits nothing, a restore brings back moves and charges,
 /// moves leave remnants and keep rights, and a restriction ends public marks.
 pub const CLAIM_CHECKS: u16 = 12;
+/// From this version on the boards share a certificate for the cluster's name, and know its floating address.
+pub const SHARED_ADDRESS: u16 = 13;
 
 /// Which releases speak which version: from this release (major, minor) on, until the next line. A release that
 /// is not out yet is above the last line and counts as that: it speaks whatever we do.
-const RELEASES: [((u64, u64), u16); 12] = [
+const RELEASES: [((u64, u64), u16); 13] = [
     ((0, 1), FIRST),
     ((0, 2), REALLOCATE),
     ((0, 3), WITNESS),
@@ -71,6 +73,7 @@ const RELEASES: [((u64, u64), u16); 12] = [
     ((0, 12), CLAIMS),
     ((0, 13), ROLES),
     ((0, 14), CLAIM_CHECKS),
+    ((0, 15), SHARED_ADDRESS),
 ];
 
 /// What a release speaks at least, by its version (`0.2.1`, `0.3.0-rc1`): all that a joining peer tells of itself.
@@ -206,8 +209,9 @@ mod tests {
             ("0.12.0", 10),
             ("0.13.0", 11),
             ("0.14.0", 12),
-            ("0.99.0+git", 12),
-            ("7.0.0", 12),
+            ("0.15.0", 13),
+            ("0.99.0+git", 13),
+            ("7.0.0", 13),
             ("", 1),
             ("0", 1),
             ("nonsense", 1),

@@ -78,7 +78,9 @@ impl Lan {
             daemon.shutdown().expect("stopped");
             found.ok_or("no answer".into())
         });
-        sh("echo \"$1 $2\" >> /etc/hosts", &[&Ipv4Addr::to_string(&address), &name]);
+        // In place, because the file is a mount point.
+        let replace = r#"others=$(grep -v " $2$" /etc/hosts); printf '%s\n' "$others" "$1 $2" > /etc/hosts"#;
+        sh(replace, &[&Ipv4Addr::to_string(&address), &name]);
         address
     }
 }

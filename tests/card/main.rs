@@ -5,6 +5,7 @@
 mod support;
 
 mod bad_days;
+mod cluster_name;
 mod first_start;
 mod lan;
 mod machine;

@@ -54,6 +54,7 @@ mod doors {
     mod security;
     mod shared_links;
     mod slow_clients;
+    mod takeover;
     mod targets;
     mod uploads_like_kubo;
     mod users;

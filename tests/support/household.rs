@@ -2,12 +2,20 @@
 //! avahi-daemon and libnss-mdns.
 
 use super::boards::{address, Boards, Running};
+use super::browser::Browser;
 use super::cluster::PATIENCE;
 use super::{has, wait_for};
 use std::time::{Duration, Instant};
 
 pub const OPEN: &str = "echo 'sun and sea' | pinfold open --user ann --password-stdin";
 pub const ANN: &str = "-u 'ann:sun and sea'";
+pub const FLOATING: &str = "10.77.0.200";
+const GUIDE: &str = include_str!("../../docs/guides/one-address.md");
+
+/// The file in the guide that has these words.
+pub fn from_guide(words: &str) -> &'static str {
+    GUIDE.split("\n\n").find(|part| part.starts_with("    ") && part.contains(words)).expect(words)
+}
 
 /// Machines 1 to `laptop - 1` are boards.
 pub struct Household {
@@ -39,34 +47,45 @@ impl Household {
         let mut home = Household::new(3)?;
         home.start(1, "up");
         home.net.ok(1, OPEN);
-        let token = home.net.ok(1, "pinfold invite --boards 2");
-        for board in [2, 3] {
-            home.start(board, &format!("join {token}"));
-        }
-        home.until_voting();
-        home.on_laptop("curl -fsSkO https://10.77.0.1:9094/pinfold-ca.crt");
+        home.join(&[2, 3]);
         Some(home)
     }
 
-    /// Waits until all three vote, know each other's pages, and have the vault.
+    /// Has all other boards join the first, which is open. The laptop gets the cluster's authority.
+    pub fn join(&mut self, boards: &[usize]) {
+        let token = self.net.ok(1, &format!("pinfold invite --boards {}", boards.len()));
+        for board in boards {
+            self.start(*board, &format!("join {token}"));
+        }
+        self.until_voting();
+        self.on_laptop("curl -fsSkO https://10.77.0.1:9094/pinfold-ca.crt");
+    }
+
+    /// Waits until all boards vote, know each other's pages, and have the vault.
     pub fn until_voting(&self) {
-        for board in 1..=3 {
+        let boards = self.peers.len();
+        for board in 1..=boards {
             let script = format!(
                 "curl -s http://127.0.0.1:9094/health/consensus | grep -o '\"votes\":true' | wc -l
                  curl -sk {ANN} https://{}:9094/addresses | grep -o '\"url\"' | wc -l",
                 address(board)
             );
-            wait_for("three voters with open pages", PATIENCE, || {
+            wait_for("voters with open pages", PATIENCE, || {
                 let counts = self.net.ok(board, &script);
-                (counts == "3\n2").then_some(()).ok_or(counts)
+                (counts == format!("{boards}\n{}", boards - 1)).then_some(()).ok_or(counts)
             });
         }
     }
 
     /// Runs `pinfold WORDS` on a board until it is killed.
     pub fn start(&mut self, board: usize, words: &str) {
+        self.start_as(board, &format!("board{board}"), &format!("pinfold {words}"));
+    }
+
+    /// The same with any name and command.
+    pub fn start_as(&mut self, board: usize, name: &str, command: &str) {
         let _ = std::fs::remove_file(self.net.home(board).join("peer.log"));
-        let script = format!("CLUSTER_PEERNAME=board{board} exec pinfold {words}");
+        let script = format!("CLUSTER_PEERNAME={name} exec {command}");
         self.peers[board - 1].insert(self.net.start(board, "peer", &script)).wait_for(" is ready: ");
     }
 
@@ -77,6 +96,41 @@ impl Household {
     /// kill -9.
     pub fn kill(&mut self, board: usize) {
         self.peers[board - 1] = None;
+    }
+
+    /// A board's peer, which is killed when it is dropped.
+    pub fn take(&mut self, board: usize) -> Running {
+        self.peers[board - 1].take().expect("a running peer")
+    }
+
+    /// Runs keepalived on a board, as the guide says.
+    pub fn keepalived(&self, board: usize) -> Running {
+        let config = from_guide("vrrp_instance").replace("192.168.1.200", FLOATING);
+        std::fs::write(self.net.home(board).join("keepalived.conf"), config).expect("written");
+        let script = r#"exec keepalived --dont-fork --log-console --no-syslog --vrrp -f "$PWD/keepalived.conf" -p "$PWD/main.pid" -r "$PWD/vrrp.pid""#;
+        self.net.start(board, "keepalived", script)
+    }
+
+    /// Waits until exactly one of these boards has the floating address; which.
+    pub fn with_floating_address(&self, alive: &[usize]) -> usize {
+        self.until_status("204", &format!("https://{FLOATING}:9094/health/ready"));
+        wait_for("one board with the address", PATIENCE, || {
+            let holders: Vec<usize> = alive
+                .iter()
+                .copied()
+                .filter(|board| self.net.ok(*board, "ip addr").contains(FLOATING))
+                .collect();
+            (holders.len() == 1).then(|| holders[0]).ok_or(format!("{holders:?}"))
+        })
+    }
+
+    /// Works with a browser on the laptop.
+    pub fn with_browser(&self, work: impl FnOnce(&Browser) + Send) {
+        let mut driver = self.net.command(self.laptop, "env");
+        driver.args(self.with_resolver().split(' ')).arg("chromedriver");
+        self.net.inside(self.laptop, || {
+            work(&Browser::open_with(|command| *command = driver).expect("a browser"))
+        });
     }
 
     /// The words that put a program among Avahi's clients.

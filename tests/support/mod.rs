@@ -25,6 +25,7 @@ pub mod kubo;
 pub mod linear;
 pub mod logins;
 pub mod loop_disk;
+pub mod mdns;
 pub mod nemesis;
 mod ports;
 pub mod proxied;

@@ -10,15 +10,17 @@ use hyper::http::request::Parts;
 use hyper::http::uri::Authority;
 use hyper::StatusCode;
 use pinfold_base::error::Result;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The first byte of every TLS connection, and of no HTTP request.
 const HANDSHAKE: u8 = 0x16;
 
-/// Provides the certificate that the cluster has issued to this board.
+/// Provides the certificates that the cluster has issued.
 #[async_trait]
 pub trait Issuer: Send + Sync {
-    async fn acceptor(&self) -> Result<TlsAcceptor>;
+    /// For a client that has connected to this address.
+    async fn acceptor(&self, local: Option<IpAddr>) -> Result<TlsAcceptor>;
 }
 
 #[derive(Clone)]
@@ -35,7 +37,9 @@ impl Encryption {
         match (self, socket) {
             (Encryption::Configured(tls), _) => Ok(Some(tls.acceptor().await)),
             (Encryption::Issued(issuer), Socket::Tcp(stream)) => match stream.peek().await? {
-                Some(HANDSHAKE) => issuer.acceptor().await.map(Some),
+                Some(HANDSHAKE) => {
+                    issuer.acceptor(stream.local_address().map(|local| local.ip())).await.map(Some)
+                }
                 _ => Ok(None),
             },
             (Encryption::Issued(_), Socket::Unix(_)) => Ok(None),
@@ -45,7 +49,7 @@ impl Encryption {
 
 /// The answer to plain HTTP from another machine. People who leave out `https://` are redirected. Programs fail, so that
 /// they do not keep sending credentials in the clear unnoticed.
-pub(super) fn insist(request: &Parts) -> Response {
+pub(crate) fn insist(request: &Parts) -> Response {
     let host = request.headers.get(HOST).and_then(|host| Authority::try_from(host.as_bytes()).ok());
     let target = host
         .zip(request.uri.path_and_query())

@@ -205,6 +205,25 @@ impl Server {
         for text in &config.listen {
             listeners.push(Listener::open(text, service.name()).await?);
         }
+        Ok(Server::start(listeners, config, service))
+    }
+
+    /// Serves plain HTTP on a socket that listens already.
+    pub fn adopt(
+        listener: std::net::TcpListener,
+        limits: Limits,
+        service: Arc<dyn Service>,
+    ) -> Result<Server> {
+        let listener =
+            async_io::Async::new(listener).map_err(|error| Error::from_io(service.name(), &error))?;
+        Ok(Server::start(
+            vec![Listener::Tcp(listener)],
+            ServerConfig { limits, ..ServerConfig::default() },
+            service,
+        ))
+    }
+
+    fn start(listeners: Vec<Listener>, config: ServerConfig, service: Arc<dyn Service>) -> Server {
         let (stop, stopped) = async_channel::bounded(1);
         let (alive, gone) = async_channel::bounded(1);
         let room = config.limits.long_queries.then(Room::new);
@@ -220,7 +239,7 @@ impl Server {
             .into_iter()
             .map(|l| runtime::spawn(accept(l, shared.clone(), stopped.clone(), alive.downgrade())))
             .collect();
-        Ok(Server { shared, accepting, addresses, stop: Some(stop), gone, alive: Some(alive) })
+        Server { shared, accepting, addresses, stop: Some(stop), gone, alive: Some(alive) }
     }
 
     /// The TCP addresses that were really bound (for port 0).
@@ -602,7 +621,10 @@ impl AccessLine {
         request: &hyper::Request<Incoming>,
     ) -> Option<Self> {
         let (target, file) = (service.access_log(), service.access_file().cloned());
-        let wanted = file.is_some() || log::log_enabled!(target: target, log::Level::Info);
+        // Every open page and load balancer polls these, which would bury all other lines.
+        let is_poll = ["/health", "/health/ready"].contains(&request.uri().path());
+        let level = if is_poll { log::Level::Debug } else { log::Level::Info };
+        let wanted = file.is_some() || log::log_enabled!(target: target, level);
         wanted.then(|| AccessLine {
             target,
             file,

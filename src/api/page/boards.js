@@ -11,6 +11,7 @@ const jobs = new Map();
 /** The board that serves this page. */
 let own = null;
 let last = null;
+let asked = new AbortController();
 /** Whether it was removed from the cluster, here. */
 let isRemoved = false;
 /** How long it is still told that something went well, in milliseconds. */
@@ -18,11 +19,14 @@ const TOLD = 20_000;
 
 /** Asks how everything is and shows it; what was said, or `null`. */
 export async function showOverview() {
+  asked.abort();
+  const { signal } = asked = new AbortController();
   if (isRemoved) return null;
   try {
-    own = (await fetch("health")).headers.get("x-peer-id");
-    last = await ask("overview");
+    last = await ask("overview", "GET", undefined, signal);
+    own = (await fetch("health", { signal })).headers.get("x-peer-id");
   } catch (error) {
+    if (signal.aborted) return null;
     at("summary").textContent = `The board does not answer: ${error.message}`;
     return null;
   }
@@ -122,7 +126,7 @@ function chooseScope(board) {
   const words = make("p", { textContent: "On the public IPFS network, anyone can find and fetch what this board shares, and sees your " +
     "Internet address. What others have fetched cannot be taken back." });
   showForm([named(label(board)), " on the public network"], "Save", [choice("Share", "scope", scopes, board.public?.scope ?? "off"), words], async ({ scope }) => {
-    await ask("public", "POST", JSON.stringify({ scope }));
+    await ask(`peers/${board.peer}/public`, "POST", JSON.stringify({ scope }));
     await showOverview();
   });
 }

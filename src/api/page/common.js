@@ -17,7 +17,10 @@ export async function reasonOf(answer) {
 }
 
 export async function ask(path, method = "GET", body = undefined, signal = undefined) {
-  const answer = await fetch(path, { method, body, signal });
+  const answer = await fetch(path, { method, body, signal }).catch((error) => {
+    if (error instanceof TypeError) document.dispatchEvent(new Event("unanswered"));
+    throw error;
+  });
   if (answer.status === 401) document.dispatchEvent(new Event("refused"));
   if (!answer.ok) throw await reasonOf(answer);
   const text = await answer.text();

@@ -1,6 +1,6 @@
 // On a card image: new boards and disks nearby, updates, the clock, restart and reset.
 
-import { ask, at, button, bytes, make, moment, renewLines, seconds } from "./common.js";
+import { ask, at, button, bytes, make, moment, reasonOf, renewLines, seconds } from "./common.js";
 import { agreed, checkbox, field, report, showError, showForm, toast } from "./controls.js";
 import { ownHost } from "./failover.js";
 import { named } from "./names.js";
@@ -15,10 +15,12 @@ const PLACES = { card: "Files are kept on the card. Plug in a USB disk for more 
 const ONE_AT_A_TIME = "The board restarts when the others can do without it. Repeat this on each board.";
 
 let timer;
+/** What the board says of itself, with its id as `peer`. At the cluster's name, that can be another board each time. */
 let machine = null;
 
-async function order(action, values) {
-  await ask(`machine/${action}`, "POST", values instanceof Blob ? values : JSON.stringify(values));
+/** Only the board with the id `peer` obeys. Whoever asks a question first takes that id before it. */
+async function order(action, values, peer = machine.peer) {
+  await ask(`peers/${peer}/machine/${action}`, "POST", values instanceof Blob ? values : JSON.stringify(values));
   if (action !== "package") await renew();
 }
 
@@ -31,36 +33,41 @@ async function adopt({ name, address }) {
 }
 
 async function useDisk({ id, model, size, holds }) {
+  const { name, peer } = machine;
   const after = machine.content === "card" ? "The files then move there from the card. This page is unavailable until that is done."
     : "The board gives up the missing disk, and fetches its files from the other boards. What only that disk had is lost.";
   const erased = make("p", {}, "Everything on this disk is erased", ...(holds.length ? [", including ", named(holds.join(", "))] : []), ".");
-  if (await agreed(["Use ", named(model), ` (${bytes(size)})?`], "Erase and use it", erased, after)) await order("disk", { id });
+  if (await agreed(["Use ", named(model), ` (${bytes(size)}) at ${name}?`], "Erase and use it", erased, after)) await order("disk", { id }, peer);
 }
 
 function uploadPackages() {
+  const { peer } = machine;
   showForm(["Update from files"], "Update", [field("pinfold_….deb and pinfold-card_….deb", { type: "file", accept: ".deb", multiple: true }), report(ONE_AT_A_TIME, "quiet")], async () => {
-    for (const file of at("form").querySelector("[type=file]").files) await order("package", file);
-    await order("update", { from: "uploads" });
+    for (const file of at("form").querySelector("[type=file]").files) await order("package", file, peer);
+    await order("update", { from: "uploads" }, peer);
   });
 }
 
 function chooseRepository() {
+  const { peer } = machine;
   const fields = [field("Address (empty for none)", { name: "url", value: machine.repository ?? "", required: false }), field("Its key, pinfold.gpg", { name: "key", type: "file", required: false })];
   showForm(["Repository for updates"], "Save", fields, async ({ url, key }) => {
     const first = new Uint8Array(await key.slice(0, 32_768).arrayBuffer());
-    await order("repository", { url, key: btoa(String.fromCharCode(...first)) });
+    await order("repository", { url, key: btoa(String.fromCharCode(...first)) }, peer);
   });
 }
 
 async function restart() {
-  if (await agreed(["Restart this board?"], "Restart", "It waits until the others can do without it.")) await order("restart", {});
+  const { name, peer } = machine;
+  if (await agreed([`Restart ${name}?`], "Restart", "It waits until the others can do without it.")) await order("restart", {}, peer);
 }
 
 function reset() {
+  const { name, peer } = machine;
   const words = report("The board stops and shows its set-up page again, to anyone on your network. Its files are kept unless you erase them.", "");
-  showForm(["Reset this board"], "Reset", [words, checkbox("Also erase everything on it, for good", "erase")], async ({ erase }) => {
+  showForm([`Reset ${name}`], "Reset", [words, checkbox("Also erase everything on it, for good", "erase")], async ({ erase }) => {
     const host = ownHost();
-    await ask("machine/reset", "POST", JSON.stringify({ erase: Boolean(erase) }));
+    await ask(`peers/${peer}/machine/reset`, "POST", JSON.stringify({ erase: Boolean(erase) }));
     setTimeout(() => location.assign(`http://${host}/`), BUSY);
   });
 }
@@ -99,10 +106,12 @@ async function renew() {
   try {
     if (!document.hidden) {
       const before = machine;
-      machine = await ask("machine");
+      const answer = await fetch("machine");
+      if (!answer.ok) throw await reasonOf(answer);
+      machine = { ...await answer.json(), peer: answer.headers.get("x-peer-id") };
       showMachine();
       const { job } = machine;
-      if (before && job && job.state !== "running" && job.text !== before.job?.text) {
+      if (before?.peer === machine.peer && job && job.state !== "running" && job.text !== before.job?.text) {
         if (job.state === "failed") showError(new Error(job.text));
         else toast(job.text);
       }
@@ -116,5 +125,7 @@ async function renew() {
 }
 
 export function prepareMachine({ admin }) {
-  if (admin) renew();
+  if (!admin) return;
+  renew();
+  document.addEventListener("moved", renew);
 }

@@ -1,6 +1,7 @@
 // The page of a board: files, links, what was removed, pins, and the boards.
 
 import { at } from "./common.js";
+import { prepareAddress, showAddress } from "./address.js";
 import { showOverview } from "./boards.js";
 import { dismissError } from "./controls.js";
 import { prepareScrub } from "./damage.js";
@@ -24,7 +25,7 @@ const RENEWED_EVERY = 30_000;
 /** Much may happen at once: it is looked at so long after the first of it, in milliseconds. */
 const GATHERED = 1_000;
 
-const PLACES = { files: showFiles, shared: showLinks, removed: showRemoved, pins: renewPins, tokens: showTokens, people: showPeople, boards: showInvitations };
+const PLACES = { files: showFiles, shared: showLinks, removed: showRemoved, pins: renewPins, tokens: showTokens, people: showPeople, boards: () => { showInvitations(); showAddress(); } };
 const showPlace = () => PLACES[here().place]();
 
 let overview = null;
@@ -34,7 +35,8 @@ function renew() {
   if (document.hidden) return;
   showPlace();
   learnAddresses();
-  if (!isLimited()) overview ??= showOverview().then(offerPins).finally(() => { overview = null; });
+  if (isLimited() || overview) return;
+  const own = overview = showOverview().then(offerPins).finally(() => { if (overview === own) overview = null; });
 }
 
 let news = null;
@@ -74,6 +76,7 @@ if (visitor) {
   preparePeople();
   prepareMachine(visitor);
   prepareWelcome(visitor);
+  prepareAddress();
   document.addEventListener("visibilitychange", () => { listen(); renew(); });
   setInterval(() => {
     // A browser does not try again where it was refused.
@@ -90,6 +93,11 @@ if (visitor) {
   openPlace();
   listen();
   renew();
-  document.addEventListener("answering", () => { listen(); renew(); });
+  document.addEventListener("answering", () => {
+    // The one under way may wait for a board that has gone.
+    overview = null;
+    listen();
+    renew();
+  });
   watchBoard();
 }

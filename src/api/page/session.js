@@ -62,7 +62,9 @@ async function offerAuthority() {
 async function whoIsThere() {
   for (;;) {
     try {
-      return await ask("session");
+      const visitor = await ask("session");
+      if (at("summary").textContent.startsWith("The board does not answer")) at("summary").textContent = "";
+      return visitor;
     } catch (error) {
       at("summary").textContent = `The board does not answer: ${error.message}`;
       await new Promise((done) => setTimeout(done, RETRY));

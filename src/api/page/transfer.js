@@ -1,5 +1,7 @@
 // One upload on its way, piece by piece: it goes on where it was after a break. See `/uploads` of the REST API.
 
+import { answeringBoard, untilTakenOver } from "./failover.js";
+
 /** Bytes of one piece, at first; a proxy on the way may only let smaller ones pass. */
 const PIECE = 16 << 20;
 const SMALLEST_PIECE = 1 << 20;
@@ -79,6 +81,10 @@ function speak(method, place, headers, signal, body = null, progress = () => {})
       request.stale = Date.now() - heard > SILENCE_AWAY;
       if (request.stale) request.abort();
     }, over.signal);
+    document.addEventListener("moved", () => {
+      request.stale = true;
+      request.abort();
+    }, { signal: over.signal });
     request.upload.onprogress = (event) => { heard = Date.now(); progress(event.loaded); };
     request.onloadend = () => { clearInterval(watch); over.abort(); done(request); };
     signal.addEventListener("abort", () => request.abort(), { signal: over.signal });
@@ -112,6 +118,7 @@ function reasonOf(request) {
 export async function transfer(parts, query, signal, { sent, waits }) {
   const { body, type, files } = form(parts);
   let place = null;
+  let board = null;
   // How far the board has come; null: it has to be asked.
   let offset = 0;
   let farthest = 0;
@@ -122,6 +129,7 @@ export async function transfer(parts, query, signal, { sent, waits }) {
   while (!signal.aborted) {
     let request;
     if (place === null) {
+      board = answeringBoard();
       request = await speak("POST", `uploads?${query}`, { "Content-Type": type, "Upload-Length": body.size }, signal);
     } else if (offset === null) {
       request = await speak("HEAD", place, {}, signal);
@@ -168,6 +176,12 @@ export async function transfer(parts, query, signal, { sent, waits }) {
       open.delete(place);
       place = null;
       pause = PAUSES[0];
+    } else if (status === 507) {
+      waits(reasonOf(request));
+      if (!(await untilTakenOver(board, signal)) && !signal.aborted) fail(new Error(reasonOf(request)));
+      open.delete(place);
+      place = null;
+      continue;
     } else if (!SOON.includes(status) && !(status === 413 && piece > SMALLEST_PIECE)) {
       fail(new Error(reasonOf(request)));
     }

@@ -46,7 +46,7 @@ use crate::http::middleware::{self, Call as RestCall, Middleware, Routed, JSON};
 use crate::http::routes::{Route, Routes};
 use crate::http::{empty, Request, Response, Service};
 use async_trait::async_trait;
-use hyper::header::{HeaderMap, HeaderName, HeaderValue, CONTENT_TYPE, USER_AGENT};
+use hyper::header::{HeaderMap, HeaderName, HeaderValue, CONNECTION, CONTENT_TYPE, USER_AGENT};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::value::boolean;
@@ -56,7 +56,7 @@ use pinfold_cluster::{Cluster, Concern, Overview};
 use serde::{de::DeserializeOwned, Serialize};
 use std::sync::{Arc, Weak};
 
-/// Who answers, on `GET /health`.
+/// Who answers, on `GET /health` and where a page needs to know.
 pub const PEER_ID: HeaderName = HeaderName::from_static("x-peer-id");
 
 /// Largest body with a name and a password, bytes.
@@ -121,7 +121,11 @@ impl Rest {
 
     /// That it is alive, and who it is: a client may want to know before it sends a password.
     fn health(&self) -> Response {
-        let mut response = no_content();
+        self.signed(no_content())
+    }
+
+    /// Adds which board has answered.
+    fn signed(&self, mut response: Response) -> Response {
         if let Ok(id) = HeaderValue::from_str(&self.cluster.local().me().to_string()) {
             response.headers_mut().insert(PEER_ID, id);
         }
@@ -144,7 +148,13 @@ impl Service for Rest {
     }
 
     async fn call(&self, request: Request) -> Response {
-        self.middleware.serve(request, self).await
+        // A browser looks the name up again only for a new connection.
+        let sends_away = self.cluster.naming().has_yielded() && self.is_at_shared_address(request.headers());
+        let mut response = self.middleware.serve(request, self).await;
+        if sends_away {
+            response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+        }
+        response
     }
 
     fn failure(&self, error: &Error) -> Response {

@@ -176,7 +176,9 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         GET "/public" Reader Pinfold AllPeers "What this board shares on the public network, and whether it is reachable.",
             |api, _| answer(&api.cluster.network().public_status());
         POST "/public" Admin Pinfold Holders "Makes this board public or private; JSON with `scope`: `all`, `marked` or `off`.",
-            |api, call| api.switch_public(call).await;
+            |api, call| api.on_this_board(call, |call| api.switch_public(call)).await;
+        POST "/peers/ID/public" Admin Pinfold Holders "The same, but any other board than this one refuses it.",
+            |api, call| api.on_this_board(call, |call| api.switch_public(call)).await;
         POST "/public/CID" Owner Pinfold Holders "Marks a pin as public.",
             |api, call| api.mark_pin(&call, true).await;
         DELETE "/public/CID" Owner Pinfold Holders "Marks it as private.",
@@ -201,8 +203,8 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| answer(&api.cluster.metrics().latest(call.word(2)));
         GET "/health" Anyone IpfsCluster AllPeers "204 if the peer is alive; `X-Peer-Id` is its id.",
             |api, _| Ok(api.health());
-        GET "/health/ready" Anyone Pinfold Holders "204 if the peer has a leader and so can write, otherwise 503.",
-            |api, _| api.readiness();
+        GET "/health/ready" Anyone Pinfold Holders "204 if the peer can take an upload. Otherwise 503, and `X-Pinfold-Not-Ready` is `no-majority`, `disk-full`, `no-room` or `follower-mode`.",
+            |api, _| Ok(api.readiness());
         GET "/health/graph" Reader IpfsCluster AllPeers "Which peers are connected.",
             |api, _| answer(&api.cluster.health().graph().await?);
         GET "/health/alerts" Reader IpfsCluster AllPeers "Members that stopped responding, newest first.",
@@ -249,7 +251,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.sign_in(call).await;
         DELETE "/session" Guest Pinfold AllPeers "Signs out; `everywhere=true` on all devices.",
             |api, call| api.sign_out(&call).await;
-        GET "/certificate" Anyone Pinfold Holders "The fingerprints of this board's certificate and of the cluster's authority.",
+        GET "/certificate" Anyone Pinfold Holders "The fingerprints of this `board`'s certificate, of the one for the `cluster`'s name, and of the `authority`.",
             |api, _| api.fingerprints().await;
         POST "/certificate" Admin Pinfold Holders "Replaces the cluster's certificate authority.",
             |api, call| api.cluster.accounts().renew_authority(&call.principal).await.map(|()| no_content());
@@ -257,14 +259,16 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, _| api.authority().await;
         GET "/addresses" Guest Pinfold Holders "The page's URL under the cluster's name, at this board, and at the others.",
             |api, _| answer(&api.cluster.naming().addresses());
-        POST "/addresses" Owner Pinfold Holders "Sets the cluster's name under `.local`; JSON with `name`.",
-            |api, call| api.rename_cluster(call).await;
+        POST "/addresses" Owner Pinfold Holders "Sets the cluster's `name` under `.local`, or its `floating` address (`null` for none); JSON.",
+            |api, call| api.change_address(call).await;
         POST "/doors" Socket Pinfold AllPeers "Reopens the HTTP APIs as service.json says now, and lists those on the network.",
             |api, _| api.reload_listeners().await;
-        GET "/machine" Admin Pinfold Holders "On a [card](card-image.md#api): its disks, updates and problems, and new boards nearby.",
-            |_, call| machine::forward(Method::GET, call).await;
+        GET "/machine" Admin Pinfold Holders "On a [card](card-image.md#api): its disks, updates and problems, and new boards nearby; `X-Peer-Id` says which board.",
+            |api, call| machine::forward(Method::GET, call).await.map(|response| api.signed(response));
         POST "/machine/ACTION" Admin Pinfold Holders "On a card: adds a new board, moves the content to a disk, updates, restarts or resets.",
-            |api, call| api.change_machine(call).await;
+            |api, call| api.on_this_board(call, |call| api.change_machine(call)).await;
+        POST "/peers/ID/machine/ACTION" Admin Pinfold Holders "The same, but any other board than this one refuses it. Use it at the cluster's name.",
+            |api, call| api.on_this_board(call, |call| api.change_machine(call)).await;
 
         GET "/" Anyone Pinfold AllPeers "The web page, for browsers.",
             |_, call| page::file(&call);

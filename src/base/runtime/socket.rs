@@ -135,6 +135,11 @@ impl Socket {
         Ok(socket)
     }
 
+    /// The address that the other side has connected to; `None` for a Unix socket.
+    pub fn local_address(&self) -> Option<std::net::SocketAddr> {
+        net::getsockname(&self.descriptor).ok()?.try_into().ok()
+    }
+
     /// The next byte, which stays in the socket; `None` at the end of the stream.
     pub async fn peek(&self) -> io::Result<Option<u8>> {
         let mut byte = [0];

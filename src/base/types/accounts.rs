@@ -140,6 +140,9 @@ pub struct OpenListener {
     /// Its URL under the cluster's name, which stays when this board fails. Only the page has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by_cluster_name: Option<String>,
+    /// Its URL at the cluster's floating address. Only the page has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub by_floating_address: Option<String>,
     /// Its URL under the board's multicast DNS name, if that is announced.
     pub by_name: Option<String>,
     /// Its URL at each of the board's addresses, the most useful first.
@@ -151,9 +154,14 @@ impl OpenListener {
         self.by_name.iter().chain(&self.by_address).cloned().collect()
     }
 
-    /// The same, after the one under the cluster's name.
+    /// Those that stay when this board fails.
+    pub fn shared_urls(&self) -> Vec<String> {
+        self.by_cluster_name.iter().chain(&self.by_floating_address).cloned().collect()
+    }
+
+    /// All of them, the shared ones first.
     pub fn urls_for_people(&self) -> Vec<String> {
-        self.by_cluster_name.iter().cloned().chain(self.urls()).collect()
+        [self.shared_urls(), self.urls()].concat()
     }
 
     pub fn is_page(&self) -> bool {
@@ -172,6 +180,11 @@ pub struct Addresses {
     pub others: Vec<BoardPage>,
     /// How many members the cluster has.
     pub boards: usize,
+    /// The cluster's name, with `.local`. Releases before 0.15 send none.
+    #[serde(default)]
+    pub name: String,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub floating: Option<std::net::IpAddr>,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -187,6 +200,9 @@ pub struct BoardPage {
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Certificates {
     pub board: String,
+    /// Of the one that all boards show at the cluster's name and floating address. Without it, each shows its own there.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cluster: Option<String>,
     pub authority: String,
     /// The authority has no intermediate, and every board is ready for one that has.
     #[serde(default, skip_serializing_if = "Not::not")]

@@ -73,8 +73,8 @@ pub struct Authority {
     intermediate: Option<String>,
 }
 
-/// A board's certificate. Certificates and key are PEM.
-#[derive(Clone, Serialize, Deserialize)]
+/// The certificate of a board, or of the cluster's name. Certificates and key are PEM.
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct Issued {
     pub certificate: String,
     pub key: String,
@@ -84,6 +84,17 @@ pub struct Issued {
     pub intermediate: Option<String>,
     names: Vec<String>,
     valid_from: i64,
+}
+
+impl Issued {
+    pub(super) fn parse(secret: &str) -> Result<Issued> {
+        serde_json::from_str(secret)
+            .map_err(|_| Error::corrupt("the certificate of the cluster's name is damaged"))
+    }
+
+    pub fn covers(&self, names: &[String]) -> bool {
+        names.iter().all(|name| self.names.contains(name))
+    }
 }
 
 impl Authority {
@@ -152,7 +163,7 @@ impl Authority {
         };
         let will_do = |current: &Issued| {
             current.authority == self.certificate
-                && names.iter().all(|name| current.names.contains(name))
+                && current.covers(names)
                 && (current.valid_from..current.valid_from + LIFE - RENEW).contains(&now)
         };
         (!current.is_some_and(will_do)).then(|| self.issue(names, now - BACKDATE)).transpose()

@@ -11,6 +11,7 @@
 //! | `tokens` | what a named token looks like, and when each was last used |
 //! | `failures` | failed logins |
 //! | `authority` | the certificate authority, and the certificates that it issues |
+//! | `shared_certificate` | the one certificate for the cluster's name |
 //!
 //! It must never log a secret, or admit anyone whose secret is missing.
 
@@ -18,6 +19,7 @@ pub mod authority;
 mod failures;
 pub(crate) mod named_tokens;
 pub(crate) mod secrets;
+mod shared_certificate;
 pub mod tokens;
 pub(crate) mod users;
 mod vault;

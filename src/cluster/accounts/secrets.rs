@@ -16,7 +16,7 @@ use pinfold_base::runtime::{self, Backoff};
 use pinfold_base::worker::{next_event, Round, Worker};
 use pinfold_net::rpc::Method;
 use pinfold_state::roster::{Fingerprint, RosterChange};
-use pinfold_state::{Command, Event};
+use pinfold_state::{Command, Event, SharedAddress};
 use smol::Task;
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -144,18 +144,13 @@ impl SecretService {
 
     fn wanted_secrets(&self) -> Result<BTreeSet<Fingerprint>> {
         let keys = self.local.publicity()?.keys.into_values().map(|key| key.secret);
-        Ok(self
-            .local
-            .accounts()
-            .roster()?
-            .secrets()
-            .chain(keys)
-            .filter(|_| !self.local.is_witness())
-            .collect())
+        let roster = self.local.accounts().roster()?;
+        let certificate = SharedAddress::read(&*self.local.state)?.certificate_by(roster.authority);
+        Ok(roster.secrets().chain(keys).chain(certificate).filter(|_| !self.local.is_witness()).collect())
     }
 
     /// Fetches the secrets that are missing here, and forgets those that nothing refers to.
-    async fn sync_vault(&self) -> Result<()> {
+    pub(super) async fn sync_vault(&self) -> Result<()> {
         let vault = &self.local.accounts().vault;
         let wanted = self.wanted_secrets()?;
         let known = vault.fingerprints();

@@ -2,6 +2,7 @@
 
 use super::authority::Authority;
 use super::secrets::SecretService;
+use super::shared_certificate::CertificateRenewal;
 use crate::{AuditLog, Principal};
 
 use crate::files::{FileService, Taken, Target};
@@ -75,7 +76,10 @@ impl AccountService {
     /// Starts its workers.
     pub(crate) fn start(self: &Arc<Self>) -> Vec<Task<()>> {
         let workers = &self.local.workers;
-        vec![workers.start(UsageReporter(self.local.clone()))]
+        vec![
+            workers.start(UsageReporter(self.local.clone())),
+            workers.start(CertificateRenewal(self.clone())),
+        ]
     }
 
     pub(super) async fn audit(&self, by: &Principal, action: &str) {

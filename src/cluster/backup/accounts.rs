@@ -1,14 +1,16 @@
-//! Restores what decides who gets at the content: users, tokens, the authority, IPNS keys, links and public marks.
+//! Restores what decides who gets at the content: users, tokens, the authority, IPNS keys, links, public marks and the
+//! cluster's address.
 
 use super::format::{PublicEntry, Secrets, Sharing};
 use super::BackupService;
 use crate::accounts::fingerprint;
+use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_state::public::{Followed, NameKey, PublicChange};
 use pinfold_state::roster::{Fingerprint, Rights, Roster, RosterChange};
 use pinfold_state::tree::{Id, Lookup as _, StoredCid};
-use pinfold_state::Command;
+use pinfold_state::{version, AddressChange, ClusterName, Command, SharedAddress};
 use serde::{Deserialize, Serialize};
 
 /// The body of `POST /restore/accounts`.
@@ -60,6 +62,7 @@ impl BackupService {
         self.restore_links(&sharing.links, &secrets.addresses, &mut report).await?;
         self.restore_marks(sharing, &mut report).await?;
         self.restore_followed(&sharing.followed, &mut report).await?;
+        self.restore_address(sharing, &mut report).await?;
         for (name, key) in &secrets.keys {
             self.restore_key(name, key, secrets, &mut report).await?;
         }
@@ -113,6 +116,35 @@ impl BackupService {
                 && report.lacks(&format!("the sequence number of /ipns/{name}"))
             {
                 self.network.change_publicity(PublicChange::Seen { name, sequence, reset: false }).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// What a person has chosen for this cluster stays.
+    async fn restore_address(&self, sharing: &Sharing, report: &mut AccountsReport) -> Result<()> {
+        let state = &*self.local.state;
+        let chosen = ClusterName::read(state)?.filter(|name| name.is_chosen).map(|name| name.label);
+        let floating = SharedAddress::read(state)?.floating;
+        let name = sharing.name.clone().filter(|name| chosen.as_ref() != Some(name)).map(|label| {
+            // With the present time, it yields to the saved cluster if that still runs.
+            let name = ClusterName { label, since: Timestamp::now().unix_nanos(), is_chosen: true };
+            (format!("the name {}.local", name.label), chosen.is_some(), Command::Name(name))
+        });
+        let address = sharing.floating.filter(|address| floating != Some(*address)).map(|address| {
+            let change = Command::Address(AddressChange::SetFloating(Some(address)));
+            (format!("the floating address {address}"), floating.is_some(), change)
+        });
+        for (what, has_own, change) in name.into_iter().chain(address) {
+            if has_own {
+                report.notes.push(format!("{what} is not restored, because this cluster has its own"));
+            } else if self.local.cluster_version() < change.needs() {
+                report.missing.push(format!(
+                    "{what}: install pinfold {} on all boards",
+                    version::first_release(change.needs())
+                ));
+            } else if report.lacks(&what) {
+                report.check(&what, self.local.consensus.propose(change).await.map(drop))?;
             }
         }
         Ok(())

@@ -68,6 +68,11 @@ pub struct Sharing {
     pub everything: Option<bool>,
     /// The highest sequence number seen for each followed IPNS name.
     pub followed: Vec<(String, u64)>,
+    /// The cluster's name without `.local`, if a person has chosen it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub floating: Option<std::net::IpAddr>,
 }
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]

@@ -15,6 +15,7 @@ use pinfold_state::roster::{Fingerprint, Roster};
 use pinfold_state::store::frozen::Frozen;
 use pinfold_state::tree::LINKED;
 use pinfold_state::tree::{Lookup as _, StoredCid, Tree, Viewer};
+use pinfold_state::{ClusterName, SharedAddress};
 use smol::lock::Semaphore;
 use std::sync::Arc;
 use std::time::Duration;
@@ -121,7 +122,16 @@ fn sharing(tree: &Tree) -> Result<Sharing> {
         public.push(PublicEntry { id, path: trail.path(), cid: trail.node.cid().map(StoredCid) });
     }
     let followed = Followed::read(&*tree.0)?.into_names();
-    Ok(Sharing { links: links::saved(tree)?, public, everything: publicity.everything, followed })
+    let name = ClusterName::read(&*tree.0)?.filter(|name| name.is_chosen).map(|name| name.label);
+    let floating = SharedAddress::read(&*tree.0)?.floating;
+    Ok(Sharing {
+        links: links::saved(tree)?,
+        public,
+        everything: publicity.everything,
+        followed,
+        name,
+        floating,
+    })
 }
 
 /// Copies the secrets that are referred to, and drops whatever lacks its secret. Returns what was dropped.

@@ -73,7 +73,7 @@ impl Worker for Pinger {
         let Some(last) = last else { return };
         // Rounds begin at this interval, however long one takes.
         let rest = self.0.local.settings.ping_interval.saturating_sub(last.took);
-        runtime::doze(rest.max(SHORTEST_PAUSE)).await;
+        smol::future::or(runtime::doze(rest.max(SHORTEST_PAUSE)), self.0.naming.changed.wait()).await;
     }
 
     async fn work(&mut self) -> Result<()> {

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `informers`, `broadcast` | measuring, and sending to every member |
 //! | `candidates`, `machines` | who may hold a pin; which peers share a machine |
+//! | `readiness` | whether this board can take an upload |
 //! | `swarm`, `duplicate_ids`, `content_admission` | the members' IPFS nodes, as their pings name them |
 
 mod broadcast;
@@ -12,10 +13,12 @@ mod content_admission;
 mod duplicate_ids;
 mod informers;
 mod machines;
+mod readiness;
 mod swarm;
 
 pub(crate) use informers::SHORTEST_PAUSE;
 pub use informers::{Informer, Measure};
+pub use readiness::NotReady;
 
 use crate::local::LocalPeer;
 use crate::monitor::{Monitor, Told};
@@ -92,6 +95,7 @@ impl MetricsService {
         let mut tasks = vec![
             workers.start(broadcast::Greeter::new(self)),
             workers.start(duplicate_ids::DuplicateCheck::new(self)),
+            workers.start(readiness::FullLeaderCheck(self.clone())),
         ];
         for informer in &settings.informers {
             tasks.push(workers.start(informers::Reporter::new(self, informer.clone())));

@@ -1,32 +1,60 @@
-//! Which board answers the cluster's name: on each network, the live one whose page has been open longest.
+//! Which board answers the cluster's name on each network: one that can take uploads, if there is any. Among equals, the board
+//! that has the name keeps it, and otherwise the one that has waited longest gets it. No clocks are compared.
 //!
 //! It needs no majority, so that files stay readable at their address without one. A board that wrongly takes another for
 //! dead does no harm, because its probe finds the name in use.
 
+use super::label::{free_label, is_outranked, UNSETTLED};
 use super::NameService;
 use crate::rpc::Calls;
 use async_trait::async_trait;
 use libp2p::PeerId;
-use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_net::lan;
 use pinfold_net::rpc::{Call, Method};
-use pinfold_net::shared_name::{Claim, Claims, Lease, DEFAULT_LABEL, LISTEN, LOOK};
+use pinfold_net::shared_name::{Advert, Adverts, Lease, DEFAULT_LABEL, LISTEN, LOOK};
+use serde::{Deserialize, Serialize};
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Whether a member takes part in answering the name. Its limit is how long an unplugged board goes unnoticed.
-const OFFERS_NAME: Method<(), bool> = Method::of_members("cluster.offers_name", Duration::from_secs(1));
+/// How long an unplugged board goes unnoticed.
+const ANSWER: Duration = Duration::from_secs(1);
+/// `None` unless the member takes part just now.
+const CANDIDACY: Method<(), Option<Candidacy>> = Method::of_members("cluster.name_candidacy", ANSWER);
+/// The call of releases before 0.15: whether the caller should leave the name to this member.
+const OFFERS_NAME: Method<(), bool> = Method::of_members("cluster.offers_name", ANSWER);
 /// How long storing a name may hold up a round.
 const STORE_LIMIT: Duration = Duration::from_secs(2);
-/// The `since` of a cluster that has not stored a name yet, which yields to all that have.
-const UNSETTLED: i64 = i64::MAX;
+/// A board stays ready through this much trouble, such as an election of a leader.
+const GRACE: Duration = Duration::from_secs(2);
+/// How often a ready board that has the name looks for another one that answers it too.
+const RECHECK: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Candidacy {
+    pub(super) is_ready: bool,
+    pub(super) has_name: bool,
+    waited_ms: u64,
+}
+
+impl Candidacy {
+    /// What stands for an older board. It takes the name unless a board has it, and never gives it up.
+    const OLDER: Candidacy = Candidacy { is_ready: true, has_name: false, waited_ms: u64::MAX };
+
+    /// The highest wins. Two boards that both have the name must agree exactly, which they cannot on times.
+    fn rank(self, peer: PeerId) -> impl Ord {
+        (self.is_ready, self.has_name, if self.has_name { 0 } else { self.waited_ms }, peer)
+    }
+}
 
 pub(super) fn answers(calls: &Calls<'_, NameService>) {
-    calls.repeatedly(&OFFERS_NAME, |service, _, ()| Box::pin(async move { Ok(service.is_announced()) }));
+    calls.repeatedly(&CANDIDACY, |service, _, ()| Box::pin(async move { Ok(*service.candidacy.lock()) }));
+    calls.repeatedly(&OFFERS_NAME, |service, _, ()| {
+        Box::pin(async move { Ok(service.candidacy.lock().is_some_and(|own| own.has_name && own.is_ready)) })
+    });
 }
 
 pub(super) async fn until_listened(service: &NameService) {
@@ -36,80 +64,180 @@ pub(super) async fn until_listened(service: &NameService) {
     }
 }
 
+/// What asking the other boards has shown.
+#[derive(Default)]
+struct Poll {
+    /// One of them comes before this board.
+    is_behind: bool,
+    /// Those that did not answer.
+    silent: Vec<Advert>,
+}
+
 pub(super) struct Election {
     service: Arc<NameService>,
     port: u16,
-    offered: i64,
-    /// The claims on the network, and since when they have been watched.
-    claims: Option<(Claims, Instant)>,
+    adverts: Option<Adverts>,
     lease: Lease,
-    /// The board ahead of this one that answered last, and the call to ask it again on.
-    senior: Option<(PeerId, Option<Call>)>,
+    /// Since when this board has been on the network with its page open.
+    waiting_since: Instant,
+    last_ready: Option<Instant>,
+    last_poll: Instant,
+    /// The members that were connected when the adverts were last called for.
+    connected: Vec<PeerId>,
+    /// The best board that comes before this one, and the call to ask it again on.
+    ahead: Option<(PeerId, Option<Call>)>,
 }
 
 impl Election {
     pub(super) fn new(service: &Arc<NameService>, port: u16) -> Election {
-        let instance = format!("pinfold cluster at {}", lan::label(&service.local.name));
-        let lease = Lease::new("_pinfold-page._tcp.local.", instance, port);
         Election {
             service: service.clone(),
             port,
-            offered: Timestamp::now().unix_nanos(),
-            claims: None,
-            lease,
-            senior: None,
+            adverts: None,
+            lease: Lease::new(&[lan::PAGE, lan::DRIVE], port),
+            waiting_since: Instant::now(),
+            last_ready: None,
+            last_poll: Instant::now(),
+            connected: Vec::new(),
+            ahead: None,
         }
     }
 
-    /// This board's claim, and whether a person chose the name.
-    fn own_claim(&self) -> Result<(Claim, bool)> {
+    /// This board's advert, and whether a person chose the name.
+    fn own_advert(&mut self) -> Result<(Advert, bool)> {
         let (local, name) = (&self.service.local, self.service.stored()?);
+        if self.service.metrics.readiness().is_ok() {
+            self.last_ready = Some(Instant::now());
+        }
+        let is_ready = Some(self.last_ready.is_some_and(|at| at.elapsed() < GRACE));
         let is_chosen = name.as_ref().is_some_and(|name| name.is_chosen);
         let (label, since) =
             name.map_or((DEFAULT_LABEL.to_owned(), UNSETTLED), |name| (name.label, name.since));
         Ok((
-            Claim {
-                peer: local.me,
-                cluster: local.consensus.status().cluster_id,
-                label,
-                since,
-                offered: self.offered,
-            },
+            Advert { peer: local.me, cluster: local.consensus.status().cluster_id, label, since, is_ready },
             is_chosen,
         ))
     }
 
-    /// Whether one of these boards is alive and offers the name. While all is well, that takes one small call.
-    async fn any_answers(&mut self, mut seniors: Vec<PeerId>) -> bool {
+    fn candidacy(&self, own: &Advert) -> Candidacy {
+        // Where Avahi answers the name as this machine's, no other board could get it.
+        let waited =
+            if lan::belongs_to_avahi(&own.label) { Duration::MAX } else { self.waiting_since.elapsed() };
+        let waited_ms = u64::try_from(waited.as_millis()).unwrap_or(u64::MAX - 1);
+        Candidacy { is_ready: own.is_ready == Some(true), has_name: self.lease.is_held(), waited_ms }
+    }
+
+    /// `None` if the board does not answer.
+    async fn ask(&self, other: &Advert, call: &mut Option<Call>) -> Option<Option<Candidacy>> {
         let rpc = &self.service.local.rpc;
-        seniors.retain(|peer| rpc.host().is_connected(peer));
-        if let Some((peer, mut call)) = self.senior.take().filter(|(peer, _)| seniors.contains(peer)) {
-            if let Ok(true) = rpc.ask_again(peer, &OFFERS_NAME, &(), &mut call).await {
-                self.senior = Some((peer, call));
-                return true;
-            }
-            seniors.retain(|other| *other != peer);
+        if !rpc.host().is_connected(&other.peer) {
+            return None;
         }
-        let asked = seniors.into_iter().map(|peer| async move {
+        match other.is_ready {
+            Some(_) => rpc.ask_again(other.peer, &CANDIDACY, &(), call).await.ok(),
+            None => Some(
+                rpc.ask_again(other.peer, &OFFERS_NAME, &(), call).await.ok()?.then_some(Candidacy::OLDER),
+            ),
+        }
+    }
+
+    /// While all is well, this takes one small call, and none on the board that has the name.
+    async fn poll(&mut self, own: &Advert, mut others: Vec<Advert>) -> Poll {
+        let mut poll = Poll::default();
+        let ahead = self.ahead.take();
+        let place = ahead.as_ref().and_then(|(peer, _)| others.iter().position(|other| other.peer == *peer));
+        if let (Some((peer, mut call)), Some(place)) = (ahead, place) {
+            let other = others.swap_remove(place);
+            match self.ask(&other, &mut call).await {
+                Some(Some(theirs)) if theirs.rank(peer) > self.candidacy(own).rank(own.peer) => {
+                    self.ahead = Some((peer, call));
+                    return Poll { is_behind: true, ..poll };
+                }
+                Some(_) => {}
+                None => poll.silent.push(other),
+            }
+        }
+        if self.lease.is_held() && own.is_ready == Some(true) && self.last_poll.elapsed() < RECHECK {
+            return poll;
+        }
+        self.last_poll = Instant::now();
+        let election = &*self;
+        let asked = others.into_iter().map(|other| async move {
             let mut call = None;
-            rpc.ask_again(peer, &OFFERS_NAME, &(), &mut call).await.ok()?.then_some((peer, call))
+            (election.ask(&other, &mut call).await, other, call)
         });
-        self.senior = futures::future::join_all(asked).await.into_iter().flatten().next();
-        self.senior.is_some()
+        let answers = futures::future::join_all(asked).await;
+        // Measured after the others' times, so that two boards that are close both try, rather than neither.
+        let mut best = self.candidacy(own).rank(own.peer);
+        for (answer, other, call) in answers {
+            match answer {
+                Some(Some(theirs)) if theirs.rank(other.peer) > best => {
+                    (best, self.ahead) = (theirs.rank(other.peer), Some((other.peer, call)));
+                }
+                Some(_) => {}
+                None => poll.silent.push(other),
+            }
+        }
+        Poll { is_behind: self.ahead.is_some(), ..poll }
+    }
+
+    /// Publishes this board's advert, and returns those that are on the network.
+    fn exchange_adverts(&mut self, own: &Advert) -> Result<Vec<Advert>> {
+        let adverts = match &mut self.adverts {
+            Some(watched) => watched,
+            unwatched => unwatched.insert(Adverts::watch()?),
+        };
+        adverts.publish(own, self.port)?;
+        let local = &self.service.local;
+        let mut connected = local.member_ids();
+        connected.retain(|peer| local.rpc.host().is_connected(peer));
+        // Without a leader, multicast may be the only way to hear of a board that works.
+        let is_cut_off = own.is_ready != Some(true) && local.consensus.leader().is_none();
+        let has_newcomer = connected.iter().any(|peer| !self.connected.contains(peer));
+        if !is_cut_off && !has_newcomer || adverts.refresh()? {
+            self.connected = connected;
+        }
+        Ok(adverts.current())
+    }
+
+    /// Whether this board should answer the name.
+    async fn is_own_turn(&mut self, own: &Advert, heard: &[Advert]) -> bool {
+        let members = self.service.local.member_ids();
+        let is_fellow = |other: &&Advert| {
+            other.cluster == own.cluster && other.peer != own.peer && members.contains(&other.peer)
+        };
+        let Poll { is_behind, silent } =
+            self.poll(own, heard.iter().filter(is_fellow).cloned().collect()).await;
+        if !silent.is_empty() {
+            self.lease.forget_conflicts();
+        }
+        let works = |other: &Advert| {
+            other.is_ready == Some(true)
+                && self.adverts.as_ref().is_some_and(|adverts| adverts.is_fresh(&other.peer))
+        };
+        if is_behind || own.is_ready != Some(true) && silent.iter().any(works) {
+            return false;
+        }
+        let has_link = lan::has_link();
+        if !has_link {
+            // Once it is plugged in again, it listens and probes like a board that has just started (RFC 6762, section 8).
+            (self.waiting_since, self.last_ready) = (Instant::now(), None);
+        }
+        has_link
     }
 
     async fn decide(&mut self) -> Result<()> {
-        let (own, is_chosen) = self.own_claim()?;
-        let (claims, began) = match &mut self.claims {
-            Some(watched) => watched,
-            unwatched => unwatched.insert((Claims::watch()?, Instant::now())),
-        };
-        claims.advertise(&own, self.port)?;
-        let heard = claims.current();
-        if began.elapsed() < LISTEN {
+        let service = self.service.clone();
+        let (own, is_chosen) = self.own_advert()?;
+        service.announce_board(self.port);
+        let heard = self.exchange_adverts(&own)?;
+        if self.waiting_since.elapsed() < LISTEN {
+            *service.candidacy.lock() = None;
+            if !lan::has_link() {
+                self.waiting_since = Instant::now();
+            }
             return Ok(());
         }
-        let service = self.service.clone();
         let must_yield = is_outranked(&own, &heard);
         let mut stored = Ok(());
         let can_store = service.local.has_roles() && service.local.consensus.leader().is_some();
@@ -123,13 +251,15 @@ impl Election {
             .await;
             if stored.is_ok() {
                 log::info!(target: "cluster", "the cluster's name is {label}.local");
+                service.announce_board(self.port);
                 service.has_listened.store(true, Ordering::Relaxed);
                 return Ok(());
             }
         }
-        let is_our_turn = !must_yield && !self.any_answers(seniors(&own, &heard)).await;
-        self.lease.hold(is_our_turn.then_some(&own.label))?;
-        service.is_taken.store(must_yield || self.lease.is_taken(), Ordering::Relaxed);
+        let is_own_turn = !must_yield && self.is_own_turn(&own, &heard).await;
+        self.lease.hold(is_own_turn.then_some(&own.label))?;
+        *service.candidacy.lock() = Some(self.candidacy(&own)).filter(|_| !must_yield);
+        service.set_taken(must_yield || self.lease.is_taken());
         service.has_listened.store(true, Ordering::Relaxed);
         stored
     }
@@ -148,67 +278,28 @@ impl Worker for Election {
     }
 
     async fn work(&mut self) -> Result<()> {
-        self.decide().await
+        // A board that cannot answer the name must not keep the others from it.
+        self.decide().await.inspect_err(|_| *self.service.candidacy.lock() = None)
     }
-}
-
-/// Whether another cluster has had the name for longer.
-fn is_outranked(own: &Claim, heard: &[Claim]) -> bool {
-    heard
-        .iter()
-        .any(|other| other.cluster != own.cluster && other.label == own.label && other.since < own.since)
-}
-
-/// The boards of this cluster on this network whose turn comes first.
-fn seniors(own: &Claim, heard: &[Claim]) -> Vec<PeerId> {
-    let is_senior = |other: &&Claim| {
-        other.cluster == own.cluster && (other.offered, other.peer) < (own.offered, own.peer)
-    };
-    heard.iter().filter(is_senior).map(|other| other.peer).filter(|peer| *peer != own.peer).collect()
-}
-
-/// The first of `pinfold`, `pinfold-2`, … that neither another cluster nor a board has.
-fn free_label(own: &Claim, heard: &[Claim], is_a_boards: impl Fn(&str) -> bool) -> String {
-    let is_claimed = |label: &str| {
-        heard
-            .iter()
-            .any(|other| other.cluster != own.cluster && other.label == label && other.since != UNSETTLED)
-    };
-    let (mut label, mut number) = (DEFAULT_LABEL.to_owned(), 1);
-    while is_claimed(&label) || is_a_boards(&label) {
-        number += 1;
-        label = format!("{DEFAULT_LABEL}-{number}");
-    }
-    label
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn claim(cluster: u64, label: &str, since: i64, offered: i64) -> Claim {
-        Claim { peer: PeerId::random(), cluster, label: label.into(), since, offered }
-    }
-
     #[test]
-    fn the_cluster_that_came_later_takes_the_next_free_name() {
-        let heard = [claim(1, "pinfold", 10, 0), claim(2, "pinfold", 20, 0), claim(3, "pinfold-2", 5, 0)];
-        assert_eq!(heard.each_ref().map(|own| is_outranked(own, &heard)), [false, true, false]);
-        assert_eq!(free_label(&heard[1], &heard, |_| false), "pinfold-3");
-        assert_eq!(free_label(&heard[1], &heard, |label| label == "pinfold-3"), "pinfold-4");
-    }
-
-    #[test]
-    fn a_recovered_cluster_keeps_its_name_beside_its_old_boards() {
-        assert!(!is_outranked(&claim(2, "pinfold", 10, 0), &[claim(1, "pinfold", 10, 0)]));
-    }
-
-    #[test]
-    fn only_earlier_boards_of_the_same_cluster_come_first() {
-        let heard = [claim(1, "a", 0, 1), claim(1, "a", 0, 2), claim(1, "a", 0, 3), claim(2, "b", 0, 0)];
-        assert_eq!(seniors(&heard[0], &heard), []);
-        assert_eq!(seniors(&heard[1], &heard), [heard[0].peer]);
-        let restarted = Claim { offered: 4, ..heard[0].clone() };
-        assert_eq!(seniors(&restarted, &heard), [heard[1].peer, heard[2].peer]);
+    fn readiness_counts_before_having_the_name_and_that_before_waiting() {
+        let board = |is_ready, has_name, waited_ms| Candidacy { is_ready, has_name, waited_ms };
+        let ascending = [
+            board(false, false, 9),
+            board(false, true, 0),
+            board(true, false, 1),
+            board(true, false, 2),
+            Candidacy::OLDER,
+            board(true, true, 0),
+        ];
+        assert!(ascending.map(|board| board.rank(PeerId::random())).is_sorted());
+        let peer = PeerId::random();
+        assert!(board(true, true, 1).rank(peer) == board(true, true, 2).rank(peer));
     }
 }

@@ -1,10 +1,12 @@
 //! One address for the cluster: its name under `.local`, and where the boards' pages are.
 //!
-//! The name is replicated, so that it survives the board that answers it. `election` decides which board that is. See
-//! `docs/design/decisions/0040-cluster-name.md`.
+//! The name is replicated, so that it survives the board that answers it. `election` decides which board that is, and `label`
+//! which name is free. See `docs/design/decisions/0040-cluster-name.md`.
 
 mod election;
+mod label;
 
+use crate::accounts::authority::is_private;
 use crate::local::LocalPeer;
 use crate::metrics::MetricsService;
 use crate::{AuditLog, Principal};
@@ -12,10 +14,12 @@ use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::runtime::Notify;
 use pinfold_base::types::{Addresses, BoardPage};
-use pinfold_net::lan;
+use pinfold_net::lan::{self, LocalName};
 use pinfold_net::shared_name::DEFAULT_LABEL;
-use pinfold_state::{ClusterName, Command};
+use pinfold_state::store::StateStore;
+use pinfold_state::{AddressChange, ClusterName, Command, SharedAddress};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
@@ -25,7 +29,7 @@ use std::sync::Arc;
 pub struct Page {
     pub scheme: &'static str,
     pub listen: SocketAddr,
-    /// Whether the board takes part in answering the cluster's name.
+    /// Whether the board announces its own name, and takes part in answering the cluster's.
     pub is_announced: bool,
 }
 
@@ -38,17 +42,35 @@ pub struct OpenPage {
 impl Drop for OpenPage {
     fn drop(&mut self) {
         *self.service.page.lock() = None;
+        *self.service.board_name.lock() = None;
+        *self.service.candidacy.lock() = None;
         self.service.is_taken.store(false, Ordering::Relaxed);
+        self.service.changed.notify();
     }
+}
+
+fn stored_label(state: &dyn StateStore) -> Result<String> {
+    Ok(ClusterName::read(state)?.map_or_else(|| DEFAULT_LABEL.to_owned(), |name| name.label))
+}
+
+/// The cluster's name, and its floating address if it has one.
+pub(crate) fn shared_hosts(state: &dyn StateStore) -> Result<Vec<String>> {
+    let floating = SharedAddress::read(state)?.floating.map(|address| address.to_string());
+    Ok([format!("{}.local", stored_label(state)?)].into_iter().chain(floating).collect())
 }
 
 pub struct NameService {
     local: Arc<LocalPeer>,
     metrics: Arc<MetricsService>,
     page: Mutex<Option<Page>>,
+    board_name: Mutex<Option<LocalName>>,
+    /// Where this board stood in the last round of the election, while it takes part.
+    candidacy: Mutex<Option<election::Candidacy>>,
+    /// Signalled when something has changed that pings report.
+    pub(crate) changed: Notify,
     /// Whether another device keeps this board from answering the name.
     is_taken: AtomicBool,
-    /// Whether this board has heard the other clusters' claims since its page was opened, and has acted on them.
+    /// Whether this board has heard the other clusters' adverts since its page was opened, and has acted on them.
     has_listened: AtomicBool,
 }
 
@@ -58,6 +80,9 @@ impl NameService {
             local: local.clone(),
             metrics: metrics.clone(),
             page: Mutex::default(),
+            board_name: Mutex::default(),
+            candidacy: Mutex::default(),
+            changed: Notify::default(),
             is_taken: AtomicBool::default(),
             has_listened: AtomicBool::default(),
         })
@@ -69,8 +94,13 @@ impl NameService {
     }
 
     /// Tells the cluster of this board's page. The previous [`OpenPage`] must have been dropped.
-    pub fn open(self: &Arc<Self>, page: Page) -> OpenPage {
+    pub fn open(self: &Arc<Self>, mut page: Page) -> OpenPage {
+        if page.is_announced {
+            *self.board_name.lock() = LocalName::announce(&self.board_label(), page.listen.port());
+            page.is_announced = self.board_name.lock().is_some();
+        }
         *self.page.lock() = Some(page);
+        self.changed.notify();
         self.has_listened.store(false, Ordering::Relaxed);
         let election = page
             .is_announced
@@ -91,10 +121,64 @@ impl NameService {
         ClusterName::read(&*self.local.state)
     }
 
+    fn label(&self) -> String {
+        stored_label(&*self.local.state).unwrap_or_else(|_| DEFAULT_LABEL.to_owned())
+    }
+
     /// The cluster's name, with `.local`.
     pub fn host_name(&self) -> String {
-        let label = self.stored().ok().flatten().map(|name| name.label);
-        format!("{}.local", label.as_deref().unwrap_or(DEFAULT_LABEL))
+        format!("{}.local", self.label())
+    }
+
+    /// This board's name without `.local`: its own, or an alias if the cluster has that.
+    pub fn board_label(&self) -> String {
+        let own = lan::label(&self.local.name);
+        if own == self.label() {
+            lan::alias(&own)
+        } else {
+            own
+        }
+    }
+
+    /// This board's name with `.local`, while it is announced.
+    pub fn board_name(&self) -> Option<String> {
+        self.board_name.lock().as_ref().map(|announced| announced.name.clone())
+    }
+
+    /// Follows a change of [`NameService::board_label`].
+    fn announce_board(&self, port: u16) {
+        let (label, mut announced) = (self.board_label(), self.board_name.lock());
+        if announced.as_ref().is_some_and(|announced| announced.name != format!("{label}.local")) {
+            *announced = LocalName::announce(&label, port);
+        }
+    }
+
+    fn set_taken(&self, is_taken: bool) {
+        if self.is_taken.swap(is_taken, Ordering::Relaxed) != is_taken {
+            self.changed.notify();
+        }
+    }
+
+    /// Whether this board cannot take uploads, and leaves the name to another.
+    pub fn has_yielded(&self) -> bool {
+        self.candidacy.lock().is_some_and(|own| !own.is_ready && !own.has_name)
+    }
+
+    pub fn floating_address(&self) -> Option<IpAddr> {
+        SharedAddress::read(&*self.local.state).ok()?.floating
+    }
+
+    /// Whether a host name or address may lead to another board at any moment.
+    pub fn is_shared(&self, host: &str) -> bool {
+        let host = host.trim_end_matches('.');
+        shared_hosts(&*self.local.state)
+            .is_ok_and(|hosts| hosts.iter().any(|known| known.eq_ignore_ascii_case(host)))
+    }
+
+    /// The page's URL at the floating address.
+    pub fn floating_url(&self) -> Option<String> {
+        let page = (*self.page.lock()).filter(|page| page.listen.ip().is_unspecified())?;
+        Some(format!("{}://{}", page.scheme, SocketAddr::new(self.floating_address()?, page.listen.port())))
     }
 
     /// The page's URL under the cluster's name, unless that may lead elsewhere.
@@ -118,7 +202,14 @@ impl NameService {
                 peername: member.name,
             })
         });
-        Addresses { cluster: self.url(), own: self.own_page(), others: others.collect(), boards }
+        Addresses {
+            cluster: self.url(),
+            own: self.own_page(),
+            others: others.collect(),
+            boards,
+            name: self.host_name(),
+            floating: self.floating_address(),
+        }
     }
 
     /// The URL of a member's page, as it last reported.
@@ -138,7 +229,8 @@ impl NameService {
     pub(crate) fn own_page(&self) -> Option<String> {
         let Page { scheme, mut listen, .. } = (*self.page.lock())?;
         if listen.ip().is_unspecified() {
-            let is_served = |ip: &IpAddr| ip.is_ipv4() == listen.is_ipv4();
+            let floating = self.floating_address();
+            let is_served = |ip: &IpAddr| ip.is_ipv4() == listen.is_ipv4() && Some(*ip) != floating;
             listen.set_ip(lan::addresses().into_iter().find(is_served)?);
         }
         Some(format!("{scheme}://{listen}"))
@@ -175,7 +267,7 @@ impl NameService {
                 lan::MAX_LABEL
             )));
         }
-        if self.is_a_boards(label) {
+        if self.is_a_boards(label) && label != self.label() {
             return Err(Error::conflict(format!(
                 "{label}.local is the name of a board: choose another for the cluster"
             )));
@@ -183,17 +275,40 @@ impl NameService {
         // Choosing the present name must not cost the cluster its seniority.
         let since = self.stored()?.filter(|present| present.label == label).map(|present| present.since);
         self.store(label, since, true).await?;
-        self.is_taken.store(false, Ordering::Relaxed);
+        self.set_taken(false);
         AuditLog(&self.local).record(by, &format!("named the cluster {label}.local")).await;
         Ok(())
     }
 
+    /// Names the address that a program such as keepalived moves between the boards, or says that there is none.
+    pub async fn set_floating(&self, by: &Principal, address: Option<&str>) -> Result<()> {
+        by.check_admin("set the floating address")?;
+        let parse = |text: &str| {
+            text.trim().parse().ok().filter(|ip: &IpAddr| is_private(*ip) && !ip.is_loopback()).ok_or_else(
+                || {
+                    Error::invalid(format!(
+                        "{text:?} is not an address of a private network: give one such as 192.168.1.200"
+                    ))
+                },
+            )
+        };
+        let address = address.map(parse).transpose()?;
+        self.local.check_writable()?;
+        self.local.consensus.propose(Command::Address(AddressChange::SetFloating(address))).await?;
+        let shown = address.map_or_else(|| "none".to_owned(), |address| address.to_string());
+        AuditLog(&self.local).record(by, &format!("set the floating address to {shown}")).await;
+        Ok(())
+    }
+
+    /// The default name is always the cluster's: a board that has it takes an alias.
     fn is_a_boards(&self, label: &str) -> bool {
-        self.local
-            .consensus
-            .members()
-            .iter()
-            .any(|member| !member.name.is_empty() && lan::label(&member.name) == label)
+        label != DEFAULT_LABEL
+            && self
+                .local
+                .consensus
+                .members()
+                .iter()
+                .any(|member| !member.name.is_empty() && lan::label(&member.name) == label)
     }
 
     async fn store(&self, label: &str, since: Option<i64>, is_chosen: bool) -> Result<()> {

@@ -1,19 +1,19 @@
 //! Multicast DNS: this board's names, and the new boards on its network.
 //!
-//! A card answers `pinfold.local` only while no cluster on its network claims that name. What others announce is only a hint
+//! A card answers `pinfold.local` only while no cluster on its network has that name. What others announce is only a hint
 //! where to ask, and only addresses on the board's own link are asked.
 
 use crate::card::web;
 use crate::card::welcome::{State, PORT};
 use hyper::Method;
-use mdns_sd::{IfKind, ServiceDaemon, ServiceEvent, ServiceInfo};
+use mdns_sd::ServiceEvent;
 use parking_lot::Mutex;
 use pinfold_api::http::endpoint::{Address, Endpoint};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_net::lan;
-use pinfold_net::shared_name::{Claims, Lease, DEFAULT_LABEL, LISTEN, LOOK};
+use pinfold_net::lan::{self, Responder};
+use pinfold_net::shared_name::{Adverts, Lease, DEFAULT_LABEL, LISTEN, LOOK};
 use serde::Serialize;
 use serde_json::{json, Value};
 use std::collections::BTreeMap;
@@ -45,9 +45,8 @@ impl Nearby {
         if let Err(error) = nearby.announce_and_listen(name) {
             log::warn!(target: "service", "multicast DNS does not work here, so use the board's address: {error}");
         }
-        let name = name.to_owned();
         runtime::spawn(async move {
-            if let Err(error) = stand_in_for_cluster(name).await {
+            if let Err(error) = stand_in_for_cluster().await {
                 log::warn!(target: "service", "cannot answer {DEFAULT_LABEL}.local: {error}");
             }
         })
@@ -56,14 +55,11 @@ impl Nearby {
     }
 
     fn announce_and_listen(&self, name: &str) -> mdns_sd::Result<()> {
-        let daemon = ServiceDaemon::new()?;
-        daemon.disable_interface(vec![IfKind::IPv6, IfKind::LoopbackV4])?;
-        let service =
-            ServiceInfo::new(SERVICE, name, &format!("{name}.local."), "", PORT, &[("path", "/")][..])?;
-        daemon.register(service.enable_addr_auto())?;
-        let (events, nearby) = (daemon.browse(SERVICE)?, self.clone());
+        let responder = Responder::start()?;
+        responder.announce(&[(SERVICE, "/")], name, &own_label(name), PORT)?;
+        let (events, nearby) = (responder.browse(SERVICE)?, self.clone());
         runtime::spawn(async move {
-            let _daemon = daemon;
+            let _responder = responder;
             while let Ok(event) = events.recv_async().await {
                 nearby.hear(event);
             }
@@ -106,12 +102,21 @@ impl Nearby {
     }
 }
 
+/// The label under which a card of this name is found. The default one belongs to its cluster.
+pub fn own_label(name: &str) -> String {
+    if name == DEFAULT_LABEL {
+        lan::alias(name)
+    } else {
+        name.to_owned()
+    }
+}
+
 /// Answers the default name while no cluster does, so that the first card of a household can be found.
-async fn stand_in_for_cluster(name: String) -> Result<()> {
-    let (mut claims, mut lease) = (Claims::watch()?, Lease::new("_http._tcp.local.", name, PORT));
+async fn stand_in_for_cluster() -> Result<()> {
+    let (mut adverts, mut lease) = (Adverts::watch()?, Lease::new(&[("_http._tcp.local.", "/")], PORT));
     runtime::sleep(LISTEN).await;
     loop {
-        let is_free = claims.current().iter().all(|claim| claim.label != DEFAULT_LABEL);
+        let is_free = adverts.current().iter().all(|advert| advert.label != DEFAULT_LABEL);
         lease.hold(is_free.then_some(DEFAULT_LABEL))?;
         runtime::sleep(LOOK).await;
     }

@@ -11,7 +11,6 @@ use serde_json::Value;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-pub const PAGE_PORT: u16 = 9094;
 const UNIT: &str = "pinfold.service";
 /// The unit starts only while this file exists.
 const ALLOWED: &str = "peer-may-run";

@@ -2,7 +2,7 @@
 
 use crate::card::board::{Board, Job, JobState};
 use crate::card::stage::Stage;
-use crate::card::{peer, qr, settings, setup, web};
+use crate::card::{nearby, peer, qr, settings, setup, web};
 use async_trait::async_trait;
 use hyper::header::{HeaderMap, HeaderValue, CACHE_CONTROL, HOST, LOCATION};
 use hyper::{Method, StatusCode};
@@ -13,6 +13,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::{Addresses, Certificates};
 use pinfold_cluster::accounts::authority::is_nearby;
+use pinfold_config::reach::PAGE_PORT;
 use serde::{Deserialize, Serialize};
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -62,22 +63,20 @@ impl State {
                 ..State::default()
             };
         }
-        let is_shared = host.parse::<Ipv4Addr>().is_err() && host.split('.').next() != Some(&name);
-        let page = peer::answers(places).then(|| {
-            let addresses = is_shared.then(|| peer::get::<Addresses>(places, "/addresses").ok()).flatten();
-            // Unless it is the cluster's, a shared name is not in this board's certificate.
-            let host = if is_shared { format!("{name}.local") } else { host.into() };
-            let url = addresses.and_then(|addresses| addresses.cluster);
-            format!("{}/", url.unwrap_or_else(|| format!("https://{host}:{}", peer::PAGE_PORT)))
-        });
-        let certificates = page.as_ref().and_then(|_| peer::get::<Certificates>(places, "/certificate").ok());
-        State {
-            name,
-            set_up: true,
-            page,
-            fingerprint: certificates.map(|both| both.board),
-            ..State::default()
-        }
+        let label = nearby::own_label(&name);
+        let is_shared = host.parse::<Ipv4Addr>().is_err() && host.split('.').next() != Some(&label);
+        let answers = peer::answers(places);
+        let addresses =
+            (answers && is_shared).then(|| peer::get::<Addresses>(places, "/addresses").ok()).flatten();
+        let cluster_url = addresses.and_then(|addresses| addresses.cluster);
+        let certificates = answers.then(|| peer::get::<Certificates>(places, "/certificate").ok()).flatten();
+        let fingerprint =
+            certificates.map(|all| all.cluster.filter(|_| cluster_url.is_some()).unwrap_or(all.board));
+        // Unless it is the cluster's, a shared name is not in this board's certificate.
+        let host = if is_shared { format!("{label}.local") } else { host.into() };
+        let page = answers
+            .then(|| format!("{}/", cluster_url.unwrap_or_else(|| format!("https://{host}:{PAGE_PORT}"))));
+        State { name, set_up: true, page, fingerprint, ..State::default() }
     }
 }
 
@@ -148,6 +147,18 @@ impl Welcome {
     async fn change(&self, request: Request) -> Result<Response> {
         let board = &self.board;
         setup::must_be_new(&board.places)?;
+        // Any new card can answer the shared name, so the page says which one it is showing.
+        if request
+            .uri()
+            .query()
+            .and_then(|query| query.strip_prefix("board="))
+            .is_some_and(|name| name != board.name)
+        {
+            return Err(Error::conflict(format!(
+                "this request is for another board than {}, which answers here now, so nothing was done: open that board's own address",
+                board.name
+            )));
+        }
         match (request.method().as_str(), request.uri().path()) {
             ("POST", "/start") => {
                 let Start { name, password, now } = web::form(request).await?;

@@ -225,6 +225,8 @@ commands! {
         user: Option<String> = Flag::value("user", &[], "NAME", "open the page too, and add this user unless it exists"),
         password_stdin: bool = PASSWORD_STDIN,
         name: Option<String> = Flag::value("name", &[], "NAME", "only set the cluster's name on the local network to NAME.local"),
+        floating: Option<String> = Flag::value("floating", &[], "ADDRESS", "only name the address that keepalived moves between the boards, or none"),
+        redirect: bool = Flag::switch("redirect", &[], "for pinfold's own units: lead from the socket on standard input to the page").hidden(),
         new_authority: bool = Flag::switch("new-authority", &[], "replace the cluster's certificate authority; devices have to install the new one"),
     }
 

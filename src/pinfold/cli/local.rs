@@ -8,6 +8,7 @@ use super::commands::{self, Parsed};
 use super::failure::{Failure, Outcome};
 use super::globals::Globals;
 use super::output::Encoding;
+use super::port80;
 use super::program_name::ProgramName;
 use super::public;
 use super::questions::{ask, must_agree, token, yes};
@@ -38,6 +39,7 @@ pub fn run(program_name: ProgramName, globals: &Globals, command: Parsed, encodi
             return encoding.print_json(&json!({ "version": pinfold_base::VERSION }));
         }
         Parsed::HashPassword(_) => return secrets::hash_password(encoding),
+        Parsed::Open(args) if args.redirect => return port80::serve(),
         Parsed::Completion(args) => return manual::completion(&args.shell, args.name.as_deref()),
         Parsed::Man(args) => return manual::man(args.what.as_deref()),
         _ => {}

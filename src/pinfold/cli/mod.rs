@@ -56,6 +56,7 @@ mod moves;
 mod named;
 mod open;
 mod pinning;
+pub(crate) mod port80;
 mod public;
 mod questions;
 mod recover;

@@ -3,6 +3,7 @@
 use super::commands::Open;
 use super::failure::{Failure, Outcome};
 use super::output::Encoding;
+use super::port80;
 use super::questions::{ask, is_attended, yes};
 use super::secrets::new_password;
 use crate::daemon;
@@ -54,11 +55,12 @@ pub(super) fn open(folder: &Folder, args: &Open, encoding: Encoding) -> Outcome 
     if args.password_stdin && args.user.is_none() {
         return Err(Failure::Usage("--password-stdin needs --user NAME".into()));
     }
-    if let Some(name) = &args.name {
+    if args.name.is_some() || args.floating.is_some() {
         if args.user.is_some() || args.new_authority {
-            return Err(Failure::Usage("--name cannot be combined with --user or --new-authority".into()));
+            let flag = if args.name.is_some() { "--name" } else { "--floating" };
+            return Err(Failure::Usage(format!("{flag} cannot be combined with --user or --new-authority")));
         }
-        return rename(&peer(folder)?, name, encoding);
+        return change_address(&peer(folder)?, args, encoding);
     }
     if args.new_authority {
         if args.user.is_some() {
@@ -79,30 +81,49 @@ pub(super) fn open(folder: &Folder, args: &Open, encoding: Encoding) -> Outcome 
     if has_secret && !daemon::open(folder)?.is_empty() {
         writeln!(stderr(), "Other boards can reach this one from its next start on.")?;
     }
-    let before = rewrite(folder, |config| {
+    let (before, has_redirect) = rewrite(folder, |config| {
         let before = config.clone();
         // Someone who only wants to see the address must not lift the limits of an invitation.
         if args.user.is_some() || !config.restapi.as_ref().is_some_and(|api| api.local_network_only) {
             reach::open_to_users(config);
         }
-        before
+        // Nor must they undo the owner's choice to keep the port free.
+        let is_opened = args.user.is_some() || !reach::is_page_open(&before);
+        let has_redirect = is_opened && reach::add_redirect(config, port80::is_free);
+        (before, has_redirect)
     })?;
     // With a port that is taken in the file, the peer would not start again.
     let listeners =
         reload(&peer).or_else(|error| rewrite(folder, |config| *config = before).and(Err(error)))?;
+    if has_redirect {
+        port80::tell_taken_by_peer();
+    }
     let is_issued = effective(folder)?.restapi.is_some_and(|api| !api.tls());
     let certificates = is_issued.then(|| peer.typed(&Method::GET, "/certificate")).transpose();
     show(&listeners, certificates.context("the page is open, but has no certificate yet")?, encoding)
 }
 
-fn rename(peer: &OwnApi, name: &str, encoding: Encoding) -> Outcome {
-    let named = peer.post("/addresses", &json!({ "name": name }))?;
-    let name = named["name"].as_str().unwrap_or(name);
-    writeln!(
-        encoding.text_out(),
-        "The cluster's name is {name}. Change it in bookmarks and network drives too."
-    )?;
-    encoding.print_json(&named)
+fn change_address(peer: &OwnApi, args: &Open, encoding: Encoding) -> Outcome {
+    let name = args.name.iter().map(|name| ("name".to_owned(), json!(name)));
+    let floating = args
+        .floating
+        .iter()
+        .map(|address| ("floating".to_owned(), json!((address != "none").then_some(address))));
+    let changed = peer.post("/addresses", &name.chain(floating).collect())?;
+    let mut out = encoding.text_out();
+    if let Some(name) = changed["name"].as_str().filter(|_| args.name.is_some()) {
+        writeln!(out, "The cluster's name is {name}. Change it in bookmarks and network drives too.")?;
+    }
+    match changed["floating"].as_str() {
+        _ if args.floating.is_none() => {}
+        Some(address) => writeln!(
+            out,
+            "The floating address is {address}; {} shows its fingerprint.",
+            here("`pinfold open`")
+        )?,
+        None => writeln!(out, "The cluster has no floating address.")?,
+    }
+    encoding.print_json(&changed)
 }
 
 fn replace_authority(peer: &OwnApi, encoding: Encoding) -> Outcome {
@@ -167,11 +188,16 @@ fn show(listeners: &[OpenListener], certificates: Option<Certificates>, encoding
             writeln!(out, "{}", qr_code(first, out.is_terminal()))?;
         }
     }
-    if let Some(Certificates { board, authority, .. }) = certificates {
-        writeln!(
-            out,
-            "The browser will warn about the certificate. Go on if its SHA-256 fingerprint is\n    {board}"
-        )?;
+    if let Some(Certificates { board, cluster, authority, .. }) = certificates {
+        writeln!(out, "The browser will warn about the certificate. Go on if its SHA-256 fingerprint is")?;
+        match cluster.filter(|_| !page.shared_urls().is_empty()) {
+            Some(cluster) => {
+                for (fingerprint, urls) in [(cluster, page.shared_urls()), (board, page.urls())] {
+                    writeln!(out, "    {fingerprint}\n        at {}", urls.join(" or "))?;
+                }
+            }
+            None => writeln!(out, "    {board}")?,
+        }
         writeln!(out, "To stop the warning, install the cluster's authority from the page. Its fingerprint is\n    {authority}\n")?;
     }
     for known in LISTENERS.iter().filter(|known| known.for_people && known.section != page.section) {

@@ -6,14 +6,14 @@
 //! the service, and a link that somebody planted there leads root nowhere. Files that are named on the command line are
 //! root's business: they are opened before, and handed over open.
 //!
-//! `join`, `invite` and `open` want the service stopped or started again. That part stays with root, and only that.
+//! `join`, `invite` and `open` want the service stopped or started again, or port 80. That part stays with root, and only that.
 //!
 //! What this module must never do: change anything in such a folder as root; leave the service stopped.
 
 use super::commands::{self, Parsed};
 use super::failure::{Failure, Outcome};
 use super::output::Encoding;
-use super::{questions, state};
+use super::{port80, questions, state};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_config::{Folder, SERVICE_FOLDER};
@@ -27,6 +27,7 @@ use std::process::{Command, ExitStatus, Stdio};
 
 /// There as long as systemd runs the machine (`sd_booted(3)`).
 const SYSTEMD: &str = "/run/systemd/system";
+const MAIN_UNIT: &str = "pinfold.service";
 /// The exit code of a process that a signal ended, as a shell would say it.
 const EXIT_SIGNAL: u8 = 128;
 
@@ -65,7 +66,7 @@ fn unit_of(folder: &Path) -> Option<String> {
     let folder: PathBuf = folder.components().collect();
     let rest = folder.to_str()?.strip_prefix(SERVICE_FOLDER)?;
     match rest.strip_prefix('-') {
-        None if rest.is_empty() => Some("pinfold.service".into()),
+        None if rest.is_empty() => Some(MAIN_UNIT.into()),
         Some(name) if !name.is_empty() && !name.contains('/') => Some(format!("pinfold@{name}.service")),
         _ => None,
     }
@@ -90,11 +91,18 @@ impl Service<'_> {
             Parsed::Open(args) if self.is_managed() => {
                 // Only the ports between boards need root's restart; the running peer opens the page by itself.
                 let is_done = self.open()? && *args == commands::Open::default() && !questions::is_attended();
-                if is_done && encoding == Encoding::Text {
-                    Ok(())
-                } else {
-                    self.become_owner()
+                if !is_done || encoding != Encoding::Text {
+                    self.run_as_owner()?;
                 }
+                if args.name.is_none() && args.floating.is_none() && !args.new_authority {
+                    self.take_port_80();
+                }
+                Ok(())
+            }
+            Parsed::Close(_) if self.is_managed() && self.unit == MAIN_UNIT => {
+                self.run_as_owner()?;
+                quiet(&["disable", "--now", port80::UNIT]);
+                Ok(())
             }
             Parsed::StateExport(commands::StateExport { file: Some(name) }) => {
                 let file = File::create(name).context(format!("writing {name}"))?;
@@ -125,6 +133,34 @@ impl Service<'_> {
             format!("switching to the owner of {} (user {})", self.folder.display(), self.uid),
             &error,
         )))
+    }
+
+    /// The same in another process, so that root can go on afterwards.
+    fn run_as_owner(&self) -> Outcome {
+        let mut words = std::env::args_os();
+        let name = words.next().unwrap_or_else(|| "pinfold".into());
+        ended(
+            self.as_owner(words)
+                .arg0(name)
+                .status()
+                .context("starting pinfold as the owner of its folder")?,
+        )
+    }
+
+    /// Enables the socket unit if the page is open to users and the port is free, unless the owner has masked the unit.
+    fn take_port_80(&self) {
+        let is_open = || {
+            let setting = self.as_owner(["config", "get", "api.restapi.open_to_users"]).output();
+            setting.is_ok_and(|setting| setting.stdout.trim_ascii().ends_with(b"true"))
+                && port80::page_listens()
+        };
+        if self.unit == MAIN_UNIT
+            && port80::is_free()
+            && is_open()
+            && quiet(&["enable", "--now", port80::UNIT])
+        {
+            port80::tell_taken(&format!("`sudo systemctl mask --now {}`", port80::UNIT));
+        }
     }
 
     /// Whether systemd runs this peer.
@@ -161,6 +197,7 @@ impl Service<'_> {
         let started = self.systemctl("start");
         joined?;
         started?;
+        self.take_port_80();
         writeln!(
             std::io::stdout(),
             "{}",

@@ -1,5 +1,6 @@
 //! Opening the page of a board that was invited from an open one, so that the cluster stays in reach when a board fails.
 
+use crate::cli::port80;
 use pinfold_base::advice::here;
 use pinfold_base::error::Result;
 use pinfold_cluster::accounts::authority::is_private;
@@ -21,7 +22,11 @@ pub(super) fn open(folder: &Folder, env: &Env, is_new: bool) -> Result<()> {
         None => {
             let (mut config, _) = Config::load(folder, &Env::empty())?;
             reach::open_page_locally(&mut config);
+            let has_redirect = reach::add_redirect(&mut config, port80::is_free);
             config.save(folder)?;
+            if has_redirect {
+                port80::tell_taken_by_peer();
+            }
             "as the invitation asks, this board opens its page to the local network, with TLS and a login; `pinfold close` closes it".into()
         }
     };

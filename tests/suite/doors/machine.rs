@@ -4,7 +4,7 @@
 use crate::support;
 
 use support::cluster::{Peer, SECRET};
-use support::http::send;
+use support::http::{send, send_over};
 
 #[test]
 fn requests_and_answers_pass_through_on_a_card_only() {
@@ -29,7 +29,7 @@ fn requests_and_answers_pass_through_on_a_card_only() {
 
     let card = tiny_http::Server::http_unix(&socket).expect("a socket");
     std::thread::spawn(move || {
-        for mut request in card.incoming_requests().take(3) {
+        for mut request in card.incoming_requests().take(4) {
             let body = std::io::read_to_string(request.as_reader()).expect("a body");
             let heard = format!("{} {} {body}", request.method(), request.url());
             request.respond(tiny_http::Response::from_string(heard).with_status_code(409)).expect("sent");
@@ -38,6 +38,31 @@ fn requests_and_answers_pass_through_on_a_card_only() {
     assert_eq!(ask(&peer, "GET", "/machine", None), "409 GET / ");
     assert_eq!(ask(&peer, "POST", "/machine/reset", Some(b"{}")), "409 POST /reset {}");
     assert_eq!(ask(&peer, "POST", "/machine/a%20b%3F", Some(b"")), "409 POST /a%20b%3F ");
+    let refused = ask(&peer, "POST", "/peers/12D3KooWother/machine/reset", Some(b"{}"));
+    assert!(refused.starts_with("409 ") && refused.contains("for another board"), "{refused}");
+    assert_eq!(
+        ask(&peer, "POST", &format!("/peers/{}/machine/disk", peer.id()), Some(b"1")),
+        "409 POST /disk 1"
+    );
+}
+
+#[test]
+fn at_the_clusters_name_a_page_must_say_which_board_it_means() {
+    let cluster = support::cluster::Cluster::of(2);
+    let [peer, other] = &cluster.peers[..] else { unreachable!() };
+    let ask = |path: &str, headers: &[(&str, &str)]| {
+        let headers: Vec<_> =
+            headers.iter().map(|(name, value)| (name.to_string(), value.to_string())).collect();
+        let stream = std::net::TcpStream::connect(peer.rest()).expect("a connection");
+        send_over(stream, "pinfold.local:9094", "POST", path, &headers, Some(br#"{"scope": "off"}"#))
+            .expect("an answer")
+            .status
+    };
+    let page = [("Origin", "http://pinfold.local:9094")];
+    assert_eq!([ask("/public", &page), ask("/machine/reset", &page)], [409; 2]);
+    assert_eq!(ask(&format!("/peers/{}/public", other.id()), &page), 409);
+    assert_eq!(ask(&format!("/peers/{}/public", peer.id()), &page), 200);
+    assert_eq!(ask("/public", &[]), 200, "scripts keep working");
 }
 
 #[test]

@@ -6,13 +6,12 @@ use std::time::{Duration, Instant};
 use support::boards::{Boards, Running};
 use support::browser::Browser;
 use support::cluster::PATIENCE;
-use support::household::{Household, ANN, OPEN};
+use support::household::{from_guide, Household, ANN, OPEN};
 use support::logins::PASSWORD;
 use support::{has, wait_for};
 
 const NAME: &str = "pinfold.local";
 const PAGE: &str = "https://pinfold.local:9094";
-const GUIDE: &str = include_str!("../../../docs/guides/one-address.md");
 
 fn until_says(net: &Boards, board: usize, command: &str, words: &str) {
     wait_for(words, PATIENCE, || {
@@ -43,7 +42,7 @@ fn an_invitation_from_an_open_board_opens_the_page_to_the_local_network_only() {
     let listening = |home: &Household| {
         home.net.ok(2, "ss -Hltn src 0.0.0.0/32 | grep -o '0:[0-9][0-9]*' | cut -c 3- | sort | xargs")
     };
-    assert_eq!(listening(&home), "4001 9094 9096");
+    assert_eq!(listening(&home), "4001 80 9094 9096");
     home.on_laptop("curl -fsSkO https://10.77.0.1:9094/pinfold-ca.crt");
     let id = "https://10.77.0.2:9094/id";
     home.until_status("200", &format!("{ANN} {id}"));
@@ -163,13 +162,10 @@ fn with_page(home: &Household, url: &str, work: impl FnOnce(&Browser) + Send) {
     let install = "mkdir -p .pki/nssdb; certutil -d sql:.pki/nssdb -N --empty-password
         certutil -d sql:.pki/nssdb -A -t C,, -n pinfold -i pinfold-ca.crt";
     home.net.ok(home.laptop, install);
-    let mut driver = home.net.command(home.laptop, "env");
-    driver.args(home.with_resolver().split(' ')).arg("chromedriver");
-    home.net.inside(home.laptop, || {
-        let browser = Browser::open_with(|command| *command = driver).expect("a browser");
+    home.with_browser(|browser| {
         browser.visit(url);
         browser.sign_in("ann", PASSWORD);
-        work(&browser);
+        work(browser);
     });
 }
 
@@ -317,34 +313,15 @@ fn when_two_clusters_with_one_name_meet_the_older_keeps_it() {
     home.until_answered(NAME, &[1]);
 }
 
-/// The file in the guide that has these words.
-fn block(words: &str) -> &'static str {
-    GUIDE.split("\n\n").find(|part| part.starts_with("    ") && part.contains(words)).expect(words)
-}
-
 #[test]
 #[ignore = "slow: CPU time"]
 fn the_guides_floating_address_follows_a_board_that_works() {
     let Some(mut home) = Household::of_three().filter(|_| has("keepalived")) else { return };
-    let config = block("vrrp_instance").replace("192.168.1.200", "10.77.0.200");
-    let start = |board| {
-        std::fs::write(home.net.home(board).join("keepalived.conf"), &config).expect("written");
-        let script = r#"exec keepalived --dont-fork --log-console --no-syslog --vrrp -f "$PWD/keepalived.conf" -p "$PWD/main.pid" -r "$PWD/vrrp.pid""#;
-        home.net.start(board, "keepalived", script)
-    };
-    let _keepalived: Vec<Running> = (1..=3).map(start).collect();
+    let _keepalived: Vec<Running> = (1..=3).map(|board| home.keepalived(board)).collect();
     let files = format!("{ANN} https://10.77.0.200:9094/files/?format=json");
     let mut alive = vec![1, 2, 3];
     while alive.len() > 1 {
-        home.until_status("204", "https://10.77.0.200:9094/health/ready");
-        let holder = wait_for("one board with the address", PATIENCE, || {
-            let holders: Vec<usize> = alive
-                .iter()
-                .copied()
-                .filter(|board| home.net.ok(*board, "ip addr").contains("10.77.0.200"))
-                .collect();
-            (holders.len() == 1).then(|| holders[0]).ok_or(format!("{holders:?}"))
-        });
+        let holder = home.with_floating_address(&alive);
         home.kill(holder);
         alive.retain(|board| *board != holder);
         home.until_status("200", &files);
@@ -356,7 +333,7 @@ fn the_guides_floating_address_follows_a_board_that_works() {
 fn the_guides_reverse_proxy_passes_over_a_board_that_is_off() {
     let Some(mut home) = Household::of_three().filter(|_| has("nginx") && has("openssl")) else { return };
     let folder = home.net.home(home.laptop);
-    let site = block("upstream pinfold")
+    let site = from_guide("upstream pinfold")
         .replace("192.168.1.1", "10.77.0.")
         .replace("/etc/nginx", folder.to_str().expect("UTF-8"));
     let temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"]

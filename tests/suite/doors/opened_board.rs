@@ -37,7 +37,7 @@ fn one_command_opens_a_board_to_its_users_and_another_closes_it() {
     boards.ok(BOARD, "pinfold open");
     assert_eq!(listening(), "4001 9096");
     let said = boards.ok(BOARD, OPEN);
-    assert_eq!(listening(), "4001 8080 9094 9096 9097");
+    assert_eq!(listening(), "4001 80 8080 9094 9096 9097");
     assert!(said.contains("https://attic.local:9094") && said.contains(PAGE) && said.contains('▀'), "{said}");
     boards.ok(LAPTOP, TRUST);
     let fingerprint = |source: &str| {

@@ -119,6 +119,16 @@ impl<'p> Targets<'p> {
             }
             ("POST", "/addresses") => with(plain, &[], &json!({ "name": "family" })),
             ("POST", "/public") => with(plain, &[], &json!({ "scope": "off" })),
+            (_, "/peers/ID/public") => {
+                with(route.replace("ID", &board.id()), &[], &json!({ "scope": "off" }))
+            }
+            (_, "/peers/ID/machine/ACTION") => format!("/peers/{}{}", board.id(), example("/machine/ACTION")),
+            (_, "/assets/VERSION/NAME") => {
+                let accept = Login::default().with("Accept", "text/html");
+                let page =
+                    support::http::send(board.rest(), "GET", "/", &accept.0, None).expect("the page").text();
+                format!("/{}", page.split('"').find(|word| word.starts_with("assets/")).expect("an asset"))
+            }
             ("GET", "/files/../" | "/health/files/../") => route.replace("../", "Shared"),
             ("POST", "/files/PATH/..") => format!("/files/{new}"),
             ("PATCH", "/files/../") => with("/files/Shared".into(), &[], &json!({ "keep": 604_800 })),

@@ -55,6 +55,26 @@ fn left_out(report: &Value) -> Vec<&str> {
 }
 
 #[test]
+fn a_chosen_name_and_the_floating_address_come_back_unless_the_cluster_has_its_own() {
+    let (source, target) = (Cluster::of(1), strangers(1));
+    let backup = source.local("backup", &[]);
+    source.peers[0].does(&["open", "--name", "family", "--floating", "192.168.1.200"]);
+    source.peers[0].does(&["backup", "--content", &backup]);
+    let peer = &target.peers[0];
+    let address = || {
+        let addresses = peer.json("GET", "/addresses");
+        json!([addresses["name"], addresses["floating"]])
+    };
+    peer.does(&["restore", &backup]);
+    assert_eq!(address(), json!(["family.local", "192.168.1.200"]));
+
+    peer.does(&["open", "--name", "cellar", "--floating", "none"]);
+    let (code, report) = peer.report(&["restore", &backup]);
+    assert!(code == 0 && report.to_string().contains("the name family.local is not restored"), "{report}");
+    assert_eq!(address(), json!(["cellar.local", "192.168.1.200"]));
+}
+
+#[test]
 #[ignore = "slow: CPU time"]
 fn everything_comes_back_in_a_cluster_with_another_secret() {
     let source = opened();

@@ -41,8 +41,8 @@ async function renew() {
   }
 }
 
-async function send(path, values) {
-  await ask(path, "POST", JSON.stringify({ ...values, now: seconds() }));
+async function send(path, values, board = at("name").textContent) {
+  await ask(`${path}?board=${board}`, "POST", JSON.stringify({ ...values, now: seconds() }));
   await renew();
 }
 
@@ -90,8 +90,9 @@ at("photo").addEventListener("change", async ({ target }) => {
   target.value = "";
 });
 at("erase").addEventListener("click", async () => {
-  if (!await agreed(["Erase everything on this board?"], "Erase", "Files that no other board has are lost for good.")) return;
-  await send("erase").catch((error) => start.querySelector("[role=alert]").replaceChildren(report(error.message)));
+  const board = at("name").textContent;
+  if (!await agreed([`Erase everything on ${board}?`], "Erase", "Files that no other board has are lost for good.")) return;
+  await send("erase", {}, board).catch((error) => start.querySelector("[role=alert]").replaceChildren(report(error.message)));
 });
 
 for (;;) {

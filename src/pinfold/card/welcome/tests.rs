@@ -56,6 +56,8 @@ fn a_new_board_shows_its_page_and_the_mistakes_in_pinfold_txt() {
     }
     page.expect("GET /allocations", OWN, "", 404, "not found");
     page.expect("POST /start", OWN, START, 400, "too short");
+    page.expect(&format!("POST /start?board={}", page.board.name), OWN, START, 400, "too short");
+    page.expect("POST /erase?board=other", OWN, "", 409, "for another board");
     page.expect("POST /start", OWN, "{", 400, "not the JSON");
     page.expect("POST /join", OWN, r#"{"token": "pinfold1:AgC3"}"#, 400, "incomplete");
 }
