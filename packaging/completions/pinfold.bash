@@ -5,7 +5,7 @@ _pinfold_at() {
     children='' flags='' arguments=''
     case "$1" in
     '')
-        children='init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access user token audit pin status sync recover health ipfs backup restore notify completion man version help'
+        children='init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access user token audit key pin status sync recover health ipfs backup restore notify completion man version help'
         flags='--config -c --loglevel -l --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'init')
         flags='--consensus --ipfs --swarm-key --witness --loopback --public --custom-secret -s --peers --force -f --randomports --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
@@ -158,6 +158,11 @@ _pinfold_at() {
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'audit')
         flags='--limit --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'key')
+        children='export'
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'key export')
+        flags='--output -o --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'pin')
         children='add rm update import ls'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
@@ -169,7 +174,7 @@ _pinfold_at() {
         flags='--name -n --expire-in --no-status --ns --wait -w --wait-limit --wl --wait-timeout --wt --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'pin import')
         arguments='file'
-        flags='--replication -r --replication-min --rmin --replication-max --rmax --allocations --allocs --name -n --expire-in --metadata --dry-run --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--replication -r --replication-min --rmin --replication-max --rmax --allocations --allocs --name -n --expire-in --metadata --dry-run --from --public --wait-timeout --wt --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'pin ls')
         flags='--filter --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'status')
@@ -213,7 +218,7 @@ _pinfold_at() {
     'version')
         flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'help')
-        arguments='words init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access user token audit pin status sync recover health ipfs backup restore notify completion man version help'
+        arguments='words init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access user token audit key pin status sync recover health ipfs backup restore notify completion man version help'
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     *) return 1 ;;
     esac
@@ -347,6 +352,10 @@ _pinfold_value() {
     'token rm:c' | \
     'audit:config' | \
     'audit:c' | \
+    'key:config' | \
+    'key:c' | \
+    'key export:config' | \
+    'key export:c' | \
     'pin:config' | \
     'pin:c' | \
     'pin add:config' | \
@@ -707,6 +716,16 @@ _pinfold_value() {
     'audit:timeout' | \
     'audit:t' | \
     'audit:basic-auth' | \
+    'key:host' | \
+    'key:l' | \
+    'key:timeout' | \
+    'key:t' | \
+    'key:basic-auth' | \
+    'key export:host' | \
+    'key export:l' | \
+    'key export:timeout' | \
+    'key export:t' | \
+    'key export:basic-auth' | \
     'pin:host' | \
     'pin:l' | \
     'pin:timeout' | \
@@ -762,6 +781,9 @@ _pinfold_value() {
     'pin import:n' | \
     'pin import:expire-in' | \
     'pin import:metadata' | \
+    'pin import:from' | \
+    'pin import:wait-timeout' | \
+    'pin import:wt' | \
     'pin import:host' | \
     'pin import:l' | \
     'pin import:timeout' | \
@@ -958,6 +980,10 @@ _pinfold_value() {
     'token rm:enc' | \
     'audit:encoding' | \
     'audit:enc' | \
+    'key:encoding' | \
+    'key:enc' | \
+    'key export:encoding' | \
+    'key export:enc' | \
     'pin:encoding' | \
     'pin:enc' | \
     'pin add:encoding' | \
@@ -1016,6 +1042,8 @@ _pinfold_value() {
     'config set:m' | \
     'get:output' | \
     'get:o' | \
+    'key export:output' | \
+    'key export:o' | \
     'health graph:file' | \
     'health graph:f')
         value='file' ;;

@@ -509,7 +509,7 @@ section! {
             "/ip4/104.131.131.82/tcp/4001/p2p/QmaCpDMGvV2BGHeYERUEnRQAwe3N8SzbUtfsmvsqQLuvuJ",
         ]), Optional, List, Zero;
         /// Delegated routers (`/routing/v1`), asked for providers and names alongside the DHT.
-        routers: Vec<String> = vec!["https://delegated-ipfs.dev".into()], Optional, List, Zero;
+        routers: Vec<String> = vec!["https://delegated-ipfs.dev".into(), "https://cid.contact".into()], Optional, List, Zero;
         /// Trustless gateways, asked for blocks that no provider sends.
         gateways: Vec<String> = vec!["https://trustless-gateway.link".into()], Optional, List, Zero;
         /// DNS servers for DNSLink and /dnsaddr, as IP or IP:PORT; empty: those of /etc/resolv.conf.

@@ -4,7 +4,7 @@
 //! and what was *learned* (identify, mDNS: from the peer itself or from the LAN). Both are bounded; of the
 //! learned ones the peer heard of longest ago makes room.
 
-use super::transport;
+use super::{transport, websocket};
 use libp2p::{Multiaddr, PeerId};
 use std::collections::HashMap;
 
@@ -29,10 +29,23 @@ pub(super) struct Book {
 
 /// Dialable addresses without `/p2p/…`, each once, bounded.
 pub(super) fn clean(addresses: impl IntoIterator<Item = Multiaddr>) -> Vec<Multiaddr> {
+    select(addresses, transport::is_dialable)
+}
+
+/// The same for the public network: WebSocket addresses follow the plain ones, which cost less.
+pub(super) fn clean_public(addresses: Vec<Multiaddr>) -> Vec<Multiaddr> {
+    let plain = clean(addresses.iter().cloned());
+    [plain, select(addresses, |address| websocket::Server::at(address).is_some())].concat()
+}
+
+fn select(
+    addresses: impl IntoIterator<Item = Multiaddr>,
+    is_wanted: fn(&Multiaddr) -> bool,
+) -> Vec<Multiaddr> {
     let mut kept: Vec<Multiaddr> = Vec::new();
     for address in addresses {
         let address = super::split_p2p(&address).map_or(address, |(_, rest)| rest);
-        if transport::is_dialable(&address) && !kept.contains(&address) {
+        if is_wanted(&address) && !kept.contains(&address) {
             kept.push(address);
             if kept.len() == ADDRESSES_PER_PEER {
                 break;

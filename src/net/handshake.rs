@@ -16,6 +16,7 @@ use super::masked::Masked;
 use super::sealed::{self, Credentials, Terms};
 use super::strangers::{Backlog, Metered};
 use super::transport::Socket;
+use super::websocket;
 use futures::io::{BufReader, BufWriter};
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::core::muxing::StreamMuxerBox;
@@ -126,7 +127,7 @@ enum Met {
 }
 
 /// A byte stream of any make; boxed so that noise and yamux are compiled once.
-trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
+pub(super) trait Io: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Io for T {}
 
 impl Handshake {
@@ -186,7 +187,10 @@ impl Handshake {
             if self.backlog.is_some() { (PUBLIC_BUFFER, PUBLIC_BUFFER) } else { (READ_BUFFER, WRITE_BUFFER) };
         let buffered = |socket| BufReader::with_capacity(read, BufWriter::with_capacity(write, socket));
         let io: Box<dyn Io> = match &ring.present {
-            None => Box::new(buffered(socket)),
+            None => match websocket::Server::at(point.get_remote_address()) {
+                Some(server) => server.open(socket).await.map_err(Failure::Tcp)?,
+                None => Box::new(buffered(socket)),
+            },
             Some(present) => {
                 let way = match dials {
                     true => hello::call(&mut socket, present).await,

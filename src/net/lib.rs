@@ -35,6 +35,7 @@ mod streams;
 mod swarm;
 mod transport;
 mod version;
+mod websocket;
 
 pub use keys::{AdmissionPolicy, Key, Keyring, Keys, Pass};
 pub use transport::{multiaddr, socket_of};
@@ -295,7 +296,7 @@ impl Host {
             return Ok(());
         }
         let first = extra.first().cloned();
-        let mut addresses = book::clean(extra);
+        let mut addresses = self.dialable(extra);
         for known in self.addresses_of(&peer) {
             if !addresses.contains(&known) {
                 addresses.push(known);
@@ -313,11 +314,19 @@ impl Host {
         if peer == Some(self.inner.peer) {
             return Err(Error::invalid(format!("cannot connect to {address}: that is this peer itself")));
         }
-        let clean = book::clean([address.clone()]);
+        let clean = self.dialable(vec![address.clone()]);
         if clean.is_empty() {
             return Err(not_dialable(&address));
         }
         self.dial(peer, clean).await.map_err(|failure| failure.error)
+    }
+
+    /// Those of the addresses that this host can dial, the best first.
+    pub fn dialable(&self, addresses: Vec<Multiaddr>) -> Vec<Multiaddr> {
+        match self.backlog() {
+            Some(_) => book::clean_public(addresses),
+            None => book::clean(addresses),
+        }
     }
 
     async fn dial(&self, peer: Option<PeerId>, addresses: Vec<Multiaddr>) -> Result<PeerId, DialFailure> {

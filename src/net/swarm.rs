@@ -427,7 +427,9 @@ impl Task {
                 .allocate_new_port()
                 .build(),
             None => match addresses.first() {
-                Some(address) => DialOpts::unknown_peer_id().address(address.clone()).build(),
+                Some(address) => {
+                    DialOpts::unknown_peer_id().address(address.clone()).allocate_new_port().build()
+                }
                 None => {
                     if let Some(reply) = reply {
                         let _ = reply.send(Err(sentences::no_addresses(None).into()));

@@ -10,11 +10,12 @@
 
 use super::interfaces::{Change, Interfaces};
 use super::strangers::ConnectionLimiter;
+use super::websocket;
 use async_io::Async;
 use futures::future::{self, BoxFuture, Ready};
 use futures::stream::SelectAll;
 use futures::{ready, AsyncRead, AsyncWrite, FutureExt, Stream, StreamExt};
-use libp2p::core::transport::{DialOpts, ListenerId, TransportError, TransportEvent};
+use libp2p::core::transport::{DialOpts, ListenerId, PortUse, TransportError, TransportEvent};
 use libp2p::core::Transport;
 use libp2p::multiaddr::{Multiaddr, Protocol};
 use pinfold_base::runtime::{self, Timer};
@@ -317,9 +318,17 @@ impl Transport for Tcp {
         }
     }
 
-    fn dial(&mut self, address: Multiaddr, _: DialOpts) -> Result<Self::Dial, TransportError<Self::Error>> {
-        match target(&address) {
-            Some(target) if is_dialable(&address) => {
+    fn dial(
+        &mut self,
+        address: Multiaddr,
+        options: DialOpts,
+    ) -> Result<Self::Dial, TransportError<Self::Error>> {
+        // Only our own dials ask for a new port. The DHT's stay with plain TCP, or each dead node would cost several attempts.
+        let may_upgrade = self.traffic.limiter.is_some() && options.port_use == PortUse::New;
+        let server = websocket::Server::at(&address).filter(|_| may_upgrade);
+        let tcp = server.as_ref().map_or(&address, |server| &server.tcp);
+        match target(tcp) {
+            Some(target) if is_dialable(tcp) => {
                 Ok(connect(target, self.dial_limit, self.traffic.clone()).boxed())
             }
             _ => Err(TransportError::MultiaddrNotSupported(address)),

@@ -150,8 +150,10 @@ mod public {
     mod bad_days;
     mod codecs;
     mod internet;
+    mod moving_in;
     mod names;
     mod privacy;
+    mod providers;
 }
 
 mod machine {

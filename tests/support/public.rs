@@ -191,6 +191,15 @@ pub struct WebServer {
 impl WebServer {
     /// Where `answer` gives nothing, it hangs.
     pub fn new(answer: impl Fn(&str) -> Option<Vec<u8>> + Send + 'static) -> WebServer {
+        WebServer::replying(move |request| {
+            Some(tiny_http::Response::from_data(answer(request.url())?).boxed())
+        })
+    }
+
+    /// The same, with any status and headers.
+    pub fn replying(
+        mut answer: impl FnMut(&tiny_http::Request) -> Option<tiny_http::ResponseBox> + Send + 'static,
+    ) -> WebServer {
         let (server, asked) = (
             Arc::new(tiny_http::Server::http("127.0.0.1:0").expect("a port")),
             Arc::<Mutex<Vec<_>>>::default(),
@@ -200,8 +209,8 @@ impl WebServer {
             let mut hanging = Vec::new();
             for request in serving.incoming_requests() {
                 notes.lock().push(request.url().to_owned());
-                match answer(request.url()) {
-                    Some(body) => drop(request.respond(tiny_http::Response::from_data(body))),
+                match answer(&request) {
+                    Some(reply) => drop(request.respond(reply)),
                     None => hanging.push(request),
                 }
             }
@@ -210,8 +219,18 @@ impl WebServer {
     }
 
     pub fn was_asked_for(&self, words: &str) -> bool {
-        self.asked.lock().iter().any(|path| path.contains(words))
+        self.times_asked_for(words) > 0
     }
+
+    pub fn times_asked_for(&self, words: &str) -> usize {
+        self.asked.lock().iter().filter(|path| path.contains(words)).count()
+    }
+}
+
+/// A reply for [`WebServer::replying`]; `header` is a whole line.
+pub fn reply(status: u16, header: &str, body: impl Into<Vec<u8>>) -> Option<tiny_http::ResponseBox> {
+    let header: tiny_http::Header = header.parse().expect("a header");
+    Some(tiny_http::Response::from_data(body).with_status_code(status).with_header(header).boxed())
 }
 
 impl Drop for WebServer {

@@ -3,6 +3,7 @@
 use super::{answer, form, no_content, Rest, RestCall};
 use crate::http::Response;
 use crate::query::decode_cid;
+use data_encoding::BASE64;
 use futures::channel::oneshot;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
@@ -30,6 +31,13 @@ impl Rest {
         };
         self.audit(&call, action).await;
         answer(&status)
+    }
+
+    /// Not a GET, which CORS may allow any page to send.
+    pub(super) async fn export_key(&self, call: &RestCall) -> Result<Response> {
+        let (id, key) = self.cluster.publishing().export_key(call.word(1)).await?;
+        self.audit(call, &format!("exported the IPNS key {:?}", call.word(1))).await;
+        answer(&serde_json::json!({ "id": id, "key": BASE64.encode(&key) }))
     }
 
     pub(super) async fn mark_pin(&self, call: &RestCall, public: bool) -> Result<Response> {

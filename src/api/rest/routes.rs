@@ -179,6 +179,8 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.on_this_board(call, |call| api.switch_public(call)).await;
         POST "/peers/ID/public" Admin Pinfold Holders "The same, but any other board than this one refuses it.",
             |api, call| api.on_this_board(call, |call| api.switch_public(call)).await;
+        POST "/keys/NAME/export" Admin Pinfold Holders "The private key of an IPNS name: `id`, and `key` in Kubo's format, as base64.",
+            |api, call| api.export_key(&call).await;
         POST "/public/CID" Owner Pinfold Holders "Marks a pin as public.",
             |api, call| api.mark_pin(&call, true).await;
         DELETE "/public/CID" Owner Pinfold Holders "Marks it as private.",
@@ -222,6 +224,8 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
         GET "/health/consensus" Reader Pinfold AllPeers "The leader, the voters and the position in the log.",
             |api, _| answer(&api.cluster.health().consensus_health());
         // Like the log, an error may name private content.
+        GET "/health/public" Owner Pinfold Holders "Tests this public board's bootstrap nodes, routers and gateways.",
+            |api, _| answer(&api.cluster.network().probe_public().await);
         GET "/health/workers" Socket Pinfold AllPeers "This peer's background jobs, each with its status and last error.",
             |api, _| answer(&api.cluster.local().workers().statuses());
         POST "/token" Guest IpfsCluster AllPeers "Issues a token for the user; `expire-in` limits its life.",

@@ -79,6 +79,14 @@ impl PublishingService {
         self.secrets.commit_secret(secret, Command::Public(change)).await.map(|()| id)
     }
 
+    /// The IPNS name of a key, and its private half.
+    pub async fn export_key(&self, name: &str) -> Result<(String, Vec<u8>)> {
+        self.local.catch_up().await?;
+        let publicity = self.local.publicity()?;
+        let (_, key) = publicity.key(name)?;
+        Ok((key.id.clone(), self.network.private_key(key)?))
+    }
+
     /// Creates the key `self` on first use. It is not a node's identity, which must stay on its board.
     pub async fn need_own_key(&self) -> Result<()> {
         self.local.catch_up().await?;
@@ -157,21 +165,24 @@ impl PublicNetwork {
             .map_or(Ok(None), |key| self.signed(key))
     }
 
-    fn signed(&self, key: &NameKey) -> Result<Option<Pointer>> {
-        let Some(Published { value, sequence, lifetime, ttl }) = key.published.clone() else {
-            return Ok(None);
-        };
-        let secret =
-            self.local.accounts().vault.get(&key.secret).and_then(|text| BASE64.decode(text.as_bytes()).ok());
-        let missing = || {
+    /// As `ipfs key export` writes it.
+    fn private_key(&self, key: &NameKey) -> Result<Vec<u8>> {
+        let secret = self.local.accounts().vault.get(&key.secret);
+        secret.and_then(|text| BASE64.decode(text.as_bytes()).ok()).ok_or_else(|| {
             Error::unavailable(format!(
                 "the key of /ipns/{} has not reached this board yet: start the other boards",
                 key.id
             ))
+        })
+    }
+
+    fn signed(&self, key: &NameKey) -> Result<Option<Pointer>> {
+        let Some(Published { value, sequence, lifetime, ttl }) = key.published.clone() else {
+            return Ok(None);
         };
         let record = Record { sequence, expires: Timestamp::now().plus(lifetime).trunc(), value, ttl };
         Ok(Some(Pointer {
-            record: record.sign(&keypair(&secret.ok_or_else(missing)?)?)?,
+            record: record.sign(&keypair(&self.private_key(key)?)?)?,
             value: record.value,
             ttl,
         }))

@@ -33,7 +33,7 @@ use pinfold_base::runtime::Notify;
 use pinfold_base::types::{PublicBoard, PublicStatus, Scope};
 use pinfold_config::EmbeddedSection;
 use pinfold_ipfs::public::names::Cache;
-use pinfold_ipfs::public::PublicNode;
+use pinfold_ipfs::public::{Probe, PublicNode};
 use pinfold_net::rpc::Method;
 use pinfold_state::public::PublicChange;
 use pinfold_state::Command;
@@ -124,6 +124,14 @@ impl PublicNetwork {
                 Scope::Marked
             }
             scope => scope,
+        }
+    }
+
+    /// Empty on a board that is not on the public network.
+    pub async fn probe_public(&self) -> Vec<Probe> {
+        match self.public_node() {
+            Ok(public_node) => public_node.probe().await,
+            Err(_) => Vec::new(),
         }
     }
 

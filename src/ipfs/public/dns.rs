@@ -9,7 +9,7 @@ use pinfold_config::address::dns_server;
 use simple_dns::rdata::RData;
 use simple_dns::{header_buffer, Name, Packet, PacketFlag, Question, SimpleDnsError, CLASS, RCODE, TYPE};
 use smol::Async;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream, UdpSocket};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, TcpStream, UdpSocket};
 use std::time::Duration;
 
 const ANSWER: Duration = Duration::from_secs(2);
@@ -19,15 +19,12 @@ const MAX_DATAGRAM: usize = 1_500;
 impl PublicNode {
     /// The texts of a name that begin with `prefix`, without it, and for how long they are valid.
     pub(super) async fn txt(&self, name: &str, prefix: &str) -> Result<(Vec<String>, Duration)> {
-        let mut servers = self.settings.dns_servers.clone();
+        let mut servers: Vec<SocketAddr> =
+            self.settings.dns_servers.iter().filter_map(|server| dns_server(server)).collect();
         if servers.is_empty() {
-            let system =
-                runtime::unblock(|| std::fs::read_to_string("/etc/resolv.conf")).await.unwrap_or_default();
-            servers.extend(
-                system.lines().filter_map(|line| Some(line.strip_prefix("nameserver")?.trim().to_owned())),
-            );
+            let system = || system_servers(&std::fs::read_to_string("/etc/resolv.conf").unwrap_or_default());
+            servers = runtime::unblock(system).await;
         }
-        let servers: Vec<SocketAddr> = servers.iter().filter_map(|server| dns_server(server)).collect();
         let mut failure = Error::unavailable("this board has no DNS server");
         for server in servers.iter().cycle().take(ATTEMPTS) {
             match runtime::timeout(ANSWER, &server.to_string(), ask(*server, name))
@@ -42,6 +39,18 @@ impl PublicNode {
             "cannot look up {name} ({failure}): check the connection, or set dns_servers"
         )))
     }
+}
+
+/// The servers that a resolv.conf names. Blocks.
+fn system_servers(text: &str) -> Vec<SocketAddr> {
+    let server = |line: &str| {
+        let mut words = line.split(['#', ';']).next()?.split_whitespace();
+        let ("nameserver", address) = (words.next()?, words.next()?) else { return None };
+        let Some((ip, zone)) = address.split_once('%') else { return dns_server(address) };
+        let by_name = || if_addrs::get_if_addrs().ok()?.into_iter().find(|device| device.name == zone)?.index;
+        Some(SocketAddrV6::new(ip.parse().ok()?, 53, 0, zone.parse().ok().or_else(by_name)?).into())
+    };
+    text.lines().filter_map(server).collect()
 }
 
 fn malformed(error: SimpleDnsError) -> Error {
@@ -97,4 +106,16 @@ pub(super) fn texts(answer: &[u8], prefix: &str) -> Result<(Vec<String>, Duratio
         _ => None,
     });
     Ok((found.collect(), Duration::from_secs(ttl.into())))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn servers_with_a_comment_or_a_zone_are_used() {
+        let text = "# nameserver 9.9.9.9\nsearch lan\nnameserver 10.0.0.1 # the router\n nameserver\tfe80::1%7\nnameserver x\n";
+        let servers: Vec<String> = system_servers(text).iter().map(SocketAddr::to_string).collect();
+        assert_eq!(servers, ["10.0.0.1:53", "[fe80::1%7]:53"]);
+    }
 }

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use pinfold_base::runtime::{self, Backoff};
 use std::time::{Duration, Instant};
 
+pub(super) const RAW: &str = "application/vnd.ipld.raw";
 const RETRY: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(120));
 
 /// A gateway as one search has experienced it.
@@ -48,7 +49,7 @@ impl Gateway {
 
     pub async fn fetch(&self, web: &Web, cid: Cid) -> Option<Bytes> {
         let path = format!("/ipfs/{cid}?format=raw");
-        let answer = web.ask(&self.url, &path, "application/vnd.ipld.raw", None, MAX_BLOCK).await;
+        let answer = web.ask(&self.url, &path, RAW, None, |answer| answer.bytes(MAX_BLOCK)).await;
         let block =
             runtime::unblock(move || answer.and_then(|block| hash::verify(&cid, &block).map(|()| block)))
                 .await;
@@ -64,10 +65,16 @@ impl Gateway {
 /// The URL of `/dns/NAME/tcp/443/https` and its like.
 pub(super) fn url_of(address: &Multiaddr) -> Option<String> {
     let parts: Vec<Protocol<'_>> = address.iter().filter(|part| !matches!(part, Protocol::P2p(_))).collect();
-    let ([host, Protocol::Tcp(port), Protocol::Https]
-    | [host, Protocol::Tcp(port), Protocol::Tls, Protocol::Http]) = &parts[..]
-    else {
-        return None;
+    let (host, port, rest) = match &parts[..] {
+        [host, Protocol::Tcp(port), rest @ ..] => (host, *port, rest),
+        [host, rest @ ..] => (host, 443, rest),
+        [] => return None,
+    };
+    let host = match rest {
+        [Protocol::Https] | [Protocol::Tls, Protocol::Http] => host,
+        // The certificate is for that name, so it must lead to the same server.
+        [Protocol::Tls, Protocol::Sni(name), Protocol::Http] => &Protocol::Dns(name.clone()),
+        _ => return None,
     };
     match host {
         Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name)
@@ -78,5 +85,24 @@ pub(super) fn url_of(address: &Multiaddr) -> Option<String> {
         Protocol::Ip4(ip) => Some(format!("https://{ip}:{port}")),
         Protocol::Ip6(ip) => Some(format!("https://[{ip}]:{port}")),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_spelling_of_an_https_address_gives_a_url() {
+        for (address, url) in [
+            ("/dns/a.test/https", Some("https://a.test:443")),
+            ("/dns4/a.test/tcp/8443/tls/http", Some("https://a.test:8443")),
+            ("/ip4/1.2.3.4/tcp/443/tls/sni/b.test/http", Some("https://b.test:443")),
+            ("/ip6/2001:db8::1/tcp/443/https", Some("https://[2001:db8::1]:443")),
+            ("/dns/a.test/tcp/80/http", None),
+            ("/dns/user@a.test/https", None),
+        ] {
+            assert_eq!(url_of(&address.parse().expect(address)).as_deref(), url, "{address}");
+        }
     }
 }

@@ -9,7 +9,8 @@
 //! | `names`, `ipns`, `dns` | looking up and publishing names; their records; TXT queries |
 //! | `routers`, `web` | delegated routing; the HTTP client |
 //! | `reach` | port mapping and AutoNAT |
-//! | `upkeep`, `memory` | connections and the daily limit; what survives a restart |
+//! | `upkeep`, `probe` | connections and the daily limit; tests of the configured services |
+//! | `memory`, `known_peers` | what survives a restart |
 //!
 //! The cluster decides what is public. This room must never send a CID that was not declared public, or dial a local address
 //! because a stranger named it. See decision 32.
@@ -24,8 +25,10 @@ mod exposure;
 pub mod fuzz;
 mod gateways;
 pub mod ipns;
+mod known_peers;
 mod memory;
 pub mod names;
+mod probe;
 mod reach;
 mod routers;
 mod search;
@@ -33,6 +36,8 @@ mod upkeep;
 mod web;
 
 pub use catalogue::Offer;
+pub use probe::Probe;
+pub use web::retry_after;
 
 use crate::embedded::bitswap::Bitswap;
 use crate::embedded::{Embedded, Fetch, Outside, Purpose, PROTOCOL_VERSION};
@@ -75,6 +80,7 @@ pub struct PublicNode {
     copies: copies::Copies,
     announcements: announce::Queue,
     memory: memory::Memory,
+    known_peers: known_peers::KnownPeers,
     searches: search::Searches,
     names: names::Cache,
     reach: reach::State,
@@ -92,8 +98,14 @@ impl PublicNode {
     ) -> Result<Arc<PublicNode>> {
         let limiter = Arc::new(ConnectionLimiter::new(settings.new_connections_per_minute as usize));
         settings.bootstrap.iter().filter_map(ip_of).for_each(|ip| limiter.allow((ip, 0).into()));
-        let (keypair, memory) =
-            runtime::unblock(move || (Identity::of_node(&folder), memory::Memory::load(&folder))).await;
+        let (keypair, memory, known_peers) = runtime::unblock(move || {
+            (
+                Identity::of_node(&folder),
+                memory::Memory::load(&folder),
+                known_peers::KnownPeers::load(&folder),
+            )
+        })
+        .await;
         let config = HostConfig {
             listen_key: "ipfs_connector.embedded.public_listen_multiaddress",
             keypair: keypair?,
@@ -129,6 +141,7 @@ impl PublicNode {
             limiter,
             exposure,
             memory,
+            known_peers,
         });
         let tasks = [
             upkeep::stay_connected(public_node.clone()).boxed(),
@@ -151,8 +164,10 @@ impl PublicNode {
         self.copies.retain(&HashSet::new());
         // While the host still knows its port.
         self.unmap().await;
+        self.note_peers();
         self.host.close().await;
         self.save().await;
+        self.save_peers().await;
     }
 
     fn is_closed(&self) -> bool {
@@ -170,10 +185,10 @@ impl PublicNode {
 
     /// Connects to an address that the owner named, which may be a local one.
     pub async fn connect(&self, address: Multiaddr) -> Result<()> {
-        if let Some(socket) = net::socket_of(&address) {
+        if let Some(socket) = net::socket_of(&address.iter().take(2).collect()) {
             self.limiter.allow(socket);
         }
-        self.host.connect_addr(address).await.map(drop)
+        self.enter_by(&address).await
     }
 
     pub fn status(&self, scope: Scope) -> PublicStatus {

@@ -1,5 +1,6 @@
 //! Routing: the same question to the DHT and to each delegated router (`/routing/v1`).
 
+use super::web::Answer;
 use super::{ipns, PublicNode};
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _};
@@ -7,28 +8,35 @@ use libp2p::PeerId;
 use pinfold_base::error::Result;
 use pinfold_net::strangers::{Finding, Query};
 use serde_json::Value;
+use std::io::{BufReader, Read};
 
-const JSON: &str = "application/json";
-const MAX_ANSWER: usize = 256 << 10;
+/// ndjson arrives as the router finds it, JSON only when its whole lookup has ended.
+pub(super) const PEERS: &str = "application/x-ndjson, application/json";
+const FETCHABLE: &str = "filter-protocols=transport-bitswap,transport-ipfs-gateway-http,unknown";
+/// Room for the 100 records that a router sends as JSON.
+const MAX_PEERS_ANSWER: usize = 1 << 20;
+const MAX_RECORD: usize = 64 << 10;
 
+type Findings = Box<dyn Iterator<Item = Finding>>;
 /// Reads a router's answer.
-type Reader = fn(Vec<u8>) -> Vec<Finding>;
+type Reader = fn(Answer) -> Result<Findings>;
 
 impl PublicNode {
     pub(super) fn providers(&self, cid: &Cid) -> BoxStream<'_, Finding> {
-        let path = format!("providers/{}", Cid::new_v1(cid.codec(), *cid.hash()));
-        self.route(Query::Providers(cid.hash().to_bytes()), &path, JSON, None, |answer| peers(&answer))
+        let path = format!("providers/{}?{FETCHABLE}", Cid::new_v1(cid.codec(), *cid.hash()));
+        self.route(Query::Providers(cid.hash().to_bytes()), &path, PEERS, None, read_peers)
     }
 
     pub(super) fn addresses(&self, peer: PeerId) -> BoxStream<'_, Finding> {
-        self.route(Query::Peer(peer), &format!("peers/{}", ipns::text(&peer)), JSON, None, |answer| {
-            peers(&answer)
-        })
+        self.route(Query::Peer(peer), &format!("peers/{}", ipns::text(&peer)), PEERS, None, read_peers)
     }
 
     pub(super) fn records_at_routers(&self, name: &PeerId) -> BoxStream<'_, Finding> {
-        let path = format!("ipns/{}", ipns::text(name));
-        self.ask_routers(&path, ipns::MEDIA, None, |answer| vec![Finding::Value(answer)])
+        self.ask_routers(&format!("ipns/{}", ipns::text(name)), ipns::MEDIA, None, |answer| {
+            // Routers say "not found" with status 200 and a text.
+            let is_record = !answer.media.starts_with("text/");
+            Ok(Box::new(is_record.then_some(Finding::Value(answer.bytes(MAX_RECORD)?)).into_iter()))
+        })
     }
 
     pub(super) fn ask_dht(&self, query: Query) -> BoxStream<'_, Finding> {
@@ -37,8 +45,9 @@ impl PublicNode {
 
     pub(super) fn store(&self, name: &PeerId, record: Vec<u8>) -> BoxStream<'_, Finding> {
         let query = Query::Put { key: ipns::key(name), value: record.clone() };
-        self.route(query, &format!("ipns/{}", ipns::text(name)), ipns::MEDIA, Some(record), |_| {
-            vec![Finding::Stored]
+        self.route(query, &format!("ipns/{}", ipns::text(name)), ipns::MEDIA, Some(record), |answer| {
+            answer.successful()?;
+            Ok(Box::new(std::iter::once(Finding::Stored)))
         })
     }
 
@@ -62,9 +71,14 @@ impl PublicNode {
     ) -> BoxStream<'_, Finding> {
         let routers = self.settings.routers.iter().map(|router| {
             let (path, body) = (format!("/routing/v1/{path}"), body.clone());
-            let asked =
-                async move { logged(self.web.ask(router, &path, media, body, MAX_ANSWER).await).map(read) };
-            stream::once(asked).flat_map(|found| stream::iter(found.unwrap_or_default())).boxed()
+            let (sender, found) = async_channel::unbounded();
+            // Stops reading when nobody listens any more.
+            let forward = move |answer| {
+                let _ = read(answer)?.try_for_each(|finding| sender.try_send(finding));
+                Ok(())
+            };
+            let asked = async move { logged(self.web.ask(router, &path, media, body, forward).await) };
+            stream::select(stream::once(asked).filter_map(|_| std::future::ready(None)), found).boxed()
         });
         stream::select_all(routers).boxed()
     }
@@ -75,14 +89,21 @@ pub(super) fn logged<T>(result: Result<T>) -> Option<T> {
     result.map_err(|error| log::debug!(target: "public", "{error}")).ok()
 }
 
-/// Skips what it does not understand.
-pub(super) fn peers(answer: &[u8]) -> Vec<Finding> {
-    let answer: Value = serde_json::from_slice(answer).unwrap_or_default();
-    let records = ["Providers", "Peers"].into_iter().filter_map(|list| answer[list].as_array()).flatten();
+fn read_peers(answer: Answer) -> Result<Findings> {
+    Ok(Box::new(peers(BufReader::new(answer.successful()?.reader(MAX_PEERS_ANSWER)))))
+}
+
+/// Reads records as they arrive, one per line or in a list. Skips what it does not understand.
+pub(super) fn peers(answer: impl Read) -> impl Iterator<Item = Finding> {
     let peer = |record: &Value| {
         let addresses =
             record["Addrs"].as_array().into_iter().flatten().filter_map(|text| text.as_str()?.parse().ok());
         Some(Finding::Peer(ipns::parse(record["ID"].as_str()?)?, addresses.collect()))
     };
-    records.filter_map(peer).collect()
+    let values =
+        serde_json::Deserializer::from_reader(answer).into_iter::<Value>().map_while(|value| value.ok());
+    values.flat_map(move |value| {
+        let listed = ["Providers", "Peers"].into_iter().filter_map(|list| value[list].as_array()).flatten();
+        listed.chain([&value]).filter_map(peer).collect::<Vec<_>>()
+    })
 }

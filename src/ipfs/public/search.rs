@@ -12,6 +12,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{FuturesUnordered, StreamExt as _};
+use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
@@ -30,7 +31,12 @@ const LAST_RESORT: Duration = Duration::from_secs(3);
 const DIALS_AT_ONCE: usize = 4;
 const PROVIDERS_PER_ROUND: usize = 12;
 const MAX_PROVIDERS: usize = 256;
-const MAX_GATEWAYS: usize = 16;
+/// Of one record of a provider.
+const MAX_URLS: usize = 4;
+const MAX_DNSADDRS: usize = 2;
+/// Unreachable providers whose present addresses a round looks up, and how long it waits for them.
+const LOOKUPS_PER_ROUND: usize = 4;
+const LOOKUP: Duration = Duration::from_secs(15);
 /// How long the cluster's word on a pin is relied on.
 const PERMISSION: Duration = Duration::from_secs(2);
 
@@ -57,10 +63,22 @@ struct State {
     missing: Vec<Cid>,
     last_block: Option<Instant>,
     gateways: Vec<Arc<Gateway>>,
-    /// Peer ids and URLs, and whether each has answered.
-    asked: HashMap<String, bool>,
+    /// The providers that have had a turn, and whether their addresses were looked up.
+    providers: HashMap<PeerId, bool>,
+    /// By peer id or URL.
+    asked: HashMap<String, Outcome>,
     bytes: u64,
     total: Option<u64>,
+}
+
+/// The best that has come of asking a provider.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Outcome {
+    Pending,
+    NoUsableAddress,
+    Unreachable,
+    NoBlockByHttp,
+    Answered,
 }
 
 /// A block that is being waited for.
@@ -149,8 +167,10 @@ impl Search {
         state.missing.first().copied().filter(|_| state.last_block.is_none_or(|at| at.elapsed() >= STALL))
     }
 
-    fn note(&self, provider: &str, has_answered: bool) {
-        *self.state.lock().asked.entry(provider.to_owned()).or_default() |= has_answered;
+    fn note(&self, provider: &str, outcome: Outcome) {
+        let asked = &mut self.state.lock().asked;
+        let best = asked.entry(provider.to_owned()).or_insert(outcome);
+        *best = outcome.max(*best);
     }
 
     async fn by_http(&self, cid: Cid) -> Result<Bytes> {
@@ -162,15 +182,18 @@ impl Search {
             };
             if let Some(gateway) = gateways.into_iter().find(is_next) {
                 busy.insert(gateway.url.clone());
-                self.note(&gateway.url, false);
+                self.note(&gateway.url, Outcome::Pending);
                 asking.push(async move { (gateway.fetch(&self.public_node.web, cid).await, gateway) });
             }
             match runtime::timeout(LOOK, "", async { Ok(asking.next().await) }).await {
                 Ok(Some((Some(block), gateway))) => {
-                    self.note(&gateway.url, true);
+                    self.note(&gateway.url, Outcome::Answered);
                     return Ok(block);
                 }
-                Ok(Some((None, gateway))) => _ = busy.remove(&gateway.url),
+                Ok(Some((None, gateway))) => {
+                    self.note(&gateway.url, Outcome::NoBlockByHttp);
+                    busy.remove(&gateway.url);
+                }
                 Ok(None) => runtime::sleep(LOOK).await,
                 Err(_) => {}
             }
@@ -205,40 +228,97 @@ impl Search {
 
     /// Contacts the providers that were found before, whose connection may have broken, and some new ones.
     async fn round(&self, cid: Cid) {
-        let (mut seen, mut new) = (HashSet::from([self.public_node.host.peer_id()]), 0..PROVIDERS_PER_ROUND);
+        let (mut seen, mut new) = (HashSet::new(), 0..PROVIDERS_PER_ROUND);
+        let mut has_turn = |peer: PeerId| {
+            let providers = &mut self.state.lock().providers;
+            if !providers.contains_key(&peer) && providers.len() < MAX_PROVIDERS && new.next().is_some() {
+                providers.insert(peer, false);
+            }
+            providers.contains_key(&peer)
+        };
+        let own = self.public_node.host.peer_id();
         let chosen = self.public_node.providers(&cid).filter_map(|found| {
-            let asked = &self.state.lock().asked;
-            let mut has_room = |peer: &PeerId| {
-                asked.contains_key(&peer.to_string()) || asked.len() < MAX_PROVIDERS && new.next().is_some()
-            };
             std::future::ready(match found {
-                Finding::Peer(peer, addresses) if seen.insert(peer) && has_room(&peer) => {
+                // A provider may have several records, such as one for Bitswap and one for HTTP.
+                Finding::Peer(peer, addresses)
+                    if peer != own && has_turn(peer) && seen.insert((peer, addresses.clone())) =>
+                {
                     Some((peer, addresses))
                 }
                 _ => None,
             })
         });
         chosen.for_each_concurrent(DIALS_AT_ONCE, |(peer, addresses)| self.contact(peer, addresses)).await;
+        let lookups = self.may_have_moved().into_iter().map(|peer| async move {
+            let found = self.look_up(peer).await;
+            if !found.is_empty() {
+                self.contact(peer, found).await;
+            }
+        });
+        futures::future::join_all(lookups).await;
+    }
+
+    /// Some providers that did not answer at the addresses in their records. Each is named once.
+    fn may_have_moved(&self) -> Vec<PeerId> {
+        let State { providers, asked, .. } = &mut *self.state.lock();
+        let is_unreachable = |peer: &PeerId| asked.get(&peer.to_string()) == Some(&Outcome::Unreachable);
+        let chosen =
+            providers.iter_mut().filter(|(peer, was_looked_up)| !**was_looked_up && is_unreachable(peer));
+        let mark = |(peer, was_looked_up): (&PeerId, &mut bool)| {
+            *was_looked_up = true;
+            *peer
+        };
+        chosen.take(LOOKUPS_PER_ROUND).map(mark).collect()
+    }
+
+    async fn look_up(&self, peer: PeerId) -> Vec<Multiaddr> {
+        let mut answers = self.public_node.addresses(peer);
+        let first = async {
+            while let Some(answer) = answers.next().await {
+                match answer {
+                    Finding::Peer(named, addresses) if named == peer && !addresses.is_empty() => {
+                        return Ok(addresses)
+                    }
+                    _ => {}
+                }
+            }
+            Ok(Vec::new())
+        };
+        runtime::timeout(LOOKUP, "", first).await.unwrap_or_default()
     }
 
     async fn contact(&self, peer: PeerId, mut addresses: Vec<Multiaddr>) {
-        if let Some(url) = addresses.iter().find_map(url_of) {
-            let gateways = &mut self.state.lock().gateways;
-            if gateways.len() < MAX_GATEWAYS && gateways.iter().all(|known| known.url != url) {
-                gateways.insert(0, Arc::new(Gateway::new(url, Duration::ZERO)));
-            }
-            if addresses.iter().all(|address| url_of(address).is_some()) {
-                return;
-            }
+        let (host, name) = (&self.public_node.host, peer.to_string());
+        if addresses.is_empty() && !host.is_connected(&peer) {
+            self.note(&name, Outcome::Pending);
+            addresses = self.look_up(peer).await;
         }
-        self.note(&peer.to_string(), false);
-        if addresses.is_empty() && !self.public_node.host.is_connected(&peer) {
-            if let Some(Finding::Peer(_, found)) = self.public_node.addresses(peer).next().await {
-                addresses = found;
-            }
+        let is_dnsaddr = |address: &&Multiaddr| matches!(address.iter().next(), Some(Protocol::Dnsaddr(_)));
+        let names: Vec<Multiaddr> = addresses.iter().filter(is_dnsaddr).take(MAX_DNSADDRS).cloned().collect();
+        for dnsaddr in names {
+            let of_peer = dnsaddr.with_p2p(peer).unwrap_or_else(|other| other);
+            addresses.extend(logged(self.public_node.resolve(of_peer).await).unwrap_or_default());
         }
-        let connected = logged(self.public_node.host.connect(peer, addresses).await);
-        self.note(&peer.to_string(), connected.is_some());
+        let urls: Vec<String> = addresses.iter().filter_map(url_of).take(MAX_URLS).collect();
+        let (has_url, has_address) = (!urls.is_empty(), !addresses.is_empty());
+        urls.into_iter().for_each(|url| self.add_gateway(url));
+        let addresses = host.dialable(addresses);
+        if has_address && addresses.is_empty() && !host.is_connected(&peer) {
+            if !has_url {
+                self.note(&name, Outcome::NoUsableAddress);
+            }
+            return;
+        }
+        self.note(&name, Outcome::Pending);
+        let connected = logged(host.connect(peer, addresses).await);
+        self.note(&name, if connected.is_some() { Outcome::Answered } else { Outcome::Unreachable });
+    }
+
+    fn add_gateway(&self, url: String) {
+        let gateways = &mut self.state.lock().gateways;
+        if gateways.len() < MAX_PROVIDERS && gateways.iter().all(|known| known.url != url) {
+            gateways.insert(0, Arc::new(Gateway::new(url, Duration::ZERO)));
+        }
     }
 }
 
@@ -254,12 +334,23 @@ impl PublicNode {
             Some(total) => format!("{} of {} {name}", bytes.min(total) / unit, total / unit),
             None => format!("{} {name} so far", bytes / unit),
         };
-        let answered = asked.values().filter(|has_answered| **has_answered).count();
-        Some(match (asked.len(), bytes) {
+        let count = |outcome: Outcome| asked.values().filter(|other| **other == outcome).count();
+        let answered = count(Outcome::Answered);
+        let mut progress = match (asked.len(), bytes) {
             (0, 0) => "looking for providers".to_owned(),
             (0, _) => format!("fetching from connected nodes, {amount}"),
             (1, _) => format!("asked 1 provider, {answered} answered, {amount}"),
             (asked, _) => format!("asked {asked} providers, {answered} answered, {amount}"),
-        })
+        };
+        for (outcome, reason) in [
+            (Outcome::Unreachable, "could not be reached"),
+            (Outcome::NoUsableAddress, "offered no TCP, WebSocket or HTTPS address"),
+            (Outcome::NoBlockByHttp, "sent no block by HTTP"),
+        ] {
+            if count(outcome) > 0 {
+                progress += &format!("; {} {reason}", count(outcome));
+            }
+        }
+        Some(progress)
     }
 }

@@ -9,9 +9,10 @@ use pinfold_base::web;
 use pinfold_net::strangers::ConnectionLimiter;
 use smol::lock::Semaphore;
 use std::collections::HashMap;
-use std::io::Read as _;
+use std::io::Read;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
+use ureq::http::request::Builder;
 use ureq::http::{Request, Uri};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{ConnectionDetails, Connector, RustlsConnector, TcpConnector};
@@ -19,13 +20,77 @@ use ureq::unversioned::transport::{ConnectionDetails, Connector, RustlsConnector
 const AT_ONCE: usize = 16;
 const AT_ONCE_PER_HOST: usize = 4;
 const LIMIT: Duration = Duration::from_secs(30);
+/// For how long a host is left alone after a 429 that does not say, and at most.
+const USUAL_PAUSE: Duration = Duration::from_secs(60);
+const MAX_PAUSE: Duration = Duration::from_secs(3_600);
 
 pub(super) struct Web {
     guard: Guard,
     /// Made on first use: the trusted certificates take half a megabyte.
     agent: Arc<OnceLock<ureq::Agent>>,
     threads: Arc<Semaphore>,
-    hosts: Mutex<HashMap<String, Arc<Semaphore>>>,
+    hosts: Mutex<HashMap<String, Arc<Host>>>,
+}
+
+struct Host {
+    turns: Arc<Semaphore>,
+    /// It has asked not to be bothered until then.
+    paused_until: Mutex<Instant>,
+}
+
+impl Host {
+    fn pause_left(&self) -> Duration {
+        self.paused_until.lock().saturating_duration_since(Instant::now())
+    }
+}
+
+/// An answer whose body is still to be read, which blocks.
+pub(super) struct Answer {
+    pub status: u16,
+    /// Empty if it names none.
+    pub media: String,
+    retry_after: Option<Duration>,
+    body: ureq::Body,
+}
+
+impl Answer {
+    pub fn successful(self) -> Result<Answer> {
+        match self.status {
+            200 => Ok(self),
+            status => Err(Error::unavailable(format!("it answered with status {status}"))),
+        }
+    }
+
+    /// The body, cut off after `limit` bytes.
+    pub fn reader(self, limit: usize) -> impl Read {
+        self.body.into_reader().take(limit as u64)
+    }
+
+    /// The same, whole, if the status is 200.
+    pub fn bytes(self, limit: usize) -> Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        self.successful()?.reader(limit).read_to_end(&mut bytes)?;
+        Ok(bytes)
+    }
+
+    fn pause(&self) -> Option<Duration> {
+        match self.status {
+            429 => Some(self.retry_after.unwrap_or(USUAL_PAUSE)),
+            503 => self.retry_after,
+            _ => None,
+        }
+    }
+}
+
+/// Reads `Retry-After`, which is a number of seconds or a date.
+pub fn retry_after(value: &str) -> Option<Duration> {
+    let until = |date: SystemTime| date.duration_since(SystemTime::now()).unwrap_or_default();
+    value
+        .trim()
+        .parse()
+        .map(Duration::from_secs)
+        .ok()
+        .or_else(|| httpdate::parse_http_date(value).ok().map(until))
 }
 
 /// Puts every new connection through the limiter, also one that a redirect leads to.
@@ -85,52 +150,92 @@ impl Web {
         }
     }
 
-    /// GETs a body of this type, or PUTs one. The answer is cut off after `limit` bytes.
-    pub async fn ask(
+    /// GETs a body of this type, or PUTs one, and has `read` read the answer.
+    pub async fn ask<T: Send + 'static>(
         &self,
         base: &str,
         path: &str,
         media: &str,
         body: Option<Vec<u8>>,
-        limit: usize,
-    ) -> Result<Vec<u8>> {
+        read: impl FnOnce(Answer) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let url = format!("{}{path}", base.trim_end_matches('/'));
         let head = match body {
             Some(_) => Request::put(&url).header("content-type", media),
             None => Request::get(&url).header("accept", media),
         };
-        let host = {
-            let mut hosts = self.hosts.lock();
-            hosts.retain(|_, turns| Arc::strong_count(turns) > 1);
-            hosts.entry(base.to_owned()).or_insert_with(|| Arc::new(Semaphore::new(AT_ONCE_PER_HOST))).clone()
-        };
-        let turns = [host.acquire_arc().await, self.threads.acquire_arc().await];
+        let host = self.host(base);
+        let turns = [host.turns.acquire_arc().await, self.threads.acquire_arc().await];
+        if !host.pause_left().is_zero() {
+            let left = host.pause_left().as_secs() + 1;
+            return Err(Error::unavailable(format!(
+                "{base} is overloaded, and is left alone for another {left} s"
+            )));
+        }
         let (agent, guard, (tell, told)) = (self.agent.clone(), self.guard.clone(), oneshot::channel());
         let work = move || {
             let _turns = turns;
-            let _ = tell.send(send(agent.get_or_init(|| guard.agent()), head, body, limit));
+            let answer = begin(agent.get_or_init(|| guard.agent()), head, body);
+            if let Some(pause) = answer.as_ref().ok().and_then(Answer::pause) {
+                *host.paused_until.lock() = Instant::now() + pause.min(MAX_PAUSE);
+            }
+            let _ = tell.send(answer.and_then(read));
         };
         std::thread::Builder::new().name("pinfold-web".into()).spawn(work).context("starting a thread")?;
-        match told.await.map_err(|_| Error::internal("a request was lost"))?.context(&url)? {
-            (200, body) => Ok(body),
-            (status, _) => Err(Error::unavailable(format!("{url} answered with status {status}"))),
-        }
+        told.await.map_err(|_| Error::internal("a request was lost"))?.context(base)
+    }
+
+    fn host(&self, base: &str) -> Arc<Host> {
+        let name = base.parse().map(|url| host_of(&url)).unwrap_or_default();
+        let mut hosts = self.hosts.lock();
+        hosts.retain(|_, host| Arc::strong_count(host) > 1 || !host.pause_left().is_zero());
+        let new = || Host {
+            turns: Arc::new(Semaphore::new(AT_ONCE_PER_HOST)),
+            paused_until: Mutex::new(Instant::now()),
+        };
+        hosts.entry(name.trim_end_matches(":443").to_owned()).or_insert_with(|| Arc::new(new())).clone()
     }
 }
 
-/// Status and body, of which at most `limit` bytes are read. Blocks.
-pub(super) fn send(
-    agent: &ureq::Agent,
-    head: ureq::http::request::Builder,
-    body: Option<Vec<u8>>,
-    limit: usize,
-) -> Result<(u16, Vec<u8>)> {
+/// Blocks.
+fn begin(agent: &ureq::Agent, head: Builder, body: Option<Vec<u8>>) -> Result<Answer> {
     let answer = match body {
         Some(body) => head.body(body).map(|request| agent.run(request)),
         None => head.body(()).map(|request| agent.run(request)),
     };
     let answer = answer.map_err(|error| Error::invalid(error.to_string()))?;
-    let (mut answer, mut body) = (answer.map_err(|error| Error::unavailable(error.to_string()))?, Vec::new());
-    answer.body_mut().as_reader().take(limit as u64).read_to_end(&mut body)?;
-    Ok((answer.status().as_u16(), body))
+    let (head, body) = answer.map_err(|error| Error::unavailable(error.to_string()))?.into_parts();
+    let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
+    Ok(Answer {
+        status: head.status.as_u16(),
+        media: header("content-type").unwrap_or_default().to_ascii_lowercase(),
+        retry_after: header("retry-after").and_then(retry_after),
+        body,
+    })
+}
+
+/// Status and body, of which at most `limit` bytes are read. Blocks.
+pub(super) fn send(
+    agent: &ureq::Agent,
+    head: Builder,
+    body: Option<Vec<u8>>,
+    limit: usize,
+) -> Result<(u16, Vec<u8>)> {
+    let (answer, mut bytes) = (begin(agent, head, body)?, Vec::new());
+    let status = answer.status;
+    answer.reader(limit).read_to_end(&mut bytes)?;
+    Ok((status, bytes))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn retry_after_is_seconds_or_a_date() {
+        assert_eq!(retry_after("300"), Some(Duration::from_secs(300)));
+        assert_eq!(retry_after("Sun, 06 Nov 1994 08:49:37 GMT"), Some(Duration::ZERO));
+        assert!(retry_after(&httpdate::fmt_http_date(SystemTime::now() + 2 * MAX_PAUSE)) > Some(MAX_PAUSE));
+        assert_eq!(retry_after("soon"), None);
+    }
 }

@@ -207,7 +207,7 @@ fn findings(kad: &mut Kademlia, result: QueryResult, was_answered: bool) -> Vec<
         }
         QueryResult::GetClosestPeers(Ok(found)) => {
             let sought = found.peers.into_iter().filter(|peer| peer.peer_id.to_bytes() == found.key);
-            sought.map(|peer| Finding::Peer(peer.peer_id, book::clean(peer.addrs))).collect()
+            sought.map(|peer| Finding::Peer(peer.peer_id, book::clean_public(peer.addrs))).collect()
         }
         QueryResult::GetRecord(Ok(GetRecordOk::FoundRecord(found))) => {
             vec![Finding::Value(found.record.value)]

@@ -255,6 +255,16 @@ commands! {
         [what: Option<String>]
     }
 
+    KeyExport = command("export", Programs::P, Side::Client, "Saves the private key of an IPNS name in Kubo's format")
+        .args("<name>", 1, 1)
+        .details(
+            "For admins. Whoever has the file can change what the name points to. `ipfs key import` reads it, and \
+             `ipfs key list` shows the names.",
+        ) => {
+        output: Option<String> = Flag::value("output", &["o"], "PATH", "the new file; by default, <name>.key"),
+        [name: String]
+    }
+
     UserAdd = command("add", Programs::P, Side::Client, "Adds a user, for every board and every API")
         .args("<name>", 1, 1)
         .details(
@@ -761,14 +771,16 @@ commands! {
     }
 
     PinImport = command("import", Programs::P, Side::Client, "Pins everything in a list, in one request")
-        .args("<FILE>", 1, 1)
+        .args("[FILE]", 0, 1)
         .completed_by(Values::File)
         .details(
                 "FILE (- for standard input) is a list in any usual form: CIDs, paths or links, with or without names, a \
                  table (CSV), JSON, or what `state export`, `pin ls` and `ipfs pin ls` print. Flags apply where the list \
                  gives no value. Existing pins change only in what the flags name, but they get a name if they have none, \
                  and lose an expiry that neither the list nor --expire-in sets. Lines that are not pins are reported, and \
-                 the others are pinned. --dry-run only shows what would be pinned.",
+                 the others are pinned. --dry-run only shows what would be pinned. --from takes the list from a pinning \
+                 service instead, waits for the content, and reports what could not be fetched; ask a public board. The \
+                 service's token is read from $PINFOLD_SERVICE_TOKEN or standard input.",
         ) => {
         replication: Option<i32> = Flag::value("replication", &["r"], "N", "number of copies: sets both --rmin and \
             --rmax").or("0"),
@@ -779,7 +791,11 @@ commands! {
         expire_in: Option<String> = EXPIRE_IN,
         metadata: Vec<String> = METADATA,
         dry_run: bool = Flag::switch("dry-run", &[], "only print what would be pinned"),
-        [file: String]
+        from: Option<String> = Flag::value("from", &[], "URL", "the endpoint of a pinning service whose pins to import"),
+        public: bool = PUBLIC,
+        wait_timeout: Option<String> = Flag::value("wait-timeout", &["wt"], "DURATION", "with --from: how long to wait \
+            for the content; 0s means forever").or("0s"),
+        [file: Option<String>]
     }
 
     PinLs = command("ls", Programs::PC, Side::Client, "Lists the pinset, or shows one pin")

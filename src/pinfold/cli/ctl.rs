@@ -94,6 +94,7 @@ impl Ctl<'_> {
             Parsed::TokenLs(_) => self.token_ls(),
             Parsed::TokenRm(args) => self.token_rm(&args.name),
             Parsed::Audit(args) => self.audit(&args),
+            Parsed::KeyExport(args) => self.key_export(&args),
             Parsed::PinAdd(args) => self.pin_add(&args),
             Parsed::PinRm(args) => self.pin_rm(&args),
             Parsed::PinUpdate(args) => self.pin_update(&args),

@@ -12,6 +12,7 @@ use super::failure::{Failure, Outcome};
 use super::output::Encoding;
 use super::pinning::PinWords;
 use super::progress::{Counter, Progress, Unit};
+use super::service_import;
 use super::text::{pin as pin_text, plain};
 use bytes::Bytes;
 use pinfold_cluster::{Imported, Planned};
@@ -35,8 +36,13 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
     if ctl.own {
         words.keep_the_rest(&mut query);
     }
-    let failed = |e: io::Error| Failure::argument(format!("reading {}", args.file), e);
-    let (source, total): (Box<dyn Read + Send>, u64) = match args.file.as_str() {
+    let name = match (&args.file, &args.from) {
+        (Some(name), None) => name.as_str(),
+        (None, Some(url)) => return service_import::run(ctl, &query, url, args),
+        _ => return Err(Failure::Usage("give either a FILE or --from URL".into())),
+    };
+    let failed = |e: io::Error| Failure::argument(format!("reading {name}"), e);
+    let (source, total): (Box<dyn Read + Send>, u64) = match name {
         STDIN => (Box::new(io::stdin()), 0),
         path => {
             let file = File::open(path).map_err(failed)?;
@@ -50,7 +56,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::PinImport) -> Outcome {
             (Box::new(file), about.len())
         }
     };
-    send(ctl, &query, List { source, name: &args.file, total }, args.dry_run)
+    send(ctl, &query, List { source, name, total }, args.dry_run)
 }
 
 /// Sends the pins in a file, and then its file tree. A list without one may have names with versions, which become files unless
@@ -105,16 +111,16 @@ fn has_versions(file: &mut File) -> io::Result<bool> {
 }
 
 /// A list of pins on its way.
-struct List<'a> {
-    source: Box<dyn Read + Send>,
+pub(super) struct List<'a> {
+    pub source: Box<dyn Read + Send>,
     /// What messages call it.
-    name: &'a str,
+    pub name: &'a str,
     /// Its bytes; 0 where that is not known.
-    total: u64,
+    pub total: u64,
 }
 
 /// Sends a list and prints what came of it, or would come of it.
-fn send(ctl: &mut Ctl<'_>, query: &Query, list: List<'_>, dry_run: bool) -> Outcome {
+pub(super) fn send(ctl: &mut Ctl<'_>, query: &Query, list: List<'_>, dry_run: bool) -> Outcome {
     let (path, doing) = if dry_run { ("/pins/dry-run", "reading") } else { ("/pins", "importing") };
     let progress = Progress::start(doing, Unit::Bytes, list.total);
     let mut answer = ctl.client.upload(&query.on(path), read(list.source, list.name, progress.counter())?)?;

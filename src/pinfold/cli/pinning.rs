@@ -152,6 +152,6 @@ impl<'a> From<&'a commands::PinAdd> for PinWords<'a> {
 
 impl<'a> From<&'a commands::PinImport> for PinWords<'a> {
     fn from(args: &'a commands::PinImport) -> Self {
-        shared!(args).with_copies(args.replication)
+        PinWords { public: args.public, ..shared!(args) }.with_copies(args.replication)
     }
 }

@@ -363,6 +363,7 @@ pub const COMMANDS: &[Command] = &[
         &[TokenAdd::COMMAND, TokenLs::COMMAND, TokenRm::COMMAND],
     ),
     Audit::COMMAND,
+    group("key", Programs::P, Side::Client, "Manages the keys of IPNS names", &[KeyExport::COMMAND]),
     group(
         "pin",
         Programs::PC,

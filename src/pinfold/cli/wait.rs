@@ -133,7 +133,7 @@ pub fn until_stored(
 }
 
 /// Sleeps until the next question, or fails with what `reached` says when the time is up.
-fn pause(started: Instant, timeout: Option<Duration>, reached: impl Fn() -> String) -> Outcome {
+pub(super) fn pause(started: Instant, timeout: Option<Duration>, reached: impl Fn() -> String) -> Outcome {
     let rest = timeout.map(|t| t.saturating_sub(started.elapsed()));
     if rest.is_some_and(|r| r.is_zero()) {
         return Err(Failure::Deadline(format!(

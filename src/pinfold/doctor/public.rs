@@ -6,6 +6,7 @@ use pinfold_api::own::OwnApi;
 use pinfold_base::advice::own;
 use pinfold_base::types::{PublicStatus, Scope};
 use pinfold_config::{Config, IpfsSection};
+use pinfold_ipfs::public::Probe;
 
 pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
     let status = api.typed::<PublicStatus>(&Method::GET, "/public").ok();
@@ -18,6 +19,10 @@ pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
         true => Finding::ok("network", board.to_string()),
         false => Finding::warn("network", board.to_string(), ""),
     });
+    // An older daemon has no such route.
+    findings.extend(
+        api.typed::<Vec<Probe>>(&Method::GET, "/health/public").unwrap_or_default().iter().map(service),
+    );
     if board.scope == Scope::Marked
         && matches!(&config.ipfs, IpfsSection::Embedded(node) if node.public == Scope::All)
     {
@@ -34,5 +39,24 @@ pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
             "today's upload limit is used up, so strangers are served nothing",
             fix,
         ));
+    }
+}
+
+fn service(Probe { key, address, error }: &Probe) -> Finding {
+    let kind = match key.as_str() {
+        "routers" => "router",
+        "gateways" => "gateway",
+        _ => "bootstrap node",
+    };
+    match error {
+        None => Finding::ok("network", format!("the {kind} {address} answers")),
+        Some(error) => Finding::warn(
+            "network",
+            format!(
+                "the {kind} {address} does not work: {}",
+                error.trim_start_matches(&format!("{address}: "))
+            ),
+            own(&format!("config set ipfs_connector.embedded.{key}=ADDRESS,…")),
+        ),
     }
 }

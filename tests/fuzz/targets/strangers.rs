@@ -17,7 +17,7 @@ pub fn answers(data: &[u8]) {
     let verify = |record: &[u8]| Record::verify(&key.public().to_peer_id(), record, Timestamp::from_secs(0));
     match kind {
         0 => drop(super::dns::texts(bytes, "dnslink=")),
-        1 => drop(super::routers::peers(bytes)),
+        1 => super::routers::peers(bytes).for_each(drop),
         2 => {
             let real = Record {
                 sequence: 1,

@@ -119,6 +119,17 @@ impl<'p> Targets<'p> {
             }
             ("POST", "/addresses") => with(plain, &[], &json!({ "name": "family" })),
             ("POST", "/public") => with(plain, &[], &json!({ "scope": "off" })),
+            (_, "/keys/NAME/export") => {
+                let made = support::http::send(
+                    board.proxy(),
+                    "POST",
+                    &format!("/api/v0/key/gen?arg={name}"),
+                    &[],
+                    Some(b""),
+                );
+                assert_eq!(made.expect("an answer").status, 200);
+                route.replace("NAME", &name)
+            }
             (_, "/peers/ID/public") => {
                 with(route.replace("ID", &board.id()), &[], &json!({ "scope": "off" }))
             }

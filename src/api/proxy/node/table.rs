@@ -133,7 +133,7 @@ const ELSEWHERE: Does = Does::Refuse(
 );
 const BASE: Opt = (&["ipns-base"], Text);
 const ALLOW_OFFLINE: Opt = (&["allow-offline"], Bool);
-const EXPORT: Does = Does::Refuse("keys do not leave the boards through this API: they are in vault.json");
+const EXPORT: Does = Does::Refuse("keys do not leave the boards through this API: use pinfold key export");
 const ROUTING: Does = Does::Refuse(
     "the embedded IPFS node does not offer raw DHT queries: a public board finds and announces public content by itself \
      (pinfold public)",

@@ -72,7 +72,7 @@ impl fmt::Display for Verdict {
         match self {
             Verdict::Testing => write!(f, "testing whether others can reach this board"),
             Verdict::Offline => {
-                write!(f, "no node of the public network answers; check the Internet connection")
+                write!(f, "no bootstrap node or remembered peer answers; check the Internet connection, and run doctor")
             }
             Verdict::Untested => write!(f, "no node has agreed to test whether others can reach this board"),
             Verdict::Reachable(all)

@@ -1,0 +1,212 @@
+//! Lists the pins of a server that speaks the pinning service API.
+//!
+//! The API pages by time of creation, newest first. Several pins can share a time, and ipfs-cluster does not sort at all, so
+//! this cuts the time line into overlapping spans until each fits into one page.
+
+use super::text::plain;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::input::percent;
+use pinfold_base::web;
+use pinfold_ipfs::public::retry_after;
+use serde::Deserialize;
+use serde_json::{Map, Value};
+use std::collections::HashSet;
+use std::time::Duration;
+
+/// The most that the API allows.
+const PAGE: usize = 1_000;
+const MAX_ANSWER: u64 = 64 << 20;
+const ATTEMPTS: u32 = 8;
+/// A service that asks for a longer pause is not waited for.
+const MAX_PAUSE: Duration = Duration::from_secs(900);
+const MILLISECOND: i64 = 1_000_000;
+
+#[derive(Clone, Deserialize)]
+pub(super) struct Request {
+    #[serde(rename = "requestid")]
+    id: String,
+    created: Timestamp,
+    pub pin: Pin,
+    pub delegates: Option<Vec<String>>,
+}
+
+#[derive(Clone, Default, Deserialize)]
+pub(super) struct Pin {
+    pub cid: String,
+    pub name: Option<String>,
+    pub meta: Option<Map<String, Value>>,
+}
+
+#[derive(Deserialize)]
+pub(super) struct Page {
+    count: usize,
+    results: Option<Vec<Request>>,
+}
+
+/// Nanoseconds since 1970; `None` is open. Services differ in whether the ends belong to it.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Span {
+    after: Option<i64>,
+    before: Option<i64>,
+}
+
+impl Span {
+    fn contains(self, time: i64) -> bool {
+        self.after.is_none_or(|after| after < time) && self.before.is_none_or(|before| time < before)
+    }
+
+    /// Smaller spans that cover what a page of pins with these times has left out.
+    fn split(self, mut times: Vec<i64>) -> Vec<Span> {
+        let is_sorted = times.is_sorted_by(|one, next| one >= next);
+        times.sort_unstable();
+        let Some(&pivot) = times.get(if is_sorted { 0 } else { times.len() / 2 }) else { return Vec::new() };
+        // Whole seconds where possible, because a service may round the times that it shows.
+        let next_second =
+            (pivot / (1_000 * MILLISECOND)).saturating_add(1).saturating_mul(1_000 * MILLISECOND);
+        let cuts = [next_second, pivot.saturating_add(MILLISECOND), pivot, pivot.saturating_sub(MILLISECOND)];
+        let Some(cut) = cuts.into_iter().find(|cut| self.contains(*cut)) else { return Vec::new() };
+        let overlap = cut.saturating_sub(MILLISECOND);
+        let newer = (!is_sorted && self.contains(overlap)).then_some(Span { after: Some(overlap), ..self });
+        newer.into_iter().chain([Span { before: Some(cut), ..self }]).collect()
+    }
+}
+
+/// Calls `visit` once for each pin. Returns how many the service has counted but never listed.
+pub(super) fn list(
+    mut fetch: impl FnMut(Span) -> Result<Page>,
+    mut visit: impl FnMut(Request) -> Result<()>,
+) -> Result<usize> {
+    let (mut spans, mut seen, mut total) = (vec![Span::default()], HashSet::new(), None);
+    while let Some(span) = spans.pop() {
+        let Page { count, results } = fetch(span)?;
+        let results = results.unwrap_or_default();
+        total.get_or_insert(count);
+        if results.len() < count || results.len() >= PAGE {
+            spans.extend(span.split(results.iter().map(|request| request.created.unix_nanos()).collect()));
+        }
+        results.into_iter().filter(|request| seen.insert(request.id.clone())).try_for_each(&mut visit)?;
+    }
+    Ok(total.unwrap_or(0).saturating_sub(seen.len()))
+}
+
+pub(super) struct Service<'a> {
+    endpoint: &'a str,
+    token: &'a str,
+    agent: ureq::Agent,
+}
+
+impl<'a> Service<'a> {
+    pub fn new(url: &'a str, token: &'a str) -> Self {
+        let endpoint = url.trim_end_matches('/');
+        Service { endpoint: endpoint.strip_suffix("/pins").unwrap_or(endpoint), token, agent: web::agent() }
+    }
+
+    /// Waits and asks again while the service is busy.
+    pub fn page(&self, span: Span) -> Result<Page> {
+        let mut url = format!("{}/pins?status=queued,pinning,pinned&limit={PAGE}", self.endpoint);
+        for (name, time) in [("after", span.after), ("before", span.before)] {
+            let time = time.map(|time| Timestamp::from_unix_nanos(time).to_string());
+            url.extend(time.map(|time| format!("&{name}={}", percent::encode(time.as_bytes()))));
+        }
+        let endpoint = self.endpoint;
+        let unreachable = |error: ureq::Error| {
+            Error::unavailable(format!("cannot ask {endpoint} ({error}): check the URL, and try again"))
+        };
+        for attempt in 0..ATTEMPTS {
+            let request = self.agent.get(&url).header("authorization", format!("Bearer {}", self.token));
+            let mut answer = request.call().map_err(unreachable)?;
+            let asked =
+                answer.headers().get("retry-after").and_then(|value| retry_after(value.to_str().ok()?));
+            let pause = asked.unwrap_or(Duration::from_secs(1 << attempt));
+            match answer.status().as_u16() {
+                200 => {
+                    let body = answer
+                        .body_mut()
+                        .with_config()
+                        .limit(MAX_ANSWER)
+                        .read_to_vec()
+                        .map_err(unreachable)?;
+                    return serde_json::from_slice(&body)
+                        .map_err(|error| self.is_no_service(&error.to_string()));
+                }
+                429 | 500.. if pause > MAX_PAUSE => break,
+                status @ (429 | 500..) => {
+                    eprintln!(
+                        "the service answered with status {status}; asking again in {} s",
+                        pause.as_secs()
+                    );
+                    std::thread::sleep(pause);
+                }
+                401 | 403 => {
+                    return Err(Error::forbidden(format!(
+                        "{endpoint} refuses the token: use one that may list pins"
+                    )))
+                }
+                status => return Err(self.is_no_service(&format!("status {status}"))),
+            }
+        }
+        Err(Error::unavailable(format!("{endpoint} is still busy, so nothing was imported: try again later")))
+    }
+
+    fn is_no_service(&self, why: &str) -> Error {
+        Error::invalid(format!(
+            "{} did not answer with a list of pins ({}): use the endpoint that the service names for `ipfs pin remote`",
+            self.endpoint,
+            plain(why)
+        ))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// How many pins were visited and missed, and the number of requests, at a service with pages of 100.
+    fn listed(times: &[i64], is_inclusive: bool) -> (usize, usize, usize) {
+        let (mut visited, mut requests) = (0, 0);
+        let fetch = |span: Span| {
+            requests += 1;
+            let is_end = |time: i64| is_inclusive && [span.after, span.before].contains(&Some(time));
+            let matching =
+                times.iter().enumerate().filter(|(_, time)| span.contains(**time) || is_end(**time));
+            let request = |(id, time): (usize, &i64)| Request {
+                id: id.to_string(),
+                created: Timestamp::from_unix_nanos(*time),
+                pin: Pin::default(),
+                delegates: None,
+            };
+            Ok(Page {
+                count: matching.clone().count(),
+                results: Some(matching.take(100).map(request).collect()),
+            })
+        };
+        let count = |_| {
+            visited += 1;
+            Ok(())
+        };
+        let missed = list(fetch, count).expect("a list");
+        (visited, missed, requests)
+    }
+
+    #[test]
+    fn every_pin_is_listed_once_whatever_the_order_and_the_precision() {
+        const START: i64 = 1_700_000_000_000 * MILLISECOND;
+        for is_inclusive in [false, true] {
+            // Many in a second, some at the same moment, and far apart.
+            for (per_step, step) in [(1, 1), (7, 3), (30, 1_000), (1, 86_400_000)] {
+                let time = |n: i64| START + n / per_step * step * MILLISECOND;
+                let (visited, missed, requests) =
+                    listed(&Vec::from_iter((0..2_000).rev().map(time)), is_inclusive);
+                assert_eq!((visited, missed), (2_000, 0), "{per_step} every {step} ms");
+                assert!(requests <= 45, "{requests} requests for {per_step} every {step} ms");
+                let shuffled = Vec::from_iter((0..2_000).map(|n| time(n * 761 % 2_000)));
+                let (visited, missed, _) = listed(&shuffled, is_inclusive);
+                assert_eq!((visited, missed), (2_000, 0), "unsorted, {per_step} every {step} ms");
+            }
+            let (visited, missed, _) =
+                listed(&[&[START; 130][..], &[START - 5_000 * MILLISECOND]].concat(), is_inclusive);
+            assert_eq!((visited, missed), (101, 30), "no span tells pins of the same moment apart");
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! `pin import --from`, and taking a name's key elsewhere.
+
+use crate::support;
+
+use serde_json::{json, Value};
+use std::process::{Output, Stdio};
+use support::cluster::{cid_of, ok, under_test, Peer};
+use support::executable::executable;
+use support::http::send;
+use support::kubo::KuboDaemon;
+use support::public::{boards, reply, WebServer};
+
+const JSON: &str = "Content-Type: application/json";
+
+fn import(board: &Peer, url: &str, token: &str, flags: &[&str]) -> Output {
+    let mut command = under_test(&executable());
+    command.args(["-c", board.path(), "pin", "import", "--from", url]).args(flags);
+    command.env("PINFOLD_SERVICE_TOKEN", token).stdin(Stdio::null()).output().expect("started")
+}
+
+fn refusal(output: Output) -> String {
+    assert!(!output.status.success());
+    String::from_utf8(output.stderr).expect("text")
+}
+
+/// A service with these pins, newest first, two on a page, that answers every other request with 429.
+fn service(cids: &[String], delegate: &str) -> WebServer {
+    let request = |(n, cid): (usize, &String)| {
+        json!({
+            "requestid": n.to_string(), "status": "pinned", "created": format!("{}-01-01T00:00:00.5Z", 2024 - n),
+            "pin": { "cid": cid, "name": format!("film {n}"), "meta": { "app": "cinema" } }, "delegates": [delegate],
+        })
+    };
+    let (all, mut is_busy): (Vec<Value>, _) = (cids.iter().enumerate().map(request).collect(), false);
+    WebServer::replying(move |request| {
+        if !request.headers().iter().any(|header| header.value == "Bearer secret") {
+            return reply(401, JSON, "{}");
+        }
+        is_busy = !is_busy;
+        if is_busy {
+            return reply(429, "Retry-After: 0", "");
+        }
+        let before =
+            request.url().split_once("before=").map_or("9".into(), |(_, time)| time.replace("%3A", ":"));
+        let older = Vec::from_iter(all.iter().filter(|pin| pin["created"].as_str() < Some(&before)));
+        reply(200, JSON, json!({ "count": older.len(), "results": older[..older.len().min(2)] }).to_string())
+    })
+}
+
+#[test]
+fn the_pins_of_a_service_move_in_with_their_names_and_content() {
+    let source = boards(1, &json!({}));
+    let delegate = source.peers[0].go_public("--all");
+    let cids = Vec::from_iter((0..5).map(|n| source.peers[0].put(&format!("{n}"), format!("film {n}"))));
+    let (service, home) = (service(&cids, &delegate), boards(1, &json!({})));
+    let (board, url) = (&home.peers[0], &service.url);
+    assert!(refusal(import(board, url, "secret", &["--public"])).contains("this board is private"));
+    board.go_public("--marked");
+    assert!(refusal(import(board, url, "secret", &[])).contains("add --public, which also announces"));
+    assert!(refusal(import(board, url, "wrong", &["--public"])).contains("refuses the token"));
+    assert!(refusal(import(board, url, "", &["--public"])).contains("PINFOLD_SERVICE_TOKEN"));
+    assert!(ok(import(board, url, "secret", &["--dry-run"])).contains("film 4"));
+    assert!(board.pinned_cids().is_empty());
+
+    let flags = ["--public", "--wait-timeout", "100s"];
+    assert_eq!(
+        ok(import(board, url, "secret", &flags)),
+        "5 added, 0 changed, 0 already there, 0 rejected\n5 fetched\n"
+    );
+    let pin = board.json("GET", &format!("/allocations/{}", cids[3]));
+    assert_eq!((&pin["name"], &pin["origins"]), (&json!("film 3"), &json!([delegate])));
+    assert_eq!(pin["metadata"], json!({ "app": "cinema", "pinfold.public": "true" }));
+    drop(source);
+    assert_eq!(board.does(&["cat", &cids[3]]), "film 3");
+    assert_eq!(
+        ok(import(board, url, "secret", &flags)),
+        "0 added, 0 changed, 5 already there, 0 rejected\n5 fetched\n"
+    );
+}
+
+#[test]
+fn what_cannot_be_fetched_is_named() {
+    let (lost, home) = (cid_of(1), boards(1, &json!({ "public": "all", "pin_timeout": "1s" })));
+    let service = service(std::slice::from_ref(&lost), "junk");
+    let output = import(&home.peers[0], &service.url, "secret", &["--wait-timeout", "100s"]);
+    let report = String::from_utf8(output.stdout).expect("text");
+    assert!(
+        report.contains(&format!("{lost} | film 0 | ")) && report.contains("0 fetched, 1 not yet"),
+        "{report}"
+    );
+    assert_eq!(output.status.code(), Some(1));
+}
+
+#[test]
+fn an_exported_key_is_the_same_name_in_kubo() {
+    let home = boards(1, &json!({}));
+    let board = &home.peers[0];
+    let made = send(board.proxy(), "POST", "/api/v0/key/gen?arg=blog", &[], Some(b"")).expect("an answer");
+    let made: Value = serde_json::from_slice(&made.body).expect("JSON");
+    let (name, file) = (made["Id"].as_str().expect("a name"), format!("{}-blog.key", board.path()));
+    assert!(board.does(&["key", "export", "blog", "-o", &file]).contains(name));
+    board.refuses(&["key", "export", "blog", "-o", &file], "already exists");
+    assert!(board.does(&["audit"]).contains("exported the IPNS key"));
+    let permissions = std::fs::metadata(&file).expect("a file").permissions();
+    assert_eq!(std::os::unix::fs::PermissionsExt::mode(&permissions) & 0o777, 0o600);
+    let Some(kubo) = KuboDaemon::start(None) else { return };
+    assert_eq!(kubo.ok(&["key", "import", "blog", &file]).trim(), name);
+}
