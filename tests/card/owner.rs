@@ -136,7 +136,7 @@ pub fn sign_in(browser: &Browser) {
     shows(browser, "ERR_CERT_AUTHORITY_INVALID");
     browser.run("document.getElementById('proceed-link').click()");
     browser.sign_in(USER, PASSWORD);
-    shows(browser, "New folder");
+    shows(browser, "Upload");
 }
 
 /// Answers the question that the page has open.
