@@ -57,7 +57,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 use writer::{Op, Writer};
 
 pub(crate) use cid::Hash;
@@ -173,6 +173,9 @@ struct Shared {
     folder: Arc<Held>,
     /// The first write that the disk refused for another reason than room.
     trouble: Mutex<Option<Error>>,
+    /// The row of [`BlockStore::incident`], which only opening the store changes. Health checks ask for it every minute, and
+    /// each read of the index makes the kernel write its lock file to the card.
+    incident: OnceLock<Vec<u8>>,
     tables: Tables,
     /// Written but not yet in the index.
     overlay: RwLock<HashMap<Hash, Location>>,
@@ -213,6 +216,7 @@ impl BlockStore {
             tables,
             folder: held,
             trouble: Mutex::default(),
+            incident: OnceLock::new(),
             overlay: RwLock::default(),
             open: Mutex::default(),
             leases: Mutex::new(Leases::new()),

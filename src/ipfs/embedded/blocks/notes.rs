@@ -60,7 +60,13 @@ impl Shared {
 impl BlockStore {
     /// The damage that the store has found in a block file or its index within the last day.
     pub fn incident(&self) -> Result<Option<String>> {
-        let row = self.shared.note(INCIDENT)?.unwrap_or_default();
+        let row = match self.shared.incident.get() {
+            Some(row) => row,
+            None => {
+                let stored = self.shared.note(INCIDENT)?.unwrap_or_default();
+                self.shared.incident.get_or_init(|| stored)
+            }
+        };
         let is_recent = |at: &[u8; 8]| Timestamp::now().secs.abs_diff(i64::from_le_bytes(*at)) < TOLD;
         let recent = row.split_first_chunk().filter(|(at, _)| is_recent(at));
         Ok(recent.map(|(_, what)| String::from_utf8_lossy(what).into_owned()))
