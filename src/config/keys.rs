@@ -511,12 +511,15 @@ section! {
         /// Delegated routers (`/routing/v1`), asked for providers and names alongside the DHT.
         routers: Vec<String> = vec!["https://delegated-ipfs.dev".into(), "https://cid.contact".into()], Optional, List, Zero;
         /// Trustless gateways, asked for blocks that no provider sends.
-        gateways: Vec<String> = vec!["https://trustless-gateway.link".into()], Optional, List, Zero;
+        gateways: Vec<String> = vec!["https://trustless-gateway.link".into(), "https://4everland.io".into()], Optional, List, Zero;
         /// DNS servers for DNSLink and /dnsaddr, as IP or IP:PORT; empty: those of /etc/resolv.conf.
         dns_servers: Vec<String> = Vec::new(), Optional, List;
         /// Which CIDs of public content to announce: "roots", "files" (also each file and folder in them) or "all"
         /// (every block).
         provide: Provide = Provide::Roots, Optional;
+        /// Answer other nodes' DHT lookups, and hold up to 4,096 of their records in memory. For small networks that have no
+        /// other server.
+        dht_server: bool = false, Optional;
         /// Do not ask the router to open the public port (NAT-PMP, UPnP, PCP).
         disable_port_mapping: bool = false, Optional;
         /// How often to renew the port mapping, retest reachability, and look up followed names.

@@ -2,6 +2,8 @@
 # usage: tests/peers/service.sh DIR router N natpmp|upnp [OUTER-ADDRESS]
 #        tests/peers/service.sh DIR dns [NAME,TEXT…]
 #        tests/peers/service.sh DIR gateway
+#        tests/peers/service.sh DIR pinning IPFS-CLUSTER-SERVICE
+#        tests/peers/service.sh DIR throttle
 #
 # Runs one more service in the small Internet that internet.sh made with DIR, until it gets TERM.
 #
@@ -9,6 +11,8 @@
 #   dns      these TXT records, and web.test (dnsmasq-base); queries are logged to DIR/dns.log
 #   gateway  https://web.test, with HTTP/2: the sixth Kubo's trustless gateway and /routing/v1 (nginx-light); its certificate
 #            is DIR/web.crt
+#   pinning  an ipfs-cluster beside the third Kubo
+#   throttle http://26.3.0.1: its pinning service API, which answers 429 to more than a request in 2 s; see DIR/throttle.log
 set -euo pipefail
 inside=$(cd "$(dirname "$0")" && pwd)/inside.sh
 dir=$1 service=$2
@@ -42,5 +46,20 @@ http {
 N
     exec "$inside" "$dir" web nginx -e stderr -c "$dir/nginx.conf"
     ;;
-*) echo "service.sh: there is no $service; there are router, dns and gateway" >&2 && exit 2 ;;
+pinning)
+    "$1" -c "$dir/pinning" init --consensus raft
+    CLUSTER_MONITORPINGINTERVAL=2s exec "$inside" "$dir" p3 "$1" -c "$dir/pinning" daemon
+    ;;
+throttle)
+    cat > "$dir/throttle.conf" <<N
+daemon off; master_process off; pid $dir/throttle.pid; events {}
+http {
+    access_log $dir/throttle.log; proxy_buffering off; client_body_temp_path $dir/body; proxy_temp_path $dir/proxy;
+    limit_req_zone all zone=all:1m rate=30r/m; limit_req_status 429; add_header Retry-After 2 always;
+    server { listen 80; location / { limit_req zone=all; proxy_pass http://127.0.0.1:9097; } }
+}
+N
+    exec "$inside" "$dir" p3 nginx -e stderr -c "$dir/throttle.conf"
+    ;;
+*) echo "service.sh: there is no $service; there are router, dns, gateway, pinning and throttle" >&2 && exit 2 ;;
 esac

@@ -147,6 +147,8 @@ mod pins {
 }
 
 mod public {
+    mod announcing;
+    mod archives;
     mod bad_days;
     mod codecs;
     mod internet;

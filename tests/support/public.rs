@@ -28,7 +28,7 @@ pub fn confine(config: &mut Value) {
     let local = json!({
         "public_listen_multiaddress": address, "public_announce_multiaddress": [address], "disable_port_mapping": true,
         "bootstrap": [format!("/ip4/127.0.0.1/tcp/{nobody}")], "dns_servers": [format!("127.0.0.1:{nobody}")],
-        "routers": [], "gateways": [], "public_check_interval": "1s",
+        "routers": [], "gateways": [], "public_check_interval": "1s", "dht_server": true,
     });
     set(config, &local);
 }

@@ -48,8 +48,12 @@ pub struct PublicStatus {
     pub connections: usize,
     /// Pins and folders that are being served.
     pub roots: usize,
-    /// CIDs that were announced within the last day.
+    /// CIDs whose closest DHT servers have received a record within the last day.
     pub announced: usize,
+    /// CIDs that should be announced. One that is in several folders may count several times.
+    pub to_announce: usize,
+    /// How many the board can keep announced at its current pace.
+    pub announce_capacity: usize,
     pub sent_today: u64,
     pub daily_upload: u64,
 }

@@ -60,6 +60,11 @@ pub(super) trait Exchange: Send + Sync + 'static {
 pub trait Fetch: Send + Sync {
     /// One block, its hash checked.
     async fn fetch(&self, cid: Cid) -> Result<Bytes>;
+
+    /// How the search on the public network is going, if there is one.
+    fn progress(&self) -> Option<String> {
+        None
+    }
 }
 
 impl Exchange for bitswap::Bitswap {
@@ -286,7 +291,7 @@ impl Node {
             match next {
                 Ok(None) => return Ok(()),
                 Ok(Some(block)) => arrived.push(block?),
-                Err(_) => return Err(self.nobody_has(&root, wanted.iter().next().unwrap_or(&root))),
+                Err(_) => return Err(self.nobody_has(session, &root, wanted.iter().next().unwrap_or(&root))),
             }
             while let Some(Some(block)) = fetching.next().now_or_never() {
                 arrived.push(block?);
@@ -307,18 +312,21 @@ impl Node {
         Ok(())
     }
 
-    fn nobody_has(&self, root: &Cid, missing: &Cid) -> Error {
+    fn nobody_has(&self, session: &dyn Fetch, root: &Cid, missing: &Cid) -> Error {
+        let outside = match session.progress() {
+            Some(progress) => format!("On the public network: {progress}"),
+            None => "Content on the public network needs `pinfold public` and `pin add --public`".to_owned(),
+        };
         Error::timeout(format!(
             "no provider found for {missing}: no block of {root} arrived for {} (pin_timeout), and no connected node \
-             has it; start or connect one that does. Content on the public network needs `pinfold public` and \
-             `pin add --public`",
+             has it; start or connect one that does. {outside}",
             format_duration(self.timeout)
         ))
     }
 
     async fn fetch(&self, session: &dyn Fetch, cid: Cid) -> Result<Bytes> {
         match runtime::timeout(self.timeout, "", session.fetch(cid)).await {
-            Err(error) if error.kind() == Kind::Timeout => Err(self.nobody_has(&cid, &cid)),
+            Err(error) if error.kind() == Kind::Timeout => Err(self.nobody_has(session, &cid, &cid)),
             other => other,
         }
     }

@@ -101,4 +101,8 @@ impl Fetch for Session {
         };
         smol::future::or(inside, self.outside(cid)).await
     }
+
+    fn progress(&self) -> Option<String> {
+        self.search.lock().as_ref()?.1.progress()
+    }
 }

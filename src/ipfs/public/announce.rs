@@ -3,14 +3,18 @@
 //! A review offers every key that has no recent record, and the queue keeps the most urgent ones. If it had to drop some, or
 //! when records are about to expire, the announcer asks for another review.
 
+use super::memory::RENEW_AFTER;
+use super::routers::logged;
 use super::PublicNode;
 use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::runtime::{self, Notify};
-use pinfold_net::strangers::Query;
+use pinfold_net::strangers::DIALS_PER_QUERY;
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -22,10 +26,14 @@ const RETRY: Duration = Duration::from_secs(10);
 const RENEWALS: Duration = Duration::from_secs(3_600);
 /// For how many seconds content counts as new.
 const NEW: i64 = 3_600;
+/// About how many of the latest announcements decide the measured pace.
+const PACE_SAMPLES: u32 = 16;
 
 /// The greatest goes first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
 struct Pending {
+    /// A key that fails does not hold up the others.
+    failures: Reverse<u32>,
     is_root: bool,
     new_since: Option<i64>,
     /// Gives every key its chance when there are more than can be announced in a day.
@@ -36,6 +44,9 @@ struct Pending {
 #[derive(Default)]
 pub(super) struct Queue {
     state: Mutex<State>,
+    /// How long an announcement takes on average, with its pauses and its wait for the connection limit.
+    pace: Mutex<Duration>,
+    pub is_sending: AtomicBool,
     pub filled: Notify,
 }
 
@@ -44,9 +55,39 @@ struct State {
     pending: BTreeSet<Pending>,
     lots: RandomState,
     overflowed: bool,
+    /// Keys offered since the last full review, announced or not.
+    offered: usize,
 }
 
 impl Queue {
+    /// Starts with the pace that half of the new connections allow on the real network.
+    pub fn new(dials_per_minute: u32) -> Queue {
+        let pace = Duration::from_secs(2 * 60 * DIALS_PER_QUERY as u64) / dials_per_minute.max(1);
+        Queue { pace: Mutex::new(pace), ..Queue::default() }
+    }
+
+    pub fn offered(&self) -> usize {
+        self.state.lock().offered
+    }
+
+    /// How many keys can be announced before the first is due again.
+    pub fn capacity(&self) -> usize {
+        (RENEW_AFTER as f64 / self.pace.lock().max(PAUSE).as_secs_f64()) as usize
+    }
+
+    fn record_pace(&self, took: Duration) {
+        let mut pace = self.pace.lock();
+        *pace = (*pace * (PACE_SAMPLES - 1) + took) / PACE_SAMPLES;
+    }
+
+    /// Moves a key to the back, unless it has been withdrawn.
+    fn postpone(&self, failed: &Pending) {
+        let pending = &mut self.state.lock().pending;
+        if let Some(failed) = pending.take(failed) {
+            pending.insert(Pending { failures: Reverse(failed.failures.0.saturating_add(1)), ..failed });
+        }
+    }
+
     pub fn clear(&self) {
         *self.state.lock() = State::default();
     }
@@ -55,44 +96,67 @@ impl Queue {
         let mut state = self.state.lock();
         let new_since = (since > Timestamp::now().secs - NEW).then_some(since);
         let lot = state.lots.hash_one(&key);
-        state.pending.insert(Pending { is_root, new_since, lot, key });
+        state.pending.insert(Pending { failures: Reverse(0), is_root, new_since, lot, key });
         if state.pending.len() > MAX_QUEUED {
             state.pending.pop_first();
             state.overflowed = true;
         }
     }
 
+    /// Keys that did not fit into the queue get their turn before a failed one is retried.
     fn next(&self) -> Option<Pending> {
-        self.state.lock().pending.last().cloned()
+        let state = self.state.lock();
+        state.pending.last().filter(|next| next.failures.0 == 0 || !state.overflowed).cloned()
     }
 }
 
 impl PublicNode {
     pub(super) fn queue_announcement(&self, cid: &Cid, since: i64, is_root: bool) {
         let key = cid.hash().to_bytes();
+        self.announcements.state.lock().offered += 1;
         if !self.memory.is_announced(&key) {
             self.announcements.push(key, since, is_root);
         }
     }
 
-    async fn announce(&self, next: &Pending) {
+    /// `spent` is the time that has gone into announcing since the last success.
+    async fn announce(&self, next: &Pending, spent: &mut Duration) {
+        let (queue, reach, began) = (&self.announcements, self.reach.verdict(), Instant::now());
         if self.memory.is_announced(&next.key) {
-            self.announcements.state.lock().pending.remove(next);
+            queue.state.lock().pending.remove(next);
             return;
         }
-        // kad reports success even without an address, and nobody would find the content.
-        if self.limiter.is_calm() && !self.reach.verdict().addresses().is_empty() {
-            match self.host.query(Query::Provide(next.key.clone())).await.recv().await {
-                Ok(_) => self.memory.announce(&next.key, Timestamp::now()),
-                Err(_) => runtime::sleep(RETRY).await,
-            }
+        if reach.addresses().is_empty() {
+            return runtime::sleep(PAUSE).await;
         }
+        if !self.limiter.is_calm() {
+            *spent += PAUSE;
+            return runtime::sleep(PAUSE).await;
+        }
+        queue.is_sending.store(true, Relaxed);
+        let sent = logged(self.provide(&next.key, reach.addresses()).await);
+        queue.is_sending.store(false, Relaxed);
+        self.close_surplus_connections();
+        if sent.is_none() {
+            queue.postpone(next);
+            // Being offline says nothing about the pace.
+            if !self.host.connected().is_empty() {
+                *spent += began.elapsed() + RETRY;
+            }
+            return runtime::sleep(RETRY).await;
+        }
+        // A record with an address that has changed meanwhile must be sent again.
+        if self.reach.verdict() == reach {
+            self.memory.announce(&next.key, Timestamp::now());
+        }
+        queue.record_pace(std::mem::take(spent) + began.elapsed() + PAUSE);
         runtime::sleep(PAUSE).await;
     }
 }
 
 pub(super) async fn run(public_node: Arc<PublicNode>) {
     let (queue, mut renewals) = (&public_node.announcements, Instant::now());
+    let mut spent = Duration::ZERO;
     loop {
         if Instant::now() >= renewals {
             renewals = Instant::now() + RENEWALS;
@@ -101,7 +165,7 @@ pub(super) async fn run(public_node: Arc<PublicNode>) {
             }
         }
         if let Some(next) = queue.next() {
-            public_node.announce(&next).await;
+            public_node.announce(&next, &mut spent).await;
             continue;
         }
         if std::mem::take(&mut queue.state.lock().overflowed) {
@@ -124,5 +188,26 @@ mod tests {
         assert_eq!(queue.next().expect("one").key, b"root");
         let state = queue.state.lock();
         assert!(state.overflowed && state.pending.len() == MAX_QUEUED);
+    }
+
+    #[test]
+    fn a_failed_key_goes_last_and_a_withdrawn_one_does_not_return() {
+        let queue = Queue::default();
+        queue.push(b"root".into(), 0, true);
+        queue.push(b"leaf".into(), 0, false);
+        queue.postpone(&queue.next().expect("one"));
+        let leaf = queue.next().expect("one");
+        assert_eq!(leaf.key, b"leaf");
+        queue.clear();
+        queue.postpone(&leaf);
+        assert!(queue.next().is_none());
+    }
+
+    #[test]
+    fn the_capacity_follows_the_measured_pace() {
+        let queue = Queue::new(240);
+        assert_eq!(queue.capacity(), 3_168);
+        (0..200).for_each(|_| queue.record_pace(Duration::from_secs(60)));
+        assert_eq!(queue.capacity(), 22 * 60);
     }
 }

@@ -6,7 +6,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::random;
 use pinfold_base::runtime;
 use pinfold_config::address::dns_server;
-use simple_dns::rdata::RData;
+use simple_dns::rdata::{RData, OPT};
 use simple_dns::{header_buffer, Name, Packet, PacketFlag, Question, SimpleDnsError, CLASS, RCODE, TYPE};
 use smol::Async;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6, TcpStream, UdpSocket};
@@ -15,6 +15,8 @@ use std::time::Duration;
 const ANSWER: Duration = Duration::from_secs(2);
 const ATTEMPTS: usize = 3;
 const MAX_DATAGRAM: usize = 1_500;
+/// The largest answer that is not fragmented on any path.
+const EDNS_SIZE: u16 = 1_232;
 
 impl PublicNode {
     /// The texts of a name that begin with `prefix`, without it, and for how long they are valid.
@@ -68,11 +70,22 @@ pub(super) async fn exchange(from: Option<IpAddr>, to: SocketAddr, request: &[u8
     Ok(answer)
 }
 
+/// Asks with EDNS, since many home routers do not answer by TCP, and again without if the server rejects that.
 async fn ask(server: SocketAddr, name: &str) -> Result<Vec<u8>> {
+    let edns = OPT { opt_codes: Vec::new(), udp_packet_size: EDNS_SIZE, version: 0 };
+    let answer = ask_with(server, name, Some(edns)).await?;
+    match Packet::parse(&answer).map(|packet| packet.rcode()) {
+        Ok(RCODE::FormatError | RCODE::NotImplemented) | Err(_) => ask_with(server, name, None).await,
+        Ok(_) => Ok(answer),
+    }
+}
+
+async fn ask_with(server: SocketAddr, name: &str, edns: Option<OPT<'_>>) -> Result<Vec<u8>> {
     const HEADER: usize = 12;
     let id = random::bytes()?;
     let mut query = Packet::new_query(u16::from_be_bytes(id));
     query.set_flags(PacketFlag::RECURSION_DESIRED);
+    *query.opt_mut() = edns;
     query.questions.push(Question::new(
         Name::new(name).map_err(malformed)?,
         TYPE::TXT.into(),
@@ -117,5 +130,25 @@ mod tests {
         let text = "# nameserver 9.9.9.9\nsearch lan\nnameserver 10.0.0.1 # the router\n nameserver\tfe80::1%7\nnameserver x\n";
         let servers: Vec<String> = system_servers(text).iter().map(SocketAddr::to_string).collect();
         assert_eq!(servers, ["10.0.0.1:53", "[fe80::1%7]:53"]);
+    }
+
+    #[test]
+    fn a_server_that_rejects_edns_is_asked_without() {
+        let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
+        socket.set_read_timeout(Some(30 * ANSWER)).expect("a socket");
+        let address = socket.local_addr().expect("bound");
+        let server = std::thread::spawn(move || {
+            [RCODE::FormatError, RCODE::NameError].map(|code| {
+                let mut buffer = [0; MAX_DATAGRAM];
+                let (length, from) = socket.recv_from(&mut buffer).expect("a query");
+                let query = Packet::parse(&buffer[..length]).expect("DNS");
+                let mut reply = Packet::new_reply(query.id());
+                *reply.rcode_mut() = code;
+                socket.send_to(&reply.build_bytes_vec().expect("DNS"), from).expect("sent");
+                query.opt().map(|edns| edns.udp_packet_size)
+            })
+        });
+        assert!(texts(&runtime::block_on(ask(address, "a.test")).expect("an answer"), "").is_ok());
+        assert_eq!(server.join().expect("two queries"), [Some(EDNS_SIZE), None]);
     }
 }

@@ -1,14 +1,17 @@
 //! Blocks from trustless gateways: those of service.json, and providers with an HTTPS address.
 
+use super::dag_stream::DagStream;
 use super::routers::logged;
-use super::web::Web;
+use super::PublicNode;
 use crate::unixfs::hash;
 use crate::unixfs::node::MAX_BLOCK;
 use bytes::Bytes;
 use cid::Cid;
 use libp2p::multiaddr::{Multiaddr, Protocol};
 use parking_lot::Mutex;
+use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Backoff};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 pub(super) const RAW: &str = "application/vnd.ipld.raw";
@@ -18,6 +21,7 @@ const RETRY: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(
 pub(super) struct Gateway {
     pub url: String,
     state: Mutex<State>,
+    stream: OnceLock<Arc<DagStream>>,
 }
 
 struct State {
@@ -32,6 +36,7 @@ impl Gateway {
     pub fn new(url: String, delay: Duration) -> Gateway {
         Gateway {
             url,
+            stream: OnceLock::new(),
             state: Mutex::new(State { delivers: false, next_probe: Instant::now() + delay, backoff: RETRY }),
         }
     }
@@ -47,18 +52,35 @@ impl Gateway {
         state.delivers || probes
     }
 
-    pub async fn fetch(&self, web: &Web, cid: Cid) -> Option<Bytes> {
-        let path = format!("/ipfs/{cid}?format=raw");
-        let answer = web.ask(&self.url, &path, RAW, None, |answer| answer.bytes(MAX_BLOCK)).await;
-        let block =
-            runtime::unblock(move || answer.and_then(|block| hash::verify(&cid, &block).map(|()| block)))
-                .await;
+    /// With `whole_dag`, the blocks below `cid` will be asked for next.
+    pub async fn fetch(&self, public_node: &PublicNode, cid: Cid, whole_dag: bool) -> Option<Bytes> {
+        let block = match self.fetch_from_car(public_node, cid, whole_dag).await {
+            Some(block) => Ok(block),
+            None => self.fetch_raw(public_node, cid).await,
+        };
         let mut state = self.state.lock();
         state.delivers = block.is_ok();
         if state.delivers {
             state.backoff.reset();
         }
-        logged(block).map(Bytes::from)
+        logged(block)
+    }
+
+    async fn fetch_from_car(&self, public_node: &PublicNode, cid: Cid, whole_dag: bool) -> Option<Bytes> {
+        if !whole_dag {
+            return self.stream.get()?.fetch(&cid).await;
+        }
+        let store = public_node.node.blocks().clone();
+        let (stream, root) = logged(DagStream::open(&public_node.web, &self.url, cid, store).await)?;
+        let _ = self.stream.set(stream);
+        Some(root)
+    }
+
+    async fn fetch_raw(&self, public_node: &PublicNode, cid: Cid) -> Result<Bytes> {
+        let path = format!("/ipfs/{cid}?format=raw");
+        let block =
+            public_node.web.ask(&self.url, &path, RAW, None, |answer| answer.bytes(MAX_BLOCK)).await?;
+        runtime::unblock(move || hash::verify(&cid, &block).map(|()| block.into())).await
     }
 }
 

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 const FILE: &str = "announced";
 const FORMAT: u8 = 1;
 /// After this many seconds a record is renewed. Servers keep it for 48 hours, but our address only for 24.
-const RENEW_AFTER: i64 = 22 * 3_600;
+pub(super) const RENEW_AFTER: i64 = 22 * 3_600;
 const DAY: i64 = 24 * 3_600;
 /// Less traffic than this is not worth a write to the card.
 const WORTH_SAVING: u64 = 1 << 20;

@@ -4,20 +4,21 @@
 //! |---|---|
 //! | `exposure` | which blocks may be served, and which searched for |
 //! | `catalogue`, `copies` | from the cluster's public roots to those blocks; copies of what only private boards hold |
-//! | `search`, `gateways` | finding providers and fetching from them, by Bitswap and by HTTP |
-//! | `announce` | provider records |
+//! | `search`, `gateways`, `dag_stream` | finding providers and fetching from them, by Bitswap and by HTTP |
+//! | `announce`, `provide` | the queue of provider records; delivering one |
 //! | `names`, `ipns`, `dns` | looking up and publishing names; their records; TXT queries |
 //! | `routers`, `web` | delegated routing; the HTTP client |
 //! | `reach` | port mapping and AutoNAT |
 //! | `upkeep`, `probe` | connections and the daily limit; tests of the configured services |
 //! | `memory`, `known_peers` | what survives a restart |
 //!
-//! The cluster decides what is public. This room must never send a CID that was not declared public, or dial a local address
+//! The cluster decides what is public. This module must never send a CID that was not declared public, or dial a local address
 //! because a stranger named it. See decision 32.
 
 mod announce;
 mod catalogue;
 mod copies;
+mod dag_stream;
 mod dns;
 mod exposure;
 #[cfg(feature = "testing")]
@@ -29,6 +30,7 @@ mod known_peers;
 mod memory;
 pub mod names;
 mod probe;
+mod provide;
 mod reach;
 mod routers;
 mod search;
@@ -79,6 +81,7 @@ pub struct PublicNode {
     catalogue: catalogue::Catalogue,
     copies: copies::Copies,
     announcements: announce::Queue,
+    recent_dials: upkeep::RecentDials,
     memory: memory::Memory,
     known_peers: known_peers::KnownPeers,
     searches: search::Searches,
@@ -129,7 +132,8 @@ impl PublicNode {
             stale: Notify::default(),
             catalogue: catalogue::Catalogue::default(),
             copies: copies::Copies::default(),
-            announcements: announce::Queue::default(),
+            announcements: announce::Queue::new(settings.new_connections_per_minute),
+            recent_dials: upkeep::RecentDials::default(),
             searches: search::Searches::default(),
             names: names::Cache::default(),
             is_closed: AtomicBool::new(false),
@@ -200,6 +204,8 @@ impl PublicNode {
             connections: self.host.connected().len(),
             roots: self.catalogue.len(),
             announced: self.memory.announced(),
+            to_announce: self.announcements.offered(),
+            announce_capacity: self.announcements.capacity(),
             sent_today: self.sent_today(),
             daily_upload: self.settings.daily_upload.0,
         }

@@ -1,5 +1,6 @@
 //! Tests each bootstrap node, router and gateway of service.json, for `doctor`. The requests reveal nothing about the cluster.
 
+use super::routers::EMPTY_FOLDER;
 use super::PublicNode;
 use futures::future::{join_all, BoxFuture};
 use futures::FutureExt as _;
@@ -9,9 +10,6 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 const LIMIT: Duration = Duration::from_secs(12);
-/// The empty folder, which nearly every node provides.
-const ROUTER_PROBE: &str =
-    "/routing/v1/providers/bafybeiczsscdsbs7ffqz55asqdf3smv6klcw3gofszvwlyarci47bgf354";
 /// The empty block, which the trustless gateway specification names for this.
 const GATEWAY_PROBE: &str = "/ipfs/bafkqaaa?format=raw";
 
@@ -39,7 +37,8 @@ impl PublicNode {
     }
 
     async fn probe_router(&self, url: &str) -> Result<()> {
-        let answer = self.web.ask(url, ROUTER_PROBE, super::routers::PEERS, None, |answer| {
+        let path = format!("/routing/v1/providers/{EMPTY_FOLDER}");
+        let answer = self.web.ask(url, &path, super::routers::PEERS, None, |answer| {
             // Older routers say 404 for "no providers".
             if answer.status != 404 && !answer.successful()?.media.contains("json") {
                 return Err(Error::unavailable("its answer is not a router's"));
@@ -58,5 +57,6 @@ impl PublicNode {
 
 async fn test(key: &str, address: String, attempt: BoxFuture<'_, Result<()>>) -> Probe {
     let error = runtime::timeout(LIMIT, "waiting for an answer", attempt).await.err();
-    Probe { key: key.to_owned(), address, error: error.map(|error| error.to_string()) }
+    let error = error.map(|error| error.to_string().trim_start_matches(&format!("{address}: ")).to_owned());
+    Probe { key: key.to_owned(), address, error }
 }

@@ -12,6 +12,8 @@ use std::io::{BufReader, Read};
 
 /// ndjson arrives as the router finds it, JSON only when its whole lookup has ended.
 pub(super) const PEERS: &str = "application/x-ndjson, application/json";
+/// Nearly every node provides it.
+pub(super) const EMPTY_FOLDER: &str = "bafybeiczsscdsbs7ffqz55asqdf3smv6klcw3gofszvwlyarci47bgf354";
 const FETCHABLE: &str = "filter-protocols=transport-bitswap,transport-ipfs-gateway-http,unknown";
 /// Room for the 100 records that a router sends as JSON.
 const MAX_PEERS_ANSWER: usize = 1 << 20;
@@ -27,8 +29,20 @@ impl PublicNode {
         self.route(Query::Providers(cid.hash().to_bytes()), &path, PEERS, None, read_peers)
     }
 
+    /// Any nodes that the routers know.
+    pub(super) fn nodes_at_routers(&self) -> BoxStream<'_, Finding> {
+        self.ask_routers(&format!("providers/{EMPTY_FOLDER}"), PEERS, None, read_peers)
+    }
+
+    /// Yields other peers too.
     pub(super) fn addresses(&self, peer: PeerId) -> BoxStream<'_, Finding> {
-        self.route(Query::Peer(peer), &format!("peers/{}", ipns::text(&peer)), PEERS, None, read_peers)
+        self.route(
+            Query::Closest(peer.to_bytes()),
+            &format!("peers/{}", ipns::text(&peer)),
+            PEERS,
+            None,
+            read_peers,
+        )
     }
 
     pub(super) fn records_at_routers(&self, name: &PeerId) -> BoxStream<'_, Finding> {

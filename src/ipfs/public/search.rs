@@ -17,6 +17,7 @@ use libp2p::{Multiaddr, PeerId};
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::types::PinMode;
 use pinfold_net::strangers::Finding;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock, Weak};
@@ -37,6 +38,7 @@ const MAX_DNSADDRS: usize = 2;
 /// Unreachable providers whose present addresses a round looks up, and how long it waits for them.
 const LOOKUPS_PER_ROUND: usize = 4;
 const LOOKUP: Duration = Duration::from_secs(15);
+const MAX_LOOKUP_ANSWERS: usize = 4;
 /// How long the cluster's word on a pin is relied on.
 const PERMISSION: Duration = Duration::from_secs(2);
 
@@ -54,6 +56,8 @@ pub(super) struct Search {
     public_node: Arc<PublicNode>,
     /// Most providers announce nothing else.
     root: Cid,
+    /// Whether the root may have blocks below it, and all of them are wanted.
+    is_recursive: bool,
     bitswap: bitswap::Session,
     state: Mutex<State>,
 }
@@ -120,6 +124,8 @@ impl Handle {
         let search = Arc::new(Search {
             public_node: public_node.clone(),
             root,
+            is_recursive: unixfs::may_link(&root)
+                && matches!(&self.purpose, Purpose::Pin(task) if task.mode == PinMode::Recursive),
             bitswap: public_node.bitswap.session(),
             state,
         });
@@ -144,6 +150,10 @@ impl Fetch for Handle {
             refusal()
         };
         smol::future::or(self.running.get_or_init(|| self.start(cid)).0.fetch(cid), withdrawn).await
+    }
+
+    fn progress(&self) -> Option<String> {
+        self.running.get().map(|(search, _)| search.progress())
     }
 }
 
@@ -183,7 +193,8 @@ impl Search {
             if let Some(gateway) = gateways.into_iter().find(is_next) {
                 busy.insert(gateway.url.clone());
                 self.note(&gateway.url, Outcome::Pending);
-                asking.push(async move { (gateway.fetch(&self.public_node.web, cid).await, gateway) });
+                let whole_dag = self.is_recursive && cid == self.root;
+                asking.push(async move { (gateway.fetch(&self.public_node, cid, whole_dag).await, gateway) });
             }
             match runtime::timeout(LOOK, "", async { Ok(asking.next().await) }).await {
                 Ok(Some((Some(block), gateway))) => {
@@ -249,12 +260,7 @@ impl Search {
             })
         });
         chosen.for_each_concurrent(DIALS_AT_ONCE, |(peer, addresses)| self.contact(peer, addresses)).await;
-        let lookups = self.may_have_moved().into_iter().map(|peer| async move {
-            let found = self.look_up(peer).await;
-            if !found.is_empty() {
-                self.contact(peer, found).await;
-            }
-        });
+        let lookups = self.may_have_moved().into_iter().map(|peer| self.look_up(peer));
         futures::future::join_all(lookups).await;
     }
 
@@ -271,28 +277,34 @@ impl Search {
         chosen.take(LOOKUPS_PER_ROUND).map(mark).collect()
     }
 
-    async fn look_up(&self, peer: PeerId) -> Vec<Multiaddr> {
-        let mut answers = self.public_node.addresses(peer);
-        let first = async {
-            while let Some(answer) = answers.next().await {
-                match answer {
-                    Finding::Peer(named, addresses) if named == peer && !addresses.is_empty() => {
-                        return Ok(addresses)
-                    }
-                    _ => {}
+    /// Tries the addresses of each answer, since the first may be as stale as the provider's record.
+    async fn look_up(&self, peer: PeerId) {
+        let mut answers = self.public_node.addresses(peer).take_until(Box::pin(runtime::sleep(LOOKUP)));
+        let mut tried = HashSet::new();
+        while !self.public_node.host.is_connected(&peer) && tried.len() < MAX_LOOKUP_ANSWERS {
+            match answers.next().await {
+                Some(Finding::Peer(named, addresses)) if named == peer && tried.insert(addresses.clone()) => {
+                    self.dial(peer, addresses).await
                 }
+                Some(_) => {}
+                None => break,
             }
-            Ok(Vec::new())
-        };
-        runtime::timeout(LOOKUP, "", first).await.unwrap_or_default()
+        }
+        if tried.is_empty() {
+            self.dial(peer, Vec::new()).await;
+        }
     }
 
-    async fn contact(&self, peer: PeerId, mut addresses: Vec<Multiaddr>) {
-        let (host, name) = (&self.public_node.host, peer.to_string());
-        if addresses.is_empty() && !host.is_connected(&peer) {
-            self.note(&name, Outcome::Pending);
-            addresses = self.look_up(peer).await;
+    async fn contact(&self, peer: PeerId, addresses: Vec<Multiaddr>) {
+        if addresses.is_empty() {
+            self.note(&peer.to_string(), Outcome::Pending);
+            return self.look_up(peer).await;
         }
+        self.dial(peer, addresses).await;
+    }
+
+    async fn dial(&self, peer: PeerId, mut addresses: Vec<Multiaddr>) {
+        let (host, name) = (&self.public_node.host, peer.to_string());
         let is_dnsaddr = |address: &&Multiaddr| matches!(address.iter().next(), Some(Protocol::Dnsaddr(_)));
         let names: Vec<Multiaddr> = addresses.iter().filter(is_dnsaddr).take(MAX_DNSADDRS).cloned().collect();
         for dnsaddr in names {
@@ -320,14 +332,9 @@ impl Search {
             gateways.insert(0, Arc::new(Gateway::new(url, Duration::ZERO)));
         }
     }
-}
 
-impl PublicNode {
-    /// How the search for a pin is going, if there is one.
-    pub fn progress(&self, root: &Cid) -> Option<String> {
-        let search =
-            self.searches.lock().iter().filter_map(Weak::upgrade).find(|search| search.root == *root)?;
-        let State { asked, bytes, total, .. } = &*search.state.lock();
+    fn progress(&self) -> String {
+        let State { asked, bytes, total, .. } = &*self.state.lock();
         let (unit, name) =
             if total.unwrap_or(*bytes) < 10_000_000 { (1_000, "kB") } else { (1_000_000, "MB") };
         let amount = match total {
@@ -351,6 +358,15 @@ impl PublicNode {
                 progress += &format!("; {} {reason}", count(outcome));
             }
         }
-        Some(progress)
+        progress
+    }
+}
+
+impl PublicNode {
+    /// How the search for a pin is going, if there is one.
+    pub fn progress(&self, root: &Cid) -> Option<String> {
+        let search =
+            self.searches.lock().iter().filter_map(Weak::upgrade).find(|search| search.root == *root)?;
+        Some(search.progress())
     }
 }

@@ -3,13 +3,16 @@
 use super::routers::logged;
 use super::PublicNode;
 use futures::future::join_all;
+use futures::{FutureExt as _, StreamExt as _};
 use libp2p::multiaddr::{Multiaddr, Protocol};
 use libp2p::{kad, PeerId};
+use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Backoff};
-use pinfold_net::strangers::{Order, Query};
+use pinfold_net::strangers::{Finding, Order, Query};
 use pinfold_net::{split_p2p, HostEvent};
+use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -22,6 +25,12 @@ const SAVE: Duration = Duration::from_secs(600);
 /// Queries for one `/dnsaddr`, whose answers may be further ones.
 const MAX_DNS_QUERIES: usize = 8;
 const KNOWN_PEERS_AT_ONCE: usize = 8;
+const NODES_FROM_ROUTERS: usize = 16;
+/// A connection that this board has made gets this long to answer before it may be closed as surplus.
+const GRACE: Duration = Duration::from_secs(5);
+
+/// When each connection that is still within its grace period was made.
+pub(super) type RecentDials = Mutex<HashMap<PeerId, Instant>>;
 
 pub(super) async fn stay_connected(public_node: Arc<PublicNode>) {
     let mut backoff = RETRY;
@@ -41,26 +50,28 @@ pub(super) async fn stay_connected(public_node: Arc<PublicNode>) {
             }
         }
         // The routing table may know better than the bootstrap nodes.
-        let _ = public_node.host.query(Query::Peer(public_node.host.peer_id())).await.recv().await;
+        let _ =
+            public_node.host.query(Query::Closest(public_node.host.peer_id().to_bytes())).await.recv().await;
         runtime::sleep(backoff.pause().min(public_node.settings.public_check_interval)).await;
+        if public_node.dialled_servers().is_empty() && public_node.limiter.is_calm() {
+            let _ = runtime::timeout(LOOK, "", public_node.enter_by_routers().map(Ok)).await;
+        }
         backoff.failed();
     }
 }
 
-/// Closes the connections that have been of no use for longest.
 pub(super) async fn trim(public_node: Arc<PublicNode>) {
     let (host, events) = (&public_node.host, public_node.host.events());
-    while let Ok(event) = events.recv().await {
-        if let HostEvent::Connected(_) = event {
-            let peers = host.connected();
-            let mut heard: Vec<_> =
-                peers.into_iter().map(|peer| std::cmp::Reverse((host.last_heard(&peer), peer))).collect();
-            heard.sort_unstable();
-            heard
-                .iter()
-                .skip(public_node.settings.public_max_connections as usize)
-                .for_each(|idle| host.disconnect(idle.0 .1));
+    loop {
+        let wait = if public_node.recent_dials.lock().is_empty() { SAVE } else { GRACE };
+        match runtime::timeout(wait, "", events.recv().map(Ok)).await {
+            Ok(Ok(HostEvent::Connected(peer))) if host.peer_info(&peer).is_some_and(|info| info.outgoing) => {
+                public_node.recent_dials.lock().insert(peer, Instant::now());
+            }
+            Ok(Err(_)) => return,
+            _ => {}
         }
+        public_node.close_surplus_connections();
     }
 }
 
@@ -90,16 +101,38 @@ impl PublicNode {
 
     pub(super) async fn save(self: &Arc<Self>) {
         self.sent_today();
+        self.save_with(|node| node.memory.save(), "everything will be announced again after a restart").await;
+    }
+
+    async fn save_with(self: &Arc<Self>, write: fn(&PublicNode) -> Result<()>, consequence: &str) {
         let public_node = self.clone();
-        if let Err(error) = runtime::unblock(move || public_node.memory.save()).await {
-            log::warn!(target: "public", "{error}; everything will be announced again after a restart");
+        if let Err(error) = runtime::unblock(move || write(&public_node)).await {
+            log::warn!(target: "public", "{error}; {consequence}");
         }
     }
 
-    /// Tells the host where it is reachable, and whether it can afford to serve the DHT.
+    /// Closes the connections that have been of no use for longest, but none that a lookup may be waiting for.
+    pub(super) fn close_surplus_connections(&self) {
+        let (host, mut recent) = (&self.host, self.recent_dials.lock());
+        recent.retain(|_, at| at.elapsed() < GRACE);
+        let is_announcing = self.announcements.is_sending.load(Relaxed);
+        let is_spared = |peer: &PeerId| {
+            recent.contains_key(peer)
+                || is_announcing && host.peer_info(peer).is_some_and(|info| info.outgoing)
+        };
+        let mut peers = host.connected();
+        peers.retain(|peer| !is_spared(peer));
+        peers.sort_by_cached_key(|peer| std::cmp::Reverse(host.last_heard(peer)));
+        peers
+            .into_iter()
+            .skip(self.settings.public_max_connections as usize)
+            .for_each(|idle| host.disconnect(idle));
+    }
+
+    /// Tells the host where it is reachable, and whether to serve the DHT.
     pub(super) async fn present(&self) {
-        let (addresses, serves) =
-            (self.reach.verdict().addresses().to_vec(), self.sent_today() < self.settings.daily_upload.0);
+        let addresses = self.reach.verdict().addresses().to_vec();
+        let serves = self.settings.dht_server && self.sent_today() < self.settings.daily_upload.0;
         self.host.order(Order::Present { addresses, serves }).await;
     }
 
@@ -109,20 +142,31 @@ impl PublicNode {
 
     /// Returns whether the known peers are worth saving. Those that dialled us do not count: anybody can do that in numbers.
     pub(super) fn note_peers(&self) -> bool {
+        self.known_peers.note(self.dialled_servers(), Instant::now())
+    }
+
+    fn dialled_servers(&self) -> Vec<Multiaddr> {
         let address_of = |peer: PeerId| {
             let info = self.host.peer_info(&peer)?;
             let is_server = info.protocols.iter().any(|name| name == kad::PROTOCOL_NAME.as_ref());
             Some(info.address.filter(|_| info.outgoing && is_server)?.with(Protocol::P2p(peer)))
         };
-        self.known_peers
-            .note(self.host.connected().into_iter().filter_map(address_of).collect(), Instant::now())
+        self.host.connected().into_iter().filter_map(address_of).collect()
     }
 
     pub(super) async fn save_peers(self: &Arc<Self>) {
-        let public_node = self.clone();
-        if let Err(error) = runtime::unblock(move || public_node.known_peers.save()).await {
-            log::warn!(target: "public", "{error}; after a restart this board may depend on its bootstrap nodes");
-        }
+        let consequence = "after a restart this board may depend on its bootstrap nodes";
+        self.save_with(|node| node.known_peers.save(), consequence).await;
+    }
+
+    /// The way in for a new board whose bootstrap nodes are gone.
+    async fn enter_by_routers(&self) {
+        let nodes = self.nodes_at_routers().filter_map(|found| async {
+            let Finding::Peer(peer, addresses) = found else { return None };
+            Some((peer, self.host.dialable(addresses))).filter(|(_, addresses)| !addresses.is_empty())
+        });
+        let connect = |(peer, addresses)| async move { _ = logged(self.host.connect(peer, addresses).await) };
+        nodes.take(NODES_FROM_ROUTERS).for_each_concurrent(None, connect).await;
     }
 
     async fn enter_by_all(&self, addresses: &[Multiaddr]) {

@@ -1,6 +1,7 @@
 //! HTTP requests to routers and gateways. Each runs on a thread of its own, so that a server that hangs takes nothing from the
 //! blocking pool, which the cluster needs.
 
+use super::routers::logged;
 use futures::channel::oneshot;
 use parking_lot::Mutex;
 use pinfold_base::error::{Context as _, Error, Result};
@@ -13,12 +14,14 @@ use std::io::Read;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant, SystemTime};
 use ureq::http::request::Builder;
-use ureq::http::{Request, Uri};
+use ureq::http::{Request, Response, Uri};
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{ConnectionDetails, Connector, RustlsConnector, TcpConnector};
 
 const AT_ONCE: usize = 16;
 const AT_ONCE_PER_HOST: usize = 4;
+/// Downloads may take hours, so they have threads of their own: enough for the default `concurrent_pins`.
+const DOWNLOADS: usize = 12;
 const LIMIT: Duration = Duration::from_secs(30);
 /// For how long a host is left alone after a 429 that does not say, and at most.
 const USUAL_PAUSE: Duration = Duration::from_secs(60);
@@ -29,6 +32,7 @@ pub(super) struct Web {
     /// Made on first use: the trusted certificates take half a megabyte.
     agent: Arc<OnceLock<ureq::Agent>>,
     threads: Arc<Semaphore>,
+    downloads: Arc<Semaphore>,
     hosts: Mutex<HashMap<String, Arc<Host>>>,
 }
 
@@ -61,9 +65,13 @@ impl Answer {
         }
     }
 
+    pub fn unlimited(self) -> impl Read {
+        self.body.into_reader()
+    }
+
     /// The body, cut off after `limit` bytes.
     pub fn reader(self, limit: usize) -> impl Read {
-        self.body.into_reader().take(limit as u64)
+        self.unlimited().take(limit as u64)
     }
 
     /// The same, whole, if the status is 200.
@@ -125,7 +133,8 @@ impl Guard {
         let config = web::config()
             .proxy(None)
             .timeout_global(Some(LIMIT))
-            .max_idle_connections_per_host(AT_ONCE_PER_HOST)
+            .max_idle_connections(AT_ONCE)
+            .max_idle_connections_per_host(DOWNLOADS)
             .build();
         let (tcp, resolver) = (self.chain(TcpConnector::default()), DefaultResolver::default());
         match tls::Https::new() {
@@ -146,6 +155,7 @@ impl Web {
             guard: Guard { limiter, configured },
             agent: Arc::default(),
             threads: Arc::new(Semaphore::new(AT_ONCE)),
+            downloads: Arc::new(Semaphore::new(DOWNLOADS)),
             hosts: Mutex::default(),
         }
     }
@@ -164,6 +174,42 @@ impl Web {
             Some(_) => Request::put(&url).header("content-type", media),
             None => Request::get(&url).header("accept", media),
         };
+        self.request(base, move |agent| begin(agent, head, body), read).await
+    }
+
+    /// GETs a body of any length, and returns as soon as `read` has begun on it.
+    pub async fn download(
+        &self,
+        base: &str,
+        path: &str,
+        media: &str,
+        read: impl FnOnce(Answer) -> Result<()> + Send + 'static,
+    ) -> Result<()> {
+        let permit = self
+            .downloads
+            .try_acquire_arc()
+            .ok_or_else(|| Error::unavailable("too many downloads are running"))?;
+        let head = Request::get(format!("{}{path}", base.trim_end_matches('/'))).header("accept", media);
+        let request = head.body(()).map_err(|error| Error::invalid(error.to_string()))?;
+        let send = move |agent: &ureq::Agent| {
+            let config = agent.configure_request(request).timeout_global(None).timeout_resolve(Some(LIMIT));
+            answer_of(
+                agent.run(config.timeout_recv_response(Some(LIMIT)).timeout_per_read(Some(LIMIT)).build()),
+            )
+        };
+        let (answer, base) = (self.request(base, send, Ok).await?, base.to_owned());
+        spawn_thread(move || {
+            let _permit = permit;
+            logged(read(answer).context(base));
+        })
+    }
+
+    async fn request<T: Send + 'static>(
+        &self,
+        base: &str,
+        send: impl FnOnce(&ureq::Agent) -> Result<Answer> + Send + 'static,
+        read: impl FnOnce(Answer) -> Result<T> + Send + 'static,
+    ) -> Result<T> {
         let host = self.host(base);
         let turns = [host.turns.acquire_arc().await, self.threads.acquire_arc().await];
         if !host.pause_left().is_zero() {
@@ -175,13 +221,13 @@ impl Web {
         let (agent, guard, (tell, told)) = (self.agent.clone(), self.guard.clone(), oneshot::channel());
         let work = move || {
             let _turns = turns;
-            let answer = begin(agent.get_or_init(|| guard.agent()), head, body);
+            let answer = send(agent.get_or_init(|| guard.agent()));
             if let Some(pause) = answer.as_ref().ok().and_then(Answer::pause) {
                 *host.paused_until.lock() = Instant::now() + pause.min(MAX_PAUSE);
             }
             let _ = tell.send(answer.and_then(read));
         };
-        std::thread::Builder::new().name("pinfold-web".into()).spawn(work).context("starting a thread")?;
+        spawn_thread(work)?;
         told.await.map_err(|_| Error::internal("a request was lost"))?.context(base)
     }
 
@@ -197,13 +243,20 @@ impl Web {
     }
 }
 
+fn spawn_thread(work: impl FnOnce() + Send + 'static) -> Result<()> {
+    std::thread::Builder::new().name("pinfold-web".into()).spawn(work).map(drop).context("starting a thread")
+}
+
 /// Blocks.
 fn begin(agent: &ureq::Agent, head: Builder, body: Option<Vec<u8>>) -> Result<Answer> {
     let answer = match body {
         Some(body) => head.body(body).map(|request| agent.run(request)),
         None => head.body(()).map(|request| agent.run(request)),
     };
-    let answer = answer.map_err(|error| Error::invalid(error.to_string()))?;
+    answer_of(answer.map_err(|error| Error::invalid(error.to_string()))?)
+}
+
+fn answer_of(answer: Result<Response<ureq::Body>, ureq::Error>) -> Result<Answer> {
     let (head, body) = answer.map_err(|error| Error::unavailable(error.to_string()))?.into_parts();
     let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
     Ok(Answer {

@@ -10,11 +10,14 @@ use libp2p::kad::{self, GetProvidersOk, GetRecordOk, Mode, QueryId, QueryInfo, Q
 use libp2p::swarm::{ConnectionId, NetworkBehaviour as _};
 use libp2p::{identify, Multiaddr, PeerId, Swarm};
 use std::collections::{HashMap, VecDeque};
+use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// About how many new connections a lookup takes on the real network.
-const DIALS_PER_QUERY: usize = 25;
+pub const DIALS_PER_QUERY: usize = 50;
+/// Peers that a lookup asks at once, as the specification says.
+const PARALLELISM: NonZeroUsize = NonZeroUsize::new(10).expect("not zero");
 const MAX_QUERIES: usize = 16;
 const MAX_WAITING: usize = 256;
 const MAX_PACKET: usize = 64 << 10;
@@ -32,6 +35,7 @@ pub(crate) fn kademlia(own: PeerId, strangers: &Strangers) -> Kademlia {
     let mut config = kad::Config::new(kad::PROTOCOL_NAME);
     config
         .set_max_packet_size(MAX_PACKET)
+        .set_parallelism(PARALLELISM)
         .set_periodic_bootstrap_interval(Some(REFRESH))
         .set_replication_interval(None)
         .set_publication_interval(None)
@@ -44,9 +48,9 @@ pub(crate) fn kademlia(own: PeerId, strangers: &Strangers) -> Kademlia {
 pub enum Query {
     /// Who has the block with this multihash.
     Providers(Vec<u8>),
-    Peer(PeerId),
+    /// The servers closest to a key that answer. A server is closest to its own id.
+    Closest(Vec<u8>),
     Get(Vec<u8>),
-    Provide(Vec<u8>),
     Put {
         key: Vec<u8>,
         value: Vec<u8>,
@@ -59,6 +63,8 @@ pub enum Finding {
     Value(Vec<u8>),
     /// At least one server was given the record.
     Stored,
+    /// The lookup ran out of time, so there may be closer servers than those found.
+    TimedOut,
 }
 
 pub enum Order {
@@ -169,9 +175,9 @@ impl Dht {
     pub fn event(&mut self, kad: &mut Kademlia, event: kad::Event) {
         match event {
             kad::Event::InboundRequest { .. } => self.requests.0 += 1,
-            kad::Event::OutboundQueryProgressed { id, result, stats, step } => {
+            kad::Event::OutboundQueryProgressed { id, result, step, .. } => {
                 let Some(found) = self.running.get(&id) else { return };
-                for finding in findings(kad, result, stats.num_successes() > 0) {
+                for finding in findings(kad, result) {
                     // Whoever lags this far behind has enough to try.
                     let _ = found.try_send(finding);
                 }
@@ -187,14 +193,14 @@ impl Dht {
 fn start(kad: &mut Kademlia, query: Query) -> Option<QueryId> {
     match query {
         Query::Providers(key) => Some(kad.get_providers(key.into())),
-        Query::Peer(peer) => Some(kad.get_closest_peers(peer.to_bytes())),
+        Query::Closest(key) => Some(kad.get_closest_peers(key)),
         Query::Get(key) => Some(kad.get_record(key.into())),
-        Query::Provide(key) => kad.start_providing(key.into()).ok(),
         Query::Put { key, value } => kad.put_record(kad::Record::new(key, value), Quorum::All).ok(),
     }
 }
 
-fn findings(kad: &mut Kademlia, result: QueryResult, was_answered: bool) -> Vec<Finding> {
+fn findings(kad: &mut Kademlia, result: QueryResult) -> Vec<Finding> {
+    let server = |peer: kad::PeerInfo| Finding::Peer(peer.peer_id, book::clean_public(peer.addrs));
     match result {
         QueryResult::GetProviders(Ok(GetProvidersOk::FoundProviders { providers, .. })) => {
             // kad forgets the addresses when the query ends, and this is the only way to read them.
@@ -205,14 +211,13 @@ fn findings(kad: &mut Kademlia, result: QueryResult, was_answered: bool) -> Vec<
             };
             providers.into_iter().map(|peer| Finding::Peer(peer, addresses(peer))).collect()
         }
-        QueryResult::GetClosestPeers(Ok(found)) => {
-            let sought = found.peers.into_iter().filter(|peer| peer.peer_id.to_bytes() == found.key);
-            sought.map(|peer| Finding::Peer(peer.peer_id, book::clean_public(peer.addrs))).collect()
+        QueryResult::GetClosestPeers(Ok(found)) => found.peers.into_iter().map(server).collect(),
+        QueryResult::GetClosestPeers(Err(kad::GetClosestPeersError::Timeout { peers, .. })) => {
+            peers.into_iter().map(server).chain([Finding::TimedOut]).collect()
         }
         QueryResult::GetRecord(Ok(GetRecordOk::FoundRecord(found))) => {
             vec![Finding::Value(found.record.value)]
         }
-        QueryResult::StartProviding(Ok(_)) if was_answered => vec![Finding::Stored],
         QueryResult::PutRecord(Ok(_)) => vec![Finding::Stored],
         QueryResult::PutRecord(Err(
             kad::PutRecordError::QuorumFailed { success, .. } | kad::PutRecordError::Timeout { success, .. },

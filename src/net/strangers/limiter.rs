@@ -29,6 +29,7 @@ struct State {
     /// Port 0 stands for every port.
     allowed: VecDeque<SocketAddr>,
     expected: Option<IpAddr>,
+    refused_dials: u64,
 }
 
 /// The connections of the last minute.
@@ -69,8 +70,9 @@ impl ConnectionLimiter {
         if !self.may_dial(to) {
             return Err(io::Error::other(format!("{to} is not a public address")));
         }
-        let outgoing = &mut self.state.lock().outgoing;
+        let State { outgoing, refused_dials, .. } = &mut *self.state.lock();
         if outgoing.count(now) >= self.per_minute {
+            *refused_dials += 1;
             return Err(io::Error::other(
                 "this minute's new connections are used up (new_connections_per_minute)",
             ));
@@ -82,6 +84,11 @@ impl ConnectionLimiter {
     /// Takes back a dial that never left this machine.
     pub(crate) fn refund(&self) {
         self.state.lock().outgoing.0.pop_back();
+    }
+
+    /// How many dials have been over the limit.
+    pub fn refused_dials(&self) -> u64 {
+        self.state.lock().refused_dials
     }
 
     pub fn dials_left(&self) -> usize {

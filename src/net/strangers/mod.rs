@@ -8,7 +8,7 @@ mod records;
 pub(super) use backlog::Metered;
 pub use backlog::{Backlog, Charge};
 pub(super) use dht::{kademlia, Dht, Kademlia};
-pub use dht::{Finding, Order, Query};
+pub use dht::{Finding, Order, Query, DIALS_PER_QUERY};
 pub use limiter::{ip_of, is_global, ConnectionLimiter};
 pub use records::Validator;
 

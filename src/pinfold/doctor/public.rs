@@ -10,8 +10,9 @@ use pinfold_ipfs::public::Probe;
 
 pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
     let status = api.typed::<PublicStatus>(&Method::GET, "/public").ok();
-    let Some(PublicStatus { board, testing, sent_today, daily_upload, .. }) =
-        status.filter(|status| status.board.scope != Scope::Off)
+    let Some(PublicStatus {
+        board, testing, sent_today, daily_upload, to_announce, announce_capacity, ..
+    }) = status.filter(|status| status.board.scope != Scope::Off)
     else {
         return;
     };
@@ -30,6 +31,16 @@ pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
             "network",
             "this board is set to share all content, but its cluster is not",
             own("public --all"),
+        ));
+    }
+    if to_announce > announce_capacity {
+        findings.push(Finding::warn(
+            "network",
+            format!(
+                "this board has {to_announce} public CIDs, but can keep only about {announce_capacity} announced, so \
+                 others will not find them all; publish fewer roots, or allow more connections"
+            ),
+            own("config set ipfs_connector.embedded.new_connections_per_minute=NUMBER"),
         ));
     }
     if daily_upload > 0 && sent_today >= daily_upload {
@@ -52,10 +63,7 @@ fn service(Probe { key, address, error }: &Probe) -> Finding {
         None => Finding::ok("network", format!("the {kind} {address} answers")),
         Some(error) => Finding::warn(
             "network",
-            format!(
-                "the {kind} {address} does not work: {}",
-                error.trim_start_matches(&format!("{address}: "))
-            ),
+            format!("the {kind} {address} does not work: {error}"),
             own(&format!("config set ipfs_connector.embedded.{key}=ADDRESS,…")),
         ),
     }

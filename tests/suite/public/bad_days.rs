@@ -38,8 +38,9 @@ fn one_honest_provider_among_liars_is_enough() {
         all.split_once("/p2p/").map(|(at, id)| json!({ "ID": id, "Addrs": [7, "junk", at] }))
     });
     let answer = json!({ "Providers": providers.collect::<Vec<_>>() }).to_string();
-    let routers = [None, Some("<h1>Oops</h1>".to_owned()), Some(answer)]
-        .map(|body| WebServer::new(move |_| body.clone().map(Vec::from)));
+    let routers = [None, Some("<h1>Oops</h1>".to_owned()), Some(answer)].map(|body| {
+        WebServer::new(move |path| body.clone().filter(|_| path.contains("filter-protocols")).map(Vec::from))
+    });
     let home =
         boards(1, &json!({ "public": "all", "routers": routers.each_ref().map(|router| &router.url) }));
     home.peers[0].does(&["pin", "add", &film]);

@@ -3,7 +3,7 @@
 use crate::support;
 
 use serde_json::json;
-use support::cluster::{ok, Peer};
+use support::cluster::{ok, under_test, Peer};
 use support::files::becomes;
 use support::internet::Internet;
 
@@ -73,6 +73,8 @@ fn content_and_names_travel_between_a_home_and_kubos() {
         other.start(&["up", "--public", "marked"]);
         pins(&other, &format!("/ipfs/{site}/large"));
     }
+    let requests = std::fs::read_to_string(net.path("web.log")).expect("a log");
+    assert!(requests.contains("format=car&dag-scope=all HTTP/1.1\" 200"), "{requests}");
     net.assert_contained();
 }
 
@@ -118,5 +120,41 @@ fn a_board_gets_through_its_router_or_says_why_not() {
     assert!(is_mapped());
     board.does(&["private"]);
     becomes(false, is_mapped);
+    net.assert_contained();
+}
+
+#[test]
+#[ignore = "slow: needs ipfs-cluster"]
+fn a_thousand_pins_move_in_from_a_busy_service_although_the_import_is_killed() {
+    let Some((ipfs_cluster, net)) =
+        support::ipfs_cluster::needed().and_then(|path| Some((path, Internet::start()?)))
+    else {
+        return;
+    };
+    let _services = [&["pinning", ipfs_cluster.to_str().expect("UTF-8")][..], &["throttle"]]
+        .map(|args| net.service(args));
+    (0..1_000).for_each(|n| drop(net.file(&format!("films/{n:03}"), format!("film {n}"))));
+    let added = net.ipfs("p3", 5001, &format!("add -qr {}", net.path("films"))).expect("added");
+    let cids = Vec::from_iter(added.lines().take(1_000));
+    let url = |(n, cid)| format!("url = http://127.0.0.1:9094/pins/{cid}?name=film{n}\n");
+    let urls = net.file("urls", String::from_iter(cids.iter().enumerate().map(url)));
+    let curl =
+        |words: &str| net.run("p3", &format!("curl -sf --fail-early --noproxy * {words}")).status.success();
+    becomes(true, || curl(&format!("-X POST -K {urls}")));
+
+    let mut board = net.board("h1", "home", &json!({}));
+    board.start(&["up", "--public", "marked"]);
+    let mut import = under_test(net.path("home.sh").as_ref());
+    import.args(["-c", board.path(), "pin", "import", "--public", "--from", "http://26.3.0.1"]);
+    import.args(["--wait-timeout", "300s"]).env("PINFOLD_SERVICE_TOKEN", "any");
+    // Uses up the allowance.
+    assert!(curl("http://26.3.0.1/pins?limit=1"));
+    let mut first = import.spawn().expect("started");
+    becomes(false, || board.does(&["pin", "ls"]).is_empty());
+    assert!(!first.kill().and_then(|()| first.wait()).expect("killed").success());
+    assert!(ok(import.output().expect("started")).ends_with("0 rejected\n1000 fetched\n"));
+    assert!(std::fs::read_to_string(net.path("throttle.log")).expect("a log").contains("\" 429 "));
+    board.does(&["private"]);
+    assert_eq!(board.does(&["cat", "film777"]), "film 777");
     net.assert_contained();
 }

@@ -10,14 +10,19 @@ use libp2p::PeerId;
 use pinfold_base::runtime::spawn;
 use pinfold_ipfs::public::ipns;
 use serde_json::{json, Value};
+use simple_dns::rdata::{RData, TXT};
+use simple_dns::{Packet, ResourceRecord, CLASS};
 use smol::Async;
-use std::net::{TcpListener, TcpStream};
+use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::sync::Arc;
 use support::certificates::{self, Pair};
 use support::cluster::{cid_of, free_port, Cluster};
 use support::files::becomes;
 use support::kubo::KuboDaemon;
 use support::public::{boards, reply, set, WebServer};
+
+/// A board that knows no node asks its routers who has this.
+const EMPTY_FOLDER: &str = "bafybeiczsscdsbs7ffqz55asqdf3smv6klcw3gofszvwlyarci47bgf354";
 
 fn record(address: &str) -> Value {
     let (at, id) = address.split_once("/p2p/").expect("a peer");
@@ -28,13 +33,17 @@ fn nobody(at: &str) -> Value {
     record(&format!("{at}/p2p/{}", PeerId::random()))
 }
 
-/// A router that has these providers for everything, and these answers about peers.
+/// A router that has these providers for all content, and these answers about peers.
 fn router(providers: &[Value], peers: &[Value]) -> WebServer {
     let [providers, peers] =
         [providers, peers].map(|all| String::from_iter(all.iter().map(|one| format!("{one}\n"))));
     WebServer::replying(move |request| {
-        let body = if request.url().contains("/providers/") { &providers } else { &peers };
-        reply(200, "Content-Type: application/x-ndjson", body.as_str())
+        let body = match request.url() {
+            url if url.contains(EMPTY_FOLDER) => "",
+            url if url.contains("/providers/") => &providers,
+            _ => &peers,
+        };
+        reply(200, "Content-Type: application/x-ndjson", body)
     })
 }
 
@@ -60,6 +69,48 @@ fn a_board_that_was_connected_once_needs_no_bootstrap_node() {
     board.start(&["daemon"]);
     board.does(&["pin", "add", &film]);
     board.wait_status(&film, "pinned", 1);
+}
+
+#[test]
+fn a_new_board_without_bootstrap_nodes_enters_through_a_router() {
+    let (_source, address, _) = provider();
+    let router = WebServer::new(move |_| Some(record(&address).to_string().into()));
+    let home = boards(1, &json!({ "public": "marked", "routers": [router.url] }));
+    becomes(1, || home.peers[0].json("GET", "/public")["connections"].clone());
+}
+
+#[test]
+fn the_error_of_a_pin_that_has_timed_out_says_why() {
+    let (router, sought) = (router(&[nobody("/ip4/127.0.0.1/udp/1/quic-v1")], &[]), cid_of(1));
+    let home = boards(1, &json!({ "public": "all", "routers": [router.url], "pin_timeout": "2s" }));
+    home.peers[0].does(&["pin", "add", &sought]);
+    home.peers[0].says(
+        &["status", &sought],
+        "On the public network: asked 1 provider, 0 answered, 0 kB so far; 1 offered no",
+    );
+}
+
+#[test]
+fn a_provider_behind_dnsaddr_is_reached() {
+    let (_source, address, film) = provider();
+    let router = router(&[json!({ "ID": record(&address)["ID"], "Addrs": ["/dnsaddr/provider.test"] })], &[]);
+    let socket = Async::<UdpSocket>::bind(([127, 0, 0, 1], 0)).expect("a port");
+    let server = socket.get_ref().local_addr().expect("bound");
+    let _dns = spawn(async move {
+        let (mut buffer, text) = ([0; 512], format!("dnsaddr={address}"));
+        while let Ok((length, from)) = socket.recv_from(&mut buffer).await {
+            let mut reply = Packet::parse(&buffer[..length]).expect("a query").into_reply();
+            let (name, text) =
+                (reply.questions[0].qname.clone(), TXT::new().with_string(&text).expect("short"));
+            if name.to_string() == "_dnsaddr.provider.test" {
+                reply.answers.push(ResourceRecord::new(name, CLASS::IN, 60, RData::TXT(text)));
+            }
+            socket.send_to(&reply.build_bytes_vec().expect("a reply"), from).await.expect("sent");
+        }
+    });
+    let home = boards(1, &json!({ "public": "all", "routers": [router.url], "dns_servers": [server] }));
+    home.peers[0].does(&["pin", "add", &film]);
+    home.peers[0].wait_status(&film, "pinned", 1);
 }
 
 #[test]
@@ -109,7 +160,7 @@ fn a_provider_that_has_moved_is_looked_up() {
     let (_source, address, film) = provider();
     let stale =
         json!({ "ID": record(&address)["ID"], "Addrs": [format!("/ip4/127.0.0.1/tcp/{}", free_port())] });
-    let router = router(&[stale], &[record(&address)]);
+    let router = router(std::slice::from_ref(&stale), &[stale.clone(), record(&address)]);
     let home = boards(1, &json!({ "public": "all", "routers": [router.url] }));
     home.peers[0].does(&["pin", "add", &film]);
     home.peers[0].wait_status(&film, "pinned", 1);
@@ -135,6 +186,7 @@ fn a_router_that_asks_for_a_pause_gets_it_and_not_found_is_no_record() {
         WebServer::replying(|_| reply(200, "Content-Type: text/plain", "delegate error: routing: not found"));
     let home = boards(1, &json!({ "routers": [busy.url, plain.url] }));
     home.peers[0].go_public("--marked");
+    becomes(true, || plain.times_asked_for(EMPTY_FOLDER) >= 2);
     for _ in 0..3 {
         let name = ipns::text(&Keypair::generate_ed25519().public().to_peer_id());
         home.peers[0].refuses(&["pin", "add", &format!("/ipns/{name}")], "no record was found");

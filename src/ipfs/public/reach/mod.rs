@@ -4,6 +4,7 @@
 //! special case. Only another node's dial-back confirms an address: a router's word does not.
 
 mod autonat;
+mod header_case;
 mod natpmp;
 mod upnp;
 
@@ -38,6 +39,8 @@ pub(super) enum Verdict {
     Firewall(u16),
     Shared,
     SecondRouter(SocketAddr),
+    /// The router does not tell an outer address that is private.
+    NoOuterAddress(u16),
 }
 
 impl Verdict {
@@ -54,8 +57,11 @@ impl Verdict {
             |ip: IpAddr| matches!(ip, IpAddr::V4(ip) if matches!(ip.octets(), [100, 64..=127, ..]));
         match mapping {
             _ if is_global(own.ip()) => Verdict::Firewall(own.port()),
+            Some(Mapping { ip, port, .. }) if ip.is_unspecified() => {
+                Verdict::NoOuterAddress(port.unwrap_or(own.port()))
+            }
             // Providers use 10/8 too, so only this range points to a router of the owner's.
-            Some(Mapping { ip, port }) if ip.octets()[..2] == [192, 168] => {
+            Some(Mapping { ip, port, .. }) if ip.octets()[..2] == [192, 168] => {
                 Verdict::SecondRouter((ip, port.unwrap_or(own.port())).into())
             }
             Some(Mapping { ip, .. }) if seen.is_some_and(|seen| seen != ip) => Verdict::Shared,
@@ -88,6 +94,10 @@ impl fmt::Display for Verdict {
             Verdict::Shared => {
                 write!(f, "your provider shares your public address, so others cannot reach this board")
             }
+            Verdict::NoOuterAddress(port) => write!(
+                f,
+                "{CLOSED}; your router has no public address: if it is behind another one, forward port {port} on both"
+            ),
             Verdict::SecondRouter(to) => {
                 write!(
                     f,
@@ -107,6 +117,14 @@ struct Mapping {
     ip: Ipv4Addr,
     /// `None` if it refused.
     port: Option<u16>,
+    /// The lease in seconds, if the router says. It may be shorter than what was asked for.
+    granted: Option<u32>,
+}
+
+/// When to renew these leases: halfway through the shortest.
+fn renewal(granted: [Option<u32>; 2]) -> Duration {
+    let shortest = granted.into_iter().flatten().filter(|seconds| *seconds > 0).min().unwrap_or(u32::MAX);
+    Duration::from_secs((shortest / 2).into()).max(FIRST_RETRY)
 }
 
 pub(super) struct State {
@@ -139,7 +157,8 @@ pub(super) async fn watch(public_node: Arc<PublicNode>) {
     loop {
         // In this order: a host that has just started knows only the first of its addresses.
         public_node.until_testable().await;
-        let mapping = public_node.map(SHORTEST_LEASE.max(interval * 2)).await;
+        let (mapping, renewal) = public_node.map(SHORTEST_LEASE.max(interval * 2)).await;
+        let mapped = Instant::now();
         let situation = (public_node.candidates(mapping), mapping);
         confirmed
             .take_if(|(old, at): &mut (_, Instant)| *old != situation || at.elapsed() >= interval * RETEST);
@@ -148,7 +167,8 @@ pub(super) async fn watch(public_node: Arc<PublicNode>) {
             confirmed = (!verdict.addresses().is_empty()).then(|| (situation, Instant::now()));
             public_node.conclude(verdict).await;
         }
-        runtime::sleep(if confirmed.is_some() { interval } else { backoff.pause() }).await;
+        let pause = if confirmed.is_some() { interval } else { backoff.pause() };
+        runtime::sleep(pause.min(renewal.saturating_sub(mapped.elapsed()))).await;
         backoff.note(confirmed.is_some());
     }
 }
@@ -164,8 +184,8 @@ impl PublicNode {
             .map(Option::<&_>::copied)
     }
 
-    /// A lease of zero removes the mappings.
-    async fn map(&self, lease: Duration) -> Option<Mapping> {
+    /// Also returns when to renew. A lease of zero removes the mappings.
+    async fn map(&self, lease: Duration) -> (Option<Mapping>, Duration) {
         let [four, six] = self.own_addresses().map(|own| own.filter(|_| !self.settings.disable_port_mapping));
         let (before, lease) =
             (*self.reach.mapping.lock(), u32::try_from(lease.as_secs()).unwrap_or(u32::MAX));
@@ -178,9 +198,9 @@ impl PublicNode {
             }
         };
         let pinhole = async { logged(natpmp::pinhole(six?, &self.host.peer_id(), lease).await) };
-        let (mapping, _) = futures::join!(forward, pinhole);
+        let (mapping, pinhole) = futures::join!(forward, pinhole);
         *self.reach.mapping.lock() = mapping;
-        mapping
+        (mapping, renewal([mapping.and_then(|mapping| mapping.granted), pinhole]))
     }
 
     /// Best effort: the lease ends anyway.
@@ -243,5 +263,18 @@ impl PublicNode {
                 self.start_over();
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_empty_outer_address_is_not_blamed_on_the_provider() {
+        let mapping = Mapping { ip: Ipv4Addr::UNSPECIFIED, port: None, granted: None };
+        let verdict =
+            Verdict::unreachable(([192, 168, 1, 2], 4002).into(), Some(mapping), Some([33, 1, 0, 1].into()));
+        assert_eq!(verdict, Verdict::NoOuterAddress(4002));
     }
 }

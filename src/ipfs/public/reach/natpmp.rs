@@ -60,24 +60,43 @@ pub(super) async fn map(
     let outer = if lease == 0 { 0 } else { outer.unwrap_or(own.port()) };
     let request =
         [&[0, 2, 0, 0][..], &own.port().to_be_bytes(), &outer.to_be_bytes(), &lease.to_be_bytes()].concat();
-    let port = match ask(own, router, &request).await?[..] {
-        [0, 130, 0, 0, _, _, _, _, _, _, high, low, ..] => Some(u16::from_be_bytes([high, low])),
-        _ => None,
-    };
-    Ok(Mapping { ip, port })
+    let (port, granted) = read_mapping(&ask(own, router, &request).await?).unzip();
+    Ok(Mapping { ip, port, granted })
 }
 
-pub(super) async fn pinhole(own: SocketAddr, id: &PeerId, lease: u32) -> Result<()> {
+/// The outer port, and the lease in seconds.
+fn read_mapping(answer: &[u8]) -> Option<(u16, u32)> {
+    let [0, 130, 0, 0, _, _, _, _, _, _, high, low, a, b, c, d, ..] = *answer else { return None };
+    Some((u16::from_be_bytes([high, low]), u32::from_be_bytes([a, b, c, d])))
+}
+
+/// Returns the granted lease, in seconds.
+pub(super) async fn pinhole(own: SocketAddr, id: &PeerId, lease: u32) -> Result<u32> {
     const MAP: [u8; 4] = [2, 1, 0, 0];
     const TCP: [u8; 4] = [6, 0, 0, 0];
-    let (IpAddr::V6(ip), Some(router)) = (own.ip(), router_v6()) else { return Ok(()) };
+    let (IpAddr::V6(ip), Some(router)) = (own.ip(), router_v6()) else { return Ok(lease) };
     // Only the same nonce can renew a pinhole, also after a restart.
     let nonce = Vec::from_iter(id.to_bytes().into_iter().rev().take(12));
     let (ip, port) = (ip.octets(), own.port().to_be_bytes());
     match ask(own, router, &[&MAP[..], &lease.to_be_bytes(), &ip, &nonce, &TCP, &port, &port, &ip].concat())
         .await?[..]
     {
-        [2, 129, _, 0, ..] => Ok(()),
+        [2, 129, _, 0, a, b, c, d, ..] => Ok(u32::from_be_bytes([a, b, c, d])),
         _ => Err(Error::unavailable("the router refuses to open its IPv6 firewall")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_short_lease_is_renewed_halfway() {
+        let (port, granted) =
+            read_mapping(&[0, 130, 0, 0, 0, 0, 0, 9, 15, 162, 15, 163, 0, 0, 0, 120]).unzip();
+        assert_eq!(
+            (port, super::super::renewal([granted, Some(3_600)])),
+            (Some(4003), Duration::from_secs(60))
+        );
     }
 }

@@ -1,5 +1,6 @@
 //! Port mapping by UPnP: SSDP to find the router's description, SOAP to ask it. Only the default gateway is listened to.
 
+use super::header_case::HeaderCase;
 use super::Mapping;
 use crate::public::web::send;
 use pinfold_base::error::{Error, Result};
@@ -10,6 +11,8 @@ use smol::Async;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 use ureq::http::{Request, Uri};
+use ureq::unversioned::resolver::DefaultResolver;
+use ureq::unversioned::transport::{Connector as _, TcpConnector};
 
 const SSDP: (Ipv4Addr, u16) = (Ipv4Addr::new(239, 255, 255, 250), 1900);
 const SEARCH: &str =
@@ -23,6 +26,8 @@ const MAX_NODES: u32 = 1_500;
 const PORTS: usize = 8;
 const PORT_TAKEN: &str = "718";
 const ONLY_PERMANENT_LEASES: &str = "725";
+/// What some routers answer instead of [`ONLY_PERMANENT_LEASES`].
+const INVALID_ARGUMENTS: &str = "402";
 
 /// `outer` is the port of the mapping so far.
 pub(super) async fn map(
@@ -40,7 +45,7 @@ pub(super) async fn map(
         let (ip, service) = offered
             .min_by_key(|(ip, _)| ip.is_unspecified())
             .ok_or_else(|| Error::unavailable("the router offers no port mapping by UPnP"))?;
-        Ok(Mapping { ip, port: service.forward(own, outer, lease)? })
+        Ok(Mapping { ip, port: service.forward(own, outer, lease)?, granted: None })
     })
     .await
 }
@@ -83,9 +88,17 @@ fn text<'a>(within: Node<'a, '_>, name: &str) -> Option<&'a str> {
 
 impl Service {
     fn all(description: &Uri) -> Result<Vec<Service>> {
-        let agent =
-            web::config().proxy(None).max_redirects(0).timeout_global(Some(ANSWER)).build().new_agent();
+        let config = web::config().proxy(None).max_redirects(0).timeout_global(Some(ANSWER)).build();
+        let agent = ureq::Agent::with_parts(
+            config,
+            ().chain(TcpConnector::default()).chain(HeaderCase),
+            DefaultResolver::default(),
+        );
         let (_, xml) = send(&agent, Request::get(description), None, MAX_BODY)?;
+        let document =
+            parse(&xml).ok_or_else(|| Error::corrupt("the router's UPnP description is not XML"))?;
+        let base = text(document.root(), "URLBase").and_then(|url| url.parse::<Uri>().ok());
+        let base = base.as_ref().filter(|url| url.host() == description.host()).unwrap_or(description);
         let service = |node: Node<'_, '_>| {
             let kind = text(node, "serviceType")
                 .filter(|kind| kind.contains(":WANIPConnection:") || kind.contains(":WANPPPConnection:"))?;
@@ -94,12 +107,10 @@ impl Service {
                 Ok(url) if url.scheme().is_some() => {
                     (url.host() == description.host()).then(|| control.to_owned())?
                 }
-                _ => format!("http://{}/{}", description.authority()?, control.trim_start_matches('/')),
+                _ => format!("http://{}/{}", base.authority()?, control.trim_start_matches('/')),
             };
             Some(Service { agent: agent.clone(), kind: kind.to_owned(), url })
         };
-        let document =
-            parse(&xml).ok_or_else(|| Error::corrupt("the router's UPnP description is not XML"))?;
         Ok(document
             .descendants()
             .filter(|node| node.tag_name().name() == "service")
@@ -149,6 +160,12 @@ impl Service {
                 .transpose()
                 .map(|_| None);
         }
+        let leads_here = |port: u16| -> Result<bool> {
+            let field =
+                |name| self.call("GetSpecificPortMappingEntry", &key(port), name).map(|(_, text)| text);
+            Ok(field("NewInternalClient")? == own.ip().to_string()
+                && field("NewInternalPort")? == own.port().to_string())
+        };
         let mut port = outer.unwrap_or(own.port());
         for _ in 0..PORTS {
             let mut arguments = key(port);
@@ -162,11 +179,80 @@ impl Service {
             let (is_done, code) = self.call("AddPortMapping", &arguments, "errorCode")?;
             match code.as_str() {
                 _ if is_done => return Ok(Some(port)),
+                // Some routers renew a mapping only after it has been deleted.
+                PORT_TAKEN if leads_here(port)? => {
+                    if !self.call("DeletePortMapping", &key(port), "")?.0 {
+                        return Ok(Some(port));
+                    }
+                }
                 PORT_TAKEN => port = port.saturating_add(1),
-                ONLY_PERMANENT_LEASES => lease = 0,
+                ONLY_PERMANENT_LEASES | INVALID_ARGUMENTS if lease != 0 => lease = 0,
                 _ => break,
             }
         }
         Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::HashMap;
+    use tiny_http::{Response, Server};
+
+    fn serve(mut answer: impl FnMut(&mut tiny_http::Request) -> (u16, String) + Send + 'static) -> String {
+        let server = Server::http("127.0.0.1:0").expect("a port");
+        let url = format!("http://{}/", server.server_addr());
+        std::thread::spawn(move || {
+            for mut request in server.incoming_requests() {
+                let (status, body) = answer(&mut request);
+                let _ =
+                    request.respond(Response::from_string(format!("<a>{body}</a>")).with_status_code(status));
+            }
+        });
+        url
+    }
+
+    /// It is controlled on another port, minds the case of headers, has only permanent leases, and renews nothing.
+    fn fussy_router() -> Uri {
+        let mut clients = HashMap::new();
+        let control = serve(move |request| {
+            let error = |code: u16| (500, format!("<errorCode>{code}</errorCode>"));
+            let body = std::io::read_to_string(request.as_reader()).expect("a body");
+            let has = |name: &str| request.headers().iter().any(|header| header.field.as_str() == name);
+            let document = parse(body.as_bytes()).expect("XML");
+            let field = |name| text(document.root(), name).expect(name).to_owned();
+            let port = field("NewExternalPort");
+            if !has("SOAPAction") || !has("Content-Length") {
+                return error(401);
+            } else if body.contains("GetSpecific") {
+                let client = &clients[&port];
+                return (200, format!("<NewInternalClient>{client}</NewInternalClient><NewInternalPort>4002</NewInternalPort>"));
+            } else if body.contains("Delete") {
+                clients.remove(&port);
+            } else if field("NewLeaseDuration") != "0" {
+                return error(402);
+            } else if clients.contains_key(&port) {
+                return error(718);
+            } else {
+                clients.extend([(port, field("NewInternalClient"))]);
+            }
+            (200, String::new())
+        });
+        let service = "<serviceType>urn:x:WANIPConnection:1</serviceType><controlURL>/control</controlURL>";
+        serve(move |_| (200, format!("<URLBase>{control}</URLBase><service>{service}</service>")))
+            .parse()
+            .expect("a URL")
+    }
+
+    #[test]
+    fn two_boards_keep_their_ports_on_a_fussy_router() {
+        let service = Service::all(&fussy_router()).expect("a description").remove(0);
+        for [first, second] in [[None, None], [Some(4002), Some(4003)], [None, None]] {
+            let forward = |host, outer| {
+                service.forward(([192, 168, 1, host], 4002).into(), outer, 3_600).expect("an answer")
+            };
+            assert_eq!([forward(2, first), forward(3, second)], [Some(4002), Some(4003)]);
+        }
     }
 }

@@ -1,0 +1,63 @@
+//! Whole DAGs from gateways, as CAR.
+
+use crate::support;
+
+use pinfold_ipfs::car;
+use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
+use serde_json::json;
+use support::http::send;
+use support::public::{boards, WebServer};
+
+const FOREIGN: &[u8] = b"no part of the file";
+
+/// Pins a file of three levels, with repeated blocks, from a gateway that changes its CAR. Returns the number of blocks that
+/// were asked for one by one.
+fn pin_with(change: fn(&mut Vec<u8>)) -> usize {
+    let (source, text) =
+        (boards(1, &json!({})), String::from_iter((0..400).map(|n| format!("{:32}", n / 2))));
+    let (file, real) =
+        (source.peers[0].add_bytes("file", &text, &["--chunker", "size-32"]), source.peers[0].gateway());
+    let gateway = WebServer::new(move |path| {
+        let mut body = send(real, "GET", path, &[], None).ok()?.body;
+        if path.contains("format=car") {
+            change(&mut body);
+        }
+        Some(body)
+    });
+    let home = boards(1, &json!({ "public": "all", "gateways": [gateway.url] }));
+    let board = &home.peers[0];
+    board.does(&["pin", "add", &file]);
+    board.wait_status(&file, "pinned", 1);
+    drop(source);
+    assert_eq!(board.does(&["cat", &file]), text.trim());
+    let stat = format!("/api/v0/block/stat?offline=true&arg={}", cid_of(1, RAW, FOREIGN));
+    assert_ne!(send(board.proxy(), "POST", &stat, &[], Some(b"")).expect("an answer").status, 200);
+    assert_eq!(gateway.times_asked_for("format=car"), 1);
+    gateway.times_asked_for("format=raw")
+}
+
+#[test]
+fn a_dag_takes_one_request() {
+    assert_eq!(pin_with(|_| {}), 0);
+}
+
+#[test]
+fn a_damaged_block_is_fetched_again() {
+    assert_eq!(pin_with(|archive| *archive.last_mut().expect("a block") ^= 1), 1);
+}
+
+#[test]
+fn the_rest_of_an_archive_that_breaks_off_comes_block_by_block() {
+    assert!((1..50).contains(&pin_with(|archive| archive.truncate(archive.len() - 1_000))));
+}
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn a_foreign_block_is_not_stored() {
+    let insert = |archive: &mut Vec<u8>| {
+        let (head, at) =
+            (car::section_head(&cid_of(1, RAW, FOREIGN), FOREIGN.len()), 1 + usize::from(archive[0]));
+        archive.splice(at..at, [&head, FOREIGN].concat());
+    };
+    assert_eq!(pin_with(insert), 204);
+}
