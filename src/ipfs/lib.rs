@@ -25,7 +25,7 @@ pub mod scripted;
 pub mod unixfs;
 
 pub use damage::{Damage, DamageSender};
-pub use embedded::Lease;
+pub use embedded::{Lease, Receipt};
 
 use async_trait::async_trait;
 use bstr::BString;
@@ -163,7 +163,7 @@ impl Block {
     }
 }
 
-/// Tells a node what its peer is to hold. Content that is here whole is no garbage then, although the node's pin of it is
+/// Tells a node what its peer is to hold. Such content is no garbage then, although the node's pin of it is
 /// still to come.
 #[async_trait]
 pub trait Wanted: Send + Sync + 'static {
@@ -191,10 +191,14 @@ pub trait Ipfs: Send + Sync + 'static {
     async fn run_over(&self) {
         std::future::pending::<()>().await;
     }
-    /// Pins; returns when every block is here and the pin is durable. Fails after `pin_timeout` without
+    /// Pins; returns when every block is here and durable. Fails after `pin_timeout` without
     /// progress. Dropping the future cancels the work. Pinning what is pinned already succeeds at once and changes
-    /// nothing.
+    /// nothing. A crash may cost the embedded node its latest pins, but not their blocks.
     async fn pin(&self, request: PinTask, progress: Progress) -> Result<()>;
+    /// The same, but it may leave the flush to the caller, so that many pins share one.
+    async fn stage_pin(&self, request: PinTask, progress: Progress) -> Result<Option<Receipt>> {
+        self.pin(request, progress).await.map(|()| None)
+    }
     /// Pins what is here whole, without asking anybody for the rest; whether it was. A node that heeds what is wanted needs
     /// no such call.
     async fn pin_if_here(&self, _cid: &Cid, _mode: PinMode) -> Result<bool> {
@@ -214,6 +218,10 @@ pub trait Ipfs: Send + Sync + 'static {
     fn report_damage_to(&self, _listener: DamageSender) {}
     /// Unpins either mode; unpinning what is not pinned succeeds.
     async fn unpin(&self, cid: &Cid) -> Result<()>;
+    /// The same, but it may leave the flush to the caller.
+    async fn stage_unpin(&self, cid: &Cid) -> Result<Option<Receipt>> {
+        self.unpin(cid).await.map(|()| None)
+    }
     /// How this CID is pinned now.
     async fn pin_state(&self, cid: &Cid) -> Result<IpfsPin>;
     /// All recursive and direct pins, in no particular order.

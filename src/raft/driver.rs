@@ -56,9 +56,6 @@ use strangers::Strangers;
 
 /// Entries applied since the last flush of the state that ask for the next one.
 pub const FLUSH_ENTRIES: u64 = 10_000;
-/// The same for changed pins, of which one entry may bring many: well below what the store holds unflushed, for there a
-/// write waits for the disk, and with it all that the driver does.
-pub const FLUSH_PINS: usize = 20_000;
 /// Bytes of commands that go to raft-rs as one proposal; the rest of a turn's commands follow at once.
 const MAX_PROPOSE_BYTES: usize = 1 << 20;
 const MAX_APPLIED_WAITERS: usize = 8_192;
@@ -159,7 +156,8 @@ pub struct Driver {
     looked: u64,
     applied: Applied,
     durable: Applied,
-    changed_pins: usize,
+    /// Whether something other than content has changed since the last flush.
+    wants_prompt_flush: bool,
     dirty_since: u64,
     applied_at: u64,
     flushing: bool,
@@ -211,7 +209,7 @@ impl Driver {
             candidacy: None,
             looked: 0,
             applied,
-            changed_pins: 0,
+            wants_prompt_flush: false,
             dirty_since: 0,
             applied_at: 0,
             flushing: false,
@@ -380,7 +378,8 @@ impl Driver {
                     // The log has it all, and removing pins may make room: a full disk ends no peer by this.
                     Err(error) if error.kind() == Kind::Full => {
                         log::warn!(target: super::LOG, "{error}; trying again");
-                        self.flush_after = self.now + self.settings.flush_ticks;
+                        self.flush_after = self.now + self.settings.prompt_flush.longest;
+                        self.wants_prompt_flush = true;
                     }
                     Err(error) => return Err(error),
                 }
@@ -580,13 +579,14 @@ impl Driver {
         self.note_commit();
         self.reads.applied(self.applied.index);
         if self.applied.index > self.durable.index && !self.flushing && self.now >= self.flush_after {
-            let much =
-                self.applied.index - self.durable.index >= FLUSH_ENTRIES || self.changed_pins >= FLUSH_PINS;
-            let long = self.now - self.dirty_since >= self.settings.flush_ticks;
-            let idle = self.now - self.applied_at >= self.settings.idle_ticks;
+            let much = self.applied.index - self.durable.index >= FLUSH_ENTRIES || self.state.is_flush_due();
+            let delay =
+                if self.wants_prompt_flush { self.settings.prompt_flush } else { self.settings.lazy_flush };
+            let long = self.now - self.dirty_since >= delay.longest;
+            let idle = self.now - self.applied_at >= delay.idle;
             if much || long || idle {
                 self.flushing = true;
-                self.changed_pins = 0;
+                self.wants_prompt_flush = false;
                 self.dirty_since = self.now;
                 out.flush();
                 if planted::is(Bug::FlushCountedEarly) {

@@ -66,6 +66,7 @@ struct Kept {
     bytes: usize,
     most: usize,
     expired: Expired,
+    plain_changes: u64,
 }
 
 impl Journal {
@@ -77,6 +78,7 @@ impl Journal {
             bytes: 0,
             most: KEPT_UNREAD,
             expired: Expired::default(),
+            plain_changes: 0,
         };
         Journal { kept: Mutex::new(kept), news: Notify::new() }
     }
@@ -99,6 +101,7 @@ impl Journal {
     pub(super) fn replaced(&self, index: u64) {
         let mut kept = self.kept.lock();
         (kept.changes, kept.since, kept.bytes) = (VecDeque::new(), Place::end_of(index), 0);
+        kept.plain_changes += 1;
         drop(kept);
         self.news.notify(usize::MAX);
     }
@@ -132,6 +135,11 @@ impl Journal {
         }
     }
 
+    /// Grows whenever there may be a new pin that does not exist [only for files](Pin::is_only_filed).
+    pub fn plain_changes(&self) -> u64 {
+        self.kept.lock().plain_changes
+    }
+
     pub fn expired(&self) -> Expired {
         self.kept.lock().expired.clone()
     }
@@ -143,6 +151,7 @@ impl Kept {
     }
 
     fn take(&mut self, place: Place, event: &Event) {
+        self.plain_changes += u64::from(event.pin().is_some_and(|pin| !pin.is_only_filed()));
         if let Event::Expired(pin) = event {
             self.expired.count += 1;
             if self.expired.names.len() == NAMED {

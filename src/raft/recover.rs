@@ -48,7 +48,7 @@ pub struct Survivor {
 }
 
 /// The last entry of a log, or what its state has when a snapshot was installed last.
-fn last_entry(log: &dyn LogStore, applied: Applied) -> Result<Applied> {
+pub fn last_entry(log: &dyn LogStore, applied: Applied) -> Result<Applied> {
     if !goes_on(log, applied)? {
         return Ok(applied);
     }

@@ -21,12 +21,21 @@ const MAX_UNCOMMITTED_BYTES: u64 = 64 << 20;
 const MAX_COMMITTED_BYTES: u64 = 4 << 20;
 /// Bytes of commands that are applied before ticks and messages are looked after.
 const TURN_BYTES: usize = 4 << 20;
-/// The state is flushed this long after the first change since the last flush.
-const FLUSH_AFTER: Duration = Duration::from_secs(1);
-/// … or when nothing was applied for this long.
-const IDLE_AFTER: Duration = Duration::from_millis(300);
+/// The state is flushed this long after the first change of content, or after a pause of the second length.
+const LAZY_FLUSH: [Duration; 2] = [Duration::from_secs(60), Duration::from_secs(5)];
+/// The same for other changes: a peer that restarts without a majority should know of a revoked token or a new address.
+const PROMPT_FLUSH: [Duration; 2] = [Duration::from_secs(1), Duration::from_millis(300)];
 /// A peer that heard of no leader for so many election timeouts asks whether it was removed.
 const ASK_AFTER_ELECTIONS: u64 = 5;
+
+/// How long applied changes may wait for a flush of the state, in ticks.
+#[derive(Clone, Copy, Debug)]
+pub struct FlushDelay {
+    /// From the first of them.
+    pub longest: u64,
+    /// From the latest.
+    pub idle: u64,
+}
 
 /// What the driver needs to know.
 #[derive(Clone, Debug)]
@@ -38,10 +47,10 @@ pub struct RaftSettings {
     pub heartbeat_ticks: usize,
     /// The least ticks without a leader before an election; the most are twice as many.
     pub election_ticks: usize,
-    /// Ticks from the first unflushed change to a flush.
-    pub flush_ticks: u64,
-    /// Ticks without a change that end in a flush.
-    pub idle_ticks: u64,
+    /// For changes of pins and files.
+    pub lazy_flush: FlushDelay,
+    /// For all other changes.
+    pub prompt_flush: FlushDelay,
     /// Ticks after which an unanswered ReadIndex is repeated.
     pub read_ticks: u64,
     /// Ticks that a proposal, a read or a membership change may take.
@@ -76,6 +85,8 @@ impl RaftSettings {
         let tick = (config.heartbeat / TICKS_PER_HEARTBEAT).max(MIN_TICK);
         let ticks =
             |d: Duration| d.as_nanos().div_ceil(tick.as_nanos()).max(1).min(u128::from(u32::MAX)) as u64;
+        let delay =
+            |[longest, idle]: [Duration; 2]| FlushDelay { longest: ticks(longest), idle: ticks(idle) };
         let heartbeat_ticks = ticks(config.heartbeat) as usize;
         let election_ticks = (ticks(config.election) as usize).max(2 * heartbeat_ticks);
         RaftSettings {
@@ -85,8 +96,8 @@ impl RaftSettings {
             tick,
             heartbeat_ticks,
             election_ticks,
-            flush_ticks: ticks(FLUSH_AFTER),
-            idle_ticks: ticks(IDLE_AFTER),
+            lazy_flush: delay(LAZY_FLUSH),
+            prompt_flush: delay(PROMPT_FLUSH),
             read_ticks: election_ticks as u64,
             commit_ticks: ticks(config.network_timeout),
             start_ticks: ticks(super::snapshot::START_WITHIN),

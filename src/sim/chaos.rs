@@ -95,6 +95,7 @@ impl Chaos {
         }
         sim.transfer = knobs.transfer;
         sim.turn_bytes = knobs.turn_bytes;
+        sim.flushes_promptly = knobs.flushes_promptly;
         sim.disk = Disk { append: knobs.append, install: knobs.install, flush: knobs.flush };
         sim.network.ways = Ways { latency: knobs.latency, in_order: knobs.in_order, silent: knobs.silent };
         Chaos {

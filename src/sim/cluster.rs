@@ -127,6 +127,7 @@ pub struct Sim {
     pub(super) longest_append: usize,
     /// Bytes of commands after which a turn ends, if not as usual.
     pub(super) turn_bytes: Option<usize>,
+    pub(super) flushes_promptly: bool,
     /// Everything that happened, counted and hashed.
     pub(super) happened: u64,
     pub(super) hash: u64,
@@ -163,6 +164,7 @@ impl Sim {
             streams: BTreeMap::new(),
             longest_append: 0,
             turn_bytes: None,
+            flushes_promptly: true,
             happened: 0,
             hash: seed,
             torn: (0, 0),
@@ -290,6 +292,9 @@ impl Sim {
         let cluster = bootstrap::prepare(start, config.peer_id, &config.name, CLUSTER, &mut *log, &state)?;
         let mut settings = RaftSettings::new(&config, node.raft_id, cluster, seed);
         settings.turn_bytes = self.turn_bytes.unwrap_or(settings.turn_bytes);
+        if self.flushes_promptly {
+            settings.lazy_flush = settings.prompt_flush;
+        }
         node.watch = Watch::new(settings.heartbeat_ticks, config.heartbeat);
         (node.came, node.ticks) = (0, 0);
         node.driver = Some(Driver::open(settings, log, state, Arc::default())?);

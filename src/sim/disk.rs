@@ -19,7 +19,7 @@ use pinfold_raft::presence::Presence;
 use pinfold_raft::snapshot::SnapshotRequest;
 use pinfold_state::store::memory::{MemoryLog, MemoryState};
 use pinfold_state::store::{
-    Incarnation, LogBatch, LogStore, SnapshotSink, SnapshotSource, StateStore, Table, WriteBatch,
+    Incarnation, LogBatch, LogStore, RowState, SnapshotSink, SnapshotSource, StateStore, Table, WriteBatch,
 };
 use pinfold_state::{Applied, Event, Member, RaftId};
 use raft::eraftpb::{Entry, HardState};
@@ -175,6 +175,10 @@ impl StateStore for SlowState {
 
     fn applied(&self) -> Applied {
         self.state.applied()
+    }
+
+    fn row_state(&self, table: Table, key: &[u8]) -> RowState {
+        self.state.row_state(table, key)
     }
 
     fn durable(&self) -> Applied {

@@ -49,6 +49,8 @@ pub struct Knobs {
     pub max_append_entries: usize,
     /// Bytes of commands after which a peer looks after its ticks and messages, if not as usual.
     pub turn_bytes: Option<usize>,
+    /// Whether content is flushed as promptly as all else. A run is too short for many lazy flushes.
+    pub flushes_promptly: bool,
     /// Entries that stay behind a truncation.
     pub trailing_logs: u64,
     /// Entries that make a truncation worth while.
@@ -112,6 +114,7 @@ impl Knobs {
             snapshot_interval: if tiny { TICK } else { rng.between((TICK, 5_000)) },
             version: rng.between((1, u64::from(pinfold_state::version::SPOKEN))) as u16,
             witness: peers > 2 && rng.chance(40),
+            flushes_promptly: rng.chance(70),
         }
     }
 }

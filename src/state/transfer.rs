@@ -13,11 +13,14 @@ pub use shelf::Shelf;
 
 use super::codec::{MAX_ALLOCATIONS, MAX_METADATA_BYTES};
 use super::tree::Viewer;
-use super::Pins;
+use super::{Machine, Pins};
+use crate::store::StateStore;
+use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::input::pins::MAX_ENTRY;
 use std::io::Write;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 pub const KEEP_BACKUPS: usize = 5;
 /// What is read back takes a pin at every limit, written with escapes.
@@ -40,6 +43,22 @@ pub fn backup(pins: &Pins, dir: &Path) -> Result<PathBuf> {
     Shelf::of(dir)?.add(KEEP_BACKUPS, |out| export(pins, out).map(drop))
 }
 
+/// The same, unless the newest backup is of this very state. The file `marker` remembers which that was.
+pub fn backup_if_changed(state: Arc<dyn StateStore>, dir: &Path, marker: &Path) -> Result<()> {
+    let digest = Machine::open(state.clone())?.digest();
+    let describe = |file: PathBuf| {
+        let length = file.metadata().ok()?.len();
+        Some(format!("{} {digest:032x} {length} {}\n", pinfold_base::VERSION, file.file_name()?.to_str()?))
+    };
+    let newest = Shelf::of(dir)?.newest().and_then(describe);
+    if newest.is_none() || newest != std::fs::read_to_string(marker).ok() {
+        let description = describe(backup(&Pins::new(state), dir)?).unwrap_or_default();
+        // Without it, the next stop only exports again.
+        let _ = write_private(marker, description.as_bytes());
+    }
+    Ok(())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -48,7 +67,6 @@ mod tests {
     use crate::{version, Applied, Pin, PinMode, PinRequest, PinType};
     use pinfold_base::types::json;
     use raft::eraftpb::ConfState;
-    use std::sync::Arc;
 
     const CID: &str = "QmegC4srqQjb99iuoL7fzcUeXG6TYPeXUsW2WXEbpmVa7o";
 
@@ -167,5 +185,19 @@ mod tests {
         let again =
             import_all(std::fs::File::open(dir.join(&left[4])).expect("open"), ImportOptions::default());
         assert_eq!(again.expect("import").len(), 1);
+    }
+
+    #[test]
+    fn an_unchanged_state_is_exported_again_only_if_its_backup_was_cut() {
+        let folder = tempfile::tempdir().expect("a folder");
+        let (dir, pin) = (folder.path().join("backups"), read(CID).expect("a pin"));
+        let backups_after = |pins: &[Pin]| {
+            backup_if_changed(state_of(pins.to_vec()).tree().0, &dir, &folder.path().join("marker"))
+                .expect("exported");
+            Shelf::of(&dir).expect("a folder").all().count()
+        };
+        assert_eq!([&[][..], &[], &pin, &pin].map(backups_after), [1, 1, 2, 2]);
+        std::fs::write(dir.join(Shelf::name_of(2)), "").expect("cut");
+        assert_eq!(backups_after(&pin), 3);
     }
 }

@@ -15,6 +15,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Notify};
 use pinfold_ipfs::Damage;
 use pinfold_state::store::Table;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,7 +72,7 @@ impl Inner {
     /// Stops counting a copy, and queues its repair in place of whatever runs for it.
     fn mark_damaged(&self, cid: &Cid) -> Result<()> {
         let key = cid::key(cid);
-        if !self.pin(&key)?.is_some_and(|pin| plan::is_here(&pin, &self.me)) {
+        if !self.is_wanted(&key)? {
             return Ok(());
         }
         log::warn!(target: "pintracker", "{cid}: this copy lacks a block; repairing it");
@@ -80,6 +81,7 @@ impl Inner {
         let mut running = self.running.lock();
         let mut queue = self.queue.lock();
         self.put_record(&key, Some(&record))?;
+        self.has_new_damage.store(true, Relaxed);
         queue.offer(key.clone(), Op::Pin, true, 1, self.now());
         drop(queue);
         running.remove(&key);

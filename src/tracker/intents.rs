@@ -1,51 +1,102 @@
-//! Records that are durable before an IPFS daemon is asked to pin.
+//! No pin is left behind in IPFS by a peer that is killed before it has flushed its record.
 //!
-//! Records are flushed lazily, and only what has a record is ever unpinned. A peer that is killed between the daemon's
-//! pin and that flush would leave the pin behind for good, if the cluster drops it meanwhile. So a CID gets the record
-//! [`Achieved::Intended`] first. One flush covers all the pins that are waiting.
+//! Only what has a record is ever unpinned, so a CID gets the record [`Achieved::Intended`] before IPFS is asked. That usually
+//! needs no flush. While the pin's own row is unflushed, the two reach the disk together, and until then the log has the entry,
+//! from which [`restore_intents`] writes the record again. For older pins, one flush covers all that are waiting.
 
-use super::plan::{Achieved, Record};
-use super::queue::{Key, Op, Pending};
+use super::plan::{self, Achieved, Record};
+use super::queue::{Job, Key, Op, Pending};
 use super::runner::Inner;
+use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
+use pinfold_state::store::{RowState, StateStore, Table, WriteBatch};
+use pinfold_state::Pin;
 use std::collections::HashSet;
 use std::sync::Arc;
+use std::time::Duration;
+
+const REPLAY_POLL: Duration = Duration::from_millis(200);
 
 #[derive(Default)]
 pub(super) struct Intents {
-    /// Whether intents were written since the last flush. Locked while they are written and flushed.
-    unflushed: Arc<smol::lock::Mutex<bool>>,
-    /// Waiting pins that have an intent, and that the daemon has not been asked for. No larger than the queue.
+    /// Held while the intents of all waiting pins are written and flushed.
+    flushing: Arc<smol::lock::Mutex<()>>,
+    /// Waiting pins that have an intent, and that IPFS has not been asked for. No larger than the queue.
     unasked: Mutex<HashSet<Key>>,
 }
 
+fn intent() -> Record {
+    Record::failed(Achieved::Intended, Timestamp::now(), 0, "")
+}
+
+/// Takes the writes of a log entry that `store` has not applied, and records that IPFS may have their pins.
+pub fn restore_intents(store: &dyn StateStore, me: &PeerId, entry: &WriteBatch) -> Result<()> {
+    for write in &entry.writes {
+        let (Table::Pins, key, Some(pin)) = write else { continue };
+        if store.get(Table::Local, key)?.is_none() && plan::is_here(&Pin::decode(pin)?, me) {
+            store.write(WriteBatch::new(
+                vec![(Table::Local, key.clone(), Some(intent().encode(key)))],
+                None,
+            ))?;
+        }
+    }
+    Ok(())
+}
+
 impl Inner {
-    /// Returns once this CID has a durable record.
-    pub(super) async fn record_intent(self: &Arc<Self>, key: &[u8]) -> Result<()> {
-        let mut unflushed = self.intents.unflushed.lock_arc().await;
-        if *unflushed || self.record(key)?.is_none() {
-            let inner = self.clone();
-            // The lock travels along, because the work goes on when this job is cancelled.
-            runtime::unblock(move || {
-                *unflushed = true;
-                inner.write_intents()?;
-                inner.store.flush()?;
-                *unflushed = false;
-                Ok::<_, Error>(())
-            })
-            .await?;
+    /// Returns the record of a job's CID, once a crash would leave it one.
+    pub(super) async fn record_intent(self: &Arc<Self>, job: &Job) -> Result<Record> {
+        let (key, record) = (&job.key, self.record_or_intent(job)?);
+        let is_durable = || self.store.row_state(Table::Local, key) == RowState::Durable;
+        if record.achieved == Achieved::Intended && !self.is_only_in_log(key)? && !is_durable() {
+            let (turn, inner) = (self.intents.flushing.lock_arc().await, self.clone());
+            if !is_durable() {
+                runtime::unblock(move || {
+                    // The lock travels along, because the work goes on when this job is cancelled.
+                    let _turn = turn;
+                    inner.write_intents().and_then(|()| inner.store.flush())
+                })
+                .await?;
+            }
         }
         self.intents.unasked.lock().remove(key);
-        Ok(())
+        Ok(record)
+    }
+
+    fn record_or_intent(&self, job: &Job) -> Result<Record> {
+        let queue = self.queue.lock();
+        match self.record(&job.key)? {
+            Some(record) => Ok(record),
+            None if queue.is_current(job) => self.put_record(&job.key, Some(&intent())).map(|()| intent()),
+            None => Err(Error::cancelled("the pin was replaced")),
+        }
+    }
+
+    /// Whether an entry that no flush has taken yet puts this pin here.
+    fn is_only_in_log(&self, key: &[u8]) -> Result<bool> {
+        Ok(self.store.row_state(Table::Pins, key) == RowState::Buffered && self.is_wanted(key)?)
+    }
+
+    pub(super) fn is_wanted(&self, key: &[u8]) -> Result<bool> {
+        Ok(self.pin(key)?.is_some_and(|pin| plan::is_here(&pin, &self.me)))
+    }
+
+    /// Waits until the log that this peer started with is applied or overwritten. Until then a record may be ahead of its pin.
+    pub(super) async fn wait_for_replay(&self) {
+        while self.store.applied().index < self.log_end.index
+            && self.store.applied().term <= self.log_end.term
+        {
+            runtime::sleep(REPLAY_POLL).await;
+        }
     }
 
     fn write_intents(&self) -> Result<()> {
         let mut keys = self.queue.lock().keys();
         keys.retain(|key| !self.intents.unasked.lock().contains(key));
-        let intent = Record::failed(Achieved::Intended, Timestamp::now(), 0, "");
+        let intent = intent();
         for key in keys {
             // Under the queue's lock, so that the pin is neither cancelled nor concluded in between.
             let queue = self.queue.lock();
@@ -57,7 +108,7 @@ impl Inner {
         Ok(())
     }
 
-    /// Cancels a waiting pin that the daemon never heard of, together with its intent.
+    /// Cancels a waiting pin that IPFS never heard of, together with its intent.
     pub(super) fn withdraw_intent(&self, key: &[u8]) -> Result<()> {
         let mut queue = self.queue.lock();
         let was_unasked = self.intents.unasked.lock().remove(key);

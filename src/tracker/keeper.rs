@@ -117,7 +117,10 @@ impl Worker for IpfsComparison {
             scan::adopt(&self.inner).await;
             // What was left undone by the last run, from records alone; then, with IPFS up, against IPFS.
             report(scan::catch_up(&self.inner).await);
-            runtime::sleep(FIRST_COMPARISON).await;
+            // The embedded node is up, and a crash may have cost it its latest pins.
+            if self.inner.ipfs.embedded().is_none() {
+                runtime::sleep(FIRST_COMPARISON).await;
+            }
         }
         // A node that went away during a comparison made it fail.
         if last.is_none_or(|last| last.failed) {

@@ -10,10 +10,11 @@
 //! left alone; and it must never block the log: it follows the state, the state never waits for it.
 //!
 //! # Tasks
-//! They follow the state's events, dispatch the queue and listen for damage; each running pin or unpin is a task too. Three
-//! [workers](pinfold_base::worker) compare the records with the state and with IPFS, and flush them.
+//! They follow the state's events, dispatch the queue, flush the embedded node and listen for damage; each running pin or unpin
+//! is a task too. Three [workers](pinfold_base::worker) compare the records with the state and with IPFS, and flush them.
 
 mod damage;
+mod flushing;
 mod intents;
 mod keeper;
 pub mod plan;
@@ -27,6 +28,7 @@ mod scan;
 mod tests;
 
 pub use damage::Tally;
+pub use intents::restore_intents;
 pub use pinfold_base::types::{Status, StatusFilter};
 pub use rows::{Row, RowReader, TableReader};
-pub use runner::Tracker;
+pub use runner::{Feed, Tracker};

@@ -70,6 +70,8 @@ pub struct Pending {
     pub parked: bool,
     /// It ended well, and what was given up before may still undo it.
     pub settling: bool,
+    /// It waits only for a flush, without a worker.
+    pub staged: bool,
 }
 
 impl Pending {
@@ -175,7 +177,7 @@ impl Counts {
     /// The counter that a pending operation counts in.
     fn of(&mut self, p: &Pending) -> Option<&mut usize> {
         match (p.op, p.running) {
-            _ if p.settling => None,
+            _ if p.settling || p.staged => None,
             (Op::Pin, true) if p.parked => Some(&mut self.parked),
             (Op::Pin, true) => Some(&mut self.running_pins),
             (Op::Pin, false) if p.attempt > 1 => Some(&mut self.again),
@@ -233,7 +235,7 @@ impl Queue {
             }
         }
         // The same once more does no harm, whenever it ends.
-        if self.pending.get(&key).is_some_and(|p| p.running && p.op != op) {
+        if self.pending.get(&key).is_some_and(|p| p.running && !p.staged && p.op != op) {
             self.give_up(&key, now);
         }
         self.cancel(&key);
@@ -248,6 +250,7 @@ impl Queue {
             since: now,
             parked: false,
             settling: false,
+            staged: false,
         };
         self.counts.add(&pending);
         self.pending.insert(key.clone(), pending);
@@ -370,6 +373,14 @@ impl Queue {
             }
         }
         None
+    }
+
+    /// Frees the worker of a job that waits only for a flush.
+    pub fn stage(&mut self, job: &Job) {
+        if let Some(p) = self.pending.get_mut(&job.key).filter(|p| p.ticket == job.ticket) {
+            self.counts.remove(p);
+            (p.parked, p.staged) = (false, true);
+        }
     }
 
     /// A job ended; `false` when it had been replaced meanwhile and its result means nothing.

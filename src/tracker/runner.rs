@@ -8,9 +8,10 @@
 //!
 //! Single rows are read and written on the executor: they are in the overlay or a few hot pages away, and two
 //! thread changes per row cost more than the row. Scans go through the blocking pool. Local records alone do not
-//! move Raft's applied mark, so nobody else would flush them: a worker here does, a moment after the last change.
+//! move Raft's applied mark, so nobody else would flush them: a worker in [`flushing`] does.
 
 use super::damage::{self, Untallied};
+use super::flushing::{self, RecordFlush, Staged};
 use super::intents::Intents;
 use super::keeper::{IpfsComparison, StateComparison};
 use super::plan::{self, Achieved, Action, Correction, Record};
@@ -19,7 +20,6 @@ use super::progress::Board;
 use super::queue::{End, Job, Key, Limits, Offer, Op, Pending, Queue, Stall};
 use super::rows::{row, Row, RowReader};
 use super::scan::{self, Scan, Spot};
-use async_trait::async_trait;
 use cid::Cid;
 use libp2p::PeerId;
 use parking_lot::Mutex;
@@ -28,15 +28,15 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::meter;
 use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::{Status, StatusFilter};
-use pinfold_base::worker::{self, Round, Worker, Workers};
+use pinfold_base::worker::Workers;
 use pinfold_config::{ClusterConfig, PinTrackerSection};
 use pinfold_ipfs::embedded::Pace;
-use pinfold_ipfs::{Away, Ipfs, IpfsPin, PinTask};
+use pinfold_ipfs::{Away, Ipfs, IpfsPin, PinTask, Receipt};
 use pinfold_state::store::{StateStore, Table, WriteBatch};
-use pinfold_state::{Event, Pin, PinMode};
+use pinfold_state::{Applied, Event, Pin, PinMode};
 use std::collections::HashMap;
-use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -60,10 +60,15 @@ const FLOOD_OVER: Duration = Duration::from_millis(100);
 const FLOOD_LONGEST: Duration = Duration::from_secs(5);
 /// The dispatcher sleeps at least this long, so that a retry due at this very moment does not make it spin.
 const SHORTEST_WAIT: Duration = Duration::from_millis(10);
-/// Records are made durable this long after the first change; losing them only costs doing the work again.
-const FLUSH_AFTER: Duration = Duration::from_secs(3);
 /// Workers that unpin: unpinning is cheap and must not flood a daemon.
 const UNPIN_WORKERS: usize = 2;
+
+/// The log, as the tracker follows it.
+pub struct Feed {
+    pub events: async_channel::Receiver<Event>,
+    /// Its last entry when the peer started.
+    pub log_end: Applied,
+}
 
 /// The running tracker; clone is cheap.
 #[derive(Clone)]
@@ -96,6 +101,11 @@ pub(super) struct Inner {
     /// Notified when a pin was refused for want of room.
     no_room: Notify,
     pub(super) intents: Intents,
+    pub(super) log_end: Applied,
+    pub(super) staged_pins: Staged,
+    pub(super) staged_unpins: Staged,
+    /// Such a record is flushed at once: after a crash, only the next scrub might find the damage again.
+    pub(super) has_new_damage: AtomicBool,
     pub(super) untallied: Untallied,
     pub(super) verifications: Arc<smol::lock::Semaphore>,
     /// Where scans go on.
@@ -115,18 +125,20 @@ impl Tracker {
         cluster: ClusterConfig,
         ipfs: Arc<dyn Ipfs>,
         store: Arc<dyn StateStore>,
-        events: async_channel::Receiver<Event>,
+        Feed { events, log_end }: Feed,
         workers: &Workers,
     ) -> Tracker {
-        let (tracker, woken, changed) = Tracker::still(me, config, cluster, ipfs, store);
+        let (tracker, woken, changed) = Tracker::still(me, config, cluster, ipfs, store, log_end);
         let inner = &tracker.inner;
         let follow = runtime::spawn(follow(inner.clone(), events));
         let dispatch = runtime::spawn(dispatch(inner.clone(), woken));
         let keep = workers.start(IpfsComparison::new(inner.clone()));
         let sync = workers.start(StateComparison { inner: inner.clone(), compared: None });
-        let flush = workers.start(RecordFlush { store: inner.store.clone(), changed });
+        let flush = workers.start(RecordFlush { inner: inner.clone(), changed });
         let listen = runtime::spawn(damage::listen(inner.clone()));
-        inner.tasks.lock().extend([follow, dispatch, keep, sync, flush, listen]);
+        let [pins, unpins] =
+            [Op::Pin, Op::Unpin].map(|op| runtime::spawn(flushing::flush_staged(inner.clone(), op)));
+        inner.tasks.lock().extend([follow, dispatch, keep, sync, flush, listen, pins, unpins]);
         tracker
     }
 
@@ -138,7 +150,7 @@ impl Tracker {
         ipfs: Arc<dyn Ipfs>,
         store: Arc<dyn StateStore>,
     ) -> Tracker {
-        Tracker::still(me, config, cluster, ipfs, store).0
+        Tracker::still(me, config, cluster, ipfs, store, Applied::default()).0
     }
 
     /// A tracker without its tasks, and what wakes them.
@@ -148,6 +160,7 @@ impl Tracker {
         cluster: ClusterConfig,
         ipfs: Arc<dyn Ipfs>,
         store: Arc<dyn StateStore>,
+        log_end: Applied,
     ) -> (Tracker, async_channel::Receiver<()>, async_channel::Receiver<()>) {
         let (wake, woken) = async_channel::bounded(1);
         let (dirty, changed) = async_channel::bounded(1);
@@ -175,6 +188,10 @@ impl Tracker {
             pinned_news: Notify::default(),
             no_room: Notify::default(),
             intents: Intents::default(),
+            log_end,
+            staged_pins: Staged::default(),
+            staged_unpins: Staged::default(),
+            has_new_damage: AtomicBool::new(false),
             untallied: Untallied::default(),
             verifications: Arc::new(smol::lock::Semaphore::new(damage::VERIFICATIONS)),
             spot: Mutex::default(),
@@ -524,30 +541,6 @@ impl Inner {
     }
 }
 
-/// Makes changed records durable a moment later, many at a time.
-struct RecordFlush {
-    store: Arc<dyn StateStore>,
-    changed: async_channel::Receiver<()>,
-}
-
-#[async_trait]
-impl Worker for RecordFlush {
-    fn name(&self) -> String {
-        "record-flush".into()
-    }
-
-    async fn wait(&mut self, _last: Option<Round>) {
-        worker::next_event(&self.changed).await;
-        runtime::sleep(FLUSH_AFTER).await;
-        let _ = self.changed.try_recv();
-    }
-
-    async fn work(&mut self) -> Result<()> {
-        let store = self.store.clone();
-        runtime::unblock(move || store.flush().map(|_| ())).await.inspect_err(log_error)
-    }
-}
-
 async fn follow(inner: Arc<Inner>, events: async_channel::Receiver<Event>) {
     while let Ok(first) = events.recv().await {
         let mut batch = vec![first];
@@ -669,18 +662,26 @@ async fn look_again(inner: Arc<Inner>, job: Job) {
 }
 
 /// The good end of a job.
-enum Done {
+pub(super) enum Done {
     Pinned(PinMode),
     Unpinned,
-    /// This peer is no longer to hold what it was to pin: an unpin is on the way.
+    /// The state wants the opposite by now, and that job is on the way.
     Obsolete,
 }
 
 /// Runs one job to its end and writes what was achieved.
 async fn run(inner: Arc<Inner>, job: Job) {
-    let mut result = match job.op {
+    let attempt = match job.op {
         Op::Pin => pin(&inner, &job).await,
-        Op::Unpin => unpin(&inner, &job).await.map(|()| Done::Unpinned),
+        Op::Unpin => unpin(&inner, &job).await,
+    };
+    let mut result = match attempt {
+        Ok((done, Some(receipt))) => {
+            forget_task(&inner, &job);
+            inner.stage(job, done, receipt);
+            return inner.wake();
+        }
+        ended => ended.map(|(done, _)| done),
     };
     if result.as_ref().is_err_and(|error| matches!(error.kind(), Kind::Timeout | Kind::Unavailable)) {
         // Nobody said how it ended, or whether it has.
@@ -710,19 +711,16 @@ fn forget_task(inner: &Inner, job: &Job) {
     }
 }
 
-async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<Done> {
+async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(Done, Option<Receipt>)> {
     let pin = inner.pin(&job.key)?.filter(|pin| plan::is_here(pin, &inner.me));
-    let Some(pin) = pin else { return Ok(Done::Obsolete) };
-    // With the embedded node this would add a flush to every upload.
-    if inner.ipfs.embedded().is_none() {
-        inner.record_intent(&job.key).await?;
-    }
-    let record = inner.record(&job.key)?;
+    let Some(pin) = pin else { return Ok((Done::Obsolete, None)) };
+    let record = inner.record_intent(job).await?;
     if pin.mode == PinMode::Direct {
         // Who pinned more than that by hand keeps it.
         let state = runtime::timeout(SYNC_IPFS, "IPFS", inner.ipfs.pin_state(&pin.cid)).await?;
-        if plan::covers(state, pin.mode, record.as_ref()) {
-            return Ok(Done::Pinned(pin.mode));
+        if plan::covers(state, pin.mode, Some(&record)) {
+            let receipt = inner.ipfs.embedded().and_then(|node| node.receipt(&pin.cid));
+            return Ok((Done::Pinned(pin.mode), receipt));
         }
     }
     // The nodes of the other members are not named: the cluster keeps all IPFS nodes connected.
@@ -740,18 +738,19 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<Done> {
             }
         }
     };
-    let work = if record.is_some_and(|record| record.is_damaged()) {
-        inner.ipfs.repair(request, Arc::new(progress))
-    } else {
-        inner.ipfs.pin(request, Arc::new(progress))
+    let work = async {
+        Some(if record.is_damaged() {
+            inner.ipfs.repair(request, Arc::new(progress)).await.map(|()| None)
+        } else {
+            inner.ipfs.stage_pin(request, Arc::new(progress)).await
+        })
     };
-    let work = async { Some(work.await) };
     let watched = smol::future::or(work, async {
         yield_to_others(inner, job, &moved).await;
         None
     });
     match watched.await {
-        Some(result) => result.map(|()| Done::Pinned(pin.mode)),
+        Some(result) => result.map(|receipt| (Done::Pinned(pin.mode), receipt)),
         None => Err(Error::cancelled("the pin was replaced")),
     }
 }
@@ -809,8 +808,12 @@ async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &Moved) {
     }
 }
 
-async fn unpin(inner: &Arc<Inner>, job: &Job) -> Result<()> {
-    inner.ipfs.unpin(&job.cid()?).await
+async fn unpin(inner: &Arc<Inner>, job: &Job) -> Result<(Done, Option<Receipt>)> {
+    inner.wait_for_replay().await;
+    if inner.is_wanted(&job.key)? {
+        return Ok((Done::Obsolete, None));
+    }
+    Ok((Done::Unpinned, inner.ipfs.stage_unpin(&job.cid()?).await?))
 }
 
 impl Job {
@@ -868,7 +871,7 @@ impl Inner {
 }
 
 /// Writes the record of a job that ended, unless a newer operation replaced it meanwhile.
-fn conclude(inner: &Inner, job: &Job, result: Result<Done>) -> Result<()> {
+pub(super) fn conclude(inner: &Inner, job: &Job, result: Result<Done>) -> Result<()> {
     // Held until the record is written: a report of damage must not be overwritten by the job that it replaces.
     let mut queue = inner.queue.lock();
     if !queue.is_current(job) {

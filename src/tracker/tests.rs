@@ -14,7 +14,7 @@ use pinfold_ipfs::scripted::Scripted;
 use pinfold_ipfs::Away;
 use pinfold_state::store::memory::MemoryState;
 use pinfold_state::store::{StateStore, Table, WriteBatch};
-use pinfold_state::{Event, Pin, PinMode};
+use pinfold_state::{Applied, Event, Pin, PinMode};
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -62,10 +62,19 @@ fn start(
     store: &MemoryState,
     ipfs: &Scripted,
     workers: &Workers,
+    log_end: Applied,
 ) -> (Tracker, async_channel::Sender<Event>) {
     let (sender, events) = async_channel::unbounded();
     let store: Arc<dyn StateStore> = Arc::new(store.clone());
-    let tracker = Tracker::start(me, config, cluster(), Arc::new(ipfs.clone()), store, events, workers);
+    let tracker = Tracker::start(
+        me,
+        config,
+        cluster(),
+        Arc::new(ipfs.clone()),
+        store,
+        Feed { events, log_end },
+        workers,
+    );
     (tracker, sender)
 }
 
@@ -73,14 +82,19 @@ impl Bench {
     fn new(config: PinTrackerSection) -> Bench {
         let (me, store, ipfs) = (PeerId::random(), MemoryState::new(), Scripted::default());
         let workers = Workers::default();
-        let (tracker, events) = start(me, config, &store, &ipfs, &workers);
+        let (tracker, events) = start(me, config, &store, &ipfs, &workers, Applied::default());
         Bench { me, store, ipfs, tracker, events, workers }
     }
 
     /// Stops the tracker and starts another one on the same store.
     fn restart(&mut self) {
+        self.restart_before(Applied::default());
+    }
+
+    fn restart_before(&mut self, log_end: Applied) {
         block_on(self.tracker.stop());
-        (self.tracker, self.events) = start(self.me, config(), &self.store, &self.ipfs, &self.workers);
+        (self.tracker, self.events) =
+            start(self.me, config(), &self.store, &self.ipfs, &self.workers, log_end);
     }
 
     fn put(&self, key: Vec<u8>, table: Table, value: Option<Vec<u8>>) {
@@ -446,10 +460,8 @@ fn a_flush_that_fails_shows_in_its_worker_until_one_succeeds() {
     bench.pin(1, PinMode::Recursive);
     bench.wait_status(1, Status::Pinned);
     bench.store.set_failing(true);
-    bench.wait("a failed flush", || {
-        let _ = bench.tracker.inner.dirty.try_send(());
-        bench.worker("record-flush").status == WorkerState::Failing
-    });
+    let _ = bench.tracker.inner.dirty.try_send(());
+    bench.wait("a failed flush", || bench.worker("record-flush").status == WorkerState::Failing);
     bench.store.set_failing(false);
     bench.pin(2, PinMode::Recursive);
     bench.wait("a good flush", || bench.worker("record-flush").status == WorkerState::Idle);
@@ -645,4 +657,34 @@ fn a_damaged_copy_counts_again_only_after_its_repair() {
         block_on(bench.tracker.recover(&cid(1))).is_ok_and(|row| row.status == Status::Pinned)
     });
     assert!(bench.ipfs.script().damaged.is_empty());
+}
+
+#[test]
+fn a_pin_that_the_log_would_not_replay_has_a_durable_record_before_ipfs_is_asked() {
+    let mut bench = Bench::new(config());
+    block_on(bench.tracker.stop());
+    bench.ipfs.script().hanging.insert(cid(1));
+    bench.pin_unseen(1, PinMode::Recursive);
+    bench.store.flush().expect("flushed");
+    bench.restart();
+    bench.wait("the pin in IPFS", || bench.ipfs.script().running == 1);
+    bench.store.crash();
+    assert_eq!(bench.record(1).map(|record| record.achieved), Some(Achieved::Intended));
+}
+
+#[test]
+fn after_a_crash_nothing_is_unpinned_until_the_log_is_replayed() {
+    let (mut bench, end) = (Bench::new(config()), Applied { index: 3, term: 1 });
+    block_on(bench.tracker.stop());
+    let row = |n| (Table::Pins, cid(n).to_bytes(), Some(Pin::new(cid(n), Timestamp::now()).encode()));
+    bench.ipfs.script().pins.extend([1, 2].map(|n| (cid(n), PinMode::Recursive)));
+    restore_intents(&bench.store, &bench.me, &WriteBatch::new(vec![row(1), row(2)], None)).expect("restored");
+    bench.restart_before(end);
+    bench.wait_status(1, Status::Unpinning);
+    // The log goes on to remove the second pin. Pinning the first one anew would not end.
+    bench.ipfs.script().hanging.insert(cid(1));
+    bench.store.write(WriteBatch::new(vec![row(1)], Some(end))).expect("applied");
+    bench.wait_status(2, Status::Unpinned);
+    bench.wait("the end of the unpin", || bench.row(1).status != Status::Unpinning);
+    assert_eq!(Vec::from_iter(bench.ipfs.script().pins.keys()), [&cid(1)]);
 }

@@ -167,4 +167,5 @@ mod machine {
     mod systemd;
     mod upgrade;
     mod upgrade_with_files;
+    mod wear;
 }

@@ -2,7 +2,8 @@
 //!
 //! The state has pins in the order of their CIDs, and how they stand is asked of all boards in that order. So a listing walks
 //! over all of them once, and keeps of each request when it was made and where its pin is. Pages are cut out of that, also the
-//! next ones: a client that reads a million pins, ten at a time, costs one walk and not a hundred thousand.
+//! next ones: a client that reads a million pins, ten at a time, costs one walk and not a hundred thousand. A listing without
+//! files needs no such walk while the other pins are few.
 //!
 //! Pages go on by time (`before`), and many clients know times to the millisecond only. So a page never ends within one, even
 //! if it gets longer than was wanted. Pins that were not asked for here have whole seconds; their CID decides about the rest.
@@ -209,7 +210,14 @@ impl Listings {
         let make = move |pin: &Pin| {
             Some((pin.cid, wanted.of(pin, &view))).filter(|(_, created)| !created.is_empty())
         };
-        let mut pages = pins.with_standing(make).await?;
+        let plain = if part.wanted.files_of.is_none() { pins.plain_with_standing().await? } else { None };
+        let mut pages = match plain {
+            Some(plain) => {
+                let page = plain.iter().filter_map(|(pin, stand)| Some((make(pin)?, *stand)));
+                futures::stream::iter([Ok(page.collect())]).boxed()
+            }
+            None => pins.with_standing(make).await?,
+        };
         while let Some(page) = pages.next().await.transpose()? {
             for ((cid, created), stand) in page {
                 listing.add(&cid, &created, stand)?;

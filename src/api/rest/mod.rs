@@ -14,6 +14,7 @@ mod content;
 mod editing;
 mod events;
 mod files;
+mod garbage;
 mod links;
 mod machine;
 mod moves;

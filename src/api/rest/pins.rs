@@ -57,10 +57,6 @@ impl Rest {
         answer(&Answer { pin: pin.to_json(), unpinned })
     }
 
-    pub(super) async fn collect_garbage(&self, call: &RestCall) -> Result<Response> {
-        answer(&self.pins(call)?.collect_garbage(call.query.local()).await?)
-    }
-
     pub(super) async fn allocation(&self, call: &RestCall) -> Result<Response> {
         answer(&self.pins(call)?.get(&decode_cid(call.word(1))?).await?.to_json())
     }

@@ -1,7 +1,6 @@
 //! What comes of adding content and of collecting garbage.
 
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
 
 /// One line of `POST /add`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -48,30 +47,4 @@ impl std::fmt::Display for Shortfall {
 
 fn is_zero(n: &u64) -> bool {
     *n == 0
-}
-
-/// One removed block, or why it was not.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct GcKey {
-    /// CID.
-    pub key: Option<String>,
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub error: String,
-}
-
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct RepoGc {
-    pub peer: String,
-    pub peername: String,
-    pub keys: Vec<GcKey>,
-    /// Why it could not run.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub error: String,
-}
-
-/// `POST /ipfs/gc`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct GlobalRepoGc {
-    /// By peer id.
-    pub peer_map: BTreeMap<String, RepoGc>,
 }

@@ -2,20 +2,22 @@
 
 use super::Files;
 use crate::pins::PinService;
-use crate::{Holding, PinOptions, ReplicaSummary};
+use crate::{Holding, PinOptions, ReplicaSummary, RequestStatus};
 use cid::Cid;
 use futures::stream::{BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_base::runtime;
-use pinfold_base::types::{ContentVersion, GlobalPinInfo, GlobalRepoGc};
+use pinfold_base::types::{ContentVersion, GlobalPinInfo};
 use pinfold_ipfs::{RepoFacts, RepoStat};
 use pinfold_state::tree::{Lookup as _, ROOT};
-use pinfold_state::{Pin, RequestId};
+use pinfold_state::{Command, Member, Pin, RequestId};
 use pinfold_tracker::StatusFilter;
 use smol::lock::RwLockReadGuardArc;
 use std::future::ready;
 use std::sync::Arc;
+
+const STATUSES_AT_ONCE: usize = 16;
 
 type Statuses = BoxStream<'static, Result<GlobalPinInfo>>;
 
@@ -76,6 +78,31 @@ impl PinView {
     ) -> Result<BoxStream<'static, Result<Vec<(T, ReplicaSummary)>>>> {
         let files = self.0.clone();
         self.reading().pins_with_standing(move |pin| make(pin).filter(|_| files.shows(pin))).await
+    }
+
+    /// The pins that do not exist only for files, with their copies. `None` if [`PinView::with_standing`] is the cheaper way.
+    pub async fn plain_with_standing(&self) -> Result<Option<Vec<(Pin, ReplicaSummary)>>> {
+        let Some(mut pins) = self.reading().plain_pins().await? else { return Ok(None) };
+        pins.retain(|pin| self.0.shows(pin));
+        let mut summaries = Vec::new();
+        for batch in pins.chunks(Command::MAX_BATCH) {
+            summaries.extend(self.0.stands(batch).await);
+        }
+        let mut all = Vec::from_iter(pins.into_iter().zip(summaries));
+        // Only its full status tells whether a pin is queued, under way or has failed.
+        let unfinished =
+            Vec::from_iter(all.iter_mut().filter(|(_, summary)| summary.standing != RequestStatus::Pinned));
+        if unfinished.len() > STATUSES_AT_ONCE {
+            return Ok(None);
+        }
+        let updates = unfinished.into_iter().map(|(pin, summary)| async move {
+            self.reading()
+                .status(&pin.cid, false)
+                .await
+                .map(|status| *summary = self.replica_summary(pin, &status))
+        });
+        futures::future::try_join_all(updates).await?;
+        Ok(Some(all))
     }
 
     /// The lines of the pin list, with the file tree.
@@ -205,14 +232,15 @@ impl PinView {
         self.changing()?.hold_collections()
     }
 
-    pub async fn collect_garbage(&self, local: bool) -> Result<GlobalRepoGc> {
+    /// For each board in turn: the CIDs that it has removed, in at least one batch, and then its error if it had one.
+    pub async fn collect_garbage(
+        &self,
+        local: bool,
+    ) -> Result<BoxStream<'static, (Member, Result<Vec<String>>)>> {
         let pins = self.changing()?;
         let shows_cids = self.0.before_collection().await;
-        let mut collected = pins.gc(local).await;
-        for peer in collected.peer_map.values_mut() {
-            peer.keys.retain(|key| shows_cids || key.key.is_none());
-        }
-        Ok(collected)
+        let hide = move |cids| if shows_cids { cids } else { Vec::new() };
+        Ok(pins.collect(local).map(move |(member, cids)| (member, cids.map(hide))).boxed())
     }
 
     /// The same on all boards, with each CID as it is removed.

@@ -14,6 +14,7 @@ mod content;
 mod garbage;
 pub(crate) mod holding;
 pub(crate) mod options;
+mod plain;
 pub(crate) mod repos;
 mod requests;
 pub(crate) mod standing;
@@ -47,6 +48,7 @@ pub struct PinService {
     network: Arc<PublicNetwork>,
     placement: Arc<PlacementService>,
     lanes: amend::Lanes,
+    plain: plain::PlainPins,
     /// Uploads share it, a collection of an IPFS daemon that knows nothing of them takes it.
     pub(crate) uploads: Arc<smol::lock::RwLock<()>>,
 }
@@ -64,6 +66,7 @@ impl PinService {
             network: network.clone(),
             placement: placement.clone(),
             lanes: Default::default(),
+            plain: Default::default(),
             uploads: Default::default(),
         })
     }

@@ -7,7 +7,6 @@ use futures::StreamExt;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_base::types::{GcKey, GlobalRepoGc, RepoGc};
 use pinfold_ipfs::{RepoFacts, RepoStat};
 use pinfold_net::rpc::{Each, Method, Out};
 use pinfold_state::Member;
@@ -133,46 +132,31 @@ impl PinService {
         keys.boxed()
     }
 
-    /// The same, whole, for all peers or this one; errors inside.
-    pub async fn gc(self: &Arc<Self>, local: bool) -> GlobalRepoGc {
-        let of = |member: &Member| {
-            let peer = member.peer_id.to_string();
-            let peername = member.name.clone();
-            (peer.clone(), RepoGc { peer, peername, keys: Vec::new(), error: String::new() })
-        };
-        let mut all = GlobalRepoGc { peer_map: self.collectors(local).iter().map(of).collect() };
-        let mut collected = self.collect(local);
-        while let Some((member, removed)) = collected.next().await {
-            let Some(on) = all.peer_map.get_mut(&member.peer_id.to_string()) else { continue };
-            match removed {
-                Ok(keys) => {
-                    on.keys
-                        .extend(keys.into_iter().map(|key| GcKey { key: Some(key), error: String::new() }));
-                }
-                Err(error) => on.error = error.to_string(),
-            }
-        }
-        all
-    }
-
-    /// Who has a repository.
+    /// Who has a repository, in the order of ipfs-cluster's answer.
     fn collectors(&self, local: bool) -> Vec<Member> {
         let members = self.local.consensus.members().into_iter();
-        members.filter(|m| !m.witness && (!local || m.peer_id == self.local.me)).collect()
+        let mut members =
+            Vec::from_iter(members.filter(|m| !m.witness && (!local || m.peer_id == self.local.me)));
+        members.sort_by_cached_key(|member| member.peer_id.to_string());
+        members
     }
 
     /// Collects on one peer after the other, so that content stays reachable: what was removed, in batches, and then the
     /// error, if there was one.
-    fn collect(self: &Arc<Self>, local: bool) -> BoxStream<'static, (Member, Result<Vec<String>>)> {
+    pub(crate) fn collect(
+        self: &Arc<Self>,
+        local: bool,
+    ) -> BoxStream<'static, (Member, Result<Vec<String>>)> {
         let (sender, collected) = async_channel::bounded(1);
         let service = self.clone();
         // Ends by itself when nobody reads any more: sending fails then.
         runtime::spawn(async move {
             for member in service.collectors(local) {
-                let mut removed = match service.local.rpc.each(member.peer_id, &GC, &()).await {
+                let removed = match service.local.rpc.each(member.peer_id, &GC, &()).await {
                     Ok(removed) => removed.stream(),
                     Err(error) => stream::iter([Err(error)]).boxed(),
                 };
+                let mut removed = stream::iter([Ok(Vec::new())]).chain(removed);
                 while let Some(batch) = removed.next().await {
                     if sender.send((member.clone(), batch)).await.is_err() {
                         return;

@@ -5,11 +5,11 @@
 //! may have links, the collection waits a moment for it, and without it collects nothing: nobody knows what is alive below.
 //!
 //! The peer may be told to hold content that the node has no pin of yet: the log says so, the tracker is on its way, or
-//! the power went in between. What of that is here whole stays ([`Wanted`]): these may be the only copies. What is here
-//! in part goes, unless somebody is fetching the rest right now: others have it whole. After damage that is not certain, so
-//! then every block of it stays.
+//! the power went in between. What is here of it stays ([`Wanted`]): these may be the only copies. Only a full store gives up
+//! what it has in part, so that a pin that does not fit cannot block it: others have that whole. After damage that is not
+//! certain, so then every block of it stays.
 
-use super::blocks::{BlockStore, Hash};
+use super::blocks::{BlockStore, Durability, Hash};
 use super::node::Node;
 use super::pins::Pins;
 use super::walk::Walk;
@@ -34,6 +34,13 @@ const REPAIR_PATIENCE: Duration = Duration::from_secs(5);
 /// Between two checks whether that block is back.
 const REPAIR_POLL: Duration = Duration::from_millis(50);
 
+/// What becomes of wanted content that has not arrived completely.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Partial {
+    Keep,
+    Drop,
+}
+
 /// Ends the collection's protection however the collection ends.
 struct Collecting(BlockStore);
 
@@ -48,6 +55,7 @@ impl Drop for Collecting {
 pub(super) async fn collect(
     node: &Node,
     wanted: Option<Arc<dyn Wanted>>,
+    partial: Partial,
     removed: async_channel::Sender<Result<Cid>>,
 ) -> Result<u64> {
     let Node { store, pins, .. } = node;
@@ -57,7 +65,7 @@ pub(super) async fn collect(
     node.blocking(|node| node.store.verify_index()).await?;
     let mut live = mark(store, pins).await?;
     if let Some(wanted) = wanted {
-        live = mark_wanted(store, pins, &*wanted, live).await?;
+        live = mark_wanted(store, pins, &*wanted, partial, live).await?;
     }
     let mut after: Option<Vec<u8>> = None;
     loop {
@@ -274,10 +282,38 @@ async fn follow(store: &BlockStore, mut live: Walk) -> (Walk, Result<Option<Cid>
     (live, Ok(None))
 }
 
-/// Adds what the peer is to hold and has whole, although the node has no pin of it yet.
-async fn mark_wanted(store: &BlockStore, pins: &Pins, wanted: &dyn Wanted, mut live: Walk) -> Result<Walk> {
+/// Marks all that is here below a root; whether that is all of it.
+async fn reach_present(store: &BlockStore, mut live: Walk, root: Cid) -> Result<(Walk, bool)> {
+    let mut is_whole = true;
+    live.begin(root);
+    loop {
+        let (walk, missing) = follow(store, live).await;
+        live = walk;
+        match missing {
+            Ok(None) => return Ok((live, is_whole)),
+            Err(error) if matches!(error.kind(), Kind::Io | Kind::Unavailable) => return Err(error),
+            // With any other error it never was a DAG that could be pinned.
+            _ => is_whole = false,
+        }
+    }
+}
+
+async fn has_seen_damage(store: &BlockStore) -> Result<bool> {
+    // The writer answers in order, so it has then recorded what readers have reported.
+    store.put(Vec::new(), Durability::Written).await?;
     let reader = store.clone();
-    let is_after_damage = runtime::unblock(move || reader.is_after_damage()).await?;
+    runtime::unblock(move || reader.is_after_damage()).await
+}
+
+/// Adds what the peer is to hold, although the node has no pin of it yet.
+async fn mark_wanted(
+    store: &BlockStore,
+    pins: &Pins,
+    wanted: &dyn Wanted,
+    partial: Partial,
+    mut live: Walk,
+) -> Result<Walk> {
+    let mut is_after_damage = has_seen_damage(store).await?;
     let mut has_recovered = true;
     let mut pages = wanted.wanted().await?.ready_chunks(PIN_PAGE);
     while let Some(page) = pages.next().await {
@@ -298,21 +334,18 @@ async fn mark_wanted(store: &BlockStore, pins: &Pins, wanted: &dyn Wanted, mut l
                 live.mark(&Cid::new_v1(RAW, *root.hash()));
                 continue;
             }
+            if !is_after_damage {
+                live.attempt();
+                let (walk, is_whole) = reach_present(store, live, root).await?;
+                live = walk;
+                // This very walk may have found the damage.
+                is_after_damage = !is_whole && has_seen_damage(store).await?;
+                live.decide(is_whole || partial == Partial::Keep && !is_after_damage);
+            }
             if is_after_damage {
                 let (walk, is_damaged) = reach_remains(store, live, root, wanted).await?;
                 live = walk;
                 has_recovered &= !is_damaged;
-                continue;
-            }
-            live.attempt();
-            live.begin(root);
-            let (walk, missing) = follow(store, live).await;
-            live = walk;
-            match missing {
-                Ok(missing) => live.decide(missing.is_none()),
-                // It never was a DAG that could be pinned.
-                Err(error) if !matches!(error.kind(), Kind::Io | Kind::Unavailable) => live.decide(false),
-                Err(error) => return Err(error),
             }
         }
     }

@@ -30,7 +30,7 @@ use super::unixfs::{self, BlockGetter};
 use super::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoStat, Wanted};
 use async_trait::async_trait;
 use bitswap::Bitswap;
-pub use blocks::{survey, Lease};
+pub use blocks::{survey, Lease, Receipt};
 pub use node::Fetch;
 pub use outside::{Outside, Purpose};
 use pinfold_base::error::Result;
@@ -230,6 +230,11 @@ impl Embedded {
         providers.iter().take(MAX_PROVIDERS).cloned().map(dial).collect()
     }
 
+    /// For the latest pin or unpin of a CID, if that still needs a flush.
+    pub fn receipt(&self, cid: &Cid) -> Option<Receipt> {
+        self.node.pins.receipt(cid)
+    }
+
     /// Whether a pin of the node covers this one. Blocks.
     pub fn holds(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
         Ok(matches!(
@@ -252,8 +257,12 @@ impl Ipfs for Embedded {
     }
 
     async fn pin(&self, request: PinTask, progress: Progress) -> Result<()> {
-        let _dials = self.dial(&request.providers);
-        self.node.pin(request, progress).await
+        Receipt::flush_any(self.stage_pin(request, progress).await?).await
+    }
+
+    async fn stage_pin(&self, request: PinTask, progress: Progress) -> Result<Option<Receipt>> {
+        let (cid, _dials) = (request.cid, self.dial(&request.providers));
+        self.node.pin(request, progress).await.map(|()| self.receipt(&cid))
     }
 
     async fn verify(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
@@ -273,7 +282,11 @@ impl Ipfs for Embedded {
     }
 
     async fn unpin(&self, cid: &Cid) -> Result<()> {
-        self.node.unpin(*cid).await
+        Receipt::flush_any(self.stage_unpin(cid).await?).await
+    }
+
+    async fn stage_unpin(&self, cid: &Cid) -> Result<Option<Receipt>> {
+        self.node.unpin(*cid).await.map(|()| self.receipt(cid))
     }
 
     async fn pin_state(&self, cid: &Cid) -> Result<IpfsPin> {

@@ -106,7 +106,7 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn new(store: BlockStore, exchange: Arc<dyn Exchange>, timeout: Duration) -> Self {
-        let pins = Pins::new(store.tables().clone());
+        let pins = Pins::new(store.clone());
         Node {
             store,
             pins,
@@ -140,15 +140,12 @@ impl Node {
     }
 
     pub(super) async fn unpin(&self, cid: Cid) -> Result<()> {
-        self.blocking(move |node| {
-            node.pins.remove(&cid)?;
-            node.store.litter();
-            Ok(())
-        })
-        .await
+        self.pins.set(&cid, None).await?;
+        self.store.litter();
+        Ok(())
     }
 
-    /// Pins; see [`crate::Ipfs::pin`].
+    /// See [`crate::Ipfs::stage_pin`].
     pub(super) async fn pin(&self, task: PinTask, progress: Progress) -> Result<()> {
         let wanted = match task.mode {
             PinMode::Recursive => IpfsPin::Recursive,
@@ -176,9 +173,9 @@ impl Node {
         let (cid, mode) = (task.cid, task.mode);
         let losses = self.store.losses();
         let generation = losses.generation();
-        // Until the pin is durable, or given up.
+        // Until the pin is set, or given up.
         let _lease = self.fetch_dag(task, progress, reading).await?;
-        self.blocking(move |node| node.pins.set(&cid, mode)).await?;
+        self.pins.set(&cid, Some(mode)).await?;
         if losses.generation() != generation {
             // A block may have been lost behind the walk, while there was no pin to miss it.
             self.report_if_incomplete(cid, mode).await?;
@@ -191,7 +188,8 @@ impl Node {
 
     /// Stores all blocks of a pin durably; they stay at least as long as the lease.
     pub(super) async fn bring(&self, task: PinTask, progress: Progress) -> Result<Lease> {
-        self.fetch_dag(task, progress, Reading::Linkable).await
+        let lease = self.fetch_dag(task, progress, Reading::Linkable).await?;
+        self.store.sync().await.map(|()| lease)
     }
 
     async fn fetch_dag(&self, task: PinTask, progress: Progress, reading: Reading) -> Result<Lease> {
@@ -201,7 +199,7 @@ impl Node {
             PinMode::Recursive => self.fetch_all(&session, cid, reading, lease.id(), &progress).await?,
             PinMode::Direct => self.fetch_one(&session, cid, lease.id(), &progress).await?,
         }
-        self.store.sync().await.map(|()| lease)
+        Ok(lease)
     }
 
     fn session(&self, purpose: Purpose) -> Session {
@@ -371,7 +369,7 @@ impl Node {
             let (_held, began) = (held, Instant::now());
             // Nobody wants to hear what was removed.
             let (removed, _) = async_channel::bounded(1);
-            let result = gc::collect(&node, wanted, removed).await;
+            let result = gc::collect(&node, wanted, gc::Partial::Drop, removed).await;
             *node.tidied.lock() = Some((Instant::now(), began.elapsed()));
             match &result {
                 Ok(_) => log::info!("the IPFS store was full: garbage was collected"),
@@ -462,7 +460,7 @@ impl Node {
         let wanted = self.wanted.read().clone();
         let task = runtime::spawn(async move {
             let _held = held;
-            let failed = match gc::collect(&node, wanted, sender.clone()).await {
+            let failed = match gc::collect(&node, wanted, gc::Partial::Keep, sender.clone()).await {
                 Ok(left) if left < LEFT_WORTH_TELLING => return,
                 Ok(left) => Error::full(format!(
                     "{} MiB of what was removed still take up space: what is kept lies between it, and there is no room to \

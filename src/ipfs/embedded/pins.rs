@@ -1,17 +1,14 @@
-//! Which CIDs are pinned, and how: a durable table beside the block index.
+//! Which CIDs are pinned, and how: a table beside the block index.
 //!
-//! A pin is recorded after its last block is durable, never before: what stands here is complete. Pins are kept by CID
+//! A pin reaches the disk after its last block, never before, so a recorded pin is complete. Pins are kept by CID
 //! as it was given, so that version 0 and 1 of the same content are two pins of one set of blocks, as in Kubo.
 
-use super::blocks::{lmdb, Tables};
+use super::blocks::{BlockStore, Receipt};
 use crate::IpfsPin;
 use cid::Cid;
-use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::PinMode;
 use pinfold_state::store::crc32c;
-use std::ops::Bound;
-use std::sync::{Arc, OnceLock};
 
 /// Version of a pin's record up to pinfold 0.2: version, mode.
 const PLAIN: u8 = 1;
@@ -19,75 +16,45 @@ const PLAIN: u8 = 1;
 /// turns "recursive" into "direct", or one CID into another, would cost content.
 const SUMMED: u8 = 2;
 
-/// The pins. Calls block; changes are durable when they return.
+/// The pins. Reads block.
 #[derive(Clone)]
 pub(super) struct Pins {
-    tables: Tables,
-    waiting: Arc<Mutex<Group>>,
-    writing: Arc<Mutex<()>>,
-}
-
-/// Pins that share a commit, because they arrived during the previous one.
-#[derive(Default)]
-struct Group {
-    rows: Vec<(Vec<u8>, PinMode)>,
-    result: Arc<OnceLock<Result<()>>>,
+    store: BlockStore,
 }
 
 impl Pins {
-    pub(super) fn new(tables: Tables) -> Self {
-        Pins { tables, waiting: Arc::default(), writing: Arc::default() }
+    pub(super) fn new(store: BlockStore) -> Self {
+        Pins { store }
     }
 
     pub(super) fn get(&self, cid: &Cid) -> Result<IpfsPin> {
-        let txn = self.tables.read()?;
-        let row = self.tables.pins.get(&txn, &cid.to_bytes()).map_err(lmdb("reading the pins"))?;
-        Ok(match row.map(|value| mode_of(&cid.to_bytes(), value)).transpose()? {
+        let key = cid::key(cid);
+        Ok(match self.store.pin_row(&key)?.map(|value| mode_of(&key, &value)).transpose()? {
             None => IpfsPin::Unpinned,
             Some(PinMode::Recursive) => IpfsPin::Recursive,
             Some(PinMode::Direct) => IpfsPin::Direct,
         })
     }
 
-    /// Pins; the last mode given is the mode.
-    pub(super) fn set(&self, cid: &Cid, mode: PinMode) -> Result<()> {
-        let result = {
-            let mut group = self.waiting.lock();
-            group.rows.push((cid.to_bytes(), mode));
-            group.result.clone()
-        };
-        let commit = || {
-            let _turn = self.writing.lock();
-            let rows = std::mem::take(&mut *self.waiting.lock()).rows;
-            self.tables.change("writing a pin", |tables, txn| {
-                rows.iter().try_for_each(|(key, mode)| tables.pins.put(txn, key, &record(key, *mode)))
-            })
-        };
-        result.get_or_init(commit).clone()
+    /// Pins, or with `None` unpins.
+    pub(super) async fn set(&self, cid: &Cid, mode: Option<PinMode>) -> Result<()> {
+        let key = cid::key(cid);
+        let row = mode.map(|mode| record(&key, mode).to_vec());
+        self.store.set_pin_row(key, row).await
     }
 
-    /// Unpins; nothing is written when there was no pin.
-    pub(super) fn remove(&self, cid: &Cid) -> Result<()> {
-        if self.get(cid)? == IpfsPin::Unpinned {
-            return Ok(());
-        }
-        self.tables.change("removing a pin", |tables, txn| tables.pins.delete(txn, &cid.to_bytes()).map(drop))
+    pub(super) fn receipt(&self, cid: &Cid) -> Option<Receipt> {
+        self.store.pin_receipt(&cid::key(cid))
     }
 
     /// At most `limit` pins after `after`, in key order.
     pub(super) fn page(&self, after: Option<&Cid>, limit: usize) -> Result<Vec<(Cid, PinMode)>> {
-        let error = lmdb("listing the pins");
-        let after = after.map(Cid::to_bytes);
-        let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-        let txn = self.tables.read()?;
-        let rows = self.tables.pins.range(&txn, &(from, Bound::Unbounded)).map_err(&error)?;
-        let mut out = Vec::new();
-        for row in rows.take(limit) {
-            let (key, value) = row.map_err(&error)?;
-            let cid = Cid::try_from(key).map_err(|_| Error::corrupt("a damaged key in the table of pins"))?;
-            out.push((cid, mode_of(key, value)?));
-        }
-        Ok(out)
+        let read = |(key, value): (Vec<u8>, Vec<u8>)| {
+            let cid =
+                Cid::try_from(&key[..]).map_err(|_| Error::corrupt("a damaged key in the table of pins"))?;
+            Ok((cid, mode_of(&key, &value)?))
+        };
+        self.store.pin_rows(after.map(cid::key).as_deref(), limit)?.into_iter().map(read).collect()
     }
 }
 

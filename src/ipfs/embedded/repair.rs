@@ -4,7 +4,7 @@
 //! milliseconds. And the pins are walked to learn which of them lack it, so that the peer stops counting those copies and
 //! has them repaired. Both start from the store's durable list, so a restart forgets nothing.
 
-use super::blocks::{Durability, Hash};
+use super::blocks::{Durability, Hash, Receipt};
 use super::node::Node;
 use super::walk::{Reading, Walk};
 use crate::unixfs::hash::RAW;
@@ -55,6 +55,8 @@ impl Node {
             (self.pin_state(cid).await?, mode),
             (IpfsPin::Recursive, _) | (IpfsPin::Direct, PinMode::Direct)
         );
+        // Another board may drop its copy on the strength of this one.
+        Receipt::flush_any(self.pins.receipt(&cid)).await?;
         // Without a pin, a missing block is not damage: it may never have been here.
         let on_missing = if pinned { OnMissing::Record } else { OnMissing::Stop };
         let (_, whole) =

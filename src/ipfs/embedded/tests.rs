@@ -329,19 +329,23 @@ impl Wanted for List {
 }
 
 #[test]
-fn what_the_peer_is_to_hold_stays_without_a_pin_if_it_is_here_whole() {
+fn what_the_peer_is_to_hold_stays_without_a_pin_and_only_a_full_store_drops_a_part() {
     let bench = Bench::new();
-    let [(whole, mut blocks), (part, some), (free, others)] = [1, 2, 3].map(|seed| bench.tree(seed, 6));
+    let [(whole, mut blocks), (part, mut some), (free, others)] = [1, 2, 3].map(|seed| bench.tree(seed, 6));
+    some.sort_by_key(|(cid, block)| unixfs::links_of(cid, block).unwrap().len());
     let direct = cid_of(1, RAW, b"direct");
     blocks.push((direct, Bytes::from_static(b"direct")));
     let kept: HashSet<_> = blocks.iter().map(|(cid, _)| *cid.hash()).collect();
     blocks.extend(others);
-    blocks.extend(some.into_iter().skip(1));
+    blocks.extend_from_slice(&some[1..]);
     block_on(bench.node.store.put(blocks.clone(), Durability::Flushed)).unwrap();
     let wanted = [(part, PinMode::Recursive), (whole, PinMode::Recursive), (direct, PinMode::Direct)];
     bench.node.heed(Arc::new(List(wanted.to_vec())));
     let removed = bench.gc().unwrap();
     assert!(!removed.is_empty() && !bench.has(&free));
+    assert!(some[1..].iter().all(|(cid, _)| bench.has(cid)));
+    let (wanted, nobody) = (Arc::new(List(wanted.to_vec())), async_channel::bounded(1).0);
+    block_on(gc::collect(&bench.node, Some(wanted), gc::Partial::Drop, nobody)).unwrap();
     for (cid, _) in blocks {
         assert_eq!(bench.has(&cid), kept.contains(cid.hash()), "{cid}");
     }
@@ -452,7 +456,7 @@ fn listing_gives_every_pin_once() {
         let mode = if n % 3 == 0 { PinMode::Direct } else { PinMode::Recursive };
         let cid = cid_of(1, RAW, &n.to_le_bytes());
         if n < 40 || n % 50 == 0 {
-            bench.node.pins.set(&cid, mode).unwrap();
+            block_on(bench.node.pins.set(&cid, Some(mode))).unwrap();
             expected.insert(cid, mode);
         }
     }

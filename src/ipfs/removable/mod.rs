@@ -29,7 +29,8 @@ pub use mark::Place;
 use super::embedded::{Embedded, EmbeddedConfig};
 use super::unixfs::BlockGetter;
 use super::{
-    Away, Block, DamageSender, Ipfs, IpfsId, IpfsPin, Lease, PinTask, Progress, RepoStat, Run, Wanted,
+    Away, Block, DamageSender, Ipfs, IpfsId, IpfsPin, Lease, PinTask, Progress, Receipt, RepoStat, Run,
+    Wanted,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -433,6 +434,10 @@ impl Ipfs for Removable {
         self.writable()?.pin(request, progress).await
     }
 
+    async fn stage_pin(&self, request: PinTask, progress: Progress) -> Result<Option<Receipt>> {
+        self.writable()?.stage_pin(request, progress).await
+    }
+
     async fn verify(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
         self.node()?.verify(cid, mode).await
     }
@@ -452,6 +457,10 @@ impl Ipfs for Removable {
 
     async fn unpin(&self, cid: &Cid) -> Result<()> {
         self.writable()?.unpin(cid).await
+    }
+
+    async fn stage_unpin(&self, cid: &Cid) -> Result<Option<Receipt>> {
+        self.writable()?.stage_unpin(cid).await
     }
 
     async fn pin_state(&self, cid: &Cid) -> Result<IpfsPin> {

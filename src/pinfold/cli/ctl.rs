@@ -16,7 +16,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::{content, percent};
 use pinfold_base::types::{
-    Alert, Bandwidth, ConnectGraph, GlobalPinInfo, GlobalRepoGc, Id, Metric, PinJson, Unpinned, Version,
+    Alert, Bandwidth, ConnectGraph, GlobalPinInfo, Id, Metric, PinJson, Unpinned, Version,
 };
 use pinfold_tracker::{Status, StatusFilter};
 use serde::de::DeserializeOwned;
@@ -382,24 +382,6 @@ impl Ctl<'_> {
                 self.list::<Metric>(&path, |m| text::metric(m, now))
             }
         }
-    }
-
-    fn gc(&mut self, local: bool) -> Outcome {
-        let mut query = Query::default();
-        query.switch("local", local);
-        let mut value = self.client.call(&Method::POST, &query.on("/ipfs/gc"))?.unwrap_or(Value::Null);
-        if self.out.encoding == Encoding::Json {
-            return self.out.json(&value);
-        }
-        // A peer that removed nothing may say null.
-        for peer in value.get_mut("peer_map").and_then(Value::as_object_mut).into_iter().flatten() {
-            if let Some(keys) = peer.1.get_mut("keys").filter(|k| k.is_null()) {
-                *keys = Value::Array(Vec::new());
-            }
-        }
-        let all: GlobalRepoGc = serde_json::from_value(value)
-            .map_err(|e| Failure::Transport(format!("unexpected answer to POST /ipfs/gc: {e}")))?;
-        self.out.text(&text::gc(&all))
     }
 
     fn graph(&mut self, args: &commands::HealthGraph) -> Outcome {

@@ -19,6 +19,7 @@ pub mod commands;
 pub mod ctl;
 pub mod exits;
 pub mod failure;
+mod gc;
 pub mod given;
 pub mod globals;
 pub mod help;

@@ -8,7 +8,7 @@ use super::humanize;
 use pinfold_base::clock::Timestamp;
 pub(crate) use pinfold_base::log::plain;
 use pinfold_base::types::{
-    Alert, Bandwidth, GlobalPinInfo, GlobalRepoGc, Id, Metric, PinInfo, PinJson, WorkerState, WorkerStatus,
+    Alert, Bandwidth, GlobalPinInfo, Id, Metric, PinInfo, PinJson, WorkerState, WorkerStatus,
 };
 use pinfold_tracker::Status;
 use serde::Deserialize;
@@ -208,25 +208,6 @@ pub fn bandwidth(protocols: &BTreeMap<String, Bandwidth>) -> String {
             b.rate_in,
             b.rate_out
         );
-    }
-    out
-}
-
-pub fn gc(all: &GlobalRepoGc) -> String {
-    let mut out = String::new();
-    for (peer, one) in &all.peer_map {
-        let name = plain(if one.peername.is_empty() { peer } else { &one.peername });
-        let _ = write!(out, "{name:<15}");
-        if !one.error.is_empty() {
-            let _ = write!(out, " | ERROR: {}", plain(&one.error));
-        }
-        out.push_str("\n  > CIDs:\n");
-        for key in &one.keys {
-            let _ = match key.error.as_str() {
-                "" => writeln!(out, "    - {}", plain(key.key.as_deref().unwrap_or_default())),
-                error => writeln!(out, "    - ERROR: {}", plain(error)),
-            };
-        }
     }
     out
 }

@@ -12,6 +12,7 @@ mod enter;
 
 mod fresh;
 mod import;
+mod intents;
 mod invite;
 mod invited_page;
 mod joining;

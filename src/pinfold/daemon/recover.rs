@@ -163,6 +163,9 @@ fn run(held: &Held, look: &Look) -> Result<Done> {
     let state: Arc<dyn StateStore> = Arc::new(state);
     let name = &held.config.cluster.peername;
     let log = store::open_log(&data.join("log"), &Options::default()).context(given_up())?;
+    if !held.config.consensus.witness {
+        super::intents::restore(&log, &state, us).context(given_up())?;
+    }
     let recovered = recover::recover(&look.survivor, &log, &state, &mut fresh, us, name, into)
         .and_then(|recovered| {
             founding::renew_record(draft.path(), store::LogStore::incarnation(&fresh).raft_id)?;

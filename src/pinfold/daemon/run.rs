@@ -8,8 +8,8 @@ use super::enter::{self, Entered, Entry};
 use super::signals::Stop;
 use super::upgrade::{self, Upgraded};
 use super::{
-    build, certificates, fresh, keys, legacy, name, nearby, notify, place, process, pulse, reach, say, scrub,
-    DaemonOptions, RunMode, STOP_LIMIT,
+    build, certificates, fresh, intents, keys, legacy, name, nearby, notify, place, process, pulse, reach,
+    say, scrub, DaemonOptions, RunMode, STOP_LIMIT,
 };
 use libp2p::multiaddr::Protocol;
 use libp2p::PeerId;
@@ -32,8 +32,8 @@ use pinfold_net::{Host, Keys};
 use pinfold_raft::wire_rpc::RpcWire;
 use pinfold_raft::{Consensus, Start};
 use pinfold_state::store::{self, rotate, LogStore, StateStore, Table};
-use pinfold_state::{transfer, Pins};
-use pinfold_tracker::Tracker;
+use pinfold_state::transfer;
+use pinfold_tracker::{Feed, Tracker};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -193,16 +193,17 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     }
     let stage = notify::Stage::begin("opening the data and checking it", OPEN_LIMIT);
     let opened = {
-        let data = data.clone();
+        let (data, me, is_witness) = (data.clone(), identity.peer_id(), config.consensus.witness);
         runtime::unblock(move || {
             let (log, state) = store::open(&data)?;
             let state: Arc<dyn StateStore> = Arc::new(state);
             scrub::before_start(&state)?;
-            Ok((log, state))
+            let log_end = if is_witness { state.applied() } else { intents::restore(&log, &state, me)? };
+            Ok((log, state, log_end))
         })
         .await
     };
-    let (log, state) = match opened {
+    let (log, state, log_end) = match opened {
         Ok(opened) => opened,
         Err(error) => {
             let folder = folder.clone();
@@ -262,7 +263,15 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     let tracker = if config.consensus.witness {
         Tracker::idle(me, how, intervals, ipfs.clone(), state.clone())
     } else {
-        Tracker::start(me, how, intervals, ipfs.clone(), state.clone(), consensus.events(), &workers)
+        Tracker::start(
+            me,
+            how,
+            intervals,
+            ipfs.clone(),
+            state.clone(),
+            Feed { events: consensus.events(), log_end },
+            &workers,
+        )
     };
     let cluster = Cluster::start(Parts {
         me: identity.peer_id(),
@@ -546,7 +555,7 @@ impl Peer {
         // folder aside leaves what is open in it alone.
         let Peer { _lock: lock, .. } = self;
         let result: Result<()> = runtime::unblock(move || {
-            transfer::backup(&Pins::new(state), &backups)?;
+            transfer::backup_if_changed(state, &backups, &data.join("last-export"))?;
             if left {
                 rotate::rotate(&data, keep)?;
             }

@@ -72,13 +72,12 @@ impl Driver {
                 }
             };
             let told = told.map_err(|e| e.context(format!("applying entry {}", at.index)))?;
-            self.journal.note(at.index, &told);
+            self.wants_prompt_flush |= told.is_empty() || !told.iter().all(Event::is_of_content);
             events.extend(told);
             self.applied = at;
             self.node.raft.mut_store().set_applied(at);
         }
         self.applied_at = self.now;
-        self.changed_pins += events.iter().filter(|event| event.is_of_content()).count();
         if events.contains(&Event::MembersChanged) {
             self.note_members();
             out.show_members(&self.members);
@@ -95,6 +94,8 @@ impl Driver {
 
     pub(super) fn apply_command(&mut self, at: Applied, entry: &Entry) -> Result<Vec<Event>> {
         let (outcome, events) = self.machine.apply_entry(at, &entry.data)?;
+        // Before the answer, so that its receiver finds the change there.
+        self.journal.note(at.index, &events);
         if let Some(id) = id_of(&entry.context) {
             self.proposals.applied(id, at.index, outcome);
         }

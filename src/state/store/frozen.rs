@@ -1,6 +1,6 @@
 //! A snapshot as a read-only [`StateStore`], so that whatever reads the state can read it at one position of the log.
 
-use super::{Applied, SnapshotSink, SnapshotSource, StateStore, Table, WriteBatch};
+use super::{Applied, RowState, SnapshotSink, SnapshotSource, StateStore, Table, WriteBatch};
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 
@@ -49,6 +49,10 @@ impl StateStore for Frozen {
 
     fn applied(&self) -> Applied {
         self.source.lock().applied()
+    }
+
+    fn row_state(&self, _: Table, _: &[u8]) -> RowState {
+        RowState::Durable
     }
 
     fn durable(&self) -> Applied {

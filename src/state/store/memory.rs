@@ -11,7 +11,9 @@
 //! appends only when asked to ([`MemoryLog::watch`]): nobody else would ever settle them.
 
 use super::overlay::{check_row, slot, Layer, Overlay, Row};
-use super::{Incarnation, LogBatch, LogStore, SnapshotSink, SnapshotSource, StateStore, Table, WriteBatch};
+use super::{
+    Incarnation, LogBatch, LogStore, RowState, SnapshotSink, SnapshotSource, StateStore, Table, WriteBatch,
+};
 use crate::store::{Applied, RaftId};
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
@@ -233,6 +235,10 @@ impl StateStore for MemoryState {
 
     fn applied(&self) -> Applied {
         self.shared.lock().overlay.applied()
+    }
+
+    fn row_state(&self, table: Table, key: &[u8]) -> RowState {
+        self.shared.lock().overlay.row_state(table, key)
     }
 
     fn durable(&self) -> Applied {

@@ -18,6 +18,7 @@ pub mod pages;
 pub mod record;
 pub mod recover;
 pub mod rotate;
+pub mod scratch;
 mod swap;
 #[cfg(test)]
 mod tests;
@@ -83,6 +84,15 @@ impl WriteBatch {
     }
 }
 
+/// How far the latest write of a row has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RowState {
+    /// No commit has taken it yet. The one that does will also have every write made until now.
+    Buffered,
+    Committing,
+    Durable,
+}
+
 /// The state environment, as the machine, the tracker and queries see it. Thread-safe; all calls block.
 pub trait StateStore: Send + Sync + 'static {
     /// One value, overlay first.
@@ -96,6 +106,11 @@ pub trait StateStore: Send + Sync + 'static {
     fn write(&self, batch: WriteBatch) -> Result<()>;
     /// Commits the overlay durably; returns the durable applied mark.
     fn flush(&self) -> Result<Applied>;
+    /// Whether the overlay is nearly at the size where a write must wait for a flush.
+    fn is_flush_due(&self) -> bool {
+        false
+    }
+    fn row_state(&self, table: Table, key: &[u8]) -> RowState;
     /// The applied mark that reads see.
     fn applied(&self) -> Applied;
     /// The applied mark that would survive a power cut now.

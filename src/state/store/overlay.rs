@@ -5,7 +5,7 @@
 //! deletion in an upper layer hides the row below. Counters are kept here as differences to the base, so
 //! that counting never touches the disk.
 
-use super::{Table, WriteBatch};
+use super::{RowState, Table, WriteBatch};
 use crate::store::Applied;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::planted::{self, Bug};
@@ -110,6 +110,14 @@ impl Overlay {
         let below = || self.flushing.as_ref().and_then(|layer| layer.get(table, key));
         let seen = self.active.get(table, key).or_else(below);
         seen.filter(|value| value.is_some() || !planted::is(Bug::DeletionNotSeen))
+    }
+
+    pub(super) fn row_state(&self, table: Table, key: &[u8]) -> RowState {
+        match &self.flushing {
+            _ if self.active.get(table, key).is_some() => RowState::Buffered,
+            Some(layer) if layer.get(table, key).is_some() => RowState::Committing,
+            _ => RowState::Durable,
+        }
     }
 
     pub(super) fn count(&self, table: Table) -> u64 {

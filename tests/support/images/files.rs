@@ -204,7 +204,8 @@ fn recorded<C: Contract>(
 
 // `state upgrade`.
 
-const OPTIONS: Options = Options { map_size: 1 << 20, map_limit: 1 << 30, reserve: 0 };
+const OPTIONS: Options =
+    Options { map_size: 1 << 20, map_limit: 1 << 30, reserve: 0, compact_from: u64::MAX };
 /// What the data that 0.1.0 wrote has.
 const PINS: u64 = 9;
 

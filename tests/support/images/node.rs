@@ -2,7 +2,8 @@
 //! must hold after it is cut anywhere.
 //!
 //! A block that was acknowledged is whole, unless a collection that was asked for may have taken it; a pin that is
-//! recorded is complete; what was collected stays away; and nothing that is served differs from its CID by a bit.
+//! recorded is complete, and only those since the last commit of the index may be missing; what was collected stays
+//! away; and nothing that is served differs from its CID by a bit.
 
 use super::disk::{Disk, Random};
 use super::search::{Contract, Failure, Report, Search, Verdict};
@@ -217,10 +218,15 @@ pub async fn work(
             Step::Remove(cids) => node.remove_blocks(cids.clone()).await.map(drop),
             Step::Index => node.blocks_here().await.map(drop),
             Step::Reopen => {
+                let pins: Vec<_> = node.list_pins().await?.try_collect().await?;
                 node.close().await;
                 drop(node);
                 node = open(folder).await?;
-                Ok(())
+                // As the tracker does, in case the disk has failed while the node was closing.
+                for (root, mode) in pins {
+                    pin(&node, root, mode).await?;
+                }
+                node.blocks_here().await.map(drop)
             }
             Step::FailedFlush(cids) => {
                 if let Some(order) = order {
@@ -281,6 +287,8 @@ struct Promise {
     /// Were removed, and must not come back.
     gone: BTreeSet<Cid>,
     pins: BTreeMap<Cid, PinMode>,
+    /// The new ones since the index was committed, oldest first.
+    lazy: Vec<Cid>,
 }
 
 impl Promise {
@@ -301,11 +309,14 @@ impl Promise {
 
     /// After this step was acknowledged.
     fn done(&mut self, step: &Step, plan: &Plan) {
+        if !matches!(step, Step::Put(_) | Step::Pin { .. } | Step::FailedFlush(_)) {
+            self.lazy.clear();
+        }
         match step {
             Step::Put(groups) => groups.iter().for_each(|cids| self.put(cids)),
             Step::Pin { root, mode, blocks } => {
                 self.put(blocks);
-                self.pins.insert(*root, *mode);
+                self.lazy.extend(self.pins.insert(*root, *mode).is_none().then_some(*root));
             }
             Step::Unpin(cid) => drop(self.pins.remove(cid)),
             Step::Collect => {
@@ -396,6 +407,9 @@ impl Kept {
                 wanted.remove(cid);
             }
             _ => {}
+        }
+        for lost in promise.lazy.iter().rev().take_while(|root| !pins.contains_key(root)) {
+            wanted.remove(lost);
         }
         if pins != wanted {
             return Err(format!("the pins are {pins:?} and should be {wanted:?}"));

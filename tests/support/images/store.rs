@@ -27,7 +27,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Small maps, so that they grow; the disk is not looked at.
-pub const OPTIONS: Options = Options { map_size: 256 << 10, map_limit: 1 << 30, reserve: 0 };
+pub const OPTIONS: Options = Options { map_size: 256 << 10, map_limit: 1 << 30, reserve: 0, compact_from: 0 };
 /// CIDs that the workload knows.
 const CIDS: u64 = 150;
 /// Steps of one workload.

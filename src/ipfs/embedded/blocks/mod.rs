@@ -27,6 +27,7 @@ mod held;
 mod leases;
 mod lost;
 mod notes;
+mod pin_rows;
 mod rebuild;
 mod recover;
 mod room;
@@ -36,14 +37,15 @@ pub mod survey;
 mod tests;
 mod writer;
 
-pub(crate) use env::{lmdb, Tables};
 pub(crate) use leases::LeaseId;
+pub use pin_rows::Receipt;
 
 use crate::embedded::bitswap::BlockSource;
 use crate::unixfs::node::MAX_BLOCK;
 use crate::unixfs::{hash, is_bare_data};
 use bytes::Bytes;
 use cid::Cid;
+use env::{lmdb, Tables};
 use held::Held;
 use leases::Leases;
 use lost::{Loss, Losses};
@@ -179,6 +181,7 @@ struct Shared {
     tables: Tables,
     /// Written but not yet in the index.
     overlay: RwLock<HashMap<Hash, Location>>,
+    pins: pin_rows::PendingPins,
     open: Mutex<OpenSegments>,
     leases: Mutex<Leases>,
     losses: Losses,
@@ -218,6 +221,7 @@ impl BlockStore {
             trouble: Mutex::default(),
             incident: OnceLock::new(),
             overlay: RwLock::default(),
+            pins: pin_rows::PendingPins::default(),
             open: Mutex::default(),
             leases: Mutex::new(Leases::new()),
             bytes: AtomicU64::new(0),
@@ -231,11 +235,6 @@ impl BlockStore {
             std::thread::Builder::new().name("pinfold-blocks".into()).spawn(move || writer.run(&queue));
         let thread = thread.context("starting the block writer")?;
         Ok(BlockStore { shared, writer: Arc::new(Handle { ops, thread: Mutex::new(Some(thread)) }) })
-    }
-
-    /// The tables, for the pins.
-    pub(crate) fn tables(&self) -> &Tables {
-        &self.shared.tables
     }
 
     /// Stores blocks whose hashes the caller has checked. All or none of them.

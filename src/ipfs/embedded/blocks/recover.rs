@@ -13,7 +13,7 @@ use super::digest;
 use super::env::lmdb;
 use super::held::Held;
 use super::lost::Loss;
-use super::notes::{self, Note, DAMAGED, DELETED, UNREAD};
+use super::notes::{self, Note, AFTER_DAMAGE, DAMAGED, DELETED, UNREAD};
 use super::segment::{name_of, Location, Scan, Segment, FILE_HEADER};
 use super::writer::{segment_of, Account, Writer, MARK};
 use super::{rebuild, Hash, Shared};
@@ -145,6 +145,7 @@ impl Tail {
             if scan.is_readable {
                 let length = segment.size()?;
                 if scan.skipped > 0 {
+                    found.notes.push((AFTER_DAMAGE.to_vec(), Some(Vec::new())));
                     log::error!(
                         "block file {number}: skipped {} damaged bytes between intact blocks",
                         scan.skipped

@@ -1,14 +1,15 @@
 //! The one thread that writes: groups what waits, appends, flushes once, keeps index and accounts in step.
 //!
-//! The index is written lazily (every [`INDEX_BLOCKS`] blocks, [`INDEX_BYTES`] bytes, or when nothing happens for
-//! [`IDLE`]) in one transaction with the *mark*: the end of what it covers. The order is always segment flush, then
-//! index, so that the index never names bytes that a power cut could take.
+//! The index is written lazily (every [`INDEX_BLOCKS`] blocks, [`INDEX_BYTES`] bytes or [`INDEX_AGE`], or when nothing
+//! happens for [`IDLE`]) in one transaction with the [pins](super::pin_rows) and the *mark*: the end of what it covers. The
+//! order is always segment flush, then index, so that the index never names bytes that a power cut could take.
 
 use super::compact::is_worth;
 use super::digest::{Covered, SummedTxn};
 use super::env::lmdb;
 use super::lost::{self, Loss};
 use super::notes::{self, Note, AFTER_DAMAGE, DAMAGED, DELETED};
+use super::pin_rows::Barrier;
 use super::room::Writing;
 use super::segment::{name_of, record_len, Location, Segment, FILE_HEADER};
 use super::{Durability, Hash, LeaseId, Shared};
@@ -18,7 +19,7 @@ use pinfold_base::runtime::Backoff;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Blocks that the index may lag behind: they are held in memory until then.
 const INDEX_BLOCKS: usize = 8_192;
@@ -27,7 +28,11 @@ const INDEX_BYTES: u64 = 64 << 20;
 /// Bytes that an entry may take in the index; counted against the limit before it is written.
 const INDEX_ENTRY: u64 = 128;
 /// After this much silence the index is written, once; an idle store writes nothing.
-const IDLE: Duration = Duration::from_secs(1);
+const IDLE: Duration = Duration::from_secs(4);
+/// How long the index may lag behind: the pins of that time are made again after a crash.
+const INDEX_AGE: Duration = Duration::from_secs(60);
+/// Pins in one commit while the disk is nearly full: each may copy a page, and all must fit into the spare room.
+const PINS_WHEN_SHORT: usize = 64;
 /// The longest pause between attempts to write the index while the disk refuses.
 const MAX_PAUSE: Duration = Duration::from_secs(64);
 /// Most bytes that one flush is made to wait for.
@@ -43,6 +48,8 @@ pub(super) type Reply<T> = futures::channel::oneshot::Sender<Result<T>>;
 pub(super) enum Op {
     /// Store blocks; none and `Flushed` is a flush.
     Put { blocks: Vec<(Hash, Bytes)>, durability: Durability, lease: LeaseId, reply: Reply<()> },
+    /// Set or remove a row of the pin table.
+    Pin { key: Vec<u8>, row: Option<Vec<u8>>, reply: Reply<()> },
     /// Write the index.
     Commit { reply: Reply<()> },
     /// Forget what nothing protects.
@@ -110,6 +117,7 @@ pub(super) const MARK: &[u8] = b"mark";
 struct IndexChange<'a> {
     put: &'a [(Hash, Location)],
     remove: &'a [Hash],
+    pins: &'a [(Vec<u8>, Option<Vec<u8>>)],
     /// Blocks that are not on the list of lost ones yet.
     lost: &'a [(Hash, Loss)],
     /// A segment that is deleted.
@@ -165,9 +173,10 @@ impl Writer {
     /// Works until the queue is closed.
     pub(super) fn run(mut self, queue: &async_channel::Receiver<Op>) {
         let mut group: Vec<(Durability, Reply<()>)> = Vec::new();
+        let mut dirty_since = Instant::now();
         loop {
             let next = if self.idle() {
-                queue.recv_blocking().ok()
+                queue.recv_blocking().ok().inspect(|_| dirty_since = Instant::now())
             } else {
                 match wait(queue, self.pause.pause()) {
                     Wait::Op(op) => Some(op),
@@ -191,6 +200,7 @@ impl Writer {
                             Err(error) => drop(reply.send(Err(error))),
                         }
                     }
+                    pin @ Op::Pin { .. } => self.other(pin),
                     other => {
                         self.finish(&mut group);
                         self.other(other);
@@ -208,7 +218,11 @@ impl Writer {
                 }
             }
             self.finish(&mut group);
-            if self.unindexed >= INDEX_BYTES || self.overlay_len() >= INDEX_BLOCKS {
+            if self.unindexed >= INDEX_BYTES
+                || self.overlay_len() >= INDEX_BLOCKS
+                || dirty_since.elapsed() >= INDEX_AGE
+            {
+                dirty_since = Instant::now();
                 self.commit_quietly();
             }
         }
@@ -232,6 +246,7 @@ impl Writer {
     fn other(&mut self, op: Op) {
         match op {
             Op::Put { reply, .. } => drop(reply.send(Err(Error::internal("a put outside of its group")))),
+            Op::Pin { key, row, reply } => drop(reply.send(self.set_pin(key, row))),
             Op::Commit { reply } => drop(reply.send(self.commit())),
             Op::Remove { hashes, reply } => drop(reply.send(self.remove(hashes))),
             Op::Missing { hashes, reply } => drop(reply.send(self.record_missing(hashes))),
@@ -251,11 +266,37 @@ impl Writer {
 
     fn idle(&self) -> bool {
         self.failed.is_some()
-            || (self.accounts.is_empty() && self.overlay_len() == 0 && self.flushed == self.end)
+            || (self.accounts.is_empty()
+                && self.overlay_len() + self.pending_pins() == 0
+                && self.flushed == self.end)
     }
 
     fn overlay_len(&self) -> usize {
         self.shared.overlay.read().len()
+    }
+
+    fn pending_pins(&self) -> usize {
+        self.shared.pins.rows.lock().len()
+    }
+
+    fn set_pin(&mut self, key: Vec<u8>, row: Option<Vec<u8>>) -> Result<()> {
+        if row.is_none() && self.shared.pin_row(&key)?.is_none() {
+            return Ok(());
+        }
+        self.usable()?;
+        let pending = self.pending_pins();
+        if pending >= MAX_OVERLAY || pending >= PINS_WHEN_SHORT && self.shared.is_short() {
+            self.commit()?;
+        }
+        let pins = &self.shared.pins;
+        let barrier = match row {
+            Some(_) => {
+                Barrier::Flush(pins.flushes.load(Ordering::SeqCst) + u64::from(self.flushed != self.end))
+            }
+            None => Barrier::Commit(pins.commits.load(Ordering::SeqCst) + 1),
+        };
+        pins.rows.lock().insert(key, (row, barrier));
+        Ok(())
     }
 
     fn usable(&self) -> Result<()> {
@@ -397,6 +438,7 @@ impl Writer {
                 return Err(self.fail(Error::from_io("flushing blocks to disk", &error)));
             }
             self.flushed = self.end;
+            self.shared.pins.flushes.fetch_add(1, Ordering::SeqCst);
         }
         Ok(())
     }
@@ -481,17 +523,22 @@ impl Writer {
         self.write_index(&IndexChange { notes, ..IndexChange::default() })
     }
 
-    /// Writes the overlay, the accounts and the mark, durably.
+    /// Writes the overlay, the pins, the accounts and the mark, durably.
     pub(super) fn commit(&mut self) -> Result<()> {
         self.flush()?;
         let overlay: Vec<(Hash, Location)> = {
             let overlay = self.shared.overlay.read();
             overlay.iter().map(|(hash, at)| (*hash, *at)).collect()
         };
-        if overlay.is_empty() && self.accounts.is_empty() {
+        let pins = Vec::from_iter(
+            self.shared.pins.rows.lock().iter().map(|(key, (row, _))| (key.clone(), row.clone())),
+        );
+        if overlay.is_empty() && pins.is_empty() && self.accounts.is_empty() {
             return Ok(());
         }
-        self.write_index(&IndexChange { put: &overlay, ..IndexChange::default() })?;
+        self.write_index(&IndexChange { put: &overlay, pins: &pins, ..IndexChange::default() })?;
+        self.shared.pins.rows.lock().clear();
+        self.shared.pins.commits.fetch_add(1, Ordering::SeqCst);
         let mut live = self.shared.overlay.write();
         live.clear();
         live.shrink_to(INDEX_BLOCKS);
@@ -500,7 +547,7 @@ impl Writer {
 
     /// One durable transaction of the index.
     fn write_index(&mut self, change: &IndexChange<'_>) -> Result<()> {
-        let IndexChange { put, remove, lost, dropped, notes, dismisses } = *change;
+        let IndexChange { put, remove, pins, lost, dropped, notes, dismisses } = *change;
         let mut rows: Vec<(Vec<u8>, Location)> =
             put.iter().map(|(hash, at)| (hash.to_bytes(), *at)).collect();
         // In key order LMDB touches each page once.
@@ -509,6 +556,12 @@ impl Writer {
         let any_lost = self.shared.losses.count() > 0;
         let (mut repaired, mut sum) = (0, 0);
         self.shared.tables.change("writing the block index", |tables, txn| {
+            for (key, row) in pins {
+                match row {
+                    Some(row) => tables.pins.put(txn, key, row)?,
+                    None => drop(tables.pins.delete(txn, key)?),
+                }
+            }
             let mut index = SummedTxn { tables, txn, sum: self.sum };
             repaired = 0;
             for (key, at) in &rows {

@@ -1,4 +1,4 @@
-//! An LMDB environment that grows: the one place of pinfold with `unsafe` in it (and `robust`, for C's sake).
+//! An LMDB environment that grows, and [shrinks](compaction).
 //!
 //! LMDB maps its file into memory, with a size that must be named when it is opened. Small boards have
 //! little address space (a map of hundreds of GiB fails on a Pi 4), so maps start small and grow when they
@@ -15,6 +15,8 @@
 //! Opened with LMDB's default flags, always: each commit is two flushes and survives a power cut. No other
 //! process may open the same directory; the daemon's folder lock sees to that.
 
+mod compaction;
+
 use super::space::Space;
 use super::Options;
 use crate::store::pages;
@@ -30,7 +32,7 @@ use pinfold_base::error::{Context as _, Error, Kind, Result};
 use std::fs::OpenOptions;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 
 /// A table of an environment.
@@ -63,9 +65,11 @@ pub(super) struct Environment<const N: usize> {
     tables: [&'static str; N],
     limit: usize,
     space: Space,
-    /// `None` only when closing for growth and then even the old size could not be opened again.
+    /// `None` only when it was closed to grow or shrink, and could not be opened again.
     live: RwLock<Option<Live<N>>>,
     held: Mutex<Vec<Weak<HeldTxn>>>,
+    /// A compaction that has failed is not tried again before a restart.
+    cannot_compact: AtomicBool,
 }
 
 struct Live<const N: usize> {
@@ -126,6 +130,7 @@ impl<const N: usize> Environment<N> {
         let file = dir.join("data.mdb");
         let used = std::fs::metadata(&file).map_or(0, |m| usize::try_from(m.len()).unwrap_or(usize::MAX));
         pages::verify(&file)?;
+        compaction::remove_copy(dir);
         // A quarter more than the file, so that opening is not followed by growing at once.
         let wanted = round(options.map_size.max(used.saturating_add(used / 4))).min(round(options.map_limit));
         let live = open_falling(dir, &tables, wanted, round(used).max(SMALLEST_MAP))
@@ -140,6 +145,7 @@ impl<const N: usize> Environment<N> {
             space: Space::new(dir, options.reserve),
             live: RwLock::new(Some(live)),
             held: Mutex::new(Vec::new()),
+            cannot_compact: AtomicBool::new(false),
         })
     }
 
@@ -189,18 +195,21 @@ impl<const N: usize> Environment<N> {
     /// Writes a compact copy of the environment, as one read transaction sees it, into the folder `to`, durably.
     pub(super) fn copy_to(&self, to: &Path) -> Result<()> {
         durable::make_folder(to)?;
-        let path = to.join("data.mdb");
+        self.write_copy(&to.join("data.mdb"))?;
+        durable::sync_folder(to)
+    }
+
+    fn write_copy(&self, path: &Path) -> Result<()> {
         let doing = || format!("writing {}", path.display());
         let mut file =
-            OpenOptions::new().write(true).create_new(true).mode(0o600).open(&path).context(doing())?;
+            OpenOptions::new().write(true).create_new(true).mode(0o600).open(path).context(doing())?;
         {
             let live = self.live.read();
             let live = live.as_ref().ok_or_else(|| self.closed())?;
             let copied = live.env.copy_to_file(&mut file, CompactionOption::Enabled);
             copied.map_err(|e| lmdb_error(e).context(doing()))?;
         }
-        file.sync_all().context(doing())?;
-        durable::sync_folder(to)
+        file.sync_all().context(doing())
     }
 
     /// A read transaction that may live long, for a snapshot.

@@ -46,6 +46,8 @@ pub struct Options {
     pub map_limit: usize,
     /// Bytes to keep free on the disk (at most a twentieth of it); 0 does not look.
     pub reserve: u64,
+    /// A file of the state of at least this many bytes is compacted once most of it is free.
+    pub compact_from: u64,
 }
 
 impl Default for Options {
@@ -56,6 +58,7 @@ impl Default for Options {
             map_size: if wide { 1 << 30 } else { 256 << 20 },
             map_limit: if wide { usize::MAX >> 20 } else { 1 << 30 },
             reserve: 64 << 20,
+            compact_from: 8 << 20,
         }
     }
 }

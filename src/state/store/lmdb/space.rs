@@ -31,7 +31,7 @@ const LAST_PART: u64 = 16;
 pub(super) struct Space {
     dir: PathBuf,
     reserve: u64,
-    spare: Spare,
+    spare: Mutex<Spare>,
     seen: Mutex<Option<(Instant, Measured)>>,
 }
 
@@ -44,10 +44,22 @@ struct Measured {
 impl Space {
     /// Keeps `reserve` bytes free where the environment in `dir` is; 0 watches nothing.
     pub(super) fn new(dir: &Path, reserve: u64) -> Self {
-        let spare = Spare::of(&dir.join("data.mdb"));
+        let spare = Mutex::new(Spare::of(&dir.join("data.mdb")));
         let space = Space { dir: dir.to_path_buf(), reserve, spare, seen: Mutex::new(None) };
         space.measure();
         space
+    }
+
+    /// The database's file has been replaced.
+    pub(super) fn follow_file(&self) {
+        *self.spare.lock() = Spare::of(&self.dir.join("data.mdb"));
+        *self.seen.lock() = None;
+        self.measure();
+    }
+
+    /// Whether a temporary file of this size leaves half of the reserve.
+    pub(super) fn has_room_for(&self, bytes: u64) -> bool {
+        self.measure().is_none_or(|now| now.free > bytes + now.reserve / 2)
     }
 
     /// Why new work must be refused, if it must.
@@ -65,7 +77,8 @@ impl Space {
     pub(super) fn check(&self) -> Result<()> {
         match self.measure() {
             Some(now)
-                if now.free < now.reserve / LAST_PART && self.spare.left() < now.reserve / LAST_PART =>
+                if now.free < now.reserve / LAST_PART
+                    && self.spare.lock().left() < now.reserve / LAST_PART =>
             {
                 Err(Error::full(self.sentence(now)))
             }
@@ -76,7 +89,7 @@ impl Space {
     /// Gives what is set aside back to the file system; whether there was any. Nobody may write to the environment
     /// meanwhile.
     pub(super) fn give_up(&self) -> bool {
-        let given_up = self.spare.give_up();
+        let given_up = self.spare.lock().give_up();
         if given_up {
             log::warn!(
                 "the disk of {} is full: the room kept for this moment is given up, so that pins can still be removed",
@@ -122,7 +135,7 @@ impl Space {
                 drop(seen);
                 let spare = measured.reserve / SPARE_PART;
                 if measured.free >= measured.reserve * 2 && spare >= SMALLEST_SPARE {
-                    self.spare.load(spare);
+                    self.spare.lock().load(spare);
                 }
                 Some(measured)
             }

@@ -13,7 +13,7 @@ use super::generation;
 use super::{check_format, Options, FORMAT, FORMAT_KEY};
 use crate::store::overlay::{check_row, slot, Layer, Overlay, Row};
 use crate::store::Applied;
-use crate::store::{files, record, SnapshotSink, SnapshotSource, StateStore, Table, WriteBatch};
+use crate::store::{files, record, RowState, SnapshotSink, SnapshotSource, StateStore, Table, WriteBatch};
 use heed::RwTxn;
 use parking_lot::{Mutex, RwLock};
 use pinfold_base::durable;
@@ -207,11 +207,22 @@ impl StateStore for LmdbState {
 
     fn flush(&self) -> Result<Applied> {
         let _one = self.committing.lock();
-        self.commit()
+        let applied = self.commit()?;
+        let env = self.shared.read().env.clone();
+        env.compact_if_sparse(self.options.compact_from).map(|()| applied)
     }
 
     fn applied(&self) -> Applied {
         self.shared.read().overlay.applied()
+    }
+
+    fn is_flush_due(&self) -> bool {
+        let (rows, bytes) = self.shared.read().overlay.waiting();
+        rows >= MAX_OVERLAY_ROWS / 4 * 3 || bytes >= MAX_OVERLAY_BYTES / 4 * 3
+    }
+
+    fn row_state(&self, table: Table, key: &[u8]) -> RowState {
+        self.shared.read().overlay.row_state(table, key)
     }
 
     fn durable(&self) -> Applied {

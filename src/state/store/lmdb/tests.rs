@@ -13,7 +13,7 @@ use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
 /// A map that is full after a few hundred rows.
-const TINY: Options = Options { map_size: 256 << 10, map_limit: 1 << 30, reserve: 0 };
+const TINY: Options = Options { map_size: 256 << 10, map_limit: 1 << 30, reserve: 0, compact_from: u64::MAX };
 
 fn cid(n: u64) -> Cid {
     Cid::new_v1(0x55, Multihash::wrap(0x12, &Sha256::digest(n.to_be_bytes())).expect("32 bytes fit"))
@@ -155,7 +155,7 @@ fn a_full_map_grows_and_loses_nothing() {
 fn a_map_that_the_system_has_no_room_for_is_halved() {
     let dir = tempfile::tempdir().expect("tempdir");
     // More than the address space of a process.
-    let huge = Options { map_size: 1 << 52, map_limit: 1 << 52, reserve: 0 };
+    let huge = Options { map_size: 1 << 52, map_limit: 1 << 52, reserve: 0, compact_from: u64::MAX };
     let store = open_state(dir.path(), &huge).expect("open");
     assert!((GROWN..1 << 52).contains(&store.map_size()), "{}", store.map_size());
     store.write(batch(1, &[(Table::Pins, "a", Some("1"))])).expect("write");

@@ -23,7 +23,7 @@ impl Random {
     }
 }
 
-const TINY: Options = Options { map_size: 4 << 20, map_limit: 1 << 30, reserve: 0 };
+const TINY: Options = Options { map_size: 4 << 20, map_limit: 1 << 30, reserve: 0, compact_from: u64::MAX };
 
 type Row = (String, Vec<u8>, Vec<u8>);
 

@@ -123,7 +123,7 @@ fn an_index_that_an_earlier_release_wrote_last_is_not_taken_for_damaged() {
         let mark = tables.meta.get(txn, writer::MARK)?.unwrap()[..12].to_vec();
         tables.meta.put(txn, writer::MARK, &mark)
     };
-    store.tables().change("writing", write).unwrap();
+    store.shared.tables.change("writing", write).unwrap();
     drop(store);
     let store = BlockStore::open(config(folder.path())).unwrap();
     assert_eq!((store.incident(), store.verify_index()), (Ok(None), Ok(())));
@@ -154,7 +154,11 @@ fn a_newer_format_is_refused_and_left_alone() {
     edit(&path, |bytes| bytes[7] = b'1');
     let store = BlockStore::open(config(folder.path())).unwrap();
     assert_eq!((unreadable(&store), store.incident()), (Vec::new(), Ok(None)));
-    store.tables().change("writing", |tables, txn| tables.meta.put(txn, recover::VERSION, &[2])).unwrap();
+    store
+        .shared
+        .tables
+        .change("writing", |tables, txn| tables.meta.put(txn, recover::VERSION, &[2]))
+        .unwrap();
     drop(store);
     assert_eq!(BlockStore::open(config(folder.path())).err().unwrap().kind(), Kind::Version);
 }

@@ -1,0 +1,145 @@
+//! `ipfs gc`. The answer may name millions of blocks, so it is printed while it is parsed.
+
+use super::client::{stream::Reader, Query};
+use super::ctl::Ctl;
+use super::failure::{Failure, Outcome};
+use super::output::{Encoding, Output};
+use super::text::plain;
+use hyper::Method;
+use serde::de::{DeserializeSeed, Deserializer, Error, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::Deserialize;
+use std::io::BufReader;
+
+/// A peer's error belongs in its heading but arrives last, so this much of its list is held back. After a longer list, the
+/// heading is repeated with the error.
+const MAX_HELD: usize = 8 << 20;
+
+impl Ctl<'_> {
+    pub(super) fn gc(&mut self, local: bool) -> Outcome {
+        let mut query = Query::default();
+        query.switch("local", local);
+        let path = query.on("/ipfs/gc");
+        if self.out.encoding == Encoding::Json {
+            return self.out.json(&self.client.call(&Method::POST, &path)?.unwrap_or_default());
+        }
+        let mut answer = self.client.open(&Method::POST, &path)?;
+        let mut reader = Reader::new(&mut answer, Box::new(|_| ()));
+        let mut printer = Printer { out: self.out, peer: PeerReport::default(), printed: Ok(()) };
+        let mut json = serde_json::Deserializer::from_reader(BufReader::new(&mut reader));
+        let parsed = Part(Level::Answer, &mut printer).deserialize(&mut json);
+        let unexpected = |error| Failure::Transport(format!("unexpected answer to POST /ipfs/gc: {error}"));
+        parsed.map_err(|error| reader.failure.unwrap_or_else(|| unexpected(error))).and(printer.printed)
+    }
+}
+
+#[derive(Deserialize)]
+struct Key {
+    key: Option<String>,
+    #[serde(default)]
+    error: String,
+}
+
+#[derive(Default)]
+struct PeerReport {
+    id: String,
+    name: String,
+    error: String,
+    lines: String,
+    has_heading: bool,
+}
+
+struct Printer<'a> {
+    out: &'a mut Output,
+    peer: PeerReport,
+    /// The answer is read to its end even if nobody reads the output, or the collection would stop.
+    printed: Outcome,
+}
+
+impl Printer<'_> {
+    fn print(&mut self) {
+        let PeerReport { id, name, error, lines, has_heading } = &mut self.peer;
+        if !std::mem::replace(has_heading, true) || !error.is_empty() {
+            let (name, label) = (
+                plain(if name.is_empty() { id } else { name }),
+                if error.is_empty() { "" } else { " | ERROR: " },
+            );
+            lines.insert_str(0, &format!("{name:<15}{label}{}\n  > CIDs:\n", plain(error)));
+        }
+        if self.printed.is_ok() {
+            self.printed = self.out.text(lines);
+        }
+        lines.clear();
+    }
+}
+
+#[derive(Clone, Copy)]
+enum Level {
+    Answer,
+    Peers,
+    Peer,
+    Keys,
+}
+
+struct Part<'a, 'out>(Level, &'a mut Printer<'out>);
+
+impl<'de> DeserializeSeed<'de> for Part<'_, '_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        match self.0 {
+            Level::Keys => json.deserialize_any(self),
+            _ => json.deserialize_map(self),
+        }
+    }
+}
+
+impl<'de> Visitor<'de> for Part<'_, '_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("a report of removed blocks")
+    }
+
+    /// A peer that removed nothing may say null.
+    fn visit_unit<E>(self) -> Result<(), E> {
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut map: A) -> Result<(), A::Error> {
+        let Part(level, printer) = self;
+        let mut lacks_peers = matches!(level, Level::Answer);
+        while let Some(field) = map.next_key::<String>()? {
+            match (level, field.as_str()) {
+                (Level::Answer, "peer_map") => {
+                    lacks_peers = false;
+                    map.next_value_seed(Part(Level::Peers, printer))?;
+                }
+                (Level::Peers, _) => {
+                    printer.peer = PeerReport { id: field, ..PeerReport::default() };
+                    map.next_value_seed(Part(Level::Peer, printer))?;
+                    printer.print();
+                }
+                (Level::Peer, "peername") => printer.peer.name = map.next_value()?,
+                (Level::Peer, "error") => printer.peer.error = map.next_value()?,
+                (Level::Peer, "keys") => map.next_value_seed(Part(Level::Keys, printer))?,
+                _ => _ = map.next_value::<IgnoredAny>()?,
+            }
+        }
+        if lacks_peers {
+            return Err(A::Error::missing_field("peer_map"));
+        }
+        Ok(())
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut keys: A) -> Result<(), A::Error> {
+        let printer = self.1;
+        while let Some(Key { key, error }) = keys.next_element()? {
+            let line = if error.is_empty() { key.unwrap_or_default() } else { format!("ERROR: {error}") };
+            printer.peer.lines += &format!("    - {}\n", plain(&line));
+            if printer.peer.lines.len() > MAX_HELD {
+                printer.print();
+            }
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,110 @@
+//! Flushes that many jobs share: of the embedded node, before their records are written, and of the records themselves.
+
+use super::queue::{Job, Op};
+use super::runner::{conclude, log_error, report, Done, Inner};
+use async_trait::async_trait;
+use parking_lot::Mutex;
+use pinfold_base::error::Result;
+use pinfold_base::runtime::{self, Notify};
+use pinfold_base::worker::{self, Round, Worker};
+use pinfold_ipfs::Receipt;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+/// How long a pin waits for those behind it in the queue.
+const PINS_GATHER: Duration = Duration::from_millis(500);
+const PINS_POLL: Duration = Duration::from_millis(10);
+/// Unpins gather for longer, unless they pause: nobody is in a hurry, and a commit rewrites pages all over the pin table.
+const UNPINS_GATHER: Duration = Duration::from_secs(5);
+const UNPINS_PAUSE: Duration = Duration::from_millis(100);
+/// Records wait as long as changes of content do in Raft, so that one flush serves both. Losing them only repeats the work.
+const RECORDS_GATHER: Duration = Duration::from_secs(60);
+const RECORDS_PAUSE: Duration = Duration::from_secs(5);
+const RECORDS_POLL: Duration = Duration::from_millis(250);
+
+/// Jobs that have given up their workers, and end with the node's next flush.
+#[derive(Default)]
+pub(super) struct Staged {
+    jobs: Mutex<Vec<(Job, Done, Receipt)>>,
+    added: Notify,
+}
+
+impl Inner {
+    fn staged(&self, op: Op) -> &Staged {
+        match op {
+            Op::Pin => &self.staged_pins,
+            Op::Unpin => &self.staged_unpins,
+        }
+    }
+
+    pub(super) fn stage(&self, job: Job, done: Done, receipt: Receipt) {
+        self.queue.lock().stage(&job);
+        let staged = self.staged(job.op);
+        staged.jobs.lock().push((job, done, receipt));
+        staged.added.notify();
+    }
+
+    async fn gather(&self, op: Op) {
+        let (began, mut count) = (Instant::now(), 0);
+        loop {
+            let has_grown = std::mem::replace(&mut count, self.staged(op).jobs.lock().len()) != count;
+            let (expects_more, longest, pause) = match op {
+                Op::Pin => (self.queue.lock().waiting_pins() > 0, PINS_GATHER, PINS_POLL),
+                Op::Unpin => (has_grown, UNPINS_GATHER, UNPINS_PAUSE),
+            };
+            if !expects_more || began.elapsed() >= longest {
+                return;
+            }
+            runtime::sleep(pause).await;
+        }
+    }
+}
+
+pub(super) async fn flush_staged(inner: Arc<Inner>, op: Op) {
+    loop {
+        inner.staged(op).added.wait().await;
+        inner.gather(op).await;
+        let (jobs, mut flushed) = (std::mem::take(&mut *inner.staged(op).jobs.lock()), Ok(()));
+        for (job, done, receipt) in jobs {
+            if flushed.is_ok() {
+                flushed = receipt.flush().await;
+            }
+            report(conclude(&inner, &job, flushed.clone().map(|()| done)));
+            smol::future::yield_now().await;
+        }
+        inner.wake();
+    }
+}
+
+/// Makes changed records durable, many at a time.
+pub(super) struct RecordFlush {
+    pub(super) inner: Arc<Inner>,
+    pub(super) changed: async_channel::Receiver<()>,
+}
+
+#[async_trait]
+impl Worker for RecordFlush {
+    fn name(&self) -> String {
+        "record-flush".into()
+    }
+
+    async fn wait(&mut self, _last: Option<Round>) {
+        worker::next_event(&self.changed).await;
+        let (first, mut latest) = (Instant::now(), Instant::now());
+        while latest.elapsed() < RECORDS_PAUSE && first.elapsed() < RECORDS_GATHER {
+            runtime::sleep(RECORDS_POLL).await;
+            if self.changed.try_recv().is_ok() {
+                latest = Instant::now();
+            }
+            if self.inner.has_new_damage.swap(false, Relaxed) || self.inner.store.is_flush_due() {
+                return;
+            }
+        }
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let store = self.inner.store.clone();
+        runtime::unblock(move || store.flush().map(drop)).await.inspect_err(log_error)
+    }
+}
