@@ -4,8 +4,8 @@
 usage: benches/flushes.py [--delays 0,2,10] [--seconds 4] [--reference]
 Three peers on loopback. slow_flush.c stands between them and the disk: each flush takes so many milliseconds more (an
 SD card needs 5 to 20), and is counted, as are the bytes that are written to files. The counts are those of the leader,
-from a run of its own without delay, log and state apart from each other only in time: the state follows about a
-second later and is waited for.
+from a run of its own without delay, log and state apart from each other only in time: the state follows some
+seconds later and is waited for.
 ipfs-cluster makes its system calls without a C library, so that its flushes cannot be slowed down in this way; with
 --reference its figure at the disk's own speed is printed beside ours at the same.
 """
@@ -61,7 +61,7 @@ def quiet(f):
     def total():
         return sum(read_counts(os.path.join(os.path.dirname(f.env["SLOW_FLUSH_COUNTS"]), name))[0] for name in os.listdir(os.path.dirname(f.env["SLOW_FLUSH_COUNTS"])) if name.startswith("counts-0.0"))
     last, since = total(), time.monotonic()
-    while time.monotonic() - since < 5:
+    while time.monotonic() - since < 8:
         time.sleep(0.2)
         now = total()
         if now != last:

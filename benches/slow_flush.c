@@ -4,7 +4,8 @@
  *   SLOW_FLUSH_US=2000 SLOW_FLUSH_COUNTS=/tmp/counts LD_PRELOAD=./slow_flush.so PROGRAM
  *
  * A flush is fsync, fdatasync, msync(MS_SYNC), and a write to a file that was opened with O_SYNC or O_DSYNC (LMDB writes
- * its meta page so). Each sleeps for SLOW_FLUSH_US microseconds after the real one. The counts file holds six numbers
+ * its meta page so). Each sleeps for SLOW_FLUSH_US microseconds after the real one; with SLOW_FLUSH_SERIAL set, one at a
+ * time, as on a card. The counts file holds six numbers
  * as 64-bit words, and is mapped, so that whoever reads it sees them as they are: flushes, writes, bytes written,
  * of these the synchronous writes, and their bytes; the sixth is microseconds that each flush takes on top, and whoever
  * writes it there changes the disk at once.
@@ -14,6 +15,7 @@
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
+#include <pthread.h>
 #include <stdint.h>
 #include <stdlib.h>
 #include <sys/mman.h>
@@ -25,10 +27,13 @@
 enum { FLUSHES, WRITES, BYTES, SYNC_WRITES, SYNC_BYTES, MORE_US, NUMBERS };
 static uint64_t spare[NUMBERS], *counts = spare;
 static long delay_us;
+static int serial;
+static pthread_mutex_t card = PTHREAD_MUTEX_INITIALIZER;
 
 __attribute__((constructor)) static void begin(void) {
     const char *us = getenv("SLOW_FLUSH_US"), *path = getenv("SLOW_FLUSH_COUNTS");
     if (us) delay_us = atol(us);
+    serial = getenv("SLOW_FLUSH_SERIAL") != NULL;
     if (!path) return;
     int fd = open(path, O_RDWR | O_CREAT | O_CLOEXEC, 0600);
     if (fd < 0) return;
@@ -47,7 +52,9 @@ static void flushed(void) {
     if (us <= 0) return;
     int kept = errno;
     struct timespec left = { us / 1000000, us % 1000000 * 1000 };
+    if (serial) pthread_mutex_lock(&card);
     while (nanosleep(&left, &left) != 0 && errno == EINTR) {}
+    if (serial) pthread_mutex_unlock(&card);
     errno = kept;
 }
 

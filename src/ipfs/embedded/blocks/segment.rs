@@ -220,6 +220,17 @@ impl Segment {
         Ok(locations)
     }
 
+    /// Allocates room beyond the end, where the file system can. Flushes then need not journal its allocation tables, which on
+    /// ext4 saves 12 KiB each.
+    pub(super) fn preallocate(&self, range: Range<u64>) {
+        let _ = rustix::fs::fallocate(
+            &self.file,
+            FallocateFlags::KEEP_SIZE,
+            range.start,
+            range.end.saturating_sub(range.start),
+        );
+    }
+
     /// Has the disk begin to write this range, without waiting for it.
     pub(super) fn write_ahead(&self, range: Range<u64>) {
         // Linux starts the writeback, and keeps the pages that are still being written. Errors come with the flush.

@@ -39,6 +39,8 @@ const MAX_PAUSE: Duration = Duration::from_secs(64);
 const GROUP_BYTES: usize = 32 << 20;
 /// The disk is set to work after each stretch of this many bytes, so that it writes while more is received and hashed.
 const WRITE_AHEAD: u64 = 4 << 20;
+/// Room that is allocated ahead of small appends.
+const PREALLOCATE: u64 = 128 << 10;
 /// When the index cannot be written (a full disk), this many unwritten entries are the end of patience.
 const MAX_OVERLAY: usize = 4 * INDEX_BLOCKS;
 
@@ -134,6 +136,8 @@ pub(super) struct Writer {
     end: u64,
     /// End of what is known to be on the disk.
     flushed: u64,
+    /// The segment and offset up to which room is allocated.
+    allocated: (u32, u64),
     /// Bytes appended since the index was written.
     unindexed: u64,
     /// Accounts of segments that changed since.
@@ -157,6 +161,7 @@ impl Writer {
             segment,
             end,
             flushed: 0,
+            allocated: (0, 0),
             unindexed: 0,
             accounts,
             pause,
@@ -390,6 +395,14 @@ impl Writer {
                 self.segment.write_ahead(stretch(self.end)..stretch(self.end + length));
             }
             self.end += length;
+            if length < PREALLOCATE / 2
+                && self.allocated < (self.segment.number, self.end)
+                && !self.shared.is_short()
+            {
+                self.allocated =
+                    (self.segment.number, self.shared.config.segment_size.min(self.end + PREALLOCATE));
+                self.segment.preallocate(self.end..self.allocated.1);
+            }
             self.unindexed += length;
             self.shared.bytes.fetch_add(length, Ordering::Relaxed);
             rest = later;
