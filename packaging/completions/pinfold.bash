@@ -5,7 +5,7 @@ _pinfold_at() {
     children='' flags='' arguments=''
     case "$1" in
     '')
-        children='init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access user token audit key pin status sync recover health ipfs backup restore notify completion man version help'
+        children='init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup restore notify completion man version help'
         flags='--config -c --loglevel -l --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'init')
         flags='--consensus --ipfs --swarm-key --witness --loopback --public --custom-secret -s --peers --force -f --randomports --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
@@ -32,7 +32,7 @@ _pinfold_at() {
         arguments='file'
         flags='--show --config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'doctor')
-        flags='--config -c --loglevel -l --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--all -a --config -c --loglevel -l --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'hash-password')
         flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'state')
@@ -89,10 +89,10 @@ _pinfold_at() {
         flags='--wait -w --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'add')
         arguments='file'
-        flags='--recursive -r --quiet -q --quieter -Q --no-stream --local --name -n --replication-min --rmin --replication-max --rmax --expire-in --metadata --allocations --allocs --no-pin --wait --wait-limit --wl --wait-timeout --wt --wrap-with-directory -w --format --layout --hidden -H --chunker -s --raw-leaves --cid-version --hash --nocopy --skip-unreadable --dereference-symlinks --replace --into --merge --public --config -c --host -l --https --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+        flags='--recursive -r --quiet -q --quieter -Q --no-stream --local --name -n --replication-min --rmin --replication-max --rmax --expire-in --metadata --allocations --allocs --no-pin --wait --wait-limit --wl --wait-timeout --wt --wrap-with-directory -w --format --layout --hidden -H --chunker -s --raw-leaves --cid-version --hash --nocopy --skip-unreadable --dereference-symlinks --replace --into --merge --quick --public --config -c --host -l --https --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'get')
         arguments='path'
-        flags='--output -o --force -f --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http --debug -d --help -h' ;;
+        flags='--output -o --force -f --resume --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http --debug -d --help -h' ;;
     'cat')
         arguments='path'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
@@ -134,6 +134,10 @@ _pinfold_at() {
     'access')
         arguments='path'
         flags='--read --write --remove --others --owner --everyone --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'login')
+        flags='--user --password-stdin --fingerprint --config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
+    'logout')
+        flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
     'user')
         children='add ls password role rm'
         flags='--config -c --host -l --https -s --no-check-certificate --encoding --enc --timeout -t --basic-auth --force-http -f --debug -d --help -h' ;;
@@ -218,7 +222,7 @@ _pinfold_at() {
     'version')
         flags='--config -c --loglevel -l --encoding --enc --debug -d --help -h' ;;
     'help')
-        arguments='words init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access user token audit key pin status sync recover health ipfs backup restore notify completion man version help'
+        arguments='words init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup restore notify completion man version help'
         flags='--config -c --loglevel -l --debug -d --help -h' ;;
     *) return 1 ;;
     esac
@@ -330,6 +334,10 @@ _pinfold_value() {
     'keep:c' | \
     'access:config' | \
     'access:c' | \
+    'login:config' | \
+    'login:c' | \
+    'logout:config' | \
+    'logout:c' | \
     'user:config' | \
     'user:c' | \
     'user add:config' | \
@@ -657,6 +665,18 @@ _pinfold_value() {
     'access:timeout' | \
     'access:t' | \
     'access:basic-auth' | \
+    'login:user' | \
+    'login:fingerprint' | \
+    'login:host' | \
+    'login:l' | \
+    'login:timeout' | \
+    'login:t' | \
+    'login:basic-auth' | \
+    'logout:host' | \
+    'logout:l' | \
+    'logout:timeout' | \
+    'logout:t' | \
+    'logout:basic-auth' | \
     'user:host' | \
     'user:l' | \
     'user:timeout' | \
@@ -958,6 +978,10 @@ _pinfold_value() {
     'keep:enc' | \
     'access:encoding' | \
     'access:enc' | \
+    'login:encoding' | \
+    'login:enc' | \
+    'logout:encoding' | \
+    'logout:enc' | \
     'user:encoding' | \
     'user:enc' | \
     'user add:encoding' | \

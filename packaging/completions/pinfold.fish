@@ -4,7 +4,7 @@
 function __pinfold_children
     switch "$argv[1]"
         case ''
-            string split ' ' 'init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access user token audit key pin status sync recover health ipfs backup restore notify completion man version help'
+            string split ' ' 'init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup restore notify completion man version help'
         case 'state'
             string split ' ' 'export import cleanup upgrade check recover'
         case 'config'
@@ -131,6 +131,10 @@ function __pinfold_valued
             string split ' ' 'config c host l encoding enc timeout t basic-auth'
         case 'access'
             string split ' ' 'read write remove others owner config c host l encoding enc timeout t basic-auth'
+        case 'login'
+            string split ' ' 'user fingerprint config c host l encoding enc timeout t basic-auth'
+        case 'logout'
+            string split ' ' 'config c host l encoding enc timeout t basic-auth'
         case 'user'
             string split ' ' 'config c host l encoding enc timeout t basic-auth'
         case 'user add'
@@ -287,6 +291,8 @@ complete -c pinfold -n "__pinfold_at ''" -a copies -d 'Shows or sets on how many
 complete -c pinfold -n "__pinfold_at ''" -a quota -d 'Shows or limits the size of a top-level folder'
 complete -c pinfold -n "__pinfold_at ''" -a keep -d 'Shows or sets for how long what is removed from a folder can be restored'
 complete -c pinfold -n "__pinfold_at ''" -a access -d 'Shows or sets who may use a top-level folder'
+complete -c pinfold -n "__pinfold_at ''" -a login -d 'Connects this computer\'s commands to a cluster'
+complete -c pinfold -n "__pinfold_at ''" -a logout -d 'Deletes the token that `login` has stored'
 complete -c pinfold -n "__pinfold_at ''" -a user -d 'Manages who may sign in'
 complete -c pinfold -n "__pinfold_at ''" -a token -d 'Manages tokens for programs'
 complete -c pinfold -n "__pinfold_at ''" -a audit -d 'Shows who changed users, tokens, boards, settings and sharing, or deleted for good'
@@ -429,6 +435,7 @@ complete -c pinfold -n "__pinfold_at 'swarm-key'" -l help -s h -d 'show help'
 complete -c pinfold -n "__pinfold_at 'swarm-key'" -F
 
 # doctor
+complete -c pinfold -n "__pinfold_at 'doctor'" -l all -s a -d 'on a terminal, list the checks that passed too'
 complete -c pinfold -n "__pinfold_at 'doctor'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
 complete -c pinfold -n "__pinfold_at 'doctor'" -l loglevel -s l -x -a 'critical error warning notice info debug trace' -d 'log level, overall and per facility: info,raft:debug'
 complete -c pinfold -n "__pinfold_at 'doctor'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
@@ -727,7 +734,8 @@ complete -c pinfold -n "__pinfold_at 'add'" -l skip-unreadable -d 'leave out wha
 complete -c pinfold -n "__pinfold_at 'add'" -l dereference-symlinks -d 'add what links inside of folders lead to, in place of the links'
 complete -c pinfold -n "__pinfold_at 'add'" -l replace -x -d 'take over this name; what had it before stays for a while as an older version'
 complete -c pinfold -n "__pinfold_at 'add'" -l into -x -a '(__pinfold_paths)' -d 'the folder of the file tree to add to, created if necessary'
-complete -c pinfold -n "__pinfold_at 'add'" -l merge -d 'add a folder\'s contents to the folder of that name; files that differ are both kept, unless --replace names the folder'
+complete -c pinfold -n "__pinfold_at 'add'" -l merge -d 'add a folder\'s contents to the folder of that name; files that differ are both kept, unless --replace names the folder. Only what differs is sent'
+complete -c pinfold -n "__pinfold_at 'add'" -l quick -d 'with --merge: take a file of the same size and time as unchanged, without reading it'
 complete -c pinfold -n "__pinfold_at 'add'" -l public -d 'mark it public: boards on the public network search for it, announce and serve it'
 complete -c pinfold -n "__pinfold_at 'add'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
 complete -c pinfold -n "__pinfold_at 'add'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
@@ -744,6 +752,7 @@ complete -c pinfold -n "__pinfold_at 'add'" -F
 # get
 complete -c pinfold -n "__pinfold_at 'get'" -l output -s o -r -F -d 'where to write; by default, the last part of the path'
 complete -c pinfold -n "__pinfold_at 'get'" -l force -s f -d 'overwrite existing files'
+complete -c pinfold -n "__pinfold_at 'get'" -l resume -d 'continue an interrupted download, and skip the files that are here already'
 complete -c pinfold -n "__pinfold_at 'get'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
 complete -c pinfold -n "__pinfold_at 'get'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
 complete -c pinfold -n "__pinfold_at 'get'" -l https -s s -d 'use HTTPS'
@@ -892,7 +901,7 @@ complete -c pinfold -n "__pinfold_at 'versions'" -a '(__pinfold_paths)'
 
 # share
 complete -c pinfold -n "__pinfold_at 'share'" -l for -x -d 'how long the link is valid: 1h, 30d'
-complete -c pinfold -n "__pinfold_at 'share'" -l until -x -d 'its last day, such as 2027-08-01, or a date and time in UTC'
+complete -c pinfold -n "__pinfold_at 'share'" -l until -x -d 'its last day in your time zone, such as 2027-08-01, or a date and time in UTC'
 complete -c pinfold -n "__pinfold_at 'share'" -l follow -d 'follow changes and renames, instead of keeping the present version'
 complete -c pinfold -n "__pinfold_at 'share'" -l password -d 'ask for a password that visitors have to give'
 complete -c pinfold -n "__pinfold_at 'share'" -l password-stdin -d 'read the password from standard input instead of asking'
@@ -967,6 +976,33 @@ complete -c pinfold -n "__pinfold_at 'access'" -l force-http -s f -d 'send crede
 complete -c pinfold -n "__pinfold_at 'access'" -l debug -s d -d 'log everything (very verbose)'
 complete -c pinfold -n "__pinfold_at 'access'" -l help -s h -d 'show help'
 complete -c pinfold -n "__pinfold_at 'access'" -a '(__pinfold_paths)'
+
+# login
+complete -c pinfold -n "__pinfold_at 'login'" -l user -x -d 'log in as this user'
+complete -c pinfold -n "__pinfold_at 'login'" -l password-stdin -d 'read the password from standard input instead of asking'
+complete -c pinfold -n "__pinfold_at 'login'" -l fingerprint -x -d 'accept this certificate or authority without asking'
+complete -c pinfold -n "__pinfold_at 'login'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
+complete -c pinfold -n "__pinfold_at 'login'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
+complete -c pinfold -n "__pinfold_at 'login'" -l https -s s -d 'use HTTPS'
+complete -c pinfold -n "__pinfold_at 'login'" -l no-check-certificate -d 'do not verify the server\'s certificate'
+complete -c pinfold -n "__pinfold_at 'login'" -l encoding -l enc -x -a 'text json' -d 'output format: text or json'
+complete -c pinfold -n "__pinfold_at 'login'" -l timeout -s t -x -d 'request timeout; 0 for none'
+complete -c pinfold -n "__pinfold_at 'login'" -l basic-auth -x -d 'credentials; turns HTTPS on unless --force-http'
+complete -c pinfold -n "__pinfold_at 'login'" -l force-http -s f -d 'send credentials without encryption'
+complete -c pinfold -n "__pinfold_at 'login'" -l debug -s d -d 'log everything (very verbose)'
+complete -c pinfold -n "__pinfold_at 'login'" -l help -s h -d 'show help'
+
+# logout
+complete -c pinfold -n "__pinfold_at 'logout'" -l config -s c -x -a '(__fish_complete_directories (commandline -ct))' -d 'the peer\'s configuration and data folder'
+complete -c pinfold -n "__pinfold_at 'logout'" -l host -s l -x -d 'API address of a peer; several (comma-separated) are tried in order'
+complete -c pinfold -n "__pinfold_at 'logout'" -l https -s s -d 'use HTTPS'
+complete -c pinfold -n "__pinfold_at 'logout'" -l no-check-certificate -d 'do not verify the server\'s certificate'
+complete -c pinfold -n "__pinfold_at 'logout'" -l encoding -l enc -x -a 'text json' -d 'output format: text or json'
+complete -c pinfold -n "__pinfold_at 'logout'" -l timeout -s t -x -d 'request timeout; 0 for none'
+complete -c pinfold -n "__pinfold_at 'logout'" -l basic-auth -x -d 'credentials; turns HTTPS on unless --force-http'
+complete -c pinfold -n "__pinfold_at 'logout'" -l force-http -s f -d 'send credentials without encryption'
+complete -c pinfold -n "__pinfold_at 'logout'" -l debug -s d -d 'log everything (very verbose)'
+complete -c pinfold -n "__pinfold_at 'logout'" -l help -s h -d 'show help'
 
 # user
 complete -c pinfold -n "__pinfold_at 'user'" -a add -d 'Adds a user, for every board and every API'
@@ -1475,4 +1511,4 @@ complete -c pinfold -n "__pinfold_at 'help'" -l config -s c -x -a '(__fish_compl
 complete -c pinfold -n "__pinfold_at 'help'" -l loglevel -s l -x -a 'critical error warning notice info debug trace' -d 'log level, overall and per facility: info,raft:debug'
 complete -c pinfold -n "__pinfold_at 'help'" -l debug -s d -d 'log everything (very verbose)'
 complete -c pinfold -n "__pinfold_at 'help'" -l help -s h -d 'show help'
-complete -c pinfold -n "__pinfold_at 'help'" -a 'init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access user token audit key pin status sync recover health ipfs backup restore notify completion man version help'
+complete -c pinfold -n "__pinfold_at 'help'" -a 'init daemon up join invite open close public private swarm-key doctor hash-password state config overview id peers change-secret drain rebalance scrub add get cat ls mkdir mv cp rm removed rewind versions share copies quota keep access login logout user token audit key pin status sync recover health ipfs backup restore notify completion man version help'

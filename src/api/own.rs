@@ -189,7 +189,8 @@ impl OwnApi {
                     continue;
                 }
             };
-            let wire = endpoint.secure(plain, false).await.map_err(|e| failed(&e))?;
+            let wire =
+                endpoint.secure(plain, &pinfold_base::tls::Trust::Any).await.map_err(|e| failed(&e))?;
             let mut request = Request::builder().method(method).uri(path);
             if let Some(authorization) = &self.at.authorization {
                 request = request.header(AUTHORIZATION, authorization);

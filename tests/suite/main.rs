@@ -23,8 +23,10 @@ mod commands {
     mod config_set;
     mod doctor;
     mod guides;
+    mod habits;
     mod json_forms;
     mod links;
+    mod login;
     mod manual;
     mod notices;
     mod plain_words;
@@ -88,13 +90,16 @@ mod files {
     mod commands;
     mod downloads;
     mod drive;
+    mod drive_clients;
     mod evening;
     mod keeping;
     mod listing;
     mod losses;
+    mod merge;
     mod mfs;
     mod page;
     mod private;
+    mod resume;
     mod reverse_proxy;
     mod sequences;
     mod upgrade;

@@ -38,7 +38,9 @@ pub fn run<const N: usize>(args: [&str; N]) -> Output {
 /// Standard output of a command that must succeed.
 pub fn ok(output: Output) -> String {
     let (out, err) = (String::from_utf8_lossy(&output.stdout), String::from_utf8_lossy(&output.stderr));
-    if !output.status.success() && [&out, &err].iter().any(|text| text.contains("Code: 503")) {
+    if !output.status.success()
+        && [&out, &err].iter().any(|text| text.contains("Code: 503") || text.contains("(HTTP 503)"))
+    {
         waiting::end_poll(format!("{out}{err}"));
     }
     assert!(output.status.success(), "{}\n{out}\n{err}", output.status);

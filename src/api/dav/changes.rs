@@ -1,5 +1,6 @@
 //! PUT, MKCOL, DELETE, COPY and MOVE.
 
+use super::checksums::ExpectedChecksums;
 use super::conditions::Reach;
 use super::{refuse, response, Answer, DavCall, Refusal};
 use crate::http::{Body, Response};
@@ -13,6 +14,8 @@ use pinfold_base::types::Shortfall;
 use pinfold_cluster::files::{LockRequest, Locks, Placed, Taken};
 use pinfold_ipfs::unixfs::{Attributes, ImportWish};
 use pinfold_state::tree::{Folder, Setting};
+use std::sync::OnceLock;
+use std::time::{Duration, Instant};
 
 /// Why something could not be put at a path: its folder is missing, or its name is not as expected.
 pub(super) fn unplaced(error: Error) -> Refusal {
@@ -83,9 +86,33 @@ impl DavCall {
             .iter()
             .find_map(|name| self.call.header(name)?.parse().ok());
         self.files.room(&target)?.take(length.unwrap_or(0))?;
-        let content = exactly(std::mem::take(&mut self.call.body), length);
-        let placed = self.files.write(&target, ImportWish::default(), self.given_time(), content).await;
-        Ok(self.placed(&placed.map_err(unplaced)?))
+        let expected = ExpectedChecksums::of(&self.call.headers)?;
+        let (checksums, began) = (OnceLock::new(), Instant::now());
+        let content = expected.verify(exactly(std::mem::take(&mut self.call.body), length), &checksums);
+        let placed = self
+            .files
+            .write(&target, ImportWish::default(), self.given_time(), Some(&checksums), content)
+            .await
+            .map_err(unplaced)?;
+        self.continue_deleted(&placed, began.elapsed()).await;
+        Ok(self.placed(&placed))
+    }
+
+    /// The file is stored by now, so a failure must not reach the client: rclone would delete it.
+    pub(super) async fn continue_deleted(&self, placed: &Placed, upload: Duration) {
+        if placed.existed {
+            return;
+        }
+        if let Err(error) = Box::pin(self.files.continue_deleted(placed.entry.id, upload)).await {
+            log::warn!(target: "restapi", "a file does not continue the versions of the one that had its name: {error}");
+        }
+    }
+
+    async fn set_given_time(&self, path: &TreePath, placed: &Placed) -> Answer<()> {
+        if let Some(time) = self.given_time().nanos().filter(|time| *time != placed.entry.modified) {
+            self.files.set(&self.files.get(path)?, vec![Setting::Modified(time)]).await?;
+        }
+        Ok(())
     }
 
     pub(super) async fn make_folder(mut self) -> Answer {
@@ -98,10 +125,12 @@ impl DavCall {
         }
         let target = self.files.target(&self.path, Taken::Refuse).map_err(unplaced)?;
         self.pass(None, &[(&self.path, Reach::Name)]).await?;
-        match self.files.make_folder(&target, Folder::default()).await {
-            Err(error) if error.kind() == Kind::Conflict => exists(),
-            made => made.map(|_| response(StatusCode::CREATED, &[], String::new())).map_err(unplaced),
-        }
+        let placed = match self.files.make_folder(&target, Folder::default()).await {
+            Err(error) if error.kind() == Kind::Conflict => return exists(),
+            made => made.map_err(unplaced)?,
+        };
+        self.set_given_time(&self.path, &placed).await?;
+        Ok(self.placed(&placed))
     }
 
     pub(super) async fn delete(self) -> Answer {
@@ -114,11 +143,11 @@ impl DavCall {
 
     pub(super) async fn transfer(self, moves: bool) -> Answer {
         let from = self.files.get(&self.path)?;
-        let to: TreePath = self.path_of(
-            self.call
-                .header("destination")
-                .ok_or_else(|| Error::invalid("the Destination header is missing"))?,
-        )?;
+        let destination = self
+            .call
+            .header("destination")
+            .ok_or_else(|| Error::invalid("the Destination header is missing"))?;
+        let to = self.path_of(destination)?;
         // A move may change only the Unicode form of the name.
         let respells = moves && to != self.path && self.path.is_within(&to);
         if to.is_within(&self.path) && !respells {
@@ -132,6 +161,18 @@ impl DavCall {
             Some("F" | "f") => Taken::Refuse,
             Some(_) => return refuse(StatusCode::BAD_REQUEST, "the Overwrite header must be T or F"),
         };
+        // People mean "into the folder", but RFC 4918 would replace it. That is done only on request, and if it has no files.
+        let is_requested = self.call.headers.contains_key("overwrite");
+        let is_meant_into =
+            moves && taken == Taken::Replace && destination.ends_with('/') && !from.node.is_folder();
+        if is_meant_into
+            && self
+                .files
+                .find(&to)?
+                .is_some_and(|there| there.node.is_folder() && (there.node.files() > 0 || !is_requested))
+        {
+            return refuse(StatusCode::CONFLICT, "the destination is a folder: add the file's name to it");
+        }
         let target = self.files.target(&to, taken).map_err(unplaced)?;
         let writes = [(&self.path, if moves { Reach::Name } else { Reach::Nothing }), (&to, Reach::Name)];
         let locks = self.pass(Some(&from), &writes).await?;
@@ -142,10 +183,9 @@ impl DavCall {
         let placed = placed.map_err(unplaced)?;
         if moves {
             self.clear(&locks).await;
+            self.continue_deleted(&placed, Duration::ZERO).await;
         }
-        if let Some(time) = self.given_time().nanos().filter(|time| *time != placed.entry.modified) {
-            self.files.set(&self.files.get(&to)?, vec![Setting::Modified(time)]).await?;
-        }
+        self.set_given_time(&to, &placed).await?;
         Ok(self.placed(&placed))
     }
 

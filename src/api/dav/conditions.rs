@@ -1,7 +1,7 @@
-//! What a write has to pass: `If-Match`, `If-None-Match`, WebDAV's `If`, and other clients' locks.
+//! What a write has to pass: `If-Match`, `If-None-Match`, `If-Unmodified-Since`, WebDAV's `If`, and other clients' locks.
 
 use super::{refuse, Answer, DavCall};
-use crate::serving::conditions::judge;
+use crate::serving::conditions::{is_unmodified, judge};
 use crate::serving::entries::tag;
 use hyper::StatusCode;
 use pinfold_base::input::path::TreePath;
@@ -72,7 +72,9 @@ fn guards(lock: &Lock, path: &TreePath, reach: Reach) -> bool {
 impl DavCall {
     /// Whether the write depends on what the path has now, so that the commit has to compare.
     pub(super) fn is_conditional(&self) -> bool {
-        ["if-match", "if-none-match"].iter().any(|name| self.call.headers.contains_key(*name))
+        ["if-match", "if-none-match", "if-unmodified-since"]
+            .iter()
+            .any(|name| self.call.headers.contains_key(*name))
             || self.call.header("if").is_some_and(|header| header.contains('['))
     }
 
@@ -97,7 +99,10 @@ impl DavCall {
             locks.held.extend(earlier.held);
         }
         let matches = match current {
-            Some(current) => judge(&self.call.headers, &[&tag(&current.node).unwrap_or_default()]).is_ok(),
+            Some(current) => {
+                judge(&self.call.headers, &[&tag(&current.node).unwrap_or_default()]).is_ok()
+                    && is_unmodified(&self.call.headers, current.node.modified)
+            }
             None => !self.call.headers.contains_key("if-match"),
         };
         let lists = self.lists()?;

@@ -53,10 +53,13 @@ impl DavCall {
         if current.is_none() {
             match self
                 .files
-                .write(&target, ImportWish::default(), Attributes::default(), stream::empty().boxed())
+                .write(&target, ImportWish::default(), Attributes::default(), None, stream::empty().boxed())
                 .await
             {
-                Ok(_) => status = StatusCode::CREATED,
+                Ok(placed) => {
+                    self.continue_deleted(&placed, Duration::ZERO).await;
+                    status = StatusCode::CREATED
+                }
                 Err(error) if error.kind() == Kind::Conflict => {
                     self.files.check_write(&self.files.get(&self.path)?)?
                 }

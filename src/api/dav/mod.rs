@@ -3,6 +3,7 @@
 //! | file | contents |
 //! |---|---|
 //! | `changes` | PUT, MKCOL, DELETE, COPY, MOVE |
+//! | `checksums` | the checksums of a PUT |
 //! | `properties` | PROPFIND, PROPPATCH |
 //! | `locks` | LOCK, UNLOCK |
 //! | `conditions` | the `If` headers, and the locks that stand in a write's way |
@@ -11,6 +12,7 @@
 //! It must never: delete a destination before its replacement is committed, or send a weak ETag.
 
 mod changes;
+mod checksums;
 mod conditions;
 mod locks;
 mod properties;

@@ -9,9 +9,9 @@ use crate::serving::{media, together};
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use hyper::StatusCode;
 use pinfold_base::clock::Timestamp;
-use pinfold_base::input::path::{escaped, Name, TreePath};
+use pinfold_base::input::path::{escaped, TreePath};
 use pinfold_base::input::raw;
-use pinfold_cluster::files::{Lock, LockRequest};
+use pinfold_cluster::files::{Checksums, Lock, LockRequest};
 use pinfold_state::tree::{Entry, Setting};
 use roxmltree::Node;
 use std::fmt::Write as _;
@@ -30,6 +30,9 @@ const USUAL: [&str; 5] = [
 /// What it gets in addition for a single resource.
 const DETAILS: [&str; 3] = ["{DAV:}getcontenttype", "{DAV:}supportedlock", LOCKS];
 const LOCKS: &str = "{DAV:}lockdiscovery";
+const CHECKSUMS: &str = "{http://owncloud.org/ns}checksums";
+/// Most files of a listing with `Depth: infinity`.
+const MAX_DEEP: u64 = 100_000;
 /// The names under which clients set the modification time.
 const TIMES: [&str; 3] =
     ["{urn:schemas-microsoft-com:}Win32LastModifiedTime", "{DAV:}lastmodified", "{DAV:}getlastmodified"];
@@ -105,6 +108,9 @@ impl Wish {
         if key == TIMES[0] {
             return Some(http_date(entry.modified));
         }
+        if key == CHECKSUMS {
+            return Checksums::of(entry).map(|sums| format!("<checksum>{}</checksum>", xml::escape(&sums.0)));
+        }
         Some(match (key.strip_prefix(DAV)?, entry.as_folder()) {
             ("resourcetype", folder) => folder.map_or("", |_| "<D:collection/>").into(),
             ("displayname", _) => xml::escape(&raw::shown(&entry.name)),
@@ -136,16 +142,18 @@ impl Wish {
     }
 
     fn describe(&self, href: &str, entry: &Entry, path: &dyn Fn() -> Option<TreePath>) -> String {
-        let stored = entry
-            .properties
-            .keys()
-            .map(String::as_str)
-            .filter(|key| self.is_single || !key.starts_with(WINDOWS));
-        let implied = USUAL.into_iter().chain(DETAILS.into_iter().filter(|_| self.is_single)).chain(stored);
+        let stored = entry.properties.keys().map(String::as_str).filter(|key| {
+            ![CHECKSUMS, Checksums::PROPERTY].contains(key) && (self.is_single || !key.starts_with(WINDOWS))
+        });
+        let implied = USUAL
+            .into_iter()
+            .chain(DETAILS.into_iter().chain([CHECKSUMS]).filter(|_| self.is_single))
+            .chain(stored);
         let implied = implied.filter(|key| self.all && !self.named.iter().any(|named| named == key));
         let (mut found, mut missing) = (String::new(), String::new());
         for (place, key) in self.named.iter().map(String::as_str).chain(implied).enumerate() {
-            match (entry.properties.get(key), self.live(key, entry, path)) {
+            // rclone sets checksums as a property too, where they would outlive their content.
+            match (entry.properties.get(key).filter(|_| key != CHECKSUMS), self.live(key, entry, path)) {
                 (None, None) if place < self.named.len() => element(&mut missing, key, ""),
                 (None, None) => {}
                 _ if self.only_names => element(&mut found, key, ""),
@@ -166,8 +174,8 @@ fn setting(key: &str, value: Option<Node<'_, '_>>) -> Option<Setting> {
             || Some(httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs() as i64);
         return Some(Setting::Modified(Timestamp::from_secs(text.parse().ok().or_else(date)?).unix_nanos()));
     }
-    let is_free =
-        key.strip_prefix(DAV).is_none_or(|name| ["displayname", "getcontentlanguage"].contains(&name));
+    let is_free = key != Checksums::PROPERTY
+        && key.strip_prefix(DAV).is_none_or(|name| ["displayname", "getcontentlanguage"].contains(&name));
     is_free.then(|| Setting::Property(key.to_owned(), value.map(xml::standalone)))
 }
 
@@ -188,11 +196,11 @@ impl DavCall {
     pub(super) async fn find_properties(mut self) -> Answer {
         let (mut wish, depth) = (Wish::read(self.body().await?.as_deref())?, self.depth()?);
         let mut found = self.files.get(&self.path)?;
-        if wish.named.iter().any(|key| key.ends_with("quota-used-bytes")) {
+        if depth.is_none() || wish.named.iter().any(|key| key.ends_with("quota-used-bytes")) {
             found.node = self.files.with_visible_totals(found.node).await?;
         }
         wish.is_single = depth == Some(0) || !found.node.is_folder();
-        if depth.is_none() && !wish.is_single {
+        if depth.is_none() && found.node.files() > MAX_DEEP {
             return Ok(xml::document(StatusCode::FORBIDDEN, "error", "<D:propfind-finite-depth/>"));
         }
         if wish.all && wish.is_single || wish.named.iter().any(|key| key == LOCKS) {
@@ -208,10 +216,10 @@ impl DavCall {
         if wish.is_single {
             return Ok(response);
         }
-        let others = self.files.list(&found.node).map_ok(move |(name, node)| {
-            wish.describe(&format!("{href}/{}", escaped(&name)), &node, &|| {
-                Some(path.join(Name::new(&name).ok()?))
-            })
+        let below = if depth.is_none() { self.files.walk(&found.node) } else { self.files.list(&found.node) };
+        let others = below.map_ok(move |(inside, node)| {
+            let href = inside.split('/').fold(href.clone(), |href, name| href + "/" + &escaped(name));
+            wish.describe(&href, &node, &|| TreePath::parse(&format!("{path}/{inside}")).ok())
         });
         let all = stream::iter([Ok(start + &first)]).chain(others).chain(stream::iter([Ok(end)]));
         Ok(response.map(|_| streamed(together(all), None)))

@@ -23,9 +23,20 @@ impl DavCall {
                     _ => error.into(),
                 }
             })?;
-        let text = String::from_utf8(body.into()).or_else(|_| malformed("it is not UTF-8"))?;
+        let text = decoded(&body).map_or_else(|| malformed("it is neither UTF-8 nor UTF-16"), Ok)?;
         Ok(Some(text).filter(|text| !text.trim().is_empty()))
     }
+}
+
+/// XML shows its encoding in its first two bytes.
+fn decoded(body: &[u8]) -> Option<String> {
+    let unit = match body {
+        [0xff, 0xfe, ..] | [b'<', 0, ..] => u16::from_le_bytes,
+        [0xfe, 0xff, ..] | [0, b'<', ..] => u16::from_be_bytes,
+        _ => return String::from_utf8(body.into()).ok(),
+    };
+    let units: Option<Vec<u16>> = body.chunks(2).map(|pair| pair.try_into().ok().map(unit)).collect();
+    String::from_utf16(&units?).ok()
 }
 
 pub(super) fn malformed<T>(why: &str) -> Answer<T> {

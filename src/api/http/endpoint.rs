@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use futures::{AsyncRead, AsyncWrite};
+use futures_rustls::client::TlsStream;
 use futures_rustls::rustls::pki_types::ServerName;
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Body;
@@ -11,7 +12,7 @@ use hyper::http::request;
 use hyper::{Method, Request, StatusCode};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_base::tls;
+use pinfold_base::tls::{self, Trust};
 use smol::net::{unix::UnixStream, TcpStream};
 use std::fmt::Display;
 use std::io;
@@ -81,14 +82,18 @@ impl Endpoint {
         })
     }
 
-    /// The connection with TLS where the address speaks it. `verify` wants a certificate that this machine trusts.
-    pub async fn secure(&self, plain: Box<dyn Connection>, verify: bool) -> io::Result<Box<dyn Connection>> {
+    /// The connection with TLS where the address speaks it.
+    pub async fn secure(&self, plain: Box<dyn Connection>, trust: &Trust) -> io::Result<Box<dyn Connection>> {
         let (true, Address::Tcp(host, _)) = (self.https, &self.place) else { return Ok(plain) };
-        let config = tls::config(verify).map_err(io::Error::other)?;
-        let name = ServerName::try_from(host.clone())
-            .map_err(|_| io::Error::other(format!("\"{host}\" is not a valid name for a certificate")))?;
-        let connector = futures_rustls::TlsConnector::from(Arc::new(config));
-        Ok(Box::new(connector.connect(name, plain).await?))
+        Ok(Box::new(handshake(host, plain, trust).await?))
+    }
+
+    /// Its certificate in DER, if `trust` accepts that.
+    pub async fn certificate(&self, trust: &Trust) -> io::Result<Vec<u8>> {
+        let none = || io::Error::other("it has no certificate");
+        let Address::Tcp(host, _) = &self.place else { return Err(none()) };
+        let stream = handshake(host, self.connect().await?, trust).await?;
+        stream.get_ref().1.peer_certificates().and_then(<[_]>::first).map(|der| der.to_vec()).ok_or_else(none)
     }
 
     /// Sends one request over a connection to it. The status of the answer, and its body of at most `limit` bytes.
@@ -115,6 +120,17 @@ impl Endpoint {
         let wire = self.connect().await.map_err(|error| Error::unavailable(error.to_string()))?;
         self.exchange(wire, Request::builder().method(method).uri(path), body, MAX_ANSWER).await
     }
+}
+
+async fn handshake(
+    host: &str,
+    plain: Box<dyn Connection>,
+    trust: &Trust,
+) -> io::Result<TlsStream<Box<dyn Connection>>> {
+    let config = tls::config(trust).map_err(io::Error::other)?;
+    let name = ServerName::try_from(host.to_owned())
+        .map_err(|_| io::Error::other(format!("\"{host}\" is not a valid name for a certificate")))?;
+    futures_rustls::TlsConnector::from(Arc::new(config)).connect(name, plain).await
 }
 
 /// What HTTP is spoken over.

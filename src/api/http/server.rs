@@ -610,6 +610,7 @@ struct AccessLine {
     user: Option<String>,
     at: Timestamp,
     request: String,
+    is_read: bool,
     status: u16,
     bytes: u64,
 }
@@ -635,6 +636,7 @@ impl AccessLine {
                 let address: String = without_keys(&request.uri().to_string()).chars().take(LOGGED).collect();
                 format!("{} {address} {:?}", request.method(), request.version())
             },
+            is_read: request.method().is_safe() || request.method() == "PROPFIND",
             status: 0,
             bytes: 0,
         })
@@ -656,6 +658,10 @@ impl Drop for AccessLine {
         );
         match &self.file {
             Some(file) => file.line(line),
+            // A file manager reads all the time, and every line wears the card.
+            None if self.is_read && matches!(self.status, ..400 | 404) => {
+                log::debug!(target: self.target, "{line}")
+            }
             None => log::info!(target: self.target, "{line}"),
         }
     }

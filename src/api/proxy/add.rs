@@ -3,15 +3,17 @@
 //! Kubo's names for options become ours; what this version cannot do, or what makes no sense in a cluster, is refused
 //! in words before a byte is read, for an option that is ignored gives another CID than the one that was asked for.
 
-use super::{Proxy, ProxyCall};
+use super::{Origin, Proxy, ProxyCall};
 use crate::http::Response;
 use crate::query::Query;
 use crate::rest::add::{add_options, reply, upload, Warning};
 use futures::StreamExt;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
+use pinfold_base::input::path::TreePath;
 use pinfold_base::input::value::boolean;
 use pinfold_base::types::AddedOutput;
+use pinfold_cluster::files::Taken;
 use pinfold_cluster::{AddOptions, AddPart, Preserve};
 use pinfold_ipfs::unixfs::Attributes;
 use serde::Serialize;
@@ -19,10 +21,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 /// Options of Kubo's that are refused when they are given as anything but off, and why.
-const REFUSED: [(&str, &str); 3] = [
+const REFUSED: [(&str, &str); 2] = [
     ("nocopy", "the cluster copies the file to its peers, none of which has the original; omit it"),
     ("fscache", "a cluster has no filestore; omit it"),
-    ("to-files", "MFS belongs to one node, not to a cluster; omit it, then use `ipfs files cp`"),
 ];
 
 #[derive(Serialize)]
@@ -74,8 +75,43 @@ fn note(roots: &Roots, part: &Result<AddPart>) {
 }
 
 impl Proxy {
+    /// `--to-files`: a new name in the file tree, or with a final slash an existing folder.
+    async fn direct_to_files(&self, call: &ProxyCall, text: &str, options: &mut AddOptions) -> Result<()> {
+        if !matches!(self.origin, Origin::Embedded(_)) {
+            return Err(Error::invalid("`ipfs files` is Kubo's own here, not the cluster's file tree; omit it, or use `pinfold add --into`"));
+        }
+        if options.only_hash
+            || options.wrap
+            || options.archive
+            || options.replace.is_some()
+            || options.pin.expire_at.is_some()
+        {
+            return Err(Error::invalid("it cannot be combined with only-hash, wrap-with-directory, format=car, replace or an expiry; omit it"));
+        }
+        if !text.is_empty() && !text.starts_with('/') {
+            return Err(Error::invalid("paths must start with a leading slash"));
+        }
+        let (files, path) = (self.files(call), TreePath::parse(text)?);
+        files.prepare().await?;
+        let is_folder = text.is_empty() || text.ends_with('/');
+        let target = if is_folder {
+            files.target_in(&path, Taken::Refuse)
+        } else {
+            files.target(&path, Taken::Refuse)
+        }?;
+        options.also_pins = !std::mem::take(&mut options.no_pin);
+        options.into = Some((files.principal().clone(), target));
+        Ok(())
+    }
+
     pub(super) async fn add(&self, call: ProxyCall) -> Result<Response> {
-        let options = options(&call.query)?;
+        let mut options = options(&call.query)?;
+        let to_files = call.query.all("to-files").next();
+        if let Some(path) = to_files {
+            self.direct_to_files(&call, path, &mut options)
+                .await
+                .map_err(|error| error.context("to-files"))?;
+        }
         let streamed = call.query.flag("stream-channels", true)?;
         let silent = call.query.flag("silent", false)?;
         let wrap = options.wrap;
@@ -129,7 +165,7 @@ fn as_kubo(line: AddedOutput, wrap: bool, roots: &Roots) -> Line {
 fn options(query: &Query) -> Result<AddOptions> {
     for (name, why) in REFUSED {
         let off = query.get(name).is_none_or(|v| boolean(v) == Some(false));
-        if !off || (name == "to-files" && query.all(name).next().is_some()) {
+        if !off {
             return Err(Error::invalid(format!("{name}: {why}")));
         }
     }
@@ -200,7 +236,7 @@ mod tests {
         assert_eq!((kept.preserve.mtime, kept.preserve.all.mode), (true, Some(0o640)));
         assert!(!kept.import.settle().expect("a file with a mode").raw_leaves);
         of("mode=0640&raw-leaves=true").expect_err("no room for a mode");
-        for text in ["nocopy=1", "fscache=True", "to-files=", "empty-dirs=false"] {
+        for text in ["nocopy=1", "fscache=True", "empty-dirs=false"] {
             let (name, _) = text.split_once('=').expect("an option");
             let error = of(text).expect_err(text);
             assert!(error.message().starts_with(name) && error.message().contains("omit it"), "{error}");
@@ -212,6 +248,7 @@ mod tests {
         let line = |name: &str, cid: Option<&str>, bytes, size| AddedOutput {
             path: None,
             shortfall: None,
+            renamed: Vec::new(),
             name: name.into(),
             cid: cid.map(Into::into),
             bytes,

@@ -152,6 +152,7 @@ pub fn add_options(query: &Query) -> Result<AddOptions> {
         into: None,
         uploader: None,
         is_added: false,
+        also_pins: false,
         only_hash: false,
     })
 }

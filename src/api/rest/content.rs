@@ -20,7 +20,7 @@ use crate::serving::conditions::{wanted, Instead};
 use crate::serving::file::File;
 use crate::serving::form::{CarWish, Wish};
 use crate::serving::name::disposition;
-use crate::serving::tar::{Archive, Reading};
+use crate::serving::tar::{Archive, Extensions, Reading};
 use crate::serving::{car, media, together, zip};
 use bstr::{BString, ByteSlice as _};
 use futures::stream::{self, BoxStream, StreamExt};
@@ -39,7 +39,7 @@ const MAX_PATH: usize = 4096;
 const BYTES: HeaderValue = HeaderValue::from_static(media::UNKNOWN);
 const CAR: &str = "application/vnd.ipld.car";
 /// The header that says what the path points to.
-const KIND: HeaderName = HeaderName::from_static("x-pinfold-kind");
+pub const KIND: HeaderName = HeaderName::from_static("x-pinfold-kind");
 
 /// An entry of a folder, as `format=json` lists it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -116,7 +116,8 @@ impl Rest {
         let mut response = match (call.query.get("format"), kind) {
             (Some("tar"), _) => {
                 let name = archived_name(call.query.get("as"), ".tar", path);
-                let archive = Archive::new(Arc::new(Reading(blocks.clone())), name, 0, entry, entries);
+                let archive = Archive::new(Arc::new(Reading(blocks.clone())), name, 0, entry, entries)
+                    .with(Extensions::of(&call.query)?);
                 let archive = blocks.begin(archive.into_stream().boxed()).await?;
                 labelled(Response::new(streamed(archive, None)), "application/x-tar")
             }

@@ -9,7 +9,7 @@
 //! | `tar`, `zip` | an archive with modes and times; `only=NAME`, repeated, selects from the folder |
 //! | `preview` | a small picture |
 
-use super::content::{kind_name, labelled, with_entries};
+use super::content::{kind_name, labelled, with_entries, KIND};
 use super::sorting::{PageRequest, SortedPage};
 use super::{answer, switch, Rest, RestCall};
 use crate::http::{streamed, Response};
@@ -17,6 +17,7 @@ use crate::query::decode_cid;
 use crate::serving::blocks::Blocks;
 use crate::serving::category::category;
 use crate::serving::name::disposition;
+use crate::serving::tar::Extensions;
 use crate::serving::{entries, preview, zip};
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use hyper::header::{HeaderValue, CACHE_CONTROL, CONTENT_DISPOSITION};
@@ -171,7 +172,10 @@ impl Rest {
             return sorted_listing(files, &trail.node, stat, request.select(entries).await?);
         }
         let entries = entries.map_ok(|(name, node)| info(name, &node));
-        with_entries(&stat, entries.take(call.query.number("limit")?.unwrap_or(usize::MAX)).boxed())
+        let mut response =
+            with_entries(&stat, entries.take(call.query.number("limit")?.unwrap_or(usize::MAX)).boxed())?;
+        response.headers_mut().insert(KIND, HeaderValue::from_static(kind_name(entries::kind(&trail.node))));
+        Ok(response)
     }
 
     /// A file's bytes, a preview or an archive.
@@ -185,9 +189,13 @@ impl Rest {
             ),
             Some("tar") => {
                 let below = selected(files, node, call);
-                let archive =
-                    entries::archive(Blocks::of_entry(files, node)?, entries::listed(name, node), below)
-                        .await?;
+                let archive = entries::archive(
+                    Blocks::of_entry(files, node)?,
+                    entries::listed(name, node),
+                    below,
+                    Extensions::of(&call.query)?,
+                )
+                .await?;
                 (
                     labelled(Response::new(streamed(archive, None)), "application/x-tar"),
                     format!("{name}.tar"),

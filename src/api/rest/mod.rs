@@ -17,6 +17,7 @@ mod files;
 mod garbage;
 mod links;
 mod machine;
+mod manifest;
 mod moves;
 mod names;
 mod peers;
@@ -34,6 +35,8 @@ mod uploads;
 mod users;
 mod versions;
 mod visitors;
+
+pub use content::KIND;
 
 pub use content::Listed;
 pub use machine::MAX_PACKAGE;

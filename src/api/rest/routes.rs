@@ -104,7 +104,7 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.bring_back(&call).await;
         DELETE "/versions/NAME/.." Member Pinfold Holders "Drops an older version: `cid`.",
             |api, call| api.forget_version(&call).await;
-        GET "/files/../" Guest Pinfold Holders "A file, or a folder of the file tree: `format` (`stat`, `json`, `zip`, `tar`, `preview`), `search`, `cid`; `version=CID` for an older version; `copies=true` adds `stored`, how many boards have it and should. `sort` (`name`, `date`, `size`, `type`) and `reverse` return up to `limit` entries, at most 5,000, with their total `count`, what the caller `can` do with each, and the `next` value for `after`.",
+        GET "/files/../" Guest Pinfold Holders "A file, or a folder of the file tree: `format` (`stat`, `json`, `zip`, `tar`, `preview`), `search`, `cid`; `version=CID` for an older version; `pax=true` adds exact times and CIDs to a tar archive, and `omit-above=BYTES` leaves out the content of larger files; `copies=true` adds `stored`, how many boards have it and should. `sort` (`name`, `date`, `size`, `type`) and `reverse` return up to `limit` entries, at most 5,000, with their total `count`, what the caller `can` do with each, and the `next` value for `after`.",
             |api, call| api.read_file(&call).await;
         POST "/files/PATH/.." Member Pinfold Holders "Creates a folder (`parents`), or with JSON `move` or `copy` puts that path here; `taken` is `refuse`, `keep` or `replace`. A move that leaves a copy in Removed returns its id as `left_in_removed`.",
             |api, call| api.create_file(call).await;
@@ -112,6 +112,10 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.change_file(call).await;
         DELETE "/files/PATH/.." Member Pinfold Holders "Moves a file or folder to Removed.",
             |api, call| api.remove_file(&call).await;
+        GET "/manifest/PATH/.." Member Pinfold Holders "For `pinfold add --merge`: a line about the folder, and one for each entry below it that need not be sent again.",
+            |api, call| api.manifest(&call).await;
+        PATCH "/manifest/PATH/.." Member Pinfold Holders "Sets the times and modes of its files; a JSON array of such entries, at most 4 MiB.",
+            |api, call| api.touch_files(call).await;
         PUT "/previews/PATH/.." Member Pinfold Holders "Attaches a picture of at most 128 KiB to a file.",
             |api, call| api.put_preview(call).await;
         GET "/removed" Guest Pinfold Holders "What was removed or replaced, newest first: `search`, which also looks inside folders; `in`, the id of a folder to list; `limit`; `can=true` adds what the caller may do with each.",
@@ -196,6 +200,8 @@ pub(crate) static ROUTES: LazyLock<Routes<Rest>> = LazyLock::new(|| {
             |api, call| api.shared(call).await;
         POST "/shared/WORD/.." Linked Pinfold Holders "Takes the link's `password` from a form, and sets a cookie. Programs send it by basic authentication instead.",
             |api, call| api.unlock_link(call).await;
+        PUT "/shared/WORD" Linked Pinfold Holders "Answers that an upload needs a name.",
+            |_, _| Err(super::visitors::how_to_upload());
         PUT "/shared/WORD/NAME" Linked Pinfold Holders "Adds a file to the folder of an upload link; needs `Content-Length`.",
             |api, call| api.upload_to_link(call).await;
 

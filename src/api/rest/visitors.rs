@@ -34,6 +34,12 @@ fn address(call: &RestCall, words: usize) -> Result<String> {
     Ok(format!("{}{}", call.prefix()?, words.collect::<String>()))
 }
 
+pub(super) fn how_to_upload() -> Error {
+    Error::invalid(
+        "nothing was stored: PUT the file to LINK/NAME, as `curl -T FILE LINK/` does with the final slash",
+    )
+}
+
 impl Rest {
     /// The answer instead of the link's content, if it has a password and the request lacks it.
     pub(super) async fn locked(&self, link: u64, call: &RestCall) -> Result<Option<Response>> {
@@ -74,6 +80,15 @@ begin(title)
     /// `POST /shared/WORD`
     pub(super) async fn unlock_link(&self, mut call: RestCall) -> Result<Response> {
         let link = self.cluster.files().link_id(call.word(1))?.ok_or_else(over)?;
+        let is_form = call
+            .header("content-type")
+            .is_none_or(|media| media.starts_with("application/x-www-form-urlencoded"));
+        let is_upload = matches!(self.cluster.files().visit(link)?, Some(Visit::Upload(_)));
+        let has_body = call.header("content-length").is_some_and(|length| length != "0")
+            || call.headers.contains_key("transfer-encoding");
+        if is_upload && has_body && !(is_form && self.cluster.files().link_password(link)?.is_some()) {
+            return Err(how_to_upload());
+        }
         let header = |text: String| HeaderValue::try_from(text).map_err(|e| Error::invalid(e.to_string()));
         let mut response = no_content();
         *response.status_mut() = StatusCode::SEE_OTHER;

@@ -1,10 +1,11 @@
-//! How a client that has a copy, or a part of one, asks for no more than it lacks: `If-Match`, `If-None-Match`, `If-Range` and
-//! `Range`, as in RFC 9110. Of several ranges the first is sent.
+//! How a client that has a copy, or a part of one, asks for no more than it lacks: `If-Match`, `If-None-Match`, their
+//! counterparts with dates, `If-Range` and `Range`, as in RFC 9110. Of several ranges the first is sent.
 
 use crate::http::{empty, Response};
 use hyper::header::{self as names, HeaderMap, HeaderName, HeaderValue};
 use hyper::StatusCode;
 use std::ops::Range;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 /// Why the content is not sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,9 +70,48 @@ pub(crate) fn judge(headers: &HeaderMap, tags: &[&str]) -> Result<(), Instead> {
 /// Which of its bytes to send of something with this tag and size; `None` is all.
 pub(crate) fn wanted(headers: &HeaderMap, tag: &str, size: u64) -> Result<Option<Range<u64>>, Instead> {
     judge(headers, &[tag])?;
+    range(headers, size, headers.get(names::IF_RANGE).is_none_or(|known| known == tag))
+}
+
+/// The same for something with a modification time, in nanoseconds since 1970. A tag overrules a date.
+pub(crate) fn wanted_at(
+    headers: &HeaderMap,
+    tag: &str,
+    size: u64,
+    modified: i64,
+) -> Result<Option<Range<u64>>, Instead> {
+    if !is_unmodified(headers, modified) {
+        return Err(Instead::Changed);
+    }
+    judge(headers, &[tag])?;
+    let modified = Some(last_modified(modified));
+    if !headers.contains_key(names::IF_NONE_MATCH) && modified <= date(headers, names::IF_MODIFIED_SINCE) {
+        return Err(Instead::Unchanged);
+    }
+    let is_same = |known| known == tag || modified == date(headers, names::IF_RANGE);
+    range(headers, size, headers.get(names::IF_RANGE).is_none_or(is_same))
+}
+
+/// Whether `If-Unmodified-Since` lets a request pass.
+pub(crate) fn is_unmodified(headers: &HeaderMap, modified: i64) -> bool {
+    headers.contains_key(names::IF_MATCH)
+        || date(headers, names::IF_UNMODIFIED_SINCE).is_none_or(|since| last_modified(modified) <= since)
+}
+
+/// A time as HTTP has it: in whole seconds, and not before 1970.
+pub(crate) fn last_modified(nanos: i64) -> SystemTime {
+    UNIX_EPOCH + Duration::from_secs(nanos.max(0).unsigned_abs() / 1_000_000_000)
+}
+
+/// A malformed date counts as none.
+fn date(headers: &HeaderMap, name: HeaderName) -> Option<SystemTime> {
+    httpdate::parse_http_date(headers.get(name)?.to_str().ok()?).ok()
+}
+
+fn range(headers: &HeaderMap, size: u64, is_same_version: bool) -> Result<Option<Range<u64>>, Instead> {
     let Some(value) = headers.get(names::RANGE) else { return Ok(None) };
     // Some clients ask for a range of whatever they get: of nothing there is none.
-    if size == 0 || headers.get(names::IF_RANGE).is_some_and(|known| known != tag) {
+    if size == 0 || !is_same_version {
         return Ok(None);
     }
     let text = value.to_str().ok().and_then(|text| text.trim().strip_prefix("bytes="));

@@ -1,10 +1,10 @@
 //! Entries of the file tree as downloads.
 
 use super::blocks::Blocks;
-use super::conditions::{wanted, Instead};
+use super::conditions::{last_modified, wanted_at, Instead};
 use super::file::{self, File};
 use super::media;
-use super::tar::{Archive, Reading, Source};
+use super::tar::{Archive, Extensions, Reading, Source};
 use super::zip::Plan;
 use crate::http::middleware::Call;
 use crate::http::Response;
@@ -20,7 +20,6 @@ use pinfold_ipfs::unixfs::Attributes;
 use pinfold_ipfs::{DirEntry, NodeKind};
 use pinfold_state::tree::{Body, Entry, Node};
 use std::sync::Arc;
-use std::time::{Duration, UNIX_EPOCH};
 
 pub(crate) fn kind(entry: &Entry) -> NodeKind {
     match entry.body {
@@ -61,13 +60,13 @@ pub(crate) fn tag(entry: &Entry) -> Option<String> {
 }
 
 pub(crate) fn http_date(nanos: i64) -> String {
-    httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_nanos(nanos.max(0).unsigned_abs()))
+    httpdate::fmt_http_date(last_modified(nanos))
 }
 
 /// A file's bytes, never labelled as something that a browser would run.
 pub(crate) async fn send(blocks: Arc<Blocks>, entry: &Entry, call: &Call) -> Result<Response> {
     let tag = tag(entry).unwrap_or_default();
-    let range = match wanted(&call.headers, &tag, length(entry)) {
+    let range = match wanted_at(&call.headers, &tag, length(entry), entry.modified) {
         Ok(range) => range,
         Err(Instead::Malformed) => None,
         Err(instead) => return Ok(instead.response(&tag, "")),
@@ -100,10 +99,13 @@ pub(crate) async fn archive(
     blocks: Arc<Blocks>,
     top: DirEntry,
     below: BoxStream<'static, Result<(String, Node)>>,
+    extensions: Extensions,
 ) -> Result<BoxStream<'static, Result<Bytes>>> {
     let below = below.map_ok(|(path, node)| listed(&path, &node)).boxed();
     let source = Arc::new(Walked { content: Reading(blocks.clone()), top: top.clone() });
-    blocks.begin(Archive::new(source, top.name.clone(), 0, top, below).into_stream().boxed()).await
+    blocks
+        .begin(Archive::new(source, top.name.clone(), 0, top, below).with(extensions).into_stream().boxed())
+        .await
 }
 
 /// The members of a ZIP archive of `top` and of a walk below it.

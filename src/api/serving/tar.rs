@@ -6,6 +6,7 @@
 //! block, which is never large, is read before its header is written. What was kept without a time gets the one that was
 //! given; with zero the same content gives the same archive.
 
+use crate::query::Query;
 use async_trait::async_trait;
 use bstr::{BStr, BString, ByteSlice as _};
 use bytes::{Bytes, BytesMut};
@@ -50,6 +51,22 @@ impl Source for Reading {
     }
 }
 
+/// What `pinfold get` asks for beyond a plain archive.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Extensions {
+    /// Put PAX records before each entry: its exact `mtime`, `PINFOLD.mode` if it has one, and `PINFOLD.cid`.
+    pax: bool,
+    /// Send larger files as empty ones, with their size as `PINFOLD.omitted`.
+    omit_above: Option<u64>,
+}
+
+impl Extensions {
+    pub(crate) fn of(query: &Query) -> Result<Extensions> {
+        let omit_above = query.number("omit-above")?;
+        Ok(Extensions { pax: query.flag("pax", false)? || omit_above.is_some(), omit_above })
+    }
+}
+
 /// A folder whose entries are being written.
 struct Level {
     path: BString,
@@ -71,6 +88,7 @@ pub(crate) struct Archive {
     levels: Vec<Level>,
     content: Option<Content>,
     ended: bool,
+    extensions: Extensions,
     /// Modification time of what has none, seconds since 1970.
     time: u64,
 }
@@ -85,7 +103,20 @@ impl Archive {
         entries: BoxStream<'static, Result<DirEntry>>,
     ) -> Self {
         let root = Some((name, entry, entries));
-        Archive { source, out: BytesMut::new(), root, levels: Vec::new(), content: None, ended: false, time }
+        Archive {
+            source,
+            out: BytesMut::new(),
+            root,
+            levels: Vec::new(),
+            content: None,
+            ended: false,
+            extensions: Extensions::default(),
+            time,
+        }
+    }
+
+    pub(crate) fn with(self, extensions: Extensions) -> Self {
+        Archive { extensions, ..self }
     }
 
     pub(crate) fn into_stream(self) -> impl Stream<Item = Result<Bytes>> + Send {
@@ -134,7 +165,13 @@ impl Archive {
         check_nesting(path.as_ref(), self.levels.len())?;
         let cid = entry.cid;
         let about = entry.attributes;
+        let is_omitted =
+            entry.kind == NodeKind::File && self.extensions.omit_above.is_some_and(|most| entry.size > most);
+        if self.extensions.pax {
+            self.pax(&entry, is_omitted);
+        }
         match entry.kind {
+            _ if is_omitted => self.header(&path, EntryType::Regular, about, 0, None),
             NodeKind::File if entries.is_none() && entry.cid.codec() == RAW => {
                 let data = read_block(self.source.clone(), path.as_ref(), &cid).await?;
                 self.header(&path, EntryType::Regular, about, data.len() as u64, None);
@@ -210,6 +247,29 @@ impl Archive {
             self.long(EntryType::GNULongLink, target);
         }
         self.block(path, kind, about, size, target.unwrap_or_default());
+    }
+
+    fn pax(&mut self, entry: &DirEntry, is_omitted: bool) {
+        let decimal = |(seconds, nanos): (i64, u32)| match nanos {
+            1..=999_999_999 if seconds < 0 => format!("-{}.{:09}", -(seconds + 1), 1_000_000_000 - nanos),
+            _ => format!("{seconds}.{nanos:09}"),
+        };
+        let records = [
+            entry.attributes.mtime.map(|time| format!("mtime={}", decimal(time))),
+            entry.attributes.mode.map(|mode| format!("PINFOLD.mode={mode:o}")),
+            (entry.kind == NodeKind::File).then(|| format!("PINFOLD.cid={}", entry.cid)),
+            is_omitted.then(|| format!("PINFOLD.omitted={}", entry.size)),
+        ];
+        let mut text = String::new();
+        for record in records.into_iter().flatten() {
+            // A record's length counts its own digits.
+            let with_digits_of = |length: usize| record.len() + 2 + length.to_string().len();
+            text += &format!("{} {record}\n", with_digits_of(with_digits_of(record.len())));
+        }
+        self.block(b"././@PaxHeader", EntryType::XHeader, Attributes::default(), text.len() as u64, b"");
+        let end = self.out.len() + text.len().next_multiple_of(BLOCK);
+        self.out.extend_from_slice(text.as_bytes());
+        self.out.resize(end, 0);
     }
 
     /// GNU's way to say a name that does not fit: as the content of an entry in front.

@@ -1,9 +1,10 @@
-//! Values as people and their programs spell them: booleans, durations, sizes, lists and maps.
+//! Values as people and their programs spell them: booleans, durations, sizes, dates, lists and maps.
 //!
 //! What could mean two things is refused with both, or, where an earlier release has read it in one way, read in that way
 //! with a doubt that a person is asked about (`config set`) or told of (a file that has worked so far).
 
 use super::json;
+use crate::clock::Timestamp;
 use crate::error::{Error, Result};
 use serde_json::{Map, Value};
 use std::time::Duration;
@@ -51,13 +52,12 @@ fn number(text: &str) -> Option<(Decimal, Option<Decimal>)> {
     let separators: Vec<char> = text.chars().filter(|c| !c.is_ascii_digit()).collect();
     let groups: Vec<&str> = text.split(['.', ',']).collect();
     let thousands = || {
-        let whole =
-            groups[0].len() <= 3 && !groups[0].is_empty() && groups[1..].iter().all(|group| group.len() == 3);
+        let whole = (1..=3).contains(&groups[0].len()) && groups[1..].iter().all(|group| group.len() == 3);
         whole.then(|| Decimal::new(&groups.concat(), "")).flatten()
     };
     match separators.as_slice() {
         [] => Some((Decimal::new(text, "")?, None)),
-        ['.' | ','] => Some((Decimal::new(groups[0], groups[1])?, thousands())),
+        ['.' | ','] => Some((Decimal::new(groups[0], groups[1])?, thousands().filter(|_| groups[0] != "0"))),
         // More than one: they can only part thousands, and be all the same.
         [first @ ('.' | ','), rest @ ..] if rest.iter().all(|c| c == first) => Some((thousands()?, None)),
         _ => None,
@@ -182,6 +182,38 @@ pub fn size(text: &str) -> std::result::Result<u64, String> {
         return Err(two_sizes(digits, unit));
     }
     u64::try_from(value.times(scale)).map_err(|_| bad())
+}
+
+/// A size on a command line, where one that could mean two things is refused.
+pub fn unambiguous_size(text: &str) -> std::result::Result<u64, String> {
+    let bytes = size(text)?;
+    size_doubt(text).map_or(Ok(bytes), Err)
+}
+
+/// What [`date`] has read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Date {
+    /// A whole day, by its start in UTC.
+    Day(Timestamp),
+    Moment(Timestamp),
+}
+
+impl Date {
+    pub fn start(self) -> Timestamp {
+        let (Date::Day(start) | Date::Moment(start)) = self;
+        start
+    }
+}
+
+/// `2027-08-01`, the same with a time in UTC, or RFC 3339. The year comes first, because other orders are ambiguous.
+pub fn date(text: &str) -> Option<Date> {
+    let text = text.trim().replacen(' ', "T", 1);
+    let completed = |rest: &str| Timestamp::parse(&format!("{text}{rest}")).ok();
+    ["", "Z", ":00Z"]
+        .into_iter()
+        .find_map(completed)
+        .map(Date::Moment)
+        .or_else(|| completed("T00:00:00Z").map(Date::Day))
 }
 
 /// How else a size could have been meant that [`size`] reads: `1.000 GB` is a thousand gigabytes where many people live.
@@ -329,6 +361,7 @@ mod tests {
             ("512MiB", 536_870_912),
             ("1.000.000.000", 1_000_000_000),
             ("0", 0),
+            ("0.500GB", 500_000_000),
             ("7", 7),
             ("7B", 7),
             ("18446744073709551615", u64::MAX),
@@ -344,6 +377,7 @@ mod tests {
         assert_eq!(size("1.000 GB"), Ok(1_000_000_000), "as it has always been read");
         let doubt = "it is ambiguous: write \"1GB\" or \"1000GB\"";
         assert_eq!(size_doubt("1.000 GB").as_deref(), Some(doubt));
+        assert_eq!(unambiguous_size("1.000 GB"), Err(doubt.into()));
         assert_eq!(size("1,000 GB"), Err(doubt.into()));
         assert!(size_doubt("1.024 GB").is_some_and(|doubt| doubt.contains("\"1.0240GB\" or \"1024GB\"")));
         assert_eq!((size("1.0240GB"), size_doubt("1.0240GB")), (Ok(1_024_000_000), None));
@@ -376,5 +410,16 @@ mod tests {
             let why = map(bad).expect_err(bad);
             assert!(!why.contains("secret"), "{why}");
         }
+    }
+
+    #[test]
+    fn dates_begin_with_the_year() {
+        assert_eq!(date("1970-01-02"), Some(Date::Day(Timestamp::from_secs(86_400))));
+        for text in
+            ["1970-01-01 01:00", "1970-01-01 01:00:00", "1970-01-01T01:00:00Z", "1970-01-01T03:00:00+02:00"]
+        {
+            assert_eq!(date(text), Some(Date::Moment(Timestamp::from_secs(3_600))), "{text}");
+        }
+        assert_eq!(["01/02/2027", "1.2.2027", "2027-02-30", ""].map(date), [None; 4]);
     }
 }

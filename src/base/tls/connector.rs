@@ -16,7 +16,7 @@ pub struct Https(Arc<ClientConfig>);
 impl Https {
     /// Trusts whom this machine trusts; `None` where it keeps no certificates.
     pub fn new() -> Option<Https> {
-        super::config(true).ok().map(|config| Https(Arc::new(config)))
+        super::config(&super::Trust::System).ok().map(|config| Https(Arc::new(config)))
     }
 }
 

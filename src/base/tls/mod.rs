@@ -47,18 +47,43 @@ pub(crate) fn system_roots() -> Option<Vec<CertificateDer<'static>>> {
     (!roots.is_empty()).then_some(roots)
 }
 
-pub fn config(verify: bool) -> Result<ClientConfig, String> {
+/// Which servers a client accepts. Certificates are in DER.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Trust {
+    /// Those that this machine trusts.
+    System,
+    /// Those of this authority.
+    Authority(Vec<u8>),
+    /// The one with exactly this certificate.
+    Certificate(Vec<u8>),
+    Any,
+}
+
+/// The first certificate of a PEM text, in DER.
+pub fn from_pem(text: &[u8]) -> Option<Vec<u8>> {
+    CertificateDer::from_pem_slice(text).ok().map(|der| der.to_vec())
+}
+
+/// The SHA-256 of a certificate, as browsers show it.
+pub fn fingerprint(der: &[u8]) -> String {
+    let digest = ::ring::digest::digest(&::ring::digest::SHA256, der);
+    digest.as_ref().iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().join(":")
+}
+
+pub fn config(trust: &Trust) -> Result<ClientConfig, String> {
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(|e| e.to_string())?;
-    if !verify {
-        return Ok(builder
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(AnyCertificate(provider)))
-            .with_no_client_auth());
-    }
-    let (certificates, mut roots) = (system_roots().unwrap_or_default(), RootCertStore::empty());
+    let certificates = match trust {
+        Trust::System => system_roots().unwrap_or_default(),
+        Trust::Authority(der) => vec![der.clone().into()],
+        Trust::Certificate(_) | Trust::Any => {
+            let verifier = Arc::new(AnyIssuer(provider, trust.clone()));
+            return Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth());
+        }
+    };
+    let mut roots = RootCertStore::empty();
     roots.add_parsable_certificates(certificates.iter().cloned());
     if roots.is_empty() {
         return Err("this machine has no trusted certificates; name a bundle with SSL_CERT_FILE, or pass \
@@ -189,20 +214,25 @@ fn tls_error<'e>(error: &'e (dyn Error + 'static)) -> Option<&'e rustls::Error> 
     }
 }
 
-/// Accepts any certificate (`--no-check-certificate`); the handshake itself is still verified.
+/// Accepts one certificate, or any; the handshake itself is still verified.
 #[derive(Debug)]
-struct AnyCertificate(Arc<CryptoProvider>);
+struct AnyIssuer(Arc<CryptoProvider>, Trust);
 
-impl ServerCertVerifier for AnyCertificate {
+impl ServerCertVerifier for AnyIssuer {
     fn verify_server_cert(
         &self,
-        _: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         _: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        Ok(ServerCertVerified::assertion())
+        match &self.1 {
+            Trust::Certificate(known) if known != certificate.as_ref() => {
+                Err(CertificateError::UnknownIssuer.into())
+            }
+            _ => Ok(ServerCertVerified::assertion()),
+        }
     }
 
     fn verify_tls12_signature(

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 /// One line of `POST /add`.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct AddedOutput {
     /// Path as uploaded; empty for the wrapping folder.
     pub name: String,
@@ -24,6 +24,21 @@ pub struct AddedOutput {
     /// On the line of a root. ipfs-cluster has no such field.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shortfall: Option<Shortfall>,
+    /// On the line of a root: what in it got a number in the file tree. ipfs-cluster has no such field.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub renamed: Vec<Renamed>,
+}
+
+/// The path that was taken, and the one that was used instead.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Renamed {
+    pub from: String,
+    pub to: String,
+}
+
+impl Renamed {
+    /// Most that are reported for one root.
+    pub const MAX: usize = 1_000;
 }
 
 /// Fewer boards could take an upload than are to keep it.

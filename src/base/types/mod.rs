@@ -17,7 +17,7 @@ mod worker;
 pub use accounts::{
     Addresses, AuditRecord, BoardPage, Certificates, FailedLogins, OpenListener, Role, TokenInfo, UserInfo,
 };
-pub use content::{AddedOutput, Shortfall};
+pub use content::{AddedOutput, Renamed, Shortfall};
 pub use files::{
     Access, Action, FileInfo, FileStat, RemovedFile, RemovedPage, RewindStep, Rewound, Right, Skipped,
     Unpinned,

@@ -57,7 +57,7 @@ pub fn is_nearby(ip: IpAddr) -> bool {
 /// The SHA-256 of a PEM certificate, as `openssl x509 -fingerprint` writes it.
 pub fn sha256(certificate: &str) -> Result<String> {
     let der = CertificateDer::from_pem_slice(certificate.as_bytes()).map_err(failed)?;
-    Ok(Sha256::digest(der).iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().join(":"))
+    Ok(pinfold_base::tls::fingerprint(&der))
 }
 
 /// Certificate and key are PEM.

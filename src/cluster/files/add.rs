@@ -3,7 +3,7 @@
 //! The importer runs here, once, and every block goes to the holders ([`spread`]). An add that fails leaves nothing behind that
 //! the next garbage collection does not free, on any holder ([`holder`]).
 
-use super::{folder_body, FileService, Files, Target};
+use super::{folder_body, FileService, Files, Placed, Target};
 use crate::{PinOptions, Principal};
 use bstr::ByteSlice as _;
 use bstr::{BStr, BString};
@@ -78,6 +78,8 @@ pub struct AddOptions {
     pub uploader: Option<Principal>,
     /// Whether it becomes an added entry there, which an unpin ends, and not an ordinary file.
     pub is_added: bool,
+    /// Whether it gets a plain pin beside its place there.
+    pub also_pins: bool,
     /// Store nothing and pin nothing: only say what the CIDs would be.
     pub only_hash: bool,
 }
@@ -261,7 +263,11 @@ impl FileService {
     }
 
     /// Who gets the blocks, and what the pin will say (empty: everywhere).
-    async fn holders(&self, options: &PinOptions, local: bool) -> Result<(Vec<PeerId>, Vec<PeerId>)> {
+    pub(super) async fn holders(
+        &self,
+        options: &PinOptions,
+        local: bool,
+    ) -> Result<(Vec<PeerId>, Vec<PeerId>)> {
         let (min, max) = self.pins.factors(options)?;
         self.metrics.until_settled(min).await;
         let mut pin = Pin::new(cid::Cid::default(), Timestamp::now());
@@ -473,7 +479,9 @@ impl Import {
         for (name, done) in roots {
             let mut line = self.line(name.as_ref(), &done);
             if !(self.options.no_pin || self.options.only_hash) {
-                line.path = Box::pin(self.pin(&done)).await?;
+                if let Some(placed) = Box::pin(self.pin(&done)).await? {
+                    (line.path, line.renamed) = (Some(placed.path), placed.renamed);
+                }
             }
             self.tell(line).await?;
         }
@@ -510,13 +518,17 @@ impl Import {
         })
     }
 
-    /// Commits a root; its path, if it went into the file tree.
-    async fn pin(&mut self, root: &Imported) -> Result<Option<String>> {
+    /// Commits a root; its place, if it went into the file tree.
+    async fn pin(&mut self, root: &Imported) -> Result<Option<Placed>> {
         let mut pin = self.service.pins.described(root.cid, &self.options.pin)?;
         pin.mode = PinMode::Recursive;
         pin.allocations.clone_from(&self.allocations);
         if let Some(filing) = &mut self.filing {
-            return filing.commit(&self.service, pin, &self.options.pin).await.map(Some);
+            let placed = filing.commit(&self.service, pin.clone(), &self.options.pin).await?;
+            if self.options.also_pins {
+                self.service.pins.pin_uploaded(pin, self.options.pin.keep).await?;
+            }
+            return Ok(Some(placed));
         }
         if let Some(name) = &self.options.replace {
             pin.name.clone_from(name);
@@ -541,6 +553,7 @@ impl Import {
             allocations: self.holders.clone(),
             path: None,
             shortfall: self.shortfall,
+            renamed: Vec::new(),
         }
     }
 
@@ -550,13 +563,5 @@ impl Import {
 }
 
 fn progress(path: &BStr, bytes: u64) -> AddedOutput {
-    AddedOutput {
-        name: path.to_string(),
-        cid: None,
-        bytes,
-        size: 0,
-        allocations: Vec::new(),
-        path: None,
-        shortfall: None,
-    }
+    AddedOutput { name: path.to_string(), bytes, ..AddedOutput::default() }
 }

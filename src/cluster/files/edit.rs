@@ -111,6 +111,9 @@ impl Files {
     /// The same for a network drive, where a Mac deletes the files that it wrote for its own use: those go for good.
     pub async fn remove(&self, what: &Trail) -> Result<()> {
         self.check_removable(what)?;
+        if Box::pin(self.remove_as_version(what)).await? {
+            return Ok(());
+        }
         self.commit(vec![self.removal(&what.node, false)]).await
     }
 }

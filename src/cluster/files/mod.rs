@@ -7,6 +7,8 @@
 //! | `quota` | what counts towards a quota |
 //! | `edit`, `settings` | mkdir, move, copy, remove; settings |
 //! | `write`, `add` | new content; uploads |
+//! | `manifest` | what a merge need not send again |
+//! | `saving` | programs that save by renaming |
 //! | `bulk`, `expiry` | lists of pins and files; ending the claims that have expired |
 //! | `outline` | a folder that is built aside and then appears at once |
 //! | `dag` | from UnixFS folders to entries, and back |
@@ -49,6 +51,7 @@ mod import;
 pub(crate) mod link_addresses;
 mod links;
 mod locks;
+mod manifest;
 mod moving;
 mod outline;
 mod pin_links;
@@ -63,6 +66,7 @@ mod restoring;
 mod retention;
 mod review;
 mod rewind;
+mod saving;
 mod scope;
 mod settings;
 mod split;
@@ -76,6 +80,7 @@ pub(super) use dag::{entry_of, folder_body};
 pub use import::{Change, ChangeKind, SavedContent, SavedEntry, TreeReport, TreeRules};
 pub use links::LinkOptions;
 pub use locks::{Lock, LockRequest, Locks};
+pub use manifest::{ManifestEntry, ManifestHead};
 pub(super) use outline::Outline;
 pub(super) use pin_links::link_to_pin;
 pub use pin_view::PinView;
@@ -84,6 +89,7 @@ pub use place::{Placed, Taken, Target};
 pub(super) use quota::Room;
 pub use removed::RemovedItem;
 pub use visit::{DropBox, Shown, Visit};
+pub use write::Checksums;
 
 use crate::local::LocalPeer;
 use crate::metrics::MetricsService;

@@ -8,6 +8,7 @@ use crate::MAX_ENTRIES;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
+use pinfold_base::types::Renamed;
 use pinfold_state::tree::{Batch, Entry, Factors, Id, Lookup as _, Node, Op, StoredCid, Terms, STAGED};
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -19,6 +20,8 @@ pub(crate) struct Outline {
     pub(crate) keeper: Option<StoredCid>,
     /// Whether the client has named the pin of an added entry.
     pub(crate) is_named: bool,
+    /// What got a number, by its paths from the top.
+    pub(crate) renamed: Vec<Renamed>,
     /// What is below the top: id, folder and record. A folder's id is lower than those of its contents.
     below: Vec<(Id, Id, Box<[u8]>)>,
     names: HashSet<u64>,
@@ -26,8 +29,8 @@ pub(crate) struct Outline {
 }
 
 impl Outline {
-    /// Adds an entry. Names that differ only in their Unicode form are numbered.
-    pub(crate) fn add(&mut self, folder: Id, mut entry: Entry) -> Result<()> {
+    /// Adds an entry, and returns its name. Names that differ only in their Unicode form are numbered.
+    pub(crate) fn add(&mut self, folder: Id, mut entry: Entry) -> Result<String> {
         if self.below.len() >= MAX_ENTRIES {
             return Err(Error::too_large(format!(
                 "the folder has more than {MAX_ENTRIES} entries: take it in parts"
@@ -36,7 +39,7 @@ impl Outline {
         let is_free = |name: &Name| Ok(self.names.insert(self.hasher.hash_one((folder, &name.key))));
         entry.name = Name::new(&entry.name)?.or_numbered(entry.is_folder(), is_free)?.text;
         self.below.push((entry.id, folder, entry.encode().into()));
-        Ok(())
+        Ok(entry.name)
     }
 
     pub(super) fn len(&self) -> usize {
@@ -140,8 +143,14 @@ impl Files {
                 .node(arrival.entry.id)?
                 .map_or(0, |staged| staged.size.saturating_sub(there.node.size));
             self.check_shared_quota(&there, growth).await?;
-            self.merge(arrival.entry.id, there.node.id, target.taken).await?;
-            Ok(Placed { path: there.path(), entry: there.node.entry, existed: true, ..Placed::default() })
+            let renamed = self.merge(arrival.entry.id, there.node.id, target.taken).await?;
+            Ok(Placed {
+                path: there.path(),
+                entry: there.node.entry,
+                existed: true,
+                renamed,
+                ..Placed::default()
+            })
         };
         let placed = Box::pin(placing).await;
         if let Some(rest) = self.tree.node(arrival.entry.id)?.filter(|node| node.folder == STAGED) {

@@ -6,7 +6,7 @@ use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::{is_clutter, Name, TreePath};
-use pinfold_base::types::Shortfall;
+use pinfold_base::types::{Renamed, Shortfall};
 use pinfold_state::tree::{
     Added, Batch, Claim, Entry, Factors, Id, Lookup, Node, Op, Seen, Setting, Trail, ROOT,
 };
@@ -45,6 +45,8 @@ pub struct Placed {
     pub existed: bool,
     /// Set if fewer boards could take its content than are to keep it.
     pub shortfall: Option<Shortfall>,
+    /// What got a number in a merge.
+    pub(crate) renamed: Vec<Renamed>,
     /// The copy that a move has left in Removed.
     pub remnant: Option<Id>,
     /// Where it comes from, if it has to leave one.
@@ -231,7 +233,13 @@ impl Files {
                     entry.mode.map(Setting::Mode),
                     entry.copies.map(|own| Setting::Copies(Some(own))),
                 ];
-                let settings = given.into_iter().flatten().map(|setting| Op::Set(old.node.id, setting));
+                let properties =
+                    entry.properties.into_iter().map(|(name, xml)| Setting::Property(name, Some(xml)));
+                let settings = given
+                    .into_iter()
+                    .flatten()
+                    .chain(properties)
+                    .map(|setting| Op::Set(old.node.id, setting));
                 let mut ops: Vec<Op> = self.renewal(&old, arrival)?.into_iter().chain(settings).collect();
                 // A merge does that once for each folder.
                 if beside.is_none() {
@@ -271,8 +279,9 @@ impl Files {
         Ok((ops, Placed { path, entry, existed, leaves, ..Placed::default() }))
     }
 
-    /// Moves the contents of a staged folder into an existing one.
-    pub(super) async fn merge(&self, staged: Id, into: Id, taken: Taken) -> Result<()> {
+    /// Moves the contents of a staged folder into an existing one. Returns what got a number.
+    pub(super) async fn merge(&self, staged: Id, into: Id, taken: Taken) -> Result<Vec<Renamed>> {
+        let mut renamed = Vec::new();
         let taken = if matches!(taken, Taken::Expect(_)) { Taken::Replace } else { taken };
         let mut pairs = vec![(staged, into)];
         let mut batch = Batch::default();
@@ -290,12 +299,20 @@ impl Files {
                 match self.tree.child(folder, &node.key)? {
                     Some(there) if there.is_folder() && node.is_folder() => pairs.push((node.id, there.id)),
                     _ => {
+                        let key = node.key.clone();
                         let arrival = Arrival { is_upload: true, ..Arrival::moved(node) };
                         let (mut ops, placed) = self.plan(
                             &arrival,
                             &Target { folder, name: None, taken, merge: false },
                             Some(from),
                         )?;
+                        if renamed.len() < Renamed::MAX && Name::new(&placed.entry.name)?.key != key {
+                            let above = placed.path.rsplit_once('/').unwrap_or_default().0;
+                            renamed.push(Renamed {
+                                from: joined(above, &arrival.entry.name),
+                                to: placed.path.clone(),
+                            });
+                        }
                         if self.heals(&arrival, &placed, &mut copies).await? {
                             ops.push(Op::Rekeep(placed.entry.id, arrival.entry.keeper));
                         }
@@ -305,7 +322,7 @@ impl Files {
             }
         }
         batch.push([Op::Review]);
-        self.commit(batch.take()).await
+        self.commit(batch.take()).await.map(|()| renamed)
     }
 }
 
@@ -350,11 +367,12 @@ fn choose_name(
 }
 
 /// Passes on to an entry what belongs to the name that it takes over; returns what has to be set once it is there.
-fn inherit(entry: &mut Entry, old: &Node, arrival: &Arrival) -> Vec<Setting> {
+pub(super) fn inherit(entry: &mut Entry, old: &Node, arrival: &Arrival) -> Vec<Setting> {
     entry.line = old.line;
     if arrival.is_upload && arrival.is_new && entry.body == old.body {
         entry.mode = entry.mode.or(old.mode);
-        entry.properties.clone_from(&old.properties);
+        entry.properties =
+            old.properties.clone().into_iter().chain(std::mem::take(&mut entry.properties)).collect();
     }
     let mut copies = old.copies;
     let pinned = old.terms.claim.added().and_then(|added| added.copies);

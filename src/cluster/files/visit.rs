@@ -107,7 +107,14 @@ impl DropBox {
             // It is refused if the link has been revoked meanwhile.
             let condition = Some(Op::Spend(self.link, 0));
             self.files
-                .write_if(condition, &target, ImportWish::default(), Attributes::default(), content.boxed())
+                .write_if(
+                    condition,
+                    &target,
+                    ImportWish::default(),
+                    Attributes::default(),
+                    None,
+                    content.boxed(),
+                )
                 .await
         };
         // These messages name folders.

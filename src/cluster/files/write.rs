@@ -5,24 +5,48 @@ use super::dag::entry_of;
 use super::{Files, Outline, Placed, Taken, Target};
 use crate::PinOptions;
 use bytes::Bytes;
+use cid::Cid;
 use futures::stream::{BoxStream, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
 use pinfold_ipfs::unixfs::{self, Attributes, FileImporter, ImportOptions, ImportWish};
-use pinfold_state::tree::{Body, Factors, FolderForm, Lookup as _, Op, Setting, StoredCid, Trail};
+use pinfold_state::tree::{Body, Entry, Factors, FolderForm, Lookup as _, Op, Setting, StoredCid, Trail};
 use pinfold_state::Pin;
+use std::sync::OnceLock;
+
+/// What a client has sent with a file, such as `SHA1:… MD5:…`.
+#[derive(Clone)]
+pub struct Checksums(pub String);
+
+impl Checksums {
+    /// The property that holds them. It names their CID, because the next version inherits it.
+    pub const PROPERTY: &str = "{urn:pinfold}checksums";
+    const TAGS: [&str; 2] = ["<checksums xmlns=\"urn:pinfold\">", "</checksums>"];
+
+    pub fn of(entry: &Entry) -> Option<Checksums> {
+        let text =
+            entry.properties.get(Self::PROPERTY)?.strip_prefix(Self::TAGS[0])?.strip_suffix(Self::TAGS[1])?;
+        text.strip_prefix(&format!("{} ", entry.cid()?)).map(|sums| Checksums(sums.to_owned()))
+    }
+
+    fn property(self, cid: &Cid) -> (String, String) {
+        (Self::PROPERTY.to_owned(), Self::TAGS.join(&format!("{cid} {}", self.0)))
+    }
+}
 
 impl Files {
-    /// Stores one file. `about` goes into the entry, and does not affect the CID.
+    /// Stores one file. `about` goes into the entry, and does not affect the CID. So do the `checksums`, if they are set
+    /// by the end of the content.
     pub async fn write(
         &self,
         target: &Target,
         wish: ImportWish,
         about: Attributes,
+        checksums: Option<&OnceLock<Checksums>>,
         content: BoxStream<'_, Result<Bytes>>,
     ) -> Result<Placed> {
-        self.write_if(None, target, wish, about, content).await
+        self.write_if(None, target, wish, about, checksums, content).await
     }
 
     /// The same, unless the state refuses `condition`, which is committed with it.
@@ -32,6 +56,7 @@ impl Files {
         target: &Target,
         wish: ImportWish,
         about: Attributes,
+        checksums: Option<&OnceLock<Checksums>>,
         mut content: BoxStream<'_, Result<Bytes>>,
     ) -> Result<Placed> {
         let import = wish.or(self.service.import_settings().await).settle()?;
@@ -43,7 +68,15 @@ impl Files {
             importer.push(&data, storing.sink()).await?;
         }
         let done = Box::pin(importer.finish(storing.sink())).await?;
-        Box::pin(self.file(condition, storing, &done, about, target)).await
+        Box::pin(self.file(
+            condition,
+            storing,
+            &done,
+            about,
+            checksums.and_then(OnceLock::get).cloned(),
+            target,
+        ))
+        .await
     }
 
     async fn file(
@@ -52,11 +85,13 @@ impl Files {
         storing: Storing,
         done: &unixfs::Imported,
         about: Attributes,
+        checksums: Option<Checksums>,
         target: &Target,
     ) -> Result<Placed> {
         let (pin, stored) = storing.finish(done.cid).await?;
         let mut outline = Outline::default();
         (*outline.top, outline.keeper) = (entry_of("", Body::File, done, about)?, Some(StoredCid(done.cid)));
+        outline.top.properties.extend(checksums.map(|sums| sums.property(&done.cid)));
         let first = condition.into_iter().chain(self.keeping(&pin)?).collect();
         let placed = Box::pin(self.graft(first, outline, target, true)).await?;
         let shortfall = stored.shortfall;
@@ -103,7 +138,7 @@ impl Files {
         let mut storing = Storing::begin(&self.service, options).await?;
         let done = unixfs::restamp(&*self.blocks()?, &cid, about, storing.sink()).await?;
         let about = Attributes { mtime: about.mtime.or(Attributes::at(what.node.modified).mtime), ..about };
-        Box::pin(self.file(None, storing, &done, about, &target)).await.map(drop)
+        Box::pin(self.file(None, storing, &done, about, Checksums::of(&what.node), &target)).await.map(drop)
     }
 
     /// What a pin for this place looks like.

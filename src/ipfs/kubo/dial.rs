@@ -67,8 +67,8 @@ impl Dialer {
         }
         let tls = match https {
             true => {
-                let config =
-                    pinfold_base::tls::config(true).map_err(|e| Error::invalid(format!("{key}: {e}")))?;
+                let config = pinfold_base::tls::config(&pinfold_base::tls::Trust::System)
+                    .map_err(|e| Error::invalid(format!("{key}: {e}")))?;
                 Some(TlsConnector::from(Arc::new(config)))
             }
             false => None,

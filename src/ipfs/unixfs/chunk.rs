@@ -8,7 +8,8 @@ use super::node::MAX_BLOCK;
 use pinfold_base::error::{Error, Result};
 use std::sync::OnceLock;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(try_from = "String", into = "String")]
 pub enum Chunker {
     /// After so many bytes.
     Size(usize),
@@ -16,6 +17,24 @@ pub enum Chunker {
     Rabin(usize, usize, usize),
     /// By a cyclic polynomial.
     Buzhash,
+}
+
+impl TryFrom<String> for Chunker {
+    type Error = Error;
+
+    fn try_from(text: String) -> Result<Chunker> {
+        Chunker::parse(&text)
+    }
+}
+
+impl From<Chunker> for String {
+    fn from(chunker: Chunker) -> String {
+        match chunker {
+            Chunker::Size(size) => format!("size-{size}"),
+            Chunker::Rabin(min, average, max) => format!("rabin-{min}-{average}-{max}"),
+            Chunker::Buzhash => "buzhash".into(),
+        }
+    }
 }
 
 impl Chunker {

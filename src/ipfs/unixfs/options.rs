@@ -6,6 +6,7 @@ use crate::Block;
 use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
+use serde::{Deserialize, Deserializer, Serialize};
 
 /// Links of a full node of a file; go-unixfs's default, on which every CID of a large file depends.
 const LINKS: usize = 174;
@@ -13,7 +14,8 @@ const LINKS: usize = 174;
 const MAX_LINKS: usize = 16_384;
 
 /// The shape of a file's tree.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Layout {
     /// All content at the same depth.
     #[default]
@@ -90,8 +92,9 @@ impl ImportOptions {
 }
 
 /// What somebody says about it: a client with its options, or a Kubo daemon with its `Import` settings. What is `None` is
-/// left to others.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// left to others. Its JSON is a part of `GET /manifest`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct ImportWish {
     pub cid_version: Option<u64>,
     pub raw_leaves: Option<bool>,
@@ -101,6 +104,7 @@ pub struct ImportWish {
     pub inline: Option<usize>,
     pub links: Option<usize>,
     /// See [`Sharding::above`].
+    #[serde(skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     pub shard_above: Option<Option<usize>>,
     /// See [`Sharding::whole_block`].
     pub shard_by_block: Option<bool>,
@@ -110,6 +114,11 @@ pub struct ImportWish {
     pub fanout: Option<u64>,
     /// Modes or times are kept with the files, which raw blocks have no room for.
     pub attributes: bool,
+}
+
+/// Tells `null` from a missing field.
+fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Option<usize>>, D::Error> {
+    Option::deserialize(field).map(Some)
 }
 
 impl ImportWish {

@@ -6,22 +6,22 @@
 use super::client::Query;
 use super::ctl::Ctl;
 use super::failure::{Failure, Outcome};
-use super::files::{tell_renamed, tree_path};
+use super::files::{shown, tell_renamed, tree_path};
 use super::look::Look;
 use super::output::Encoding;
 use super::pinning::PinWords;
 use super::progress::{Progress, Unit};
 use super::upload::{self, Notes, Rules, Source};
 use super::wait::{self, Waiting};
-use super::{commands, text};
+use super::{commands, merge, text};
 use hyper::Method;
 use pinfold_base::advice::{here, quoted};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::raw;
 use pinfold_base::input::value::duration;
-use pinfold_base::types::{AddedOutput, PinJson, Shortfall};
+use pinfold_base::types::{AddedOutput, PinJson, Renamed, Shortfall};
 use pinfold_tracker::Status;
-use serde_json::Value;
+use serde_json::{json, Value};
 use std::ffi::OsStr;
 use std::io::Write;
 use std::os::unix::ffi::OsStrExt;
@@ -32,8 +32,28 @@ const MAX_COLLECTED: u64 = 256 << 20;
 /// What ipfs-cluster-ctl sends as the size of a shard; it shows in the pin.
 const SHARD_SIZE: u64 = 100 << 20;
 
+pub(super) const SKIP_HINT: &str = " (--skip-unreadable adds the rest)";
+
+/// An upload as the command line describes it.
+pub(super) struct Request<'a> {
+    pub(super) args: &'a commands::Add,
+    pub(super) sources: Vec<Source>,
+    pub(super) rules: Rules,
+    pub(super) query: Query,
+    pub(super) notes: Notes,
+}
+
+impl Request<'_> {
+    pub(super) fn streamed_address(&self) -> String {
+        self.query.on("/add").replace("&stream-channels=false", "")
+    }
+}
+
 /// Runs `add`.
 pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
+    if args.quick && !args.merge {
+        return Err(Failure::Usage("--quick needs --merge".into()));
+    }
     let rules = Rules {
         folders: args.recursive || ctl.own,
         hidden: args.hidden,
@@ -41,6 +61,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         skip: args.skip_unreadable,
         follow: ctl.own,
         attributes: ctl.own,
+        descend: true,
         dereference: args.dereference_symlinks,
     };
     let wait = ctl.waiting(true, args.wait, args.wait_limit, args.wait_timeout.as_deref());
@@ -50,66 +71,34 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
     let query = query(args, ctl.own, allocations.as_deref())?;
     let sources = args.paths.iter().map(|word| Source::of(word, rules)).collect::<Outcome<Vec<_>>>()?;
 
-    let look = Look::at(&sources, rules, if ctl.own { " (--skip-unreadable adds the rest)" } else { "" })?;
-    let hidden = look.hidden_left_out();
-    if !look.skipped.is_empty() {
-        tell(&format!("skipped:{}", look.named()));
-    }
-    let mut progress = Progress::start("adding", Unit::Bytes, look.bytes);
-    let notes = Notes::default();
-    let upload = upload::start(sources, rules, look, notes.clone(), progress.counter())?;
-    let mut answer = ctl.client.upload(&query.on("/add"), upload)?;
-
-    let mut last = None;
-    let mut merged = None;
-    if args.no_stream {
-        let whole = answer.read_whole(MAX_COLLECTED)?;
-        progress = Progress::none();
-        let value: Value = serde_json::from_slice(&whole).map_err(odd)?;
-        let items: Vec<AddedOutput> =
-            serde_json::from_value::<Option<_>>(value.clone()).map_err(odd)?.unwrap_or_default();
-        if ctl.out.encoding == Encoding::Json {
-            ctl.out.json(&value)?;
+    let request = Request { args, sources, rules, query, notes: Notes::default() };
+    let (root, uploaded, hidden) = match if args.merge { merge::run(ctl.client, &request)? } else { None } {
+        Some(merged) => (show_all(ctl, args, merged.lines)?, merged.uploaded, merged.hidden),
+        None => {
+            let look = Look::at(&request.sources, rules, if ctl.own { SKIP_HINT } else { "" })?;
+            let hidden = report_look(&look);
+            let root = send_all(ctl, &request, look)?;
+            (root.clone(), root.cid, hidden)
         }
-        for item in items {
-            show(ctl, args, &item, None)?;
-            merged = item.path.or(merged);
-            last = item.cid.or(last);
-        }
-    } else {
-        while let Some(line) = answer.next_line()? {
-            let value: Value = serde_json::from_slice(&line).map_err(odd)?;
-            let item: AddedOutput = serde_json::from_value(value.clone()).map_err(odd)?;
-            if item.cid.is_none() {
-                continue;
-            }
-            progress.print(|| {
-                show(ctl, args, &item, Some(&value))?;
-                if answer.has_line() {
-                    Ok(())
-                } else {
-                    ctl.out.flush()
-                }
-            })?;
-            merged = item.path;
-            last = item.cid;
-        }
-    }
-    drop(progress);
+    };
+    let AddedOutput { cid: last, path: merged, .. } = root;
     if args.quieter && ctl.out.encoding == Encoding::Text {
         if let Some(cid) = &last {
             ctl.out.text(&format!("{}\n", text::plain(cid)))?;
         }
     }
     ctl.out.flush()?;
-    notes.take().iter().for_each(|note| tell(note));
+    request.notes.take().iter().for_each(|note| tell(note));
     if let Some(hidden) = hidden {
         tell(&hidden);
     }
     if let Some(cid) = last.as_deref().filter(|_| args.merge) {
         tell_lifetime(ctl, cid, merged.as_deref());
     }
-    let Some(cid) = last.filter(|_| !args.no_pin && (waiting.wait || args.expire_in.is_some())) else {
+    if let Some(path) = merged.as_ref().filter(|_| waiting.wait && uploaded.is_none()) {
+        return wait::until_stored(ctl.client, &tree_path(path)?, &waiting, limit);
+    }
+    let Some(cid) = uploaded.filter(|_| !args.no_pin && (waiting.wait || args.expire_in.is_some())) else {
         return Ok(());
     };
     let pin = match ctl.client.ask::<PinJson>(&Method::GET, &format!("/allocations/{cid}")) {
@@ -132,6 +121,67 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         wait::until(ctl.client, &pin, Status::Pinned, &waiting, limit)?;
     }
     Ok(())
+}
+
+/// Names what is skipped. Returns what to say about hidden files at the end.
+pub(super) fn report_look(look: &Look) -> Option<String> {
+    if !look.skipped.is_empty() {
+        tell(&format!("skipped:{}", look.named()));
+    }
+    look.hidden_left_out()
+}
+
+/// Uploads everything and prints the results. Returns the last one.
+fn send_all(ctl: &mut Ctl<'_>, request: &Request<'_>, look: Look) -> Outcome<AddedOutput> {
+    let args = request.args;
+    let progress = Progress::start("adding", Unit::Bytes, look.bytes);
+    let upload = upload::start(
+        request.sources.clone(),
+        request.rules,
+        look,
+        request.notes.clone(),
+        progress.counter(),
+    )?;
+    let mut answer = ctl.client.upload(&request.query.on("/add"), upload)?;
+    if args.no_stream {
+        let value: Value = serde_json::from_slice(&answer.read_whole(MAX_COLLECTED)?).map_err(odd)?;
+        drop(progress);
+        let items: Vec<AddedOutput> =
+            serde_json::from_value::<Option<_>>(value.clone()).map_err(odd)?.unwrap_or_default();
+        ctl.print(&value, "")?;
+        items.iter().try_for_each(|item| show(ctl, args, item, None))?;
+        return Ok(items.into_iter().rfind(|item| item.cid.is_some()).unwrap_or_default());
+    }
+    let mut last = AddedOutput::default();
+    while let Some(line) = answer.next_line()? {
+        let value: Value = serde_json::from_slice(&line).map_err(odd)?;
+        let item: AddedOutput = serde_json::from_value(value.clone()).map_err(odd)?;
+        if item.cid.is_none() {
+            continue;
+        }
+        progress.print(|| {
+            show(ctl, args, &item, Some(&value))?;
+            if answer.has_line() {
+                Ok(())
+            } else {
+                ctl.out.flush()
+            }
+        })?;
+        last = item;
+    }
+    Ok(last)
+}
+
+/// Prints results that were put together here. Returns the last one.
+fn show_all(ctl: &mut Ctl<'_>, args: &commands::Add, mut items: Vec<AddedOutput>) -> Outcome<AddedOutput> {
+    let is_json = ctl.out.encoding == Encoding::Json;
+    if is_json && args.no_stream {
+        ctl.out.json(&json!(items))?;
+    }
+    for item in &items {
+        show(ctl, args, item, (is_json && !args.no_stream).then(|| json!(item)).as_ref())?;
+    }
+    Ok(items.pop().unwrap_or_default())
 }
 
 /// Says so if the CID of an upload is not that of the folder it was merged into, and so is not kept.
@@ -171,7 +221,7 @@ fn stays_longer(pin: &PinJson, asked: &str) -> Option<String> {
     ))
 }
 
-fn odd(error: serde_json::Error) -> Failure {
+pub(super) fn odd(error: serde_json::Error) -> Failure {
     Failure::Transport(format!("unexpected answer to POST /add: {error}"))
 }
 
@@ -184,18 +234,23 @@ fn show(ctl: &mut Ctl<'_>, args: &commands::Add, item: &AddedOutput, value: Opti
         )));
     }
     if let Some(path) = item.path.as_ref().filter(|_| args.replace.is_none()) {
-        let usual = || usual_name(&args.paths).filter(|_| wraps(args) || args.paths.len() == 1);
         let name = args
             .name
             .clone()
             .filter(|name| !name.is_empty())
-            .or_else(usual)
+            .or_else(|| default_name(args))
             .unwrap_or_else(|| item.name.clone());
         tell_renamed(
             &TreePath::parse(&name).unwrap_or_default(),
             &raw::shown(path),
             "see --replace and --merge",
         );
+    }
+    for Renamed { from, to } in &item.renamed {
+        tell(&format!("\"{}\" already exists, so this one is \"{}\"", shown(from), shown(to)));
+    }
+    if item.renamed.len() >= Renamed::MAX {
+        tell("further files may have got a number too");
     }
     match (ctl.out.encoding, value) {
         (Encoding::Json, Some(value)) => ctl.out.json(value),
@@ -213,14 +268,15 @@ fn show(ctl: &mut Ctl<'_>, args: &commands::Add, item: &AddedOutput, value: Opti
 }
 
 /// Several things go into a named folder one by one; elsewhere they need a folder around them to have one name.
-fn wraps(args: &commands::Add) -> bool {
+pub(super) fn wraps(args: &commands::Add) -> bool {
     let is_loose = args.into.is_some() && args.name.is_none() && args.replace.is_none();
     args.wrap_with_directory || args.paths.len() > 1 && !is_loose
 }
 
-/// What something is called that gets no name: the first of its files or folders.
-fn usual_name(paths: &[String]) -> Option<String> {
-    let first = raw::bytes(paths.first()?);
+/// What something is called that gets no name: the first of its files or folders. Several roots keep their own names.
+pub(super) fn default_name(args: &commands::Add) -> Option<String> {
+    let paths = &args.paths;
+    let first = raw::bytes(paths.first().filter(|_| wraps(args) || paths.len() == 1)?);
     let path = Path::new(OsStr::from_bytes(&first));
     let name = match path.file_name() {
         Some(name) => name.to_owned(),
@@ -284,8 +340,7 @@ fn query(args: &commands::Add, own: bool, allocations: Option<&str>) -> Outcome<
     if own {
         query.option(
             "name-if-none",
-            usual_name(&args.paths)
-                .filter(|_| args.name.is_none() && args.replace.is_none() && (wrap || args.paths.len() == 1)),
+            default_name(args).filter(|_| args.name.is_none() && args.replace.is_none()),
         );
         query.switch("tree", true);
         query.option("into", args.into.as_ref().map(|folder| format!("/{folder}")));

@@ -265,6 +265,21 @@ commands! {
         [name: String]
     }
 
+    Login = command("login", Programs::P, Side::Client, "Connects this computer's commands to a cluster")
+        .args("<URL>", 1, 1)
+        .details(
+            "Shows the certificate's fingerprint, asks for the name and password of an admin or member, and stores a token in \
+             ~/.config/pinfold. Commands use it unless this machine has a peer of its own, or -c or --host names another. \
+             Managing users and tokens still needs --basic-auth.",
+        ) => {
+        user: Option<String> = Flag::value("user", &[], "NAME", "log in as this user"),
+        password_stdin: bool = PASSWORD_STDIN,
+        fingerprint: Option<String> = Flag::value("fingerprint", &[], "SHA256", "accept this certificate or authority without asking"),
+        [url: String]
+    }
+
+    Logout = command("logout", Programs::P, Side::Client, "Deletes the token that `login` has stored") => {}
+
     UserAdd = command("add", Programs::P, Side::Client, "Adds a user, for every board and every API")
         .args("<name>", 1, 1)
         .details(
@@ -349,7 +364,9 @@ commands! {
         .details(
             "Works whether or not the daemon is running, and changes nothing. Each line is OK, WARN or FAIL, with a \
              command that fixes the problem. The exit code is 1 if something fails, otherwise 0.",
-        ) => {}
+        ) => {
+        all: bool = Flag::switch("all", &["a"], "on a terminal, list the checks that passed too"),
+    }
 
     HashPassword = command("hash-password", Programs::P, Side::Local, "Reads a password and prints its hash for basic_auth_credentials")
         .details(
@@ -572,7 +589,8 @@ commands! {
             for a while as an older version"),
         into: Option<String> = Flag::value("into", &[], "PATH", "the folder of the file tree to add to, created if necessary"),
         merge: bool = Flag::switch("merge", &[], "add a folder's contents to the folder of that name; files that differ \
-            are both kept, unless --replace names the folder"),
+            are both kept, unless --replace names the folder. Only what differs is sent"),
+        quick: bool = Flag::switch("quick", &[], "with --merge: take a file of the same size and time as unchanged, without reading it"),
         public: bool = PUBLIC,
         [paths: Vec<String>]
     }
@@ -583,6 +601,7 @@ commands! {
         output: Option<String> = Flag::value("output", &["o"], "PATH", "where to write; by default, the last part of \
             the path"),
         force: bool = Flag::switch("force", &["f"], "overwrite existing files"),
+        resume: bool = Flag::switch("resume", &[], "continue an interrupted download, and skip the files that are here already"),
         [what: String]
     }
 
@@ -713,7 +732,7 @@ commands! {
              has opened the page.",
         ) => {
         life: Option<String> = Flag::value("for", &[], "TIME", "how long the link is valid: 1h, 30d").or("168h"),
-        until: Option<String> = Flag::value("until", &[], "DATE", "its last day, such as 2027-08-01, or a date and time in UTC"),
+        until: Option<String> = Flag::value("until", &[], "DATE", "its last day in your time zone, such as 2027-08-01, or a date and time in UTC"),
         follow: bool = Flag::switch("follow", &[], "follow changes and renames, instead of keeping the present version"),
         password: bool = Flag::switch("password", &[], "ask for a password that visitors have to give"),
         password_stdin: bool = PASSWORD_STDIN,

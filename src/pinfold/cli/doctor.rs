@@ -4,19 +4,20 @@ use super::failure::{Failure, Outcome};
 use super::output::{self, Encoding};
 use crate::doctor;
 use pinfold_config::{Env, Folder};
-use std::io::Write;
+use std::io::{IsTerminal as _, Write};
 
 /// Looks at the folder and everything around it. What does not work is said in the report, so that the failure itself is
 /// silent.
 ///
 /// # Errors
 /// [`Failure::Found`] when something fails.
-pub(super) fn run(folder: &Folder, encoding: Encoding) -> Outcome {
+pub(super) fn run(folder: &Folder, all: bool, encoding: Encoding) -> Outcome {
     let report = doctor::examine(folder, &Env::process());
     let text = match encoding {
         Encoding::Json => {
             serde_json::to_value(&report).map(|value| output::pretty(&value)).unwrap_or_default()
         }
+        Encoding::Text if !all && std::io::stdout().is_terminal() => report.brief(),
         Encoding::Text => report.text(),
     };
     let mut out = std::io::stdout().lock();

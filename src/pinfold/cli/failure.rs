@@ -4,6 +4,8 @@
 //! *standard output* in the chosen encoding (exit 2, and 1, 62, 125); errors found before a request was
 //! made go to standard error as `error <doing>: <error>` (exit 1). Local commands speak on standard
 //! error, with the exit code of the error's kind; under the name ipfs-cluster-service it is always 1.
+//!
+//! Under the name pinfold the exit codes and JSON are the same, but every error in text is `pinfold: …` on standard error.
 
 use super::output::{self, Encoding};
 use super::program_name::ProgramName;
@@ -60,8 +62,26 @@ impl Failure {
         }
     }
 
+    /// `None` if there is nothing to say, or it is said in JSON.
+    fn sentence(&self, encoding: Encoding) -> Option<String> {
+        Some(match self {
+            Failure::Pipe | Failure::Found | Failure::Told(_) => return None,
+            Failure::Usage(text) if text.ends_with('?') => text.clone(),
+            Failure::Usage(text) => format!("{text} (see --help)"),
+            Failure::Argument(doing, error) => format!("{doing}: {error}"),
+            Failure::Local(error) => error.to_string(),
+            _ if encoding == Encoding::Json => return None,
+            Failure::Api(body) => format!("{} (HTTP {})", answered(&body.message), body.code),
+            Failure::Transport(text) | Failure::Deadline(text) => text.clone(),
+        })
+    }
+
     /// Tells the person. Whether that can be written no longer matters: the exit code speaks too.
     pub fn report(&self, program_name: ProgramName, encoding: Encoding) {
+        if let Some(text) = self.sentence(encoding).filter(|_| program_name == ProgramName::Pinfold) {
+            let _ = writeln!(std::io::stderr(), "pinfold: {text}");
+            return;
+        }
         let body = match self {
             Failure::Pipe | Failure::Found | Failure::Told(_) => return,
             Failure::Usage(text) => {

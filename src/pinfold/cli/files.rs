@@ -137,7 +137,8 @@ impl Ctl<'_> {
     }
 
     pub(super) fn quota(&mut self, words: &[String]) -> Outcome {
-        let size = words.get(1).map(|word| (word != "none").then(|| value::size(word)).transpose());
+        let size =
+            words.get(1).map(|word| (word != "none").then(|| value::unambiguous_size(word)).transpose());
         let size = size.transpose().map_err(|why| Failure::argument("parsing the quota", why))?;
         self.setting(&words[0], size.map(|size| json!({ "quota": size })), |stat| {
             let used = humanize::bytes(stat.info.size.saturating_add(stat.history.unwrap_or(0)));

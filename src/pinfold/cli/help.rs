@@ -3,6 +3,8 @@
 //! The layout (NAME, USAGE, DESCRIPTION, COMMANDS, OPTIONS, GLOBAL OPTIONS) is the one that people of
 //! ipfs-cluster know. No line is longer than [`WIDTH`] columns, whatever the table says.
 
+mod topics;
+
 use super::program_name::ProgramName;
 use super::table::{self, Command, Flag, Side};
 use std::fmt::Write;
@@ -19,8 +21,8 @@ const ABOUT: [(ProgramName, &str, &str); 3] = [
         ProgramName::Pinfold,
         "keeps IPFS content pinned on a cluster of small boards",
         "A few boards agree on which content must be kept, and each holds its share. `pinfold up` starts the first \
-         board, `pinfold invite` prints a token, and `pinfold join` starts the others. Then: `pinfold add`, \
-         `pinfold pin add`, `pinfold status`.",
+         board, `pinfold invite` prints a token, and `pinfold join` starts the others. `pinfold open` lets phones and \
+         laptops in, and `pinfold help COMMAND` has examples.",
     ),
     (
         ProgramName::Service,
@@ -57,7 +59,19 @@ fn program(program_name: ProgramName) -> String {
     heading(&mut out, "USAGE", &format!("{name} [global options] command [command options] [arguments...]"));
     heading(&mut out, "VERSION", pinfold_base::VERSION);
     heading(&mut out, "DESCRIPTION", details);
-    commands(&mut out, program_name, table::COMMANDS);
+    if program_name == ProgramName::Pinfold {
+        for (title, names) in topics::GROUPS {
+            let group = names
+                .iter()
+                .filter_map(|name| table::COMMANDS.iter().find(|command| command.is(name, program_name)));
+            commands(&mut out, title, program_name, group);
+            out.extend(
+                topics::examples(names[0]).take(1).map(|line| format!("{:INDENT$}Example: {line}\n", "")),
+            );
+        }
+    } else {
+        commands(&mut out, "COMMANDS", program_name, table::COMMANDS);
+    }
     let mut flags: Vec<Row> = table::globals(program_name, Side::Both).map(row).collect();
     flags.push(help_row());
     flags.push(("--version, -v".into(), "print the version".into()));
@@ -78,15 +92,28 @@ fn of_command(program_name: ProgramName, path: &[&'static Command], command: &'s
         format!("{name} command [command options] [arguments...]")
     };
     heading(&mut out, "USAGE", &usage);
+    let topic = name.strip_prefix("pinfold ");
+    let examples: String =
+        topic.into_iter().flat_map(topics::examples).map(|line| format!("{:INDENT$}{line}\n", "")).collect();
+    if !examples.is_empty() {
+        let _ = write!(out, "\nEXAMPLES:\n{examples}");
+    }
     if !command.details.is_empty() {
         heading(&mut out, "DESCRIPTION", command.details);
     }
     if !command.children.is_empty() {
-        commands(&mut out, program_name, command.children);
+        commands(&mut out, "COMMANDS", program_name, command.children);
     }
-    let mut own: Vec<Row> = command.flags.iter().filter(|f| !f.hidden).map(row).collect();
+    let everyday = topics::EVERYDAY_OPTIONS
+        .iter()
+        .find(|(name, _)| Some(*name) == topic)
+        .map_or(&[][..], |(_, flags)| flags);
+    let first = everyday.iter().filter_map(|name| command.flags.iter().find(|flag| flag.is(name)));
+    rows(&mut out, "OPTIONS", &Vec::from_iter(first.map(row)));
+    let mut own: Vec<Row> =
+        command.flags.iter().filter(|f| !f.hidden && !everyday.contains(&f.long)).map(row).collect();
     own.push(help_row());
-    rows(&mut out, "OPTIONS", &own);
+    rows(&mut out, if everyday.is_empty() { "OPTIONS" } else { "MORE OPTIONS" }, &own);
     if command.children.is_empty() {
         // A short name that the command itself uses is not shown for a global flag: it would mislead.
         let taken = |alias: &&str| command.flags.iter().any(|f| f.is(alias));
@@ -141,16 +168,21 @@ fn row_with(flag: &Flag, aliases: impl Iterator<Item = &'static str>) -> Row {
     (name, help)
 }
 
-fn commands(out: &mut String, program_name: ProgramName, commands: &'static [Command]) {
+fn commands(
+    out: &mut String,
+    title: &str,
+    program_name: ProgramName,
+    commands: impl IntoIterator<Item = &'static Command>,
+) {
     let shown: Vec<Row> = commands
-        .iter()
+        .into_iter()
         .filter(|c| c.programs.has(program_name) && !c.hidden)
         .map(|c| {
             let names = std::iter::once(c.name).chain(c.aliases.iter().copied()).collect::<Vec<_>>();
             (names.join(", "), c.about.to_string())
         })
         .collect();
-    rows(out, "COMMANDS", &shown);
+    rows(out, title, &shown);
 }
 
 fn heading(out: &mut String, title: &str, text: &str) {

@@ -2,7 +2,6 @@
 
 pub(crate) use pinfold_api::human::bytes;
 
-use pinfold_base::clock::Timestamp;
 use std::time::Duration;
 
 const MINUTE: i64 = 60;
@@ -51,14 +50,6 @@ pub fn span(seconds: u64) -> String {
     let (size, name) =
         units.into_iter().find(|(size, _)| seconds.is_multiple_of(*size)).unwrap_or((1, "second"));
     format!("{} {name}{}", seconds / size, if seconds == size { "" } else { "s" })
-}
-
-/// Reads a date and time in UTC, as people write it. A date alone gets `time_of_day`.
-pub fn date(text: &str, time_of_day: &str) -> Option<Timestamp> {
-    let text = text.replacen(' ', "T", 1);
-    ["", "Z", ":00Z", &format!("T{time_of_day}Z")]
-        .iter()
-        .find_map(|rest| Timestamp::parse(&format!("{text}{rest}")).ok())
 }
 
 /// `42s`, `3m05s`, `2h07m`: short, for a progress bar.

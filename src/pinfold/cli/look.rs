@@ -95,11 +95,21 @@ impl Look {
     /// A name that stands twice, an argument that cannot be added, too much of anything; and, unless the rules say to
     /// leave it out, whatever else cannot be added. `hint` says how to have the rest.
     pub fn at(sources: &[Source], rules: Rules, hint: &str) -> Outcome<Look> {
+        Look::with(sources, rules, hint, |look, path, name| look.below(path, name, 1, rules))
+    }
+
+    /// The same, where `walk` calls [`Look::open`] for what is below each path.
+    pub fn with(
+        sources: &[Source],
+        rules: Rules,
+        hint: &str,
+        mut walk: impl FnMut(&mut Look, &Path, &[u8]) -> Outcome,
+    ) -> Outcome<Look> {
         names(sources)?;
         let mut look = Look::default();
         for source in sources {
             if let Source::Path(path, name) = source {
-                look.below(path, name, 1, rules)?;
+                walk(&mut look, path, name)?;
                 if let Some(why) = look.skipped.get(path).filter(|_| !rules.skip) {
                     return Err(refused(format!("{}: {why}", shown(path))));
                 }
@@ -117,6 +127,25 @@ impl Look {
     }
 
     fn below(&mut self, path: &Path, name: &[u8], depth: usize, rules: Rules) -> Outcome {
+        match self.open(path, name, depth, rules)? {
+            Some(Item::File(file)) => self.bytes += file.metadata().map_or(0, |m| m.len()),
+            Some(Item::Folder(names)) => {
+                for entry in names {
+                    self.below(
+                        &path.join(&entry),
+                        &[name, b"/", entry.as_bytes()].concat(),
+                        depth + 1,
+                        rules,
+                    )?;
+                }
+            }
+            Some(Item::Link(_)) | None => {}
+        }
+        Ok(())
+    }
+
+    /// Opens one entry, or notes why it cannot be added. A folder comes without the hidden names that are left out.
+    pub fn open(&mut self, path: &Path, name: &[u8], depth: usize, rules: Rules) -> Outcome<Option<Item>> {
         self.entries += 1;
         if self.entries > MAX_ENTRIES {
             return Err(refused(format!(
@@ -125,21 +154,17 @@ impl Look {
         }
         let found = Item::open(path, rules.follows(name)).and_then(|item| fits(item, name, depth));
         match found {
-            Ok(Item::File(file)) => self.bytes += file.metadata().map_or(0, |m| m.len()),
-            Ok(Item::Link(_)) => {}
-            Ok(Item::Folder(names)) => {
-                for entry in names {
-                    let inner = path.join(&entry);
-                    if !rules.hidden && entry.as_bytes().starts_with(b".") {
-                        match fs::symlink_metadata(&inner).is_ok_and(|m| m.is_dir()) {
-                            true => self.hidden.1 += 1,
-                            false => self.hidden.0 += 1,
-                        }
-                        continue;
+            Ok(Item::Folder(mut names)) => {
+                for hidden in names.extract_if(.., |name| !rules.hidden && name.as_bytes().starts_with(b"."))
+                {
+                    match fs::symlink_metadata(path.join(hidden)).is_ok_and(|m| m.is_dir()) {
+                        true => self.hidden.1 += 1,
+                        false => self.hidden.0 += 1,
                     }
-                    self.below(&inner, &[name, b"/", entry.as_bytes()].concat(), depth + 1, rules)?;
                 }
+                Ok(Some(Item::Folder(names)))
             }
+            Ok(item) => Ok(Some(item)),
             Err(error) => {
                 self.skipped.insert(path.to_owned(), why(&error));
                 if self.skipped.len() > MAX_SKIPPED {
@@ -149,9 +174,9 @@ impl Look {
                         self.named()
                     )));
                 }
+                Ok(None)
             }
         }
-        Ok(())
     }
 
     /// What cannot be added, a line each, as far as a person would read.

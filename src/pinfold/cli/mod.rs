@@ -11,7 +11,7 @@
 //! executable behaves as the program it is called by ([`program_name`]).
 //!
 //! What this module must never do: talk to a peer other than through its HTTP API; keep a listing in
-//! memory; print anything but results on standard output (API errors are results here, as in
+//! memory; print anything but results on standard output (API errors are results in JSON, and for
 //! ipfs-cluster-ctl); change text or exit codes that scripts rely on.
 
 pub mod client;
@@ -48,11 +48,16 @@ mod form;
 #[path = "../../../tests/fuzz/targets/arguments.rs"]
 pub(crate) mod fuzz;
 pub(crate) mod get;
+mod hashing;
 mod import;
 mod invite;
 mod keys;
 mod local;
+mod local_time;
+mod login;
 mod look;
+mod ls;
+mod merge;
 mod migrate;
 mod moves;
 mod named;
@@ -201,6 +206,11 @@ impl Invocation {
 
     fn ask(self, encoding: Encoding) -> Outcome {
         self.program_name.client_reader(&self.globals).listens();
+        match &self.command {
+            Parsed::Login(args) => return login::login(args, &self.globals, encoding),
+            Parsed::Logout(_) => return login::logout(encoding),
+            _ => {}
+        }
         if let Some(done) = backup::on_behalf(self.globals.config.as_deref(), &self.command, encoding) {
             return done;
         }
@@ -279,7 +289,16 @@ fn misunderstood(program_name: ProgramName, what: UsageError, pinfolds: Option<S
         // It shows its help instead: that is what ipfs-cluster-service does.
         (ProgramName::Service, None, _) => return print(program_name, &help::help(program_name, &[]), 1),
         (ProgramName::Ctl, Some(command), _) => format!("This is a command of pinfold: {command}\n"),
-        (ProgramName::Pinfold, _, Some(nearest)) => format!("Did you mean `pinfold {nearest}`?\n"),
+        (ProgramName::Pinfold, _, nearest) => {
+            let advice = nearest
+                .map_or("see `pinfold --help`".into(), |meant| format!("did you mean `pinfold {meant}`?"));
+            let _ = writeln!(
+                std::io::stderr(),
+                "pinfold: there is no command \"{}\"; {advice}",
+                text::plain(&word)
+            );
+            return EXIT_NO_TOPIC;
+        }
         _ => String::new(),
     };
     let text = format!("No help topic for '{}'\n{text}", text::plain(&word));

@@ -14,6 +14,22 @@ use super::table::{self, Command, Does, Flag, Side};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::nearest::nearest;
 
+/// Commands, and what other programs call them.
+const SYNONYMS: [(&str, &[&str]); 12] = [
+    ("add", &["upload", "put", "push", "create", "new"]),
+    ("get", &["download", "pull", "fetch"]),
+    ("ls", &["list", "dir", "find", "search"]),
+    ("rm", &["delete", "del", "remove", "rmdir", "revoke"]),
+    ("mv", &["move", "rename"]),
+    ("cp", &["copy"]),
+    ("removed", &["trash", "undo", "undelete"]),
+    ("up", &["start", "run", "serve"]),
+    ("overview", &["df", "du", "info", "boards"]),
+    ("pin rm", &["unpin"]),
+    ("ipfs gc", &["gc"]),
+    ("user password", &["passwd", "password"]),
+];
+
 #[derive(Clone)]
 pub enum Asked {
     Run(Given),
@@ -184,9 +200,16 @@ impl Pass {
             None => {
                 let names =
                     commands.iter().filter(|c| c.programs.has(program_name) && !c.hidden).map(|c| c.name);
+                let exists = |meant: &&str| names.clone().any(|name| meant.split(' ').next() == Some(name));
+                let meant = SYNONYMS
+                    .iter()
+                    .filter(|(_, others)| others.contains(&word))
+                    .map(|(meant, _)| *meant)
+                    .find(exists);
                 Err(UsageError::Command {
                     word: word.to_string(),
-                    nearest: nearest(word, names)
+                    nearest: meant
+                        .or_else(|| nearest(word, names))
                         .map(|n| self.path.iter().map(|c| c.name).chain([n]).collect::<Vec<_>>().join(" ")),
                 })
             }

@@ -59,6 +59,10 @@ impl Output {
         Output { out: std::io::BufWriter::with_capacity(BUFFER, writer), encoding, each_line: false }
     }
 
+    pub fn is_terminal(&self) -> bool {
+        self.each_line
+    }
+
     /// Writes text as it is.
     ///
     /// # Errors

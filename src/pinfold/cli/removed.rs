@@ -9,7 +9,7 @@ use hyper::Method;
 use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::path::TreePath;
-use pinfold_base::input::value::duration;
+use pinfold_base::input::value::{date, duration, Date};
 use pinfold_base::types::{RemovedFile, RemovedPage, RewindStep, Rewound, Unpinned};
 use serde_json::Value;
 use std::io::Write as _;
@@ -134,7 +134,7 @@ impl Ctl<'_> {
         let ago = |span: std::time::Duration| {
             Timestamp::from_secs(Timestamp::now().secs.saturating_sub_unsigned(span.as_secs()))
         };
-        let to = humanize::date(when, "00:00:00").or_else(|| duration(when).ok().map(ago));
+        let to = date(when).map(Date::start).or_else(|| duration(when).ok().map(ago));
         let to = to.ok_or_else(|| {
             Failure::argument(
                 "parsing the time",

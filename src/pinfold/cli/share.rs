@@ -7,10 +7,11 @@ use super::output::Encoding;
 use super::secrets::new_password;
 use super::text::plain;
 use super::users::author;
-use super::{commands, humanize};
+use super::{commands, humanize, local_time};
 use hyper::Method;
 use pinfold_base::advice::here;
-use pinfold_base::input::value;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::input::value::{self, Date};
 use pinfold_base::types::Link;
 use serde_json::{json, Value};
 use std::io::Write;
@@ -21,8 +22,9 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Share) -> Outcome {
     match words.as_slice() {
         ["ls"] => {
             let client = ctl.client;
+            let time = if ctl.out.is_terminal() { local_time::with_zone } else { Timestamp::plain };
             ctl.list::<Link>("/links", |link| {
-                let (until, address) = (link.until.plain(), url(client, link));
+                let (until, address) = (time(link.until), url(client, link));
                 let upload = link
                     .upload
                     .map(|left| format!(" | for uploads, {} left", humanize::bytes(left)))
@@ -92,10 +94,14 @@ fn create(ctl: &Ctl<'_>, args: &commands::Share, word: &str) -> Outcome<Value> {
         let odd = || {
             Failure::argument("parsing --until", "write it like 2027-08-01, or \"2027-08-01 18:30\" (UTC)")
         };
-        body["until"] = json!(humanize::date(text, "23:59:59").ok_or_else(odd)?);
+        body["until"] = json!(match value::date(text).ok_or_else(odd)? {
+            Date::Day(day) => local_time::end_of_day(day),
+            Date::Moment(moment) => moment,
+        });
     }
     if let Some(size) = &args.upload {
-        body["upload"] = json!(value::size(size).map_err(|why| Failure::argument("parsing --upload", why))?);
+        body["upload"] =
+            json!(value::unambiguous_size(size).map_err(|why| Failure::argument("parsing --upload", why))?);
     }
     if args.password || args.password_stdin {
         body["password"] = json!(new_password(args.password_stdin)?);
@@ -124,7 +130,7 @@ fn give(ctl: &mut Ctl<'_>, args: &commands::Share, word: &str) -> Outcome {
         std::io::stderr(),
         "Anyone with this link{password} can {can} {} until {}; `share rm {}` revokes it.{closed}",
         shown(&link),
-        link.until.plain(),
+        local_time::with_zone(link.until),
         plain(&link.id)
     )?;
     Ok(())

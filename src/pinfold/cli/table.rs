@@ -332,7 +332,7 @@ pub const COMMANDS: &[Command] = &[
     Rebalance::COMMAND,
     Scrub::COMMAND,
     Add::COMMAND,
-    Add::COMMAND.for_ctl(6),
+    Add::COMMAND.for_ctl(7),
     Get::COMMAND,
     Cat::COMMAND,
     Ls::COMMAND,
@@ -348,6 +348,8 @@ pub const COMMANDS: &[Command] = &[
     Quota::COMMAND,
     Keep::COMMAND,
     Access::COMMAND,
+    Login::COMMAND,
+    Logout::COMMAND,
     group(
         "user",
         Programs::P,

@@ -42,8 +42,10 @@ pub struct Rules {
     pub follow: bool,
     /// … and all others, too.
     pub dereference: bool,
-    /// Send modification times and the executable bit.
+    /// Send modification times and modes.
     pub attributes: bool,
+    /// Send what is in a folder with it. Otherwise each entry is a source of its own.
+    pub descend: bool,
 }
 
 impl Rules {
@@ -166,6 +168,7 @@ impl Writer {
         }
         match Item::open(path, self.rules.follows(name)) {
             Ok(Item::Link(target)) => {
+                self.describe(&fs::symlink_metadata(path).map_err(|e| about(path, &e))?);
                 self.form.part(name, "application/symlink", None)?;
                 self.form.write(&target)
             }
@@ -177,7 +180,7 @@ impl Writer {
             Ok(Item::Folder(names)) => {
                 self.describe(&fs::metadata(path).map_err(|e| about(path, &e))?);
                 self.form.part(name, "application/x-directory", None)?;
-                for entry in names {
+                for entry in if self.rules.descend { names } else { Vec::new() } {
                     if !self.rules.hidden && entry.as_bytes().starts_with(b".") {
                         continue;
                     }
@@ -199,9 +202,9 @@ impl Writer {
 
     fn describe(&mut self, about: &fs::Metadata) {
         if self.rules.attributes {
-            let mode = if about.is_dir() || about.mode() & 0o100 != 0 { "755" } else { "644" };
+            let mode = about.mode() & 0o777;
             self.form.attributes =
-                format!("?mode={mode}&mtime={}&mtime-nsecs={}", about.mtime(), about.mtime_nsec());
+                format!("?mode={mode:o}&mtime={}&mtime-nsecs={}", about.mtime(), about.mtime_nsec());
         }
     }
 

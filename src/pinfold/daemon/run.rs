@@ -433,6 +433,8 @@ impl Peer {
         let page = self.listeners.reachable().into_iter().find(OpenListener::is_page);
         if let Some(url) = page.iter().flat_map(OpenListener::urls).next() {
             say(format_args!("  page    {url} (from other devices)"));
+        } else if room.is_some() {
+            say(here("  page    closed to other devices; `pinfold open` lets your phone and laptop in"));
         }
         for address in self.host.addresses() {
             say(format_args!("  cluster {}", address.with(Protocol::P2p(me))));

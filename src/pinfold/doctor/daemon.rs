@@ -5,6 +5,7 @@ use pinfold_api::own::OwnApi;
 use pinfold_base::advice::{command, elsewhere, own};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Kind;
+use pinfold_base::log::plain;
 use pinfold_config::{Config, Folder};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -26,8 +27,20 @@ pub(super) struct Running {
 pub(super) struct Told {
     /// Members by peer id: empty, or why they do not answer.
     pub(super) members: BTreeMap<String, String>,
+    /// Their names, by peer id.
+    pub(super) names: BTreeMap<String, String>,
     /// What its IPFS node says of itself, or why it says nothing.
     pub(super) ipfs: Result<String, String>,
+}
+
+impl Told {
+    /// A member's name, or its id if that name is not unique.
+    pub(super) fn name<'a>(&'a self, id: &'a str) -> &'a str {
+        let is_unique = |name: &&String| {
+            !name.is_empty() && self.names.values().filter(|other| other == name).count() == 1
+        };
+        self.names.get(id).filter(is_unique).map_or(id, String::as_str)
+    }
 }
 
 /// Who holds the folder's lock, without touching it: taking it even for a moment could make a daemon fail to start.
@@ -110,11 +123,11 @@ pub(super) fn look(
         "if they run and have got new addresses (from another router, say), tell this peer one of them: {}, and start it again",
         command(folder.path(), "config set cluster.peer_addresses=/ip4/ADDRESS/tcp/9096/p2p/PEER-ID")
     );
-    let removable = match consensus(&api, (&moved, &recover), findings) {
+    let mut told = Told { ipfs: ipfs(&id), members: BTreeMap::new(), names: BTreeMap::new() };
+    let removable = match consensus(&api, (&moved, &recover), &mut told, findings) {
         true => Ok(command(folder.path(), "peers rm")),
         false => Err(recover),
     };
-    let mut told = Told { ipfs: ipfs(&id), members: BTreeMap::new() };
     members(&api, &removable, &mut told, findings);
     clocks(&api, findings);
     logins::look(&api, config, findings);
@@ -131,11 +144,19 @@ fn ipfs(id: &Value) -> Result<String, String> {
 }
 
 /// Whether there is a leader; whether a majority of the voters is there to change anything.
-fn consensus(api: &OwnApi, (moved, recover): (&str, &str), findings: &mut Vec<Finding>) -> bool {
+fn consensus(
+    api: &OwnApi,
+    (moved, recover): (&str, &str),
+    told: &mut Told,
+    findings: &mut Vec<Finding>,
+) -> bool {
     let Ok(health) = api.get("/health/consensus") else { return true };
     let members = health["members"].as_array().map_or(&[][..], Vec::as_slice);
     for member in members {
         let (name, why) = (member["peername"].as_str(), member["undelivered"].as_str());
+        told.names.extend(
+            member["peer"].as_str().zip(name).map(|(id, name)| (id.to_owned(), plain(name).into_owned())),
+        );
         if let (Some(name), Some(why)) = (name, why) {
             findings.push(Finding::warn(
                 "alerts",
@@ -152,7 +173,10 @@ fn consensus(api: &OwnApi, (moved, recover): (&str, &str), findings: &mut Vec<Fi
         ));
     }
     if let Some(leader) = health["leader"].as_str() {
-        findings.push(Finding::ok("cluster", format!("{} member(s), led by {leader}", members.len())));
+        findings.push(Finding::ok(
+            "cluster",
+            format!("{} member(s), led by {}", members.len(), told.name(leader)),
+        ));
         return true;
     }
     let voters: Vec<&Value> = members.iter().filter(|m| m["votes"] == true).collect();
@@ -202,7 +226,11 @@ fn members(api: &OwnApi, removable: &Result<String, String>, told: &mut Told, fi
                     "start it there; without a majority it cannot be removed, so if it is gone for good, {recover}"
                 ),
             };
-            findings.push(Finding::fail("peers", format!("{id} does not answer the daemon: {error}"), fix));
+            findings.push(Finding::fail(
+                "peers",
+                format!("{} does not answer the daemon: {error}", told.name(&id)),
+                fix,
+            ));
         }
         told.members.insert(id, error);
     }

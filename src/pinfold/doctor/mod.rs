@@ -85,6 +85,14 @@ impl Report {
         self.findings.iter().any(|finding| finding.level == Level::Fail)
     }
 
+    /// As [`Report::text`], with one line for all checks that passed.
+    pub fn brief(&self) -> String {
+        let (passed, others): (Vec<_>, Vec<_>) =
+            self.findings.iter().cloned().partition(|finding| finding.level == Level::Ok);
+        let passed = Finding::ok("checks", format!("{} passed; --all lists them", passed.len()));
+        Report { folder: self.folder.clone(), findings: [vec![passed], others].concat() }.text()
+    }
+
     pub fn text(&self) -> String {
         let mut text = format!("{}\n", self.folder);
         for finding in &self.findings {

@@ -86,14 +86,17 @@ pub(super) async fn look(folder: &Folder, config: &Config, env: &Env, told: Opti
     };
     let dials = known.into_iter().take(MAX_PEERS).map(|(peer, addresses)| {
         let host = host.clone();
-        async move { judge(folder, peer, host.try_connect(peer, addresses).await) }
+        let id = peer.to_string();
+        async move {
+            judge(folder, told.map_or(&id, |told| told.name(&id)), host.try_connect(peer, addresses).await)
+        }
     });
     findings.extend(stream::iter(dials).buffered(AT_ONCE).collect::<Vec<_>>().await);
     host.close().await;
     findings
 }
 
-fn judge(folder: &Folder, peer: PeerId, dialled: Result<(), DialFailure>) -> Finding {
+fn judge(folder: &Folder, peer: &str, dialled: Result<(), DialFailure>) -> Finding {
     let DialFailure { error, secrets_differ } = match dialled {
         Ok(()) => return Finding::ok("peers", format!("{peer} answers, with our secret")),
         Err(failure) => failure,

@@ -166,6 +166,16 @@ impl Tree {
         Ok(MoveHistory(moves))
     }
 
+    /// The last place that an entry has left, among at most `limit` moves from this log index on.
+    pub fn last_place(&self, id: Id, from: u64, limit: usize) -> Result<Option<Former>> {
+        let moves = self.rows(rows::MOVED, &from.to_be_bytes(), limit)?;
+        moves
+            .iter()
+            .rfind(|(key, _)| key.ends_with(&id.to_be_bytes()))
+            .map(|(_, row)| Former::decode(row))
+            .transpose()
+    }
+
     pub fn has_moves(&self) -> Result<bool> {
         Ok(!self.rows(rows::MOVED, b"", 1)?.is_empty())
     }

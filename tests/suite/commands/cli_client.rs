@@ -310,7 +310,7 @@ fn a_folder_is_uploaded_in_the_order_of_its_names() {
     std::os::unix::net::UnixListener::bind(root.join("zsocket")).expect("socket");
     let ran = pinfold(&server, folder.path(), "add holiday");
     assert_eq!(ran.code, 1, "{ran:?}");
-    assert!(ran.out.contains("zsocket: neither a file nor a folder"), "{}", ran.out);
+    assert!(ran.err.contains("zsocket: neither a file nor a folder"), "{}", ran.err);
 }
 
 #[test]
@@ -350,7 +350,7 @@ fn an_early_refusal_of_an_upload_is_understood() {
     std::fs::write(folder.path().join("big"), vec![7u8; 32 << 20]).expect("file");
     let ran = pinfold(&server, folder.path(), "add big");
     assert_eq!(ran.code, 2, "{ran:?}");
-    assert!(ran.out.contains("Code: 401"), "{}", ran.out);
+    assert!(ran.err.contains("(HTTP 401)"), "{}", ran.err);
 }
 
 #[test]
@@ -405,7 +405,7 @@ fn a_download_is_whole_or_not_there() {
     let tar = tar_of(&[("holiday/", ""), ("holiday/a.txt", "hello"), ("holiday/sub/b", "b")]);
     let good = tar.clone();
     let server = Server::start(move |asked| {
-        assert_eq!(asked.query, "format=tar");
+        assert_eq!(asked.query, "format=tar&pax=true");
         let mut answer = Answer::bytes(good.clone());
         answer.trailer = Some(String::new());
         answer
@@ -466,8 +466,8 @@ fn content_goes_to_standard_output_and_folders_are_listed() {
     assert_eq!(ran.out, "QmA 5 f\n", "{ran:?}");
     let ran = pinfold(&server, folder.path(), &format!("cat {CID}"));
     assert_eq!(
-        (ran.code, ran.out.as_str()),
-        (2, "An error occurred:\n  Code: 400\n  Message: it is a folder\n")
+        (ran.code, ran.out.as_str(), ran.err.as_str()),
+        (2, "", "pinfold: it is a folder (HTTP 400)\n")
     );
 }
 
@@ -539,7 +539,7 @@ fn mistakes_have_the_exit_codes_of_their_program() {
         );
     }
     assert!(run("pinfold", "status --fliter x").err.contains("did you mean --filter?"));
-    assert!(run("pinfold", "pin addd").err.contains("Did you mean `pinfold pin add`?"));
+    assert!(run("pinfold", "pin addd").err.contains("did you mean `pinfold pin add`?"));
     assert_eq!(run("ipfs-cluster-ctl", "nosuch").err, "No help topic for 'nosuch'\n");
     let drain = run("ipfs-cluster-ctl", "--host /ip4/127.0.0.1/tcp/1 drain attic").err;
     assert!(drain.ends_with("a command of pinfold: pinfold --host /ip4/127.0.0.1/tcp/1 drain\n"), "{drain}");
@@ -748,9 +748,9 @@ fn what_cannot_be_added_is_told_before_anything_is_sent() {
         "/d/d: folders are nested more than 128 levels deep",
         "--skip-unreadable adds the rest",
     ] {
-        assert!(ran.out.contains(named), "{named}: {}", ran.out);
+        assert!(ran.err.contains(named), "{named}: {}", ran.err);
     }
-    assert!(!ran.out.contains("film") && !ran.out.contains("dangling"), "{}", ran.out);
+    assert!(!ran.err.contains("film") && !ran.err.contains("dangling"), "{}", ran.err);
     // The flag is pinfold's own.
     let ran = ctl(&server, folder.path(), "add -r proj");
     assert!(ran.code == 1 && !ran.out.contains("--skip"), "{ran:?}");
@@ -801,7 +801,7 @@ fn what_changes_while_it_is_uploaded_is_told() {
     });
     let ran = pinfold(&server, folder.path(), "add proj");
     assert_eq!(ran.code, 1, "{ran:?}");
-    assert!(ran.out.contains("proj/b: No such file or directory"), "{}", ran.out);
+    assert!(ran.err.contains("proj/b: No such file or directory"), "{}", ran.err);
     std::fs::write(root.join("b"), "again").expect("file");
     let ran = pinfold(&server, folder.path(), "add --skip-unreadable proj");
     assert_eq!(ran.code, 0, "{ran:?}");
@@ -829,7 +829,7 @@ fn a_file_that_vanishes_is_named_when_the_answer_has_begun() {
     });
     let ran = pinfold(&server, folder.path(), "add proj");
     assert_eq!(ran.code, 1, "{ran:?}");
-    assert!(ran.out.contains("proj/b: No such file or directory"), "{}", ran.out);
+    assert!(ran.err.contains("proj/b: No such file or directory"), "{}", ran.err);
 }
 
 #[test]
@@ -948,7 +948,7 @@ fn a_board_with_an_older_release_says_so_and_does_nothing_else() {
         let ran = pinfold(&server, folder.path(), command);
         assert_eq!(ran.code, 2, "{command}: {ran:?}");
         assert!(
-            ran.out.contains("this board runs pinfold 0.4.0, which cannot do that"),
+            ran.err.contains("this board runs pinfold 0.4.0, which cannot do that"),
             "{command}: {ran:?}"
         );
     }

@@ -145,7 +145,7 @@ fn a_reader_sees_everything_and_changes_nothing() {
         &["pin", "add", &cid_of(1)],
     ] {
         let output = command(&peer, READER, args);
-        let said = String::from_utf8_lossy(&output.stdout);
+        let said = String::from_utf8_lossy(&output.stderr);
         assert!(!output.status.success() && said.contains(KEY), "{args:?}: {output:?}");
     }
 

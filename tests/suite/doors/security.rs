@@ -764,9 +764,9 @@ fn log_levels_are_set_per_facility_and_mistakes_are_told_with_the_list() {
         found
     };
     peer.start(&["daemon", "--loglevel", "error,restapilog:info"]);
-    peer.json("GET", "/id");
+    peer.put("f", "");
     wait_for("the access log", PATIENCE, || {
-        if peer.log().contains("GET /id") {
+        if peer.log().contains("PUT /dav/f") {
             Ok(())
         } else {
             Err(peer.log())

@@ -121,7 +121,7 @@ fn each_of_the_four_timeouts_ends_its_kind_of_slowness() {
         api["read_timeout"] = "1s".into();
         api["write_timeout"] = "1s".into();
     });
-    peer.start(&["daemon"]);
+    peer.start(&["daemon", "--loglevel", "info,restapilog:debug"]);
     let to = peer.rest();
 
     // read_header_timeout: a head that never ends, although bytes keep coming.

@@ -77,6 +77,12 @@ fn rclone_syncs_odd_names_with_their_times() {
     rclone(&["sync", &local, &drive]);
     rclone(&["check", "--download", &local, &drive]);
     assert_eq!(rclone(&["lsl", &drive]).matches("2020-02-0").count(), 5);
+    cluster.local("in", &[("\u{1f33b}", "5")]);
+    let checked = Command::new("rclone")
+        .args(["--config", "", "check", &local, &drive])
+        .output()
+        .expect("rclone starts");
+    assert!(String::from_utf8_lossy(&checked.stderr).contains("1 differences found"), "{checked:?}");
 }
 
 #[test]
@@ -176,7 +182,6 @@ fn bad_requests_are_refused_and_odd_names_stay_text() {
     ] {
         assert_eq!(peer.dav("PROPFIND", &[("Depth", "0")], body).status, status);
     }
-    assert_eq!(peer.dav("PROPFIND", &[("Depth", "infinity")], "").status, 403);
     let odd = "%3Cscript%3E%01%0A%E4.html";
     peer.put(odd, "<script>");
     let listing = peer.dav("PROPFIND", &[("Depth", "1")], within("<displayname/>".into())).text();

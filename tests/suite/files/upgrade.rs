@@ -37,7 +37,7 @@ fn named_pins_become_files_once_the_last_board_is_upgraded() {
     new.does(&["share", "unpinned"]);
     new.does(&["pin", "rm", &unpinned]);
     becomes(true, || {
-        String::from_utf8_lossy(&new.ctl(&["mkdir", "x"]).stdout).contains("(waiting for attic)")
+        String::from_utf8_lossy(&new.ctl(&["mkdir", "x"]).stderr).contains("(waiting for attic)")
     });
     let pins = new.pinned_cids();
 

@@ -490,5 +490,5 @@ fn the_command_takes_a_file_and_standard_input() {
     std::fs::write(&none, "nonsense\n").expect("a file");
     let out = peer.ctl(&["pin", "import", none.to_str().expect("UTF-8")]);
     assert_eq!(out.status.code(), Some(2));
-    assert!(String::from_utf8_lossy(&out.stdout).contains("none of 1 lines is a pin"), "{out:?}");
+    assert!(String::from_utf8_lossy(&out.stderr).contains("none of 1 lines is a pin"), "{out:?}");
 }

@@ -564,7 +564,7 @@ fn what_is_not_given_stays_as_it_is() {
     // Without a majority nothing is changed, and the one who is missing is named.
     leader.signal("STOP");
     let refused = other.ctl(&["pin", "add", "--name", "lonely", cid]);
-    let said = String::from_utf8_lossy(&refused.stdout).into_owned();
+    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
     leader.signal("CONT");
     assert!(!refused.status.success() && said.contains("voters are connected, 2 are needed"), "{said}");
 }

@@ -61,7 +61,7 @@ fn a_name_goes_from_version_to_version_and_back() {
         ok(peer.ctl(&["add", "--name", "list", "--expire-in", "24h", notes.to_str().expect("UTF-8")]));
     }
     let refused = peer.ctl(&["add", "--replace", "list", notes.to_str().expect("UTF-8")]);
-    let why = String::from_utf8_lossy(&refused.stdout).into_owned();
+    let why = String::from_utf8_lossy(&refused.stderr).into_owned();
     assert!(!refused.status.success() && why.contains("2 pins are called \"list\""), "{why}");
 
     // A list brings the versions to another cluster, where it means one thing too.

@@ -254,13 +254,14 @@ impl Auth {
         let mut accounts = self.accounts(name)?;
         accounts.sort_by_key(|account| !throttle.remembers(&account.id(), given));
         if accounts.is_empty()
-            && throttle.ask(source, None, given, verifier(self.decoy()?)).await == Verdict::Busy
+            && throttle.ask(source, name, None, given, verifier(self.decoy()?)).await == Verdict::Busy
         {
             return Err(Refusal::busy());
         }
         for account in accounts {
-            let verdict =
-                throttle.ask(source, Some(&account.id()), given, verifier(account.password.clone())).await;
+            let verdict = throttle
+                .ask(source, name, Some(&account.id()), given, verifier(account.password.clone()))
+                .await;
             let caller = self.caller(Proof::Password(account));
             match verdict {
                 // The user may have been removed while this stood in line.
@@ -276,7 +277,7 @@ impl Auth {
     pub(super) async fn link_password(&self, hash: &str, given: &str, remote: Remote) -> Result<(), Refusal> {
         let link = Account { name: ":link".into(), password: Password::parse(hash)?, user: None };
         let source = Source::of(remote.0.map(|address| address.ip()));
-        match self.logins.throttle.ask(source, Some(&link.id()), given, verifier(link.password)).await {
+        match self.logins.throttle.ask(source, "", Some(&link.id()), given, verifier(link.password)).await {
             Verdict::Right => Ok(()),
             Verdict::Wrong => Err(Refusal::link("the password of this link is wrong: try again")),
             Verdict::Busy => Err(Refusal::busy()),

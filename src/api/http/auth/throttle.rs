@@ -9,10 +9,13 @@
 //! knows his password, and never shuts him out. Whoever was right once is known by a keyed digest of what he sent and
 //! passes without a check, however long the line is; the digests live in memory only, under a key that is made at start.
 //!
+//! Requests with the same credentials from one address share a check.
+//!
 //! It must never: keep a password, remember a wrong one, or end a check because the client hung up (an attacker who
 //! hangs up would otherwise have as many checks at once as connections).
 
 use futures::channel::oneshot;
+use futures::future::{FutureExt as _, Shared, WeakShared};
 use parking_lot::Mutex;
 use pinfold_base::random;
 use pinfold_base::runtime;
@@ -116,7 +119,11 @@ impl Line {
     }
 }
 
+type Outcome = oneshot::Receiver<bool>;
+
 pub(super) struct LoginThrottle {
+    /// The checks that somebody waits for, by a digest of address and credentials.
+    pending: Mutex<HashMap<[u8; 32], WeakShared<Outcome>>>,
     /// Of whom we know that he was right. One digest per user and password, [`REMEMBERED`] at most.
     known: Mutex<BTreeMap<String, [u8; 32]>>,
     key: hmac::Key,
@@ -128,14 +135,16 @@ impl LoginThrottle {
     pub(super) fn new() -> pinfold_base::Result<LoginThrottle> {
         let key: [u8; 32] = random::bytes()?;
         let key = hmac::Key::new(hmac::HMAC_SHA256, &key);
-        Ok(LoginThrottle { known: Mutex::default(), key, line: Arc::default() })
+        Ok(LoginThrottle { pending: Mutex::default(), known: Mutex::default(), key, line: Arc::default() })
     }
 
     /// Whether `given` is the password of `user`, which `is_right` knows. Without `user` the answer is never "right": the
-    /// check is only made so that an unknown user takes as long as a known one.
+    /// check is only made so that an unknown user takes as long as a known one. For the same reason, checks are shared by
+    /// the `name` that was typed.
     pub(super) async fn ask(
         &self,
         source: Source,
+        name: &str,
         user: Option<&str>,
         given: &str,
         is_right: impl FnOnce(&str) -> bool + Send + 'static,
@@ -144,18 +153,9 @@ impl LoginThrottle {
         if user.is_some_and(|user| self.knows(user, &digest)) {
             return Verdict::Right;
         }
-        let (tell, told) = oneshot::channel();
         let password = given.to_owned();
-        let check = Check { is_right: Box::new(move || is_right(&password)), tell };
-        let served = {
-            let mut line = self.line.lock();
-            line.add(source, check);
-            std::mem::replace(&mut line.served, true)
-        };
-        if !served {
-            // Detached, so that each check runs to its end whether or not its client still waits.
-            runtime::spawn(serve(self.line.clone())).detach();
-        }
+        let key = self.digest(&format!("{source:?} {name:?} {user:?}"), given);
+        let told = self.join_or_queue(key, source, Box::new(move || is_right(&password)));
         match (told.await, user) {
             (Ok(true), Some(user)) => {
                 let mut known = self.known.lock();
@@ -168,6 +168,29 @@ impl LoginThrottle {
             (Ok(_), _) => Verdict::Wrong,
             (Err(_), _) => Verdict::Busy,
         }
+    }
+
+    fn join_or_queue(
+        &self,
+        key: [u8; 32],
+        source: Source,
+        is_right: Box<dyn FnOnce() -> bool + Send>,
+    ) -> Shared<Outcome> {
+        let mut pending = self.pending.lock();
+        pending.retain(|_, check| check.upgrade().is_some());
+        if let Some(told) = pending.get(&key).and_then(WeakShared::upgrade) {
+            return told;
+        }
+        let (tell, told) = oneshot::channel();
+        let told = told.shared();
+        pending.extend(told.downgrade().map(|check| (key, check)));
+        let mut line = self.line.lock();
+        line.add(source, Check { is_right, tell });
+        if !std::mem::replace(&mut line.served, true) {
+            // Detached, so that each check runs to its end whether or not its client still waits.
+            runtime::spawn(serve(self.line.clone())).detach();
+        }
+        told
     }
 
     /// Whether this was right before.
@@ -238,8 +261,8 @@ mod tests {
     fn who_was_right_once_passes_without_a_check() {
         runtime::block_on(async {
             let throttle = LoginThrottle::new().expect("door");
-            assert_eq!(throttle.ask(HERE, Some("ann"), "wrong", is_secret).await, Verdict::Wrong);
-            assert_eq!(throttle.ask(HERE, Some("ann"), "secret", is_secret).await, Verdict::Right);
+            assert_eq!(throttle.ask(HERE, "", Some("ann"), "wrong", is_secret).await, Verdict::Wrong);
+            assert_eq!(throttle.ask(HERE, "", Some("ann"), "secret", is_secret).await, Verdict::Right);
             // Who served the line may still be on the way home.
             while throttle.line.lock().served {
                 runtime::sleep(std::time::Duration::from_millis(1)).await;
@@ -247,9 +270,9 @@ mod tests {
             // Nobody serves the line from here on, and ann does not stand in it.
             throttle.line.lock().served = true;
             crowd(&throttle, HERE, PER_ADDRESS);
-            assert_eq!(throttle.ask(HERE, Some("ann"), "secret", is_secret).await, Verdict::Right);
-            assert_eq!(throttle.ask(HERE, Some("ann"), "wrong", is_secret).await, Verdict::Busy);
-            assert_eq!(throttle.ask(HERE, Some("bob"), "secret", is_secret).await, Verdict::Busy);
+            assert_eq!(throttle.ask(HERE, "", Some("ann"), "secret", is_secret).await, Verdict::Right);
+            assert_eq!(throttle.ask(HERE, "", Some("ann"), "wrong", is_secret).await, Verdict::Busy);
+            assert_eq!(throttle.ask(HERE, "", Some("bob"), "secret", is_secret).await, Verdict::Busy);
         });
     }
 
@@ -257,7 +280,7 @@ mod tests {
     fn an_unknown_user_is_never_right_and_never_remembered() {
         runtime::block_on(async {
             let throttle = LoginThrottle::new().expect("door");
-            assert_eq!(throttle.ask(HERE, None, "secret", is_secret).await, Verdict::Wrong);
+            assert_eq!(throttle.ask(HERE, "", None, "secret", is_secret).await, Verdict::Wrong);
             assert!(throttle.known.lock().is_empty());
         });
     }
@@ -281,7 +304,7 @@ mod tests {
                 crowd(&throttle, at(n), 1);
             }
             assert_eq!(
-                throttle.ask(at(200), Some("ann"), "secret", is_secret).await,
+                throttle.ask(at(200), "", Some("ann"), "secret", is_secret).await,
                 Verdict::Busy,
                 "all are alike"
             );
@@ -306,5 +329,27 @@ mod tests {
         assert_eq!(of("2001:db8::1"), of("2001:db8::2:3"));
         assert_ne!(of("2001:db8::1"), of("2001:db8:0:1::1"));
         assert_eq!(of("::ffff:10.0.0.1"), of("10.0.0.1"));
+    }
+
+    #[test]
+    fn requests_with_the_same_credentials_share_one_check() {
+        let throttle = LoginThrottle::new().expect("a throttle");
+        throttle.line.lock().served = true;
+        let logins = [
+            ("ann", Some("ann"), "secret"),
+            ("ann", Some("ann"), "wrong"),
+            ("x", None, "secret"),
+            ("y", None, "secret"),
+        ];
+        let asked = logins
+            .repeat(24)
+            .into_iter()
+            .map(|(name, user, given)| throttle.ask(HERE, name, user, given, is_secret));
+        let mut asked: Vec<_> = asked.map(Box::pin).collect();
+        assert!(asked.iter_mut().all(|request| request.now_or_never().is_none()), "none is refused");
+        assert_eq!(throttle.line.lock().waiting[0].1.len(), logins.len());
+        runtime::block_on(serve(throttle.line.clone()));
+        let verdicts: Vec<_> = asked.into_iter().map(runtime::block_on).collect();
+        assert_eq!(verdicts, [Verdict::Right, Verdict::Wrong, Verdict::Wrong, Verdict::Wrong].repeat(24));
     }
 }

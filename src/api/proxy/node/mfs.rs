@@ -308,7 +308,7 @@ impl Mfs<'_> {
             layout: Some(layout),
             ..ImportWish::default()
         };
-        self.files.write(&target, wish, Attributes::default(), content).await.map(drop)
+        self.files.write(&target, wish, Attributes::default(), None, content).await.map(drop)
     }
 }
 

@@ -71,7 +71,7 @@ mod tests {
 
     fn line(name: &str) -> AddedOutput {
         let (cid, allocations) = (Some("bafy".to_owned()), vec!["12D3".to_owned()]);
-        AddedOutput { name: name.into(), cid, bytes: 0, size: 7, path: None, allocations, shortfall: None }
+        AddedOutput { name: name.into(), cid, size: 7, allocations, ..AddedOutput::default() }
     }
 
     #[test]

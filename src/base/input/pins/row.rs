@@ -208,8 +208,7 @@ pub(super) fn time(text: &str) -> Result<Option<Timestamp>, String> {
     if ["", "∞", "never"].contains(&text) {
         return Ok(None);
     }
-    let forms = [text.to_owned(), format!("{}Z", text.replacen(' ', "T", 1)), format!("{text}T00:00:00Z")];
-    let time = forms.iter().find_map(|form| Timestamp::parse(form).ok());
+    let time = crate::input::value::date(text).map(|date| date.start());
     let time = time.ok_or_else(|| format!("\"{text}\" is not a time like 2030-01-02 03:04:05"))?;
     Ok(Some(time).filter(|time| !time.is_zero()))
 }

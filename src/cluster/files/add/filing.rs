@@ -1,11 +1,12 @@
 //! An upload that goes into the file tree: entries are noted as its files and folders are finished.
 
 use super::AddOptions;
-use crate::files::{entry_of, new_id, unmarked, FileService, Files, Outline, Room, Target};
+use crate::files::{entry_of, new_id, unmarked, FileService, Files, Outline, Placed, Room, Target};
 use crate::PinOptions;
 use bstr::{BStr, BString, ByteSlice as _};
 use pinfold_base::error::Result;
 use pinfold_base::input::raw;
+use pinfold_base::types::Renamed;
 use pinfold_ipfs::unixfs::{Attributes, Imported};
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::{Added, Body, Claim, Id, Lookup as _, Op, StoredCid};
@@ -76,7 +77,15 @@ impl Filing {
         let mut entry = entry_of(&name, body, done, own.map_or(about, |(_, about)| about))?;
         entry.id = own.map_or(entry.id, |(id, _)| id);
         if *path != root {
-            return self.growing.entry(root).or_default().add(folder, entry);
+            let inside = &path[if wrap { 0 } else { root.len() + 1 }..];
+            let outline = self.growing.entry(root).or_default();
+            let stored = outline.add(folder, entry)?;
+            if stored != name && outline.renamed.len() < Renamed::MAX {
+                let from = raw::text(inside);
+                let to = format!("{}{stored}", from.strip_suffix(&name).unwrap_or_default());
+                outline.renamed.push(Renamed { from, to });
+            }
+            return Ok(());
         }
         let mut outline = own.and_then(|_| self.growing.remove(&root)).unwrap_or_default();
         (*outline.top, outline.keeper) = (entry, Some(StoredCid(done.cid)));
@@ -84,14 +93,15 @@ impl Filing {
         Ok(())
     }
 
-    /// Commits the next root, whose blocks the holders of `pin` have; its path in the tree.
+    /// Commits the next root, whose blocks the holders of `pin` have.
     pub(super) async fn commit(
         &mut self,
         service: &FileService,
         mut pin: Pin,
         options: &PinOptions,
-    ) -> Result<String> {
+    ) -> Result<Placed> {
         let mut outline = self.finished.pop_front().unwrap_or_default();
+        let renamed = std::mem::take(&mut outline.renamed);
         outline.top.copies = self.has_copies.then(|| pin.factors());
         let is_named = !options.name.is_empty() && !options.keep.name;
         pin.name = self.files.pin_name(
@@ -118,7 +128,7 @@ impl Filing {
         ops.extend(self.files.keeping(&pin)?);
         // The pin's mark covers only this version of a folder.
         let folder = Some(outline.top.id).filter(|_| outline.top.is_folder() && options.is_public());
-        let placed = Box::pin(self.files.graft(ops, outline, &self.target, true)).await?;
+        let mut placed = Box::pin(self.files.graft(ops, outline, &self.target, true)).await?;
         if let Some(folder) = folder {
             service.network.change_publicity(PublicChange::MarkEntry(folder, true)).await?;
         }
@@ -133,7 +143,11 @@ impl Filing {
         {
             service.network.change_publicity(PublicChange::MarkPin(StoredCid(cid), mark)).await?;
         }
-        Ok(placed.path)
+        let whole = |path: String| format!("{}/{path}", placed.path);
+        placed.renamed.extend(
+            renamed.into_iter().map(|Renamed { from, to }| Renamed { from: whole(from), to: whole(to) }),
+        );
+        Ok(placed)
     }
 
     /// In a cluster without claims, applies what the client says about a pin to one that exists; what it leaves open stays.

@@ -10,6 +10,7 @@
 //! cluster may have taken the port, and would get what was meant for this one.
 
 pub mod hosts;
+pub mod saved_login;
 pub mod stream;
 
 use super::failure::{Failure, Outcome};
@@ -18,9 +19,10 @@ use super::program_name::ProgramName;
 use hyper::Method;
 use pinfold_api::http::endpoint::{Address, Endpoint};
 use pinfold_base::input::percent;
-use pinfold_base::tls;
+use pinfold_base::tls::{self, Trust};
 use pinfold_base::types::ErrorBody;
 use pinfold_config::{Env, Folder, SERVICE_FOLDER};
+use saved_login::SavedLogin;
 use serde_json::Value;
 use std::path::PathBuf;
 use std::sync::OnceLock;
@@ -50,7 +52,9 @@ pub struct Client {
     endpoints: Vec<Endpoint>,
     authorization: Option<String>,
     timeout: Option<Duration>,
-    verify: bool,
+    trust: Trust,
+    /// Whether errors may point to `pinfold login`.
+    suggests_login: bool,
     https: Https,
     debug: bool,
     /// The folder that the addresses come from, and whose it is.
@@ -68,11 +72,19 @@ impl Client {
         let mut owner = None;
         // pinfold's own folder is looked at even when nobody names it: `up` may have chosen other ports.
         let folder = globals.config.as_ref().map(PathBuf::from).or_else(|| {
-            // For root that is also the folder of the packaged service; others cannot look into it.
-            let known = [ProgramName::Pinfold.default_folder(), PathBuf::from(SERVICE_FOLDER)];
-            let asked = program_name == ProgramName::Pinfold && globals.host.is_none();
-            known.into_iter().find(|folder| asked && folder.join("service.json").is_file())
+            own_folder().filter(|_| program_name == ProgramName::Pinfold && globals.host.is_none())
         });
+        let suggests_login = program_name == ProgramName::Pinfold && folder.is_none();
+        let saved = if suggests_login { SavedLogin::for_host(globals.host.as_deref())? } else { None };
+        if let Some(saved) = saved {
+            let token = format!("Bearer {}", saved.token);
+            let authorization = globals.basic_auth.as_deref().map_or(token, basic);
+            let trust = if verify { saved.trust() } else { Trust::Any };
+            return Ok(Client {
+                suggests_login,
+                ..Client::at(saved.endpoint()?, trust, Some(authorization), globals)
+            });
+        }
         if let Some(folder) = folder {
             match hosts::from_folder(&Folder::new(&folder), env) {
                 Ok((api, peer)) => {
@@ -92,9 +104,7 @@ impl Client {
         }
         let mut https = if globals.https { Https::Asked } else { Https::Not };
         if let Some(text) = &globals.basic_auth {
-            let (user, password) = text.split_once(':').unwrap_or((text, ""));
-            let pair = data_encoding::BASE64.encode(format!("{user}:{password}").as_bytes());
-            authorization = Some(format!("Basic {pair}"));
+            authorization = Some(basic(text));
             if globals.force_http {
                 eprintln!("WARNING: sending credentials without encryption (--force-http)");
             } else if endpoints.is_none() || globals.host.is_some() {
@@ -123,16 +133,27 @@ impl Client {
                 globals.host.as_deref().unwrap_or_default()
             );
         }
-        Ok(Client {
-            endpoints,
+        let first = Client::at(
+            endpoints[0].clone(),
+            if verify { Trust::System } else { Trust::Any },
+            authorization,
+            globals,
+        );
+        Ok(Client { endpoints, https, owner, suggests_login, ..first })
+    }
+
+    pub fn at(endpoint: Endpoint, trust: Trust, authorization: Option<String>, globals: &Globals) -> Client {
+        Client {
+            endpoints: vec![endpoint],
             authorization,
             timeout: globals.timeout.filter(|t| *t > 0).map(Duration::from_secs),
-            verify,
-            https,
+            trust,
+            suggests_login: false,
+            https: Https::Not,
             debug: globals.debug,
-            owner,
+            owner: None,
             met: OnceLock::new(),
-        })
+        }
     }
 
     /// The address of a page, for a browser.
@@ -161,7 +182,7 @@ impl Client {
     }
 
     fn call_one(&self, endpoint: &Endpoint, method: &Method, path: &str) -> Outcome<Option<Value>> {
-        let mut answer = stream::open(self, endpoint, method, path, None)?;
+        let mut answer = stream::open(self, endpoint, method, path, None, 0)?;
         let body = answer.read_whole(MAX_ANSWER)?;
         self.trace(&String::from_utf8_lossy(&body));
         parse(method, path, &body)
@@ -170,7 +191,13 @@ impl Client {
     /// A request whose answer comes in pieces.
     pub fn open(&self, method: &Method, path: &str) -> Outcome<stream::Answer> {
         fits(path)?;
-        self.first(|endpoint| stream::open(self, endpoint, method, path, None))
+        self.first(|endpoint| stream::open(self, endpoint, method, path, None, 0))
+    }
+
+    /// A file from an offset on.
+    pub fn open_from(&self, path: &str, offset: u64) -> Outcome<stream::Answer> {
+        fits(path)?;
+        self.first(|endpoint| stream::open(self, endpoint, &Method::GET, path, None, offset))
     }
 
     /// An upload: `upload` is made once, when a connection stands.
@@ -192,7 +219,7 @@ impl Client {
         fits(path)?;
         // Only connecting may be repeated elsewhere: an upload that began is not sent twice.
         let endpoint = self.first(|e| stream::reach(self, e).map(|()| e))?;
-        stream::open(self, endpoint, method, path, Some(upload))
+        stream::open(self, endpoint, method, path, Some(upload), 0)
     }
 
     fn first<'c, T>(&'c self, mut ask: impl FnMut(&'c Endpoint) -> Outcome<T>) -> Outcome<T> {
@@ -246,6 +273,19 @@ impl Client {
     }
 }
 
+/// The folder of this user's peer. For root that is also the folder of the packaged service; others cannot look into it.
+pub fn own_folder() -> Option<PathBuf> {
+    [ProgramName::Pinfold.default_folder(), PathBuf::from(SERVICE_FOLDER)]
+        .into_iter()
+        .find(|folder| folder.join("service.json").is_file())
+}
+
+/// The `Authorization` header for `USER[:PASSWORD]`.
+pub fn basic(credentials: &str) -> String {
+    let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
+    format!("Basic {}", data_encoding::BASE64.encode(format!("{user}:{password}").as_bytes()))
+}
+
 fn parse(method: &Method, path: &str, body: &[u8]) -> Outcome<Option<Value>> {
     if body.iter().all(u8::is_ascii_whitespace) {
         return Ok(None);
@@ -295,6 +335,34 @@ fn fits(path: &str) -> Outcome {
 }
 
 impl Client {
+    fn login_advice(&self, endpoint: &Endpoint) -> String {
+        if self.suggests_login {
+            format!("; `pinfold login {}` sets up access", endpoint.authority())
+        } else {
+            String::new()
+        }
+    }
+
+    fn with_advice(&self, endpoint: &Endpoint, failure: Failure) -> Failure {
+        match failure {
+            Failure::Api(ErrorBody { code: 401, message }) => {
+                Failure::Api(ErrorBody { code: 401, message: message + &self.login_advice(endpoint) })
+            }
+            other => other,
+        }
+    }
+
+    fn tls_failure(&self, endpoint: &Endpoint, error: &std::io::Error) -> String {
+        match tls::trouble(error) {
+            Some(trouble) if self.trust == Trust::System => trouble + &self.login_advice(endpoint),
+            Some(_) => format!(
+                "the certificate is not one that was accepted at the login, or has expired{}",
+                self.login_advice(endpoint)
+            ),
+            None => self.hint(endpoint, &error.to_string()),
+        }
+    }
+
     /// Adds the likely cause to errors whose own words do not say it.
     fn hint(&self, endpoint: &Endpoint, text: &str) -> String {
         let answered = text.contains("InvalidContentType") || text.contains("corrupt message");

@@ -5,7 +5,7 @@
 //! for. An upload and the reading of its answer go on at the same time. The end of a body is only
 //! believed together with its framing, and with a trailer `X-Stream-Error` that is absent or empty.
 
-use super::{api_error, refused, tls, Client, CONNECT_TIMEOUT, MAX_ANSWER, SILENCE};
+use super::{api_error, refused, Client, CONNECT_TIMEOUT, MAX_ANSWER, SILENCE};
 use crate::cli::failure::{Failure, Outcome};
 use bytes::{Buf, Bytes};
 use http_body_util::{combinators::BoxBody, BodyExt, Empty, StreamBody};
@@ -13,7 +13,7 @@ use hyper::body::{Frame, Incoming};
 use hyper::{Method, Request};
 use memchr::memchr;
 use pinfold_api::http::endpoint::{speak, Connection, Endpoint};
-use pinfold_api::rest::PEER_ID;
+use pinfold_api::rest::{KIND, PEER_ID};
 use pinfold_base::error::{Error, Kind};
 use pinfold_base::runtime;
 use pinfold_base::types::ErrorBody;
@@ -43,6 +43,7 @@ pub struct Answer {
     what: String,
     debug: bool,
     length: Option<u64>,
+    is_folder: bool,
     done: bool,
     /// Why the upload ended early, if it was not for the connection.
     upload_failed: Arc<OnceLock<String>>,
@@ -63,14 +64,17 @@ async fn connect(client: &Client, endpoint: &Endpoint, method: &Method) -> Outco
             io::ErrorKind::ConnectionRefused => Error::unavailable("refused"),
             _ => Error::from_io("connecting", &e),
         })?;
-        endpoint
-            .secure(plain, client.verify)
-            .await
-            .map_err(|e| Error::io(tls::trouble(&e).unwrap_or_else(|| client.hint(endpoint, &e.to_string()))))
+        endpoint.secure(plain, &client.trust).await.map_err(|e| Error::io(client.tls_failure(endpoint, &e)))
     };
     runtime::timeout(limit, "connecting", connecting).await.map_err(|e| match e.kind() {
         Kind::Timeout => Failure::Transport(format!("{method} {label}: no answer within {limit:?}")),
-        Kind::Unavailable => Failure::Transport(refused(method, &label)),
+        Kind::Unavailable => {
+            let is_lost = client.suggests_login && endpoint.is_this_machine();
+            Failure::Transport(
+                refused(method, &label)
+                    + if is_lost { "; from another machine, use `pinfold login URL`" } else { "" },
+            )
+        }
         _ => Failure::Transport(format!("{method} {label}: {e}")),
     })
 }
@@ -105,13 +109,14 @@ async fn send(
     Ok((answer.map_err(|e| broken(&e))?, connection))
 }
 
-/// Sends a request and waits for the head of the answer.
+/// Sends a request and waits for the head of the answer, whose body is to begin at `offset`.
 pub(super) fn open(
     client: &Client,
     endpoint: &Endpoint,
     method: &Method,
     path: &str,
     upload: Option<Upload>,
+    offset: u64,
 ) -> Outcome<Answer> {
     let what = format!("{method} {}{path}", endpoint.label());
     client.trace(&what);
@@ -124,6 +129,9 @@ pub(super) fn open(
         .header("User-Agent", format!("pinfold/{}", pinfold_base::VERSION));
     if let Some(authorization) = &client.authorization {
         request = request.header("Authorization", authorization);
+    }
+    if offset > 0 {
+        request = request.header("Range", format!("bytes={offset}-"));
     }
     let upload_failed = Arc::default();
     let body: BoxBody<Bytes, io::Error> = match upload {
@@ -145,6 +153,7 @@ pub(super) fn open(
         let length =
             answer.headers().get("content-length").and_then(|v| v.to_str().ok()).and_then(|v| v.parse().ok());
         let mut answer = Answer {
+            is_folder: answer.headers().get(KIND).is_some_and(|kind| kind == "directory"),
             body: answer.into_body(),
             unread: Bytes::new(),
             line: Vec::new(),
@@ -167,12 +176,13 @@ pub(super) fn open(
                 body.extend_from_slice(&piece);
             }
             client.trace(&format!("{status} {}", String::from_utf8_lossy(&body)));
-            return Err(api_error(status, &body));
+            return Err(client.with_advice(endpoint, api_error(status, &body)));
         }
         if status >= 300 {
             return Err(Failure::Transport(format!(
                 "{what}: the server redirects elsewhere ({status}); is this the API of a cluster peer? An opened board \
-                 needs --https"
+                 needs --https{}",
+client.login_advice(endpoint)
             )));
         }
         Ok(answer)
@@ -219,6 +229,11 @@ impl Answer {
     /// The length of the body, if the server said it.
     pub fn length(&self) -> Option<u64> {
         self.length
+    }
+
+    /// Whether the body is a listing, and not the content of a file.
+    pub fn is_folder(&self) -> bool {
+        self.is_folder
     }
 
     async fn piece(&mut self) -> Outcome<Option<Bytes>> {

@@ -1,0 +1,104 @@
+//! Programs that save a file by giving its name to another one. The new file continues the versions and links of the old.
+//!
+//! The two are joined only when the old file is deleted. One that is renamed and kept is a file of its own, and keeps its links.
+
+use super::place::{inherit, Arrival};
+use super::{now, Files};
+use pinfold_base::error::{Kind, Result};
+use pinfold_base::input::path::{is_clutter, Name};
+use pinfold_base::runtime;
+use pinfold_state::tree::{Body, Id, Lookup as _, Moved, Node, Op, Trail, REMOVED, ROOT};
+use std::time::Duration;
+
+/// Between renaming the old file and deleting it, the new one may be uploaded.
+const RENAMED_WITHIN: Duration = Duration::from_secs(300);
+/// Between deleting the old file and the request that creates the new one.
+const DELETED_WITHIN: Duration = Duration::from_secs(10);
+/// How many log entries and moves are searched for the rename.
+const RECENT_MOVES: usize = 2_000;
+/// How many removals are searched.
+const RECENT_REMOVALS: usize = 100;
+
+fn ago(span: Duration) -> i64 {
+    now().saturating_sub(span.as_nanos() as i64)
+}
+
+fn has_versions(node: &Node) -> bool {
+    node.body == Body::File && !is_clutter(&node.name)
+}
+
+/// Moves `new` to where it is, as the next version of `old`.
+fn succeeding(old: &Node, new: Node) -> Result<Vec<Op>> {
+    let (folder, mut entry) = (new.folder, new.entry.clone());
+    let settings = inherit(&mut entry, old, &Arrival::moved(new));
+    let moving = Op::moving(&entry, folder, Name::new(&entry.name)?);
+    Ok([moving].into_iter().chain(settings.into_iter().map(|setting| Op::Set(entry.id, setting))).collect())
+}
+
+impl Files {
+    /// Removes a file as replaced, if it was just renamed and another one has its name. Returns whether it did.
+    pub(super) async fn remove_as_version(&self, old: &Trail) -> Result<bool> {
+        if old.node.version == 0 || !has_versions(&old.node) {
+            return Ok(false);
+        }
+        let from = self.service.local.state.applied().index.saturating_sub(RECENT_MOVES as u64);
+        let former = self.tree.last_place(old.node.id, from, RECENT_MOVES)?;
+        let Some(former) =
+            former.filter(|former| former.restored.is_none() && former.until >= ago(RENAMED_WITHIN))
+        else {
+            return Ok(false);
+        };
+        let new = self.tree.child(former.folder, &Name::new(&former.name)?.key)?;
+        let Some(new) = new.filter(|new| new.id != old.node.id) else { return Ok(false) };
+        let Some(new) = self.writable_file(new.id)?.filter(|new| new.access() == old.access()) else {
+            return Ok(false);
+        };
+        self.try_commit([vec![self.removal(&old.node, true)], succeeding(&old.node, new.node)?].concat())
+            .await
+    }
+
+    /// Lets a file under a new name continue the one that was deleted there just before. Its upload took `upload`.
+    pub async fn continue_deleted(&self, new: Id, upload: Duration) -> Result<()> {
+        let removed =
+            self.tree.children(REMOVED, &ago(DELETED_WITHIN + upload).to_be_bytes(), RECENT_REMOVALS)?;
+        if removed.is_empty() {
+            return Ok(());
+        }
+        let Some(new) = self.writable_file(new)? else { return Ok(()) };
+        let was_there = |old: &&Node| {
+            old.origin.as_ref().is_some_and(|from| {
+                !from.replaced && from.folder == new.node.folder && from.access.as_ref() == new.access()
+            }) && old.name == new.node.name
+                && has_versions(old)
+                && old.terms.remnant.is_none()
+                && !old.terms.claim.is_unpinned()
+        };
+        let Some(old) = removed.iter().rfind(was_there) else { return Ok(()) };
+        // A file that has had the name since then is the one that continues it.
+        let (tree, since, folder, name) =
+            (self.tree.clone(), old.terms.removed_in, new.node.folder, old.name.clone());
+        let left_it = move |moved: Moved| {
+            moved.index > since && moved.former.folder == folder && moved.former.name == name
+        };
+        if runtime::unblock(move || tree.moves().any(|moved| moved.ok().is_none_or(&left_it))).await {
+            return Ok(());
+        }
+        self.try_commit(succeeding(old, new.node)?).await.map(drop)
+    }
+
+    fn writable_file(&self, id: Id) -> Result<Option<Trail>> {
+        match self.tree.trail(id)? {
+            Some(file) if file.area() == ROOT && has_versions(&file.node) && self.may_write(&file)? => {
+                Ok(Some(file))
+            }
+            _ => Ok(None),
+        }
+    }
+
+    async fn try_commit(&self, ops: Vec<Op>) -> Result<bool> {
+        match self.commit(ops).await {
+            Err(error) if error.kind() == Kind::Conflict => Ok(false),
+            done => done.map(|()| true),
+        }
+    }
+}

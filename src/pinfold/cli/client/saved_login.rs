@@ -1,0 +1,76 @@
+//! What `pinfold login` stores, in `~/.config/pinfold/login.json`.
+
+use super::hosts::parse_host;
+use data_encoding::BASE64;
+use pinfold_api::http::endpoint::Endpoint;
+use pinfold_base::durable;
+use pinfold_base::error::{Error, Result};
+use pinfold_base::tls::Trust;
+use serde::{Deserialize, Serialize};
+use std::path::PathBuf;
+
+#[derive(Serialize, Deserialize)]
+pub struct SavedLogin {
+    pub url: String,
+    pub token: String,
+    pub token_name: String,
+    /// What is trusted instead of this machine's certificates: DER in base64.
+    authority: Option<String>,
+    certificate: Option<String>,
+}
+
+impl SavedLogin {
+    pub fn new(endpoint: &Endpoint, trust: &Trust, token_name: String, token: String) -> SavedLogin {
+        let (authority, certificate) = match trust {
+            Trust::Authority(der) => (Some(BASE64.encode(der)), None),
+            Trust::Certificate(der) => (None, Some(BASE64.encode(der))),
+            Trust::System | Trust::Any => (None, None),
+        };
+        SavedLogin { url: endpoint.url(""), token, token_name, authority, certificate }
+    }
+
+    pub fn path() -> Result<PathBuf> {
+        let folder = |name| std::env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+        let config = folder("XDG_CONFIG_HOME").or_else(|| Some(folder("HOME")?.join(".config")));
+        config
+            .map(|config| config.join("pinfold/login.json"))
+            .ok_or_else(|| Error::invalid("there is no folder for the login: set HOME"))
+    }
+
+    pub fn load() -> Result<Option<SavedLogin>> {
+        let Some(path) = Self::path().ok().filter(|path| path.is_file()) else { return Ok(None) };
+        let bytes = std::fs::read(&path)
+            .map_err(|error| Error::from_io(format!("reading {}", path.display()), &error))?;
+        serde_json::from_slice(&bytes)
+            .map(Some)
+            .map_err(|_| Error::invalid(format!("{} is damaged: run `pinfold login` again", path.display())))
+    }
+
+    /// The login, unless `--host` names another address.
+    pub(super) fn for_host(host: Option<&str>) -> Result<Option<SavedLogin>> {
+        let Some(host) = host else { return Self::load() };
+        let is_named = |saved: &SavedLogin| matches!((saved.endpoint(), parse_host(host, false)), (Ok(saved), Ok(named)) if saved.place == named.place);
+        Ok(Self::load().ok().flatten().filter(is_named))
+    }
+
+    pub fn save(&self) -> Result<()> {
+        let path = Self::path()?;
+        durable::make_folder(durable::folder_of(&path))?;
+        durable::write_private(&path, format!("{:#}\n", serde_json::json!(self)).as_bytes())
+    }
+
+    pub(super) fn endpoint(&self) -> Result<Endpoint> {
+        parse_host(&self.url, false)
+    }
+
+    pub(super) fn trust(&self) -> Trust {
+        // A damaged certificate matches no server.
+        let der = |text: &Option<String>| {
+            text.as_ref().map(|text| BASE64.decode(text.as_bytes()).unwrap_or_default())
+        };
+        der(&self.authority)
+            .map(Trust::Authority)
+            .or(der(&self.certificate).map(Trust::Certificate))
+            .unwrap_or(Trust::System)
+    }
+}

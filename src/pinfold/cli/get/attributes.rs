@@ -1,0 +1,86 @@
+//! The mode and time of a downloaded file.
+
+use cid::Cid;
+use rustix::fs::{utimensat, AtFlags, Timespec, Timestamps, CWD, UTIME_OMIT};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::{fs, io};
+
+const SECOND: i128 = 1_000_000_000;
+
+/// What a peer says about the next entry of an archive.
+#[derive(Default)]
+pub(super) struct PaxRecords {
+    time: Option<i128>,
+    mode: Option<u32>,
+    pub(super) cid: Option<Cid>,
+    /// The size of a file whose content is left out.
+    pub(super) omitted: Option<u64>,
+}
+
+impl PaxRecords {
+    pub(super) fn parse(records: &[u8]) -> PaxRecords {
+        let value = |key: &str| {
+            tar::PaxExtensions::new(records)
+                .map_while(Result::ok)
+                .find(|record| record.key() == Ok(key))?
+                .value()
+                .ok()
+        };
+        let nanos = |text: &str| {
+            let (seconds, fraction) = text.split_once('.').unwrap_or((text, ""));
+            format!("{seconds}{fraction:0<9.9}").parse().ok()
+        };
+        PaxRecords {
+            time: value("mtime").and_then(nanos),
+            mode: value("PINFOLD.mode").and_then(|mode| u32::from_str_radix(mode, 8).ok()),
+            cid: value("PINFOLD.cid").and_then(|cid| cid.parse().ok()),
+            omitted: value("PINFOLD.omitted").and_then(|size| size.parse().ok()),
+        }
+    }
+}
+
+/// What is `None` stays as for any new file.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct FileAttributes {
+    mode: Option<u32>,
+    /// Nanoseconds since 1970.
+    time: Option<i128>,
+}
+
+impl FileAttributes {
+    pub(super) fn of(header: &tar::Header, pax: &PaxRecords) -> FileAttributes {
+        // A plain header cannot say "none", so its usual values mean that.
+        let (usual, least) = if header.entry_type().is_dir() { (0o755, 0o700) } else { (0o644, 0) };
+        let mode = header.mode().ok().filter(|mode| mode & 0o777 != usual).map(|mode| mode | least);
+        let time = header.mtime().ok().filter(|time| *time != 0).map(|time| i128::from(time) * SECOND);
+        // No set-user-id bits from strangers.
+        FileAttributes { mode: pax.mode.or(mode).map(|mode| mode & 0o777), time: pax.time.or(time) }
+    }
+
+    /// Not for a symbolic link.
+    pub(super) fn apply(self, path: &Path) -> io::Result<()> {
+        match self.mode.map(|mode| fs::set_permissions(path, fs::Permissions::from_mode(mode))) {
+            // FAT and some network drives have no modes.
+            Some(Err(error))
+                if !matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Unsupported) =>
+            {
+                Err(error)
+            }
+            _ => self.apply_time(path),
+        }
+    }
+
+    pub(super) fn apply_time(self, path: &Path) -> io::Result<()> {
+        let split = |time: i128| {
+            Some(Timespec {
+                tv_sec: time.div_euclid(SECOND).try_into().ok()?,
+                tv_nsec: time.rem_euclid(SECOND) as _,
+            })
+        };
+        let Some(last_modification) = self.time.and_then(split) else { return Ok(()) };
+        let times =
+            Timestamps { last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT }, last_modification };
+        Ok(utimensat(CWD, path, &times, AtFlags::SYMLINK_NOFOLLOW)?)
+    }
+}

@@ -1,0 +1,36 @@
+//! The CIDs of local files.
+
+use super::progress::Counter;
+use async_trait::async_trait;
+use cid::Cid;
+use pinfold_base::error::Result;
+use pinfold_base::runtime;
+use pinfold_ipfs::unixfs::{Attributes, BlockSink, FileImporter, ImportOptions};
+use pinfold_ipfs::Block;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader};
+
+const BUFFER: usize = 256 << 10;
+
+pub(super) struct Discard;
+
+#[async_trait]
+impl BlockSink for Discard {
+    async fn put(&mut self, _: Block) -> Result<()> {
+        Ok(())
+    }
+}
+
+pub(super) fn cid_of(file: &File, options: &ImportOptions, counter: &Counter) -> io::Result<Cid> {
+    let mut reader = BufReader::with_capacity(BUFFER, file);
+    let mut importer = FileImporter::new(options.clone(), Attributes::default());
+    runtime::block_on(async {
+        while let piece @ [_, ..] = reader.fill_buf()? {
+            let length = piece.len();
+            importer.push(piece, &mut Discard).await.map_err(io::Error::other)?;
+            reader.consume(length);
+            counter.add(length as u64);
+        }
+        importer.finish(&mut Discard).await.map(|done| done.cid).map_err(io::Error::other)
+    })
+}

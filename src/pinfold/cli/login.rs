@@ -1,0 +1,145 @@
+//! `login` and `logout`. The password is sent only after the certificate is accepted, and is not stored.
+
+use super::client::saved_login::SavedLogin;
+use super::client::{basic, hosts, own_folder, Client, CONNECT_TIMEOUT};
+use super::commands::Login;
+use super::failure::{Failure, Outcome};
+use super::globals::Globals;
+use super::output::Encoding;
+use super::text::plain;
+use super::{questions, secrets};
+use hyper::Method;
+use pinfold_api::http::endpoint::{Address, Endpoint};
+use pinfold_base::error::{Context as _, Result};
+use pinfold_base::input::percent;
+use pinfold_base::password::MAX_PASSWORD;
+use pinfold_base::tls::{self, Trust};
+use pinfold_base::{random, runtime};
+use serde_json::json;
+use std::io::{stderr, Write as _};
+
+const MAX_CERTIFICATE: u64 = 64 << 10;
+/// Characters of this machine's name that go into the token's.
+const MAX_HOSTNAME: usize = 24;
+
+pub(super) fn login(args: &Login, globals: &Globals, encoding: Encoding) -> Outcome {
+    let endpoint = endpoint(&args.url, globals)?;
+    let path = SavedLogin::path()?;
+    if !questions::is_attended() && (args.user.is_none() || !args.password_stdin) {
+        return Err(Failure::Usage("there is no terminal to ask on: use --user and --password-stdin".into()));
+    }
+    let trust = if endpoint.https {
+        accept_certificate(&endpoint, args.fingerprint.as_deref(), globals)?
+    } else {
+        Trust::System
+    };
+    let user = match &args.user {
+        Some(user) => user.clone(),
+        None => questions::ask("User: ")?.unwrap_or_default(),
+    };
+    let authorization = basic(&format!("{user}:{}", secrets::line("Password", MAX_PASSWORD)?));
+    let client = Client::at(endpoint.clone(), trust.clone(), Some(authorization), globals);
+    let name = token_name()?;
+    let created = client.call_with(&Method::POST, "/tokens", &json!({ "name": name }))?.unwrap_or_default();
+    let token = created["token"]
+        .as_str()
+        .ok_or_else(|| Failure::Transport("the answer to POST /tokens has no token".into()))?;
+    let login = SavedLogin::new(&endpoint, &trust, name, token.to_owned());
+    // It may be gone already, or be another user's.
+    let revoke = |login: &SavedLogin| {
+        _ = client.call(&Method::DELETE, &format!("/tokens/{}", percent::encode(login.token_name.as_bytes())))
+    };
+    let previous = SavedLogin::load().ok().flatten().filter(|previous| previous.url == login.url);
+    login.save().inspect_err(|_| revoke(&login))?;
+    previous.iter().for_each(revoke);
+    let SavedLogin { url, token_name, .. } = &login;
+    writeln!(
+        encoding.text_out(),
+        "Logged in to {url} as {}. The token {token_name} is saved in {}.",
+        plain(&user),
+        path.display()
+    )?;
+    if let Some(folder) = own_folder() {
+        writeln!(stderr(), "Commands go to the peer in {} unless you add --host {url}", folder.display())?;
+    }
+    encoding.print_json(&json!({ "url": url, "user": user, "token_name": token_name }))
+}
+
+pub(super) fn logout(encoding: Encoding) -> Outcome {
+    let (path, login) = (SavedLogin::path()?, SavedLogin::load().ok().flatten());
+    if path.exists() {
+        std::fs::remove_file(&path).context(format!("removing {}", path.display()))?;
+    }
+    let name = login.map(|login| login.token_name);
+    match &name {
+        Some(name) => writeln!(
+            encoding.text_out(),
+            "Logged out. The token {} stays valid until you revoke it on the page, under People.",
+            plain(name)
+        )?,
+        None => writeln!(encoding.text_out(), "You are not logged in.")?,
+    }
+    encoding.print_json(&json!({ "token_name": name }))
+}
+
+/// The page's address as people copy or type it. Without a scheme it is HTTPS.
+fn endpoint(url: &str, globals: &Globals) -> Outcome<Endpoint> {
+    let text = url.split(['#', '?']).next().unwrap_or(url).trim_end_matches('/');
+    let refuse = |why: &str| Err(Failure::argument(format!("logging in to {}", plain(url)), why));
+    match hosts::parse_host(text, !text.starts_with("http://")) {
+        Ok(Endpoint { place: Address::Unix(_), .. }) | Err(_) => {
+            refuse("no such machine was found; use the page's address, like https://pinfold.local:9094")
+        }
+        Ok(endpoint) if endpoint.https || endpoint.is_this_machine() || globals.force_http => Ok(endpoint),
+        Ok(_) => refuse("the password would travel unencrypted; omit http://, or insist with --force-http"),
+    }
+}
+
+/// Decides what to trust. The cluster's authority is preferred, because it outlasts the boards' certificates.
+fn accept_certificate(endpoint: &Endpoint, expected: Option<&str>, globals: &Globals) -> Outcome<Trust> {
+    let certificate = |trust: &Trust| {
+        let asking = async {
+            endpoint.certificate(trust).await.context(format!("connecting to {}", endpoint.label()))
+        };
+        runtime::block_on(runtime::timeout(CONNECT_TIMEOUT, "connecting", asking))
+    };
+    if expected.is_none() && certificate(&Trust::System).is_ok() {
+        return Ok(Trust::System);
+    }
+    let authority =
+        match Client::at(endpoint.clone(), Trust::Any, None, globals).open(&Method::GET, "/pinfold-ca.crt") {
+            Err(Failure::Api(_)) => None,
+            answer => tls::from_pem(&answer?.read_whole(MAX_CERTIFICATE)?),
+        };
+    let issued = authority
+        .and_then(|authority| Some((certificate(&Trust::Authority(authority.clone())).ok()?, authority)));
+    let (fingerprints, trust) = match issued {
+        Some((own, authority)) => {
+            (vec![tls::fingerprint(&own), tls::fingerprint(&authority)], Trust::Authority(authority))
+        }
+        None => {
+            certificate(&Trust::Any).map(|own| (vec![tls::fingerprint(&own)], Trust::Certificate(own)))?
+        }
+    };
+    for (owner, fingerprint) in ["The certificate", "Its authority"].iter().zip(&fingerprints) {
+        writeln!(stderr(), "{owner} has the SHA-256 fingerprint\n    {fingerprint}")?;
+    }
+    let digits = |text: &str| text.replace([':', ' '], "").to_ascii_uppercase();
+    let is_accepted = match expected {
+        Some(expected) => fingerprints.iter().any(|own| digits(own) == digits(expected)),
+        None => {
+            questions::is_attended()
+                && questions::yes("Does `pinfold open` print the same on the board? [y/n]")?
+        }
+    };
+    let why = "the certificate was not accepted, so no password was sent; give --fingerprint the one that `pinfold open` prints on the board";
+    is_accepted.then_some(trust).ok_or_else(|| Failure::argument("logging in", why))
+}
+
+fn token_name() -> Result<String> {
+    let system = rustix::system::uname();
+    let host = system.nodename().to_string_lossy();
+    let host: String =
+        host.chars().filter(|c| c.is_ascii_alphanumeric() || *c == '-').take(MAX_HOSTNAME).collect();
+    Ok(format!("login-{host}-{}", data_encoding::HEXLOWER.encode(&random::bytes::<3>()?)))
+}

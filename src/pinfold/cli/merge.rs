@@ -1,0 +1,245 @@
+//! `add --merge` into existing folders: uploads only what differs, and reports the CIDs of everything. See decision 46.
+
+mod results;
+mod scan;
+
+use super::add::{self, Request};
+use super::client::Client;
+use super::failure::{Failure, Outcome};
+use super::form::Form;
+use super::look::Look;
+use super::progress::{Progress, Unit};
+use super::upload::{self, Rules, Source};
+use bstr::ByteSlice as _;
+use hyper::Method;
+use pinfold_api::query::Query;
+use pinfold_api::rest::add::add_options;
+use pinfold_base::input::login::composed;
+use pinfold_base::input::path::TreePath;
+use pinfold_base::input::raw;
+use pinfold_base::types::{AddedOutput, Renamed};
+use pinfold_cluster::files::{ManifestEntry, ManifestHead};
+use pinfold_ipfs::car;
+use results::Results;
+use scan::{LocalContent, LocalEntry, Scan};
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+/// Entries of one `PATCH /manifest`, which fit its limit even with the longest paths.
+const TOUCH_BATCH: usize = 500;
+
+pub(super) struct Merged {
+    pub(super) lines: Vec<AddedOutput>,
+    /// The CID of what was really sent for the last root.
+    pub(super) uploaded: Option<String>,
+    pub(super) hidden: Option<String>,
+}
+
+/// An existing folder that a root of the upload is merged into.
+struct Destination {
+    path: TreePath,
+    head: ManifestHead,
+}
+
+/// By the root's name in the upload, which is empty for a wrapping folder.
+type Destinations = BTreeMap<String, Destination>;
+
+/// The board's lines: those of files by their places in the upload, and those of roots in its order.
+#[derive(Default)]
+struct Uploaded {
+    files: HashMap<usize, AddedOutput>,
+    roots: Vec<AddedOutput>,
+}
+
+/// `None` if everything has to be sent: no such folder exists, or the board is too old.
+pub(super) fn run(client: &Client, request: &Request<'_>) -> Outcome<Option<Merged>> {
+    let mut stored = HashMap::new();
+    let destinations = read_manifests(client, request, &mut stored)?;
+    let Some(first) = destinations.values().next() else { return Ok(None) };
+    // The board words what is wrong with the options.
+    let options = Query::parse(&request.query.on("")[1..]).and_then(|query| add_options(&query));
+    let Ok(import) = options.and_then(|options| options.import.or(first.head.import.clone()).settle()) else {
+        return Ok(None);
+    };
+
+    let progress = Progress::start("comparing", Unit::Bytes, 0);
+    let (to_send, to_touch, renamed) = Default::default();
+    let mut scan = Scan {
+        rules: request.rules,
+        import,
+        is_quick: request.args.quick,
+        hashed: progress.counter(),
+        stored,
+        to_send,
+        to_touch,
+        renamed,
+    };
+    let mut roots = Vec::new();
+    let look = Look::with(&request.sources, request.rules, add::SKIP_HINT, |look, path, name| {
+        let content = scan.entry(look, path, &raw::text(name), 1)?;
+        roots.extend(content.map(|content| LocalEntry { name: name.into(), content }));
+        Ok(())
+    })?;
+    drop(progress);
+    if add::wraps(request.args) {
+        roots = vec![LocalEntry { name: "".into(), content: LocalContent::Folder(roots) }];
+    }
+    let hidden = add::report_look(&look);
+    let mut uploaded = send(client, request, scan.to_send, look)?;
+
+    let mut results = Results::new(scan.import, uploaded.files);
+    let mut root_lines = Vec::new();
+    for root in roots {
+        let LocalContent::Folder(entries) = root.content else { continue };
+        let name = raw::text(&root.name);
+        let whole = results.folder(root.name.to_string(), entries)?;
+        let blocks = std::mem::take(&mut results.blocks);
+        let position = uploaded.roots.iter().position(|line| line.name == whole.name);
+        let mut line = position.map(|position| uploaded.roots.remove(position)).unwrap_or_default();
+        if let Some(Destination { path, head }) = destinations.get(&name) {
+            let mine = scan.to_touch.extract_if(.., |(path, _)| inside(&name, path).is_some());
+            for batch in Vec::from_iter(mine.map(|(_, entry)| entry)).chunks(TOUCH_BATCH) {
+                client.call_with(&Method::PATCH, &manifest_of(path), &serde_json::json!(batch))?;
+            }
+            // Whoever has just saved a part of an added folder must not lose it to an unpin.
+            if head.added && head.cid != whole.cid && position.is_none() {
+                post(client, &request.streamed_address(), &root.name, "application/x-directory", Vec::new())?;
+            }
+            if head.cid != whole.cid && line.cid != whole.cid {
+                store_folder_blocks(client, &whole, blocks)?;
+            }
+            line.path.get_or_insert_with(|| path.to_string());
+        }
+        let in_tree = |path: &str| Some(format!("{}/{}", line.path.as_ref()?, inside(&name, path)?));
+        line.renamed.extend(
+            scan.renamed
+                .iter()
+                .filter_map(|twin| Some(Renamed { from: in_tree(&twin.from)?, to: in_tree(&twin.to)? })),
+        );
+        let sent = line.cid.take();
+        root_lines.push((AddedOutput { name: whole.name, cid: whole.cid, size: whole.size, ..line }, sent));
+    }
+    // A board finishes folders by name, whatever the order of the arguments.
+    results.folders.sort_by(|a, b| a.name.split('/').next().cmp(&b.name.split('/').next()));
+    root_lines.sort_by(|a, b| a.0.name.cmp(&b.0.name));
+    let last = root_lines.last().and_then(|(_, sent)| sent.clone());
+    let mut lines = results.files;
+    lines.extend(
+        results.folders.into_iter().chain(uploaded.roots).chain(root_lines.into_iter().map(|(line, _)| line)),
+    );
+    for line in lines.iter_mut().filter(|line| line.allocations.is_empty()) {
+        line.allocations.clone_from(&first.head.allocations);
+    }
+    Ok(Some(Merged { lines, uploaded: last, hidden }))
+}
+
+/// A path of the upload, from one of its roots.
+fn inside<'p>(root: &str, path: &'p str) -> Option<&'p str> {
+    if root.is_empty() {
+        return Some(path);
+    }
+    path.strip_prefix(root)?.strip_prefix('/')
+}
+
+fn manifest_of(folder: &TreePath) -> String {
+    format!("/manifest{}", folder.escaped())
+}
+
+/// The roots of an upload that are folders, if it can be sent in part.
+fn folder_roots(request: &Request<'_>) -> Vec<String> {
+    let Request { args, sources, .. } = request;
+    let names: HashSet<_> =
+        sources.iter().map(|source| composed(&raw::text(source.name())).into_owned()).collect();
+    let is_plain =
+        !args.public && !args.no_pin && args.expire_in.is_none() && args.format.as_deref() != Some("car");
+    if !is_plain
+        || names.len() < sources.len()
+        || sources.iter().any(|source| matches!(source, Source::Url(..)))
+    {
+        return Vec::new();
+    }
+    if add::wraps(args) {
+        return vec![String::new()];
+    }
+    let folders = sources.iter().filter(|source| matches!(source, Source::Path(path, _) if path.is_dir()));
+    folders.map(|source| raw::text(source.name())).collect()
+}
+
+fn read_manifests(
+    client: &Client,
+    request: &Request<'_>,
+    stored: &mut HashMap<String, ManifestEntry>,
+) -> Outcome<Destinations> {
+    let args = request.args;
+    let odd = |error| Failure::Transport(format!("unexpected answer to GET /manifest: {error}"));
+    let mut destinations = Destinations::new();
+    for root in folder_roots(request) {
+        let name = args
+            .replace
+            .clone()
+            .or_else(|| args.name.clone())
+            .or_else(|| add::default_name(args))
+            .unwrap_or(root.clone());
+        let path = TreePath::parse(&format!("{}/{name}", args.into.as_deref().unwrap_or_default()));
+        let Some(path) = path.ok().filter(|_| !name.split('/').any(str::is_empty)) else { continue };
+        let mut answer = match client.open(&Method::GET, &manifest_of(&path)) {
+            Err(Failure::Api(_)) => continue,
+            answer => answer?,
+        };
+        let head = serde_json::from_slice(&answer.next_line()?.unwrap_or_default()).map_err(odd)?;
+        let prefix = if root.is_empty() { String::new() } else { format!("{}/", composed(&root)) };
+        while let Some(line) = answer.next_line()? {
+            let entry: ManifestEntry = serde_json::from_slice(&line).map_err(odd)?;
+            stored.insert([&prefix, &*composed(&entry.path)].concat(), entry);
+        }
+        stored.insert(composed(&root).into_owned(), ManifestEntry::default());
+        destinations.insert(root, Destination { path, head });
+    }
+    Ok(destinations)
+}
+
+fn send(client: &Client, request: &Request<'_>, sources: Vec<Source>, look: Look) -> Outcome<Uploaded> {
+    let mut uploaded = Uploaded::default();
+    if sources.is_empty() {
+        return Ok(uploaded);
+    }
+    // Names that are not UTF-8 can look alike in the answer, which has them in their order.
+    let mut positions = HashMap::<String, Vec<usize>>::new();
+    for (position, source) in sources.iter().enumerate().rev() {
+        positions.entry(source.name().as_bstr().to_string()).or_default().push(position);
+    }
+    let progress = Progress::start("adding", Unit::Bytes, look.bytes);
+    let rules = Rules { descend: false, ..request.rules };
+    let body = upload::start(sources, rules, look, request.notes.clone(), progress.counter())?;
+    let mut answer = client.upload(&request.streamed_address(), body)?;
+    while let Some(line) = answer.next_line()? {
+        let line: AddedOutput = serde_json::from_slice(&line).map_err(add::odd)?;
+        if line.path.is_some() {
+            uploaded.roots.push(line);
+        } else if let Some(position) = positions.get_mut(&line.name).and_then(Vec::pop) {
+            uploaded.files.insert(position, line);
+        }
+    }
+    Ok(uploaded)
+}
+
+/// Lets the printed CID resolve until the next garbage collection. Only admins can use CIDs.
+fn store_folder_blocks(client: &Client, root: &AddedOutput, blocks: Vec<u8>) -> Outcome {
+    let roots = Vec::from_iter(root.cid.as_deref().and_then(|cid| cid.parse().ok()));
+    let archive = [car::header(&roots), blocks].concat();
+    // A refusal would break the connection in the middle of the archive.
+    if matches!(client.call(&Method::GET, "/id"), Err(Failure::Api(_))) {
+        return Ok(());
+    }
+    post(client, "/add?format=car&no-pin=true&local=true", b"folders", "application/octet-stream", archive)
+}
+
+/// Uploads a single part.
+fn post(client: &Client, address: &str, name: &[u8], media: &'static str, content: Vec<u8>) -> Outcome {
+    let (mut form, body) = Form::start(Progress::none().counter())?;
+    // This makes at most two pieces, so it does not wait for the connection.
+    let written = form.part(name, media, None).and_then(|()| form.write(&content));
+    form.end(written);
+    let mut answer = client.upload(address, body)?;
+    while answer.next_piece()?.is_some() {}
+    Ok(())
+}

@@ -1,0 +1,166 @@
+//! Compares local folders with their manifests.
+
+use crate::cli::failure::{Failure, Outcome};
+use crate::cli::hashing::{cid_of, Discard};
+use crate::cli::look::{Item, Look};
+use crate::cli::progress::Counter;
+use crate::cli::upload::{Rules, Source};
+use bstr::BString;
+use pinfold_base::clock::Timestamp;
+use pinfold_base::input::login::composed;
+use pinfold_base::input::path::Name;
+use pinfold_base::input::raw;
+use pinfold_base::runtime;
+use pinfold_base::types::Renamed;
+use pinfold_cluster::files::ManifestEntry;
+use pinfold_ipfs::unixfs::{build_symlink, ImportOptions};
+use std::collections::{HashMap, HashSet};
+use std::ffi::OsString;
+use std::fs::{self, Metadata};
+use std::os::unix::ffi::OsStrExt as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
+
+/// A local file or folder.
+pub(super) struct LocalEntry {
+    pub(super) name: BString,
+    pub(super) content: LocalContent,
+}
+
+pub(super) enum LocalContent {
+    Unchanged {
+        cid: String,
+        dag_size: u64,
+    },
+    /// It is this one of [`Scan::to_send`].
+    Changed(usize),
+    Folder(Vec<LocalEntry>),
+}
+
+/// Paths are those of the upload.
+pub(super) struct Scan {
+    pub(super) rules: Rules,
+    pub(super) import: ImportOptions,
+    /// Whether size and time decide.
+    pub(super) is_quick: bool,
+    pub(super) hashed: Counter,
+    /// What the cluster has, by composed path.
+    pub(super) stored: HashMap<String, ManifestEntry>,
+    /// What differs, and the folders above it.
+    pub(super) to_send: Vec<Source>,
+    /// Unchanged files with another time or mode.
+    pub(super) to_touch: Vec<(String, ManifestEntry)>,
+    pub(super) renamed: Vec<Renamed>,
+}
+
+fn modified(about: &Metadata) -> i64 {
+    Timestamp { secs: about.mtime(), nanos: about.mtime_nsec() as u32 }.unix_nanos()
+}
+
+impl Scan {
+    /// `None` if it cannot be added.
+    pub(super) fn entry(
+        &mut self,
+        look: &mut Look,
+        path: &Path,
+        name: &str,
+        depth: usize,
+    ) -> Outcome<Option<LocalContent>> {
+        let (stored, bytes) = (self.stored.remove(&*composed(name)), raw::bytes(name));
+        let stat =
+            || if self.rules.follows(&bytes) { fs::metadata(path) } else { fs::symlink_metadata(path) };
+        let is_alike = |about: &Metadata| {
+            about.is_file()
+                && stored.as_ref().is_some_and(|stored| {
+                    (stored.size, stored.modified) == (Some(about.len()), modified(about))
+                })
+        };
+        if let Some(about) = self.is_quick.then(stat).and_then(Result::ok).filter(is_alike) {
+            return Ok(stored.map(|stored| self.unchanged(name, stored, &about)));
+        }
+        let Some(item) = look.open(path, &bytes, depth, self.rules)? else { return Ok(None) };
+        let about = stat().ok();
+        let size = about.as_ref().map(Metadata::len);
+        let position = self.to_send.len();
+        self.to_send.push(Source::Path(path.to_owned(), bytes.into()));
+        // What cannot be hashed is left to the upload, which reports it.
+        let cid = match item {
+            Item::Folder(names) => {
+                let entries = self.folder(look, path, name, &names, depth)?;
+                if stored.is_some_and(|stored| stored.cid.is_empty()) && self.to_send.len() == position + 1 {
+                    self.to_send.pop();
+                }
+                return Ok(Some(LocalContent::Folder(entries)));
+            }
+            Item::File(file) if stored.as_ref().is_some_and(|stored| stored.size == size) => {
+                cid_of(&file, &self.import, &self.hashed).ok()
+            }
+            Item::File(_) => None,
+            Item::Link(target) => runtime::block_on(build_symlink(&self.import, &target, None, &mut Discard))
+                .ok()
+                .map(|link| link.cid),
+        };
+        if let Some((stored, about)) =
+            stored.filter(|stored| cid.is_some_and(|cid| cid.to_string() == stored.cid)).zip(about)
+        {
+            self.to_send.pop();
+            return Ok(Some(self.unchanged(name, stored, &about)));
+        }
+        look.bytes += size.unwrap_or(0);
+        Ok(Some(LocalContent::Changed(position)))
+    }
+
+    fn unchanged(&mut self, name: &str, stored: ManifestEntry, about: &Metadata) -> LocalContent {
+        let content = LocalContent::Unchanged { cid: stored.cid.clone(), dag_size: stored.dag_size };
+        let (modified, mode) = (modified(about), Some(about.mode() & 0o777));
+        if (modified, mode) != (stored.modified, stored.mode) {
+            self.to_touch.push((name.to_owned(), ManifestEntry { modified, mode, ..stored }));
+        }
+        content
+    }
+
+    fn folder(
+        &mut self,
+        look: &mut Look,
+        path: &Path,
+        name: &str,
+        names: &[OsString],
+        depth: usize,
+    ) -> Outcome<Vec<LocalEntry>> {
+        let mut entries = Vec::with_capacity(names.len());
+        let numbered = self.numbered(path, names).map_err(|error| Failure::argument("adding", error))?;
+        for own in names {
+            let mut inner = format!("{name}/{}", raw::text(own.as_bytes()));
+            if let Some(numbered) = numbered.get(own) {
+                let from = std::mem::replace(&mut inner, format!("{name}/{numbered}"));
+                self.renamed.push(Renamed { from, to: inner.clone() });
+            }
+            let content = self.entry(look, &path.join(own), &inner, depth + 1)?;
+            entries.extend(content.map(|content| LocalEntry { name: own.as_bytes().into(), content }));
+        }
+        Ok(entries)
+    }
+
+    /// Numbers the names that differ only in their Unicode form, as a board does in a whole upload: files first. Otherwise the
+    /// second, if it were sent alone, would replace the first.
+    fn numbered<'n>(
+        &self,
+        path: &Path,
+        names: &'n [OsString],
+    ) -> pinfold_base::Result<HashMap<&'n OsString, String>> {
+        let mut numbered = HashMap::new();
+        if names.iter().all(|name| name.is_ascii()) {
+            return Ok(numbered);
+        }
+        let is_folder = |path: &Path| path.is_dir() && (self.rules.dereference || !path.is_symlink());
+        let mut ordered = Vec::from_iter(names.iter().map(|name| (is_folder(&path.join(name)), name)));
+        ordered.sort_unstable();
+        let mut taken = HashSet::new();
+        for (is_folder, own) in ordered {
+            let wanted = Name::new(&raw::text(own.as_bytes()))?;
+            let name = wanted.or_numbered(is_folder, |name| Ok(taken.insert(name.key.clone())))?;
+            numbered.extend((name != wanted).then_some((own, name.text)));
+        }
+        Ok(numbered)
+    }
+}

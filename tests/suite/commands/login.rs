@@ -1,0 +1,51 @@
+//! `pinfold login` on a laptop.
+
+use crate::support::boards::Boards;
+
+const BOARD: usize = 1;
+const LAPTOP: usize = 2;
+
+#[test]
+#[ignore = "slow: CPU time"]
+fn after_a_login_commands_need_no_flags() {
+    let Some(boards) = Boards::new(2) else { return };
+    let mut peer = boards.start(BOARD, "log", "exec pinfold up");
+    peer.wait_for("`pinfold open` lets");
+    let opened = boards.ok(BOARD, "echo 'sun and sea' | pinfold open --user ann --password-stdin");
+    let fingerprint = opened.split_whitespace().rfind(|word| word.len() == 95).expect("a fingerprint");
+    let login = |password: &str, flags: &str| {
+        format!("echo '{password}' | pinfold login 10.77.0.1 --user ann --password-stdin {flags}")
+    };
+    let refused = |line: &str, words: &str| {
+        let error = boards.ok(LAPTOP, &format!("! {line} 2>&1"));
+        assert!(error.contains(words), "{line}: {error}");
+    };
+    let accepted = format!("--fingerprint {fingerprint}");
+    for flags in ["", "--host 10.77.0.1", "--https --host 10.77.0.1"] {
+        refused(&format!("pinfold {flags} ls"), "`pinfold login ");
+    }
+    refused(&login("sun and sea", ""), fingerprint);
+    refused(&login("sun and sea", "--fingerprint AB"), "no password was sent");
+    refused(&login("wrong", &accepted), "401");
+    for _ in 0..2 {
+        boards.ok(LAPTOP, &login("sun and sea", &accepted));
+    }
+    assert_eq!(boards.ok(BOARD, "pinfold token ls | grep -c login-"), "1");
+    assert_eq!(
+        boards.ok(LAPTOP, "cd ~/.config/pinfold; stat -c %a login.json; ! grep 'sun and' login.json"),
+        "600"
+    );
+    assert_eq!(
+        boards.ok(LAPTOP, "echo hi > f; pinfold add f --into ann >/dev/null; pinfold cat ann/f"),
+        "hi"
+    );
+    // Another address gets no token.
+    refused("pinfold --https --no-check-certificate --host 10.77.0.1:9097 status", "401");
+
+    boards.ok(BOARD, "pinfold open --new-authority");
+    crate::support::files::becomes(true, || {
+        boards.ok(LAPTOP, "pinfold ls 2>&1 || true").contains("accepted at the login")
+    });
+    boards.ok(LAPTOP, "pinfold logout");
+    refused("pinfold ls", "connection refused");
+}

@@ -1,0 +1,127 @@
+//! `add --merge` sends only what differs, and reports what an upload of everything would.
+
+use crate::support::cluster::{Cluster, Peer};
+use crate::support::files::becomes;
+use std::fs::{self, File};
+use std::time::{Duration, UNIX_EPOCH};
+
+/// The bytes that a board's uploads have stored, also if it had them already.
+fn uploaded(peer: &Peer) -> u64 {
+    let metrics =
+        crate::support::http::send(peer.figures(), "GET", "/metrics", &[], None).expect("metrics").text();
+    let line = metrics.lines().find(|line| !line.starts_with('#') && line.contains("blocks_added_size"));
+    line.and_then(|line| line.rsplit(' ').next()?.parse().ok()).expect("a count")
+}
+
+fn set_time(path: &str, seconds: u64) {
+    File::open(path)
+        .and_then(|file| file.set_modified(UNIX_EPOCH + Duration::from_secs(seconds)))
+        .expect("a time");
+}
+
+#[test]
+fn only_what_differs_is_sent() {
+    let cluster =
+        Cluster::with(1, |_, config| config["observations"]["metrics"]["enable_stats"] = true.into());
+    let peer = &cluster.peers[0];
+    let local = cluster.local("mm", &[("sub/big", &"x".repeat(300_000)), ("f", "one")]);
+    let (big, small) = (format!("{local}/sub/big"), format!("{local}/f"));
+    let nightly = |more: &[&str]| {
+        peer.does(&[&["add", "-Q", "--wait", "--merge", "--replace", "mm", &local], more].concat())
+    };
+    let (first, before) = (nightly(&[]), uploaded(peer));
+    assert_eq!((nightly(&[]), nightly(&["--quick"]), uploaded(peer)), (first.clone(), first, before));
+
+    fs::write(&small, "two").expect("written");
+    [&big, &small].iter().for_each(|file| set_time(file, 60));
+    let second = nightly(&["--quick"]);
+    assert!(before > 300_000 && uploaded(peer) - before < 1_000);
+    assert_eq!(peer.does(&["cat", &format!("{second}/f"), &format!("{second}/sub/big")]).len(), 300_003);
+    assert_eq!(peer.json("GET", "/files/mm/sub/big?format=stat")["modified"], "1970-01-01T00:01:00Z");
+
+    fs::write(&small, "six").expect("written");
+    set_time(&small, 60);
+    assert_eq!((nightly(&["--quick"]), peer.read("mm/f")), (second, "two".into()));
+    nightly(&[]);
+    assert_eq!(peer.read("mm/f"), "six");
+    peer.refuses(&["add", "--quick", &local], "needs --merge");
+}
+
+#[test]
+fn the_output_is_that_of_a_whole_upload() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    let a = cluster.local("a", &[("x/y/1", "1"), ("x/2", "2"), ("z", "3"), (".hidden", "")]);
+    let (b, file) = (cluster.local("b", &[("4", "4")]), format!("{a}/z"));
+    std::os::unix::fs::symlink("z", format!("{a}/link")).expect("a link");
+    for (round, args) in
+        [&[&*a][..], &["--cid-version=1", &a], &["--name=both", &b, &a], &[&b, &file, &a]].iter().enumerate()
+    {
+        let add = |into: &str| {
+            peer.does(&[&["add", "--merge", "--into", &format!("{into}{round}")], *args].concat())
+        };
+        assert_eq!(add("old"), add("old"));
+        cluster.local("a", &[(&format!("x/new{round}/5"), "5")]);
+        assert_eq!(add("old"), add("fresh"));
+        assert_eq!(
+            peer.does(&["ls", "--cid", &format!("old{round}")]),
+            peer.does(&["ls", "--cid", &format!("fresh{round}")])
+        );
+    }
+}
+
+#[test]
+fn it_says_where_a_file_went() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    let local = cluster.local("mm", &[("f", "1"), ("e\u{301}", "decomposed"), ("\u{e9}", "composed")]);
+    let merge = |more: &[&str]| {
+        String::from_utf8(peer.ctl(&[&["add", "--merge", &local], more].concat()).stderr).expect("text")
+    };
+    assert!(merge(&[]).contains("this one is \"mm/\u{e9} (2)\""));
+    cluster.local("mm", &[("f", "2")]);
+    assert!(merge(&[]).contains("\"mm/f\" already exists, so this one is \"mm/f (2)\""));
+    cluster.local("mm", &[("\u{e9}", "changed")]);
+    assert!(merge(&["--replace", "mm"]).contains("this one is \"mm/\u{e9} (2)\""));
+    assert_eq!(peer.does(&["cat", "mm/\u{e9}", "mm/\u{e9} (2)"]), "decomposedchanged");
+}
+
+#[test]
+#[ignore = "slow: waits for the holder"]
+fn a_file_without_a_copy_is_sent_again() {
+    let mut cluster = Cluster::of(3);
+    let (local, holder) = (cluster.local("mm", &[("f", "precious")]), cluster.peers[2].id());
+    cluster.peers[0].does(&["add", "--wait", "--rmin=1", "--rmax=1", "--allocs", &holder, &local]);
+    cluster.peers[2].kill();
+    let peer = &cluster.peers[0];
+    becomes(true, || peer.ctl(&["mkdir", "-p", "elected"]).status.success());
+    peer.does(&["add", "--merge", "--quick", &local]);
+    assert_eq!(peer.read("mm/f"), "precious");
+}
+
+#[test]
+fn a_token_for_backups_merges_too() {
+    let cluster = Cluster::with(1, |_, config| crate::support::logins::open_to_users(config));
+    let peer = &cluster.peers[0];
+    let login =
+        format!("laptop:{}", peer.does(&["token", "add", "laptop", "--folder", "Backups", "--append-only"]));
+    for text in ["one", "two"] {
+        let local = cluster.local("mm", &[("same", "same"), ("f", text)]);
+        peer.does(&[
+            "--basic-auth",
+            &login,
+            "--force-http",
+            "add",
+            "--wait",
+            "--merge",
+            "--quick",
+            "--replace",
+            "Backups/mm",
+            &local,
+        ]);
+    }
+    assert_eq!(
+        (peer.read("Backups/mm/f"), peer.does(&["versions", "Backups/mm/f"]).lines().count()),
+        ("two".into(), 2)
+    );
+}

@@ -1,0 +1,118 @@
+//! `get` gives back what went in, and `--resume` fetches only what is missing.
+
+use crate::support::cluster::{ok, run, Cluster};
+use std::fs::{self, File, Permissions};
+use std::io::{self, Read as _};
+use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::os::unix::fs::{symlink, MetadataExt as _, PermissionsExt as _};
+use std::time::{Duration, UNIX_EPOCH};
+
+/// A proxy that breaks every connection after so many bytes of its answer.
+fn breaking(to: SocketAddr, after: u64) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().expect("its address").to_string();
+    std::thread::spawn(move || {
+        for client in listener.incoming().flatten() {
+            let server = TcpStream::connect(to).expect("the board");
+            std::thread::scope(|scope| {
+                scope.spawn(|| (io::copy(&mut &client, &mut &server), server.shutdown(Shutdown::Both)));
+                let _ = (io::copy(&mut (&server).take(after), &mut &client), client.shutdown(Shutdown::Both));
+            });
+        }
+    });
+    address
+}
+
+#[test]
+fn names_modes_and_times_come_back() {
+    let cluster = Cluster::of(1);
+    let (peer, long) = (&cluster.peers[0], "n".repeat(255));
+    let local = cluster.local("in", &[("private/key", &"k".repeat(20_000)), ("zero", ""), (&long, "long")]);
+    symlink("zero", format!("{local}/link")).expect("a link");
+    for (name, mode, time) in [
+        ("private/key", 0o600, UNIX_EPOCH - Duration::from_millis(86_400_250)),
+        ("private", 0o700, UNIX_EPOCH + Duration::new(5, 123_456_789)),
+        ("zero", 0o464, UNIX_EPOCH),
+    ] {
+        let file = File::open(format!("{local}/{name}")).expect("a file");
+        file.set_modified(time).and(file.set_permissions(Permissions::from_mode(mode))).expect("set");
+    }
+    peer.does(&["add", &local]);
+    let about = |root: &str| {
+        let all = ["", "private", "private/key", "zero", "link", &long]
+            .map(|name| fs::symlink_metadata(format!("{root}/{name}")).expect(name));
+        all.map(|about| (about.mode(), about.mtime(), about.mtime_nsec()))
+    };
+    for (flag, name) in [("--force", &*long), ("--resume", "out")] {
+        let out = cluster.local(name, &[]);
+        peer.does(&["get", flag, "in", "-o", &out]);
+        assert_eq!(about(&out), about(&local), "{flag}");
+    }
+}
+
+#[test]
+fn a_broken_download_is_continued() {
+    let cluster = Cluster::of(1);
+    let (peer, film) = (&cluster.peers[0], "0123456".repeat(300_000));
+    let cid = peer.does(&["add", "-Q", &cluster.local("in", &[("film", &film)])]);
+    let proxy = breaking(peer.rest(), 1_500_000);
+    for (what, is_damaged) in
+        [("in/film".to_owned(), false), (format!("{cid}/film"), false), ("in/film".into(), true)]
+    {
+        let (out, part) = (cluster.local("film", &[]), cluster.path("film.pinfold-part"));
+        let broken = run(["--host", &proxy, "get", &what, "-o", &out]);
+        assert!(
+            String::from_utf8_lossy(&broken.stderr).contains("--resume") && !cluster.path("film").exists(),
+            "{broken:?}"
+        );
+        if is_damaged {
+            fs::write(part.join("partial"), "garbage").expect("written");
+        }
+        // The proxy lets only the rest through.
+        ok(run([
+            "--host",
+            &if is_damaged { peer.url() } else { proxy.clone() },
+            "get",
+            "--resume",
+            &what,
+            "-o",
+            &out,
+        ]));
+        assert!(fs::read_to_string(&out).expect("the film") == film && !part.exists());
+        assert_eq!(peer.report(&["get", "--resume", &what, "-o", &out]).1["skipped"], 1);
+        fs::remove_file(out).expect("removed");
+    }
+}
+
+#[test]
+fn identical_files_are_skipped_and_different_ones_need_force() {
+    let cluster = Cluster::of(1);
+    let (peer, big) = (&cluster.peers[0], "b".repeat(100_000));
+    peer.does(&[
+        "add",
+        &cluster.local("in", &[("sub/big", &big), ("cut", &big), ("small", "same"), ("missing", "m")]),
+    ]);
+    let out = cluster.local(
+        "out",
+        &[("in/sub/big", &big), ("in/cut", &big[..99_000]), ("in/small", "same"), ("in/mine", "")],
+    );
+    let (resume, force) =
+        (["get", "--resume", "in", "-o", &out], ["get", "--resume", "--force", "in", "-o", &out]);
+    let read = |name: &str| fs::read_to_string(format!("{out}/in/{name}")).expect(name);
+    let (_, report) = peer.report(&resume);
+    assert!(report["skipped"] == 2 && report["received"].as_u64() < Some(20_000), "{report}");
+    assert!(read("cut") == big && read("missing") == "m" && read("mine").is_empty());
+    for (name, edited) in [("small", "SAME".into()), ("sub/big", big.to_uppercase())] {
+        cluster.local("out/in", &[(name, &edited)]);
+        peer.refuses(&resume, "differs");
+        assert!(read(name) == edited);
+        peer.does(&force);
+        assert!(read(name) == edited.to_lowercase());
+    }
+    // What a link leads to does not count as being here.
+    fs::rename(format!("{out}/in/sub"), format!("{out}/elsewhere"))
+        .and(symlink("../elsewhere", format!("{out}/in/sub")))
+        .expect("a link");
+    peer.does(&force);
+    assert!(read("sub/big") == big && !cluster.path("out/in/sub").is_symlink());
+}
