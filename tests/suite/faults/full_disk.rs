@@ -230,7 +230,7 @@ fn an_add_to_a_full_disk_is_refused_and_what_was_there_stays() {
     on.disk.fill_to(0);
     let output = on.peer.ctl(&["add", "-Q", file]);
     // The same file needs no room; if it is refused, then with the reason.
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.success() || said.contains("full") || said.contains("free"), "{said}");
     assert_eq!(ok(on.peer.ctl(&["cat", &root])), "hello world\n");
     assert!(on.peer.is_running());
