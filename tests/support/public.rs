@@ -54,7 +54,8 @@ impl Peer {
     /// Waits until a command prints these words.
     pub fn says(&self, args: &[&str], words: &str) {
         wait_for(words, 2 * PATIENCE, || {
-            let said = String::from_utf8_lossy(&self.ctl(args).stdout).into_owned();
+            let output = self.ctl(args);
+            let said = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
             // Each attempt is a process.
             std::thread::sleep(std::time::Duration::from_millis(if said.contains(words) { 0 } else { 200 }));
             said.contains(words).then_some(()).ok_or(said)

@@ -100,7 +100,7 @@ use crate::{AuditLog, Principal};
 use futures::stream::BoxStream;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
-use pinfold_base::error::{Error, Result};
+use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::types::Right;
 use pinfold_base::{random, runtime};
@@ -301,6 +301,14 @@ impl Files {
             ops.push(Op::Review);
         }
         self.service.local.consensus().propose(Command::Tree(TreeChange { at: now(), ops })).await.map(drop)
+    }
+
+    /// Returns false if an entry is no longer as the operations expect it.
+    async fn commit_unless_changed(&self, ops: Vec<Op>) -> Result<bool> {
+        match self.commit(ops).await {
+            Err(error) if error.kind() == Kind::Conflict => Ok(false),
+            done => done.map(|()| true),
+        }
     }
 
     /// Commits the operations of several items together. If the state refuses that, it commits each item alone, so that one

@@ -4,10 +4,10 @@
 
 use super::place::{inherit, Arrival};
 use super::{now, Files};
-use pinfold_base::error::{Kind, Result};
+use pinfold_base::error::Result;
 use pinfold_base::input::path::{is_clutter, Name};
 use pinfold_base::runtime;
-use pinfold_state::tree::{Body, Id, Lookup as _, Moved, Node, Op, Trail, REMOVED, ROOT};
+use pinfold_state::tree::{Body, Id, Lookup as _, Moved, Node, Op, Trail, Tree, REMOVED, ROOT};
 use std::time::Duration;
 
 /// Between renaming the old file and deleting it, the new one may be uploaded.
@@ -16,11 +16,31 @@ const RENAMED_WITHIN: Duration = Duration::from_secs(300);
 const DELETED_WITHIN: Duration = Duration::from_secs(10);
 /// How many log entries and moves are searched for the rename.
 const RECENT_MOVES: usize = 2_000;
-/// How many removals are searched.
+/// How many of the latest removals are searched.
 const RECENT_REMOVALS: usize = 100;
 
 fn ago(span: Duration) -> i64 {
     now().saturating_sub(span.as_nanos() as i64)
+}
+
+/// What was removed within `span`, oldest first. After a bulk delete, only the latest of it.
+fn recent_removals(tree: &Tree, span: Duration) -> Result<Vec<Node>> {
+    let since = |time: i64| tree.children(REMOVED, &time.to_be_bytes(), RECENT_REMOVALS);
+    let (mut too_early, mut late_enough) = (ago(span), now());
+    let all = since(too_early)?;
+    if all.len() < RECENT_REMOVALS {
+        return Ok(all);
+    }
+    // Rows can only be read forwards, so the start of the last page is found by bisection.
+    while late_enough - too_early > 1 {
+        let middle = too_early.midpoint(late_enough);
+        match since(middle)? {
+            page if page.len() == RECENT_REMOVALS => too_early = middle,
+            page if page.len() < RECENT_REMOVALS / 2 => late_enough = middle,
+            page => return Ok(page),
+        }
+    }
+    since(late_enough)
 }
 
 fn has_versions(node: &Node) -> bool {
@@ -53,14 +73,15 @@ impl Files {
         let Some(new) = self.writable_file(new.id)?.filter(|new| new.access() == old.access()) else {
             return Ok(false);
         };
-        self.try_commit([vec![self.removal(&old.node, true)], succeeding(&old.node, new.node)?].concat())
-            .await
+        self.commit_unless_changed(
+            [vec![self.removal(&old.node, true)], succeeding(&old.node, new.node)?].concat(),
+        )
+        .await
     }
 
     /// Lets a file under a new name continue the one that was deleted there just before. Its upload took `upload`.
     pub async fn continue_deleted(&self, new: Id, upload: Duration) -> Result<()> {
-        let removed =
-            self.tree.children(REMOVED, &ago(DELETED_WITHIN + upload).to_be_bytes(), RECENT_REMOVALS)?;
+        let removed = recent_removals(&self.tree, DELETED_WITHIN + upload)?;
         if removed.is_empty() {
             return Ok(());
         }
@@ -77,13 +98,13 @@ impl Files {
         // A file that has had the name since then is the one that continues it.
         let (tree, since, folder, name) =
             (self.tree.clone(), old.terms.removed_in, new.node.folder, old.name.clone());
-        let left_it = move |moved: Moved| {
-            moved.index > since && moved.former.folder == folder && moved.former.name == name
-        };
-        if runtime::unblock(move || tree.moves().any(|moved| moved.ok().is_none_or(&left_it))).await {
+        let left_it = move |moved: Moved| moved.former.folder == folder && moved.former.name == name;
+        if runtime::unblock(move || tree.moves_from(since + 1).any(|moved| moved.ok().is_none_or(&left_it)))
+            .await
+        {
             return Ok(());
         }
-        self.try_commit(succeeding(old, new.node)?).await.map(drop)
+        self.commit_unless_changed(succeeding(old, new.node)?).await.map(drop)
     }
 
     fn writable_file(&self, id: Id) -> Result<Option<Trail>> {
@@ -92,13 +113,6 @@ impl Files {
                 Ok(Some(file))
             }
             _ => Ok(None),
-        }
-    }
-
-    async fn try_commit(&self, ops: Vec<Op>) -> Result<bool> {
-        match self.commit(ops).await {
-            Err(error) if error.kind() == Kind::Conflict => Ok(false),
-            done => done.map(|()| true),
         }
     }
 }

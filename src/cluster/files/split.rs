@@ -111,7 +111,7 @@ impl Files {
         }
         let bundles = self.bundles_of(pin)?.into_iter().filter(|(_, from)| *from == Bundle::only(*pin));
         let ops = bundles.map(|(keeper, from)| rebundling(keeper, from, Bundle::splitting(*pin)));
-        self.commit_unless_changed(ops.collect()).await
+        self.commit_unless_changed(ops.collect()).await.map(drop)
     }
 
     /// Ends the replacements that were begun. `seen` is the log index at which there were none.
@@ -168,13 +168,6 @@ impl Files {
             }
             self.commit(vec![Op::Split(StoredCid(*cid))]).await?;
             last = next;
-        }
-    }
-
-    async fn commit_unless_changed(&self, ops: Vec<Op>) -> Result<()> {
-        match self.commit(ops).await {
-            Err(error) if error.kind() == Kind::Conflict => Ok(()),
-            done => done,
         }
     }
 }

@@ -44,8 +44,10 @@ pub(super) struct Request<'a> {
 }
 
 impl Request<'_> {
-    pub(super) fn streamed_address(&self) -> String {
-        self.query.on("/add").replace("&stream-channels=false", "")
+    pub(super) fn address(&self, is_streamed: bool) -> String {
+        let mut query = self.query.clone();
+        query.add("stream-channels", &is_streamed.to_string());
+        query.on("/add")
     }
 }
 
@@ -142,7 +144,7 @@ fn send_all(ctl: &mut Ctl<'_>, request: &Request<'_>, look: Look) -> Outcome<Add
         request.notes.clone(),
         progress.counter(),
     )?;
-    let mut answer = ctl.client.upload(&request.query.on("/add"), upload)?;
+    let mut answer = ctl.client.upload(&request.address(!request.args.no_stream), upload)?;
     if args.no_stream {
         let value: Value = serde_json::from_slice(&answer.read_whole(MAX_COLLECTED)?).map_err(odd)?;
         drop(progress);
@@ -200,7 +202,7 @@ fn tell_lifetime(ctl: &Ctl<'_>, cid: &str, path: Option<&str>) {
 }
 
 /// Tells what is no result.
-fn tell(text: &str) {
+pub(super) fn tell(text: &str) {
     // That it cannot be told is no reason to call the upload failed.
     let _ =
         writeln!(std::io::stderr(), "{}", text.split('\n').map(text::plain).collect::<Vec<_>>().join("\n"));
@@ -326,7 +328,6 @@ fn query(args: &commands::Add, own: bool, allocations: Option<&str>) -> Outcome<
     query.switch("local", args.local);
     query.switch("no-pin", args.no_pin);
     query.switch("nocopy", args.nocopy);
-    query.add("stream-channels", if args.no_stream { "false" } else { "true" });
     if let Some(name) = &args.replace {
         // Who wants another name for the pin, or an end, does not want to replace.
         if name.is_empty() || args.name.is_some() || args.expire_in.is_some() || args.no_pin {

@@ -88,7 +88,8 @@ pub fn get(ctl: &mut Ctl<'_>, args: &commands::Get) -> Outcome {
     query.option("omit-above", args.resume.then_some(resume::SMALL));
     let archive = ctl.client.open(&Method::GET, &query.on(&address))?;
     let staging = StagingFolder::open(&target).map_err(|error| failed(&error))?;
-    let progress = Progress::start("getting", Unit::Bytes, 0);
+    let progress =
+        Progress::start("getting", Unit::Bytes, archive.length().filter(|_| !args.resume).unwrap_or(0));
     let mut download = Download {
         client: ctl.client,
         address: &address,

@@ -102,10 +102,13 @@ pub(super) fn run(client: &Client, request: &Request<'_>) -> Outcome<Option<Merg
             }
             // Whoever has just saved a part of an added folder must not lose it to an unpin.
             if head.added && head.cid != whole.cid && position.is_none() {
-                post(client, &request.streamed_address(), &root.name, "application/x-directory", Vec::new())?;
+                post(client, &request.address(true), &root.name, "application/x-directory", Vec::new())?;
             }
-            if head.cid != whole.cid && line.cid != whole.cid {
-                store_folder_blocks(client, &whole, blocks)?;
+            if head.cid != whole.cid
+                && line.cid != whole.cid
+                && store_folder_blocks(client, &whole, blocks).is_err()
+            {
+                add::tell("the files are stored, but this board could not store the folder's CID; use its path instead");
             }
             line.path.get_or_insert_with(|| path.to_string());
         }
@@ -210,7 +213,7 @@ fn send(client: &Client, request: &Request<'_>, sources: Vec<Source>, look: Look
     let progress = Progress::start("adding", Unit::Bytes, look.bytes);
     let rules = Rules { descend: false, ..request.rules };
     let body = upload::start(sources, rules, look, request.notes.clone(), progress.counter())?;
-    let mut answer = client.upload(&request.streamed_address(), body)?;
+    let mut answer = client.upload(&request.address(true), body)?;
     while let Some(line) = answer.next_line()? {
         let line: AddedOutput = serde_json::from_slice(&line).map_err(add::odd)?;
         if line.path.is_some() {

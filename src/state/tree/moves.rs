@@ -182,8 +182,13 @@ impl Tree {
 
     /// The recorded moves in the order of the log. Blocks, and ends after an error.
     pub fn moves(&self) -> impl Iterator<Item = Result<Moved>> + Send {
+        self.moves_from(0)
+    }
+
+    /// The same, from this log index on.
+    pub fn moves_from(&self, index: u64) -> impl Iterator<Item = Result<Moved>> + Send {
         let tree = self.clone();
-        let mut after = Some(Vec::new());
+        let mut after = Some(index.to_be_bytes().to_vec());
         let pages = std::iter::from_fn(move || {
             let page = tree.rows(rows::MOVED, &after.take()?, Command::MAX_BATCH);
             after = page.as_ref().ok().and_then(|page| page.last()).map(|(key, _)| key.clone());

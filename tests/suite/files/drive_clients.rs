@@ -132,6 +132,20 @@ fn saving_by_renaming_keeps_versions_and_links() {
 }
 
 #[test]
+fn a_save_right_after_a_bulk_delete_keeps_its_versions() {
+    let cluster = Cluster::of(1);
+    let peer = &cluster.peers[0];
+    let names = Vec::from_iter((0..110).map(|n| n.to_string()));
+    peer.does(&["add", &cluster.local("junk", &Vec::from_iter(names.iter().map(|name| (&**name, ""))))]);
+    peer.put("doc", "first");
+    for path in names.iter().map(|name| format!("junk/{name}")).chain(["doc".into()]) {
+        assert_eq!(peer.dav(&format!("DELETE {path}"), &[], "").status, 204);
+    }
+    peer.put("doc", "second");
+    assert_eq!(peer.does(&["versions", "doc"]).lines().count(), 2);
+}
+
+#[test]
 fn an_upload_link_says_how_to_send_a_file() {
     let cluster = Cluster::of(1);
     let peer = &cluster.peers[0];

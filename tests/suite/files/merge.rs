@@ -1,6 +1,6 @@
 //! `add --merge` sends only what differs, and reports what an upload of everything would.
 
-use crate::support::cluster::{Cluster, Peer};
+use crate::support::cluster::{ok, run, Cluster, Peer, SECRET};
 use crate::support::files::becomes;
 use std::fs::{self, File};
 use std::time::{Duration, UNIX_EPOCH};
@@ -124,4 +124,20 @@ fn a_token_for_backups_merges_too() {
         (peer.read("Backups/mm/f"), peer.does(&["versions", "Backups/mm/f"]).lines().count()),
         ("two".into(), 2)
     );
+}
+
+#[test]
+fn merge_and_resume_fall_back_to_whole_transfers_with_an_older_board() {
+    let Some(old) = crate::support::older_build("0.13.0") else { return };
+    let folder = tempfile::tempdir().expect("a folder");
+    let mut peer = Peer::init_by(&old, folder.path().join("old"), "old", SECRET);
+    peer.start(&["daemon"]);
+    let [local, copy] = ["mm", "copy"].map(|name| format!("{}/{name}", folder.path().display()));
+    [&local, &copy].iter().for_each(|path| fs::create_dir(path).expect("a folder"));
+    for text in ["one", "other"].map(|word| word.repeat(100_000)) {
+        fs::write(format!("{local}/f"), &text).expect("written");
+        ok(run(["--host", &peer.url(), "add", "--merge", "--quick", "--replace", "mm", &local]));
+        ok(run(["--host", &peer.url(), "get", "--resume", "--force", "-o", &copy, "mm"]));
+        assert!(fs::read_to_string(format!("{copy}/mm/f")).expect("a file") == text);
+    }
 }

@@ -1,0 +1,55 @@
+#!/usr/bin/env python3
+"""The nightly `add --merge --replace NAME --quick` of an unchanged folder, against `rsync -a` to a local disk.
+
+usage: benches/merge.py [--files 100000]
+Each figure is the median of five runs, taken in turns.
+"""
+import argparse
+import statistics
+import subprocess
+import time
+from pathlib import Path
+
+import fleet
+
+FILES_PER_FOLDER = 100
+RUNS = 5
+
+
+def seconds(command: list[str]) -> float:
+    began = time.monotonic()
+    subprocess.run(command, check=True, capture_output=True)
+    return time.monotonic() - began
+
+
+def compare(label: str, commands: list[list[str]]) -> None:
+    for command in commands:
+        seconds(command)
+    runs = [[seconds(command) for command in commands] for _ in range(RUNS)]
+    ours, theirs = map(statistics.median, zip(*runs, strict=True))
+    print(f"| {label} | {ours:.2f} s | {theirs:.2f} s | {ours / theirs:.1f}x |", flush=True)
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser()
+    parser.add_argument("--files", type=int, default=100_000)
+    files = parser.parse_args().files
+    with fleet.Fleet(1, embedded=True) as peers:
+        work = Path(peers.folder)
+        source = work / "source"
+        for number in range(files):
+            folder = source / str(number // FILES_PER_FOLDER)
+            folder.mkdir(parents=True, exist_ok=True)
+            (folder / f"IMG_{number}.jpg").write_text(str(number))
+        commands = [
+            [fleet.PINFOLD, "-c", str(work / "0"), "add", "--merge", "--replace", "nightly", "--quick", str(source)],
+            ["rsync", "-a", str(source), str(work / "copy")],
+        ]
+        print("| unchanged folder | pinfold | rsync | times as long |\n|---|---|---|---|")
+        compare(f"{files:,} files", commands)
+        (source / "new.txt").write_text("new")
+        compare("the same, after an earlier run has added a file", commands)
+
+
+if __name__ == "__main__":
+    main()
