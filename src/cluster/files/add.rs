@@ -1,6 +1,6 @@
 //! `add`: uploaded files to blocks on the allocated peers to a pin.
 //!
-//! The importer runs here, once, and every block goes to the holders ([`spread`]). An add that fails leaves nothing behind that
+//! The importer runs here, once, and every block goes to the holders ([`Storing`]). An add that fails leaves nothing behind that
 //! the next garbage collection does not free, on any holder ([`holder`]).
 
 use super::{folder_body, FileService, Files, Placed, Target};
@@ -11,10 +11,7 @@ use bytes::Bytes;
 use filing::Filing;
 use futures::stream::BoxStream;
 use futures::StreamExt;
-use holder::{store_here, store_there, Committing};
-use libp2p::PeerId;
-use pinfold_allocator as allocator;
-use pinfold_base::clock::Timestamp;
+use holder::Committing;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::raw;
 use pinfold_base::runtime;
@@ -22,7 +19,6 @@ use pinfold_base::types::{AddedOutput, Shortfall};
 use pinfold_ipfs::unixfs::{self, Attributes, Entries, FileImporter, ImportOptions, ImportWish, Imported};
 use pinfold_state::tree::Body;
 use pinfold_state::{Pin, PinMode, RequestId};
-use spread::{Board, Holder, Needs, Spare, Spread};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -199,11 +195,6 @@ impl FileService {
         let filing = Filing::of(self, &mut options)?;
         // A folder that demands several boards overrules the client.
         options.local &= options.pin.min_boards <= 1;
-        let (holders, allocations) = if options.only_hash {
-            (Vec::new(), Vec::new())
-        } else {
-            self.holders(&options.pin, options.local).await?
-        };
         // Asked before the upload: who looked at the same version and is faster has the name.
         if options.pin.keep.name && !options.pin.name.is_empty() && !self.pins.can_replace() {
             options.replace = None;
@@ -216,22 +207,14 @@ impl FileService {
             }
             None => None,
         };
-        let needs = Needs { all: options.no_pin, ..self.needs(&options.pin) };
-        let spread = if options.only_hash {
-            Spread::nowhere()
-        } else if options.local {
-            self.spread(&holders, &[], Needs { wanted: 1, ..needs })?
-        } else {
-            self.spread(&holders, &allocations, needs)?
-        };
+        let storing = Storing::for_add(self, &options).await?;
         let (lines, out) = async_channel::bounded(LINES_AHEAD);
         let mut import = Import {
             service: self.clone(),
             import,
             options,
-            holders: holders.iter().map(ToString::to_string).collect(),
-            allocations,
-            spread,
+            holders: storing.holders(),
+            storing,
             lines: lines.clone(),
             shortfall: None,
             replaced,
@@ -261,72 +244,6 @@ impl FileService {
             ImportWish::default()
         })
     }
-
-    /// Who gets the blocks, and what the pin will say (empty: everywhere).
-    pub(super) async fn holders(
-        &self,
-        options: &PinOptions,
-        local: bool,
-    ) -> Result<(Vec<PeerId>, Vec<PeerId>)> {
-        let (min, max) = self.pins.factors(options)?;
-        self.metrics.until_settled(min).await;
-        let mut pin = Pin::new(cid::Cid::default(), Timestamp::now());
-        (pin.replication_min, pin.replication_max) = (min, max);
-        let mut allocations = self.metrics.allocate(&pin, &[], &options.user_allocations)?;
-        let me = self.local.me;
-        if local
-            && !allocations.is_empty()
-            && !allocations.contains(&me)
-            && options.user_allocations.is_empty()
-        {
-            // The blocks are here: this peer takes the last place.
-            allocations.pop();
-            allocations.push(me);
-        }
-        let mut holders = if local {
-            vec![me]
-        } else if allocations.is_empty() {
-            self.metrics.alive()
-        } else {
-            allocations.clone()
-        };
-        holders.sort_unstable();
-        Ok((holders, allocations))
-    }
-
-    /// Starts to send blocks to these holders. The pin's `allocations` tell whether other boards can stand in for them.
-    fn spread(self: &Arc<Self>, holders: &[PeerId], allocations: &[PeerId], needs: Needs) -> Result<Spread> {
-        let mut spares = Vec::new();
-        if !allocations.is_empty() {
-            let candidates = self.metrics.candidates();
-            let (held, free): (Vec<_>, Vec<_>) =
-                candidates.iter().partition(|candidate| holders.contains(&candidate.peer));
-            spares = allocator::rank(&free, &held);
-        }
-        let board = |peer: &PeerId| Board { peer: *peer, machine: self.metrics.machine_of(peer) };
-        needs.check(&holders.iter().chain(&spares).map(board).collect::<Vec<_>>())?;
-        let spare = |board: Board| -> Spare {
-            let service = self.clone();
-            Box::new(move || service.holder(board))
-        };
-        let holders = holders.iter().map(|peer| self.holder(board(peer))).collect();
-        Ok(Spread::new(needs, holders, spares.iter().map(board).map(spare).collect()))
-    }
-
-    fn holder(self: &Arc<Self>, board: Board) -> Holder {
-        let service = self.clone();
-        // This peer is not asked by a call: that would copy every byte of an upload twice more.
-        if board.peer == self.local.me {
-            return Holder::start(board, |batches, accept| store_here(service, batches, accept));
-        }
-        Holder::start(board, |batches, accept| store_there(service, board.peer, batches, accept))
-    }
-
-    fn needs(&self, options: &PinOptions) -> Needs {
-        let (fewest, _) = self.pins.factors_or_defaults(options);
-        let wanted = usize::try_from(fewest).unwrap_or_else(|_| self.local.holder_ids().len());
-        Needs { wanted, min: options.min_boards.into(), all: false }
-    }
 }
 
 struct Import {
@@ -334,8 +251,7 @@ struct Import {
     options: AddOptions,
     import: ImportOptions,
     holders: Vec<String>,
-    allocations: Vec<PeerId>,
-    spread: Spread,
+    storing: Storing,
     shortfall: Option<Shortfall>,
     /// What had the name that this upload takes.
     replaced: Option<RequestId>,
@@ -368,7 +284,7 @@ impl Import {
                     if let Some(filing) = &mut self.filing {
                         filing.room.take(data.len() as u64)?;
                     }
-                    file.importer.push(&data, &mut self.spread).await?;
+                    file.importer.push(&data, self.storing.sink()).await?;
                     file.bytes += data.len() as u64;
                     if self.options.progress && file.bytes - file.told >= PROGRESS_BYTES {
                         file.told = file.bytes;
@@ -402,7 +318,8 @@ impl Import {
                         PartKind::Symlink(target) => {
                             let mtime = self.kept(attributes).mtime;
                             let link =
-                                unixfs::build_symlink(&self.import, &target, mtime, &mut self.spread).await?;
+                                unixfs::build_symlink(&self.import, &target, mtime, self.storing.sink())
+                                    .await?;
                             self.note(path.as_ref(), Body::Symlink(raw::text(&target)), &link, attributes)?;
                             self.place(&mut root, path.as_ref(), link).await?;
                         }
@@ -434,7 +351,7 @@ impl Import {
             let line = progress(file.path.as_ref(), file.bytes);
             self.tell(line).await?;
         }
-        let done = file.importer.finish(&mut self.spread).await?;
+        let done = file.importer.finish(self.storing.sink()).await?;
         self.note(file.path.as_ref(), Body::File, &done, file.attributes)?;
         self.place(root, file.path.as_ref(), done).await
     }
@@ -491,14 +408,9 @@ impl Import {
 
     /// Waits until enough holders have all blocks.
     async fn stored(&mut self) -> Result<Committing> {
-        let stored = Box::pin(std::mem::replace(&mut self.spread, Spread::nowhere()).finish()).await?;
-        let planned = self.allocations.clone();
-        stored.correct(&mut self.allocations);
-        if self.allocations != planned {
-            self.holders = self.allocations.iter().map(ToString::to_string).collect();
-        }
-        self.shortfall = stored.shortfall;
-        Ok(Committing::new(&self.service, stored))
+        let committing = self.storing.flush().await?;
+        (self.holders, self.shortfall) = (self.storing.holders(), committing.shortfall);
+        Ok(committing)
     }
 
     /// Builds a folder, its folders first.
@@ -512,7 +424,8 @@ impl Import {
                 self.tell(self.line(inner_path.as_ref(), &target)).await?;
                 entries.add(name.as_ref(), &target)?;
             }
-            let done = unixfs::build_directory(&self.import, &entries, attributes, &mut self.spread).await?;
+            let done =
+                unixfs::build_directory(&self.import, &entries, attributes, self.storing.sink()).await?;
             self.note(path.as_ref(), folder_body(&done.cid, attributes), &done, attributes)?;
             Ok(done)
         })
@@ -520,9 +433,7 @@ impl Import {
 
     /// Commits a root; its place, if it went into the file tree.
     async fn pin(&mut self, root: &Imported) -> Result<Option<Placed>> {
-        let mut pin = self.service.pins.described(root.cid, &self.options.pin)?;
-        pin.mode = PinMode::Recursive;
-        pin.allocations.clone_from(&self.allocations);
+        let mut pin = Pin { mode: PinMode::Recursive, ..self.storing.pin(root.cid)? };
         if let Some(filing) = &mut self.filing {
             let placed = filing.commit(&self.service, pin.clone(), &self.options.pin).await?;
             if self.options.also_pins {

@@ -10,7 +10,7 @@ use futures::StreamExt;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_ipfs::unixfs::hash::inline_content;
-use pinfold_ipfs::unixfs::{links_of, BlockSink, Imported, Node};
+use pinfold_ipfs::unixfs::{links_of, Imported, Node};
 use pinfold_ipfs::{car, Block};
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -66,7 +66,7 @@ impl Import {
             }
             outline.add(&block);
             if !inline {
-                self.spread.put(block).await?;
+                self.storing.sink().put(block).await?;
             }
         }
         if let Some(root) = missing.iter().next() {

@@ -1,11 +1,14 @@
-//! Blocks on their way to the holders of a pin, for callers that run the importer themselves.
+//! The way of all new content into the cluster: choose its holders, send them the blocks, and wait until enough have them.
 
-use super::holder::Committing;
-use super::Spread;
+use super::holder::{store_here, store_there, Committing};
+use super::spread::{Board, Holder, Needs, Spare, Spread};
+use super::AddOptions;
 use crate::files::FileService;
 use crate::PinOptions;
 use cid::Cid;
 use libp2p::PeerId;
+use pinfold_allocator as allocator;
+use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_ipfs::unixfs::BlockSink;
 use pinfold_state::Pin;
@@ -14,6 +17,8 @@ use std::sync::Arc;
 pub(crate) struct Storing {
     service: Arc<FileService>,
     options: Box<PinOptions>,
+    holders: Vec<PeerId>,
+    /// Empty for a pin on every board.
     allocations: Vec<PeerId>,
     spread: Box<Spread>,
 }
@@ -22,7 +27,23 @@ impl Storing {
     pub(crate) async fn begin(service: &Arc<FileService>, options: PinOptions) -> Result<Storing> {
         let (holders, allocations) = service.holders(&options, false).await?;
         let spread = Box::new(service.spread(&holders, &allocations, service.needs(&options))?);
-        Ok(Storing { service: service.clone(), options: Box::new(options), allocations, spread })
+        Ok(Storing { service: service.clone(), options: Box::new(options), holders, allocations, spread })
+    }
+
+    /// The same for `add`, which may keep the blocks on this peer, leave them unpinned, or only hash them.
+    pub(super) async fn for_add(service: &Arc<FileService>, add: &AddOptions) -> Result<Storing> {
+        let options = Box::new(add.pin.clone());
+        let (holders, allocations) =
+            if add.only_hash { Default::default() } else { service.holders(&options, add.local).await? };
+        let needs = Needs { all: add.no_pin, ..service.needs(&options) };
+        let spread = if add.only_hash {
+            Spread::nowhere()
+        } else if add.local {
+            service.spread(&holders, &[], Needs { wanted: 1, ..needs })?
+        } else {
+            service.spread(&holders, &allocations, needs)?
+        };
+        Ok(Storing { service: service.clone(), options, holders, allocations, spread: Box::new(spread) })
     }
 
     /// For blocks that belong with those of a pin: they go to its holders, and to nobody else.
@@ -31,19 +52,110 @@ impl Storing {
         holders.retain(|peer| pin.is_allocated_to(peer));
         let options = Box::new(PinOptions::of(pin.clone()));
         let spread = Box::new(service.spread(&holders, &[], service.needs(&options))?);
-        Ok(Storing { service: service.clone(), options, allocations: pin.allocations.clone(), spread })
+        Ok(Storing {
+            service: service.clone(),
+            options,
+            holders,
+            allocations: pin.allocations.clone(),
+            spread,
+        })
     }
 
     pub(crate) fn sink(&mut self) -> &mut dyn BlockSink {
         &mut *self.spread
     }
 
-    /// Waits until the blocks are durable; the pin for them, and what keeps them until it is committed.
-    pub(crate) async fn finish(self, root: Cid) -> Result<(Pin, Committing)> {
-        let stored = Box::pin(self.spread.finish()).await?;
-        let mut pin =
-            Pin { allocations: self.allocations, ..self.service.pins.described(root, &self.options)? };
-        stored.correct(&mut pin.allocations);
-        Ok((pin, Committing::new(&self.service, stored)))
+    pub(super) fn holders(&self) -> Vec<String> {
+        self.holders.iter().map(ToString::to_string).collect()
+    }
+
+    /// Waits until the blocks are durable, and returns what keeps them until their pins are committed.
+    pub(super) async fn flush(&mut self) -> Result<Committing> {
+        let stored = Box::pin(std::mem::replace(&mut *self.spread, Spread::nowhere()).finish()).await?;
+        let planned = self.allocations.clone();
+        stored.correct(&mut self.allocations);
+        if self.allocations != planned {
+            self.holders.clone_from(&self.allocations);
+        }
+        Ok(Committing::new(&self.service, stored))
+    }
+
+    /// The pin of a root whose blocks have been flushed.
+    pub(super) fn pin(&self, root: Cid) -> Result<Pin> {
+        Ok(Pin { allocations: self.allocations.clone(), ..self.service.pins.described(root, &self.options)? })
+    }
+
+    /// Both steps, for a single root.
+    pub(crate) async fn finish(mut self, root: Cid) -> Result<(Pin, Committing)> {
+        let committing = self.flush().await?;
+        Ok((self.pin(root)?, committing))
+    }
+}
+
+impl FileService {
+    /// Who gets the blocks, and what the pin will say (empty: everywhere).
+    pub(in crate::files) async fn holders(
+        &self,
+        options: &PinOptions,
+        local: bool,
+    ) -> Result<(Vec<PeerId>, Vec<PeerId>)> {
+        let (min, max) = self.pins.factors(options)?;
+        self.metrics.until_settled(min).await;
+        let mut pin = Pin::new(Cid::default(), Timestamp::now());
+        (pin.replication_min, pin.replication_max) = (min, max);
+        let mut allocations = self.metrics.allocate(&pin, &[], &options.user_allocations)?;
+        let me = self.local.me;
+        if local
+            && !allocations.is_empty()
+            && !allocations.contains(&me)
+            && options.user_allocations.is_empty()
+        {
+            // The blocks are here: this peer takes the last place.
+            allocations.pop();
+            allocations.push(me);
+        }
+        let mut holders = if local {
+            vec![me]
+        } else if allocations.is_empty() {
+            self.metrics.alive()
+        } else {
+            allocations.clone()
+        };
+        holders.sort_unstable();
+        Ok((holders, allocations))
+    }
+
+    /// Starts to send blocks to these holders. The pin's `allocations` tell whether other boards can stand in for them.
+    fn spread(self: &Arc<Self>, holders: &[PeerId], allocations: &[PeerId], needs: Needs) -> Result<Spread> {
+        let mut spares = Vec::new();
+        if !allocations.is_empty() {
+            let candidates = self.metrics.candidates();
+            let (held, free): (Vec<_>, Vec<_>) =
+                candidates.iter().partition(|candidate| holders.contains(&candidate.peer));
+            spares = allocator::rank(&free, &held);
+        }
+        let board = |peer: &PeerId| Board { peer: *peer, machine: self.metrics.machine_of(peer) };
+        needs.check(&holders.iter().chain(&spares).map(board).collect::<Vec<_>>())?;
+        let spare = |board: Board| -> Spare {
+            let service = self.clone();
+            Box::new(move || service.holder(board))
+        };
+        let holders = holders.iter().map(|peer| self.holder(board(peer))).collect();
+        Ok(Spread::new(needs, holders, spares.iter().map(board).map(spare).collect()))
+    }
+
+    fn holder(self: &Arc<Self>, board: Board) -> Holder {
+        let service = self.clone();
+        // This peer is not asked by a call: that would copy every byte of an upload twice more.
+        if board.peer == self.local.me {
+            return Holder::start(board, |batches, accept| store_here(service, batches, accept));
+        }
+        Holder::start(board, |batches, accept| store_there(service, board.peer, batches, accept))
+    }
+
+    fn needs(&self, options: &PinOptions) -> Needs {
+        let (fewest, _) = self.pins.factors_or_defaults(options);
+        let wanted = usize::try_from(fewest).unwrap_or_else(|_| self.local.holder_ids().len());
+        Needs { wanted, min: options.min_boards.into(), all: false }
     }
 }

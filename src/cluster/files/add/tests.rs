@@ -1,8 +1,10 @@
 //! Spreading blocks over holders that are slow, full or gone, and the folders of an upload.
 
 use super::holder::{store_all, Hold, Kept};
+use super::spread::{Board, Holder, Needs, Spare, Spread};
 use super::spread::{BATCHES_AHEAD, BATCH_BYTES};
 use super::*;
+use libp2p::PeerId;
 use pinfold_base::error::Kind;
 use pinfold_base::runtime::block_on;
 use pinfold_ipfs::scripted::Scripted;
