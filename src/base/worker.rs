@@ -3,7 +3,7 @@
 
 use crate::clock::Timestamp;
 use crate::error::{Error, Result};
-use crate::runtime;
+use crate::runtime::{self, Backoff};
 use crate::types::{WorkerState, WorkerStatus};
 use async_trait::async_trait;
 use parking_lot::Mutex;
@@ -88,6 +88,18 @@ pub async fn next_event<T>(events: &Receiver<T>) -> T {
         Ok(event) => event,
         Err(_) => std::future::pending().await,
     }
+}
+
+/// For [`Worker::wait`]: the first round is due at once, a failed one is repeated after a growing pause, and any other
+/// waits for `due`.
+pub async fn retry_or<T>(last: Option<Round>, backoff: &mut Backoff, due: impl Future<Output = T>) {
+    let Some(last) = last else { return };
+    if last.failed {
+        runtime::sleep(backoff.pause()).await;
+    } else {
+        due.await;
+    }
+    backoff.note(!last.failed);
 }
 
 #[cfg(test)]

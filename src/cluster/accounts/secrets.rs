@@ -13,7 +13,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Backoff};
-use pinfold_base::worker::{next_event, Round, Worker};
+use pinfold_base::worker::{next_event, retry_or, Round, Worker};
 use pinfold_net::rpc::Method;
 use pinfold_state::roster::{Fingerprint, RosterChange};
 use pinfold_state::{Command, Event, SharedAddress};
@@ -207,14 +207,7 @@ impl Worker for VaultSync {
     }
 
     async fn wait(&mut self, last: Option<Round>) {
-        let Some(last) = last else { return };
-        if last.failed {
-            runtime::sleep(self.backoff.pause()).await;
-            self.backoff.failed();
-        } else {
-            self.backoff.reset();
-            next_event(&self.events).await;
-        }
+        retry_or(last, &mut self.backoff, next_event(&self.events)).await;
     }
 
     async fn work(&mut self) -> Result<()> {

@@ -7,7 +7,7 @@ use async_trait::async_trait;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Backoff};
-use pinfold_base::worker::{next_event, Round, Worker};
+use pinfold_base::worker::{next_event, retry_or, Round, Worker};
 use pinfold_net::HostEvent;
 use pinfold_state::Event;
 use std::sync::Arc;
@@ -88,15 +88,11 @@ impl Worker for AddressReporter {
     }
 
     async fn wait(&mut self, last: Option<Round>) {
-        let Some(last) = last else { return };
-        if last.failed {
-            runtime::sleep(self.backoff.pause()).await;
-            self.backoff.failed();
-        } else {
-            self.backoff.reset();
+        let changed = async {
             while !matches!(next_event(&self.events).await, HostEvent::AddressesChanged) {}
             runtime::sleep(ADDRESS_SETTLE).await;
-        }
+        };
+        retry_or(last, &mut self.backoff, changed).await;
     }
 
     async fn work(&mut self) -> Result<()> {

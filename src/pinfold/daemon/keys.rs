@@ -4,14 +4,17 @@
 //! peer goes over to it while it runs; service.json follows, for the next start and for whoever reads it. Whoever writes
 //! a secret into the file that the cluster never had means that one, as ever.
 
+use async_channel::Receiver;
+use async_trait::async_trait;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Backoff};
+use pinfold_base::worker::{next_event, retry_or, Round, Worker};
 use pinfold_cluster::{content_key as by_call, Cluster};
 use pinfold_config::edit::{self, Assignments, Edit};
 use pinfold_config::{Config, ContentKeys, Env, Folder, IpfsSection, Network, Secret, SwarmKey};
 use pinfold_net::rpc::Rpc;
 use pinfold_net::{Host, Key, Keyring, Keys, Pass};
-use pinfold_raft::WeakConsensus;
+use pinfold_raft::Consensus;
 use pinfold_state::store::StateStore;
 use pinfold_state::{content_key, content_mark, invitations, secrets, Event, Invitation, Member};
 use std::sync::Arc;
@@ -97,64 +100,14 @@ pub(super) struct Keeper {
 }
 
 impl Keeper {
-    /// Follows the replicated state, until consensus ends.
-    pub(super) async fn run(self, cluster: Cluster) {
-        let events = cluster.local().consensus().member_events();
+    /// The worker that follows the replicated state.
+    pub(super) fn worker(self, cluster: &Cluster) -> impl Worker {
         if let Some((content, _)) = &self.content {
             content.set_admission(cluster.metrics().content_admission());
         }
-        let consensus = cluster.local().consensus().downgrade();
-        drop(cluster);
-        let mut backoff = Backoff::new(ASK_AGAIN.0, ASK_AGAIN.1);
-        let mut caught_up = false;
-        loop {
-            let renewed = self.renew().await;
-            if caught_up && renewed.is_ok() {
-                self.confirm().await;
-            }
-            let missing = renewed.unwrap_or_else(|error| {
-                log::error!(target: "cluster", "this peer does not know the cluster's keys: {error}");
-                None
-            });
-            if let Some(mark) = missing {
-                let Some(members) = consensus.upgrade().map(|consensus| consensus.members()) else { return };
-                match self.learn(&members, mark).await {
-                    Ok(()) => continue,
-                    Err(error) => log::warn!(
-                        target: "cluster",
-                        "this peer does not have the content key yet and will ask again in {} s: {error}",
-                        backoff.pause().as_secs()
-                    ),
-                }
-            }
-            let again = async {
-                match missing {
-                    Some(_) => runtime::sleep(backoff.pause()).await,
-                    None => futures::future::pending().await,
-                }
-                true
-            };
-            let change = async {
-                loop {
-                    match events.recv().await {
-                        Ok(Event::TrustChanged | Event::Replaced) => return true,
-                        Ok(_) => {}
-                        Err(_) => return false,
-                    }
-                }
-            };
-            let catching_up = async {
-                if caught_up {
-                    futures::future::pending::<()>().await;
-                }
-                caught_up = catch_up(&consensus).await;
-                caught_up
-            };
-            if !smol::future::or(change, smol::future::or(catching_up, again)).await {
-                return;
-            }
-            backoff.note(missing.is_none());
-        }
+        let consensus = cluster.local().consensus().clone();
+        let backoff = Backoff::new(ASK_AGAIN.0, ASK_AGAIN.1);
+        KeySync { keys: self, events: consensus.member_events(), consensus, backoff, has_caught_up: false }
     }
 
     async fn confirm(&self) {
@@ -203,15 +156,59 @@ impl Keeper {
     }
 }
 
-/// Waits until a majority has brought this peer up to date; false if consensus ends first.
-async fn catch_up(consensus: &WeakConsensus) -> bool {
-    while let Some(consensus) = consensus.upgrade() {
-        if consensus.wait_ready(CATCH_UP).await.is_ok() {
-            return true;
-        }
-        runtime::sleep(ASK_AGAIN.0).await;
+struct KeySync {
+    keys: Keeper,
+    consensus: Consensus,
+    events: Receiver<Event>,
+    backoff: Backoff,
+    /// Whether a majority has brought this peer up to date since its start.
+    has_caught_up: bool,
+}
+
+#[async_trait]
+impl Worker for KeySync {
+    fn name(&self) -> String {
+        "key-sync".into()
     }
-    false
+
+    async fn wait(&mut self, last: Option<Round>) {
+        let changed = async {
+            while !matches!(next_event(&self.events).await, Event::TrustChanged | Event::Replaced) {}
+        };
+        let caught_up = async {
+            if self.has_caught_up {
+                return std::future::pending().await;
+            }
+            while self.consensus.wait_ready(CATCH_UP).await.is_err() {
+                runtime::sleep(ASK_AGAIN.0).await;
+            }
+            self.has_caught_up = true;
+        };
+        // A change of the secret must not wait for the pause after a failure.
+        let retry = retry_or(last, &mut self.backoff, std::future::pending::<()>());
+        smol::future::or(changed, smol::future::or(caught_up, retry)).await;
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        loop {
+            let missing = self.keys.renew().await.inspect_err(|error| {
+                log::error!(target: "cluster", "this peer does not know the cluster's keys: {error}");
+            })?;
+            if self.has_caught_up {
+                self.keys.confirm().await;
+            }
+            let Some(mark) = missing else { break };
+            self.keys.learn(&self.consensus.members(), mark).await.inspect_err(|error| {
+                log::warn!(
+                    target: "cluster",
+                    "this peer does not have the content key yet and will ask again in {} s: {error}",
+                    self.backoff.pause().as_secs()
+                );
+            })?;
+        }
+        self.backoff.reset();
+        Ok(())
+    }
 }
 
 /// Writes the secret into service.json and leaves all else there as it is.

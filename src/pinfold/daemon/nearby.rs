@@ -7,17 +7,19 @@
 //!
 //! Whoever has another secret does not answer, and is none of our business.
 
+use async_trait::async_trait;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use parking_lot::Mutex;
 use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
+use pinfold_base::worker::{next_event, Round, Worker};
 use pinfold_cluster::founding::BootstrapResponder;
 use pinfold_config::{Env, Folder};
 use pinfold_net::{Host, HostEvent};
 use pinfold_raft::founding::{Answer, Membership};
-use pinfold_raft::WeakConsensus;
+use pinfold_raft::Consensus;
 use pinfold_state::RaftId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -87,7 +89,7 @@ impl Nearby {
     }
 
     /// Listens a little and asks whoever was heard of; an error when they are of more than one cluster. One cluster is
-    /// told in the log, later, by [`Nearby::tell`]: whoever starts a peer without naming others wants one of its own.
+    /// told in the log, later, by [`NearbyClusterReporter`]: whoever starts a peer without naming others wants one of its own.
     pub(super) async fn must_not_guess(&self, raft_id: RaftId) -> Result<()> {
         let (until, mut asked) = (Instant::now() + LISTEN, Vec::new());
         let mut found: BTreeMap<u64, (PeerId, Option<Multiaddr>)> = BTreeMap::new();
@@ -122,55 +124,72 @@ impl Nearby {
             named.join(" and ")
         ))))
     }
+}
 
-    /// Says in the log, once for each, which other clusters with our secret are nearby. Ends with the host.
-    pub(super) async fn tell(self, consensus: WeakConsensus) {
-        let mut attempts: BTreeMap<PeerId, u32> = BTreeMap::new();
-        let mut told = BTreeSet::new();
-        loop {
-            let mut waiting = false;
-            for (peer, addresses) in self.heard() {
-                let Some((status, member)) = consensus.upgrade().map(|c| (c.status(), c.is_member(&peer)))
-                else {
-                    return;
-                };
-                let tried = attempts.entry(peer).or_default();
-                // A peer that has just joined knows no members yet, and takes everybody for one.
-                if member || *tried >= MAX_ATTEMPTS {
-                    continue;
-                }
-                *tried += 1;
-                let Some(theirs) = self.membership(status.raft_id, peer, addresses).await else {
-                    waiting |= *tried < MAX_ATTEMPTS;
-                    continue;
-                };
-                *tried = MAX_ATTEMPTS;
-                // Ours: it joined in this very moment.
-                if theirs.cluster_id != status.cluster_id && told.insert(theirs.cluster_id) {
-                    log::warn!(
-                                            target: "cluster",
-                    "{}",
-                    elsewhere(format!("peer {peer} nearby has our secret but belongs to another cluster, {:016x} \
-                        (ours is {:016x}): they stay separate. To merge them, run `pinfold state cleanup` on the \
-                        peers of the one to give up and let them join the other with `pinfold join TOKEN`; \
-                        otherwise, change the cluster.secret of one of them",
-                                            theirs.cluster_id,
-                                            status.cluster_id))
-                    );
-                }
+/// Logs, once for each, which other clusters with our secret are nearby.
+pub(super) struct NearbyClusterReporter {
+    nearby: Nearby,
+    consensus: Consensus,
+    attempts: BTreeMap<PeerId, u32>,
+    reported: BTreeSet<u64>,
+    must_ask_again: bool,
+}
+
+impl NearbyClusterReporter {
+    pub(super) fn new(nearby: Nearby, consensus: &Consensus) -> Self {
+        let (attempts, reported) = Default::default();
+        NearbyClusterReporter {
+            nearby,
+            consensus: consensus.clone(),
+            attempts,
+            reported,
+            must_ask_again: false,
+        }
+    }
+}
+
+#[async_trait]
+impl Worker for NearbyClusterReporter {
+    fn name(&self) -> String {
+        "nearby-clusters".into()
+    }
+
+    async fn wait(&mut self, _: Option<Round>) {
+        let news = next_event(&self.nearby.news);
+        if std::mem::take(&mut self.must_ask_again) {
+            smol::future::or(news, runtime::sleep(ASK_AGAIN)).await;
+        } else {
+            news.await;
+        }
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        for (peer, addresses) in self.nearby.heard() {
+            let status = self.consensus.status();
+            let tried = self.attempts.entry(peer).or_default();
+            // A peer that has just joined knows no members yet, and takes everybody for one.
+            if self.consensus.is_member(&peer) || *tried >= MAX_ATTEMPTS {
+                continue;
             }
-            let news = async { self.news.recv().await.is_ok() };
-            let again = async {
-                match waiting {
-                    true => runtime::sleep(ASK_AGAIN).await,
-                    false => std::future::pending().await,
-                }
-                true
+            *tried += 1;
+            let Some(theirs) = self.nearby.membership(status.raft_id, peer, addresses).await else {
+                self.must_ask_again |= *tried < MAX_ATTEMPTS;
+                continue;
             };
-            if !smol::future::or(news, again).await {
-                return;
+            *tried = MAX_ATTEMPTS;
+            // Ours: it joined in this very moment.
+            if theirs.cluster_id != status.cluster_id && self.reported.insert(theirs.cluster_id) {
+                let message = format!(
+                    "peer {peer} nearby has our secret but belongs to another cluster, {:016x} (ours is {:016x}): \
+                     they stay separate. To merge them, run `pinfold state cleanup` on the peers of the one to \
+                     give up and let them join the other with `pinfold join TOKEN`; otherwise, change the \
+                     cluster.secret of one of them",
+                    theirs.cluster_id, status.cluster_id
+                );
+                log::warn!(target: "cluster", "{}", elsewhere(message));
             }
         }
+        Ok(())
     }
 }
 

@@ -1,28 +1,32 @@
 //! Finding the other members again, wherever they are by now, and remembering where they were.
 //!
 //! Members' addresses are replicated, so a peer that was away for long knows where its cluster *was*. While it has
-//! no leader it therefore also knocks at every address that it was ever told of: the configuration's and the
+//! no leader it therefore also dials every address that it was ever told of: the configuration's and the
 //! last run's. One connection is enough: whoever answers and is a member feeds it the log, and with that the rest.
 //! Multicast discovery helps in the same way. Neither ever makes a member of anyone: it only opens connections,
 //! and what belongs to another cluster is told and left alone.
 
+use async_channel::Receiver;
+use async_trait::async_trait;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::elsewhere;
+use pinfold_base::error::Result;
 use pinfold_base::runtime;
+use pinfold_base::worker::{next_event, Round, Worker};
 use pinfold_cluster::founding::BootstrapResponder;
 use pinfold_config::{Config, Folder};
 use pinfold_net::{split_p2p, Host, HostEvent};
 use pinfold_raft::founding::Answer;
-use pinfold_raft::{Consensus, WeakConsensus};
+use pinfold_raft::Consensus;
 use pinfold_state::Event;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// Between two rounds of knocking while there is no leader.
-const KNOCK: Duration = Duration::from_secs(5);
+/// Between two rounds of dialling while there is no leader.
+const DIAL_AGAIN: Duration = Duration::from_secs(5);
 /// Before the first one: members are dialled anyway.
-const FIRST_KNOCK: Duration = Duration::from_secs(2);
+const FIRST_DIAL: Duration = Duration::from_secs(2);
 /// After a change of the members, before they are written down: changes come in bursts.
 const SETTLE: Duration = Duration::from_secs(1);
 
@@ -53,57 +57,115 @@ pub(super) fn known_addresses(
     by_peer
 }
 
-/// Knocks at all known addresses while there is no leader. Ends with consensus.
-pub(super) async fn knock(
+/// Dials all known addresses while there is no leader.
+pub(super) struct MemberSearch {
     host: Host,
     responder: BootstrapResponder,
-    consensus: WeakConsensus,
+    consensus: Consensus,
     known: BTreeMap<PeerId, Vec<Multiaddr>>,
-) {
-    runtime::sleep(FIRST_KNOCK).await;
-    let mut strangers = BTreeSet::new();
-    loop {
-        let Some(status) = consensus.upgrade().map(|c| c.status()) else { return };
-        if status.leader.is_none() {
-            for (peer, addresses) in known.iter().filter(|(p, _)| **p != host.peer_id()) {
-                if !host.is_connected(peer) {
-                    if let Err(error) = host.connect(*peer, addresses.clone()).await {
-                        log::debug!(target: "cluster", "knocking: {error}");
-                        continue;
-                    }
-                }
-                if let Ok(Answer::Member(theirs)) = responder.ask(*peer, &[], status.raft_id).await {
-                    if theirs.cluster_id != status.cluster_id && strangers.insert(*peer) {
-                        log::error!(
-                                                    target: "cluster",
-                        "{}",
-                        elsewhere(format!("peer {peer} now belongs to another cluster ({:016x}, ours is {:016x}): \
-                            one of the two was founded again; run `pinfold state cleanup` on the peers of the one \
-                            to give up",
-                                                    theirs.cluster_id,
-                                                    status.cluster_id))
-                        );
-                    }
-                }
-            }
+    /// Peers that have been reported as members of another cluster.
+    foreign: BTreeSet<PeerId>,
+}
+
+impl MemberSearch {
+    pub(super) fn new(
+        host: &Host,
+        responder: BootstrapResponder,
+        consensus: &Consensus,
+        mut known: BTreeMap<PeerId, Vec<Multiaddr>>,
+    ) -> Self {
+        known.remove(&host.peer_id());
+        MemberSearch {
+            host: host.clone(),
+            responder,
+            consensus: consensus.clone(),
+            known,
+            foreign: BTreeSet::new(),
         }
-        runtime::sleep(KNOCK).await;
     }
 }
 
-/// Multicast discovery only tells where members are; who is a member is decided by the log.
-pub(super) async fn listen_to_discovery(host: Host, consensus: Consensus) {
-    let events = host.events();
-    while let Ok(event) = events.recv().await {
-        if let HostEvent::Discovered(peer, addresses) = event {
-            let member = consensus.is_member(&peer);
-            log::debug!(target: "cluster", "found {peer} nearby, {}", if member { "a member" } else { "no member" });
-            if member && !host.is_connected(&peer) {
-                if let Err(error) = host.connect(peer, addresses).await {
-                    log::debug!(target: "cluster", "found {peer} nearby, but: {error}");
+#[async_trait]
+impl Worker for MemberSearch {
+    fn name(&self) -> String {
+        "member-search".into()
+    }
+
+    async fn wait(&mut self, last: Option<Round>) {
+        runtime::sleep(if last.is_none() { FIRST_DIAL } else { DIAL_AGAIN }).await;
+        while self.consensus.status().leader.is_some() {
+            runtime::sleep(DIAL_AGAIN).await;
+        }
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let status = self.consensus.status();
+        for (peer, addresses) in &self.known {
+            if !self.host.is_connected(peer) {
+                if let Err(error) = self.host.connect(*peer, addresses.clone()).await {
+                    log::debug!(target: "cluster", "looking for the members: {error}");
+                    continue;
                 }
             }
+            let Ok(Answer::Member(theirs)) = self.responder.ask(*peer, &[], status.raft_id).await else {
+                continue;
+            };
+            if theirs.cluster_id != status.cluster_id && self.foreign.insert(*peer) {
+                let message = format!(
+                    "peer {peer} now belongs to another cluster ({:016x}, ours is {:016x}): one of the two was \
+                     founded again; run `pinfold state cleanup` on the peers of the one to give up",
+                    theirs.cluster_id, status.cluster_id
+                );
+                log::error!(target: "cluster", "{}", elsewhere(message));
+            }
         }
+        Ok(())
+    }
+}
+
+/// Dials the members that multicast discovery finds. Who is a member is decided by the log.
+pub(super) struct DiscoveryDialer {
+    host: Host,
+    consensus: Consensus,
+    events: Receiver<HostEvent>,
+    found: Option<(PeerId, Vec<Multiaddr>)>,
+}
+
+impl DiscoveryDialer {
+    pub(super) fn new(host: &Host, consensus: &Consensus) -> Self {
+        DiscoveryDialer {
+            host: host.clone(),
+            consensus: consensus.clone(),
+            events: host.events(),
+            found: None,
+        }
+    }
+}
+
+#[async_trait]
+impl Worker for DiscoveryDialer {
+    fn name(&self) -> String {
+        "member-discovery".into()
+    }
+
+    async fn wait(&mut self, _: Option<Round>) {
+        while self.found.is_none() {
+            if let HostEvent::Discovered(peer, addresses) = next_event(&self.events).await {
+                self.found = Some((peer, addresses));
+            }
+        }
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let Some((peer, addresses)) = self.found.take() else { return Ok(()) };
+        let member = self.consensus.is_member(&peer);
+        log::debug!(target: "cluster", "found {peer} nearby, {}", if member { "a member" } else { "no member" });
+        if member && !self.host.is_connected(&peer) {
+            if let Err(error) = self.host.connect(peer, addresses).await {
+                log::debug!(target: "cluster", "found {peer} nearby, but: {error}");
+            }
+        }
+        Ok(())
     }
 }
 
@@ -115,31 +177,50 @@ pub(super) fn member_addresses(me: PeerId, consensus: &Consensus) -> Vec<Multiad
 }
 
 /// Writes the addresses of the members down whenever they change, so that a peer that loses its data finds home.
-pub(super) async fn keep_peerstore(folder: Folder, me: PeerId, consensus: WeakConsensus) {
-    let Some(events) = consensus.upgrade().map(|c| c.member_events()) else { return };
-    let mut written = folder.read_peerstore().map(|(all, _)| all).unwrap_or_default();
-    loop {
-        {
-            let Some(consensus) = consensus.upgrade() else { return };
-            let addresses = member_addresses(me, &consensus);
-            let removed = consensus.status().removed;
-            drop(consensus);
-            if !addresses.is_empty() && !removed && addresses != written {
-                let (folder, copy) = (folder.clone(), addresses.clone());
-                match runtime::unblock(move || folder.write_peerstore(&copy)).await {
-                    Ok(()) => written = addresses,
-                    Err(error) => log::warn!(target: "pstoremgr", "{error}"),
-                }
-            }
+pub(super) struct PeerstoreWriter {
+    folder: Folder,
+    me: PeerId,
+    consensus: Consensus,
+    events: Receiver<Event>,
+    written: Vec<Multiaddr>,
+}
+
+impl PeerstoreWriter {
+    pub(super) fn new(folder: &Folder, me: PeerId, consensus: &Consensus) -> Self {
+        let written = folder.read_peerstore().map(|(all, _)| all).unwrap_or_default();
+        PeerstoreWriter {
+            folder: folder.clone(),
+            me,
+            consensus: consensus.clone(),
+            events: consensus.member_events(),
+            written,
         }
-        loop {
-            match events.recv().await {
-                Ok(Event::MembersChanged | Event::Replaced) => break,
-                Ok(_) => {}
-                Err(_) => return,
-            }
+    }
+}
+
+#[async_trait]
+impl Worker for PeerstoreWriter {
+    fn name(&self) -> String {
+        "peerstore".into()
+    }
+
+    async fn wait(&mut self, last: Option<Round>) {
+        if last.is_some() {
+            while !matches!(next_event(&self.events).await, Event::MembersChanged | Event::Replaced) {}
+            runtime::sleep(SETTLE).await;
+            while self.events.try_recv().is_ok() {}
         }
-        runtime::sleep(SETTLE).await;
-        while events.try_recv().is_ok() {}
+    }
+
+    async fn work(&mut self) -> Result<()> {
+        let addresses = member_addresses(self.me, &self.consensus);
+        if addresses.is_empty() || self.consensus.status().removed || addresses == self.written {
+            return Ok(());
+        }
+        let folder = self.folder.clone();
+        let write = move || folder.write_peerstore(&addresses).map(|()| addresses);
+        self.written =
+            runtime::unblock(write).await.inspect_err(|error| log::warn!(target: "pstoremgr", "{error}"))?;
+        Ok(())
     }
 }

@@ -116,6 +116,8 @@ struct Peer {
     _lock: FolderLock,
     /// What watches the peer, and tells systemd and people how it is. It ends first.
     tasks: Vec<smol::Task<()>>,
+    /// These keep the members within reach, so they run until the peer has left or handed over.
+    network_workers: Vec<smol::Task<()>>,
 }
 
 /// Members as the calls see them. Calls are served before consensus runs (it needs them), so it is filled later.
@@ -286,21 +288,22 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
         workers,
     });
     members.complete.store(true, Ordering::Release);
-    runtime::spawn(reach::listen_to_discovery(host.clone(), consensus.clone())).detach();
-    runtime::spawn(around.tell(consensus.downgrade())).detach();
-    runtime::spawn(reach::knock(host.clone(), responder, consensus.downgrade(), known)).detach();
-    let keeper = keys::Keeper {
+    let keys = keys::Keeper {
         folder: folder.clone(),
         host: host.clone(),
         content: follows.then(|| (content, cluster.local().content_keys())),
         state: state.clone(),
         rpc: rpc.clone(),
     };
-    runtime::spawn(keeper.run(cluster.clone())).detach();
-    let keep = reach::keep_peerstore(folder.clone(), identity.peer_id(), consensus.downgrade());
-    runtime::spawn(keep).detach();
-    let damage = scrub::Damage::default();
     let workers = cluster.local().workers();
+    let network_workers = vec![
+        workers.start(reach::DiscoveryDialer::new(&host, &consensus)),
+        workers.start(nearby::NearbyClusterReporter::new(around, &consensus)),
+        workers.start(reach::MemberSearch::new(&host, responder, &consensus, known)),
+        workers.start(keys.worker(&cluster)),
+        workers.start(reach::PeerstoreWriter::new(&folder, me, &consensus)),
+    ];
+    let damage = scrub::Damage::default();
     let state_check = workers.start(scrub::StateCheck { state: state.clone(), damage: damage.clone() });
     let place = folder.clone();
     let test_alert = Arc::new(move |message| notices::try_out(&place, message));
@@ -344,6 +347,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
         damage,
         mounted,
         _lock: lock,
+        network_workers,
         tasks: watchdog
             .into_iter()
             .chain([runtime::spawn(watch), telling, state_check])
@@ -482,7 +486,7 @@ impl Peer {
         smol::future::or(async { Ending::Signal(stop.wait().await) }, watch).await
     }
 
-    async fn stop(self, ending: &Ending, leave: bool) -> Result<()> {
+    async fn stop(mut self, ending: &Ending, leave: bool) -> Result<()> {
         match ending {
             Ending::Signal(signal) => log::info!(target: "service", "stopping: {signal}"),
             Ending::Removed => {
@@ -518,6 +522,7 @@ impl Peer {
                     log::debug!(target: "service", "could not hand over leadership: {error}");
                 }
             }
+            self.network_workers.clear();
             self.tracker.stop().await;
             self.cluster.stop().await;
             self.cluster.placement().save_scrub().await;

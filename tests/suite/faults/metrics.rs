@@ -418,9 +418,19 @@ fn the_workers_are_listed_with_their_status() {
     let workers: Value = serde_json::from_str(&json).expect("JSON");
     let listed = ok(peer.ctl(&["health", "workers"]));
     assert_eq!(listed.lines().count(), workers.as_array().expect("a list").len(), "{listed}");
-    for name in
-        ["ipfs-comparison", "notifier", "ping", "repin", "scrub", "state-check", "tree-expiry", "vault-sync"]
-    {
+    for name in [
+        "ipfs-comparison",
+        "key-sync",
+        "member-search",
+        "notifier",
+        "peerstore",
+        "ping",
+        "repin",
+        "scrub",
+        "state-check",
+        "tree-expiry",
+        "vault-sync",
+    ] {
         assert!(listed.lines().any(|line| line.split(' ').next() == Some(name)), "{name}: {listed}");
     }
     let ping =
