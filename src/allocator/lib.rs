@@ -14,6 +14,8 @@
 pub mod guard;
 pub mod rebalance;
 pub mod repin;
+#[cfg(test)]
+mod scripts;
 pub mod verification;
 
 use libp2p::PeerId;

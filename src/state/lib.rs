@@ -33,6 +33,8 @@ pub mod public;
 mod query;
 mod requests;
 pub mod roster;
+#[cfg(test)]
+mod scripts;
 mod seed;
 mod shared_address;
 pub mod store;

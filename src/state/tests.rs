@@ -1,4 +1,4 @@
-//! Tests of codec and machine that are not stories (those are in `tests/scripts/state`).
+//! Tests of codec and machine that are not stories (those are in `scripts/`).
 
 use super::codec::{
     MAX_ALLOCATIONS, MAX_CID, MAX_HASH, MAX_METADATA, MAX_METADATA_BYTES, MAX_NAME, MAX_ORIGINS,

@@ -25,6 +25,8 @@ mod rows;
 mod runner;
 mod scan;
 #[cfg(test)]
+mod scripts;
+#[cfg(test)]
 mod tests;
 
 pub use damage::Tally;

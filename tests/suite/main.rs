@@ -106,15 +106,11 @@ mod files {
 }
 
 mod library {
-    mod allocator_scripts;
     mod consensus_scripts;
     mod consensus_settings;
     mod content_sim;
     mod ipfs;
     mod net;
-    mod repin_scripts;
-    mod state_scripts;
-    mod tracker_scripts;
 }
 
 mod members {

@@ -90,6 +90,7 @@ pub struct Terms {
     pub longest_keep: Option<u64>,
     /// Bytes in Removed that count towards its quota.
     pub history: u64,
+    #[serde(rename = "stay")]
     pub stay: Stay,
     /// Set on what is directly in [`LINKED`](super::LINKED), unless an earlier release made it.
     pub link: Option<Box<LinkTerms>>,

@@ -1,13 +1,13 @@
-//! Golden scripts of the tracker's plan and queue: `tests/scripts/tracker/*`.
+//! Golden scripts of the tracker's plan and queue: `scripts/*`.
 
+use crate::plan::{correct, covers, decide, settled_status, Achieved, Action, Record};
+use crate::queue::{End, Job, Limits, Offer, Op, Queue, Stall, MAX_QUEUED};
 use cid::Cid;
 use goldenscript::{Command, Runner};
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_ipfs::IpfsPin;
 use pinfold_state::{Pin, PinMode};
-use pinfold_tracker::plan::{correct, covers, decide, settled_status, Achieved, Action, Record};
-use pinfold_tracker::queue::{End, Job, Limits, Offer, Op, Queue, Stall, MAX_QUEUED};
 use std::collections::BTreeMap;
 use std::error::Error;
 
@@ -285,7 +285,7 @@ impl Runner for Script {
 
 #[test]
 fn scripts() {
-    for script in std::fs::read_dir("tests/scripts/tracker").expect("scripts") {
+    for script in std::fs::read_dir("scripts").expect("scripts") {
         let path = script.expect("entry").path();
         eprintln!("{}", path.display());
         goldenscript::run(&mut Script::default(), path).expect("script");

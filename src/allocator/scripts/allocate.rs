@@ -1,10 +1,10 @@
-//! Golden scripts of the allocator: `tests/scripts/allocator/*`, each named after what it shows.
+//! Golden scripts of the allocator: `scripts/allocate/*`, each named after what it shows.
 //! `UPDATE_GOLDENFILES=1 cargo test` writes them anew; the diff is the change of behaviour.
 
+use super::machine_id;
+use crate::{allocate, Candidate, Request, Weighed};
 use goldenscript::{Command, Runner};
 use libp2p::PeerId;
-use pinfold_allocator::{allocate, Candidate, Request, Weighed};
-use pinfold_cluster::monitor::machine_id;
 use std::collections::BTreeMap;
 use std::error::Error;
 
@@ -95,7 +95,7 @@ impl Runner for Script {
 
 #[test]
 fn scripts() {
-    for script in std::fs::read_dir("tests/scripts/allocator").expect("scripts") {
+    for script in std::fs::read_dir("scripts/allocate").expect("scripts") {
         let path = script.expect("entry").path();
         eprintln!("{}", path.display());
         goldenscript::run(&mut Script::default(), path).expect("script");

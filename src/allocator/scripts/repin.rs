@@ -1,5 +1,5 @@
-//! Golden scripts of what moves (`tests/scripts/repin`): the script's name says what it shows.
-//! `UPDATE_GOLDENFILES=1 cargo test --test suite library::repin_scripts` writes the answers; read them before you commit them.
+//! Golden scripts of what moves (`scripts/repin`): the script's name says what it shows.
+//! `UPDATE_GOLDENFILES=1 cargo test --lib scripts::` writes the answers; read them before you commit them.
 //!
 //! ```text
 //! peers a=100 b="50@attic"            candidates by weight, and tag; told again, the weight is the new one
@@ -18,13 +18,13 @@
 //! rebalance                           one run over all pins
 //! ```
 
+use super::machine_id;
+use crate::guard::{judge, Evidence, Verdict};
+use crate::rebalance::{Planner, Slot};
+use crate::repin::{grow, settle, Growth, HolderState, Pool, Subject};
+use crate::{Candidate, Weighed};
 use goldenscript::{ArgumentConsumer, Command, Runner};
 use libp2p::PeerId;
-use pinfold_allocator::guard::{judge, Evidence, Verdict};
-use pinfold_allocator::rebalance::{Planner, Slot};
-use pinfold_allocator::repin::{grow, settle, Growth, HolderState, Pool, Subject};
-use pinfold_allocator::{Candidate, Weighed};
-use pinfold_cluster::monitor::machine_id;
 use std::collections::BTreeMap;
 use std::error::Error;
 
@@ -285,10 +285,8 @@ impl Runner for Script {
 
 #[test]
 fn scripts() {
-    let mut scripts: Vec<_> = std::fs::read_dir("tests/scripts/repin")
-        .expect("scripts")
-        .map(|e| e.expect("entry").path())
-        .collect();
+    let mut scripts: Vec<_> =
+        std::fs::read_dir("scripts/repin").expect("scripts").map(|e| e.expect("entry").path()).collect();
     scripts.sort();
     assert!(scripts.len() >= 15, "{} scripts", scripts.len());
     for path in scripts {

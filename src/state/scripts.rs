@@ -1,7 +1,7 @@
-//! Golden scripts of the replicated state machine (`tests/scripts/state`).
+//! Golden scripts of the replicated state machine (`scripts`).
 //!
 //! Each script is a story whose name is its title. It is played twice, on the store in memory and on LMDB,
-//! and must read the same. `UPDATE_GOLDENFILES=1 cargo test --test suite library::state_scripts` writes the answers;
+//! and must read the same. `UPDATE_GOLDENFILES=1 cargo test --lib scripts::` writes the answers;
 //! read them before you commit them.
 //!
 //! Commands (arguments in brackets may be missing; pins and peers are called by made-up names):
@@ -21,16 +21,16 @@
 //! replay                        a fresh peer applies the whole history: is its digest ours?
 //! ```
 
+use crate::store::memory::MemoryState;
+use crate::store::{open_state, Options, StateStore};
+use crate::{
+    Applied, Command, Event, Machine, Member, MemberChange, Move, Outcome, Pin, PinChange, PinMode, Pins,
+    RaiseVersion, Role, UpdateMember,
+};
 use cid::Cid;
 use goldenscript::Command as Line;
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
-use pinfold_state::store::memory::MemoryState;
-use pinfold_state::store::{open_state, Options, StateStore};
-use pinfold_state::{
-    Applied, Command, Event, Machine, Member, MemberChange, Move, Outcome, Pin, PinChange, PinMode, Pins,
-    RaiseVersion, Role, UpdateMember,
-};
 use raft::eraftpb::ConfState;
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
@@ -417,7 +417,7 @@ impl goldenscript::Runner for Stage {
 
 #[test]
 fn every_story_reads_the_same_in_memory_and_on_disk() {
-    let dir = Path::new("tests/scripts/state");
+    let dir = Path::new("scripts");
     let mut scripts: Vec<_> =
         std::fs::read_dir(dir).expect("scripts").map(|e| e.expect("entry").path()).collect();
     scripts.sort();
