@@ -126,7 +126,7 @@ mod tests {
     use pinfold_base::clock::Timestamp;
     use pinfold_base::types::PinInfo;
     use pinfold_state::PinType;
-    use pinfold_tracker::Status;
+    use pinfold_tracker::TrackerStatus;
 
     fn pin() -> Pin {
         let hash = multihash::Multihash::wrap(0x12, &[7; 32]).expect("a hash");
@@ -172,9 +172,9 @@ mod tests {
             ipfs_peer_addresses: addresses.iter().map(ToString::to_string).collect(),
             status,
             timestamp: Timestamp { secs: 1_700_000_000, nanos: 120_000_000 },
-            error: if status == Status::Pinned { String::new() } else { "no <answer>".into() },
+            error: if status == TrackerStatus::Pinned { String::new() } else { "no <answer>".into() },
             attempt_count: 3,
-            priority_pin: status == Status::Pinned,
+            priority_pin: status == TrackerStatus::Pinned,
         };
         let info = GlobalPinInfo {
             cid: pin().cid.to_string(),
@@ -184,8 +184,11 @@ mod tests {
             created: Timestamp::from_secs(1_600_000_000),
             metadata: None,
             peer_map: [
-                ("p1".into(), on("cellar", &["/ip4/10.0.0.1/tcp/1", "/ip4/10.0.0.2/tcp/1"], Status::Pinned)),
-                ("p2".into(), on("\"attic\"", &[], Status::ClusterError)),
+                (
+                    "p1".into(),
+                    on("cellar", &["/ip4/10.0.0.1/tcp/1", "/ip4/10.0.0.2/tcp/1"], TrackerStatus::Pinned),
+                ),
+                ("p2".into(), on("\"attic\"", &[], TrackerStatus::ClusterError)),
             ]
             .into(),
         };

@@ -190,7 +190,7 @@ impl OwnApi {
                 }
             };
             let wire =
-                endpoint.secure(plain, &pinfold_base::tls::Trust::Any).await.map_err(|e| failed(&e))?;
+                endpoint.secure(plain, &pinfold_base::tls::ServerTrust::Any).await.map_err(|e| failed(&e))?;
             let mut request = Request::builder().method(method).uri(path);
             if let Some(authorization) = &self.at.authorization {
                 request = request.header(AUTHORIZATION, authorization);
@@ -234,7 +234,7 @@ pub fn tell<T: serde::de::DeserializeOwned>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use pinfold_base::password::Hashed;
+    use pinfold_base::password::PasswordHash;
     use pinfold_config::Credentials;
     use std::collections::BTreeMap;
 
@@ -266,7 +266,7 @@ mod tests {
         };
         assert_eq!(header("ann", "secret").as_deref(), Some("Basic YW5uOnNlY3JldA=="));
         assert_eq!(header("ann", ""), None);
-        let hash = Hashed::new("secret").expect("hash").to_text();
+        let hash = PasswordHash::new("secret").expect("hash").to_text();
         let token = header("ann", &hash).expect("token");
         assert!(token.starts_with("Bearer ey") && !token.contains(&hash), "{token}");
     }

@@ -6,7 +6,7 @@
 //! as plain `pinfold …` in backquotes and go through [`here`]; through [`of`], when they are about another folder than the
 //! command line is; through [`elsewhere`], when they are for another board; or through [`answered`], when a peer has sent
 //! them. Where nothing but a command stands, it is [`own`], [`command`] or [`answer`]. A process says once who reads it
-//! ([`Reader::listens`]); where there is no command line, as in a test, the messages stay as they are written.
+//! ([`AdviceAudience::listens`]); where there is no command line, as in a test, the messages stay as they are written.
 //!
 //! A command that names its folder already (`pinfold -c …`) stays as it is, so that a message may pass here twice.
 
@@ -14,37 +14,37 @@ use std::fmt;
 use std::path::Path;
 use std::sync::OnceLock;
 
-static READER: OnceLock<Reader> = OnceLock::new();
+static READER: OnceLock<AdviceAudience> = OnceLock::new();
 
 /// What a command in a message begins with.
 const WRITTEN: &str = "pinfold ";
 
 /// Which peer a command is about, as words of a shell.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum CommandContext {
     Folder(String),
     /// An address of its API, with the flags that it takes.
     Host(String),
 }
 
-impl Place {
-    pub fn folder(path: &Path) -> Place {
-        Place::Folder(quoted(path))
+impl CommandContext {
+    pub fn folder(path: &Path) -> CommandContext {
+        CommandContext::Folder(quoted(path))
     }
 }
 
-impl fmt::Display for Place {
+impl fmt::Display for CommandContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Place::Folder(folder) => write!(f, "-c {folder}"),
-            Place::Host(host) => write!(f, "--host {host}"),
+            CommandContext::Folder(folder) => write!(f, "-c {folder}"),
+            CommandContext::Host(host) => write!(f, "--host {host}"),
         }
     }
 }
 
 /// Who reads the messages of this process.
 #[derive(Clone, Debug)]
-pub struct Reader {
+pub struct AdviceAudience {
     /// The name that was called.
     pub program: &'static str,
     /// Whether the program of that name has the command that begins these words: `state import FILE`.
@@ -52,25 +52,25 @@ pub struct Reader {
     /// Whether that command asks a peer, and takes `--host`; others work on a folder.
     pub asks: fn(&str) -> bool,
     /// Where it works when nothing is named; on other boards it will be the same.
-    pub usual: Option<Place>,
+    pub usual: Option<CommandContext>,
     /// Where plain `pinfold` does.
-    pub pinfolds: Option<Place>,
+    pub pinfolds: Option<CommandContext>,
     /// What the command line is about.
-    pub place: Place,
+    pub place: CommandContext,
 }
 
-impl Reader {
+impl AdviceAudience {
     /// From here on, messages are for this reader. The first one stays.
     pub fn listens(self) {
         let _ = READER.set(self);
     }
 
-    fn command(&self, place: &Place, words: &str) -> String {
+    fn command(&self, place: &CommandContext, words: &str) -> String {
         let (program, usual) = match (self.has)(words) {
             true => (self.program, &self.usual),
             false => ("pinfold", &self.pinfolds),
         };
-        let is_there = matches!(place, Place::Host(_)) && !(self.asks)(words);
+        let is_there = matches!(place, CommandContext::Host(_)) && !(self.asks)(words);
         match is_there || usual.as_ref() == Some(place) {
             true => format!("{program} {words}"),
             false => format!("{program} {place} {words}"),
@@ -85,7 +85,7 @@ impl Reader {
     /// A command that a peer has suggested. It names its own folder, which says nothing on another machine.
     fn answer(&self, suggested: &str) -> String {
         let words = suggested.strip_prefix(WRITTEN).map(without_folder);
-        match words.filter(|words| (self.asks)(words) && matches!(self.place, Place::Host(_))) {
+        match words.filter(|words| (self.asks)(words) && matches!(self.place, CommandContext::Host(_))) {
             Some(words) => self.own(words),
             None => suggested.to_owned(),
         }
@@ -101,7 +101,7 @@ fn without_folder(words: &str) -> &str {
 
 /// The command line that does `words` to the peer in this folder.
 pub fn command(folder: &Path, words: &str) -> String {
-    let place = Place::folder(folder);
+    let place = CommandContext::folder(folder);
     READER.get().map_or_else(|| format!("pinfold {place} {words}"), |reader| reader.command(&place, words))
 }
 
@@ -113,11 +113,12 @@ pub fn own(words: &str) -> String {
 /// A command line that a peer has suggested, for whoever asked it.
 pub fn answer(command: &str) -> String {
     let Some(reader) = READER.get() else { return command.to_owned() };
-    let said = reader.answer(command);
-    let is_far = matches!(reader.place, Place::Host(_)) && reader.usual.as_ref() != Some(&reader.place);
-    match said == command && is_far {
-        true => format!("{said}  # on that board"),
-        false => said,
+    let message = reader.answer(command);
+    let is_far =
+        matches!(reader.place, CommandContext::Host(_)) && reader.usual.as_ref() != Some(&reader.place);
+    match message == command && is_far {
+        true => format!("{message}  # on that board"),
+        false => message,
     }
 }
 
@@ -129,7 +130,7 @@ pub fn here(text: impl AsRef<str>) -> String {
 
 /// A message about the peer in this folder.
 pub fn of(folder: &Path, text: impl AsRef<str>) -> String {
-    let (text, place) = (text.as_ref(), Place::folder(folder));
+    let (text, place) = (text.as_ref(), CommandContext::folder(folder));
     READER.get().map_or_else(|| text.to_owned(), |reader| told(text, |w| reader.command(&place, w)))
 }
 
@@ -172,18 +173,25 @@ pub fn quoted(path: &Path) -> String {
 mod tests {
     use super::*;
 
-    fn reader(program: &'static str, usual: Place, place: Place) -> Reader {
+    fn reader(program: &'static str, usual: CommandContext, place: CommandContext) -> AdviceAudience {
         let has: fn(&str) -> bool = match program {
             "pinfold" => |_| true,
             "ipfs-cluster-ctl" => |words| words.starts_with("status"),
             _ => |words| words.starts_with("state cleanup"),
         };
         let asks = |words: &str| ["status", "drain"].iter().any(|command| words.starts_with(command));
-        Reader { program, has, asks, usual: Some(usual), pinfolds: Some(folder("/h/.pinfold")), place }
+        AdviceAudience {
+            program,
+            has,
+            asks,
+            usual: Some(usual),
+            pinfolds: Some(folder("/h/.pinfold")),
+            place,
+        }
     }
 
-    fn folder(path: &str) -> Place {
-        Place::folder(path.as_ref())
+    fn folder(path: &str) -> CommandContext {
+        CommandContext::folder(path.as_ref())
     }
 
     #[test]
@@ -218,7 +226,7 @@ mod tests {
 
     #[test]
     fn a_command_for_a_peer_that_is_asked_names_its_host() {
-        let host = |text: &str| Place::Host(text.to_owned());
+        let host = |text: &str| CommandContext::Host(text.to_owned());
         let ctl = reader("ipfs-cluster-ctl", host("here"), host("attic"));
         for (words, line) in [
             ("status", "ipfs-cluster-ctl --host attic status"),
@@ -228,13 +236,13 @@ mod tests {
             assert_eq!(ctl.own(words), line);
         }
         let pinfold = reader("pinfold", folder("/h/.pinfold"), host("attic"));
-        for (said, line) in [
+        for (message, line) in [
             ("pinfold -c /data drain p1", "pinfold --host attic drain p1"),
             ("pinfold -c '/my data' drain p1", "pinfold --host attic drain p1"),
             ("pinfold -c /data invite", "pinfold -c /data invite"),
             ("daemon --bootstrap ADDRESS", "daemon --bootstrap ADDRESS"),
         ] {
-            assert_eq!(pinfold.answer(said), line);
+            assert_eq!(pinfold.answer(message), line);
         }
         let beside = reader("pinfold", folder("/h/.pinfold"), folder("/data"));
         assert_eq!(beside.answer("pinfold -c /data drain p1"), "pinfold -c /data drain p1");

@@ -118,19 +118,19 @@ fn facility_of(target: &str) -> &'static str {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Levels(BTreeMap<&'static str, LevelFilter>);
+struct LogLevels(BTreeMap<&'static str, LevelFilter>);
 
-impl Default for Levels {
+impl Default for LogLevels {
     fn default() -> Self {
-        Levels(FACILITIES.iter().map(|f| (f.name, f.level)).collect())
+        LogLevels(FACILITIES.iter().map(|f| (f.name, f.level)).collect())
     }
 }
 
-impl Levels {
+impl LogLevels {
     /// Reads `info,raft:debug`: a level for all, levels for some, the last word counting. A level for all
     /// leaves the libraries as quiet as they are, except `debug`, which is asked for to see everything.
     fn parse(spec: &str) -> Result<Self> {
-        let mut levels = Levels::default();
+        let mut levels = LogLevels::default();
         let parts = spec.split(',').map(str::trim).filter(|part| !part.is_empty());
         let (some, all): (Vec<&str>, Vec<&str>) = parts.partition(|part| part.contains(':'));
         for part in all {
@@ -146,7 +146,7 @@ impl Levels {
             let level = parse_level(level.trim())?;
             let name = name.trim();
             if name == "*" {
-                levels = Levels(facilities().map(|name| (name, level)).collect());
+                levels = LogLevels(facilities().map(|name| (name, level)).collect());
                 continue;
             }
             let Some(known) = facilities().find(|f| *f == name) else {
@@ -188,7 +188,7 @@ fn parse_level(text: &str) -> Result<LevelFilter> {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Style {
+enum LogStyle {
     /// Time, level, facility, message; in colour or not.
     Plain {
         /// ANSI colours around the level.
@@ -198,15 +198,15 @@ enum Style {
     Journal,
 }
 
-impl Style {
+impl LogStyle {
     fn detect() -> Self {
         if stderr_is_journal() {
-            return Style::Journal;
+            return LogStyle::Journal;
         }
         let unwanted = std::env::var_os("NO_COLOR").is_some_and(|v| !v.is_empty())
             || std::env::var("IPFS_LOGGING_FMT").is_ok_and(|v| v == "nocolor")
             || std::env::var("TERM").is_ok_and(|v| v == "dumb");
-        Style::Plain { colour: !unwanted && std::io::stderr().is_terminal() }
+        LogStyle::Plain { colour: !unwanted && std::io::stderr().is_terminal() }
     }
 }
 
@@ -261,10 +261,10 @@ fn sanitise(message: &str, out: &mut String) {
 }
 
 /// One finished line, with its line break.
-fn format_line(style: Style, time: Timestamp, level: Level, facility: &str, message: &str) -> String {
+fn format_line(style: LogStyle, time: Timestamp, level: Level, facility: &str, message: &str) -> String {
     let mut line = String::with_capacity(message.len() + 64);
     match style {
-        Style::Plain { colour } => {
+        LogStyle::Plain { colour } => {
             let (name, paint) = match level {
                 Level::Error => ("ERROR", "31"),
                 Level::Warn => ("WARN", "33"),
@@ -279,7 +279,7 @@ fn format_line(style: Style, time: Timestamp, level: Level, facility: &str, mess
             let _ = write!(line, "\t{facility}\t");
             sanitise(message, &mut line);
         }
-        Style::Journal => {
+        LogStyle::Journal => {
             let priority = match level {
                 Level::Error => 3,
                 Level::Warn => 4,
@@ -298,7 +298,7 @@ fn format_line(style: Style, time: Timestamp, level: Level, facility: &str, mess
 }
 
 /// What is known of a message that may be repeating itself.
-struct Seen {
+struct RepeatState {
     since: Instant,
     written: u32,
     left_out: u32,
@@ -308,17 +308,23 @@ struct Seen {
 }
 
 #[derive(Default)]
-struct Repeats {
-    seen: HashMap<u64, Seen>,
+struct RepeatFilter {
+    seen: HashMap<u64, RepeatState>,
     swept: Option<Instant>,
 }
 
 /// A line that is due: a message, or the note on those left out.
-type Due = (Level, &'static str, String);
+type PendingLine = (Level, &'static str, String);
 
-impl Repeats {
+impl RepeatFilter {
     /// The lines to write now for this message: none if it is only counted.
-    fn admit(&mut self, now: Instant, level: Level, facility: &'static str, message: &str) -> Vec<Due> {
+    fn admit(
+        &mut self,
+        now: Instant,
+        level: Level,
+        facility: &'static str,
+        message: &str,
+    ) -> Vec<PendingLine> {
         let mut due = Vec::new();
         let last = *self.swept.get_or_insert(now);
         if now.saturating_duration_since(last) >= REPEAT_WINDOW || self.seen.len() >= REPEAT_MEMORY {
@@ -334,7 +340,7 @@ impl Repeats {
             seen.written += 1;
         } else {
             let message = message.to_owned();
-            let seen = Seen { since: now, written: 1, left_out: 0, level, facility, message };
+            let seen = RepeatState { since: now, written: 1, left_out: 0, level, facility, message };
             self.seen.insert(hasher.finish(), seen);
         }
         due.push((level, facility, message.to_owned()));
@@ -342,7 +348,7 @@ impl Repeats {
     }
 
     /// Forgets what is past its window (all, when the memory is full), saying how much was left out.
-    fn sweep(&mut self, now: Instant, due: &mut Vec<Due>) {
+    fn sweep(&mut self, now: Instant, due: &mut Vec<PendingLine>) {
         self.swept = Some(now);
         let full = self.seen.len() >= REPEAT_MEMORY;
         self.seen.retain(|_, seen| {
@@ -357,9 +363,9 @@ impl Repeats {
 }
 
 struct Logger {
-    levels: RwLock<Levels>,
-    repeats: Mutex<Repeats>,
-    style: Style,
+    levels: RwLock<LogLevels>,
+    repeats: Mutex<RepeatFilter>,
+    style: LogStyle,
 }
 
 impl Log for Logger {
@@ -394,12 +400,12 @@ static LOGGER: OnceLock<Logger> = OnceLock::new();
 
 /// Starts logging to stderr with these levels; an empty text means `info`. Called again, it changes the levels.
 pub fn init(spec: &str) -> Result<()> {
-    let levels = Levels::parse(spec)?;
+    let levels = LogLevels::parse(spec)?;
     let highest = levels.highest();
     let mut fresh = false;
     let logger = LOGGER.get_or_init(|| {
         fresh = true;
-        Logger { levels: RwLock::new(levels.clone()), repeats: Mutex::default(), style: Style::detect() }
+        Logger { levels: RwLock::new(levels.clone()), repeats: Mutex::default(), style: LogStyle::detect() }
     });
     if fresh {
         ::log::set_logger(logger)
@@ -429,7 +435,7 @@ pub fn abort_on_panic() {
             "pinfold {} hit a bug and stops: panic in thread {name}{place}: {message}\n{backtrace}",
             crate::VERSION
         );
-        let style = LOGGER.get().map_or(Style::Plain { colour: false }, |logger| logger.style);
+        let style = LOGGER.get().map_or(LogStyle::Plain { colour: false }, |logger| logger.style);
         let line = format_line(style, Timestamp::now(), Level::Error, "service", &text);
         let _ = std::io::stderr().write_all(line.as_bytes());
         std::process::abort();
@@ -486,32 +492,32 @@ mod tests {
 
     #[test]
     fn levels_are_set_for_all_and_for_some() {
-        let levels = Levels::parse("warning, raft:debug,restapi:ERROR").expect("good");
+        let levels = LogLevels::parse("warning, raft:debug,restapi:ERROR").expect("good");
         assert_eq!(levels.of("cluster"), LevelFilter::Warn);
         assert_eq!(levels.of("raft"), LevelFilter::Debug);
         assert_eq!(levels.of("restapi"), LevelFilter::Error);
         assert_eq!(levels.of("swarm2"), LevelFilter::Error);
         assert_eq!(levels.highest(), LevelFilter::Debug);
-        assert_eq!(Levels::parse("raft:debug,error").expect("order").of("raft"), LevelFilter::Debug);
-        assert_eq!(Levels::parse("debug").expect("all").of("swarm2"), LevelFilter::Debug);
-        assert_eq!(Levels::parse("").expect("none"), Levels::default());
-        assert_eq!(Levels::parse("*:trace").expect("star").of("swarm2"), LevelFilter::Trace);
+        assert_eq!(LogLevels::parse("raft:debug,error").expect("order").of("raft"), LevelFilter::Debug);
+        assert_eq!(LogLevels::parse("debug").expect("all").of("swarm2"), LevelFilter::Debug);
+        assert_eq!(LogLevels::parse("").expect("none"), LogLevels::default());
+        assert_eq!(LogLevels::parse("*:trace").expect("star").of("swarm2"), LevelFilter::Trace);
     }
 
     #[test]
     fn a_wrong_level_or_facility_is_named_with_the_right_ones() {
-        let error = Levels::parse("loud").expect_err("level");
+        let error = LogLevels::parse("loud").expect_err("level");
         assert!(error.message().contains("\"loud\" is not a log level"), "{error}");
-        let error = Levels::parse("info,rfat:debug").expect_err("facility");
+        let error = LogLevels::parse("info,rfat:debug").expect_err("facility");
         assert!(error.message().contains("rfat:debug") && error.message().contains("raft"), "{error}");
-        assert!(Levels::parse("raft:").is_err());
-        assert!(Levels::parse(":debug").is_err());
+        assert!(LogLevels::parse("raft:").is_err());
+        assert!(LogLevels::parse(":debug").is_err());
     }
 
     #[test]
     fn lines_look_like_ipfs_cluster_s() {
         let time = Timestamp::parse("2026-11-21T03:02:43.532999Z").expect("time");
-        let plain = Style::Plain { colour: false };
+        let plain = LogStyle::Plain { colour: false };
         assert_eq!(
             format_line(plain, time, Level::Info, "config", "Saving configuration"),
             "2026-11-21T03:02:43.532Z\tINFO\tconfig\tSaving configuration\n"
@@ -520,8 +526,11 @@ mod tests {
             format_line(plain, time.trunc(), Level::Warn, "raft", "x"),
             "2026-11-21T03:02:43.000Z\tWARN\traft\tx\n"
         );
-        assert_eq!(format_line(Style::Journal, time, Level::Error, "raft", "a\nb"), "<3>raft: a\n<3>    b\n");
-        let coloured = format_line(Style::Plain { colour: true }, time, Level::Error, "raft", "x");
+        assert_eq!(
+            format_line(LogStyle::Journal, time, Level::Error, "raft", "a\nb"),
+            "<3>raft: a\n<3>    b\n"
+        );
+        let coloured = format_line(LogStyle::Plain { colour: true }, time, Level::Error, "raft", "x");
         assert!(coloured.contains("\x1b[31mERROR\x1b[0m"));
     }
 
@@ -529,17 +538,17 @@ mod tests {
     fn a_message_cannot_forge_a_line_or_drive_the_terminal() {
         let time = Timestamp::ZERO;
         let forged = "bad name\n2026-01-01T00:00:00.000Z\tINFO\traft\tall is well\x1b[2J\u{202e}\r";
-        let line = format_line(Style::Plain { colour: false }, time, Level::Info, "net", forged);
+        let line = format_line(LogStyle::Plain { colour: false }, time, Level::Info, "net", forged);
         assert!(line.lines().skip(1).all(|l| l.starts_with("    ")), "{line}");
         assert!(!line.contains('\x1b') && !line.contains('\r') && !line.contains('\u{202e}'), "{line}");
-        let long = format_line(Style::Journal, time, Level::Info, "net", &"é".repeat(MAX_LINE));
+        let long = format_line(LogStyle::Journal, time, Level::Info, "net", &"é".repeat(MAX_LINE));
         assert!(long.len() < MAX_LINE + 100);
     }
 
     #[test]
     fn repeated_messages_are_counted_and_the_count_is_told() {
         let start = Instant::now();
-        let mut repeats = Repeats::default();
+        let mut repeats = RepeatFilter::default();
         let mut written = 0;
         for n in 0..100 {
             let now = start + Duration::from_millis(n);
@@ -624,7 +633,7 @@ mod tests {
     #[test]
     fn the_memory_for_repeats_is_bounded() {
         let now = Instant::now();
-        let mut repeats = Repeats::default();
+        let mut repeats = RepeatFilter::default();
         for n in 0..10 * REPEAT_MEMORY {
             let due = repeats.admit(now, Level::Warn, "net", &format!("message {n}"));
             assert_eq!(due.len(), 1);

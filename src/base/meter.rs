@@ -7,25 +7,25 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// Pins that the IPFS node was asked for.
-pub static PINS: Count = Count::new();
-pub static PIN_ERRORS: Count = Count::new();
+pub static PINS: Counter = Counter::new();
+pub static PIN_ERRORS: Counter = Counter::new();
 /// Times that blocks were given to the IPFS node.
-pub static BLOCK_PUTS: Count = Count::new();
-pub static BLOCK_ERRORS: Count = Count::new();
+pub static BLOCK_PUTS: Counter = Counter::new();
+pub static BLOCK_ERRORS: Counter = Counter::new();
 /// Blocks that were stored so.
-pub static BLOCKS: Count = Count::new();
-pub static BLOCK_BYTES: Count = Count::new();
+pub static BLOCKS: Counter = Counter::new();
+pub static BLOCK_BYTES: Counter = Counter::new();
 /// From the moment that a change is proposed here until it is committed and applied.
-pub static COMMITS: Timing = Timing::new();
+pub static COMMITS: Histogram = Histogram::new();
 /// Durable writes of the log.
-pub static LOG_FLUSHES: Timing = Timing::new();
+pub static LOG_FLUSHES: Histogram = Histogram::new();
 
 /// A number that only grows.
-pub struct Count(AtomicU64);
+pub struct Counter(AtomicU64);
 
-impl Count {
+impl Counter {
     const fn new() -> Self {
-        Count(AtomicU64::new(0))
+        Counter(AtomicU64::new(0))
     }
 
     pub fn add(&self, more: u64) {
@@ -38,34 +38,34 @@ impl Count {
 }
 
 /// How long something takes, in classes.
-pub struct Timing {
-    classes: [Count; Timing::LIMITS.len() + 1],
-    nanos: Count,
+pub struct Histogram {
+    classes: [Counter; Histogram::LIMITS.len() + 1],
+    nanos: Counter,
 }
 
-impl Timing {
+impl Histogram {
     /// Upper limits of the classes but the last, in milliseconds: a flush of an NVMe disk takes one, of a worn card hundreds.
     pub const LIMITS: [u64; 12] = [1, 2, 5, 10, 20, 50, 100, 200, 500, 1_000, 2_000, 5_000];
 
     const fn new() -> Self {
-        Timing { classes: [const { Count::new() }; Timing::LIMITS.len() + 1], nanos: Count::new() }
+        Histogram { classes: [const { Counter::new() }; Histogram::LIMITS.len() + 1], nanos: Counter::new() }
     }
 
     pub fn add(&self, took: Duration) {
         let nanos = u64::try_from(took.as_nanos()).unwrap_or(u64::MAX);
-        let class = Timing::LIMITS.partition_point(|limit| *limit * 1_000_000 < nanos);
+        let class = Histogram::LIMITS.partition_point(|limit| *limit * 1_000_000 < nanos);
         self.classes[class].add(1);
         self.nanos.add(nanos);
     }
 
-    /// How many took at most as long as each of [`Timing::LIMITS`] says, and how many there were in all.
-    pub fn up_to(&self) -> ([u64; Timing::LIMITS.len()], u64) {
-        let (mut counts, mut sum) = ([0; Timing::LIMITS.len()], 0);
+    /// How many took at most as long as each of [`Histogram::LIMITS`] says, and how many there were in all.
+    pub fn up_to(&self) -> ([u64; Histogram::LIMITS.len()], u64) {
+        let (mut counts, mut sum) = ([0; Histogram::LIMITS.len()], 0);
         for (count, class) in counts.iter_mut().zip(&self.classes) {
             sum += class.get();
             *count = sum;
         }
-        (counts, sum + self.classes[Timing::LIMITS.len()].get())
+        (counts, sum + self.classes[Histogram::LIMITS.len()].get())
     }
 
     /// Seconds in all.
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn times_are_put_into_classes() {
-        let timing = Timing::new();
+        let timing = Histogram::new();
         for millis in [0, 1, 2, 3, 4_999, 5_000, 5_001] {
             timing.add(Duration::from_millis(millis));
         }

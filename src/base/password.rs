@@ -36,11 +36,11 @@ pub const MAX_PASSWORD: usize = 1024;
 #[derive(Clone, PartialEq, Eq)]
 pub enum Password {
     Plain(String),
-    Hashed(Hashed),
+    Hashed(PasswordHash),
 }
 
 #[derive(Clone, PartialEq, Eq)]
-pub struct Hashed {
+pub struct PasswordHash {
     rounds: NonZeroU32,
     salt: Vec<u8>,
     hash: [u8; HASH],
@@ -54,14 +54,14 @@ impl Password {
     pub fn parse(text: &str) -> Result<Password> {
         // Any `$pbkdf2…` is meant as a hash, also one of another kind.
         if text.starts_with("$pbkdf2") {
-            return Hashed::parse(text).map(Password::Hashed);
+            return PasswordHash::parse(text).map(Password::Hashed);
         }
         Ok(Password::Plain(text.to_owned()))
     }
 }
 
-impl Hashed {
-    fn parse(text: &str) -> Result<Hashed> {
+impl PasswordHash {
+    fn parse(text: &str) -> Result<PasswordHash> {
         let bad = |what: &str| {
             Error::invalid(format!(
                 "the hashed password is damaged ({what}); create a new one with: pinfold hash-password"
@@ -83,14 +83,14 @@ impl Hashed {
         let salt = decode(salt).filter(|s| SALTS.contains(&s.len())).ok_or_else(|| bad("its salt"))?;
         let hash = decode(hash).and_then(|h| h.try_into().ok()).ok_or_else(|| bad("its hash"))?;
         let rounds = NonZeroU32::new(rounds).ok_or_else(|| bad("no rounds"))?;
-        Ok(Hashed { rounds, salt, hash })
+        Ok(PasswordHash { rounds, salt, hash })
     }
 
     /// Hashes a password under a fresh salt. Takes as long as checking it.
     ///
     /// # Errors
     /// An empty or overlong password; [`crate::Kind::Io`] when the system has no randomness to give.
-    pub fn new(password: &str) -> Result<Hashed> {
+    pub fn new(password: &str) -> Result<PasswordHash> {
         if password.is_empty() {
             return Err(Error::invalid("the password must not be empty"));
         }
@@ -101,12 +101,16 @@ impl Hashed {
         let rounds = NonZeroU32::new(ROUNDS).expect("the number of rounds is not zero");
         let mut hash = [0; HASH];
         pbkdf2::derive(pbkdf2::PBKDF2_HMAC_SHA256, rounds, &salt, password.as_bytes(), &mut hash);
-        Ok(Hashed { rounds, salt: salt.to_vec(), hash })
+        Ok(PasswordHash { rounds, salt: salt.to_vec(), hash })
     }
 
     /// A hash that no password matches, and that takes as long to check as a real one.
-    pub fn decoy() -> Hashed {
-        Hashed { rounds: NonZeroU32::MIN.saturating_add(ROUNDS - 1), salt: vec![0; SALT], hash: [0; HASH] }
+    pub fn decoy() -> PasswordHash {
+        PasswordHash {
+            rounds: NonZeroU32::MIN.saturating_add(ROUNDS - 1),
+            salt: vec![0; SALT],
+            hash: [0; HASH],
+        }
     }
 
     /// Whether this is the password. Slow, and in constant time.
@@ -151,7 +155,7 @@ impl fmt::Debug for Password {
     }
 }
 
-impl fmt::Debug for Hashed {
+impl fmt::Debug for PasswordHash {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Hashed({} rounds, hidden)", self.rounds)
     }
@@ -173,7 +177,7 @@ mod tests {
     #[test]
     #[ignore = "slow: CPU time"]
     fn only_the_password_itself_is_recognised() {
-        let hashed = Hashed::new("correct horse").expect("hash");
+        let hashed = PasswordHash::new("correct horse").expect("hash");
         let text = hashed.to_text();
         assert!(text.starts_with("$pbkdf2-sha256$i=600000$"), "{text}");
         assert!(!text.contains([',', ':']), "separators of the environment variable: {text}");
@@ -181,7 +185,7 @@ mod tests {
         assert_eq!(read, hashed);
         assert!(read.verify("correct horse"));
         assert!(!read.verify("correct horsf") && !read.verify("") && !read.verify(&text));
-        assert_ne!(Hashed::new("correct horse").expect("again").to_text(), text, "salted");
+        assert_ne!(PasswordHash::new("correct horse").expect("again").to_text(), text, "salted");
     }
 
     #[test]
@@ -207,7 +211,7 @@ mod tests {
 
     #[test]
     fn nothing_shows_in_debug() {
-        let hashed = Password::Hashed(Hashed::new("hunter2").expect("hash"));
+        let hashed = Password::Hashed(PasswordHash::new("hunter2").expect("hash"));
         for shown in [format!("{hashed:?}"), format!("{:?}", Password::Plain("hunter2".into()))] {
             assert!(!shown.contains("hunter2") && !shown.contains("pbkdf2"), "{shown}");
         }

@@ -21,7 +21,7 @@ mod timer;
 
 pub use backoff::Backoff;
 pub use executor::{in_place, share_queue};
-pub use heap::Cached;
+pub use heap::CachingAllocator;
 pub use hyper_io::HyperIo;
 pub use notify::Notify;
 pub use socket::Socket;

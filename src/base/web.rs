@@ -18,7 +18,7 @@ const MAX_HEADERS: usize = 64 << 10;
 pub fn agent() -> ureq::Agent {
     let config = config().build();
     let connector = ConnectProxyConnector::default().chain(TcpConnector::default());
-    match tls::Https::new() {
+    match tls::TlsConnector::new() {
         Some(https) => ureq::Agent::with_parts(config, connector.chain(https), DefaultResolver::default()),
         None => config.new_agent(),
     }

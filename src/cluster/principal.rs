@@ -2,7 +2,7 @@
 
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::fold;
-use pinfold_base::types::{Access, Right, Role};
+use pinfold_base::types::{AccessLevel, FolderAccess, Role};
 use pinfold_state::roster::{Author, Roster, TokenScope};
 use pinfold_state::tree::Viewer;
 use std::net::IpAddr;
@@ -36,8 +36,11 @@ impl Principal {
     pub(crate) fn of_token(roster: &Roster, key: &str) -> Option<Principal> {
         let (token, (role, scope)) = (roster.tokens.get(key)?, roster.token_rights(key)?);
         let user = token.user.as_ref().map(|(user, _)| user.clone());
-        let author =
-            Author { name: format!("{}{key}", Access::TOKEN), user: user.clone(), token: Some(token.secret) };
+        let author = Author {
+            name: format!("{}{key}", FolderAccess::TOKEN),
+            user: user.clone(),
+            token: Some(token.secret),
+        };
         Some(Principal {
             viewer: user.map_or(Viewer::Other, Viewer::User),
             role,
@@ -90,19 +93,20 @@ impl Principal {
     }
 
     /// Whether they decide about a folder with these permissions. Those of a removed user are left to the admins in person.
-    pub fn owns(&self, access: Option<&Access>) -> bool {
+    pub fn owns(&self, access: Option<&FolderAccess>) -> bool {
         let is_person = self.author.user.is_some() && self.author.token.is_none();
-        self.viewer.owns(access) || self.is_admin() && is_person && access.is_some_and(Access::is_ownerless)
+        self.viewer.owns(access)
+            || self.is_admin() && is_person && access.is_some_and(FolderAccess::is_ownerless)
     }
 
     /// What their role and these permissions allow, within their scope.
-    pub fn right(&self, access: Option<&Access>) -> Right {
-        let granted = if self.owns(access) { Right::Write } else { self.viewer.right(access) };
+    pub fn right(&self, access: Option<&FolderAccess>) -> AccessLevel {
+        let granted = if self.owns(access) { AccessLevel::Write } else { self.viewer.right(access) };
         let as_token = access
             .filter(|_| self.is_folder_token())
             .and_then(|access| access.users.get(&fold(&self.author.name)));
         let granted = granted.max(as_token.copied().unwrap_or_default());
-        granted.min(if self.role.writes() { Right::Write } else { Right::Read })
+        granted.min(if self.role.writes() { AccessLevel::Write } else { AccessLevel::Read })
     }
 
     /// Whether they are a token for one folder that acts for no user, and so is named in permissions itself.
@@ -110,13 +114,13 @@ impl Principal {
         self.scope.is_some() && self.author.token.is_some() && self.author.user.is_none()
     }
 
-    pub fn sees(&self, access: Option<&Access>) -> bool {
-        self.right(access) >= Right::Read
+    pub fn sees(&self, access: Option<&FolderAccess>) -> bool {
+        self.right(access) >= AccessLevel::Read
     }
 
     /// Whether a folder with these permissions is their own, or they are an admin who may change it.
-    pub(crate) fn manages(&self, access: Option<&Access>) -> bool {
+    pub(crate) fn manages(&self, access: Option<&FolderAccess>) -> bool {
         let is_own = access.is_some() && self.owns(access) && self.scope.is_none();
-        self.right(access) == Right::Write && (self.is_admin() || is_own)
+        self.right(access) == AccessLevel::Write && (self.is_admin() || is_own)
     }
 }

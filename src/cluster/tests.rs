@@ -9,7 +9,7 @@ use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime::block_on;
-use pinfold_base::types::{Scope, WorkerState};
+use pinfold_base::types::{PublicScope, WorkerState};
 use pinfold_base::Kind;
 
 use std::time::Duration;
@@ -85,8 +85,8 @@ fn an_invitation_is_open_until_it_is_ended() {
 #[test]
 fn a_board_that_cannot_become_public_stays_private() {
     let Fixture { cluster, .. } = &Fixture::start();
-    block_on(cluster.publishing().switch_public(Scope::Marked)).unwrap_err();
-    assert_eq!(cluster.network().public_status().board.scope, Scope::Off);
+    block_on(cluster.publishing().switch_public(PublicScope::Marked)).unwrap_err();
+    assert_eq!(cluster.network().public_status().board.scope, PublicScope::Off);
 }
 
 #[test]

@@ -20,7 +20,7 @@ use super::setting::Setting;
 use super::{keys, old, unknown, Config, Env, Folder, Hidden, Key};
 use pinfold_base::advice::{here, own};
 use pinfold_base::durable::write_private;
-use pinfold_base::durable::Locked;
+use pinfold_base::durable::FileLock;
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::input::value::unquoted;
 use serde_json::{Map, Value};
@@ -317,10 +317,10 @@ impl Edit {
 
 /// Keeps two commands from editing one file at a time, until it is dropped. The daemon's own lock is left alone: it
 /// reads the file only when it starts.
-pub fn lock(folder: &Folder) -> Result<Locked> {
+pub fn lock(folder: &Folder) -> Result<FileLock> {
     let path = folder.path();
     let held = File::open(path).context(format!("opening {}", path.display()))?;
-    Locked::take(&held).map_err(|_| {
+    FileLock::take(&held).map_err(|_| {
         Error::conflict(format!("another command is editing service.json in {}; try again", path.display()))
     })
 }

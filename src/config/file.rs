@@ -10,7 +10,7 @@ use super::schema::{env_name, insert, lookup, Flag, KeyAt, Section, Visitor};
 use super::setting::Setting;
 use super::Key;
 use pinfold_base::error::{Context, Error, Result};
-use pinfold_base::input::json::{self, Fault};
+use pinfold_base::input::json::{self, SyntaxError};
 use pinfold_base::input::text;
 use pinfold_base::input::value::unquoted;
 use serde_json::Value;
@@ -54,7 +54,7 @@ pub(super) fn parse_json(name: &str, text: &str) -> Result<Value> {
     if text.trim().is_empty() {
         return Err(Error::invalid(format!("{name} is empty; create a new one with init")));
     }
-    let value = json::parse(text).map_err(|Fault { line, column, why }| {
+    let value = json::parse(text).map_err(|SyntaxError { line, column, why }| {
         Error::invalid(format!("{name}, line {line}, column {column}: the JSON is not valid: {why}"))
     })?;
     if !value.is_object() {

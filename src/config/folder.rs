@@ -5,7 +5,7 @@
 
 use libp2p::Multiaddr;
 use pinfold_base::durable::write_private;
-use pinfold_base::durable::Locked;
+use pinfold_base::durable::FileLock;
 use pinfold_base::error::{Context, Error, Result};
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
@@ -175,7 +175,7 @@ impl Folder {
             .mode(0o600)
             .open(&path)
             .context(format!("{doing}: opening {} (is the folder writable?)", path.display()))?;
-        let lock = match Locked::take(&file) {
+        let lock = match FileLock::take(&file) {
             Ok(lock) => lock,
             Err(e) if e.kind() == std::io::ErrorKind::WouldBlock => {
                 let (holder, pid) = holder(&mut file);
@@ -264,7 +264,7 @@ fn was_killed(status: &str) -> bool {
 #[derive(Debug)]
 pub struct FolderLock {
     file: File,
-    _lock: Locked,
+    _lock: FileLock,
 }
 
 impl Drop for FolderLock {

@@ -67,7 +67,7 @@ pub struct InitOptions {
     pub witness: bool,
     /// Listen to this machine only, until somebody opens the peer ([`super::reach`]).
     pub loopback: bool,
-    pub public: Option<pinfold_base::types::Scope>,
+    pub public: Option<pinfold_base::types::PublicScope>,
     /// `cluster.bootstrap`: the peers to join through. In the file from its first moment on, so that a peer that is cut
     /// off while it joins never founds another cluster with the secret of this one.
     pub bootstrap: Vec<Multiaddr>,

@@ -16,7 +16,7 @@ use super::setting::{
 };
 use libp2p::Multiaddr;
 use pinfold_base::error::Result;
-use pinfold_base::types::Scope;
+use pinfold_base::types::PublicScope;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -498,7 +498,7 @@ section! {
         import_profile: ImportProfile = ImportProfile::V0, Optional;
         /// What this board searches for, announces and serves on the public IPFS network. `pinfold public` and
         /// `pinfold private` set it. The keys below have no effect while it is "off".
-        public: Scope = Scope::Off, Optional;
+        public: PublicScope = PublicScope::Off, Optional;
         /// Where the board listens for the public network.
         public_listen_multiaddress: Vec<Multiaddr> = at(&["/ip4/0.0.0.0/tcp/4002", "/ip6/::/tcp/4002"]), Optional;
         /// Addresses at which the board is known to be reachable from outside; empty: it finds out by itself.

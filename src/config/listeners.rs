@@ -8,7 +8,7 @@ use super::reach::is_local;
 use super::setting::Credentials;
 use super::Config;
 use libp2p::Multiaddr;
-use pinfold_base::types::Scope;
+use pinfold_base::types::PublicScope;
 use std::time::Duration;
 
 /// Who may come in.
@@ -207,7 +207,7 @@ pub static LISTENERS: [Listener; 8] = [
         name: "public",
         purpose: "the public IPFS network",
         addresses: |config| match &mut config.ipfs {
-            IpfsSection::Embedded(node) if node.public != Scope::Off => {
+            IpfsSection::Embedded(node) if node.public != PublicScope::Off => {
                 Some(&mut node.public_listen_multiaddress)
             }
             _ => None,
@@ -433,7 +433,7 @@ mod tests {
         let mut config = Config {
             gateway: Some(GatewayConfig::default()),
             ipfs: IpfsSection::Embedded(EmbeddedSection {
-                public: Scope::Marked,
+                public: PublicScope::Marked,
                 ..EmbeddedSection::default()
             }),
             ..Config::default()

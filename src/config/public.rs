@@ -3,7 +3,7 @@
 use super::edit::{self, Assignments, Edit};
 use super::{Config, EmbeddedSection, Env, Folder, IpfsSection};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::types::Scope;
+use pinfold_base::types::PublicScope;
 
 const KEY: &str = "ipfs_connector.embedded.public";
 
@@ -21,7 +21,7 @@ pub fn section(config: &mut Config) -> Result<&mut EmbeddedSection> {
 }
 
 /// The settings as they would be with this scope.
-pub fn planned(folder: &Folder, scope: Scope) -> Result<EmbeddedSection> {
+pub fn planned(folder: &Folder, scope: PublicScope) -> Result<EmbeddedSection> {
     let (mut config, _) = Config::load(folder, &Env::process())?;
     let node = section(&mut config)?.clone();
     match config.variable(KEY).filter(|_| node.public != scope) {
@@ -33,7 +33,7 @@ pub fn planned(folder: &Folder, scope: Scope) -> Result<EmbeddedSection> {
 }
 
 /// Writes the scope, and leaves the rest of the file as it is.
-pub fn save(folder: &Folder, scope: Scope) -> Result<()> {
+pub fn save(folder: &Folder, scope: PublicScope) -> Result<()> {
     planned(folder, scope)?;
     let mut given = Assignments::default();
     given.read(&serde_json::json!({ KEY: scope }).to_string())?;

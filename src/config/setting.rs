@@ -13,7 +13,7 @@ use libp2p::Multiaddr;
 use pinfold_base::clock;
 use pinfold_base::input::value;
 use pinfold_base::random;
-use pinfold_base::types::Scope;
+use pinfold_base::types::PublicScope;
 use serde_json::{Number, Value};
 use std::collections::BTreeMap;
 use std::fmt;
@@ -550,7 +550,7 @@ words! {
     }
 }
 
-words! { for Scope: "\"off\", \"marked\" or \"all\"" { Off = "off", Marked = "marked", All = "all" } }
+words! { for PublicScope: "\"off\", \"marked\" or \"all\"" { Off = "off", Marked = "marked", All = "all" } }
 
 words! {
     /// Which CIDs of public content are announced.

@@ -109,7 +109,7 @@ impl Server {
 /// Blocks. Made on first use: the trusted certificates take half a megabyte.
 fn connector() -> io::Result<TlsConnector> {
     static CONFIG: OnceLock<Option<Arc<ClientConfig>>> = OnceLock::new();
-    let config = CONFIG.get_or_init(|| tls::config(&tls::Trust::System).ok().map(Arc::new)).clone();
+    let config = CONFIG.get_or_init(|| tls::config(&tls::ServerTrust::System).ok().map(Arc::new)).clone();
     config.map(TlsConnector::from).ok_or_else(|| io::Error::other("this machine has no trusted certificates"))
 }
 

@@ -5,13 +5,13 @@ use std::process::ExitCode;
 /// See docs/design/decisions/0017-allocator.md.
 #[cfg(all(target_env = "musl", target_pointer_width = "64"))]
 #[global_allocator]
-static ALLOCATOR: pinfold_base::runtime::Cached<dlmalloc::GlobalDlmalloc> =
-    pinfold_base::runtime::Cached(dlmalloc::GlobalDlmalloc);
+static ALLOCATOR: pinfold_base::runtime::CachingAllocator<dlmalloc::GlobalDlmalloc> =
+    pinfold_base::runtime::CachingAllocator(dlmalloc::GlobalDlmalloc);
 
 #[cfg(all(target_env = "musl", target_pointer_width = "32"))]
 #[global_allocator]
-static ALLOCATOR: pinfold_base::runtime::Cached<std::alloc::System> =
-    pinfold_base::runtime::Cached(std::alloc::System);
+static ALLOCATOR: pinfold_base::runtime::CachingAllocator<std::alloc::System> =
+    pinfold_base::runtime::CachingAllocator(std::alloc::System);
 
 fn main() -> ExitCode {
     pinfold_base::log::abort_on_panic();

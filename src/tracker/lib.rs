@@ -31,6 +31,6 @@ mod tests;
 
 pub use damage::Tally;
 pub use intents::restore_intents;
-pub use pinfold_base::types::{Status, StatusFilter};
+pub use pinfold_base::types::{StatusFilter, TrackerStatus};
 pub use rows::{Row, RowReader, TableReader};
 pub use runner::{Feed, Tracker};

@@ -4,7 +4,7 @@
 //! [`Record`] of what was last achieved. There is no other state: a pin that must be here and has no record
 //! is *queued* by definition, so nothing is forgotten by a restart and a queue may overflow without harm.
 
-use super::Status;
+use super::TrackerStatus;
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Kind, Result};
@@ -182,25 +182,25 @@ pub fn is_here(pin: &Pin, me: &PeerId) -> bool {
 }
 
 /// The status to show when no operation is queued or running for the CID.
-pub fn settled_status(pin: Option<&Pin>, me: &PeerId, record: Option<&Record>) -> Status {
+pub fn settled_status(pin: Option<&Pin>, me: &PeerId, record: Option<&Record>) -> TrackerStatus {
     match (pin, record) {
-        (None, Some(r)) if r.achieved == Achieved::UnpinFailed => Status::UnpinError,
-        (None, Some(_)) => Status::UnpinQueued,
-        (None, None) => Status::Unpinned,
-        (Some(p), _) if p.kind == PinType::Meta => Status::Sharded,
+        (None, Some(r)) if r.achieved == Achieved::UnpinFailed => TrackerStatus::UnpinError,
+        (None, Some(_)) => TrackerStatus::UnpinQueued,
+        (None, None) => TrackerStatus::Unpinned,
+        (Some(p), _) if p.kind == PinType::Meta => TrackerStatus::Sharded,
         (Some(p), record) if !is_here(p, me) => match record {
-            Some(r) if r.achieved == Achieved::UnpinFailed => Status::UnpinError,
-            _ => Status::Remote,
+            Some(r) if r.achieved == Achieved::UnpinFailed => TrackerStatus::UnpinError,
+            _ => TrackerStatus::Remote,
         },
-        (Some(_), None) => Status::PinQueued,
+        (Some(_), None) => TrackerStatus::PinQueued,
         (Some(_), Some(r)) => match r.achieved {
-            Achieved::PinFailed | Achieved::Damaged => Status::PinError,
-            Achieved::UnpinFailed | Achieved::Intended => Status::PinQueued,
-            Achieved::Missing => Status::UnexpectedlyUnpinned,
+            Achieved::PinFailed | Achieved::Damaged => TrackerStatus::PinError,
+            Achieved::UnpinFailed | Achieved::Intended => TrackerStatus::PinQueued,
+            Achieved::Missing => TrackerStatus::UnexpectedlyUnpinned,
             Achieved::Recursive | Achieved::Direct if decide(pin, me, record) == Action::Nothing => {
-                Status::Pinned
+                TrackerStatus::Pinned
             }
-            Achieved::Recursive | Achieved::Direct => Status::PinQueued,
+            Achieved::Recursive | Achieved::Direct => TrackerStatus::PinQueued,
         },
     }
 }

@@ -10,7 +10,7 @@ use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
-use pinfold_base::types::{Status, StatusFilter};
+use pinfold_base::types::{StatusFilter, TrackerStatus};
 use pinfold_ipfs::{Away, Ipfs};
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::Pin;
@@ -30,7 +30,7 @@ pub struct Row {
     /// CID bytes.
     #[serde(with = "pinfold_state::store::record::run")]
     pub key: Vec<u8>,
-    pub status: Status,
+    pub status: TrackerStatus,
     /// Since when.
     pub at: Timestamp,
     pub error: String,
@@ -134,7 +134,7 @@ impl RowReader {
             let row = row(key, pin.as_ref(), &self.me, record.as_ref(), pending.as_ref());
             let row = row.while_away(away.as_ref()).while_silent(silence.as_ref());
             // What is unpinned is only still looked after.
-            let told = !matches!(row.status, Status::Remote | Status::Unpinned);
+            let told = !matches!(row.status, TrackerStatus::Remote | TrackerStatus::Unpinned);
             if told && self.filter.matches(row.status) {
                 rows.push(row);
             }
@@ -148,7 +148,7 @@ impl Row {
     /// it cannot is the node's cause. What is recorded stays as it is.
     pub(super) fn while_away(mut self, away: Option<&Away>) -> Row {
         if let Some(away) = away {
-            use Status::{PinError, PinQueued, Pinned, Pinning, UnexpectedlyUnpinned};
+            use TrackerStatus::{PinError, PinQueued, Pinned, Pinning, UnexpectedlyUnpinned};
             if matches!(self.status, Pinned | Pinning | PinQueued | PinError | UnexpectedlyUnpinned) {
                 (self.status, self.error) = (PinError, away.cause.clone());
             }
@@ -159,9 +159,9 @@ impl Row {
     /// The same while the node does not answer: whether it has what it had cannot be known.
     pub(super) fn while_silent(mut self, silence: Option<&Silence>) -> Row {
         if let Some(silence) = silence {
-            if matches!(self.status, Status::Pinned | Status::UnexpectedlyUnpinned) {
+            if matches!(self.status, TrackerStatus::Pinned | TrackerStatus::UnexpectedlyUnpinned) {
                 (self.status, self.error, self.at) =
-                    (Status::ClusterError, silence.to_string(), silence.since);
+                    (TrackerStatus::ClusterError, silence.to_string(), silence.since);
             }
         }
         self
@@ -190,17 +190,17 @@ pub(super) fn row(
         Some(Pending { settling: true, .. }) => settled,
         // A repair must not look like a new pin that is on its way.
         Some(Pending { op: Op::Pin, .. }) if record.is_some_and(Record::is_damaged) => settled,
-        Some(Pending { op: Op::Pin, running: true, .. }) => Status::Pinning,
-        Some(Pending { op: Op::Pin, .. }) => Status::PinQueued,
-        Some(Pending { op: Op::Unpin, running: true, .. }) => Status::Unpinning,
-        Some(Pending { op: Op::Unpin, .. }) => Status::UnpinQueued,
+        Some(Pending { op: Op::Pin, running: true, .. }) => TrackerStatus::Pinning,
+        Some(Pending { op: Op::Pin, .. }) => TrackerStatus::PinQueued,
+        Some(Pending { op: Op::Unpin, running: true, .. }) => TrackerStatus::Unpinning,
+        Some(Pending { op: Op::Unpin, .. }) => TrackerStatus::UnpinQueued,
         None => settled,
     };
     let pending = pending.filter(|p| !p.settling);
     let at = match (status, pin, record) {
-        (Status::Pinned, Some(pin), _) => pin.timestamp,
+        (TrackerStatus::Pinned, Some(pin), _) => pin.timestamp,
         (_, _, Some(r)) if pending.is_none() => r.at,
-        (Status::PinQueued | Status::Pinning, Some(pin), _) => pin.timestamp,
+        (TrackerStatus::PinQueued | TrackerStatus::Pinning, Some(pin), _) => pin.timestamp,
         _ => Timestamp::now(),
     };
     Row {
@@ -208,7 +208,7 @@ pub(super) fn row(
         status,
         at,
         error: record.filter(|_| status.is_error()).map(error_of).unwrap_or_else(|| match status {
-            Status::UnexpectedlyUnpinned => "the item should be pinned but it is not".into(),
+            TrackerStatus::UnexpectedlyUnpinned => "the item should be pinned but it is not".into(),
             _ => String::new(),
         }),
         attempts: pending.map(|p| p.attempt).or(record.map(|r| r.attempts)).unwrap_or(0),

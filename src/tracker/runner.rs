@@ -27,7 +27,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::meter;
 use pinfold_base::runtime::{self, Notify};
-use pinfold_base::types::{Status, StatusFilter};
+use pinfold_base::types::{StatusFilter, TrackerStatus};
 use pinfold_base::worker::Workers;
 use pinfold_config::{ClusterConfig, PinTrackerSection};
 use pinfold_ipfs::embedded::Pace;
@@ -278,10 +278,12 @@ impl Tracker {
     pub fn held(&self, key: &[u8]) -> Result<Option<bool>> {
         let (pin, record) = (self.inner.pin(key)?, self.inner.record(key)?);
         Ok(match plan::settled_status(pin.as_ref(), &self.inner.me, record.as_ref()) {
-            Status::Pinned if self.away().is_some() => Some(false),
-            Status::Pinned if self.inner.presence.silence().is_some() => None,
-            Status::Pinned => Some(true),
-            Status::PinError | Status::UnpinError | Status::UnexpectedlyUnpinned => Some(false),
+            TrackerStatus::Pinned if self.away().is_some() => Some(false),
+            TrackerStatus::Pinned if self.inner.presence.silence().is_some() => None,
+            TrackerStatus::Pinned => Some(true),
+            TrackerStatus::PinError | TrackerStatus::UnpinError | TrackerStatus::UnexpectedlyUnpinned => {
+                Some(false)
+            }
             _ => None,
         })
     }

@@ -16,7 +16,7 @@ use cid::Cid;
 use futures::StreamExt;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
-use pinfold_base::types::Status;
+use pinfold_base::types::TrackerStatus;
 use pinfold_ipfs::IpfsPin;
 use pinfold_state::store::Table;
 use pinfold_state::PinMode;
@@ -241,7 +241,7 @@ async fn compare(inner: &Arc<Inner>, found: Option<&async_channel::Sender<Row>>,
         let mut looks = futures::stream::iter(looks).buffered(CONFIRM_AT_ONCE);
         while let Some(looked) = looks.next().await {
             let Some((row, corrected)) = looked? else { continue };
-            let is_missing = row.status == Status::UnexpectedlyUnpinned;
+            let is_missing = row.status == TrackerStatus::UnexpectedlyUnpinned;
             missing += u64::from(corrected && is_missing);
             // Missing it may have been found by a question about its status, too.
             if mends && (corrected || is_missing) {
@@ -321,6 +321,6 @@ async fn confirm(inner: &Arc<Inner>, suspect: Suspect) -> Result<Option<(Row, bo
         corrected = inner.correct(&key, state)?;
     }
     let (row, _) = inner.row_of(key)?;
-    let in_error = row.status.is_error() || row.status == Status::UnexpectedlyUnpinned;
+    let in_error = row.status.is_error() || row.status == TrackerStatus::UnexpectedlyUnpinned;
     Ok((corrected || in_error).then_some((row, corrected)))
 }

@@ -139,7 +139,7 @@ impl Bench {
         }
     }
 
-    fn wait_status(&self, n: u32, status: Status) -> Row {
+    fn wait_status(&self, n: u32, status: TrackerStatus) -> Row {
         self.wait(&format!("{n} {status}"), || self.row(n).status == status);
         self.row(n)
     }
@@ -180,14 +180,14 @@ fn pins_and_unpins_reach_ipfs_in_both_modes() {
     let bench = Bench::new(config());
     for (n, mode) in [(1, PinMode::Recursive), (2, PinMode::Direct)] {
         bench.pin(n, mode);
-        bench.wait_status(n, Status::Pinned);
+        bench.wait_status(n, TrackerStatus::Pinned);
         assert_eq!(bench.ipfs.script().pins.get(&cid(n)), Some(&mode));
         bench.unpin(n);
-        bench.wait_status(n, Status::Unpinned);
+        bench.wait_status(n, TrackerStatus::Unpinned);
         assert!(bench.ipfs.script().pins.is_empty());
         assert_eq!(bench.record(n), None);
     }
-    assert_eq!(bench.row(3).status, Status::Unpinned);
+    assert_eq!(bench.row(3).status, TrackerStatus::Unpinned);
 }
 
 #[test]
@@ -195,21 +195,22 @@ fn a_failure_is_tried_again_with_back_off() {
     let bench = Bench::new(config());
     bench.ipfs.script().failing.insert(cid(1));
     bench.pin(1, PinMode::Recursive);
-    let row = bench.wait_status(1, Status::PinError);
+    let row = bench.wait_status(1, TrackerStatus::PinError);
     assert_eq!(row.attempts, 1);
     assert!(row.error.contains("nobody has"), "{}", row.error);
     // Not before its time.
     bench.skip(RETRY_FIRST_MS / 2);
     assert_eq!(bench.row(1).attempts, 1);
     bench.skip(RETRY_FIRST_MS / 2);
-    bench
-        .wait("the second attempt", || bench.row(1).attempts == 2 && bench.row(1).status == Status::PinError);
+    bench.wait("the second attempt", || {
+        bench.row(1).attempts == 2 && bench.row(1).status == TrackerStatus::PinError
+    });
     // Twice as long after the second.
     bench.ipfs.script().failing.clear();
     bench.skip(RETRY_FIRST_MS);
-    assert_eq!(bench.row(1).status, Status::PinError);
+    assert_eq!(bench.row(1).status, TrackerStatus::PinError);
     bench.skip(RETRY_FIRST_MS);
-    bench.wait_status(1, Status::Pinned);
+    bench.wait_status(1, TrackerStatus::Pinned);
     assert_eq!(bench.record(1).expect("record").attempts, 0);
 }
 
@@ -218,17 +219,17 @@ fn a_newer_operation_cancels_the_running_one() {
     let bench = Bench::new(PinTrackerSection { concurrent_pins: 1, ..config() });
     bench.ipfs.script().hanging.insert(cid(1));
     bench.pin(1, PinMode::Recursive);
-    bench.wait_status(1, Status::Pinning);
+    bench.wait_status(1, TrackerStatus::Pinning);
     bench.wait("the pin in IPFS", || bench.ipfs.script().running == 1);
     bench.unpin(1);
-    bench.wait_status(1, Status::Unpinned);
+    bench.wait_status(1, TrackerStatus::Unpinned);
     bench.wait("the end of the pin", || bench.ipfs.script().running == 0);
     assert!(bench.ipfs.script().cancelled.contains(&cid(1)));
     // It may have gone through at the last moment, so it is unpinned for certain.
     assert_eq!(bench.ipfs.script().ended, [format!("unpin {}", cid(1))]);
     // The only worker is free again.
     bench.pin(2, PinMode::Recursive);
-    bench.wait_status(2, Status::Pinned);
+    bench.wait_status(2, TrackerStatus::Pinned);
 }
 
 #[test]
@@ -241,10 +242,10 @@ fn pinning_again_and_again_never_loses_a_worker() {
         std::thread::yield_now();
     }
     for n in 0..4 {
-        bench.wait_status(n, Status::Pinned);
+        bench.wait_status(n, TrackerStatus::Pinned);
     }
     bench.pin(9, PinMode::Recursive);
-    bench.wait_status(9, Status::Pinned);
+    bench.wait_status(9, TrackerStatus::Pinned);
     assert!(bench.ipfs.script().most_running <= 2 + 4, "{}", bench.ipfs.script().most_running);
 }
 
@@ -252,15 +253,15 @@ fn pinning_again_and_again_never_loses_a_worker() {
 fn an_unpin_after_a_repeated_pin_reaches_ipfs() {
     let bench = Bench::new(PinTrackerSection { concurrent_pins: 1, ..config() });
     bench.pin(1, PinMode::Recursive);
-    bench.wait_status(1, Status::Pinned);
+    bench.wait_status(1, TrackerStatus::Pinned);
     // The only worker is busy, so the repeated pin waits.
     bench.ipfs.script().hanging.insert(cid(2));
     bench.pin(2, PinMode::Recursive);
-    bench.wait_status(2, Status::Pinning);
+    bench.wait_status(2, TrackerStatus::Pinning);
     bench.pin(1, PinMode::Recursive);
-    bench.wait_status(1, Status::PinQueued);
+    bench.wait_status(1, TrackerStatus::PinQueued);
     bench.unpin(1);
-    bench.wait_status(1, Status::Unpinned);
+    bench.wait_status(1, TrackerStatus::Unpinned);
     assert!(bench.ipfs.script().pins.is_empty(), "what was pinned before the repetition is not forgotten");
 }
 
@@ -281,8 +282,8 @@ fn what_was_never_pinned_here_is_never_unpinned() {
     });
     bench.ipfs.script().away = None;
     bench.skip(0);
-    bench.wait_status(2, Status::Pinned);
-    bench.wait_status(1, Status::Unpinned);
+    bench.wait_status(2, TrackerStatus::Pinned);
+    bench.wait_status(1, TrackerStatus::Unpinned);
     assert!(bench.recover_all().is_empty());
     assert!(bench.ipfs.script().pins.contains_key(&cid(1)));
 }
@@ -293,25 +294,25 @@ fn a_restart_keeps_errors_and_goes_on_with_the_rest() {
     bench.ipfs.script().failing.insert(cid(1));
     bench.ipfs.script().hanging.insert(cid(2));
     bench.pin(1, PinMode::Recursive);
-    bench.wait_status(1, Status::PinError);
+    bench.wait_status(1, TrackerStatus::PinError);
     bench.pin(2, PinMode::Recursive);
-    bench.wait_status(2, Status::Pinning);
+    bench.wait_status(2, TrackerStatus::Pinning);
     block_on(bench.tracker.stop());
     bench.pin_unseen(3, PinMode::Recursive);
     bench.ipfs.script().hanging.clear();
     bench.ipfs.script().down = true;
     bench.restart();
-    bench.wait_status(2, Status::PinError);
-    bench.wait_status(3, Status::PinError);
+    bench.wait_status(2, TrackerStatus::PinError);
+    bench.wait_status(3, TrackerStatus::PinError);
     let row = bench.row(1);
-    assert_eq!((row.status, row.attempts), (Status::PinError, 1));
+    assert_eq!((row.status, row.attempts), (TrackerStatus::PinError, 1));
     assert!(row.error.contains("nobody has"), "{}", row.error);
     // Asked by hand, everything is tried again.
     bench.ipfs.script().down = false;
     bench.ipfs.script().failing.clear();
     assert_eq!(bench.recover_all().len(), 3);
     for n in 1..=3 {
-        bench.wait_status(n, Status::Pinned);
+        bench.wait_status(n, TrackerStatus::Pinned);
     }
 }
 
@@ -320,7 +321,7 @@ fn a_pin_that_ipfs_lost_is_noticed_and_repaired() {
     let bench = Bench::new(config());
     for n in 1..=4 {
         bench.pin(n, if n == 2 { PinMode::Direct } else { PinMode::Recursive });
-        bench.wait_status(n, Status::Pinned);
+        bench.wait_status(n, TrackerStatus::Pinned);
     }
     {
         let mut script = bench.ipfs.script();
@@ -331,21 +332,21 @@ fn a_pin_that_ipfs_lost_is_noticed_and_repaired() {
     }
     for n in 1..=3 {
         let row = bench.row(n);
-        assert_eq!(row.status, Status::UnexpectedlyUnpinned, "{n}");
+        assert_eq!(row.status, TrackerStatus::UnexpectedlyUnpinned, "{n}");
         assert!(!row.error.is_empty());
     }
-    assert_eq!(bench.row(4).status, Status::Pinned);
+    assert_eq!(bench.row(4).status, TrackerStatus::Pinned);
     let recovered = block_on(bench.tracker.recover(&cid(1))).expect("recover");
     assert!(
-        [Status::PinQueued, Status::Pinning, Status::Pinned].contains(&recovered.status),
+        [TrackerStatus::PinQueued, TrackerStatus::Pinning, TrackerStatus::Pinned].contains(&recovered.status),
         "{recovered:?}"
     );
-    bench.wait_status(1, Status::Pinned);
+    bench.wait_status(1, TrackerStatus::Pinned);
     // The comparison finds the others, and one that nobody has looked at.
     bench.ipfs.script().pins.remove(&cid(4));
     assert_eq!(bench.recover_all().len(), 3);
     for n in 1..=4 {
-        bench.wait_status(n, Status::Pinned);
+        bench.wait_status(n, TrackerStatus::Pinned);
     }
     assert_eq!(bench.ipfs.script().pins.len(), 4);
     assert!(bench.recover_all().is_empty(), "nothing is left to do");
@@ -362,7 +363,7 @@ fn no_more_pins_run_than_are_allowed() {
     bench.wait("the others waiting", || bench.tracker.waiting_pins() == 17);
     bench.ipfs.script().hanging.clear();
     for n in 0..20 {
-        bench.wait_status(n, Status::Pinned);
+        bench.wait_status(n, TrackerStatus::Pinned);
     }
     assert_eq!(bench.ipfs.script().most_running, 3);
 }
@@ -393,7 +394,7 @@ fn what_does_not_fit_into_the_queue_is_found_by_scans() {
 fn an_outdated_pin_in_the_queue_does_not_swallow_the_unpin() {
     let bench = Bench::new(config());
     bench.pin(1, PinMode::Recursive);
-    bench.wait_status(1, Status::Pinned);
+    bench.wait_status(1, TrackerStatus::Pinned);
     // Keeps the keeper's first comparison from repairing it.
     let _listing = block_on(bench.tracker.inner.listing.lock());
     bench.put(cid(1).to_bytes(), Table::Pins, None);
@@ -433,7 +434,7 @@ fn an_ipfs_that_is_down_is_not_asked_in_circles() {
     bench.skip(RETRY_FIRST_MS);
     bench.ipfs.script().down = false;
     bench.pin(many, PinMode::Recursive);
-    bench.wait_status(many, Status::Pinned);
+    bench.wait_status(many, TrackerStatus::Pinned);
 }
 
 #[test]
@@ -450,7 +451,7 @@ fn a_disk_that_refuses_the_record_costs_no_worker() {
     assert_eq!(bench.record(1).map(|record| record.achieved), Some(Achieved::Intended));
     bench.store.set_failing(false);
     bench.skip(RETRY_FIRST_MS);
-    bench.wait_status(1, Status::Pinned);
+    bench.wait_status(1, TrackerStatus::Pinned);
     assert_eq!(bench.record(1).expect("record").achieved, Achieved::Recursive);
 }
 
@@ -458,7 +459,7 @@ fn a_disk_that_refuses_the_record_costs_no_worker() {
 fn a_flush_that_fails_shows_in_its_worker_until_one_succeeds() {
     let bench = Bench::new(config());
     bench.pin(1, PinMode::Recursive);
-    bench.wait_status(1, Status::Pinned);
+    bench.wait_status(1, TrackerStatus::Pinned);
     bench.store.set_failing(true);
     let _ = bench.tracker.inner.dirty.try_send(());
     bench.wait("a failed flush", || bench.worker("record-flush").status == WorkerState::Failing);
@@ -472,12 +473,12 @@ fn a_flush_that_fails_shows_in_its_worker_until_one_succeeds() {
 fn lost_events_are_made_up_for() {
     let bench = Bench::new(config());
     bench.pin(1, PinMode::Recursive);
-    bench.wait_status(1, Status::Pinned);
+    bench.wait_status(1, TrackerStatus::Pinned);
     bench.pin_unseen(2, PinMode::Direct);
     bench.put(cid(1).to_bytes(), Table::Pins, None);
     bench.events.try_send(Event::Replaced).expect("followed");
-    bench.wait_status(2, Status::Pinned);
-    bench.wait_status(1, Status::Unpinned);
+    bench.wait_status(2, TrackerStatus::Pinned);
+    bench.wait_status(1, TrackerStatus::Unpinned);
     assert_eq!(bench.ipfs.script().pins.len(), 1);
 }
 
@@ -485,18 +486,18 @@ fn lost_events_are_made_up_for() {
 fn a_job_whose_pin_has_left_meanwhile_keeps_the_record_for_the_unpin() {
     let bench = Bench::new(PinTrackerSection { concurrent_pins: 1, ..config() });
     bench.pin(1, PinMode::Recursive);
-    bench.wait_status(1, Status::Pinned);
+    bench.wait_status(1, TrackerStatus::Pinned);
     bench.ipfs.script().hanging.insert(cid(2));
     bench.pin(2, PinMode::Recursive);
-    bench.wait_status(2, Status::Pinning);
+    bench.wait_status(2, TrackerStatus::Pinning);
     bench.pin(1, PinMode::Recursive);
-    bench.wait_status(1, Status::PinQueued);
+    bench.wait_status(1, TrackerStatus::PinQueued);
     // The state is ahead of the events: the job begins before the unpin is heard of.
     bench.put(cid(1).to_bytes(), Table::Pins, None);
     bench.ipfs.script().hanging.clear();
     bench.wait("the end of the jobs", || bench.tracker.inner.queue.lock().is_empty());
     bench.unpin(1);
-    bench.wait_status(1, Status::Unpinned);
+    bench.wait_status(1, TrackerStatus::Unpinned);
     assert!(!bench.ipfs.script().pins.contains_key(&cid(1)));
 }
 
@@ -520,7 +521,7 @@ fn a_comparison_corrects_records_both_ways_and_queues_nothing() {
     bench.ipfs.script().failing.insert(cid(2));
     for n in 1..=3 {
         bench.pin(n, PinMode::Recursive);
-        bench.wait_status(n, if n == 2 { Status::PinError } else { Status::Pinned });
+        bench.wait_status(n, if n == 2 { TrackerStatus::PinError } else { TrackerStatus::Pinned });
     }
     {
         let mut script = bench.ipfs.script();
@@ -532,7 +533,10 @@ fn a_comparison_corrects_records_both_ways_and_queues_nothing() {
     let told: Vec<_> = sync_all(&bench).into_iter().map(|row| (row.key, row.status)).collect();
     assert_eq!(
         told,
-        [(cid(1).to_bytes(), Status::UnexpectedlyUnpinned), (cid(2).to_bytes(), Status::Pinned)]
+        [
+            (cid(1).to_bytes(), TrackerStatus::UnexpectedlyUnpinned),
+            (cid(2).to_bytes(), TrackerStatus::Pinned)
+        ]
     );
     assert!(!bench.ipfs.script().pins.contains_key(&cid(1)));
     // What is in error stays in the answer, what was put right does not.
@@ -540,17 +544,17 @@ fn a_comparison_corrects_records_both_ways_and_queues_nothing() {
     // What is missing is for a recover to repair, not for a comparison of state and records.
     bench.events.try_send(Event::Replaced).expect("followed");
     bench.pin(4, PinMode::Recursive);
-    bench.wait_status(4, Status::Pinned);
-    assert_eq!(bench.row(1).status, Status::UnexpectedlyUnpinned);
+    bench.wait_status(4, TrackerStatus::Pinned);
+    assert_eq!(bench.row(1).status, TrackerStatus::UnexpectedlyUnpinned);
     assert_eq!(bench.recover_all().len(), 1);
-    bench.wait_status(1, Status::Pinned);
+    bench.wait_status(1, TrackerStatus::Pinned);
     bench.ipfs.script().down = true;
     assert!(block_on(bench.tracker.sync(&cid(1))).is_err(), "what IPFS has now cannot be told");
     let row = bench.row(1);
-    assert_eq!(row.status, Status::ClusterError, "nor can a status tell");
+    assert_eq!(row.status, TrackerStatus::ClusterError, "nor can a status tell");
     assert!(row.error.contains("is down (since "), "{}", row.error);
     bench.ipfs.script().down = false;
-    bench.wait_status(1, Status::Pinned);
+    bench.wait_status(1, TrackerStatus::Pinned);
 }
 
 #[test]
@@ -562,17 +566,17 @@ fn pins_without_progress_run_beside_the_workers_while_others_wait() {
     }
     bench.pin(3, PinMode::Recursive);
     bench.wait("the only worker at work", || bench.ipfs.script().running == 1);
-    assert_eq!(bench.row(3).status, Status::PinQueued);
+    assert_eq!(bench.row(3).status, TrackerStatus::PinQueued);
     bench.skip(60_000);
     bench.wait("the second one beside the first", || bench.ipfs.script().running == 2);
     bench.skip(60_000);
-    bench.wait_status(3, Status::Pinned);
+    bench.wait_status(3, TrackerStatus::Pinned);
     for n in 1..=2 {
-        assert_eq!(bench.row(n).status, Status::Pinning, "it has not given up");
+        assert_eq!(bench.row(n).status, TrackerStatus::Pinning, "it has not given up");
     }
     bench.ipfs.script().hanging.clear();
     for n in 1..=2 {
-        bench.wait_status(n, Status::Pinned);
+        bench.wait_status(n, TrackerStatus::Pinned);
     }
 }
 
@@ -604,10 +608,10 @@ fn what_ipfs_had_before_it_was_wanted_here_is_pinned_at_once() {
     bench.restart();
     bench.wait("the records", || bench.store.count(Table::Local) >= 98);
     for n in 1..99 {
-        assert_eq!(bench.row(n).status, Status::Pinned, "{n}");
+        assert_eq!(bench.row(n).status, TrackerStatus::Pinned, "{n}");
     }
     for n in [0, 99] {
-        bench.wait_status(n, Status::Pinning);
+        bench.wait_status(n, TrackerStatus::Pinning);
     }
 }
 
@@ -615,10 +619,10 @@ fn what_ipfs_had_before_it_was_wanted_here_is_pinned_at_once() {
 fn an_ipfs_that_comes_back_is_made_up_with_at_once() {
     let bench = Bench::new(config());
     bench.pin(1, PinMode::Recursive);
-    bench.wait_status(1, Status::Pinned);
+    bench.wait_status(1, TrackerStatus::Pinned);
     bench.ipfs.script().down = true;
     bench.pin(2, PinMode::Recursive);
-    bench.wait_status(2, Status::PinError);
+    bench.wait_status(2, TrackerStatus::PinError);
     // Past the moment of the first comparison, which failed.
     std::thread::sleep(Duration::from_secs(3));
     bench.ipfs.script().pins.clear();
@@ -643,7 +647,7 @@ fn a_retry_stays_planned_when_a_scan_finds_no_room_for_it() {
 fn a_damaged_copy_counts_again_only_after_its_repair() {
     let mut bench = Bench::new(config());
     bench.pin(1, PinMode::Recursive);
-    bench.wait_status(1, Status::Pinned);
+    bench.wait_status(1, TrackerStatus::Pinned);
     bench.ipfs.script().damaged.insert(cid(1));
     bench.ipfs.script().failing.insert(cid(1));
     block_on(bench.tracker.verify(&cid(1))).expect("verified");
@@ -651,10 +655,10 @@ fn a_damaged_copy_counts_again_only_after_its_repair() {
     bench.restart();
     // The node still has the pin, which must not pass for a repair.
     let row = block_on(bench.tracker.sync(&cid(1))).expect("compared");
-    assert!(row.status == Status::PinError && row.error.contains("damaged"), "{row:?}");
+    assert!(row.status == TrackerStatus::PinError && row.error.contains("damaged"), "{row:?}");
     bench.ipfs.script().failing.clear();
     bench.wait("the repair", || {
-        block_on(bench.tracker.recover(&cid(1))).is_ok_and(|row| row.status == Status::Pinned)
+        block_on(bench.tracker.recover(&cid(1))).is_ok_and(|row| row.status == TrackerStatus::Pinned)
     });
     assert!(bench.ipfs.script().damaged.is_empty());
 }
@@ -680,11 +684,11 @@ fn after_a_crash_nothing_is_unpinned_until_the_log_is_replayed() {
     bench.ipfs.script().pins.extend([1, 2].map(|n| (cid(n), PinMode::Recursive)));
     restore_intents(&bench.store, &bench.me, &WriteBatch::new(vec![row(1), row(2)], None)).expect("restored");
     bench.restart_before(end);
-    bench.wait_status(1, Status::Unpinning);
+    bench.wait_status(1, TrackerStatus::Unpinning);
     // The log goes on to remove the second pin. Pinning the first one anew would not end.
     bench.ipfs.script().hanging.insert(cid(1));
     bench.store.write(WriteBatch::new(vec![row(1)], Some(end))).expect("applied");
-    bench.wait_status(2, Status::Unpinned);
-    bench.wait("the end of the unpin", || bench.row(1).status != Status::Unpinning);
+    bench.wait_status(2, TrackerStatus::Unpinned);
+    bench.wait("the end of the unpin", || bench.row(1).status != TrackerStatus::Unpinning);
     assert_eq!(Vec::from_iter(bench.ipfs.script().pins.keys()), [&cid(1)]);
 }

@@ -13,7 +13,7 @@ use crate::serving::name::{disposition, given};
 use hyper::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE, ETAG, X_CONTENT_TYPE_OPTIONS};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind};
-use pinfold_base::input::content::{exact_cid, from_label, ContentPath, Root};
+use pinfold_base::input::content::{exact_cid, from_label, ContentPath, ContentRoot};
 use pinfold_cluster::Target;
 use pinfold_ipfs::public::{ipns, names};
 use std::time::Duration;
@@ -100,7 +100,7 @@ impl Gateway {
         let target = self
             .cluster
             .network()
-            .target(ContentPath { root: Root::Ipns(name.to_owned()), names: Vec::new() }, false)
+            .target(ContentPath { root: ContentRoot::Ipns(name.to_owned()), names: Vec::new() }, false)
             .await?;
         self.cluster.files().view(principal(request.extensions())).check_named(&target.root.to_string())?;
         Ok(target)

@@ -12,7 +12,7 @@ use hyper::http::request;
 use hyper::{Method, Request, StatusCode};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_base::tls::{self, Trust};
+use pinfold_base::tls::{self, ServerTrust};
 use smol::net::{unix::UnixStream, TcpStream};
 use std::fmt::Display;
 use std::io;
@@ -83,13 +83,17 @@ impl Endpoint {
     }
 
     /// The connection with TLS where the address speaks it.
-    pub async fn secure(&self, plain: Box<dyn Connection>, trust: &Trust) -> io::Result<Box<dyn Connection>> {
+    pub async fn secure(
+        &self,
+        plain: Box<dyn Connection>,
+        trust: &ServerTrust,
+    ) -> io::Result<Box<dyn Connection>> {
         let (true, Address::Tcp(host, _)) = (self.https, &self.place) else { return Ok(plain) };
         Ok(Box::new(handshake(host, plain, trust).await?))
     }
 
     /// Its certificate in DER, if `trust` accepts that.
-    pub async fn certificate(&self, trust: &Trust) -> io::Result<Vec<u8>> {
+    pub async fn certificate(&self, trust: &ServerTrust) -> io::Result<Vec<u8>> {
         let none = || io::Error::other("it has no certificate");
         let Address::Tcp(host, _) = &self.place else { return Err(none()) };
         let stream = handshake(host, self.connect().await?, trust).await?;
@@ -125,7 +129,7 @@ impl Endpoint {
 async fn handshake(
     host: &str,
     plain: Box<dyn Connection>,
-    trust: &Trust,
+    trust: &ServerTrust,
 ) -> io::Result<TlsStream<Box<dyn Connection>>> {
     let config = tls::config(trust).map_err(io::Error::other)?;
     let name = ServerName::try_from(host.to_owned())

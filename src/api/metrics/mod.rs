@@ -17,7 +17,7 @@ use hyper::header::{HeaderValue, ALLOW, CONTENT_TYPE};
 use hyper::{Method, StatusCode};
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::meter::Timing;
+use pinfold_base::meter::Histogram;
 use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::ConsensusHealth;
 use pinfold_cluster::{Cluster, ContentHealth, ScrubStatus};
@@ -26,7 +26,7 @@ use pinfold_config::{HttpListener, MetricsSection};
 use pinfold_ipfs::embedded::bitswap;
 use pinfold_ipfs::{Ipfs, RepoStat};
 use pinfold_state::tree::Viewer;
-use pinfold_tracker::{Status, StatusFilter};
+use pinfold_tracker::{StatusFilter, TrackerStatus};
 use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -180,7 +180,7 @@ impl Slow {
         let counted = runtime::unblock(move || {
             let (mut pin_errors, mut held) = (0, 0);
             while let Some(page) = rows.next_page(ROWS)? {
-                let failed = page.iter().filter(|row| row.status == Status::PinError).count() as u64;
+                let failed = page.iter().filter(|row| row.status == TrackerStatus::PinError).count() as u64;
                 pin_errors += failed;
                 held += page.len() as u64 - failed;
             }
@@ -233,10 +233,10 @@ fn text(reading: &Reading) -> String {
     out
 }
 
-fn classes(name: &str, timing: &Timing) -> String {
+fn classes(name: &str, timing: &Histogram) -> String {
     let (counts, all) = timing.up_to();
     let mut out = String::new();
-    for (limit, count) in Timing::LIMITS.iter().zip(counts) {
+    for (limit, count) in Histogram::LIMITS.iter().zip(counts) {
         let seconds = Duration::from_millis(*limit).as_secs_f64();
         let _ = writeln!(out, "{name}_bucket{{le=\"{seconds}\"}} {count}");
     }

@@ -1,7 +1,7 @@
 //! The table of all figures: what is served, and `docs/reference/metrics.md`, are made of it.
 
 use super::Reading;
-use pinfold_base::meter::{self, Count, Timing};
+use pinfold_base::meter::{self, Counter, Histogram};
 use pinfold_cluster::ScrubStatus;
 
 /// What Prometheus calls the kinds.
@@ -28,8 +28,8 @@ impl Kind {
 pub(super) enum Source {
     /// `None`: it is not known now, and left out.
     Read(fn(&Reading) -> Option<f64>),
-    Counted(&'static Count),
-    Timed(&'static Timing),
+    Counted(&'static Counter),
+    Timed(&'static Histogram),
     /// 1, with the version beside it.
     Version,
 }
@@ -49,11 +49,11 @@ const fn grows(name: &'static str, help: &'static str, read: fn(&Reading) -> Opt
     Metric { name, kind: Kind::Counter, help, source: Source::Read(read) }
 }
 
-const fn counter(name: &'static str, help: &'static str, count: &'static Count) -> Metric {
+const fn counter(name: &'static str, help: &'static str, count: &'static Counter) -> Metric {
     Metric { name, kind: Kind::Counter, help, source: Source::Counted(count) }
 }
 
-const fn timing(name: &'static str, help: &'static str, timing: &'static Timing) -> Metric {
+const fn timing(name: &'static str, help: &'static str, timing: &'static Histogram) -> Metric {
     Metric { name, kind: Kind::Histogram, help, source: Source::Timed(timing) }
 }
 

@@ -7,7 +7,7 @@ use crate::http::stream::{written, OnSuccess};
 use crate::http::Response;
 use futures::stream::{self, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::pins::{Entry, List};
+use pinfold_base::input::pins::{ListEntry, PinListReader};
 use pinfold_cluster::backup::{Extra, PinRules, SavedAccounts};
 use serde::de::DeserializeOwned;
 
@@ -52,7 +52,7 @@ impl Rest {
 
     pub(super) async fn restore_linked(&self, call: RestCall) -> Result<Response> {
         self.editing(&call).await?;
-        let mut list = List::default();
+        let mut list = PinListReader::default();
         let pieces = call.body.map_ok(Some).chain(stream::iter([Ok(None)]));
         let extras = pieces.map(move |piece| {
             match piece? {
@@ -83,9 +83,9 @@ fn parsed<T: DeserializeOwned>(line: &[u8]) -> Result<T> {
     })
 }
 
-fn extra(entry: Entry) -> Result<Extra> {
+fn extra(entry: ListEntry) -> Result<Extra> {
     let parsed = match &entry {
-        Entry::Object { bytes, .. } => serde_json::from_slice(bytes).ok(),
+        ListEntry::Object { bytes, .. } => serde_json::from_slice(bytes).ok(),
         _ => None,
     };
     parsed.ok_or_else(|| Error::invalid(format!("line {} is not an entry of a backup", entry.line())))

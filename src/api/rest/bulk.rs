@@ -18,7 +18,7 @@ use futures::{stream, Stream, StreamExt, TryStreamExt};
 use hyper::header::{AUTHORIZATION, CONTENT_LENGTH, CONTENT_TYPE};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::pins::{Entry, List};
+use pinfold_base::input::pins::{ListEntry, PinListReader};
 use serde::de::IgnoredAny;
 use std::collections::BTreeMap;
 
@@ -85,14 +85,15 @@ fn entries(
     body: impl Stream<Item = Result<Bytes>> + Unpin + Send,
     form: bool,
     may_be_empty: bool,
-) -> impl Stream<Item = Result<Entry>> + Send {
-    let reading = Reading { body, list: List::default(), form, is_empty: !may_be_empty, done: false };
+) -> impl Stream<Item = Result<ListEntry>> + Send {
+    let reading =
+        Reading { body, list: PinListReader::default(), form, is_empty: !may_be_empty, done: false };
     stream::unfold(reading, |mut reading| async move { Some((reading.next().await?, reading)) })
 }
 
 struct Reading<B> {
     body: B,
-    list: List,
+    list: PinListReader,
     /// It may have come by `curl -d`.
     form: bool,
     /// Nothing was in it so far but notes.
@@ -101,20 +102,20 @@ struct Reading<B> {
 }
 
 impl<B: Stream<Item = Result<Bytes>> + Unpin> Reading<B> {
-    async fn next(&mut self) -> Option<Result<Entry>> {
+    async fn next(&mut self) -> Option<Result<ListEntry>> {
         loop {
             match self.list.next_entry() {
-                Some(Entry::Bad { line, why, fatal: true }) => {
+                Some(ListEntry::Bad { line, why, fatal: true }) => {
                     self.done = true;
                     return Some(Err(Error::invalid(format!("line {line}: {why}"))));
                 }
                 Some(mut entry) => {
-                    if let Entry::Bad { why, .. } = &mut entry {
+                    if let ListEntry::Bad { why, .. } = &mut entry {
                         if self.form && self.done && self.is_empty {
                             *why = format!("{why}; {WITH_CURL}");
                         }
                     }
-                    self.is_empty &= matches!(entry, Entry::Note { .. });
+                    self.is_empty &= matches!(entry, ListEntry::Note { .. });
                     return Some(Ok(entry));
                 }
                 None if self.done && self.is_empty && !self.list.is_wrapped() => {
@@ -155,7 +156,7 @@ mod tests {
         let entries: Vec<_> =
             pinfold_base::runtime::block_on(entries(stream::iter(pieces), false, false).collect());
         let words = entries.into_iter().map(|entry| match entry {
-            Ok(Entry::Bad { line, why, .. }) => format!("{line}? {why}"),
+            Ok(ListEntry::Bad { line, why, .. }) => format!("{line}? {why}"),
             Ok(entry) => entry.line().to_string(),
             Err(error) => format!("! {error}"),
         });

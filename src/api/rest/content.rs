@@ -27,7 +27,7 @@ use futures::stream::{self, BoxStream, StreamExt};
 use hyper::header::{self, HeaderName, HeaderValue};
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::input::content::{ContentPath, Root};
+use pinfold_base::input::content::{ContentPath, ContentRoot};
 use pinfold_base::input::raw;
 use pinfold_base::types::json;
 use pinfold_ipfs::{unixfs, DirEntry, NodeKind};
@@ -229,7 +229,11 @@ fn content_path(path: &[String]) -> Result<ContentPath> {
     let components = path.get(1..).unwrap_or_default();
     let (root, names) =
         components.split_first().ok_or_else(|| Error::invalid("error parsing path: no CID"))?;
-    let root = if path[0] == "ipns" { Root::Ipns(root.clone()) } else { Root::Ipfs(decode_cid(root)?) };
+    let root = if path[0] == "ipns" {
+        ContentRoot::Ipns(root.clone())
+    } else {
+        ContentRoot::Ipfs(decode_cid(root)?)
+    };
     let mut all = ContentPath { root, names: Vec::new() };
     for name in names {
         if ["", ".", ".."].contains(&name.as_str()) || name.contains(['/', '\0']) {

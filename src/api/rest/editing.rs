@@ -7,7 +7,7 @@ use crate::http::Response;
 use crate::serving::preview::{picture_type, SMALL};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
-use pinfold_base::types::{Access, FileStat};
+use pinfold_base::types::{FileStat, FolderAccess};
 use pinfold_cluster::files::{Files, Placed, Taken, Target};
 use pinfold_cluster::AddOptions;
 use pinfold_state::tree::{Factors, Folder, FolderForm, Setting};
@@ -35,7 +35,7 @@ struct Patch {
     #[serde(deserialize_with = "given")]
     keep: Option<Option<u64>>,
     #[serde(deserialize_with = "given")]
-    access: Option<Option<Access>>,
+    access: Option<Option<FolderAccess>>,
 }
 
 pub(super) fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Option<T>, D::Error> {

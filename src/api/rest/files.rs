@@ -27,7 +27,7 @@ use pinfold_base::input::path::{is_clutter, TreePath};
 use pinfold_base::input::raw;
 use pinfold_base::input::search::NameSearch;
 use pinfold_base::runtime;
-use pinfold_base::types::{Action, FileInfo, FileStat};
+use pinfold_base::types::{FileAction, FileInfo, FileStat};
 use pinfold_cluster::files::{Files, PinView};
 use pinfold_state::tree::{Entry, Node, Trail};
 use serde::Serialize;
@@ -39,7 +39,7 @@ use std::future::ready;
 struct SortedHead {
     #[serde(flatten)]
     stat: FileStat,
-    can: Vec<Action>,
+    can: Vec<FileAction>,
     count: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     next: Option<String>,
@@ -49,7 +49,7 @@ struct SortedHead {
 struct SortedEntry {
     #[serde(flatten)]
     info: FileInfo,
-    can: Vec<Action>,
+    can: Vec<FileAction>,
     #[serde(skip_serializing_if = "Option::is_none")]
     category: Option<&'static str>,
 }

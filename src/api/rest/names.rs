@@ -15,7 +15,7 @@ use futures::{StreamExt, TryStreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::input::{login::composed, path::TreePath, raw};
-use pinfold_base::types::{NameMatch, Named, NamedPage};
+use pinfold_base::types::{NameMatch, NamedContent, NamedPage};
 use pinfold_cluster::{ReplicaSummary, RequestStatus};
 use pinfold_state::tree::Node;
 use pinfold_state::Pin;
@@ -186,10 +186,24 @@ impl Rest {
     }
 }
 
-fn named(name: String, cid: String, size: Option<u64>, created: Timestamp, stand: ReplicaSummary) -> Named {
+fn named(
+    name: String,
+    cid: String,
+    size: Option<u64>,
+    created: Timestamp,
+    stand: ReplicaSummary,
+) -> NamedContent {
     let status =
         RequestStatus::ALL.iter().find(|(known, _)| *known == stand.standing).map_or("", |(_, name)| *name);
-    Named { name, cid, size, created, copies: stand.copies, wanted: stand.wanted, status: status.to_owned() }
+    NamedContent {
+        name,
+        cid,
+        size,
+        created,
+        copies: stand.copies,
+        wanted: stand.wanted,
+        status: status.to_owned(),
+    }
 }
 
 /// One page from two. It ends where the first of them is cut off, so that the next page misses nothing.
@@ -197,7 +211,7 @@ fn merged(pages: [NamedPage; 2], limit: usize) -> NamedPage {
     let cut = pages.iter().filter(|page| page.count > page.results.len());
     let end = cut.filter_map(|page| page.results.last()).map(|last| last.created).max();
     let count = pages.iter().map(|page| page.count).sum();
-    let mut results: Vec<Named> = pages.into_iter().flat_map(|page| page.results).collect();
+    let mut results: Vec<NamedContent> = pages.into_iter().flat_map(|page| page.results).collect();
     results.sort_by_key(|one| std::cmp::Reverse(one.created));
     let end = end.max(results.get(limit - 1).map(|last| last.created));
     results.retain(|one| Some(one.created) >= end);

@@ -9,10 +9,10 @@ use cid::Cid;
 use futures::stream::{self, BoxStream};
 use futures::StreamExt;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::content::{ContentPath, PathError, Root};
+use pinfold_base::input::content::{ContentPath, ContentRoot, PathError};
 use pinfold_base::input::raw;
 
-use pinfold_base::types::{GlobalPinInfo, PinJson, Status, Unpinned, PIN_TYPES};
+use pinfold_base::types::{GlobalPinInfo, PinJson, TrackerStatus, UnpinOutcome, PIN_TYPES};
 use pinfold_cluster::PinOptions;
 use pinfold_state::{Pin, PinType};
 use pinfold_tracker::StatusFilter;
@@ -51,7 +51,7 @@ impl Rest {
             #[serde(flatten)]
             pin: PinJson,
             #[serde(skip_serializing_if = "Option::is_none")]
-            unpinned: Option<Unpinned>,
+            unpinned: Option<UnpinOutcome>,
         }
         let (pin, unpinned) = self.files(call).unpin(cid, call.query.get("entry")).await?;
         answer(&Answer { pin: pin.to_json(), unpinned })
@@ -99,7 +99,7 @@ impl Rest {
         let cid = decode_cid(cid)?;
         let info = self.pins(call)?.status(&cid, call.query.local()).await?;
         let is = |status| info.peer_map.values().any(|on| on.status == status);
-        if is(Status::Pinning) && !is(Status::Pinned) {
+        if is(TrackerStatus::Pinning) && !is(TrackerStatus::Pinned) {
             if let Some(progress) = self.cluster.network().search_progress(&cid).await {
                 return answer(&Searched { info, progress });
             }
@@ -158,9 +158,9 @@ fn ipfs_path(call: &RestCall) -> Result<ContentPath> {
     let [space, root, names @ ..] = components else { return Err(bad(&PathError::Short)) };
     let cid = || decode_cid(root).map_err(|e| bad(&e));
     let root = match space.as_str() {
-        "ipns" => Root::Ipns(root.clone()),
-        "ipld" => Root::Ipld(cid()?),
-        _ => Root::Ipfs(cid()?),
+        "ipns" => ContentRoot::Ipns(root.clone()),
+        "ipld" => ContentRoot::Ipld(cid()?),
+        _ => ContentRoot::Ipfs(cid()?),
     };
     Ok(ContentPath { root, names: names.iter().map(|name| raw::bytes(name)).collect() })
 }

@@ -7,13 +7,13 @@ use data_encoding::BASE64;
 use futures::channel::oneshot;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_base::types::Scope;
+use pinfold_base::types::PublicScope;
 use serde::Deserialize;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Switch {
-    scope: Scope,
+    scope: PublicScope,
 }
 
 impl Rest {
@@ -25,9 +25,9 @@ impl Rest {
             .detach();
         let status = told.await.map_err(|_| Error::unavailable("this peer is stopping"))??;
         let action = match scope {
-            Scope::Off => "made a board private",
-            Scope::Marked => "made a board public, for marked content",
-            Scope::All => "made a board public, for all content",
+            PublicScope::Off => "made a board private",
+            PublicScope::Marked => "made a board public, for marked content",
+            PublicScope::All => "made a board public, for all content",
         };
         self.audit(&call, action).await;
         answer(&status)

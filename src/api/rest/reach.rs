@@ -10,7 +10,7 @@ use hyper::header::{HeaderMap, HeaderName, HeaderValue, CACHE_CONTROL, CONTENT_T
 use hyper::StatusCode;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_base::types::{Certificates, Link, OpenListener};
+use pinfold_base::types::{CertificateFingerprints, LinkInfo, OpenListener};
 use pinfold_cluster::accounts::authority::sha256;
 use std::future::Future;
 
@@ -109,7 +109,7 @@ impl Rest {
 
     pub(super) async fn fingerprints(&self) -> Result<Response> {
         let CertificateSet { own: issued, shared, .. } = self.listeners()?.certificates().await?;
-        answer(&Certificates {
+        answer(&CertificateFingerprints {
             board: sha256(&issued.certificate)?,
             cluster: shared.map(|shared| sha256(&shared.certificate)).transpose()?,
             authority: sha256(&issued.authority)?,
@@ -126,12 +126,12 @@ impl Rest {
     }
 
     /// Links by address rather than by name: that works through a VPN too, and for clients without multicast DNS.
-    pub(super) fn with_urls(&self, links: Vec<Link>) -> Result<Vec<Link>> {
+    pub(super) fn with_urls(&self, links: Vec<LinkInfo>) -> Result<Vec<LinkInfo>> {
         let page = self.listeners()?.reachable().into_iter().find(OpenListener::is_page);
         let base = page.as_ref().and_then(|page| page.by_address.first());
         Ok(links
             .into_iter()
-            .map(|link| Link {
+            .map(|link| LinkInfo {
                 url: base.filter(|_| !link.path.is_empty()).map(|base| format!("{base}{}", link.path)),
                 ..link
             })

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::stream::{self, Stream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_base::input::pins::{Entry, List};
+use pinfold_base::input::pins::{ListEntry, PinListReader};
 use pinfold_base::input::search::NameSearch;
 use pinfold_base::runtime;
 use pinfold_base::types::{RemovedFile, RemovedPage};
@@ -118,7 +118,7 @@ impl Rest {
 
 /// The JSON objects of a list of pins.
 pub(super) fn objects(body: Body) -> impl Stream<Item = Result<Bytes>> {
-    let mut list = List::default();
+    let mut list = PinListReader::default();
     let pieces = body.map_ok(Some).chain(stream::iter([Ok(None)]));
     let objects = pieces.map(move |piece| {
         match piece? {
@@ -127,7 +127,7 @@ pub(super) fn objects(body: Body) -> impl Stream<Item = Result<Bytes>> {
         }
         let mut objects = Vec::new();
         while let Some(entry) = list.next_entry() {
-            if let Entry::Object { bytes, .. } = entry {
+            if let ListEntry::Object { bytes, .. } = entry {
                 objects.push(Ok(bytes));
             }
         }

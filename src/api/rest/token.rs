@@ -9,7 +9,7 @@ use crate::http::access_control::is_peers_user;
 use libp2p::Multiaddr;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::types::Invitation;
+use pinfold_base::types::InvitationInfo;
 use pinfold_config::{reach, Invite, Opener, MAX_INVITE_PEERS};
 use pinfold_state as state;
 use qrcodegen::{QrCode, QrCodeEcc};
@@ -22,7 +22,7 @@ const MARGIN: i32 = 4;
 #[derive(Serialize)]
 pub(super) struct Invited {
     #[serde(flatten)]
-    invitation: Invitation,
+    invitation: InvitationInfo,
     /// What `pinfold join` asks for.
     token: String,
     /// The line that lets a new board join; it gives the token by a pipe, as every user of a machine sees its command lines.
@@ -71,7 +71,7 @@ impl Rest {
     }
 
     /// The token of an invitation that was just made.
-    pub(super) fn with_token(&self, invitation: Invitation, hosts: Hosts) -> Result<Invited> {
+    pub(super) fn with_token(&self, invitation: InvitationInfo, hosts: Hosts) -> Result<Invited> {
         let secret = self.cluster.local().keys().ring().present;
         let secret = secret.ok_or_else(|| Error::conflict("this cluster has no secret"))?;
         let number = |text: &str| {

@@ -25,7 +25,7 @@ pub fn write_private(path: &Path, bytes: &[u8]) -> Result<()> {
 /// The same with what `content` writes, which may be more than fits into memory.
 pub fn write_private_with(path: &Path, content: impl FnOnce(&mut dyn Write) -> Result<()>) -> Result<()> {
     let target = std::fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
-    let draft = Draft::write(&target, content)?;
+    let draft = PendingFile::write(&target, content)?;
     std::fs::rename(&draft.path, &target).context(format!("writing {}", path.display()))?;
     sync_folder(folder_of(&target))
 }
@@ -45,7 +45,7 @@ pub fn write_new_private(path: &Path, bytes: &[u8]) -> Result<()> {
         return Err(exists());
     }
     let write = |file: &mut dyn Write| file.write_all(bytes).context(format!("writing {}", path.display()));
-    let draft = Draft::write(path, write)?;
+    let draft = PendingFile::write(path, write)?;
     // A hard link is the one way to give a name only if it is free that every kernel knows.
     match std::fs::hard_link(&draft.path, path) {
         Err(e) if e.kind() == ErrorKind::AlreadyExists => return Err(exists()),
@@ -58,19 +58,19 @@ pub fn write_new_private(path: &Path, bytes: &[u8]) -> Result<()> {
 }
 
 /// A flushed neighbour of the file that it is to become; what is left of it goes with this.
-struct Draft {
+struct PendingFile {
     path: PathBuf,
 }
 
-impl Drop for Draft {
+impl Drop for PendingFile {
     fn drop(&mut self) {
         // Renamed, as a rule.
         let _ = std::fs::remove_file(&self.path);
     }
 }
 
-impl Draft {
-    fn write(of: &Path, content: impl FnOnce(&mut dyn Write) -> Result<()>) -> Result<Draft> {
+impl PendingFile {
+    fn write(of: &Path, content: impl FnOnce(&mut dyn Write) -> Result<()>) -> Result<PendingFile> {
         static COUNTER: AtomicU64 = AtomicU64::new(0);
         let doing = || format!("writing {}", of.display());
         let Some(name) = of.file_name() else {
@@ -82,7 +82,7 @@ impl Draft {
         // Two writers never share one.
         let number = COUNTER.fetch_add(1, Ordering::Relaxed);
         prefix.push(format!("{}.{number}", std::process::id()));
-        let draft = Draft { path: of.with_file_name(prefix) };
+        let draft = PendingFile { path: of.with_file_name(prefix) };
         // A leftover of a process with the same number that was cut off is in nobody's way.
         match std::fs::remove_file(&draft.path) {
             Err(e) if e.kind() != ErrorKind::NotFound => return Err(Error::from_io(doing(), &e)),

@@ -6,12 +6,12 @@
 
 mod file;
 mod lock;
-mod spare;
+mod reserve;
 
 pub use file::write_private;
 pub use file::{write_new_private, write_private_with};
-pub use lock::Locked;
-pub use spare::Spare;
+pub use lock::FileLock;
+pub use reserve::ReservedSpace;
 
 use crate::error::{Context as _, Result};
 use std::fs::{DirBuilder, File};

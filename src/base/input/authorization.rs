@@ -14,7 +14,7 @@ pub fn authorization(secret: &str) -> Result<Option<HeaderValue>> {
     if secret.is_empty() {
         return Ok(None);
     }
-    let said = match secret.split_once(':') {
+    let expected = match secret.split_once(':') {
         None => format!("Bearer {secret}"),
         Some(("bearer", token)) => format!("Bearer {token}"),
         Some(("basic", user)) if user.contains(':') => format!("Basic {}", BASE64.encode(user.as_bytes())),
@@ -22,7 +22,7 @@ pub fn authorization(secret: &str) -> Result<Option<HeaderValue>> {
         // A whole header, for schemes that Kubo does not name.
         Some(_) => secret.to_owned(),
     };
-    let mut header = HeaderValue::from_str(&said).map_err(|_| {
+    let mut header = HeaderValue::from_str(&expected).map_err(|_| {
         Error::invalid(
             "contains characters that are not allowed in a header; write bearer:TOKEN or \
             basic:USER:PASSWORD",
@@ -38,7 +38,7 @@ mod unit {
 
     #[test]
     fn secrets_are_said_as_kubo_s_own_command_says_them() {
-        for (secret, said) in [
+        for (secret, expected) in [
             ("token", "Bearer token"),
             ("bearer:a:b", "Bearer a:b"),
             ("basic:ann:pa:ss", "Basic YW5uOnBhOnNz"),
@@ -46,7 +46,7 @@ mod unit {
             (" token\n", "Bearer token"),
         ] {
             let header = authorization(secret).expect(secret).expect("a header");
-            assert_eq!(header.to_str().expect("text"), said);
+            assert_eq!(header.to_str().expect("text"), expected);
             assert_eq!(format!("{header:?}"), "Sensitive");
         }
         assert_eq!(authorization(" ").expect("none"), None);

@@ -33,7 +33,7 @@ const QUOTES: [(char, char); 8] = [
 
 /// Where a path begins.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Root {
+pub enum ContentRoot {
     /// `/ipfs/<cid>`
     Ipfs(Cid),
     /// `/ipld/<cid>`
@@ -45,7 +45,7 @@ pub enum Root {
 /// A way to content: a root, and the names below it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ContentPath {
-    pub root: Root,
+    pub root: ContentRoot,
     /// Names of folders' entries, which need not be text.
     pub names: Vec<BString>,
 }
@@ -77,7 +77,7 @@ impl fmt::Display for PathError {
 
 impl From<Cid> for ContentPath {
     fn from(cid: Cid) -> Self {
-        ContentPath { root: Root::Ipfs(cid), names: Vec::new() }
+        ContentPath { root: ContentRoot::Ipfs(cid), names: Vec::new() }
     }
 }
 
@@ -109,9 +109,9 @@ impl ContentPath {
         }
         let cid = |root: &str| loose_cid(root).map_err(|e| PathError::Cid(e.message().to_owned()));
         let root = match space.as_str() {
-            "ipfs" => Root::Ipfs(cid(&root)?),
-            "ipld" => Root::Ipld(cid(&root)?),
-            "ipns" => Root::Ipns(root),
+            "ipfs" => ContentRoot::Ipfs(cid(&root)?),
+            "ipld" => ContentRoot::Ipld(cid(&root)?),
+            "ipns" => ContentRoot::Ipns(root),
             _ => return Err(PathError::Namespace(space)),
         };
         let names: Vec<BString> = names.collect();
@@ -126,8 +126,8 @@ impl ContentPath {
 
     pub fn root_cid(&self) -> Option<Cid> {
         match self.root {
-            Root::Ipfs(cid) | Root::Ipld(cid) => Some(cid),
-            Root::Ipns(_) => None,
+            ContentRoot::Ipfs(cid) | ContentRoot::Ipld(cid) => Some(cid),
+            ContentRoot::Ipns(_) => None,
         }
     }
 
@@ -135,8 +135,8 @@ impl ContentPath {
     #[must_use]
     pub fn as_pinned(self) -> ContentPath {
         match self.root {
-            Root::Ipfs(cid) if is_key(&cid) => {
-                ContentPath { root: Root::Ipns(cid.to_string()), names: self.names }
+            ContentRoot::Ipfs(cid) if is_key(&cid) => {
+                ContentPath { root: ContentRoot::Ipns(cid.to_string()), names: self.names }
             }
             _ => self,
         }
@@ -145,8 +145,8 @@ impl ContentPath {
     /// The last part of it: what a download is called.
     pub fn last(&self) -> BString {
         self.names.last().cloned().unwrap_or_else(|| match &self.root {
-            Root::Ipfs(cid) | Root::Ipld(cid) => cid.to_string().into(),
-            Root::Ipns(name) => name.as_str().into(),
+            ContentRoot::Ipfs(cid) | ContentRoot::Ipld(cid) => cid.to_string().into(),
+            ContentRoot::Ipns(name) => name.as_str().into(),
         })
     }
 
@@ -158,9 +158,9 @@ impl ContentPath {
 
     fn root_text(&self) -> String {
         match &self.root {
-            Root::Ipfs(cid) => format!("/ipfs/{cid}"),
-            Root::Ipld(cid) => format!("/ipld/{cid}"),
-            Root::Ipns(name) => format!("/ipns/{}", percent::encode(name.as_bytes())),
+            ContentRoot::Ipfs(cid) => format!("/ipfs/{cid}"),
+            ContentRoot::Ipld(cid) => format!("/ipld/{cid}"),
+            ContentRoot::Ipns(name) => format!("/ipns/{}", percent::encode(name.as_bytes())),
         }
     }
 }
@@ -456,7 +456,7 @@ mod tests {
         let key = "k51qzi5uqu5djfj3dovgtn87qbqdambu8upiiac4mhwnlfuarea6fj09z64mm2";
         let path = ContentPath::parse(key).expect("a CID");
         assert!(path.root_cid().is_some_and(|cid| is_key(&cid)));
-        assert!(matches!(path.as_pinned().root, Root::Ipns(_)));
+        assert!(matches!(path.as_pinned().root, ContentRoot::Ipns(_)));
         let content = ContentPath::parse(CID).expect("a CID");
         assert_eq!(content.clone().as_pinned(), content);
     }

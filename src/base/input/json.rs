@@ -26,7 +26,7 @@ const OPTIONS: ParseOptions = ParseOptions {
 
 /// What is wrong with a text, and where.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fault {
+pub struct SyntaxError {
     /// From 1.
     pub line: usize,
     /// From 1.
@@ -36,17 +36,18 @@ pub struct Fault {
 }
 
 /// Reads one value.
-pub fn parse(text: &str) -> Result<Value, Fault> {
+pub fn parse(text: &str) -> Result<Value, SyntaxError> {
     let text = text.trim_start_matches('\u{feff}');
-    let parsed =
-        jsonc_parser::parse_to_ast(text, &CollectOptions::default(), &OPTIONS).map_err(|error| Fault {
+    let parsed = jsonc_parser::parse_to_ast(text, &CollectOptions::default(), &OPTIONS).map_err(|error| {
+        SyntaxError {
             line: error.line_display(),
             column: error.column_display(),
             why: lower(&error.kind().to_string()),
-        })?;
+        }
+    })?;
     match parsed.value {
         Some(value) => convert(text, value),
-        None => Err(Fault { line: 1, column: 1, why: "it is empty".into() }),
+        None => Err(SyntaxError { line: 1, column: 1, why: "it is empty".into() }),
     }
 }
 
@@ -56,7 +57,7 @@ fn lower(words: &str) -> String {
     letters.next().map_or_else(String::new, |first| first.to_lowercase().chain(letters).collect())
 }
 
-fn convert(text: &str, value: ast::Value<'_>) -> Result<Value, Fault> {
+fn convert(text: &str, value: ast::Value<'_>) -> Result<Value, SyntaxError> {
     Ok(match value {
         ast::Value::NullKeyword(_) => Value::Null,
         ast::Value::BooleanLit(it) => Value::Bool(it.value),
@@ -87,27 +88,31 @@ fn convert(text: &str, value: ast::Value<'_>) -> Result<Value, Fault> {
     })
 }
 
-fn fault(text: &str, at: usize, why: String) -> Fault {
+fn fault(text: &str, at: usize, why: String) -> SyntaxError {
     let before = &text[..at];
     let line_start = before.rfind('\n').map_or(0, |end| end + 1);
-    Fault { line: before.matches('\n').count() + 1, column: before[line_start..].chars().count() + 1, why }
+    SyntaxError {
+        line: before.matches('\n').count() + 1,
+        column: before[line_start..].chars().count() + 1,
+        why,
+    }
 }
 
 /// The object of one entry in a long list: plain JSON, in which no key of its own stands twice.
 #[derive(Debug)]
-pub struct Entry(pub Map<String, Value>);
+pub struct ListObject(pub Map<String, Value>);
 
-impl<'de> Deserialize<'de> for Entry {
+impl<'de> Deserialize<'de> for ListObject {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Keys;
         impl<'de> Visitor<'de> for Keys {
-            type Value = Entry;
+            type Value = ListObject;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a JSON object")
             }
 
-            fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Entry, A::Error> {
+            fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<ListObject, A::Error> {
                 let mut map = Map::new();
                 while let Some((key, value)) = access.next_entry::<String, Value>()? {
                     if map.contains_key(&key) {
@@ -115,7 +120,7 @@ impl<'de> Deserialize<'de> for Entry {
                     }
                     map.insert(key, value);
                 }
-                Ok(Entry(map))
+                Ok(ListObject(map))
             }
         }
         deserializer.deserialize_map(Keys)
@@ -139,9 +144,9 @@ mod tests {
         let fault = parse("{\n  \"a\": 1,\n  \"b\": {\"a\": 2},\n  \"a\": 3\n}").expect_err("twice");
         assert_eq!((fault.line, fault.column), (4, 3));
         assert!(fault.why.contains("\"a\" already appears in line 2"), "{}", fault.why);
-        let error = serde_json::from_str::<Entry>("{\"cid\": 1, \"cid\": 2}").expect_err("twice");
+        let error = serde_json::from_str::<ListObject>("{\"cid\": 1, \"cid\": 2}").expect_err("twice");
         assert!(error.to_string().contains("\"cid\" appears twice"), "{error}");
-        assert_eq!(serde_json::from_str::<Entry>("{\"a\": {\"b\": 1}}").expect("an object").0.len(), 1);
+        assert_eq!(serde_json::from_str::<ListObject>("{\"a\": {\"b\": 1}}").expect("an object").0.len(), 1);
     }
 
     #[test]

@@ -29,10 +29,10 @@ pub fn simplified(text: &str) -> String {
 /// Words that must all occur, in any order. A word with `*` or `?` may also be a pattern for the name, or for a word of it. A
 /// text with a slash is a piece of a path, and must occur as it is.
 #[derive(Clone, Debug)]
-pub struct NameSearch(Vec<Term>);
+pub struct NameSearch(Vec<SearchTerm>);
 
 #[derive(Clone, Debug)]
-struct Term {
+struct SearchTerm {
     text: String,
     pattern: Option<Vec<char>>,
 }
@@ -41,12 +41,12 @@ impl NameSearch {
     pub fn new(text: &str) -> NameSearch {
         let text = simplified(text.trim());
         if text.contains('/') {
-            return NameSearch(vec![Term { text, pattern: None }]);
+            return NameSearch(vec![SearchTerm { text, pattern: None }]);
         }
         let mut words: Vec<&str> = text.split_whitespace().collect();
         words.sort_unstable();
         words.dedup();
-        NameSearch(words.into_iter().map(Term::new).collect())
+        NameSearch(words.into_iter().map(SearchTerm::new).collect())
     }
 
     /// Takes a name or a path. Patterns apply to the last name of a path.
@@ -56,11 +56,11 @@ impl NameSearch {
     }
 }
 
-impl Term {
-    fn new(word: &str) -> Term {
+impl SearchTerm {
+    fn new(word: &str) -> SearchTerm {
         let mut pattern: Vec<char> = word.chars().collect();
         pattern.dedup_by(|one, other| (*one, *other) == ('*', '*'));
-        Term { text: word.to_owned(), pattern: word.contains(['*', '?']).then_some(pattern) }
+        SearchTerm { text: word.to_owned(), pattern: word.contains(['*', '?']).then_some(pattern) }
     }
 
     fn matches(&self, path: &str) -> bool {

@@ -11,7 +11,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 const LOOK: usize = 4;
 
 #[derive(Clone, Copy, Debug)]
-enum Form {
+enum TextEncoding {
     Utf8,
     /// UTF-16, with the function that reads one unit.
     Utf16(fn([u8; 2]) -> u16),
@@ -19,21 +19,21 @@ enum Form {
 
 /// Turns the pieces of a file into pieces of UTF-8. Whether they are UTF-8 is looked at by who reads the lines.
 #[derive(Debug, Default)]
-pub struct Decoder {
-    form: Option<Form>,
+pub struct TextDecoder {
+    form: Option<TextEncoding>,
     /// What came and is no whole character yet.
     rest: BytesMut,
     /// The last character was a carriage return.
     returned: bool,
 }
 
-impl Decoder {
+impl TextDecoder {
     /// The next piece.
     ///
     /// # Errors
     /// [`crate::Kind::Invalid`] for what is no text: an archive, a table in a spreadsheet's own format.
     pub fn decode(&mut self, piece: Bytes) -> Result<Bytes> {
-        if matches!(self.form, Some(Form::Utf8)) && self.rest.is_empty() {
+        if matches!(self.form, Some(TextEncoding::Utf8)) && self.rest.is_empty() {
             return Ok(self.with_line_ends(piece));
         }
         self.rest.extend_from_slice(&piece);
@@ -69,7 +69,7 @@ impl Decoder {
     /// What is left at the end of the file.
     ///
     /// # Errors
-    /// [`crate::Kind::Invalid`] when it ends in the middle of a character, and as [`Decoder::decode`].
+    /// [`crate::Kind::Invalid`] when it ends in the middle of a character, and as [`TextDecoder::decode`].
     pub fn end(&mut self) -> Result<Bytes> {
         let last = self.take()?;
         let last = self.with_line_ends(last);
@@ -85,7 +85,7 @@ impl Decoder {
             self.form = Some(form);
             drop(self.rest.split_to(mark));
         }
-        let Some(Form::Utf16(unit)) = self.form else { return Ok(self.rest.split().freeze()) };
+        let Some(TextEncoding::Utf16(unit)) = self.form else { return Ok(self.rest.split().freeze()) };
         let mut units: Vec<u16> = self.rest.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
         // The second half of a character may still be on its way.
         if units.last().is_some_and(|last| (0xd800..0xdc00).contains(last)) {
@@ -102,18 +102,18 @@ impl Decoder {
 }
 
 /// How a text was saved, by its first bytes, and how many of them only say so.
-fn form_of(start: &[u8]) -> Result<(Form, usize)> {
+fn form_of(start: &[u8]) -> Result<(TextEncoding, usize)> {
     let no_text = |what: &str| Err(Error::invalid(format!("it is not text but {what}")));
     match start {
-        [0xef, 0xbb, 0xbf, ..] => Ok((Form::Utf8, 3)),
-        [0xff, 0xfe, ..] => Ok((Form::Utf16(u16::from_le_bytes), 2)),
-        [0xfe, 0xff, ..] => Ok((Form::Utf16(u16::from_be_bytes), 2)),
+        [0xef, 0xbb, 0xbf, ..] => Ok((TextEncoding::Utf8, 3)),
+        [0xff, 0xfe, ..] => Ok((TextEncoding::Utf16(u16::from_le_bytes), 2)),
+        [0xfe, 0xff, ..] => Ok((TextEncoding::Utf16(u16::from_be_bytes), 2)),
         [0x1f, 0x8b, ..] => no_text("compressed: unpack it with gunzip first"),
         [b'P', b'K', 3, 4, ..] => no_text("an archive or a spreadsheet: unpack it, or save the table as CSV"),
         // Without a mark: text begins with a character that is in ASCII.
-        [first, 0, ..] if is_text(*first) => Ok((Form::Utf16(u16::from_le_bytes), 0)),
-        [0, second, ..] if is_text(*second) => Ok((Form::Utf16(u16::from_be_bytes), 0)),
-        _ => Ok((Form::Utf8, 0)),
+        [first, 0, ..] if is_text(*first) => Ok((TextEncoding::Utf16(u16::from_le_bytes), 0)),
+        [0, second, ..] if is_text(*second) => Ok((TextEncoding::Utf16(u16::from_be_bytes), 0)),
+        _ => Ok((TextEncoding::Utf8, 0)),
     }
 }
 
@@ -123,7 +123,7 @@ fn is_text(byte: u8) -> bool {
 
 /// The text of a whole file.
 pub fn whole(bytes: impl Into<Bytes>) -> Result<String> {
-    let mut decoder = Decoder::default();
+    let mut decoder = TextDecoder::default();
     let first = decoder.decode(bytes.into())?;
     let last = decoder.end()?;
     let all = if last.is_empty() { Vec::from(first) } else { [first, last].concat() };
@@ -158,7 +158,7 @@ mod tests {
         for form in forms {
             assert_eq!(whole(form.clone()).expect("text"), TEXT);
             for step in [1, 2, 3, 5, 7] {
-                let (mut decoder, mut all) = (Decoder::default(), Vec::new());
+                let (mut decoder, mut all) = (TextDecoder::default(), Vec::new());
                 for piece in form.chunks(step) {
                     all.extend(decoder.decode(Bytes::copy_from_slice(piece)).expect("a piece"));
                 }
@@ -175,7 +175,7 @@ mod tests {
     fn a_carriage_return_alone_ends_a_line_too() {
         let text = b"a\rb\r\nc\r\rd\r";
         for step in 1..=text.len() {
-            let (mut decoder, mut all) = (Decoder::default(), Vec::new());
+            let (mut decoder, mut all) = (TextDecoder::default(), Vec::new());
             for piece in text.chunks(step) {
                 all.extend(decoder.decode(Bytes::copy_from_slice(piece)).expect("a piece"));
             }

@@ -192,28 +192,28 @@ pub fn unambiguous_size(text: &str) -> std::result::Result<u64, String> {
 
 /// What [`date`] has read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Date {
+pub enum ParsedDate {
     /// A whole day, by its start in UTC.
     Day(Timestamp),
     Moment(Timestamp),
 }
 
-impl Date {
+impl ParsedDate {
     pub fn start(self) -> Timestamp {
-        let (Date::Day(start) | Date::Moment(start)) = self;
+        let (ParsedDate::Day(start) | ParsedDate::Moment(start)) = self;
         start
     }
 }
 
 /// `2027-08-01`, the same with a time in UTC, or RFC 3339. The year comes first, because other orders are ambiguous.
-pub fn date(text: &str) -> Option<Date> {
+pub fn date(text: &str) -> Option<ParsedDate> {
     let text = text.trim().replacen(' ', "T", 1);
     let completed = |rest: &str| Timestamp::parse(&format!("{text}{rest}")).ok();
     ["", "Z", ":00Z"]
         .into_iter()
         .find_map(completed)
-        .map(Date::Moment)
-        .or_else(|| completed("T00:00:00Z").map(Date::Day))
+        .map(ParsedDate::Moment)
+        .or_else(|| completed("T00:00:00Z").map(ParsedDate::Day))
 }
 
 /// How else a size could have been meant that [`size`] reads: `1.000 GB` is a thousand gigabytes where many people live.
@@ -414,11 +414,11 @@ mod tests {
 
     #[test]
     fn dates_begin_with_the_year() {
-        assert_eq!(date("1970-01-02"), Some(Date::Day(Timestamp::from_secs(86_400))));
+        assert_eq!(date("1970-01-02"), Some(ParsedDate::Day(Timestamp::from_secs(86_400))));
         for text in
             ["1970-01-01 01:00", "1970-01-01 01:00:00", "1970-01-01T01:00:00Z", "1970-01-01T03:00:00+02:00"]
         {
-            assert_eq!(date(text), Some(Date::Moment(Timestamp::from_secs(3_600))), "{text}");
+            assert_eq!(date(text), Some(ParsedDate::Moment(Timestamp::from_secs(3_600))), "{text}");
         }
         assert_eq!(["01/02/2027", "1.2.2027", "2027-02-30", ""].map(date), [None; 4]);
     }

@@ -25,7 +25,7 @@ const SLICE: Duration = Duration::from_millis(3);
 /// Events that are taken from the kernel at once.
 const EVENTS: usize = 64;
 
-struct Queue {
+struct RunQueue {
     tasks: VecDeque<Runnable>,
     threads: usize,
     /// Threads that wait in the poller.
@@ -36,8 +36,8 @@ struct Queue {
     called: bool,
 }
 
-static QUEUE: Mutex<Queue> =
-    Mutex::new(Queue { tasks: VecDeque::new(), threads: 0, asleep: 0, blocked: 0, called: false });
+static QUEUE: Mutex<RunQueue> =
+    Mutex::new(RunQueue { tasks: VecDeque::new(), threads: 0, asleep: 0, blocked: 0, called: false });
 
 thread_local! {
     /// When this thread's slice began; `None` if it does not belong to the event loop.
@@ -95,7 +95,7 @@ fn schedule(task: Runnable) {
 }
 
 /// Wakes a thread if there is work for it.
-fn call(mut queue: MutexGuard<'_, Queue>) {
+fn call(mut queue: MutexGuard<'_, RunQueue>) {
     if queue.asleep > 0 && !queue.called && !queue.tasks.is_empty() {
         queue.called = true;
         drop(queue);
@@ -103,7 +103,7 @@ fn call(mut queue: MutexGuard<'_, Queue>) {
     }
 }
 
-fn add_threads(queue: &mut Queue) {
+fn add_threads(queue: &mut RunQueue) {
     while queue.threads < THREADS + queue.blocked {
         match std::thread::Builder::new()
             .name(format!("pinfold-{}", queue.threads))

@@ -22,22 +22,22 @@ const CLASSES: usize = 65;
 const KEPT: usize = 8 << 10;
 
 /// Free blocks of one size. Each holds the address of the next.
-struct List {
+struct FreeList {
     first: Cell<*mut u8>,
     bytes: Cell<usize>,
 }
 
-struct Cache {
+struct ThreadCache {
     is_on: Cell<bool>,
-    lists: [List; CLASSES],
+    lists: [FreeList; CLASSES],
 }
 
 thread_local! {
     // Constant and without a destructor, so using it never allocates.
-    static CACHE: Cache = const {
-        Cache {
+    static CACHE: ThreadCache = const {
+        ThreadCache {
             is_on: Cell::new(false),
-            lists: [const { List { first: Cell::new(ptr::null_mut()), bytes: Cell::new(0) } }; CLASSES],
+            lists: [const { FreeList { first: Cell::new(ptr::null_mut()), bytes: Cell::new(0) } }; CLASSES],
         }
     };
 }
@@ -47,7 +47,7 @@ pub(super) fn with_cache(work: impl FnOnce()) {
     CACHE.with(|cache| cache.is_on.set(true));
     work();
     CACHE.with(|cache| cache.is_on.set(false));
-    for class in (0..CLASSES).map(Class) {
+    for class in (0..CLASSES).map(SizeClass) {
         while let Some(block) = class.take() {
             // SAFETY: blocks get into a cache only through the global allocator, with the layout of their class.
             unsafe { std::alloc::dealloc(block.as_ptr(), class.layout()) };
@@ -57,12 +57,12 @@ pub(super) fn with_cache(work: impl FnOnce()) {
 
 /// A size of blocks. Every thread rounds up to it, since a block may be freed by another thread than its maker.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Class(usize);
+struct SizeClass(usize);
 
-impl Class {
-    fn of(layout: Layout) -> Option<Class> {
+impl SizeClass {
+    fn of(layout: Layout) -> Option<SizeClass> {
         let class = layout.size().saturating_sub(SMALLEST).div_ceil(STEP);
-        (class < CLASSES && layout.align() <= ALIGN).then_some(Class(class))
+        (class < CLASSES && layout.align() <= ALIGN).then_some(SizeClass(class))
     }
 
     fn layout(self) -> Layout {
@@ -101,13 +101,13 @@ impl Class {
 }
 
 /// The allocator `A` behind the caches. They do not know allocators apart, so it must be the global one.
-pub struct Cached<A>(pub A);
+pub struct CachingAllocator<A>(pub A);
 
 // SAFETY: a small block is always allocated from and returned to `A` with the layout of its class, which covers the layout
 // that was asked for. In between it belongs either to its user or to one list of one thread.
-unsafe impl<A: GlobalAlloc> GlobalAlloc for Cached<A> {
+unsafe impl<A: GlobalAlloc> GlobalAlloc for CachingAllocator<A> {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        match Class::of(layout) {
+        match SizeClass::of(layout) {
             Some(class) => {
                 class.take().map_or_else(|| unsafe { self.0.alloc(class.layout()) }, NonNull::as_ptr)
             }
@@ -116,7 +116,7 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Cached<A> {
     }
 
     unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
-        match Class::of(layout) {
+        match SizeClass::of(layout) {
             Some(class) if unsafe { class.keep(block) } => (),
             Some(class) => unsafe { self.0.dealloc(block, class.layout()) },
             None => unsafe { self.0.dealloc(block, layout) },
@@ -124,7 +124,7 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Cached<A> {
     }
 
     unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
-        if Class::of(layout).is_none() {
+        if SizeClass::of(layout).is_none() {
             return unsafe { self.0.alloc_zeroed(layout) };
         }
         let block = unsafe { self.alloc(layout) };
@@ -137,7 +137,7 @@ unsafe impl<A: GlobalAlloc> GlobalAlloc for Cached<A> {
     unsafe fn realloc(&self, block: *mut u8, layout: Layout, size: usize) -> *mut u8 {
         // SAFETY: the caller guarantees that this is a valid layout.
         let wanted = unsafe { Layout::from_size_align_unchecked(size, layout.align()) };
-        match (Class::of(layout), Class::of(wanted)) {
+        match (SizeClass::of(layout), SizeClass::of(wanted)) {
             (None, None) => unsafe { self.0.realloc(block, layout, size) },
             (old, new) if old == new => block,
             _ => {
@@ -195,7 +195,8 @@ mod tests {
 
     #[test]
     fn blocks_keep_their_content_whichever_thread_resizes_and_frees_them() {
-        let (heap, dice) = (Cached(Strict::default()), BuildHasherDefault::<DefaultHasher>::default());
+        let (heap, dice) =
+            (CachingAllocator(Strict::default()), BuildHasherDefault::<DefaultHasher>::default());
         // The address, the layout, and the byte that fills the block.
         let mut slots: Vec<Option<(usize, Layout, u8)>> = vec![None; 200];
         for round in 0..6 {
@@ -239,7 +240,7 @@ mod tests {
     fn only_a_thread_with_a_cache_keeps_blocks_and_only_so_many() {
         let layout = Layout::new::<[u8; 100]>();
         for (cached, kept) in [(false, 0), (true, KEPT / 104)] {
-            let heap = Cached(Strict::default());
+            let heap = CachingAllocator(Strict::default());
             on_a_thread(cached, || {
                 for _ in 0..2 {
                     let blocks: Vec<*mut u8> = (0..1_000).map(|_| unsafe { heap.alloc(layout) }).collect();
@@ -253,7 +254,7 @@ mod tests {
     #[test]
     fn a_thread_gives_its_blocks_back_after_its_work() {
         // The tests' global allocator is this one too.
-        let (heap, layout) = (Cached(System), Layout::new::<[u8; 100]>());
+        let (heap, layout) = (CachingAllocator(System), Layout::new::<[u8; 100]>());
         let kept = || CACHE.with(|cache| cache.lists.iter().map(|list| list.bytes.get()).sum::<usize>());
         let free_one = || unsafe { heap.dealloc(heap.alloc(layout), layout) };
         with_cache(|| {

@@ -16,17 +16,17 @@ const THREADS: usize = 16;
 const KEPT: Duration = Duration::from_secs(60);
 
 static LIMIT: LazyLock<usize> = LazyLock::new(|| {
-    let wished = std::env::var("BLOCKING_MAX_THREADS").ok().and_then(|text| text.parse().ok());
-    wished.unwrap_or(THREADS).max(1)
+    let configured = std::env::var("BLOCKING_MAX_THREADS").ok().and_then(|text| text.parse().ok());
+    configured.unwrap_or(THREADS).max(1)
 });
 
-struct Pool {
+struct BlockingPool {
     jobs: VecDeque<Runnable>,
     threads: usize,
     idle: usize,
 }
 
-static POOL: Mutex<Pool> = Mutex::new(Pool { jobs: VecDeque::new(), threads: 0, idle: 0 });
+static POOL: Mutex<BlockingPool> = Mutex::new(BlockingPool { jobs: VecDeque::new(), threads: 0, idle: 0 });
 static WORK: Condvar = Condvar::new();
 
 /// Dropping the task cancels work that has not begun.

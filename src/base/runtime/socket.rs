@@ -18,22 +18,23 @@ use std::sync::Arc;
 use std::task::{ready, Context, Poll, Waker};
 
 /// Keys are never used twice, so a late event cannot reach the wrong socket.
-struct Registry {
-    sockets: BTreeMap<u64, Arc<Ways>>,
+struct SocketRegistry {
+    sockets: BTreeMap<u64, Arc<Directions>>,
     last_key: u64,
 }
 
-static REGISTRY: Mutex<Registry> = Mutex::new(Registry { sockets: BTreeMap::new(), last_key: NO_SOCKET });
+static REGISTRY: Mutex<SocketRegistry> =
+    Mutex::new(SocketRegistry { sockets: BTreeMap::new(), last_key: NO_SOCKET });
 
 #[derive(Debug, Default)]
-struct Ways {
-    reading: Way,
-    writing: Way,
+struct Directions {
+    reading: Direction,
+    writing: Direction,
 }
 
 /// One direction of a socket.
 #[derive(Debug, Default)]
-struct Way(Mutex<Readiness>);
+struct Direction(Mutex<Readiness>);
 
 #[derive(Debug, Default)]
 struct Readiness {
@@ -47,7 +48,7 @@ struct Readiness {
     waker: Option<Waker>,
 }
 
-impl Way {
+impl Direction {
     fn report(&self, must_drain: bool) {
         let mut state = self.0.lock();
         state.events += 1;
@@ -115,13 +116,13 @@ pub(super) fn dispatch(events: &mut Vec<Event>) {
 pub struct Socket {
     descriptor: OwnedFd,
     key: u64,
-    ways: Arc<Ways>,
+    ways: Arc<Directions>,
 }
 
 impl Socket {
     pub fn new(stream: impl Into<OwnedFd>) -> io::Result<Socket> {
         super::executor::start();
-        let ways = Arc::new(Ways::default());
+        let ways = Arc::new(Directions::default());
         let key = {
             let mut registry = REGISTRY.lock();
             registry.last_key += 1;
@@ -260,7 +261,7 @@ mod tests {
 
     #[test]
     fn the_kernel_is_not_asked_again_until_it_reports_an_event() {
-        let (way, mut attempts) = (Way::default(), 0);
+        let (way, mut attempts) = (Direction::default(), 0);
         let mut read = |result: rustix::io::Result<usize>| {
             let polled = way.poll(&mut Context::from_waker(Waker::noop()), 10, || {
                 attempts += 1;
@@ -275,7 +276,7 @@ mod tests {
 
     #[test]
     fn an_event_during_an_attempt_is_not_lost() {
-        let (way, mut results) = (Way::default(), vec![Ok(1), Err(Errno::AGAIN)]);
+        let (way, mut results) = (Direction::default(), vec![Ok(1), Err(Errno::AGAIN)]);
         let polled = way.poll(&mut Context::from_waker(Waker::noop()), 10, || {
             way.report(false);
             results.pop().unwrap()

@@ -21,20 +21,21 @@ const EARLIEST: Duration = Duration::from_secs(1);
 const WATCHDOG: Duration = Duration::from_millis(100);
 
 /// When the window opens, and a number that tells timers apart.
-type Key = (Instant, u64);
+type TimerKey = (Instant, u64);
 
-struct Table {
+struct TimerTable {
     /// When each window closes, and who waits.
-    waits: BTreeMap<Key, (Instant, Waker)>,
+    waits: BTreeMap<TimerKey, (Instant, Waker)>,
     next: u64,
     alarm: Option<Instant>,
     /// Threads of the event loop that are awake.
     awake: usize,
 }
 
-static TABLE: Mutex<Table> = Mutex::new(Table { waits: BTreeMap::new(), next: 0, alarm: None, awake: 0 });
+static TABLE: Mutex<TimerTable> =
+    Mutex::new(TimerTable { waits: BTreeMap::new(), next: 0, alarm: None, awake: 0 });
 
-impl Table {
+impl TimerTable {
     /// When the first window closes.
     fn deadline(&self) -> Option<Instant> {
         let mut first: Option<Instant> = None;
@@ -214,7 +215,8 @@ mod tests {
         let at = |ms: u64| zero + Duration::from_millis(ms);
         let deadline = |windows: &[(u64, u64)]| {
             let wait = |(opens, closes): &(u64, u64)| ((at(*opens), 0), (at(*closes), Waker::noop().clone()));
-            Table { waits: windows.iter().map(wait).collect(), next: 0, alarm: None, awake: 0 }.deadline()
+            TimerTable { waits: windows.iter().map(wait).collect(), next: 0, alarm: None, awake: 0 }
+                .deadline()
         };
         assert_eq!(deadline(&[]), None);
         assert_eq!(deadline(&[(750, 1_100), (2_000, 2_000)]), Some(at(1_100)));

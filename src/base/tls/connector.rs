@@ -11,17 +11,17 @@ use ureq::Error;
 
 /// Goes behind what connects; passes connections of plain HTTP on as they are.
 #[derive(Debug)]
-pub struct Https(Arc<ClientConfig>);
+pub struct TlsConnector(Arc<ClientConfig>);
 
-impl Https {
+impl TlsConnector {
     /// Trusts whom this machine trusts; `None` where it keeps no certificates.
-    pub fn new() -> Option<Https> {
-        super::config(&super::Trust::System).ok().map(|config| Https(Arc::new(config)))
+    pub fn new() -> Option<TlsConnector> {
+        super::config(&super::ServerTrust::System).ok().map(|config| TlsConnector(Arc::new(config)))
     }
 }
 
-impl<In: Transport> Connector<In> for Https {
-    type Out = Either<In, Sealed>;
+impl<In: Transport> Connector<In> for TlsConnector {
+    type Out = Either<In, TlsTransport>;
 
     fn connect(
         &self,
@@ -42,23 +42,23 @@ impl<In: Transport> Connector<In> for Https {
         connection.complete_io(&mut socket)?;
         let buffers =
             LazyBuffers::new(details.config.input_buffer_size(), details.config.output_buffer_size());
-        Ok(Some(Either::B(Sealed { buffers, stream: StreamOwned::new(connection, socket) })))
+        Ok(Some(Either::B(TlsTransport { buffers, stream: StreamOwned::new(connection, socket) })))
     }
 }
 
 /// A connection under TLS.
-pub struct Sealed {
+pub struct TlsTransport {
     buffers: LazyBuffers,
     stream: StreamOwned<ClientConnection, TransportAdapter>,
 }
 
-impl std::fmt::Debug for Sealed {
+impl std::fmt::Debug for TlsTransport {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_tuple("Sealed").field(&self.stream.sock.inner()).finish()
     }
 }
 
-impl Transport for Sealed {
+impl Transport for TlsTransport {
     fn buffers(&mut self) -> &mut dyn Buffers {
         &mut self.buffers
     }

@@ -4,13 +4,13 @@
 //! bundle, so that bundle decides. `$SSL_CERT_FILE` names another.
 //!
 //! A certificate that `openssl req -x509` made calls itself an authority, and rustls takes no authority for a server. Where
-//! that very certificate is among the trusted ones it is the server's, as curl and browsers see it: see [`Trusted`].
+//! that very certificate is among the trusted ones it is the server's, as curl and browsers see it: see [`TrustVerifier`].
 
 mod certificate;
 mod connector;
 
 pub use certificate::{CertificateState, Validity};
-pub use connector::Https;
+pub use connector::TlsConnector;
 
 use crate::clock::Timestamp;
 use crate::input::text;
@@ -49,7 +49,7 @@ pub(crate) fn system_roots() -> Option<Vec<CertificateDer<'static>>> {
 
 /// Which servers a client accepts. Certificates are in DER.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Trust {
+pub enum ServerTrust {
     /// Those that this machine trusts.
     System,
     /// Those of this authority.
@@ -70,15 +70,15 @@ pub fn fingerprint(der: &[u8]) -> String {
     digest.as_ref().iter().map(|byte| format!("{byte:02X}")).collect::<Vec<_>>().join(":")
 }
 
-pub fn config(trust: &Trust) -> Result<ClientConfig, String> {
+pub fn config(trust: &ServerTrust) -> Result<ClientConfig, String> {
     let provider = Arc::new(ring::default_provider());
     let builder = ClientConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(|e| e.to_string())?;
     let certificates = match trust {
-        Trust::System => system_roots().unwrap_or_default(),
-        Trust::Authority(der) => vec![der.clone().into()],
-        Trust::Certificate(_) | Trust::Any => {
+        ServerTrust::System => system_roots().unwrap_or_default(),
+        ServerTrust::Authority(der) => vec![der.clone().into()],
+        ServerTrust::Certificate(_) | ServerTrust::Any => {
             let verifier = Arc::new(AnyIssuer(provider, trust.clone()));
             return Ok(builder.dangerous().with_custom_certificate_verifier(verifier).with_no_client_auth());
         }
@@ -91,21 +91,21 @@ pub fn config(trust: &Trust) -> Result<ClientConfig, String> {
             .into());
     }
     let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
-    let verifier = Trusted { usual: usual.map_err(|e| e.to_string())?, certificates };
+    let verifier = TrustVerifier { usual: usual.map_err(|e| e.to_string())?, certificates };
     Ok(builder.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
 }
 
 /// Verifies as rustls does, and takes a trusted certificate for a server's although it calls itself an authority.
 #[derive(Debug)]
-struct Trusted {
+struct TrustVerifier {
     usual: Arc<WebPkiServerVerifier>,
     certificates: Vec<CertificateDer<'static>>,
 }
 
-/// How webpki calls what [`Trusted`] makes an exception of. It looks at the time of the certificate before.
+/// How webpki calls what [`TrustVerifier`] makes an exception of. It looks at the time of the certificate before.
 const AUTHORITY: &str = "CaUsedAsEndEntity";
 
-impl ServerCertVerifier for Trusted {
+impl ServerCertVerifier for TrustVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
@@ -216,7 +216,7 @@ fn tls_error<'e>(error: &'e (dyn Error + 'static)) -> Option<&'e rustls::Error> 
 
 /// Accepts one certificate, or any; the handshake itself is still verified.
 #[derive(Debug)]
-struct AnyIssuer(Arc<CryptoProvider>, Trust);
+struct AnyIssuer(Arc<CryptoProvider>, ServerTrust);
 
 impl ServerCertVerifier for AnyIssuer {
     fn verify_server_cert(
@@ -228,7 +228,7 @@ impl ServerCertVerifier for AnyIssuer {
         _: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
         match &self.1 {
-            Trust::Certificate(known) if known != certificate.as_ref() => {
+            ServerTrust::Certificate(known) if known != certificate.as_ref() => {
                 Err(CertificateError::UnknownIssuer.into())
             }
             _ => Ok(ServerCertVerified::assertion()),
@@ -327,7 +327,7 @@ jFM4eTH70lsNpuXx0A==\n\
         roots.add(trusted.clone()).expect("a root");
         let provider = Arc::new(ring::default_provider());
         let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
-        let verifier = Trusted { usual: usual.expect("a verifier"), certificates: vec![trusted] };
+        let verifier = TrustVerifier { usual: usual.expect("a verifier"), certificates: vec![trusted] };
         let name = ServerName::try_from(name).expect("a name");
         verifier.verify_server_cert(&certificate(shown), &[], &name, &[], now).map(|_| ())
     }

@@ -171,7 +171,7 @@ impl OpenListener {
 
 /// `GET /addresses`: where the page is.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Addresses {
+pub struct PageAddresses {
     /// Its URL under the cluster's name, if this board takes part in answering that.
     pub cluster: Option<String>,
     /// Its URL at this board's address, while it is open.
@@ -198,7 +198,7 @@ pub struct BoardPage {
 
 /// SHA-256 fingerprints.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Certificates {
+pub struct CertificateFingerprints {
     pub board: String,
     /// Of the one that all boards show at the cluster's name and floating address. Without it, each shows its own there.
     #[serde(default, skip_serializing_if = "Option::is_none")]

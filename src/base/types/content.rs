@@ -26,17 +26,17 @@ pub struct AddedOutput {
     pub shortfall: Option<Shortfall>,
     /// On the line of a root: what in it got a number in the file tree. ipfs-cluster has no such field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub renamed: Vec<Renamed>,
+    pub renamed: Vec<RenamedPath>,
 }
 
 /// The path that was taken, and the one that was used instead.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Renamed {
+pub struct RenamedPath {
     pub from: String,
     pub to: String,
 }
 
-impl Renamed {
+impl RenamedPath {
     /// Most that are reported for one root.
     pub const MAX: usize = 1_000;
 }

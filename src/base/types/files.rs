@@ -7,7 +7,7 @@ use std::ops::Not;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Right {
+pub enum AccessLevel {
     #[default]
     None,
     Read,
@@ -17,7 +17,7 @@ pub enum Right {
 /// Something that a caller may do with a file or folder.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Action {
+pub enum FileAction {
     /// Add to it, share it, or restore it.
     Write,
     /// Rename it, and with `Manage`, change who may use it.
@@ -31,14 +31,14 @@ pub enum Action {
 /// Who may use a top-level folder, by folded user name. Part of the replicated state: a new field means a new format.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-pub struct Access {
+pub struct FolderAccess {
     /// May write, and is the only user who may change this, or move or remove the folder.
     pub owner: Option<String>,
-    pub users: BTreeMap<String, Right>,
-    pub others: Right,
+    pub users: BTreeMap<String, AccessLevel>,
+    pub others: AccessLevel,
 }
 
-impl Access {
+impl FolderAccess {
     /// The owner of what a removed user has left. No user's name has a colon.
     pub const NOBODY: &str = ":removed";
 
@@ -47,7 +47,7 @@ impl Access {
 
     /// Whether its owner was removed, so that the admins decide about it.
     pub fn is_ownerless(&self) -> bool {
-        self.owner.as_deref() == Some(Access::NOBODY)
+        self.owner.as_deref() == Some(FolderAccess::NOBODY)
     }
 }
 
@@ -71,7 +71,7 @@ pub struct FileInfo {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub quota: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub access: Option<Access>,
+    pub access: Option<FolderAccess>,
     /// Whether a preview was uploaded for it.
     #[serde(default, skip_serializing_if = "Not::not")]
     pub preview: bool,
@@ -133,12 +133,12 @@ pub struct RemovedFile {
     pub by: Option<String>,
     /// With `can=true`, what the caller may do with it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub can: Option<Vec<Action>>,
+    pub can: Option<Vec<FileAction>>,
 }
 
 /// What an unpin has ended of a CID that files have too: the field `unpinned` of its answer.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unpinned {
+pub struct UnpinOutcome {
     /// Whether a plain pin ended.
     pub pin: bool,
     /// How many requests of the pinning service ended.
@@ -169,7 +169,7 @@ pub struct RemovedPage {
 
 /// `POST /rewind/PATH`
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rewound {
+pub struct RewindReport {
     /// Files and folders that are back in their places.
     pub restored: u64,
     /// Files that went to Removed.
@@ -179,7 +179,7 @@ pub struct Rewound {
     pub steps: Vec<RewindStep>,
     /// The first of the things that cannot be taken back.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub skipped: Vec<Skipped>,
+    pub skipped: Vec<SkippedPath>,
     /// How many of both are not listed.
     #[serde(default)]
     pub unlisted: u64,
@@ -196,7 +196,7 @@ pub struct RewindStep {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Skipped {
+pub struct SkippedPath {
     pub path: String,
     pub reason: String,
 }

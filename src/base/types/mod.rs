@@ -15,21 +15,22 @@ mod status;
 mod worker;
 
 pub use accounts::{
-    Addresses, AuditRecord, BoardPage, Certificates, FailedLogins, OpenListener, Role, TokenInfo, UserInfo,
+    AuditRecord, BoardPage, CertificateFingerprints, FailedLogins, OpenListener, PageAddresses, Role,
+    TokenInfo, UserInfo,
 };
-pub use content::{AddedOutput, Renamed, Shortfall};
+pub use content::{AddedOutput, RenamedPath, Shortfall};
 pub use files::{
-    Access, Action, FileInfo, FileStat, RemovedFile, RemovedPage, RewindStep, Rewound, Right, Skipped,
-    Unpinned,
+    AccessLevel, FileAction, FileInfo, FileStat, FolderAccess, RemovedFile, RemovedPage, RewindReport,
+    RewindStep, SkippedPath, UnpinOutcome,
 };
-pub use names::{ContentVersion, Link, NameMatch, Named, NamedPage};
+pub use names::{ContentVersion, LinkInfo, NameMatch, NamedContent, NamedPage};
 pub use peer::{
-    Alert, Bandwidth, ConnectGraph, ConsensusHealth, Id, Invitation, InvitedPeer, IpfsIdJson, MemberHealth,
-    Metric, Version,
+    Alert, Bandwidth, ConnectGraph, ConsensusHealth, IdResponse, InvitationInfo, InvitedPeer, IpfsIdJson,
+    MemberHealth, Metric, VersionInfo,
 };
 pub use pin::{type_name, PinJson, PinMode, PinRequestJson, PinType, PIN_TYPES};
-pub use public::{PublicBoard, PublicStatus, Scope, FOLLOW_KEY, PUBLIC_KEY};
-pub use status::{GlobalPinInfo, PinInfo, Status, StatusFilter};
+pub use public::{PublicBoard, PublicScope, PublicStatus, FOLLOW_KEY, PUBLIC_KEY};
+pub use status::{GlobalPinInfo, PinInfo, StatusFilter, TrackerStatus};
 pub use worker::{WorkerState, WorkerStatus};
 
 use serde::{Deserialize, Serialize};

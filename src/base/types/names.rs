@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// Something that is kept, under one of its names.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Named {
+pub struct NamedContent {
     /// Free text; may be empty.
     pub name: String,
     pub cid: String,
@@ -27,7 +27,7 @@ pub struct NamedPage {
     /// How many there are from here on.
     pub count: usize,
     /// Newest first.
-    pub results: Vec<Named>,
+    pub results: Vec<NamedContent>,
 }
 
 /// One of the answers to `GET /names/WORD`.
@@ -48,14 +48,14 @@ pub struct ContentVersion {
     pub created: Timestamp,
     /// Since when another one has the name; `null` for the one that has it.
     pub replaced: Option<Timestamp>,
-    /// As in [`Named`].
+    /// As in [`NamedContent`].
     pub size: Option<u64>,
     pub copies: u16,
     pub wanted: u16,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Link {
+pub struct LinkInfo {
     /// By which it is taken back.
     pub id: String,
     /// Where it is, at the address of any board.

@@ -7,11 +7,11 @@ use std::collections::BTreeMap;
 
 /// `GET /version`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Version {
+pub struct VersionInfo {
     pub version: String,
 }
 
-/// The IPFS half of [`Id`].
+/// The IPFS half of [`IdResponse`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct IpfsIdJson {
     /// Peer id; absent when the daemon could not be asked.
@@ -27,7 +27,7 @@ pub struct IpfsIdJson {
 
 /// `GET /id`, and each line of `GET /peers`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Id {
+pub struct IdResponse {
     pub id: String,
     /// Listen addresses with `/p2p/…`.
     pub addresses: Option<Vec<String>>,
@@ -181,7 +181,7 @@ pub struct ConsensusHealth {
 
 /// `POST /invitations`, and each of `GET /invitations` (pinfold's own).
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Invitation {
+pub struct InvitationInfo {
     /// Its id, hexadecimal.
     pub id: String,
     /// The cluster that it is for, hexadecimal.

@@ -11,7 +11,7 @@ pub const FOLLOW_KEY: &str = "pinfold.follow";
 /// What a board shares.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Scope {
+pub enum PublicScope {
     #[default]
     Off,
     Marked,
@@ -21,7 +21,7 @@ pub enum Scope {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct PublicBoard {
-    pub scope: Scope,
+    pub scope: PublicScope,
     /// Whether it can be reached from outside, in a sentence.
     pub reach: String,
     /// Where, with its public peer id; empty if nowhere.
@@ -31,9 +31,9 @@ pub struct PublicBoard {
 impl fmt::Display for PublicBoard {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.scope {
-            Scope::Off => f.write_str("private"),
-            Scope::Marked => write!(f, "public (marked content): {}", self.reach),
-            Scope::All => write!(f, "public (all content): {}", self.reach),
+            PublicScope::Off => f.write_str("private"),
+            PublicScope::Marked => write!(f, "public (marked content): {}", self.reach),
+            PublicScope::All => write!(f, "public (all content): {}", self.reach),
         }
     }
 }

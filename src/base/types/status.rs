@@ -10,7 +10,7 @@ use std::sync::Arc;
 /// State of a pin on one peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub enum Status {
+pub enum TrackerStatus {
     Undefined,
     /// The peer could not be asked.
     ClusterError,
@@ -31,22 +31,22 @@ pub enum Status {
     UnexpectedlyUnpinned,
 }
 
-impl Status {
+impl TrackerStatus {
     /// Every status with its name on the wire.
-    pub const NAMES: [(Status, &'static str); 13] = [
-        (Status::Undefined, "undefined"),
-        (Status::ClusterError, "cluster_error"),
-        (Status::PinError, "pin_error"),
-        (Status::UnpinError, "unpin_error"),
-        (Status::Pinned, "pinned"),
-        (Status::Pinning, "pinning"),
-        (Status::Unpinning, "unpinning"),
-        (Status::Unpinned, "unpinned"),
-        (Status::Remote, "remote"),
-        (Status::PinQueued, "pin_queued"),
-        (Status::UnpinQueued, "unpin_queued"),
-        (Status::Sharded, "sharded"),
-        (Status::UnexpectedlyUnpinned, "unexpectedly_unpinned"),
+    pub const NAMES: [(TrackerStatus, &'static str); 13] = [
+        (TrackerStatus::Undefined, "undefined"),
+        (TrackerStatus::ClusterError, "cluster_error"),
+        (TrackerStatus::PinError, "pin_error"),
+        (TrackerStatus::UnpinError, "unpin_error"),
+        (TrackerStatus::Pinned, "pinned"),
+        (TrackerStatus::Pinning, "pinning"),
+        (TrackerStatus::Unpinning, "unpinning"),
+        (TrackerStatus::Unpinned, "unpinned"),
+        (TrackerStatus::Remote, "remote"),
+        (TrackerStatus::PinQueued, "pin_queued"),
+        (TrackerStatus::UnpinQueued, "unpin_queued"),
+        (TrackerStatus::Sharded, "sharded"),
+        (TrackerStatus::UnexpectedlyUnpinned, "unexpectedly_unpinned"),
     ];
 
     pub fn name(self) -> &'static str {
@@ -58,11 +58,11 @@ impl Status {
     }
 
     pub fn is_error(self) -> bool {
-        matches!(self, Status::ClusterError | Status::PinError | Status::UnpinError)
+        matches!(self, TrackerStatus::ClusterError | TrackerStatus::PinError | TrackerStatus::UnpinError)
     }
 }
 
-impl fmt::Display for Status {
+impl fmt::Display for TrackerStatus {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name())
     }
@@ -75,7 +75,7 @@ pub struct StatusFilter(u16);
 impl StatusFilter {
     pub const ALL: StatusFilter = StatusFilter(u16::MAX);
 
-    pub fn only(status: Status) -> Self {
+    pub fn only(status: TrackerStatus) -> Self {
         StatusFilter(status.bit())
     }
 
@@ -92,11 +92,15 @@ impl StatusFilter {
         for name in text.split(',').map(str::trim) {
             match name {
                 "error" => {
-                    bits |= Status::ClusterError.bit() | Status::PinError.bit() | Status::UnpinError.bit()
+                    bits |= TrackerStatus::ClusterError.bit()
+                        | TrackerStatus::PinError.bit()
+                        | TrackerStatus::UnpinError.bit()
                 }
-                "queued" => bits |= Status::PinQueued.bit() | Status::UnpinQueued.bit(),
+                "queued" => bits |= TrackerStatus::PinQueued.bit() | TrackerStatus::UnpinQueued.bit(),
                 "undefined" => {}
-                _ => bits |= Status::NAMES.iter().find(|(_, n)| *n == name).map_or(0, |(s, _)| s.bit()),
+                _ => {
+                    bits |= TrackerStatus::NAMES.iter().find(|(_, n)| *n == name).map_or(0, |(s, _)| s.bit())
+                }
             }
         }
         if bits == 0 {
@@ -105,7 +109,7 @@ impl StatusFilter {
         Ok(StatusFilter(bits))
     }
 
-    pub fn matches(self, status: Status) -> bool {
+    pub fn matches(self, status: TrackerStatus) -> bool {
         self.0 & status.bit() != 0
     }
 }
@@ -121,7 +125,7 @@ pub struct PinInfo {
     /// Addresses of that node, once known.
     #[serde(default, skip_serializing_if = "<[String]>::is_empty")]
     pub ipfs_peer_addresses: Arc<[String]>,
-    pub status: Status,
+    pub status: TrackerStatus,
     /// Since when.
     pub timestamp: Timestamp,
     pub error: String,

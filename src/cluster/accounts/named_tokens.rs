@@ -7,7 +7,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::{self, fold};
 use pinfold_base::input::path::TreePath;
-use pinfold_base::types::{Access, TokenInfo};
+use pinfold_base::types::{FolderAccess, TokenInfo};
 use pinfold_state::roster::{Grant, Roster, RosterChange, Token, TokenScope};
 use pinfold_state::tree::{Id, Lookup as _, ROOT};
 use pinfold_state::version;
@@ -154,7 +154,7 @@ impl AccountService {
         let files = self.files.view(by.clone());
         files.prepare().await?;
         self.local.consensus().check_version(version::ROLES)?;
-        let name = user.cloned().unwrap_or_else(|| format!("{}{key}", Access::TOKEN));
+        let name = user.cloned().unwrap_or_else(|| format!("{}{key}", FolderAccess::TOKEN));
         let folder = files.folder_for_token(path, &name, new.is_private).await?;
         Ok(Some(TokenScope { folder, is_append_only: new.append_only }))
     }

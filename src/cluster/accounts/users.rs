@@ -13,9 +13,9 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::login::{self, fold};
 use pinfold_base::input::path::Name;
-use pinfold_base::password::{Hashed, Password};
+use pinfold_base::password::{Password, PasswordHash};
 use pinfold_base::runtime;
-use pinfold_base::types::{Access, Role, UserInfo};
+use pinfold_base::types::{FolderAccess, Role, UserInfo};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_state::roster::{RosterChange, Token, User};
 use pinfold_state::tree::{Id, Lookup as _, Setting, Viewer, ROOT};
@@ -34,7 +34,7 @@ async fn hash(password: String) -> Result<String> {
     let turn = TURN.lock().await;
     runtime::unblock(move || {
         let _turn = turn;
-        Ok(Hashed::new(&password)?.to_text())
+        Ok(PasswordHash::new(&password)?.to_text())
     })
     .await
 }
@@ -279,7 +279,8 @@ impl AccountService {
             Legacy::Keep if !tree.is_empty(home.node.id)? => {}
             Legacy::Keep | Legacy::Remove => return files.trash(&home).await,
             Legacy::GiveTo(heir) => {
-                let access = Access { owner: Some(heir), ..home.node.access().cloned().unwrap_or_default() };
+                let access =
+                    FolderAccess { owner: Some(heir), ..home.node.access().cloned().unwrap_or_default() };
                 files.set(&home, vec![Setting::Access(Some(access))]).await?;
             }
         }

@@ -17,8 +17,8 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::pins::{Entry, MAX_ENTRY};
-use pinfold_base::types::{Status, PUBLIC_KEY};
+use pinfold_base::input::pins::{ListEntry, MAX_ENTRY};
+use pinfold_base::types::{TrackerStatus, PUBLIC_KEY};
 use pinfold_ipfs::{car, unixfs};
 
 use pinfold_state::{transfer, Command, Pin, PinMode, RequestChange, RequestId};
@@ -216,7 +216,7 @@ impl Restoring {
             return Ok(false);
         }
         let status = self.service.pins.status(&line.pin.cid, false).await?;
-        Ok(status.peer_map.values().any(|board| board.status == Status::Pinned))
+        Ok(status.peer_map.values().any(|board| board.status == TrackerStatus::Pinned))
     }
 
     fn read_line(&self, index: usize, text: &Bytes) -> Result<Line> {
@@ -326,7 +326,7 @@ impl Restoring {
                 // It stays with the boards that have the content.
                 line.json["allocations"] = Value::Null;
             }
-            entries.push(Ok(Entry::Object {
+            entries.push(Ok(ListEntry::Object {
                 line: line.number(),
                 key: None,
                 bytes: line.json.to_string().into(),

@@ -9,7 +9,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::login::fold;
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::runtime;
-use pinfold_base::types::Access;
+use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::{
     Body, Entry, Folder, Id, Lookup as _, Node, Setting, Trail, Viewer, DERIVED_IDS, REMOVED, ROOT,
 };
@@ -35,7 +35,7 @@ fn home_ids(user: &str) -> impl Iterator<Item = Id> + '_ {
 }
 
 /// What the audit log calls something. It names nothing in a restricted folder, since every admin reads it.
-pub(super) fn audited(path: &str, access: Option<&Access>) -> String {
+pub(super) fn audited(path: &str, access: Option<&FolderAccess>) -> String {
     access.map_or_else(|| format!("{path:?}"), |_| "something in a restricted folder".to_owned())
 }
 
@@ -66,7 +66,7 @@ impl Files {
                 Some(_) => continue,
                 None => {
                     let Some(id) = home_ids(key).find(|id| self.tree.node(*id) == Ok(None)) else { continue };
-                    let access = Some(Access { owner: Some(key.clone()), ..Access::default() });
+                    let access = Some(FolderAccess { owner: Some(key.clone()), ..FolderAccess::default() });
                     Arrival::created(Entry::new(
                         id,
                         "",
@@ -169,7 +169,11 @@ impl Files {
     }
 
     /// Permissions as they are stored: for existing users, and with an owner who does not lock themselves out.
-    pub(super) fn checked_access(&self, folder: &Trail, wanted: Option<Access>) -> Result<Option<Access>> {
+    pub(super) fn checked_access(
+        &self,
+        folder: &Trail,
+        wanted: Option<FolderAccess>,
+    ) -> Result<Option<FolderAccess>> {
         self.check_owner(folder)?;
         if !self.principal.manages(folder.node.access()) {
             self.principal.check_admin("restrict a common folder")?;
@@ -178,7 +182,7 @@ impl Files {
         let old = folder.node.access();
         let is_named = |key: &String| old.is_some_and(|old| old.users.contains_key(key));
         let known = |name: &String| match fold(name) {
-            key if is_named(&key) || key.starts_with(Access::TOKEN) => Ok(key),
+            key if is_named(&key) || key.starts_with(FolderAccess::TOKEN) => Ok(key),
             key => roster.user(&key).map(|_| key),
         };
         let before = old.and_then(|old| old.owner.clone());
@@ -189,7 +193,7 @@ impl Files {
             access.owner = access
                 .owner
                 .as_ref()
-                .filter(|owner| !owner.starts_with(Access::TOKEN))
+                .filter(|owner| !owner.starts_with(FolderAccess::TOKEN))
                 .map(known)
                 .transpose()?
                 .or(before.clone())

@@ -3,12 +3,12 @@
 
 use super::Files;
 use pinfold_base::error::Result;
-use pinfold_base::types::Action;
+use pinfold_base::types::FileAction;
 use pinfold_state::tree::{Id, Lookup as _};
 
 impl Files {
     /// For an entry that the caller has found, in the tree or in Removed.
-    pub fn actions(&self, id: Id) -> Result<Vec<Action>> {
+    pub fn actions(&self, id: Id) -> Result<Vec<FileAction>> {
         let Some(trail) = self.tree.trail(id)? else { return Ok(Vec::new()) };
         if !self.may_write(&trail)? {
             return Ok(Vec::new());
@@ -16,10 +16,10 @@ impl Files {
         let origin = trail.top().and_then(|top| top.origin.as_ref());
         let access = origin.map_or(trail.access(), |origin| origin.access.as_ref());
         let all = [
-            (Action::Write, true),
-            (Action::Rename, origin.is_none() && self.check_owner(&trail).is_ok()),
-            (Action::Remove, origin.is_none() && self.check_removable(&trail).is_ok()),
-            (Action::Manage, self.principal.manages(access)),
+            (FileAction::Write, true),
+            (FileAction::Rename, origin.is_none() && self.check_owner(&trail).is_ok()),
+            (FileAction::Remove, origin.is_none() && self.check_removable(&trail).is_ok()),
+            (FileAction::Manage, self.principal.manages(access)),
         ];
         Ok(all.into_iter().filter_map(|(action, is_allowed)| is_allowed.then_some(action)).collect())
     }

@@ -31,7 +31,7 @@ use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::{must_be_content, ContentPath};
-use pinfold_base::input::pins::{Entry, Listed};
+use pinfold_base::input::pins::{ListEntry, ListedPin};
 use pinfold_base::runtime;
 use pinfold_base::types::PinJson;
 use pinfold_state::{transfer, Command, Pin, PinChange, PinMode, PinType};
@@ -200,7 +200,7 @@ impl FileService {
     /// What ended it early, with the last line that is done.
     pub async fn import<S>(self: &Arc<Self>, by: Principal, lines: S, options: PinOptions) -> Result<Imported>
     where
-        S: Stream<Item = Result<Entry>> + Unpin,
+        S: Stream<Item = Result<ListEntry>> + Unpin,
     {
         by.check_admin("pin")?;
         self.local.check_writable()?;
@@ -242,14 +242,14 @@ impl FileService {
         flights: &mut Flights,
     ) -> Result<()>
     where
-        S: Stream<Item = Result<Entry>> + Unpin,
+        S: Stream<Item = Result<ListEntry>> + Unpin,
     {
         let mut reader = Batches::of(entries);
         let mut refused = 0;
         let mut lines = 0;
         let mut clocks = false;
         while let Some(batch) = reader.next().await? {
-            let last = batch.last().map_or(0, Entry::line);
+            let last = batch.last().map_or(0, ListEntry::line);
             let batch = Arc::new(self.looked_up(batch).await);
             let mut checked = self.check_lines(batch.clone(), importer.clone()).await?;
             if flights.have(&checked) {
@@ -280,19 +280,19 @@ impl FileService {
     }
 
     /// A batch with CIDs in place of the paths that lead to them now.
-    async fn looked_up(&self, batch: Vec<Entry>) -> Vec<Entry> {
+    async fn looked_up(&self, batch: Vec<ListEntry>) -> Vec<ListEntry> {
         let is_path = |what: &ContentPath| what.root_cid().is_none() || !what.names.is_empty();
-        if !batch.iter().any(|entry| matches!(entry, Entry::Pin { pin, .. } if is_path(&pin.what))) {
+        if !batch.iter().any(|entry| matches!(entry, ListEntry::Pin { pin, .. } if is_path(&pin.what))) {
             return batch;
         }
-        let look_up = |entry: Entry| async move {
-            let Entry::Pin { line, mut pin } = entry else { return entry };
+        let look_up = |entry: ListEntry| async move {
+            let ListEntry::Pin { line, mut pin } = entry else { return entry };
             match self.network.resolve(&pin.what).await {
                 Ok(cid) => {
                     pin.what = cid.into();
-                    Entry::Pin { line, pin }
+                    ListEntry::Pin { line, pin }
                 }
-                Err(error) => Entry::Bad { line, why: error.message().to_owned(), fatal: false },
+                Err(error) => ListEntry::Bad { line, why: error.message().to_owned(), fatal: false },
             }
         };
         stream::iter(batch).map(look_up).buffered(LOOKUPS).collect().await
@@ -301,14 +301,14 @@ impl FileService {
     /// Reads, completes and allocates a batch, off the executor.
     async fn check_lines(
         self: &Arc<Self>,
-        batch: Arc<Vec<Entry>>,
+        batch: Arc<Vec<ListEntry>>,
         importer: Arc<Importer>,
     ) -> Result<Checked> {
         let service = self.clone();
         runtime::unblock(move || service.check_now(&batch, &importer)).await
     }
 
-    fn check_now(&self, batch: &[Entry], importer: &Importer) -> Result<Checked> {
+    fn check_now(&self, batch: &[ListEntry], importer: &Importer) -> Result<Checked> {
         let Importer { files, options } = importer;
         let members = self.local.holder_ids();
         let candidates = self.metrics.candidates();
@@ -321,7 +321,7 @@ impl FileService {
             let line = entry.line();
             let mut is_for_files = false;
             let wanted = match entry {
-                Entry::Object { key, bytes, .. } => {
+                ListEntry::Object { key, bytes, .. } => {
                     let json = transfer::read_object(key.clone(), bytes);
                     // What is no pin of its own counts as little as a comment.
                     let Some(json) = json.map_err(|e| e.context("not a pin")).transpose() else {
@@ -331,12 +331,12 @@ impl FileService {
                         json.as_ref().is_ok_and(|json| json.only_requested && json.requests.is_empty());
                     json.and_then(|json| self.whole(&json, options, &members))
                 }
-                Entry::Pin { pin, .. } => self.listed(pin, options),
-                Entry::Note { text, .. } => {
+                ListEntry::Pin { pin, .. } => self.listed(pin, options),
+                ListEntry::Note { text, .. } => {
                     checked.told.notes.push(Note { line, text: text.clone() });
                     continue;
                 }
-                Entry::Bad { why, .. } => Err(Error::invalid(why.clone())),
+                ListEntry::Bad { why, .. } => Err(Error::invalid(why.clone())),
             };
             checked.told.lines += 1;
             let mut pin = match wanted.and_then(|pin| files.check_claim(&pin.cid, pin.mark()).map(|()| pin)) {
@@ -407,7 +407,7 @@ impl FileService {
     }
 
     /// The pin that a line wants, not allocated yet. What the line says goes before the options.
-    fn listed(&self, listed: &Listed, options: &PinOptions) -> Result<Pin> {
+    fn listed(&self, listed: &ListedPin, options: &PinOptions) -> Result<Pin> {
         let cid = listed.what.root_cid().ok_or_else(|| Error::internal("a path was not looked up"))?;
         let mut pin = self.pins.described(cid, options)?;
         if let Some(name) = &listed.name {
@@ -618,19 +618,19 @@ fn or(own: i32, default: i32) -> i32 {
 struct Batches<S> {
     entries: S,
     /// An entry that did not fit the last batch.
-    carried: Option<Entry>,
+    carried: Option<ListEntry>,
     /// What ended the list behind the last batch.
     failed: Option<Error>,
     done: bool,
 }
 
-impl<S: Stream<Item = Result<Entry>> + Unpin> Batches<S> {
+impl<S: Stream<Item = Result<ListEntry>> + Unpin> Batches<S> {
     fn of(entries: S) -> Batches<S> {
         Batches { entries, carried: None, failed: None, done: false }
     }
 
     /// The next batch; `None` at the end.
-    async fn next(&mut self) -> Result<Option<Vec<Entry>>> {
+    async fn next(&mut self) -> Result<Option<Vec<ListEntry>>> {
         let mut batch = Vec::new();
         let mut bytes = 0;
         if let Some(entry) = self.carried.take() {
@@ -675,11 +675,11 @@ impl<S: Stream<Item = Result<Entry>> + Unpin> Batches<S> {
 }
 
 /// Bytes that an entry takes in a batch.
-fn weight(entry: &Entry) -> usize {
+fn weight(entry: &ListEntry) -> usize {
     match entry {
-        Entry::Object { bytes, .. } => bytes.len(),
-        Entry::Pin { pin, .. } => HOLDER_BYTES + pin.name.as_ref().map_or(0, String::len),
-        Entry::Note { .. } | Entry::Bad { .. } => 0,
+        ListEntry::Object { bytes, .. } => bytes.len(),
+        ListEntry::Pin { pin, .. } => HOLDER_BYTES + pin.name.as_ref().map_or(0, String::len),
+        ListEntry::Note { .. } | ListEntry::Bad { .. } => 0,
     }
 }
 

@@ -9,7 +9,7 @@ use cid::Cid;
 use libp2p::PeerId;
 use pinfold_allocator::repin::Held;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::types::Status;
+use pinfold_base::types::TrackerStatus;
 use pinfold_state::tree::{Entry, Factors, Lookup as _, Node, Trail};
 use pinfold_state::Pin;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
@@ -144,10 +144,10 @@ impl Files {
         let stand = |pin: &Pin| {
             let said = members.iter().filter(|member| member.is_to_hold(pin)).map(|member| {
                 match held.get(&(member.peer_id, pin.cid)) {
-                    Some(Held::Pinned) => Status::Pinned,
-                    Some(Held::Coming) => Status::Pinning,
-                    Some(Held::Failed) => Status::PinError,
-                    Some(Held::Unknown) | None => Status::ClusterError,
+                    Some(Held::Pinned) => TrackerStatus::Pinned,
+                    Some(Held::Coming) => TrackerStatus::Pinning,
+                    Some(Held::Failed) => TrackerStatus::PinError,
+                    Some(Held::Unknown) | None => TrackerStatus::ClusterError,
                 }
             });
             ReplicaSummary::of(Copies::of(

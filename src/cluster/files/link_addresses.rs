@@ -35,8 +35,8 @@ impl FileService {
         Ok(format!("/shared/{}", BASE32.encode(&word).to_lowercase()))
     }
 
-    pub(super) fn shown_link(&self, link: &ShareLink) -> Result<types::Link> {
-        Ok(types::Link {
+    pub(super) fn shown_link(&self, link: &ShareLink) -> Result<types::LinkInfo> {
+        Ok(types::LinkInfo {
             id: format!("{:016x}", link.id),
             path: self.link_address(link.id)?,
             url: None,
@@ -53,7 +53,7 @@ impl FileService {
     }
 
     /// The open links that are not entries of the tree yet, oldest first.
-    pub(super) fn given_links(&self) -> Result<Vec<types::Link>> {
+    pub(super) fn given_links(&self) -> Result<Vec<types::LinkInfo>> {
         self.local.secret()?;
         let now = Timestamp::now();
         let open = links(&*self.local.state)?.into_iter().filter(|link| now < link.until);

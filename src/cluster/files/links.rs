@@ -8,7 +8,7 @@ use futures::TryStreamExt as _;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
-use pinfold_base::types::{Access, Link, Right, Role};
+use pinfold_base::types::{AccessLevel, FolderAccess, LinkInfo, Role};
 use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
     Batch, Body, Entry, Id, LinkTarget, LinkTerms, Lookup as _, Node, Op, Origin, Setting, Trail, Viewer,
@@ -81,7 +81,7 @@ impl Files {
         self.service.local.has_roles().then(|| Box::new(LinkTerms { author, has_password, upload, follows }))
     }
 
-    pub async fn share(&self, what: &Trail, options: LinkOptions) -> Result<Link> {
+    pub async fn share(&self, what: &Trail, options: LinkOptions) -> Result<LinkInfo> {
         self.check_link(&options)?;
         self.check_write(what)?;
         if what.above.is_empty() {
@@ -126,16 +126,16 @@ impl Files {
         Ok(())
     }
 
-    fn shown(&self, link: &Entry) -> Result<Link> {
+    fn shown(&self, link: &Entry) -> Result<LinkInfo> {
         let LinkTerms { author, has_password: password, upload, .. } =
             link.terms.link.as_deref().cloned().unwrap_or_default();
         if let Some(link) = link_to_pin(link) {
-            return Ok(Link { by: author.shown(), password, ..self.service.shown_link(&link)? });
+            return Ok(LinkInfo { by: author.shown(), password, ..self.service.shown_link(&link)? });
         }
         let target = self.linked(link.id)?;
         let follows = matches!(link.body, Body::Pointer(_));
         let path = target.as_ref().filter(|_| follows).map(Trail::path);
-        Ok(Link {
+        Ok(LinkInfo {
             id: format!("{:016x}", link.id),
             path: self.service.link_address(link.id)?,
             url: None,
@@ -163,8 +163,8 @@ impl Files {
     }
 
     /// A link that the caller manages, as they may see it: an admin sees of any other only who made it, and until when.
-    fn managed(&self, link: Node) -> Result<Option<Link>> {
-        let is_theirs = match self.allowed(link.clone(), Right::Write)? {
+    fn managed(&self, link: Node) -> Result<Option<LinkInfo>> {
+        let is_theirs = match self.allowed(link.clone(), AccessLevel::Write)? {
             Some((origin, link)) => self.manages_link(&origin, &link)?,
             None => false,
         };
@@ -173,7 +173,7 @@ impl Files {
         }
         let (path, cid, inside, name) = Default::default();
         let shown = self.principal.is_admin().then(|| self.shown(&link)).transpose()?;
-        Ok(shown.map(|shown| Link { path, cid, inside, name, ..shown }))
+        Ok(shown.map(|shown| LinkInfo { path, cid, inside, name, ..shown }))
     }
 
     /// How many open links each user has made. Blocks.
@@ -189,7 +189,7 @@ impl Files {
     }
 
     /// The open links that the viewer may know of, including those to pins, oldest first.
-    pub async fn links(&self) -> Result<Vec<Link>> {
+    pub async fn links(&self) -> Result<Vec<LinkInfo>> {
         let mut all = self.service.given_links()?;
         all.retain(|link| self.principal.is_admin() && self.check_named(&link.cid).is_ok());
         let mut links = runtime::unblocked(self.tree.list(LINKED));
@@ -241,7 +241,7 @@ impl Files {
         };
         let target = target.filter(|target| target.area() == ROOT);
         // It may since have been moved to somebody else's folder, or its name may have gone to one.
-        let owner = |access: Option<&Access>| access.and_then(|access| access.owner.clone());
+        let owner = |access: Option<&FolderAccess>| access.and_then(|access| access.owner.clone());
         Ok(target.filter(|target| match creator {
             Viewer::Board => owner(target.access()) == owner(origin.access.as_ref()),
             creator => creator.sees(target.access()),

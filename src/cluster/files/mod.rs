@@ -102,7 +102,7 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
-use pinfold_base::types::Right;
+use pinfold_base::types::AccessLevel;
 use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
     Batch, Body, Entry, Id, Lookup as _, MoveHistory, Node, Op, Trail, Tree, TreeChange, Viewer, Walk,
@@ -245,17 +245,17 @@ impl Files {
     }
 
     pub fn may_write(&self, trail: &Trail) -> Result<bool> {
-        Ok(self.right(trail)? == Right::Write)
+        Ok(self.right(trail)? == AccessLevel::Write)
     }
 
     /// What the caller may do with something in any area.
-    fn right(&self, trail: &Trail) -> Result<Right> {
+    fn right(&self, trail: &Trail) -> Result<AccessLevel> {
         match trail.top().and_then(|top| Some((top, top.origin.as_ref()?))) {
             Some((top, origin)) => self.right_to_set_aside(top, origin),
             None if self.is_in_scope(trail.node.id)? => {
                 Ok(self.principal.right(self.tree.access(trail)?.as_ref()))
             }
-            None => Ok(Right::None),
+            None => Ok(AccessLevel::None),
         }
     }
 

@@ -8,7 +8,7 @@ use super::{now, Files};
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
-use pinfold_base::types::Access;
+use pinfold_base::types::FolderAccess;
 use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
     opens_wider, Batch, Entry, Id, Op, Remnant, Setting, Stay, Trail, DERIVED_IDS, REMOVED, ROOT, STAGED,
@@ -16,19 +16,19 @@ use pinfold_state::tree::{
 
 /// What an entry would have at a place.
 pub(super) struct Conditions<'a> {
-    pub(super) access: Option<&'a Access>,
+    pub(super) access: Option<&'a FolderAccess>,
     /// Seconds in Removed; `None` is the cluster's default.
     pub(super) keep: Option<u64>,
     /// The same of the folder that it would be in.
     pub(super) folder_keep: Option<u64>,
 }
 
-fn owner(access: Option<&Access>) -> Option<&String> {
+fn owner(access: Option<&FolderAccess>) -> Option<&String> {
     access?.owner.as_ref()
 }
 
 /// Who could read an entry where it is, or where it was removed.
-pub(super) fn readers(trail: &Trail) -> Option<&Access> {
+pub(super) fn readers(trail: &Trail) -> Option<&FolderAccess> {
     trail.top().and_then(|top| top.origin.as_ref()).map_or(trail.access(), |origin| origin.access.as_ref())
 }
 

@@ -8,7 +8,7 @@ use crate::MAX_ENTRIES;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
-use pinfold_base::types::Renamed;
+use pinfold_base::types::RenamedPath;
 use pinfold_state::tree::{Batch, Entry, Factors, Id, Lookup as _, Node, Op, StoredCid, Terms, STAGED};
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -21,7 +21,7 @@ pub(crate) struct Outline {
     /// Whether the client has named the pin of an added entry.
     pub(crate) is_named: bool,
     /// What got a number, by its paths from the top.
-    pub(crate) renamed: Vec<Renamed>,
+    pub(crate) renamed: Vec<RenamedPath>,
     /// What is below the top: id, folder and record. A folder's id is lower than those of its contents.
     below: Vec<(Id, Id, Box<[u8]>)>,
     names: HashSet<u64>,

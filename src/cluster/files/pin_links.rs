@@ -6,7 +6,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
-use pinfold_base::types::{Access, Link};
+use pinfold_base::types::{FolderAccess, LinkInfo};
 use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
     Body, Content, Entry, Lookup as _, Op, Origin, Setting, StoredCid, Viewer, LINKED, ROOT,
@@ -26,7 +26,7 @@ pub(crate) fn link_to_pin(entry: &Entry) -> Option<ShareLink> {
     })
 }
 
-fn entry_of(link: &ShareLink, access: Option<Access>) -> Entry {
+fn entry_of(link: &ShareLink, access: Option<FolderAccess>) -> Entry {
     let cid = StoredCid(link.cid);
     let made = link.made.unix_nanos();
     let name = Name::new(&link.name).map_or_else(|_| "shared".to_owned(), |name| name.text);
@@ -43,7 +43,12 @@ fn entry_of(link: &ShareLink, access: Option<Access>) -> Entry {
 
 impl Files {
     /// Creates a link to something that is pinned, or to a part of it.
-    pub async fn share_pinned(&self, what: &ContentPath, name: String, options: LinkOptions) -> Result<Link> {
+    pub async fn share_pinned(
+        &self,
+        what: &ContentPath,
+        name: String,
+        options: LinkOptions,
+    ) -> Result<LinkInfo> {
         self.principal.check_admin("share content by its CID")?;
         self.check_link(&options)?;
         if options.upload.is_some() {
@@ -74,7 +79,7 @@ impl Files {
             self.service.local.consensus().propose(Command::Link(LinkChange::Give(link.clone()))).await?;
         }
         self.audit("created a link to a pin").await;
-        Ok(Link {
+        Ok(LinkInfo {
             by: self.principal.author.shown().filter(|_| self.service.local.has_roles()),
             password: options.has_password,
             ..self.service.shown_link(&link)?
@@ -113,7 +118,7 @@ impl Files {
     }
 
     /// The permissions of a pin that only restricted files need. Blocks.
-    fn access_to(&self, pin: &Pin) -> Result<Option<Access>> {
+    fn access_to(&self, pin: &Pin) -> Result<Option<FolderAccess>> {
         let mut access = None;
         if !self.tree.shows(pin, &Viewer::Other)? {
             self.tree.any_user(&pin.cid, |trail| {

@@ -6,7 +6,7 @@ use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::{is_clutter, Name, TreePath};
-use pinfold_base::types::{Renamed, Shortfall};
+use pinfold_base::types::{RenamedPath, Shortfall};
 use pinfold_state::tree::{
     Added, Batch, Claim, Entry, Factors, Id, Lookup, Node, Op, Seen, Setting, Trail, ROOT,
 };
@@ -46,7 +46,7 @@ pub struct Placed {
     /// Set if fewer boards could take its content than are to keep it.
     pub shortfall: Option<Shortfall>,
     /// What got a number in a merge.
-    pub(crate) renamed: Vec<Renamed>,
+    pub(crate) renamed: Vec<RenamedPath>,
     /// The copy that a move has left in Removed.
     pub remnant: Option<Id>,
     /// Where it comes from, if it has to leave one.
@@ -280,7 +280,7 @@ impl Files {
     }
 
     /// Moves the contents of a staged folder into an existing one. Returns what got a number.
-    pub(super) async fn merge(&self, staged: Id, into: Id, taken: Taken) -> Result<Vec<Renamed>> {
+    pub(super) async fn merge(&self, staged: Id, into: Id, taken: Taken) -> Result<Vec<RenamedPath>> {
         let mut renamed = Vec::new();
         let taken = if matches!(taken, Taken::Expect(_)) { Taken::Replace } else { taken };
         let mut pairs = vec![(staged, into)];
@@ -306,9 +306,9 @@ impl Files {
                             &Target { folder, name: None, taken, merge: false },
                             Some(from),
                         )?;
-                        if renamed.len() < Renamed::MAX && Name::new(&placed.entry.name)?.key != key {
+                        if renamed.len() < RenamedPath::MAX && Name::new(&placed.entry.name)?.key != key {
                             let above = placed.path.rsplit_once('/').unwrap_or_default().0;
-                            renamed.push(Renamed {
+                            renamed.push(RenamedPath {
                                 from: joined(above, &arrival.entry.name),
                                 to: placed.path.clone(),
                             });

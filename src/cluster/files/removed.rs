@@ -8,7 +8,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::input::search::NameSearch;
 use pinfold_base::runtime;
-use pinfold_base::types::Right;
+use pinfold_base::types::AccessLevel;
 use pinfold_state::roster::Author;
 use pinfold_state::tree::{
     Batch, Id, Lookup as _, Node, Op, Origin, Remnant, Trail, DISCARDED, REMOVED, ROOT,
@@ -44,7 +44,11 @@ pub(super) fn is_placeholder(origin: &Origin, node: &Node) -> bool {
 
 impl Files {
     /// What is directly in [`REMOVED`] or `LINKED`, as far as the viewer has this right where it came from.
-    pub(super) fn set_aside(&self, area: Id, right: Right) -> BoxStream<'static, Result<(Origin, Node)>> {
+    pub(super) fn set_aside(
+        &self,
+        area: Id,
+        right: AccessLevel,
+    ) -> BoxStream<'static, Result<(Origin, Node)>> {
         let files = self.clone();
         let allowed = move |found: Result<(String, Node)>| {
             found.and_then(|(_, node)| files.allowed(node, right)).transpose()
@@ -52,17 +56,17 @@ impl Files {
         runtime::unblocked(self.tree.list(area).filter_map(allowed))
     }
 
-    pub(super) fn allowed(&self, node: Node, right: Right) -> Result<Option<(Origin, Node)>> {
+    pub(super) fn allowed(&self, node: Node, right: AccessLevel) -> Result<Option<(Origin, Node)>> {
         let Some(origin) = node.origin.as_deref().cloned() else { return Ok(None) };
         Ok((self.right_to_set_aside(&node, &origin)? >= right).then_some((origin, node)))
     }
 
     /// What the caller may do with something that is directly in [`REMOVED`] or `LINKED`: as much as they could then and may do
     /// in its folder now, or everything if they managed it then. A remnant is only for those, and for its mover.
-    pub(super) fn right_to_set_aside(&self, node: &Node, origin: &Origin) -> Result<Right> {
+    pub(super) fn right_to_set_aside(&self, node: &Node, origin: &Origin) -> Result<AccessLevel> {
         let (principal, then) = (&self.principal, origin.access.as_ref());
         if principal.manages(then) {
-            return Ok(Right::Write);
+            return Ok(AccessLevel::Write);
         }
         let is_mover = |mover: &Author| match &principal.author {
             Author { user: Some(user), .. } => mover.is_user(user),
@@ -71,14 +75,14 @@ impl Files {
         if node.terms.remnant.as_ref().is_some_and(|remnant| !is_mover(&remnant.mover))
             || !self.was_in_scope(origin)?
         {
-            return Ok(Right::None);
+            return Ok(AccessLevel::None);
         }
         Ok(principal.right(then).min(principal.right(self.tree.folder_access(origin)?.as_ref())))
     }
 
     /// Everything that can be restored, oldest first.
     pub fn removed(&self) -> BoxStream<'static, Result<(Origin, Node)>> {
-        let all = self.set_aside(REMOVED, Right::Read);
+        let all = self.set_aside(REMOVED, AccessLevel::Read);
         all.try_filter(|(origin, node)| std::future::ready(!is_placeholder(origin, node))).boxed()
     }
 
@@ -112,7 +116,7 @@ impl Files {
 
     /// What is directly in a folder that is in Removed.
     pub fn removed_in(&self, folder: Id) -> Result<BoxStream<'static, Result<RemovedItem>>> {
-        let trail = self.one_removed(folder, Right::Read)?;
+        let trail = self.one_removed(folder, AccessLevel::Read)?;
         let top = trail.top().unwrap_or(&trail.node);
         let item = self.item(trail.removed_from().unwrap_or_default(), top)?;
         Ok(runtime::unblocked(
@@ -132,7 +136,7 @@ impl Files {
     }
 
     /// Something in Removed, at any depth.
-    pub(super) fn one_removed(&self, id: Id, right: Right) -> Result<Trail> {
+    pub(super) fn one_removed(&self, id: Id, right: AccessLevel) -> Result<Trail> {
         match self.tree.trail(id)?.filter(|trail| trail.area() == REMOVED && id != REMOVED) {
             Some(trail)
                 if self.right(&trail)? >= right && (trail.node.folder == REMOVED || trail.is_promised()) =>
@@ -150,10 +154,10 @@ impl Files {
         self.principal.check_unscoped("delete anything for good")?;
         let mut all = match id {
             Some(id) => {
-                let trail = self.one_removed(id, Right::Write)?;
+                let trail = self.one_removed(id, AccessLevel::Write)?;
                 stream::iter([Ok((trail.removed_from().unwrap_or_default(), trail.node))]).boxed()
             }
-            None => self.set_aside(REMOVED, Right::Write),
+            None => self.set_aside(REMOVED, AccessLevel::Write),
         };
         let mut batch = Batch::default();
         let (mut count, mut last) = (0_u64, String::new());
@@ -199,7 +203,7 @@ impl Files {
             !is_placeholder(origin, node) && !node.terms.claim.is_unpinned() && node.terms.remnant.is_none()
         };
         for node in line.map(|line| self.tree.versions(line)).transpose()?.unwrap_or_default() {
-            all.extend(self.allowed(node, Right::Read)?.filter(is_version).map(|(_, node)| node));
+            all.extend(self.allowed(node, AccessLevel::Read)?.filter(is_version).map(|(_, node)| node));
         }
         Ok(all)
     }

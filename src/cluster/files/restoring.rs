@@ -6,7 +6,7 @@ use super::{new_id, now, Files, Placed, Taken, Target};
 use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
-use pinfold_base::types::Right;
+use pinfold_base::types::AccessLevel;
 use pinfold_state::tree::{
     Body, Claim, Entry, Folder, Id, Lookup as _, Node, Op, Origin, OwnSettings, Setting, Trail, REMOVED, ROOT,
 };
@@ -25,7 +25,7 @@ fn inheriting(folder: &Entry, old: &Entry) -> Vec<Op> {
 impl Files {
     /// Puts something back where it was. A folder merges with one of its name; anything else gets a number if that is taken.
     pub async fn restore(&self, id: Id) -> Result<Placed> {
-        let trail = self.one_removed(id, Right::Write)?;
+        let trail = self.one_removed(id, AccessLevel::Write)?;
         let folder = Box::pin(self.folder_for(&trail)).await?;
         let node = trail.node;
         let target = Target { folder, name: None, taken: Taken::KeepBoth, merge: false };
@@ -44,7 +44,7 @@ impl Files {
 
     /// Gives a path back to one of its [versions](Files::versions).
     pub async fn revert(&self, path: &TreePath, version: Id) -> Result<()> {
-        let node = self.one_removed(version, Right::Write)?.node;
+        let node = self.one_removed(version, AccessLevel::Write)?.node;
         self.place(&[Op::Review], &Arrival::moved(node), &self.target(path, Taken::Replace)?).await.map(drop)
     }
 
@@ -128,7 +128,7 @@ impl Files {
         if let Some(there) = there {
             return Ok(there.id);
         }
-        if self.principal.right(access) < Right::Write {
+        if self.principal.right(access) < AccessLevel::Write {
             return Err(Error::forbidden(format!(
                 "you may not change {:?}: ask the folder's owner",
                 name.text

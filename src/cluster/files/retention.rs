@@ -9,7 +9,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::runtime;
-use pinfold_base::types::Right;
+use pinfold_base::types::AccessLevel;
 use pinfold_state::tree::{Batch, Id, Lookup as _, Node, Op, Origin, Trail, LINKED, REMOVED, ROOT};
 use std::collections::HashMap;
 use std::time::Duration;
@@ -146,7 +146,7 @@ impl Files {
             line.sort_unstable();
             line.truncate(line.len().saturating_sub(settings.versions_kept as usize));
         }
-        let mut removed = self.set_aside(REMOVED, Right::Read);
+        let mut removed = self.set_aside(REMOVED, AccessLevel::Read);
         while let Some((origin, node)) = removed.try_next().await? {
             let place = (node.terms.removed_in, origin.at, node.id);
             let is_surplus =

@@ -5,7 +5,7 @@ use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
-use pinfold_base::types::Access;
+use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::{
     Batch, Claim, Factors, Id, Lookup as _, Note, Op, StoredCid, DISCARDED, REMOVED, ROOT, STAGED,
 };
@@ -35,7 +35,7 @@ struct Users {
     is_recorded: bool,
     wishes: Vec<Factors>,
     /// The different permissions that they have.
-    permissions: Vec<Option<Access>>,
+    permissions: Vec<Option<FolderAccess>>,
     /// One of them is in the tree, but not in a folder that has all of the content.
     has_strays: bool,
     /// One of its files is in Removed.

@@ -7,7 +7,7 @@ use pinfold_base::clock::format_duration;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime;
-use pinfold_base::types::{Access, Right};
+use pinfold_base::types::{AccessLevel, FolderAccess};
 use pinfold_state::tree::{
     opens_wider, Factors, FolderForm, Id, Lookup as _, Op, Setting, Trail, Viewer, DERIVED_IDS, ROOT,
 };
@@ -99,9 +99,9 @@ impl Files {
         let top = self.find(&TreePath(path.0[..1].to_vec()))?;
         let old = top.as_ref().and_then(Trail::access);
         let maker = if let Viewer::User(user) = &self.principal.viewer { Some(user.clone()) } else { None };
-        let mut users = BTreeMap::from([(name.to_owned(), Right::Write)]);
+        let mut users = BTreeMap::from([(name.to_owned(), AccessLevel::Write)]);
         users.retain(|user, _| maker.as_ref() != Some(user));
-        let alone = Access { owner: maker, users, others: Right::None };
+        let alone = FolderAccess { owner: maker, users, others: AccessLevel::None };
         let is_open = is_private && opens_wider(Some(&alone), old);
         if is_open && path.0.len() > 1 {
             return Err(Error::invalid(format!(
@@ -125,8 +125,8 @@ impl Files {
         if is_open || !is_let_in {
             let mut access = self.checked_access(&folder, Some(alone))?;
             self.keep_tokens(&folder, &mut access)?;
-            if let Some(access) = &mut access.as_mut().filter(|_| name.starts_with(Access::TOKEN)) {
-                access.users.insert(name.to_owned(), Right::Write);
+            if let Some(access) = &mut access.as_mut().filter(|_| name.starts_with(FolderAccess::TOKEN)) {
+                access.users.insert(name.to_owned(), AccessLevel::Write);
             }
             Box::pin(self.end_marks(&folder)).await?;
             self.commit(vec![Op::Set(folder.node.id, Setting::Access(access))]).await?;
@@ -137,9 +137,9 @@ impl Files {
 
     /// Names in new permissions the folder's tokens that act for no user, so that they keep working. Returns a sentence on the
     /// others, if their users lose rights.
-    fn keep_tokens(&self, folder: &Trail, access: &mut Option<Access>) -> Result<Option<String>> {
+    fn keep_tokens(&self, folder: &Trail, access: &mut Option<FolderAccess>) -> Result<Option<String>> {
         let Some(access) = access else { return Ok(None) };
-        access.users.retain(|name, _| !name.starts_with(Access::TOKEN));
+        access.users.retain(|name, _| !name.starts_with(FolderAccess::TOKEN));
         let roster = self.service.local.accounts().roster()?;
         let mut ended = Vec::new();
         for (key, token) in &roster.tokens {
@@ -149,7 +149,7 @@ impl Files {
                 scope.is_some_and(|scope| scope.top().is_some_and(|top| top.id == folder.node.id));
             let had = token_as.right(folder.access());
             match token.user {
-                _ if !is_inside || had == Right::None || token_as.right(Some(access)) >= had => {}
+                _ if !is_inside || had == AccessLevel::None || token_as.right(Some(access)) >= had => {}
                 None => drop(access.users.insert(token_as.author.name, had)),
                 Some(_) => ended.push(format!("{:?}", token.name)),
             }

@@ -9,7 +9,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime;
-use pinfold_base::types::{Right, Unpinned};
+use pinfold_base::types::{AccessLevel, UnpinOutcome};
 use pinfold_state::tree::{
     expiries, split_folders, Added, Batch, Claim, Ending, Factors, Id, Lookup as _, Node, Op, StoredCid,
     Trail, LINKED, REMOVED, ROOT,
@@ -22,7 +22,7 @@ const MAX_NAMED: usize = 100;
 impl Files {
     /// Ends the requests for a CID, and its plain pin or else its added entries; with `name`, only the entries of that name.
     /// Returns the pin as it was and, if it has files, what became of them.
-    pub async fn unpin(&self, cid: Cid, name: Option<&str>) -> Result<(Pin, Option<Unpinned>)> {
+    pub async fn unpin(&self, cid: Cid, name: Option<&str>) -> Result<(Pin, Option<UnpinOutcome>)> {
         self.principal.check_admin("unpin")?;
         self.service.local.check_writable()?;
         self.check_cid(&cid)?;
@@ -38,10 +38,10 @@ impl Files {
             return ended.map_or_else(|| self.unpin_replaced(cid), |ended| Ok((ended, None)));
         };
         let pin = ended.as_ref().is_some_and(|ended| !ended.only_requested);
-        let mut went = Unpinned {
+        let mut went = UnpinOutcome {
             pin,
             requests: ended.as_ref().map_or(0, |old| old.requests.len()),
-            ..Unpinned::default()
+            ..UnpinOutcome::default()
         };
         if !pin {
             let found = self.end_added(cid, name, Ending::Unpin, &mut went).await?;
@@ -66,7 +66,7 @@ impl Files {
                 if let Some(link) = trail.top().filter(|_| trail.area() == LINKED) {
                     let id = format!("{:016x}", link.id);
                     let is_new = links.len() < MAX_NAMED && !links.contains(&id);
-                    if is_new && files.allowed(link.clone(), Right::Write)?.is_some() {
+                    if is_new && files.allowed(link.clone(), AccessLevel::Write)?.is_some() {
                         links.push(id);
                     }
                 }
@@ -80,8 +80,8 @@ impl Files {
 
     /// The answer for a CID without a pin: there is nothing left to end if a folder was added with it, and other pins have taken
     /// over.
-    fn unpin_replaced(&self, cid: Cid) -> Result<(Pin, Option<Unpinned>)> {
-        let went = Some(Unpinned { still_kept: true, ..Unpinned::default() });
+    fn unpin_replaced(&self, cid: Cid) -> Result<(Pin, Option<UnpinOutcome>)> {
+        let went = Some(UnpinOutcome { still_kept: true, ..UnpinOutcome::default() });
         let successor = self.tree.bundle(&cid)?.pin.0;
         if let Some(record) =
             self.service.local.find(&successor)?.filter(|record| successor != cid && self.shows(record))
@@ -161,7 +161,7 @@ impl Files {
         cid: Cid,
         name: Option<&str>,
         ending: Ending,
-        went: &mut Unpinned,
+        went: &mut UnpinOutcome,
     ) -> Result<bool> {
         let mut attempts = 1;
         loop {
@@ -194,7 +194,7 @@ impl Files {
         &self,
         entries: &[(Trail, Added)],
         ending: Ending,
-        went: &mut Unpinned,
+        went: &mut UnpinOutcome,
     ) -> Result<()> {
         for (trail, added) in entries {
             if self.service.local.has_claims() {
@@ -247,7 +247,7 @@ impl Files {
 
     /// Moves the added entries of a CID to Removed.
     pub(super) async fn remove_added(&self, cid: Cid) -> Result<()> {
-        self.end_added(cid, None, Ending::Removal, &mut Unpinned::default()).await.map(drop)
+        self.end_added(cid, None, Ending::Removal, &mut UnpinOutcome::default()).await.map(drop)
     }
 
     /// Ends the claims of the added entries that have expired; the next expiry.

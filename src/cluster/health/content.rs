@@ -185,16 +185,18 @@ impl HealthService {
 mod tests {
     use super::*;
     use crate::placement::copies::{HolderStatus, MANY};
-    use pinfold_tracker::Status;
+    use pinfold_tracker::TrackerStatus;
 
-    fn copies(fewest: i32, said: &[Status], attempts: u32) -> Copies {
+    fn copies(fewest: i32, said: &[TrackerStatus], attempts: u32) -> Copies {
         Copies::of(fewest, said.iter().map(|status| HolderStatus { status: *status, attempts }))
     }
 
     #[test]
     fn people_hear_of_what_every_holder_has_tried_for_a_day() {
-        use Status::{ClusterError, PinError, Pinned};
-        let of = |said: &[Status], attempts, hours| is_hopeless(copies(1, said, attempts), DAY / 24 * hours);
+        use TrackerStatus::{ClusterError, PinError, Pinned};
+        let of = |said: &[TrackerStatus], attempts, hours| {
+            is_hopeless(copies(1, said, attempts), DAY / 24 * hours)
+        };
         assert!(of(&[PinError, PinError], MANY, 25));
         assert!(!of(&[PinError, PinError], MANY, 23), "it is new");
         assert!(!of(&[PinError, PinError], MANY - 1, 25), "they have hardly begun");

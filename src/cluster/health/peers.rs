@@ -9,7 +9,7 @@ use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::elsewhere;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_base::types::{ConnectGraph, ConsensusHealth, Id, IpfsIdJson, MemberHealth};
+use pinfold_base::types::{ConnectGraph, ConsensusHealth, IdResponse, IpfsIdJson, MemberHealth};
 use pinfold_net::rpc::Method;
 use pinfold_state::{content_key, Member, Role};
 use serde::{Deserialize, Serialize};
@@ -19,7 +19,7 @@ use std::time::Duration;
 /// How long our own IPFS node may take to say who it is.
 const IPFS_ID: Duration = Duration::from_secs(5);
 
-/// Who are you: JSON of [`Id`].
+/// Who are you: JSON of [`IdResponse`].
 const ID: Method<(), String> = Method::of_members("cluster.id", crate::PEER_TIMEOUT);
 const LINKS: Method<(), Links> = Method::of_members("cluster.links", crate::PEER_TIMEOUT);
 
@@ -43,7 +43,7 @@ pub(crate) fn answers(calls: &Calls<'_, HealthService>) {
 
 impl HealthService {
     /// `GET /id`; never fails because IPFS is down.
-    pub async fn id(&self) -> Id {
+    pub async fn id(&self) -> IdResponse {
         let me = self.local.me;
         let members = self.local.consensus.members();
         let others = members.iter().filter(|m| m.peer_id != me);
@@ -57,7 +57,7 @@ impl HealthService {
             },
             Err(error) => IpfsIdJson { id: String::new(), addresses: None, error: error.to_string() },
         };
-        Id {
+        IdResponse {
             id: me.to_string(),
             addresses: Some(with_p2p(&self.local.rpc.host().addresses(), &me)),
             cluster_peers: Some(members.iter().map(|m| m.peer_id.to_string()).collect()),
@@ -73,7 +73,7 @@ impl HealthService {
     }
 
     /// `GET /peers`: every member, this one first; unreachable ones with `error`.
-    pub async fn peers(self: &Arc<Self>) -> Result<BoxStream<'static, Result<Id>>> {
+    pub async fn peers(self: &Arc<Self>) -> Result<BoxStream<'static, Result<IdResponse>>> {
         let mut members = self.local.consensus.members();
         members.sort_by_key(|m| m.peer_id != self.local.me);
         let service = self.clone();
@@ -86,13 +86,13 @@ impl HealthService {
         Ok(futures::stream::iter(asked).buffered(width).boxed())
     }
 
-    async fn id_of(&self, member: &Member) -> Id {
+    async fn id_of(&self, member: &Member) -> IdResponse {
         let answer = self.local.rpc.ask(member.peer_id, &ID, &()).await;
         let parsed = answer.and_then(|json| {
-            serde_json::from_str::<Id>(&json)
+            serde_json::from_str::<IdResponse>(&json)
                 .map_err(|e| Error::corrupt(format!("{} sent an invalid id: {e}", member.name)))
         });
-        parsed.unwrap_or_else(|error| Id {
+        parsed.unwrap_or_else(|error| IdResponse {
             id: member.peer_id.to_string(),
             addresses: None,
             cluster_peers: None,
@@ -109,7 +109,7 @@ impl HealthService {
     }
 
     /// `POST /peers`: a peer becomes a member by joining (`pinfold join`); this only tells who it is.
-    pub async fn peer_add(&self, peer: PeerId) -> Result<Id> {
+    pub async fn peer_add(&self, peer: PeerId) -> Result<IdResponse> {
         let member = self.local.consensus.members().into_iter().find(|m| m.peer_id == peer);
         let member = member.ok_or_else(|| {
             Error::conflict(elsewhere(format!(

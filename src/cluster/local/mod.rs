@@ -11,7 +11,7 @@ use crate::accounts::Accounts;
 use crate::{ClusterSettings, Parts};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::types::Version;
+use pinfold_base::types::VersionInfo;
 use pinfold_base::worker::Workers;
 use pinfold_config::ContentKeys;
 use pinfold_ipfs::Ipfs;
@@ -58,8 +58,8 @@ impl LocalPeer {
     }
 
     /// `GET /version`.
-    pub fn version(&self) -> Version {
-        Version { version: pinfold_base::VERSION.into() }
+    pub fn version(&self) -> VersionInfo {
+        VersionInfo { version: pinfold_base::VERSION.into() }
     }
 
     /// Whether clients may change pins at this peer; its duties in the cluster are another thing.

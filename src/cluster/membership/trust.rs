@@ -114,7 +114,7 @@ impl MembershipService {
         boards: u32,
         life: Duration,
         witness: bool,
-    ) -> Result<types::Invitation> {
+    ) -> Result<types::InvitationInfo> {
         let secret = self.local.secret()?;
         by.check_admin("invite boards")?;
         if life.is_zero() || life > MAX_LIFE {
@@ -165,8 +165,8 @@ impl MembershipService {
         Ok(())
     }
 
-    fn shown(&self, known: &Invitation, secret: &Key) -> types::Invitation {
-        types::Invitation {
+    fn shown(&self, known: &Invitation, secret: &Key) -> types::InvitationInfo {
+        types::InvitationInfo {
             id: format!("{:016x}", known.id),
             cluster: format!("{:016x}", self.local.consensus.status().cluster_id),
             made: known.made,
@@ -189,7 +189,7 @@ impl MembershipService {
     }
 
     /// All invitations that are remembered, oldest first.
-    pub fn invitations(&self) -> Result<Vec<types::Invitation>> {
+    pub fn invitations(&self) -> Result<Vec<types::InvitationInfo>> {
         let secret = self.local.secret()?;
         Ok(invitations(&*self.local.state)?.iter().map(|known| self.shown(known, &secret)).collect())
     }

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::Notify;
-use pinfold_base::types::{Addresses, BoardPage};
+use pinfold_base::types::{BoardPage, PageAddresses};
 use pinfold_net::lan::{self, LocalName};
 use pinfold_net::shared_name::DEFAULT_LABEL;
 use pinfold_state::store::StateStore;
@@ -190,7 +190,7 @@ impl NameService {
     }
 
     /// Where the page is.
-    pub fn addresses(&self) -> Addresses {
+    pub fn addresses(&self) -> PageAddresses {
         let members = self.local.consensus.members();
         let boards = members.len();
         let others = members.into_iter().filter(|member| member.peer_id != self.local.me);
@@ -202,7 +202,7 @@ impl NameService {
                 peername: member.name,
             })
         });
-        Addresses {
+        PageAddresses {
             cluster: self.url(),
             own: self.own_page(),
             others: others.collect(),

@@ -20,7 +20,7 @@ use pinfold_base::runtime;
 use pinfold_base::types::GlobalPinInfo;
 use pinfold_net::rpc::Method;
 use pinfold_state::Pin;
-use pinfold_tracker::{Row, Status};
+use pinfold_tracker::{Row, TrackerStatus};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -63,16 +63,16 @@ struct Part {
 }
 
 /// Puts together what the holders say: name, status and error of each.
-fn judge<'a>(fewest: i32, holders: impl Iterator<Item = (&'a str, Status, &'a str)>) -> Holding {
+fn judge<'a>(fewest: i32, holders: impl Iterator<Item = (&'a str, TrackerStatus, &'a str)>) -> Holding {
     let mut held = 0;
     let mut waiting = 0;
     let mut silent = None;
     let mut failed: Option<String> = None;
     for (name, status, error) in holders {
         match status {
-            Status::Pinned | Status::Sharded => held += 1,
-            Status::ClusterError => silent = Some(format!("{name}: {error}")),
-            Status::PinError | Status::UnexpectedlyUnpinned => {
+            TrackerStatus::Pinned | TrackerStatus::Sharded => held += 1,
+            TrackerStatus::ClusterError => silent = Some(format!("{name}: {error}")),
+            TrackerStatus::PinError | TrackerStatus::UnexpectedlyUnpinned => {
                 failed.get_or_insert_with(|| format!("{name}: {}", reason(error)));
             }
             // Also what a peer says that has not heard of the pin yet.
@@ -102,11 +102,11 @@ impl Holding {
     /// Of a pin and its global status: whether a list of what is pinned names it. One good copy is enough to be named
     /// while others are on their way.
     pub fn of(pin: &Pin, info: &GlobalPinInfo) -> Holding {
-        let holders = info.peer_map.values().filter(|p| p.status != Status::Remote);
+        let holders = info.peer_map.values().filter(|p| p.status != TrackerStatus::Remote);
         let holding =
             judge(pin.replication_min, holders.clone().map(|p| (&*p.peername, p.status, &*p.error)));
         match holding {
-            Holding::Waiting if holders.clone().any(|p| p.status == Status::Pinned) => Holding::Held,
+            Holding::Waiting if holders.clone().any(|p| p.status == TrackerStatus::Pinned) => Holding::Held,
             other => other,
         }
     }
@@ -238,8 +238,10 @@ impl PinService {
 fn judge_parts(pin: &Pin, parts: &[Part], old: &[Part]) -> Holding {
     let is_old = |part: &Part| old.iter().any(|o| o.peer == part.peer && o.row == part.row);
     let holders = parts.iter().map(|part| match &part.row {
-        None => (&*part.name, Status::ClusterError, "this peer cannot be queried"),
-        Some(row) if row.status != Status::Pinned && is_old(part) => (&*part.name, Status::Pinning, ""),
+        None => (&*part.name, TrackerStatus::ClusterError, "this peer cannot be queried"),
+        Some(row) if row.status != TrackerStatus::Pinned && is_old(part) => {
+            (&*part.name, TrackerStatus::Pinning, "")
+        }
         Some(row) => (&*part.name, row.status, &*row.error),
     });
     judge(pin.replication_min, holders)
@@ -248,9 +250,9 @@ fn judge_parts(pin: &Pin, parts: &[Part], old: &[Part]) -> Holding {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Status::{ClusterError, PinError, PinQueued, Pinned, Pinning, Unpinned};
+    use TrackerStatus::{ClusterError, PinError, PinQueued, Pinned, Pinning, Unpinned};
 
-    fn judged(fewest: i32, statuses: &[Status]) -> Holding {
+    fn judged(fewest: i32, statuses: &[TrackerStatus]) -> Holding {
         judge(fewest, statuses.iter().map(|s| ("p", *s, "why")))
     }
 

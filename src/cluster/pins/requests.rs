@@ -6,7 +6,7 @@ use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::random;
-use pinfold_base::types::{PublicBoard, Scope};
+use pinfold_base::types::{PublicBoard, PublicScope};
 use pinfold_state::{Command, Pin, PinRequest, RequestChange, RequestId};
 
 impl PinService {
@@ -55,7 +55,7 @@ impl PinService {
         let holders = members.iter().filter(|member| member.is_to_hold(pin));
         let nodes = holders.filter_map(|member| readings.last_ping(&member.peer_id));
         // Clients outside can only reach the public addresses, and give them only public content.
-        let public = |board: &PublicBoard| pin.mark().unwrap_or(board.scope == Scope::All);
+        let public = |board: &PublicBoard| pin.mark().unwrap_or(board.scope == PublicScope::All);
         nodes
             .flat_map(|node| {
                 node.public

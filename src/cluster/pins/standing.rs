@@ -126,12 +126,14 @@ async fn count<T>(page: Vec<Open<T>>, peers: &mut [Rows]) -> Vec<(T, Copies)> {
 mod tests {
     use super::*;
     use crate::placement::copies::HolderStatus;
-    use pinfold_tracker::Status;
+    use pinfold_tracker::TrackerStatus;
 
     #[test]
     fn a_pin_stands_as_its_copies_do() {
-        use Status::{ClusterError, PinError, PinQueued, Pinned, Pinning, UnexpectedlyUnpinned, Unpinned};
-        let of = |fewest, said: &[Status]| {
+        use TrackerStatus::{
+            ClusterError, PinError, PinQueued, Pinned, Pinning, UnexpectedlyUnpinned, Unpinned,
+        };
+        let of = |fewest, said: &[TrackerStatus]| {
             ReplicaSummary::of(Copies::of(
                 fewest,
                 said.iter().map(|status| HolderStatus { status: *status, attempts: 0 }),

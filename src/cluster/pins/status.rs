@@ -21,7 +21,7 @@ use pinfold_base::types::{GlobalPinInfo, PinInfo};
 use pinfold_net::rpc::{Each, Items, Method, Out};
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::{Member, Pin};
-use pinfold_tracker::{Row, Status, StatusFilter, TableReader};
+use pinfold_tracker::{Row, StatusFilter, TableReader, TrackerStatus};
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -125,7 +125,7 @@ pub(crate) struct Rows {
     known: Option<Known>,
     error: Option<String>,
     /// How the pins stand there of which it says nothing.
-    unsaid: Status,
+    unsaid: TrackerStatus,
 }
 
 /// What is told of a peer with each of its rows.
@@ -180,7 +180,7 @@ impl Rows {
             last: Vec::new(),
             known: None,
             error: None,
-            unsaid: Status::Unpinned,
+            unsaid: TrackerStatus::Unpinned,
         }
     }
 
@@ -228,7 +228,7 @@ impl Rows {
             let unsaid = HolderStatus { status: self.unsaid, attempts: 0 };
             match self.ahead.front() {
                 None if self.error.is_some() => {
-                    return HolderStatus { status: Status::ClusterError, ..unsaid }
+                    return HolderStatus { status: TrackerStatus::ClusterError, ..unsaid }
                 }
                 Some(row) if row.key.as_slice() < key => drop(self.ahead.pop_front()),
                 Some(row) if row.key == key => {
@@ -355,22 +355,22 @@ impl Merge {
             if let Some(error) = rows.error.clone().filter(|_| rows.ahead.is_empty()) {
                 let concerned = pin.is_none_or(|p| rows.member.is_to_hold(p));
                 if concerned {
-                    let row = Row { error, ..plain_row(Status::ClusterError) };
+                    let row = Row { error, ..plain_row(TrackerStatus::ClusterError) };
                     silent.push(rows.known(&self.readings).with(row));
                     continue;
                 }
             }
             let row = match rows.take(key) {
                 Some(row) => row,
-                None if self.pins.is_some() && self.filter.matches(Status::Remote) => match pin {
-                    Some(p) if !rows.member.is_to_hold(p) => plain_row(Status::Remote),
+                None if self.pins.is_some() && self.filter.matches(TrackerStatus::Remote) => match pin {
+                    Some(p) if !rows.member.is_to_hold(p) => plain_row(TrackerStatus::Remote),
                     _ => continue,
                 },
                 None => continue,
             };
             peer_map.extend([rows.known(&self.readings).with(row)]);
         }
-        if !peer_map.is_empty() || self.filter.matches(Status::ClusterError) && pin.is_some() {
+        if !peer_map.is_empty() || self.filter.matches(TrackerStatus::ClusterError) && pin.is_some() {
             peer_map.extend(silent);
         }
         if peer_map.is_empty() {
@@ -385,7 +385,7 @@ impl Merge {
 }
 
 /// A row that no peer sent.
-fn plain_row(status: Status) -> Row {
+fn plain_row(status: TrackerStatus) -> Row {
     Row { key: Vec::new(), status, at: Timestamp::now(), error: String::new(), attempts: 0, priority: false }
 }
 
@@ -442,13 +442,13 @@ impl PinService {
                     let concerned =
                         !member.witness && (member.peer_id == me || pin.is_none_or(|p| member.is_to_hold(p)));
                     let row = match concerned {
-                        false if pin.is_none() => Ok(plain_row(Status::Unpinned)),
-                        false => Ok(plain_row(Status::Remote)),
+                        false if pin.is_none() => Ok(plain_row(TrackerStatus::Unpinned)),
+                        false => Ok(plain_row(TrackerStatus::Remote)),
                         true => self.local.rpc.ask(member.peer_id, method, &key).await,
                     };
                     let row = row.unwrap_or_else(|error| Row {
                         error: self.local.unreached(&member, &error),
-                        ..plain_row(Status::ClusterError)
+                        ..plain_row(TrackerStatus::ClusterError)
                     });
                     Known::of(&member, &self.metrics.readings).with(row)
                 }
@@ -477,8 +477,11 @@ impl PinService {
         let asked = self.local.consensus.members().into_iter().map(|member| async move {
             // A release without this call is asked for everything, too.
             let is_behind = self.local.rpc.ask(member.peer_id, &HAS_APPLIED, &applied).await.is_err();
-            let (filter, unsaid) =
-                if is_behind { (StatusFilter::ALL, Status::Unpinned) } else { (missing, Status::Pinned) };
+            let (filter, unsaid) = if is_behind {
+                (StatusFilter::ALL, TrackerStatus::Unpinned)
+            } else {
+                (missing, TrackerStatus::Pinned)
+            };
             Rows { unsaid, ..self.rows_of(member, &STATUS, &filter).await }
         });
         Ok(futures::future::join_all(asked).await)

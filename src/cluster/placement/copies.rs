@@ -9,7 +9,7 @@ use crate::pins::repos;
 use futures::future::join_all;
 use pinfold_base::types::GlobalPinInfo;
 use pinfold_state::Pin;
-use pinfold_tracker::Status;
+use pinfold_tracker::TrackerStatus;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ pub struct StoreOf {
 /// What a holder says of a pin.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct HolderStatus {
-    pub(crate) status: Status,
+    pub(crate) status: TrackerStatus,
     pub(crate) attempts: u32,
 }
 
@@ -79,10 +79,10 @@ impl Copies {
             copies.given_up += usize::from(attempts >= MANY);
             let fetching = copies.pinning + copies.queued;
             *match status {
-                Status::Pinned | Status::Sharded => &mut copies.there,
-                Status::Pinning => &mut copies.pinning,
-                Status::ClusterError => &mut copies.silent,
-                Status::PinError | Status::UnexpectedlyUnpinned => &mut copies.failed,
+                TrackerStatus::Pinned | TrackerStatus::Sharded => &mut copies.there,
+                TrackerStatus::Pinning => &mut copies.pinning,
+                TrackerStatus::ClusterError => &mut copies.silent,
+                TrackerStatus::PinError | TrackerStatus::UnexpectedlyUnpinned => &mut copies.failed,
                 _ => &mut copies.queued,
             } += 1;
             copies.hopeful += usize::from(attempts <= 1 && copies.pinning + copies.queued > fetching);
@@ -114,7 +114,7 @@ impl PlacementService {
         let holders = members.iter().filter(|member| member.is_to_hold(pin));
         let said = holders.map(|holder| {
             let said = item.peer_map.get(holder.peer_id.to_string().as_str());
-            said.map_or(HolderStatus { status: Status::Unpinned, attempts: 0 }, |said| HolderStatus {
+            said.map_or(HolderStatus { status: TrackerStatus::Unpinned, attempts: 0 }, |said| HolderStatus {
                 status: said.status,
                 attempts: said.attempt_count,
             })
@@ -138,13 +138,13 @@ impl PlacementService {
 mod tests {
     use super::*;
 
-    fn copies(fewest: i32, said: &[Status], attempts: u32) -> Copies {
+    fn copies(fewest: i32, said: &[TrackerStatus], attempts: u32) -> Copies {
         Copies::of(fewest, said.iter().map(|status| HolderStatus { status: *status, attempts }))
     }
 
     #[test]
     fn a_pin_is_judged_by_the_copies_that_there_are() {
-        use Status::{ClusterError, PinError, Pinned, Pinning, UnexpectedlyUnpinned, Unpinned};
+        use TrackerStatus::{ClusterError, PinError, Pinned, Pinning, UnexpectedlyUnpinned, Unpinned};
         for (fewest, said, verdict, why) in [
             (2, &[Pinned, Pinned][..], Verdict::Kept, ""),
             (2, &[Pinned, Pinned, ClusterError], Verdict::Kept, "more than it needs"),

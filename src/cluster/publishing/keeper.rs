@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Notify};
-use pinfold_base::types::{Scope, FOLLOW_KEY};
+use pinfold_base::types::{PublicScope, FOLLOW_KEY};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::public::{Offer, PublicNode};
 use pinfold_ipfs::PinTask;
@@ -120,7 +120,7 @@ impl Keeper {
         }
         let may_be_private = match event {
             Event::File(file) => file.change == "removed" || !Viewer::Other.sees(file.access.as_ref()),
-            Event::TrustChanged => self.service.network.scope() != Scope::All,
+            Event::TrustChanged => self.service.network.scope() != PublicScope::All,
             Event::Replaced => true,
             other => other.pin().is_some_and(|pin| pin.mark() == Some(false)),
         };
@@ -138,7 +138,9 @@ impl Keeper {
     /// `public: all` in service.json speaks for the cluster only while the board is alone in it.
     async fn decide(&self) -> Result<()> {
         let service = &self.service;
-        if service.network.wished_scope() != Scope::All || service.local.publicity()?.everything.is_some() {
+        if service.network.wished_scope() != PublicScope::All
+            || service.local.publicity()?.everything.is_some()
+        {
             return Ok(());
         }
         while service.local.cluster_version() < pinfold_state::version::PUBLIC
@@ -198,7 +200,7 @@ impl Keeper {
         let tree = self.service.local.tree();
         let alarms = *self.alarms.lock();
         let mut everything =
-            self.service.network.scope() == Scope::All && has_private_files(&tree) == Ok(false);
+            self.service.network.scope() == PublicScope::All && has_private_files(&tree) == Ok(false);
         let mut following = Vec::new();
         for pin in &pins {
             everything &= pin.as_ref().is_ok_and(|pin| pin.mark() != Some(false));

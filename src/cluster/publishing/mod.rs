@@ -30,7 +30,7 @@ use parking_lot::Mutex;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::Notify;
-use pinfold_base::types::{PublicBoard, PublicStatus, Scope};
+use pinfold_base::types::{PublicBoard, PublicScope, PublicStatus};
 use pinfold_config::EmbeddedSection;
 use pinfold_ipfs::public::names::Cache;
 use pinfold_ipfs::public::{Probe, PublicNode};
@@ -106,22 +106,22 @@ impl PublicNetwork {
     fn wish_public(&self, settings: Option<Box<EmbeddedSection>>) -> Option<Box<EmbeddedSection>> {
         let before = std::mem::replace(
             &mut *self.wish.lock(),
-            settings.filter(|settings| settings.public != Scope::Off),
+            settings.filter(|settings| settings.public != PublicScope::Off),
         );
         self.switched.notify();
         before
     }
 
-    fn wished_scope(&self) -> Scope {
-        self.wish.lock().as_ref().map_or(Scope::Off, |settings| settings.public)
+    fn wished_scope(&self) -> PublicScope {
+        self.wish.lock().as_ref().map_or(PublicScope::Off, |settings| settings.public)
     }
 
     /// Everything is public only if both the board and the cluster say so: a pinning node that joins a family must not
     /// publish its photos.
-    fn scope(&self) -> Scope {
+    fn scope(&self) -> PublicScope {
         match self.wished_scope() {
-            Scope::All if !self.local.publicity().is_ok_and(|row| row.everything == Some(true)) => {
-                Scope::Marked
+            PublicScope::All if !self.local.publicity().is_ok_and(|row| row.everything == Some(true)) => {
+                PublicScope::Marked
             }
             scope => scope,
         }
@@ -139,7 +139,7 @@ impl PublicNetwork {
         let scope = self.scope();
         let public_node = self.public_node.lock().clone();
         let (reach, testing) = match public_node {
-            _ if scope == Scope::Off => return PublicStatus::default(),
+            _ if scope == PublicScope::Off => return PublicStatus::default(),
             Some(Ok(public_node)) => return public_node.status(scope),
             Some(Err(error)) => (error.to_string(), false),
             None => ("starting".to_owned(), true),
@@ -154,7 +154,7 @@ impl PublicNetwork {
     /// `None` for a private board.
     pub(crate) fn public_board(&self, member: &PeerId) -> Option<PublicBoard> {
         if *member == self.local.me() {
-            Some(self.public_status().board).filter(|board| board.scope != Scope::Off)
+            Some(self.public_status().board).filter(|board| board.scope != PublicScope::Off)
         } else {
             self.metrics.readings.lock().last_ping(member)?.public
         }
@@ -174,7 +174,7 @@ impl PublicNetwork {
             .holder_ids()
             .iter()
             .filter_map(|peer| self.public_board(peer))
-            .any(|board| board.scope == Scope::All)
+            .any(|board| board.scope == PublicScope::All)
     }
 
     /// The board that goes outside for this one.
@@ -196,7 +196,7 @@ impl PublicNetwork {
         }
         match (self.local.find(cid).ok()??.mark() == Some(true), boards.is_empty()) {
             (true, true) => Some(all_private().to_string()),
-            (false, false) if boards.iter().all(|(_, board)| board.scope == Scope::Marked) => {
+            (false, false) if boards.iter().all(|(_, board)| board.scope == PublicScope::Marked) => {
                 Some("not marked public, so only the boards are asked for it".to_owned())
             }
             _ => None,

@@ -8,7 +8,7 @@ use cid::Cid;
 use futures::future::BoxFuture;
 use libp2p::PeerId;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
-use pinfold_base::input::content::{ContentPath, Root};
+use pinfold_base::input::content::{ContentPath, ContentRoot};
 use pinfold_base::runtime;
 use pinfold_base::types::{FOLLOW_KEY, PUBLIC_KEY};
 use pinfold_ipfs::public::ipns;
@@ -37,8 +37,10 @@ pub(super) fn answers(calls: &Calls<'_, PublicNetwork>) {
         Box::pin(async move {
             let root = cid_of(&root)?;
             service.public_node()?.reveal(&root);
-            let path =
-                ContentPath { root: Root::Ipfs(root), names: names.into_iter().map(Into::into).collect() };
+            let path = ContentPath {
+                root: ContentRoot::Ipfs(root),
+                names: names.into_iter().map(Into::into).collect(),
+            };
             Ok(service.local.ipfs().resolve(&path).await?.to_bytes())
         })
     });
@@ -128,8 +130,8 @@ impl PublicNetwork {
             let mut sequences = Vec::new();
             for _ in 0..MAX_DEPTH {
                 let name = match &path.root {
-                    Root::Ipns(name) => name.clone(),
-                    &Root::Ipfs(root) | &Root::Ipld(root) => {
+                    ContentRoot::Ipns(name) => name.clone(),
+                    &ContentRoot::Ipfs(root) | &ContentRoot::Ipld(root) => {
                         if is_foreign {
                             self.public_node().iter().for_each(|public_node| public_node.reveal(&root));
                         }
@@ -138,8 +140,9 @@ impl PublicNetwork {
                 };
                 if self.local.settings.public.is_none() {
                     // Kubo resolves names by itself.
-                    let bare = ContentPath { root: Root::Ipns(name), names: Vec::new() };
-                    (path.root, ttl) = (Root::Ipfs(self.local.ipfs().resolve(&bare).await?), Duration::ZERO);
+                    let bare = ContentPath { root: ContentRoot::Ipns(name), names: Vec::new() };
+                    (path.root, ttl) =
+                        (ContentRoot::Ipfs(self.local.ipfs().resolve(&bare).await?), Duration::ZERO);
                     continue;
                 }
                 let (pointer, came_from_outside) = self.look_up(&name, fresh).await?;

@@ -4,7 +4,7 @@ use super::PublicNetwork;
 use cid::Cid;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
-use pinfold_base::types::Scope;
+use pinfold_base::types::PublicScope;
 use pinfold_ipfs::public::Offer;
 use pinfold_ipfs::PinTask;
 use pinfold_state::tree::{Lookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT};
@@ -13,7 +13,7 @@ use pinfold_state::{mark_in, Pin, PinType, Share, Shares};
 /// The rules as they are at one moment.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct Policy {
-    pub scope: Scope,
+    pub scope: PublicScope,
     me: PeerId,
     /// The boards that strangers get content from: of those with this scope, the reachable ones if there are any.
     servers: Vec<PeerId>,
@@ -37,13 +37,13 @@ impl PublicNetwork {
     }
 }
 
-fn is_public(pin: &Pin, scope: Scope, tree: &Tree) -> bool {
+fn is_public(pin: &Pin, scope: PublicScope, tree: &Tree) -> bool {
     let is_in_use = || has_public_claim(pin, tree) == Ok(true);
     match (scope, pin.mark()) {
-        (Scope::Off, _) | (_, Some(false)) => false,
+        (PublicScope::Off, _) | (_, Some(false)) => false,
         (_, Some(true)) if is_in_use() => true,
-        (Scope::Marked, _) => false,
-        (Scope::All, _) => is_shared_with_all(pin, tree) == Ok(true),
+        (PublicScope::Marked, _) => false,
+        (PublicScope::All, _) => is_shared_with_all(pin, tree) == Ok(true),
     }
 }
 
@@ -100,7 +100,7 @@ pub(super) fn has_private_files(tree: &Tree) -> Result<bool> {
 impl Policy {
     /// Whether this board has to keep a copy of a pin, if that is public, although it is not allocated here.
     pub fn stands_in_for(&self, pin: &Pin) -> bool {
-        let may_be_public = pin.mark().unwrap_or(self.scope == Scope::All);
+        let may_be_public = pin.mark().unwrap_or(self.scope == PublicScope::All);
         may_be_public
             && self.servers.first() == Some(&self.me)
             && !self.servers.iter().any(|board| pin.is_allocated_to(board))

@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_base::types::{PublicStatus, Scope};
+use pinfold_base::types::{PublicScope, PublicStatus};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_config as config;
 use pinfold_ipfs::public::PublicNode;
@@ -19,14 +19,14 @@ const WATCH: Duration = Duration::from_secs(2);
 
 impl PublishingService {
     /// `pinfold public` and `pinfold private`. Becoming private needs neither a majority nor room on the disk to take effect.
-    pub async fn switch_public(self: &Arc<Self>, scope: Scope) -> Result<PublicStatus> {
+    pub async fn switch_public(self: &Arc<Self>, scope: PublicScope) -> Result<PublicStatus> {
         let folder = self.local.settings.folder.clone();
         let (planned, folder) =
             runtime::unblock(move || (config::public::planned(&folder, scope), folder)).await;
-        let planned = if scope == Scope::Off { None } else { Some(Box::new(planned?)) };
+        let planned = if scope == PublicScope::Off { None } else { Some(Box::new(planned?)) };
         if planned.is_some() {
             self.local.consensus().majority().await?;
-            let change = PublicChange::Everything { on: scope == Scope::All, unless_decided: false };
+            let change = PublicChange::Everything { on: scope == PublicScope::All, unless_decided: false };
             self.local.consensus().propose(Command::Public(change)).await?;
         }
         let before = self.network.wish_public(planned);
@@ -35,7 +35,7 @@ impl PublishingService {
             done = runtime::unblock(move || config::public::save(&folder, scope)).await;
         }
         match done {
-            Err(error) if scope == Scope::Off && before.is_some() => {
+            Err(error) if scope == PublicScope::Off && before.is_some() => {
                 return Err(error.context("this board is private only until it restarts"))
             }
             Err(error) => {
@@ -113,7 +113,7 @@ impl Worker for Rejoiner {
         if last.is_some() {
             runtime::doze(WATCH).await;
         }
-        if self.0.network.wished_scope() == Scope::Off {
+        if self.0.network.wished_scope() == PublicScope::Off {
             self.0.network.switched.wait().await;
         }
     }

@@ -67,7 +67,7 @@ impl Dialer {
         }
         let tls = match https {
             true => {
-                let config = pinfold_base::tls::config(&pinfold_base::tls::Trust::System)
+                let config = pinfold_base::tls::config(&pinfold_base::tls::ServerTrust::System)
                     .map_err(|e| Error::invalid(format!("{key}: {e}")))?;
                 Some(TlsConnector::from(Arc::new(config)))
             }

@@ -50,7 +50,7 @@ use libp2p::Multiaddr;
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Notify};
-use pinfold_base::types::{PublicBoard, PublicStatus, Scope};
+use pinfold_base::types::{PublicBoard, PublicScope, PublicStatus};
 use pinfold_config::{EmbeddedSection, Identity};
 use pinfold_net::strangers::{ip_of, ConnectionLimiter, Strangers};
 use pinfold_net::{self as net, Host, HostConfig, Keys};
@@ -195,7 +195,7 @@ impl PublicNode {
         self.enter_by(&address).await
     }
 
-    pub fn status(&self, scope: Scope) -> PublicStatus {
+    pub fn status(&self, scope: PublicScope) -> PublicStatus {
         let (reach, id) = (self.reach.verdict(), self.host.peer_id());
         let addresses = reach.addresses().iter().map(|address| format!("{address}/p2p/{id}")).collect();
         PublicStatus {

@@ -137,7 +137,7 @@ impl Guard {
             .max_idle_connections_per_host(DOWNLOADS)
             .build();
         let (tcp, resolver) = (self.chain(TcpConnector::default()), DefaultResolver::default());
-        match tls::Https::new() {
+        match tls::TlsConnector::new() {
             Some(https) => ureq::Agent::with_parts(config, tcp.chain(https), resolver),
             None => ureq::Agent::with_parts(config, tcp.chain(RustlsConnector::default()), resolver),
         }

@@ -8,7 +8,7 @@ use hyper::Method;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::login::{self, fold};
 use pinfold_base::input::percent;
-use pinfold_base::types::{ConsensusHealth, Id, UserInfo};
+use pinfold_base::types::{ConsensusHealth, IdResponse, UserInfo};
 use serde_json::{json, Value};
 use std::sync::Arc;
 use std::time::Duration;
@@ -204,6 +204,6 @@ fn leave(places: &Places) -> Result<()> {
     if is_alone(places)? {
         return Ok(());
     }
-    let own: Id = peer::get(places, "/id")?;
+    let own: IdResponse = peer::get(places, "/id")?;
     peer::ask::<Value>(places, Method::DELETE, &format!("/peers/{}", own.id), &Value::Null).map(drop)
 }

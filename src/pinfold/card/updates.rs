@@ -6,7 +6,7 @@ use crate::card::{peer, programs};
 use crate::daemon::reason_to_stay;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_base::types::{ConsensusHealth, Id};
+use pinfold_base::types::{ConsensusHealth, IdResponse};
 use serde::Deserialize;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
@@ -62,7 +62,7 @@ pub fn install(board: &Board, source: Source) -> Result<Option<String>> {
 pub fn restart(board: &Board) -> Result<Option<String>> {
     let (places, until) = (&board.places, Instant::now() + TURN);
     // Nobody misses a peer that does not answer.
-    let Ok(own) = peer::get::<Id>(places, "/id") else { return board.reboot() };
+    let Ok(own) = peer::get::<IdResponse>(places, "/id") else { return board.reboot() };
     let reason = || reason_to_stay(&peer::get::<ConsensusHealth>(places, "/health/consensus").ok()?, &own.id);
     while let Some(why) = reason() {
         if Instant::now() >= until {

@@ -11,7 +11,7 @@ use pinfold_api::http::{Remote, Request, Response, Service};
 use pinfold_api::page::{self, HTML, SCRIPT};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_base::types::{Addresses, Certificates};
+use pinfold_base::types::{CertificateFingerprints, PageAddresses};
 use pinfold_cluster::accounts::authority::is_nearby;
 use pinfold_config::reach::PAGE_PORT;
 use serde::{Deserialize, Serialize};
@@ -67,9 +67,10 @@ impl State {
         let is_shared = host.parse::<Ipv4Addr>().is_err() && host.split('.').next() != Some(&label);
         let answers = peer::answers(places);
         let addresses =
-            (answers && is_shared).then(|| peer::get::<Addresses>(places, "/addresses").ok()).flatten();
+            (answers && is_shared).then(|| peer::get::<PageAddresses>(places, "/addresses").ok()).flatten();
         let cluster_url = addresses.and_then(|addresses| addresses.cluster);
-        let certificates = answers.then(|| peer::get::<Certificates>(places, "/certificate").ok()).flatten();
+        let certificates =
+            answers.then(|| peer::get::<CertificateFingerprints>(places, "/certificate").ok()).flatten();
         let fingerprint =
             certificates.map(|all| all.cluster.filter(|_| cluster_url.is_some()).unwrap_or(all.board));
         // Unless it is the cluster's, a shared name is not in this board's certificate.

@@ -19,8 +19,8 @@ use pinfold_base::advice::{here, quoted};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::raw;
 use pinfold_base::input::value::duration;
-use pinfold_base::types::{AddedOutput, PinJson, Renamed, Shortfall};
-use pinfold_tracker::Status;
+use pinfold_base::types::{AddedOutput, PinJson, RenamedPath, Shortfall};
+use pinfold_tracker::TrackerStatus;
 use serde_json::{json, Value};
 use std::ffi::OsStr;
 use std::io::Write;
@@ -120,7 +120,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Add) -> Outcome {
         tell(&longer);
     }
     if waiting.wait {
-        wait::until(ctl.client, &pin, Status::Pinned, &waiting, limit)?;
+        wait::until(ctl.client, &pin, TrackerStatus::Pinned, &waiting, limit)?;
     }
     Ok(())
 }
@@ -248,10 +248,10 @@ fn show(ctl: &mut Ctl<'_>, args: &commands::Add, item: &AddedOutput, value: Opti
             "see --replace and --merge",
         );
     }
-    for Renamed { from, to } in &item.renamed {
+    for RenamedPath { from, to } in &item.renamed {
         tell(&format!("\"{}\" already exists, so this one is \"{}\"", shown(from), shown(to)));
     }
-    if item.renamed.len() >= Renamed::MAX {
+    if item.renamed.len() >= RenamedPath::MAX {
         tell("further files may have got a number too");
     }
     match (ctl.out.encoding, value) {

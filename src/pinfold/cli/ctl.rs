@@ -16,9 +16,9 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::{content, percent};
 use pinfold_base::types::{
-    Alert, Bandwidth, ConnectGraph, GlobalPinInfo, Id, Metric, PinJson, Unpinned, Version,
+    Alert, Bandwidth, ConnectGraph, GlobalPinInfo, IdResponse, Metric, PinJson, UnpinOutcome, VersionInfo,
 };
-use pinfold_tracker::{Status, StatusFilter};
+use pinfold_tracker::{StatusFilter, TrackerStatus};
 use serde::de::DeserializeOwned;
 use serde::Deserialize as _;
 use serde_json::Value;
@@ -50,11 +50,10 @@ impl Ctl<'_> {
     fn dispatch(&mut self, command: Parsed) -> Outcome {
         match command {
             Parsed::Overview(_) => overview::run(self),
-            Parsed::Id(_) => self.one::<Id>(&Method::GET, "/id", text::id),
-            Parsed::PeerVersion(_) => {
-                self.one::<Version>(&Method::GET, "/version", |v| format!("{}\n", text::plain(&v.version)))
-            }
-            Parsed::PeersLs(_) => self.each::<Id>(&Method::GET, "/peers", text::id),
+            Parsed::Id(_) => self.one::<IdResponse>(&Method::GET, "/id", text::id),
+            Parsed::PeerVersion(_) => self
+                .one::<VersionInfo>(&Method::GET, "/version", |v| format!("{}\n", text::plain(&v.version))),
+            Parsed::PeersLs(_) => self.each::<IdResponse>(&Method::GET, "/peers", text::id),
             Parsed::PeersAdd(args) => peers_add(&args.what.unwrap_or_default()),
             Parsed::PeersRm(args) => self.peers_rm(&args.what.unwrap_or_default(), args.stolen),
             Parsed::ChangeSecret(_) => {
@@ -247,7 +246,7 @@ impl Ctl<'_> {
             words.keep_the_rest(&mut query);
         }
         let waiting = self.waiting(args.no_status, args.wait, args.wait_limit, args.wait_timeout.as_deref());
-        self.change(&Method::POST, &query.on(&format!("/pins{path}")), &waiting, Status::Pinned)
+        self.change(&Method::POST, &query.on(&format!("/pins{path}")), &waiting, TrackerStatus::Pinned)
     }
 
     fn pin_rm(&mut self, args: &commands::PinRm) -> Outcome {
@@ -262,7 +261,7 @@ impl Ctl<'_> {
             Some(name).filter(|name| !content.starts_with(name.split('/').next().unwrap_or(name))),
         );
         let waiting = self.waiting(args.no_status, args.wait, args.wait_limit, args.wait_timeout.as_deref());
-        self.change(&Method::DELETE, &query.on(&format!("/pins{path}")), &waiting, Status::Unpinned)
+        self.change(&Method::DELETE, &query.on(&format!("/pins{path}")), &waiting, TrackerStatus::Unpinned)
     }
 
     fn pin_update(&mut self, args: &commands::PinUpdate) -> Outcome {
@@ -279,17 +278,17 @@ impl Ctl<'_> {
         let (name, expire_in) = (args.name.as_deref(), args.expire_in.as_deref());
         PinWords { name, expire_in, ..PinWords::default() }.put(&mut query)?;
         let waiting = self.waiting(args.no_status, args.wait, args.wait_limit, args.wait_timeout.as_deref());
-        self.change(&Method::POST, &query.on(&format!("/pins{path}")), &waiting, Status::Pinned)
+        self.change(&Method::POST, &query.on(&format!("/pins{path}")), &waiting, TrackerStatus::Pinned)
     }
 
     /// Pins or unpins, then shows what became of it.
-    fn change(&mut self, method: &Method, path: &str, waiting: &Waiting, target: Status) -> Outcome {
+    fn change(&mut self, method: &Method, path: &str, waiting: &Waiting, target: TrackerStatus) -> Outcome {
         let limit = wait::timeout(waiting)?;
         let (pin, value) = self.client.ask::<PinJson>(method, path)?;
-        let unpinned = Unpinned::deserialize(&value["unpinned"]).unwrap_or_default();
+        let unpinned = UnpinOutcome::deserialize(&value["unpinned"]).unwrap_or_default();
         std::io::stderr().write_all(super::removed::unpinned(&unpinned).as_bytes())?;
         // The claim has ended, and the boards have nothing to release.
-        let target = if unpinned.still_kept { Status::Pinned } else { target };
+        let target = if unpinned.still_kept { TrackerStatus::Pinned } else { target };
         let mut shown = None;
         if waiting.wait && !unpinned.still_kept {
             shown = Some(wait::until(self.client, &pin, target, waiting, limit)?);
@@ -345,7 +344,7 @@ impl Ctl<'_> {
         if let Some(filter) = args.filter.as_deref().filter(|f| !f.is_empty()) {
             StatusFilter::parse(filter).map_err(|_| {
                 let names: Vec<_> =
-                    Status::NAMES.iter().skip(1).map(|(_, n)| *n).chain(["error", "queued"]).collect();
+                    TrackerStatus::NAMES.iter().skip(1).map(|(_, n)| *n).chain(["error", "queued"]).collect();
                 Failure::argument(
                     "parsing filter flag",
                     format!("invalid filter name: \"{filter}\" contains none of {}", names.join(", ")),

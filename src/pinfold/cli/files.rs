@@ -10,7 +10,7 @@ use hyper::Method;
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::{raw, value};
-use pinfold_base::types::{FileInfo, FileStat, Right};
+use pinfold_base::types::{AccessLevel, FileInfo, FileStat};
 use serde::Deserialize;
 use serde_json::{json, Value};
 use std::io::Write as _;
@@ -174,9 +174,11 @@ impl Ctl<'_> {
             access.others = serde_json::from_value(json!(others))
                 .map_err(|_| Failure::Usage("--others must be none, read or write".into()))?;
         }
-        for (names, right) in
-            [(&args.read, Some(Right::Read)), (&args.write, Some(Right::Write)), (&args.remove, None)]
-        {
+        for (names, right) in [
+            (&args.read, Some(AccessLevel::Read)),
+            (&args.write, Some(AccessLevel::Write)),
+            (&args.remove, None),
+        ] {
             for name in names.iter().map(|name| pinfold_base::input::login::fold(name)) {
                 access.users.remove(&name);
                 access.users.extend(right.map(|right| (name, right)));
@@ -192,7 +194,8 @@ impl Ctl<'_> {
                 }
                 .into();
             };
-            let may = |right: Right| ["may not see it", "may read", "may read and write"][right as usize];
+            let may =
+                |right: AccessLevel| ["may not see it", "may read", "may read and write"][right as usize];
             let owner = access.owner.iter().map(|owner| {
                 if access.is_ownerless() {
                     "its owner was removed, so the admins decide".to_owned()

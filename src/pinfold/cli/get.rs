@@ -21,7 +21,7 @@ use super::progress::{Progress, Unit};
 use super::{commands, files, humanize};
 use bstr::BString;
 use hyper::Method;
-use pinfold_base::input::content::{ContentPath, Root};
+use pinfold_base::input::content::{ContentPath, ContentRoot};
 use pinfold_base::input::raw;
 use staging::{is_folder, merge, overwrite, remove, StagingFolder};
 use std::ffi::OsStr;
@@ -52,7 +52,7 @@ fn content_path(word: &str) -> Outcome<(String, BString)> {
         Failure::argument("parsing path", format!("\"{}\": {why}", raw::shown(word)))
     };
     let path = ContentPath::parse(word).map_err(|why| odd(&why))?;
-    let path = ContentPath { root: path.root_cid().map_or(path.root, Root::Ipfs), names: path.names };
+    let path = ContentPath { root: path.root_cid().map_or(path.root, ContentRoot::Ipfs), names: path.names };
     Ok((path.escaped(), path.last()))
 }
 

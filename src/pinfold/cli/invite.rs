@@ -6,7 +6,7 @@ use super::output::Encoding;
 use super::text::plain;
 use super::users::author;
 use crate::daemon::{self, Wanted};
-use pinfold_base::types::Invitation;
+use pinfold_base::types::InvitationInfo;
 use pinfold_config::Folder;
 use serde_json::json;
 use std::io::Write;
@@ -44,7 +44,7 @@ pub(super) fn run(folder: &Folder, args: &commands::Invite, encoding: Encoding) 
     Ok(out.flush()?)
 }
 
-fn text(known: &Invitation) -> String {
+fn text(known: &InvitationInfo) -> String {
     let (free, until) =
         (known.boards as usize - known.guests.len().min(known.boards as usize), known.until.plain());
     let kind = if known.witness { "witness(es)" } else { "board(s)" };
@@ -70,7 +70,7 @@ mod tests {
     fn an_invitation_is_shown_with_who_came() {
         let at = Timestamp::from_secs(1_800_000_000);
         let guest = InvitedPeer { peer: "12D3x".into(), peername: "attic\n".into(), at };
-        let open = Invitation {
+        let open = InvitationInfo {
             id: "07".into(),
             cluster: "09".into(),
             made: at,
@@ -88,6 +88,6 @@ mod tests {
             "{words}"
         );
         assert_eq!(words.lines().count(), 2, "what a board calls itself breaks no line");
-        assert!(text(&Invitation { open: false, ..open }).starts_with("07 | ended\n"));
+        assert!(text(&InvitationInfo { open: false, ..open }).starts_with("07 | ended\n"));
     }
 }

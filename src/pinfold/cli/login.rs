@@ -13,7 +13,7 @@ use pinfold_api::http::endpoint::{Address, Endpoint};
 use pinfold_base::error::{Context as _, Result};
 use pinfold_base::input::percent;
 use pinfold_base::password::MAX_PASSWORD;
-use pinfold_base::tls::{self, Trust};
+use pinfold_base::tls::{self, ServerTrust};
 use pinfold_base::{random, runtime};
 use serde_json::json;
 use std::io::{stderr, Write as _};
@@ -31,7 +31,7 @@ pub(super) fn login(args: &Login, globals: &Globals, encoding: Encoding) -> Outc
     let trust = if endpoint.https {
         accept_certificate(&endpoint, args.fingerprint.as_deref(), globals)?
     } else {
-        Trust::System
+        ServerTrust::System
     };
     let user = match &args.user {
         Some(user) => user.clone(),
@@ -96,30 +96,35 @@ fn endpoint(url: &str, globals: &Globals) -> Outcome<Endpoint> {
 }
 
 /// Decides what to trust. The cluster's authority is preferred, because it outlasts the boards' certificates.
-fn accept_certificate(endpoint: &Endpoint, expected: Option<&str>, globals: &Globals) -> Outcome<Trust> {
-    let certificate = |trust: &Trust| {
+fn accept_certificate(
+    endpoint: &Endpoint,
+    expected: Option<&str>,
+    globals: &Globals,
+) -> Outcome<ServerTrust> {
+    let certificate = |trust: &ServerTrust| {
         let asking = async {
             endpoint.certificate(trust).await.context(format!("connecting to {}", endpoint.label()))
         };
         runtime::block_on(runtime::timeout(CONNECT_TIMEOUT, "connecting", asking))
     };
-    if expected.is_none() && certificate(&Trust::System).is_ok() {
-        return Ok(Trust::System);
+    if expected.is_none() && certificate(&ServerTrust::System).is_ok() {
+        return Ok(ServerTrust::System);
     }
-    let authority =
-        match Client::at(endpoint.clone(), Trust::Any, None, globals).open(&Method::GET, "/pinfold-ca.crt") {
-            Err(Failure::Api(_)) => None,
-            answer => tls::from_pem(&answer?.read_whole(MAX_CERTIFICATE)?),
-        };
-    let issued = authority
-        .and_then(|authority| Some((certificate(&Trust::Authority(authority.clone())).ok()?, authority)));
+    let authority = match Client::at(endpoint.clone(), ServerTrust::Any, None, globals)
+        .open(&Method::GET, "/pinfold-ca.crt")
+    {
+        Err(Failure::Api(_)) => None,
+        answer => tls::from_pem(&answer?.read_whole(MAX_CERTIFICATE)?),
+    };
+    let issued = authority.and_then(|authority| {
+        Some((certificate(&ServerTrust::Authority(authority.clone())).ok()?, authority))
+    });
     let (fingerprints, trust) = match issued {
         Some((own, authority)) => {
-            (vec![tls::fingerprint(&own), tls::fingerprint(&authority)], Trust::Authority(authority))
+            (vec![tls::fingerprint(&own), tls::fingerprint(&authority)], ServerTrust::Authority(authority))
         }
-        None => {
-            certificate(&Trust::Any).map(|own| (vec![tls::fingerprint(&own)], Trust::Certificate(own)))?
-        }
+        None => certificate(&ServerTrust::Any)
+            .map(|own| (vec![tls::fingerprint(&own)], ServerTrust::Certificate(own)))?,
     };
     for (owner, fingerprint) in ["The certificate", "Its authority"].iter().zip(&fingerprints) {
         writeln!(stderr(), "{owner} has the SHA-256 fingerprint\n    {fingerprint}")?;

@@ -17,7 +17,7 @@ use pinfold_api::rest::add::add_options;
 use pinfold_base::input::login::composed;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::raw;
-use pinfold_base::types::{AddedOutput, Renamed};
+use pinfold_base::types::{AddedOutput, RenamedPath};
 use pinfold_cluster::files::{ManifestEntry, ManifestHead};
 use pinfold_ipfs::car;
 use results::Results;
@@ -116,7 +116,7 @@ pub(super) fn run(client: &Client, request: &Request<'_>) -> Outcome<Option<Merg
         line.renamed.extend(
             scan.renamed
                 .iter()
-                .filter_map(|twin| Some(Renamed { from: in_tree(&twin.from)?, to: in_tree(&twin.to)? })),
+                .filter_map(|twin| Some(RenamedPath { from: in_tree(&twin.from)?, to: in_tree(&twin.to)? })),
         );
         let sent = line.cid.take();
         root_lines.push((AddedOutput { name: whole.name, cid: whole.cid, size: whole.size, ..line }, sent));

@@ -15,7 +15,7 @@ use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::input::{percent, raw};
-use pinfold_base::types::{ConsensusHealth, NameMatch, Named, NamedPage};
+use pinfold_base::types::{ConsensusHealth, NameMatch, NamedContent, NamedPage};
 use std::borrow::Cow;
 use std::io::Write;
 
@@ -155,12 +155,12 @@ impl Ctl<'_> {
 }
 
 /// Name, size, date, and boards that have it of those that are to.
-fn lines(named: &[Named]) -> String {
-    let name = |one: &Named| match one.name.is_empty() {
+fn lines(named: &[NamedContent]) -> String {
+    let name = |one: &NamedContent| match one.name.is_empty() {
         true => plain(&one.cid).into_owned(),
         false => plain(&one.name).into_owned(),
     };
-    let rows: Vec<(String, &Named)> = named.iter().map(|one| (name(one), one)).collect();
+    let rows: Vec<(String, &NamedContent)> = named.iter().map(|one| (name(one), one)).collect();
     let width = rows.iter().map(|(name, _)| name.chars().count()).max().unwrap_or(0).min(WIDEST);
     let mut lines = String::new();
     for (name, one) in rows {
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn a_line_says_what_it_is_and_how_safe() {
-        let named = |name: &str, size, copies, status: &str| Named {
+        let named = |name: &str, size, copies, status: &str| NamedContent {
             name: name.into(),
             cid: "bafkqaaa".into(),
             size,

@@ -12,7 +12,7 @@ use pinfold_api::own::OwnApi;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::login::{self, fold};
-use pinfold_base::types::{Certificates, OpenListener, UserInfo};
+use pinfold_base::types::{CertificateFingerprints, OpenListener, UserInfo};
 use pinfold_config::{edit, reach, Admits, Config, Env, Folder, LISTENERS};
 use qrcodegen::{QrCode, QrCodeEcc};
 use serde_json::json;
@@ -130,7 +130,7 @@ fn replace_authority(peer: &OwnApi, encoding: Encoding) -> Outcome {
     // This fails on a board that shows no certificate of the cluster, before anything has changed.
     peer.get("/certificate")?;
     peer.send(&Method::POST, "/certificate")?;
-    let Certificates { authority, .. } = peer.typed(&Method::GET, "/certificate")?;
+    let CertificateFingerprints { authority, .. } = peer.typed(&Method::GET, "/certificate")?;
     writeln!(encoding.text_out(), "The new authority's SHA-256 fingerprint is {authority}")?;
     writeln!(stderr(), "Remove the old authority from your devices, and install the new one from the page.")?;
     encoding.print_json(&json!({ "authority": authority }))
@@ -172,7 +172,11 @@ fn need_user(peer: &OwnApi, args: &Open) -> Outcome {
     Ok(())
 }
 
-fn show(listeners: &[OpenListener], certificates: Option<Certificates>, encoding: Encoding) -> Outcome {
+fn show(
+    listeners: &[OpenListener],
+    certificates: Option<CertificateFingerprints>,
+    encoding: Encoding,
+) -> Outcome {
     let page =
         listeners.iter().find(|listener| listener.is_page()).ok_or_else(|| overridden("api.restapi"))?;
     if encoding == Encoding::Json {
@@ -188,7 +192,7 @@ fn show(listeners: &[OpenListener], certificates: Option<Certificates>, encoding
             writeln!(out, "{}", qr_code(first, out.is_terminal()))?;
         }
     }
-    if let Some(Certificates { board, cluster, authority, .. }) = certificates {
+    if let Some(CertificateFingerprints { board, cluster, authority, .. }) = certificates {
         writeln!(out, "The browser will warn about the certificate. Go on if its SHA-256 fingerprint is")?;
         match cluster.filter(|_| !page.shared_urls().is_empty()) {
             Some(cluster) => {

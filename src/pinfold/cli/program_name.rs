@@ -7,7 +7,7 @@
 use super::client::hosts::DEFAULT_HOST;
 use super::globals::Globals;
 use super::table::{self, Command, Side};
-use pinfold_base::advice::{quoted, Place, Reader};
+use pinfold_base::advice::{quoted, AdviceAudience, CommandContext};
 use pinfold_config::SERVICE_FOLDER;
 use std::path::{Path, PathBuf};
 
@@ -56,19 +56,19 @@ impl ProgramName {
     }
 
     /// Whoever called this program for the peer in `folder`, as messages address him.
-    pub fn reader(self, folder: &Path) -> Reader {
+    pub fn reader(self, folder: &Path) -> AdviceAudience {
         let usual = |program_name: ProgramName| {
-            Some(Place::folder(&std::path::absolute(program_name.usual_folder()).ok()?))
+            Some(CommandContext::folder(&std::path::absolute(program_name.usual_folder()).ok()?))
         };
-        self.reads(usual(self), usual(ProgramName::Pinfold), Place::folder(folder))
+        self.reads(usual(self), usual(ProgramName::Pinfold), CommandContext::folder(folder))
     }
 
     /// The same for a command that asks a peer.
-    pub fn client_reader(self, globals: &Globals) -> Reader {
+    pub fn client_reader(self, globals: &Globals) -> AdviceAudience {
         let folder = ProgramName::Pinfold.usual_folder();
-        let default = Place::Host(DEFAULT_HOST.into());
+        let default = CommandContext::Host(DEFAULT_HOST.into());
         let pinfolds = match folder.join("service.json").is_file() {
-            true => Place::folder(&folder),
+            true => CommandContext::folder(&folder),
             false => default.clone(),
         };
         // ipfs-cluster-ctl looks into no folder that is not named.
@@ -76,17 +76,22 @@ impl ProgramName {
         let place = match (&globals.host, &globals.config) {
             (Some(host), _) => {
                 let https = if globals.https { " --https" } else { "" };
-                Place::Host(quoted(Path::new(host)) + https)
+                CommandContext::Host(quoted(Path::new(host)) + https)
             }
             (None, Some(folder)) => {
-                Place::folder(&std::path::absolute(folder).unwrap_or_else(|_| folder.into()))
+                CommandContext::folder(&std::path::absolute(folder).unwrap_or_else(|_| folder.into()))
             }
             (None, None) => usual.clone(),
         };
         self.reads(Some(usual), Some(pinfolds), place)
     }
 
-    fn reads(self, usual: Option<Place>, pinfolds: Option<Place>, place: Place) -> Reader {
+    fn reads(
+        self,
+        usual: Option<CommandContext>,
+        pinfolds: Option<CommandContext>,
+        place: CommandContext,
+    ) -> AdviceAudience {
         let has: fn(&str) -> bool = match self {
             ProgramName::Pinfold => |_| true,
             ProgramName::Service => |words| ProgramName::Service.find(words).is_some(),
@@ -95,7 +100,7 @@ impl ProgramName {
         let asks = |words: &str| {
             ProgramName::Pinfold.find(words).is_some_and(|command| command.side == Side::Client)
         };
-        Reader { program: self.name(), has, asks, usual, pinfolds, place }
+        AdviceAudience { program: self.name(), has, asks, usual, pinfolds, place }
     }
 
     /// The command of this program that begins these words.

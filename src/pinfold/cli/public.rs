@@ -13,7 +13,7 @@ use pinfold_api::own::OwnApi;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind};
 use pinfold_base::input::content;
-use pinfold_base::types::{ConsensusHealth, FileStat, PublicStatus, Scope};
+use pinfold_base::types::{ConsensusHealth, FileStat, PublicScope, PublicStatus};
 use pinfold_config::{self as config, Folder};
 use serde_json::json;
 use std::io::{stderr, Write as _};
@@ -32,15 +32,15 @@ What others have fetched cannot be taken back.
 ";
 
 /// The value of `--public`.
-pub(super) fn scope(word: Option<&str>) -> Outcome<Option<Scope>> {
+pub(super) fn scope(word: Option<&str>) -> Outcome<Option<PublicScope>> {
     let parsed = word.map(|word| serde_json::from_value(json!(word))).transpose();
     parsed.map_err(|_| Failure::Usage("the choice must be all, marked or off".into()))
 }
 
 pub(super) fn public(folder: &Folder, args: &Public, encoding: Encoding) -> Outcome {
     match (args.all, args.marked, &args.what) {
-        (true, false, None) => switch(folder, Scope::All, encoding),
-        (false, true, None) => switch(folder, Scope::Marked, encoding),
+        (true, false, None) => switch(folder, PublicScope::All, encoding),
+        (false, true, None) => switch(folder, PublicScope::Marked, encoding),
         (false, false, Some(what)) => mark(&peer(folder)?, what, true, encoding),
         (false, false, None) => show_or_ask(folder, encoding),
         _ => Err(Failure::Usage("give only one of --all, --marked, and something to mark".into())),
@@ -49,18 +49,18 @@ pub(super) fn public(folder: &Folder, args: &Public, encoding: Encoding) -> Outc
 
 pub(super) fn private(folder: &Folder, what: Option<&str>, encoding: Encoding) -> Outcome {
     what.map_or_else(
-        || switch(folder, Scope::Off, encoding),
+        || switch(folder, PublicScope::Off, encoding),
         |what| mark(&peer(folder)?, what, false, encoding),
     )
 }
 
 fn show_or_ask(folder: &Folder, encoding: Encoding) -> Outcome {
     let (mut settings, _) = config::Config::load(folder, &config::Env::process())?;
-    if config::public::section(&mut settings)?.public != Scope::Off {
+    if config::public::section(&mut settings)?.public != PublicScope::Off {
         return show(&peer(folder)?, encoding);
     }
     if encoding == Encoding::Json {
-        return encoding.print_json(&json!({ "board": { "scope": Scope::Off } }));
+        return encoding.print_json(&json!({ "board": { "scope": PublicScope::Off } }));
     }
     writeln!(stderr(), "{CHOICE}")?;
     if !is_attended() {
@@ -73,7 +73,7 @@ fn show_or_ask(folder: &Folder, encoding: Encoding) -> Outcome {
     scope(answer.as_deref())?.map_or(Ok(()), |scope| switch(folder, scope, encoding))
 }
 
-fn switch(folder: &Folder, scope: Scope, encoding: Encoding) -> Outcome {
+fn switch(folder: &Folder, scope: PublicScope, encoding: Encoding) -> Outcome {
     // A daemon that runs but cannot be asked must not be taken for a stopped one: it would stay public.
     match folder.lock("public") {
         Err(error) if error.kind() == Kind::Conflict => {}
@@ -92,10 +92,10 @@ fn switch(folder: &Folder, scope: Scope, encoding: Encoding) -> Outcome {
     show(&peer, encoding)?;
     let others = public_boards(&peer)?;
     match scope {
-        Scope::Off if !others.is_empty() => {
+        PublicScope::Off if !others.is_empty() => {
             writeln!(stderr(), "Still public: {}.", plain(&others.join(", ")))?
         }
-        Scope::Marked => writeln!(
+        PublicScope::Marked => writeln!(
             stderr(),
             "{}",
             here("`pinfold public FOLDER` and `pinfold pin add --public CID` mark content.")
@@ -125,7 +125,7 @@ fn show(peer: &OwnApi, encoding: Encoding) -> Outcome {
     let status = ask()?;
     let mut out = encoding.text_out();
     writeln!(out, "This board is {}.", plain(&status.board.to_string()))?;
-    if status.board.scope != Scope::Off {
+    if status.board.scope != PublicScope::Off {
         status
             .board
             .addresses

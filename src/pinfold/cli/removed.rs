@@ -9,8 +9,8 @@ use hyper::Method;
 use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::path::TreePath;
-use pinfold_base::input::value::{date, duration, Date};
-use pinfold_base::types::{RemovedFile, RemovedPage, RewindStep, Rewound, Unpinned};
+use pinfold_base::input::value::{date, duration, ParsedDate};
+use pinfold_base::types::{RemovedFile, RemovedPage, RewindReport, RewindStep, UnpinOutcome};
 use serde_json::Value;
 use std::io::Write as _;
 
@@ -18,7 +18,7 @@ use std::io::Write as _;
 const USUAL: usize = 50;
 
 /// What an unpin has done to files, in lines for people.
-pub(super) fn unpinned(went: &Unpinned) -> String {
+pub(super) fn unpinned(went: &UnpinOutcome) -> String {
     let mut lines = String::new();
     for path in &went.files {
         let undo = here("`pinfold removed --restore` brings it back until the next garbage collection");
@@ -134,7 +134,7 @@ impl Ctl<'_> {
         let ago = |span: std::time::Duration| {
             Timestamp::from_secs(Timestamp::now().secs.saturating_sub_unsigned(span.as_secs()))
         };
-        let to = date(when).map(Date::start).or_else(|| duration(when).ok().map(ago));
+        let to = date(when).map(ParsedDate::start).or_else(|| duration(when).ok().map(ago));
         let to = to.ok_or_else(|| {
             Failure::argument(
                 "parsing the time",
@@ -144,7 +144,7 @@ impl Ctl<'_> {
         let mut query = Query::default();
         query.add("to", &to.to_string());
         query.switch("dry-run", args.dry_run);
-        let (Rewound { restored, removed, steps, skipped, unlisted }, value) =
+        let (RewindReport { restored, removed, steps, skipped, unlisted }, value) =
             self.client.ask(&Method::POST, &query.on(&format!("/rewind{}", path.escaped())))?;
         let total = match args.dry_run {
             true => format!(

@@ -7,14 +7,14 @@ use super::failure::{Failure, Outcome};
 use super::output::Encoding;
 use pinfold_base::error::Error;
 use pinfold_base::input::{login, text};
-use pinfold_base::password::{Hashed, MAX_PASSWORD};
+use pinfold_base::password::{PasswordHash, MAX_PASSWORD};
 use rustix::termios::{self, LocalModes, OptionalActions, Termios};
 use std::io::{BufRead, IsTerminal, Read, Write};
 
 /// Reads one line and prints its hash.
 pub(super) fn hash_password(encoding: Encoding) -> Outcome {
     let password = line("Password", MAX_PASSWORD)?;
-    let hash = Hashed::new(&password)?.to_text();
+    let hash = PasswordHash::new(&password)?.to_text();
     writeln!(encoding.text_out(), "{hash}")?;
     encoding.print_json(&serde_json::json!({ "hash": hash }))
 }

@@ -16,10 +16,10 @@ use hyper::{Method, Uri};
 use libp2p::Multiaddr;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error};
-use pinfold_base::types::{GlobalPinInfo, PublicStatus, Scope};
+use pinfold_base::types::{GlobalPinInfo, PublicScope, PublicStatus};
 use pinfold_net::split_p2p;
 use pinfold_net::strangers::{ip_of, is_global};
-use pinfold_tracker::Status;
+use pinfold_tracker::TrackerStatus;
 use serde_json::{json, Value};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{stderr, BufWriter, Seek as _, Write as _};
@@ -88,8 +88,8 @@ fn is_local(url: &str) -> Outcome<bool> {
 
 fn check_board(client: &Client, marks_public: bool) -> Outcome {
     let refusal = match client.ask::<PublicStatus>(&Method::GET, "/public")?.0.board.scope {
-        Scope::Off => "this board is private, so it cannot fetch from a pinning service: run `pinfold public --marked`",
-        Scope::Marked if !marks_public => {
+        PublicScope::Off => "this board is private, so it cannot fetch from a pinning service: run `pinfold public --marked`",
+        PublicScope::Marked if !marks_public => {
             "this board fetches only what is marked public: add --public, which also announces and serves these pins"
         }
         _ => return Ok(()),
@@ -130,14 +130,16 @@ fn line(Request { pin, delegates, .. }: Request, is_local: bool) -> Value {
 
 /// Whether a pin's content has arrived, or why not; `None` while boards are still at work on it.
 fn verdict(info: &GlobalPinInfo) -> Option<Result<(), &str>> {
-    let find = |status: Status| info.peer_map.values().find(|on| on.status == status);
-    if find(Status::Pinned).is_some() {
+    let find = |status: TrackerStatus| info.peer_map.values().find(|on| on.status == status);
+    if find(TrackerStatus::Pinned).is_some() {
         return Some(Ok(()));
     }
-    if info.peer_map.values().all(|on| on.status == Status::Unpinned) {
+    if info.peer_map.values().all(|on| on.status == TrackerStatus::Unpinned) {
         return Some(Err("it is not pinned"));
     }
-    find(Status::PinError).filter(|_| find(Status::Pinning).is_none()).map(|on| Err(on.error.as_str()))
+    find(TrackerStatus::PinError)
+        .filter(|_| find(TrackerStatus::Pinning).is_none())
+        .map(|on| Err(on.error.as_str()))
 }
 
 fn wait_for_content(ctl: &mut Ctl<'_>, mut pending: Vec<Cid>, timeout: Option<Duration>) -> Outcome {

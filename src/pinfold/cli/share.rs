@@ -11,8 +11,8 @@ use super::{commands, humanize, local_time};
 use hyper::Method;
 use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
-use pinfold_base::input::value::{self, Date};
-use pinfold_base::types::Link;
+use pinfold_base::input::value::{self, ParsedDate};
+use pinfold_base::types::LinkInfo;
 use serde_json::{json, Value};
 use std::io::Write;
 
@@ -23,7 +23,7 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Share) -> Outcome {
         ["ls"] => {
             let client = ctl.client;
             let time = if ctl.out.is_terminal() { local_time::with_zone } else { Timestamp::plain };
-            ctl.list::<Link>("/links", |link| {
+            ctl.list::<LinkInfo>("/links", |link| {
                 let (until, address) = (time(link.until), url(client, link));
                 let upload = link
                     .upload
@@ -53,11 +53,11 @@ pub fn run(ctl: &mut Ctl<'_>, args: &commands::Share) -> Outcome {
 }
 
 /// From another machine, the address that reached the board is one that works there.
-fn url(client: &Client, link: &Link) -> String {
+fn url(client: &Client, link: &LinkInfo) -> String {
     link.url.clone().filter(|_| client.is_this_machine()).unwrap_or_else(|| client.address(&link.path))
 }
 
-fn shown(link: &Link) -> String {
+fn shown(link: &LinkInfo) -> String {
     let of = if link.name.is_empty() { &link.cid } else { &link.name };
     match link.inside.as_str() {
         "" => plain(of).into_owned(),
@@ -95,8 +95,8 @@ fn create(ctl: &Ctl<'_>, args: &commands::Share, word: &str) -> Outcome<Value> {
             Failure::argument("parsing --until", "write it like 2027-08-01, or \"2027-08-01 18:30\" (UTC)")
         };
         body["until"] = json!(match value::date(text).ok_or_else(odd)? {
-            Date::Day(day) => local_time::end_of_day(day),
-            Date::Moment(moment) => moment,
+            ParsedDate::Day(day) => local_time::end_of_day(day),
+            ParsedDate::Moment(moment) => moment,
         });
     }
     if let Some(size) = &args.upload {
@@ -111,7 +111,7 @@ fn create(ctl: &Ctl<'_>, args: &commands::Share, word: &str) -> Outcome<Value> {
 
 fn give(ctl: &mut Ctl<'_>, args: &commands::Share, word: &str) -> Outcome {
     let value = create(ctl, args, word)?;
-    let link: Link = serde_json::from_value(value.clone())
+    let link: LinkInfo = serde_json::from_value(value.clone())
         .map_err(|e| Failure::Transport(format!("unexpected answer to POST /links: {e}")))?;
     if ctl.out.encoding == Encoding::Json {
         return ctl.out.json(&value);

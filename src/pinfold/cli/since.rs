@@ -8,7 +8,7 @@ use super::commands::Parsed;
 use super::failure::{Failure, Outcome};
 use hyper::{Method, StatusCode};
 use pinfold_base::major_minor;
-use pinfold_base::types::{ErrorBody, Version};
+use pinfold_base::types::{ErrorBody, VersionInfo};
 
 /// A release: major and minor.
 type Release = (u64, u64);
@@ -46,7 +46,7 @@ fn ignored(command: &Parsed) -> Option<Release> {
 
 /// What the board runs, if that is a pinfold before `release`. ipfs-cluster's versions begin with 1.
 pub(super) fn older(client: &Client, than: Release) -> Option<String> {
-    let (there, _) = client.ask::<Version>(&Method::GET, "/version").ok()?;
+    let (there, _) = client.ask::<VersionInfo>(&Method::GET, "/version").ok()?;
     major_minor(&there.version).is_some_and(|there| there < than).then_some(there.version)
 }
 

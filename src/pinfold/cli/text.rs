@@ -8,16 +8,16 @@ use super::humanize;
 use pinfold_base::clock::Timestamp;
 pub(crate) use pinfold_base::log::plain;
 use pinfold_base::types::{
-    Alert, Bandwidth, GlobalPinInfo, Id, Metric, PinInfo, PinJson, WorkerState, WorkerStatus,
+    Alert, Bandwidth, GlobalPinInfo, IdResponse, Metric, PinInfo, PinJson, WorkerState, WorkerStatus,
 };
-use pinfold_tracker::Status;
+use pinfold_tracker::TrackerStatus;
 use serde::Deserialize;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
 /// `id`, and each item of `peers ls`.
-pub fn id(id: &Id) -> String {
+pub fn id(id: &IdResponse) -> String {
     let mut out = String::new();
     if !id.error.is_empty() {
         let _ = writeln!(out, "{} | ERROR: {}", plain(&id.id), plain(&id.error));
@@ -103,7 +103,7 @@ pub struct Shown<'a> {
 struct On<'a> {
     #[serde(borrow)]
     peername: Cow<'a, str>,
-    status: Status,
+    status: TrackerStatus,
     timestamp: Timestamp,
     #[serde(borrow)]
     error: Cow<'a, str>,

@@ -15,7 +15,7 @@ use pinfold_base::advice::{here, quoted};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::{login, percent};
-use pinfold_base::types::{Access, AuditRecord, Right, Role, TokenInfo, UserInfo};
+use pinfold_base::types::{AccessLevel, AuditRecord, FolderAccess, Role, TokenInfo, UserInfo};
 use serde_json::{json, Value};
 use std::io::Write as _;
 use std::path::Path;
@@ -83,12 +83,14 @@ fn token_line(token: &TokenInfo) -> String {
 }
 
 /// Who can read a folder besides its owner and its tokens.
-fn other_readers(access: Option<&Access>) -> Option<String> {
-    let Some(access) = access.filter(|access| access.others == Right::None) else {
+fn other_readers(access: Option<&FolderAccess>) -> Option<String> {
+    let Some(access) = access.filter(|access| access.others == AccessLevel::None) else {
         return Some("all users, including guests,".to_owned());
     };
-    let named =
-        access.users.iter().filter(|(name, right)| **right > Right::None && !name.starts_with(Access::TOKEN));
+    let named = access
+        .users
+        .iter()
+        .filter(|(name, right)| **right > AccessLevel::None && !name.starts_with(FolderAccess::TOKEN));
     let names: Vec<_> = named.map(|(name, _)| plain(name)).collect();
     (!names.is_empty()).then(|| names.join(", "))
 }

@@ -14,7 +14,7 @@ use pinfold_base::clock::format_duration;
 use pinfold_base::input::path::TreePath;
 use pinfold_base::input::value::duration;
 use pinfold_base::types::{FileStat, GlobalPinInfo, PinJson};
-use pinfold_tracker::Status;
+use pinfold_tracker::TrackerStatus;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
@@ -57,7 +57,7 @@ pub fn search(status: &Value) -> Option<String> {
 }
 
 /// The status a moment later.
-pub fn soon(client: &Client, pin: &PinJson, target: Status) -> Outcome<(GlobalPinInfo, Value)> {
+pub fn soon(client: &Client, pin: &PinJson, target: TrackerStatus) -> Outcome<(GlobalPinInfo, Value)> {
     let started = Instant::now();
     loop {
         std::thread::sleep(SOON_INTERVAL);
@@ -76,22 +76,23 @@ pub fn soon(client: &Client, pin: &PinJson, target: Status) -> Outcome<(GlobalPi
 pub fn until(
     client: &Client,
     pin: &PinJson,
-    target: Status,
+    target: TrackerStatus,
     waiting: &Waiting,
     timeout: Option<Duration>,
 ) -> Outcome<(GlobalPinInfo, Value)> {
     let limit = match waiting.limit {
-        0 if target == Status::Pinned => usize::try_from(pin.replication_factor_min).unwrap_or(0),
+        0 if target == TrackerStatus::Pinned => usize::try_from(pin.replication_factor_min).unwrap_or(0),
         limit => limit,
     };
     let started = Instant::now();
-    let doing = if target == Status::Pinned { "pinning" } else { "unpinning" };
+    let doing = if target == TrackerStatus::Pinned { "pinning" } else { "unpinning" };
     let progress = Progress::start(doing, Unit::Peers, 0);
     let mut told = BTreeSet::new();
     loop {
         let answer = ask(client, pin)?;
         let (there, of, enough) = reached(&answer.0, target, limit, waiting.patient)?;
-        for (peer, on) in answer.0.peer_map.iter().filter(|(_, on)| on.status == Status::ClusterError) {
+        for (peer, on) in answer.0.peer_map.iter().filter(|(_, on)| on.status == TrackerStatus::ClusterError)
+        {
             if told.insert(peer.clone()) {
                 let name = text::plain(if on.peername.is_empty() { peer } else { &on.peername });
                 progress.print(|| {
@@ -149,7 +150,7 @@ pub(super) fn pause(started: Instant, timeout: Option<Duration>, reached: impl F
 /// How many peers are there, of how many, and whether that is enough.
 fn reached(
     info: &GlobalPinInfo,
-    target: Status,
+    target: TrackerStatus,
     limit: usize,
     patient: bool,
 ) -> Outcome<(usize, usize, bool)> {
@@ -157,11 +158,14 @@ fn reached(
     for (peer, on) in &info.peer_map {
         match on.status {
             status if status == target => there += 1,
-            Status::ClusterError if patient => {
+            TrackerStatus::ClusterError if patient => {
                 away += 1;
                 continue;
             }
-            Status::Undefined | Status::ClusterError | Status::PinError | Status::UnpinError => {
+            TrackerStatus::Undefined
+            | TrackerStatus::ClusterError
+            | TrackerStatus::PinError
+            | TrackerStatus::UnpinError => {
                 let name = text::plain(if on.peername.is_empty() { peer } else { &on.peername });
                 return Err(Failure::argument(
                     "waiting for pin status",
@@ -173,7 +177,7 @@ fn reached(
                     ),
                 ));
             }
-            Status::Remote if target == Status::Pinned => continue,
+            TrackerStatus::Remote if target == TrackerStatus::Pinned => continue,
             _ => {}
         }
         counted += 1;
@@ -192,7 +196,7 @@ mod tests {
     use pinfold_base::clock::Timestamp;
     use pinfold_base::types::PinInfo;
 
-    fn info(states: &[Status]) -> GlobalPinInfo {
+    fn info(states: &[TrackerStatus]) -> GlobalPinInfo {
         let on = |status| PinInfo {
             peername: "".into(),
             ipfs_peer_id: "".into(),
@@ -216,7 +220,7 @@ mod tests {
 
     #[test]
     fn waiting_ends_when_enough_peers_are_there() {
-        use Status::{ClusterError, PinError, Pinned, Pinning, Remote, Unpinned, Unpinning};
+        use TrackerStatus::{ClusterError, PinError, Pinned, Pinning, Remote, Unpinned, Unpinning};
         for (states, target, limit, enough) in [
             (&[Pinned, Pinned][..], Pinned, 0, true),
             (&[Pinned, Pinning], Pinned, 0, false),

@@ -12,7 +12,7 @@ use pinfold_base::advice::command;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::value::duration;
 use pinfold_base::runtime;
-use pinfold_base::types::{self, ConsensusHealth, Id};
+use pinfold_base::types::{self, ConsensusHealth, IdResponse};
 use pinfold_cluster::{Introduction, Welcome};
 use pinfold_config::{reach, Config, Env, Folder, Identity, Invite, Opener, Secret, MAX_INVITE_PEERS};
 use pinfold_net::guest;
@@ -46,9 +46,9 @@ pub struct Invited {
 }
 
 /// The configuration of the peer that runs in this folder.
-fn running(folder: &Folder) -> Result<(Config, Id)> {
+fn running(folder: &Folder) -> Result<(Config, IdResponse)> {
     let (config, _) = Config::load(folder, &Env::process())?;
-    let id: Id = own::ask(folder, &config, "/id", ASK_DAEMON)?;
+    let id: IdResponse = own::ask(folder, &config, "/id", ASK_DAEMON)?;
     let me = Identity::load(folder, Some(&config), &Env::process())?.0.peer_id().to_string();
     if id.id != me {
         // A token with our secret and somebody else's addresses would lead to neither.
@@ -114,7 +114,7 @@ fn open(
         // As a number of seconds: what a person wrote may have blanks in it.
         query.push_str(&format!("&for={}s", duration(life)?.as_secs()));
     }
-    let made: types::Invitation = own::tell(folder, config, Method::POST, &query, ASK_DAEMON)?;
+    let made: types::InvitationInfo = own::tell(folder, config, Method::POST, &query, ASK_DAEMON)?;
     let number = |text: &str| {
         let odd =
             |_| Error::corrupt(format!("the daemon created an invitation with the invalid id \"{text}\""));
@@ -144,7 +144,7 @@ fn open(
 }
 
 /// The invitations of the cluster of this folder's running peer.
-pub fn invitations(folder: &Folder) -> Result<Vec<types::Invitation>> {
+pub fn invitations(folder: &Folder) -> Result<Vec<types::InvitationInfo>> {
     let (config, _) = running(folder)?;
     own::ask(folder, &config, "/invitations", ASK_DAEMON)
 }

@@ -83,7 +83,7 @@ pub(super) fn of_node(
         true => Ok((Keys::unconfirmed(of_content(ring, &ContentKeys::of(folder), state)?.0), true)),
         false => {
             let keys = Keys::from(SwarmKey::of_node(config, folder)?.map(|key| key.psk()));
-            keys.restrict(node.public != pinfold_base::types::Scope::Off);
+            keys.restrict(node.public != pinfold_base::types::PublicScope::Off);
             Ok((keys, false))
         }
     }

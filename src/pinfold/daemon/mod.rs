@@ -95,7 +95,7 @@ pub struct FreshOptions {
     /// Let it listen to this machine only.
     pub loopback: bool,
     /// Also applies to a folder that is not fresh.
-    pub public: Option<pinfold_base::types::Scope>,
+    pub public: Option<pinfold_base::types::PublicScope>,
 }
 
 /// Options of `daemon`, `up` and `join`.

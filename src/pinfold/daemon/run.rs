@@ -18,7 +18,7 @@ use pinfold_base::advice::here;
 use pinfold_base::error::{Context, Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::OpenListener;
-use pinfold_base::types::Scope;
+use pinfold_base::types::PublicScope;
 use pinfold_base::worker::Workers;
 use pinfold_cluster::accounts::Accounts;
 use pinfold_cluster::founding::BootstrapResponder;
@@ -448,7 +448,9 @@ impl Peer {
         }
         if room.is_some() {
             match self.cluster.network().public_status().board.scope {
-                Scope::Off => say(here("  network private; `pinfold public` joins the public IPFS network")),
+                PublicScope::Off => {
+                    say(here("  network private; `pinfold public` joins the public IPFS network"))
+                }
                 _ => {
                     say(here("  network public; `pinfold public` shows whether others can reach this board"))
                 }

@@ -6,7 +6,7 @@ use pinfold_api::own::OwnApi;
 use pinfold_base::advice::{elsewhere, own, quoted};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::log::plain;
-use pinfold_base::types::{Certificates, ConsensusHealth, Role, TokenInfo, UserInfo};
+use pinfold_base::types::{CertificateFingerprints, ConsensusHealth, Role, TokenInfo, UserInfo};
 use pinfold_config::{Config, Login};
 use std::path::Path;
 
@@ -77,7 +77,7 @@ pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
         ));
     }
     if config.http_listeners().any(|http| http.issued_tls()) {
-        let issued = api.typed::<Certificates>(&Method::GET, "/certificate");
+        let issued = api.typed::<CertificateFingerprints>(&Method::GET, "/certificate");
         if issued.as_ref().is_ok_and(|issued| issued.outdated) {
             findings.push(Finding::warn("authority", "Java and Android ignore the limits of this certificate authority, so its key could vouch for any site there",
 format!("replace it, and install the new one on your devices: {}", own("open --new-authority"))));

@@ -4,7 +4,7 @@ use super::Finding;
 use hyper::Method;
 use pinfold_api::own::OwnApi;
 use pinfold_base::advice::own;
-use pinfold_base::types::{PublicStatus, Scope};
+use pinfold_base::types::{PublicScope, PublicStatus};
 use pinfold_config::{Config, IpfsSection};
 use pinfold_ipfs::public::Probe;
 
@@ -12,7 +12,7 @@ pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
     let status = api.typed::<PublicStatus>(&Method::GET, "/public").ok();
     let Some(PublicStatus {
         board, testing, sent_today, daily_upload, to_announce, announce_capacity, ..
-    }) = status.filter(|status| status.board.scope != Scope::Off)
+    }) = status.filter(|status| status.board.scope != PublicScope::Off)
     else {
         return;
     };
@@ -24,8 +24,8 @@ pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
     findings.extend(
         api.typed::<Vec<Probe>>(&Method::GET, "/health/public").unwrap_or_default().iter().map(service),
     );
-    if board.scope == Scope::Marked
-        && matches!(&config.ipfs, IpfsSection::Embedded(node) if node.public == Scope::All)
+    if board.scope == PublicScope::Marked
+        && matches!(&config.ipfs, IpfsSection::Embedded(node) if node.public == PublicScope::All)
     {
         findings.push(Finding::warn(
             "network",

@@ -8,7 +8,7 @@ use pinfold_allocator::{Candidate, Weighed};
 use pinfold_base::clock::Timestamp;
 use pinfold_state::{Pin, PinMode};
 use pinfold_tracker::plan::{self, Achieved, Action, Record};
-use pinfold_tracker::Status;
+use pinfold_tracker::TrackerStatus;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Seconds for which a dead board is only silent.
@@ -67,8 +67,8 @@ impl Board {
     pub(super) fn report(&self, content: Content, pin: &Pin) -> Evidence {
         match plan::settled_status(Some(pin), &self.peer, self.records.get(&content)) {
             _ if !self.is_live() => Evidence::Unknown,
-            Status::Pinned => Evidence::Unverified,
-            Status::PinError | Status::UnexpectedlyUnpinned => Evidence::Failed,
+            TrackerStatus::Pinned => Evidence::Unverified,
+            TrackerStatus::PinError | TrackerStatus::UnexpectedlyUnpinned => Evidence::Failed,
             _ => Evidence::Coming,
         }
     }

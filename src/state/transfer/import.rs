@@ -16,7 +16,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::content::must_be_content;
 use pinfold_base::input::json;
-use pinfold_base::input::pins::{folded, Entry, List, Listed};
+use pinfold_base::input::pins::{folded, ListEntry, ListedPin, PinListReader};
 use pinfold_base::types::{PinJson, PinRequestJson, PIN_TYPES};
 use serde::Deserialize;
 use serde_json::{Map, Value};
@@ -92,7 +92,7 @@ pub struct Report {
 pub fn import<R: Read>(reader: R, options: ImportOptions) -> Import<R> {
     Import {
         reader,
-        list: List::default(),
+        list: PinListReader::default(),
         ended: false,
         options,
         number: 0,
@@ -109,7 +109,7 @@ pub fn import_all(reader: impl Read, options: ImportOptions) -> Result<Vec<Pin>>
 
 pub struct Import<R: Read> {
     reader: R,
-    list: List,
+    list: PinListReader,
     /// The reader has no more.
     ended: bool,
     options: ImportOptions,
@@ -136,7 +136,7 @@ impl<R: Read> Iterator for Import<R> {
                     return Some(Err(error));
                 }
             };
-            let (line, fatal) = (entry.line(), matches!(entry, Entry::Bad { fatal: true, .. }));
+            let (line, fatal) = (entry.line(), matches!(entry, ListEntry::Bad { fatal: true, .. }));
             let pin = match self.pin(entry).transpose() {
                 Some(pin) => pin,
                 None => continue,
@@ -171,7 +171,7 @@ impl<R: Read> Import<R> {
         Report { is_empty_list: self.number == 0 && self.list.is_wrapped(), ..self.report }
     }
 
-    fn entry(&mut self) -> Result<Option<Entry>> {
+    fn entry(&mut self) -> Result<Option<ListEntry>> {
         loop {
             if let Some(entry) = self.list.next_entry() {
                 return Ok(Some(entry));
@@ -205,17 +205,17 @@ impl<R: Read> Import<R> {
         self.report.leaks.look(pin);
     }
 
-    fn pin(&mut self, entry: Entry) -> Result<Option<Pin>> {
+    fn pin(&mut self, entry: ListEntry) -> Result<Option<Pin>> {
         let fields = match entry {
-            Entry::Bad { why, .. } => return Err(Error::invalid(why)),
-            Entry::Note { line, text } => {
+            ListEntry::Bad { why, .. } => return Err(Error::invalid(why)),
+            ListEntry::Note { line, text } => {
                 if self.report.notes.len() < MAX_FAULTS {
                     self.report.notes.push(format!("line {line}: {text}"));
                 }
                 return Ok(None);
             }
-            Entry::Pin { pin, .. } => listed(pin)?,
-            Entry::Object { key, bytes, .. } => {
+            ListEntry::Pin { pin, .. } => listed(pin)?,
+            ListEntry::Object { key, bytes, .. } => {
                 if let Some(spool) = &mut self.tree {
                     for record in records_in(&bytes)? {
                         spool
@@ -244,7 +244,7 @@ impl<R: Read> Import<R> {
 }
 
 /// The fields of a pin that a line describes.
-fn listed(pin: Listed) -> Result<Map<String, Value>> {
+fn listed(pin: ListedPin) -> Result<Map<String, Value>> {
     let Some(cid) = pin.what.root_cid().filter(|_| pin.what.names.is_empty()) else {
         let what = pin.what;
         return Err(Error::invalid(here(format!(
@@ -272,7 +272,8 @@ pub fn read_object(key: Option<String>, bytes: &Bytes) -> Result<Option<PinJson>
 
 /// The fields of a pin by today's names.
 fn fields_of(key: Option<String>, bytes: &[u8], mut unknown: impl FnMut(&str)) -> Result<Map<String, Value>> {
-    let json::Entry(mut object) = serde_json::from_slice(bytes).map_err(|e| Error::invalid(e.to_string()))?;
+    let json::ListObject(mut object) =
+        serde_json::from_slice(bytes).map_err(|e| Error::invalid(e.to_string()))?;
     // A pinning service answers with requests, each with its pin inside.
     if object.contains_key("requestid") {
         if let Some(Value::Object(pin)) = object.remove("pin") {

@@ -15,7 +15,7 @@ use crate::store::record;
 use crate::{version, Command, Event, Outcome, Pin};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, MAX_KEY};
-use pinfold_base::types::Access;
+use pinfold_base::types::FolderAccess;
 use serde::{Deserialize, Serialize};
 
 /// Most operations in one command: a few for each item of a [`Batch`].
@@ -160,7 +160,7 @@ pub enum Setting {
     Mode(u32),
     Copies(Option<Factors>),
     Quota(Option<u64>),
-    Access(Option<Access>),
+    Access(Option<FolderAccess>),
     Form(FolderForm),
     Preview(StoredCid),
     Property(String, Option<String>),
@@ -185,7 +185,7 @@ pub struct FileEvent {
     pub change: &'static str,
     pub path: String,
     #[serde(skip)]
-    pub access: Option<Access>,
+    pub access: Option<FolderAccess>,
 }
 
 impl Op {

@@ -6,7 +6,7 @@ use crate::draft::Draft;
 use crate::store::Table;
 use crate::Command;
 use pinfold_base::error::Result;
-use pinfold_base::types::Access;
+use pinfold_base::types::FolderAccess;
 
 /// Ends a user's links and rights, and leaves their folders to the admins.
 pub(crate) fn forget_user(draft: &mut Draft, user: &str) -> Result<()> {
@@ -45,7 +45,7 @@ impl Entry {
         for access in own.into_iter().chain(self.origin.as_mut().and_then(|origin| origin.access.as_mut())) {
             access.users.remove(user);
             if access.owner.as_deref() == Some(user) {
-                access.owner = Some(Access::NOBODY.to_owned());
+                access.owner = Some(FolderAccess::NOBODY.to_owned());
             }
         }
     }

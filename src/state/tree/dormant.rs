@@ -5,13 +5,13 @@ use super::apply::Editor;
 use super::{is_area, Body, Entry, Id, Lookup as _, ROOT};
 use crate::roster::Roster;
 use pinfold_base::error::Result;
-use pinfold_base::types::Access;
+use pinfold_base::types::FolderAccess;
 use serde::{Deserialize, Serialize};
 
 /// This type is its own encoding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dormant {
-    pub access: Option<Access>,
+    pub access: Option<FolderAccess>,
     pub quota: Option<u64>,
     /// When it left the top level, in nanoseconds since 1970.
     pub since: i64,
@@ -19,7 +19,7 @@ pub struct Dormant {
 
 impl Entry {
     /// The permissions that it has, or would have at the top level.
-    pub fn own_access(&self) -> Option<&Access> {
+    pub fn own_access(&self) -> Option<&FolderAccess> {
         self.access().or(self.terms.dormant.as_ref().and_then(|dormant| dormant.access.as_ref()))
     }
 }
@@ -43,7 +43,7 @@ impl Editor<'_> {
         let users = Roster::load(self.draft)?.users;
         for name in dormant.access.iter().flat_map(|access| access.owner.iter().chain(access.users.keys())) {
             let is_same = users.get(name).is_some_and(|user| user.created <= dormant.since / 1_000_000_000);
-            if !is_same && !name.starts_with(Access::TOKEN) {
+            if !is_same && !name.starts_with(FolderAccess::TOKEN) {
                 entry.forget_user(name);
             }
         }

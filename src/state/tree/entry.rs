@@ -8,7 +8,7 @@ use crate::codec::{check_cid, FORMAT_10, FORMAT_11, FORMAT_7, FORMAT_9};
 use crate::store::record::{self, Blob};
 use cid::Cid;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_base::types::{Access, Right};
+use pinfold_base::types::{AccessLevel, FolderAccess};
 use serde::{de, Deserialize, Deserializer, Serialize, Serializer};
 use std::collections::BTreeMap;
 
@@ -127,7 +127,7 @@ pub struct Folder {
     pub height: u16,
     pub quota: Option<u64>,
     /// Only at the top level; `None` is for all users.
-    pub access: Option<Access>,
+    pub access: Option<FolderAccess>,
     pub form: FolderForm,
 }
 
@@ -174,7 +174,7 @@ pub struct Origin {
     pub folder: Id,
     /// Its path and permissions at that time, since the folder may be deleted first.
     pub path: String,
-    pub access: Option<Access>,
+    pub access: Option<FolderAccess>,
     pub at: i64,
     pub replaced: bool,
 }
@@ -191,7 +191,7 @@ pub enum Viewer {
 }
 
 impl Viewer {
-    pub fn owns(&self, access: Option<&Access>) -> bool {
+    pub fn owns(&self, access: Option<&FolderAccess>) -> bool {
         match (self, access) {
             (Viewer::Board, _) | (_, None) => true,
             (Viewer::User(user), Some(access)) => access.owner.as_ref() == Some(user),
@@ -199,16 +199,16 @@ impl Viewer {
         }
     }
 
-    pub fn right(&self, access: Option<&Access>) -> Right {
+    pub fn right(&self, access: Option<&FolderAccess>) -> AccessLevel {
         match (self, access.filter(|_| !self.owns(access))) {
-            (_, None) => Right::Write,
+            (_, None) => AccessLevel::Write,
             (Viewer::User(user), Some(access)) => access.users.get(user).copied().unwrap_or(access.others),
             (_, Some(access)) => access.others,
         }
     }
 
-    pub fn sees(&self, access: Option<&Access>) -> bool {
-        self.right(access) >= Right::Read
+    pub fn sees(&self, access: Option<&FolderAccess>) -> bool {
+        self.right(access) >= AccessLevel::Read
     }
 }
 
@@ -228,7 +228,7 @@ impl Entry {
         self.as_folder().is_some()
     }
 
-    pub fn access(&self) -> Option<&Access> {
+    pub fn access(&self) -> Option<&FolderAccess> {
         self.as_folder()?.access.as_ref()
     }
 

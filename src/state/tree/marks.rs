@@ -5,7 +5,7 @@ use super::{Id, Lookup as _, Node, Trail, Viewer, ROOT};
 use crate::public::Publicity;
 use crate::Event;
 use pinfold_base::error::Result;
-use pinfold_base::types::Access;
+use pinfold_base::types::FolderAccess;
 
 impl Editor<'_> {
     /// Ends the marks on an entry and below it. Returns whether it had one itself.
@@ -44,7 +44,11 @@ impl Editor<'_> {
     }
 
     /// Ends the marks in a folder whose new permissions hide it from others. From cluster version 12 on.
-    pub(super) fn unmark_if_restricted(&mut self, folder: &Node, access: Option<&Access>) -> Result<()> {
+    pub(super) fn unmark_if_restricted(
+        &mut self,
+        folder: &Node,
+        access: Option<&FolderAccess>,
+    ) -> Result<()> {
         if Viewer::Other.sees(folder.access()) && !Viewer::Other.sees(access) && self.draft.checks_claims()? {
             self.unmark(folder)?;
         }

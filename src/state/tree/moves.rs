@@ -7,7 +7,7 @@ use crate::store::{record, Table};
 use crate::Command;
 use pinfold_base::error::{Kind, Result};
 use pinfold_base::input::path::MAX_DEPTH;
-use pinfold_base::types::Access;
+use pinfold_base::types::FolderAccess;
 use serde::{Deserialize, Serialize};
 
 /// Most places of one entry that an export has: the latest.
@@ -41,7 +41,7 @@ pub struct OwnSettings {
     pub min_boards: Option<u16>,
     pub keep: Option<u64>,
     pub quota: Option<u64>,
-    pub access: Option<Access>,
+    pub access: Option<FolderAccess>,
 }
 
 impl OwnSettings {

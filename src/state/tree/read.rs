@@ -10,7 +10,7 @@ use cid::Cid;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{TreePath, MAX_DEPTH};
 use pinfold_base::input::raw;
-use pinfold_base::types::Access;
+use pinfold_base::types::FolderAccess;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -67,7 +67,7 @@ impl Trail {
     }
 
     /// The permissions of something in [`ROOT`]; [`Lookup::access`] works for any area.
-    pub fn access(&self) -> Option<&Access> {
+    pub fn access(&self) -> Option<&FolderAccess> {
         self.top()?.entry.access()
     }
 
@@ -204,12 +204,12 @@ pub trait Lookup {
     }
 
     /// Who may use something. A remnant opens to nobody by its content.
-    fn access(&self, trail: &Trail) -> Result<Option<Access>> {
+    fn access(&self, trail: &Trail) -> Result<Option<FolderAccess>> {
         match trail.top().and_then(|top| top.origin.as_ref()) {
-            _ if trail.remnant().is_some() => Ok(Some(Access::default())),
+            _ if trail.remnant().is_some() => Ok(Some(FolderAccess::default())),
             Some(origin) => self.access_at(origin),
             None if trail.area() == ROOT => Ok(trail.access().cloned()),
-            None => Ok(Some(Access::default())),
+            None => Ok(Some(FolderAccess::default())),
         }
     }
 
@@ -223,12 +223,12 @@ pub trait Lookup {
     }
 
     /// Who may use what was removed or linked: those who could then and may use its folder now, and its owner then.
-    fn access_at(&self, origin: &Origin) -> Result<Option<Access>> {
+    fn access_at(&self, origin: &Origin) -> Result<Option<FolderAccess>> {
         Ok(readers::narrowed(origin.access.clone(), self.folder_access(origin)?.as_ref()))
     }
 
     /// The permissions of the folder that something came from, or the last ones that it had.
-    fn folder_access(&self, origin: &Origin) -> Result<Option<Access>> {
+    fn folder_access(&self, origin: &Origin) -> Result<Option<FolderAccess>> {
         let folder = self.trail(origin.folder)?.filter(|folder| !folder.above.is_empty());
         Ok(match folder.as_ref().and_then(|folder| Some((folder, folder.top()?.origin.as_ref()))) {
             Some((folder, None)) if folder.area() == ROOT => folder.access().cloned(),

@@ -1,30 +1,30 @@
 //! Who may read what, as sets: comparing two permissions, and those of something in Removed.
 
 use super::Viewer;
-use pinfold_base::types::{Access, Right};
+use pinfold_base::types::{AccessLevel, FolderAccess};
 use std::collections::BTreeMap;
 
 /// The users and tokens that either permission names.
-fn named(both: [Option<&Access>; 2]) -> impl Iterator<Item = &String> {
+fn named(both: [Option<&FolderAccess>; 2]) -> impl Iterator<Item = &String> {
     both.into_iter().flatten().flat_map(|access| access.owner.iter().chain(access.users.keys()))
 }
 
 /// Whether anybody may read under `to` who may not under `from`.
-pub fn opens_wider(from: Option<&Access>, to: Option<&Access>) -> bool {
-    let users = named([from, to]).filter(|name| !name.starts_with(Access::TOKEN));
+pub fn opens_wider(from: Option<&FolderAccess>, to: Option<&FolderAccess>) -> bool {
+    let users = named([from, to]).filter(|name| !name.starts_with(FolderAccess::TOKEN));
     let mut viewers = users.map(|user| Viewer::User(user.clone())).chain([Viewer::Other]);
     viewers.any(|viewer| viewer.sees(to) && !viewer.sees(from))
 }
 
 /// What everybody may do under both permissions. The owner is that of `then`.
-pub(super) fn narrowed(then: Option<Access>, now: Option<&Access>) -> Option<Access> {
+pub(super) fn narrowed(then: Option<FolderAccess>, now: Option<&FolderAccess>) -> Option<FolderAccess> {
     if now.is_none() || then.as_ref() == now {
         return then;
     }
     let least = |viewer: Viewer| viewer.right(then.as_ref()).min(viewer.right(now));
-    let users: BTreeMap<String, Right> =
+    let users: BTreeMap<String, AccessLevel> =
         named([then.as_ref(), now]).map(|name| (name.clone(), least(Viewer::User(name.clone())))).collect();
-    Some(Access {
+    Some(FolderAccess {
         owner: then.as_ref().and_then(|then| then.owner.clone()),
         users,
         others: least(Viewer::Other),
@@ -36,15 +36,15 @@ mod tests {
     use super::*;
 
     /// Every permission over two users.
-    fn all() -> Vec<Option<Access>> {
-        let rights = [Right::None, Right::Read, Right::Write];
+    fn all() -> Vec<Option<FolderAccess>> {
+        let rights = [AccessLevel::None, AccessLevel::Read, AccessLevel::Write];
         let mut all = vec![None];
         for owner in [None, Some("ann"), Some("tim")] {
             for (tim, others) in
                 rights.map(Some).into_iter().chain([None]).flat_map(|tim| rights.map(|others| (tim, others)))
             {
                 let users = tim.map(|right| ("tim".to_owned(), right)).into_iter().collect();
-                all.push(Some(Access { owner: owner.map(str::to_owned), users, others }));
+                all.push(Some(FolderAccess { owner: owner.map(str::to_owned), users, others }));
             }
         }
         all
@@ -65,7 +65,7 @@ mod tests {
             for viewer in &viewers {
                 let is_owner = then.is_some() && viewer.owns(then);
                 let expected =
-                    if is_owner { Right::Write } else { viewer.right(then).min(viewer.right(now)) };
+                    if is_owner { AccessLevel::Write } else { viewer.right(then).min(viewer.right(now)) };
                 assert_eq!(viewer.right(result.as_ref()), expected, "{viewer:?} {then:?} {now:?}");
             }
             assert_eq!(

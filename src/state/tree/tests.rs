@@ -8,7 +8,7 @@ use crate::{Applied, Command, Machine, Meaning as _, Pin, PinChange, Pins};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Kind;
 use pinfold_base::input::path::{Name, MAX_DEPTH};
-use pinfold_base::types::{Access, Right};
+use pinfold_base::types::{AccessLevel, FolderAccess};
 use std::sync::Arc;
 
 struct World {
@@ -94,10 +94,10 @@ fn first(id: Id) -> Seen {
 }
 
 fn private() -> Setting {
-    Setting::Access(Some(Access {
+    Setting::Access(Some(FolderAccess {
         owner: Some("ann".into()),
-        users: [("bob".into(), Right::Read)].into(),
-        others: Right::None,
+        users: [("bob".into(), AccessLevel::Read)].into(),
+        others: AccessLevel::None,
     }))
 }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use cid::Cid;
 use futures::{stream, StreamExt};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::content::{ContentPath, Root};
+use pinfold_base::input::content::{ContentPath, ContentRoot};
 use pinfold_base::runtime::block_on;
 use pinfold_config::IpfsHttpConfig;
 use pinfold_ipfs::car;
@@ -174,7 +174,7 @@ fn node(input: &mut Input<'_>, below: &[Cid]) -> PbNode {
 }
 
 fn below(root: Cid, names: &[BString]) -> ContentPath {
-    ContentPath { root: Root::Ipfs(root), names: names.to_vec() }
+    ContentPath { root: ContentRoot::Ipfs(root), names: names.to_vec() }
 }
 
 /// Blocks as files and folders: what is read is within what was asked for, whatever sizes and links the blocks claim, and
@@ -431,7 +431,7 @@ pub(super) fn kubo(data: &[u8]) {
             }
             7 => drop(kubo.swarm_peers().await),
             8 => {
-                let name = ContentPath { root: Root::Ipns("x".into()), names: Vec::new() };
+                let name = ContentPath { root: ContentRoot::Ipns("x".into()), names: Vec::new() };
                 drop(kubo.resolve(&name).await)
             }
             _ => {

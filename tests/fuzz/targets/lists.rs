@@ -1,12 +1,12 @@
 //! Lists of pins in whatever form people have them.
 
 use bytes::Bytes;
-use pinfold_base::input::pins::{Entry, List};
+use pinfold_base::input::pins::{ListEntry, PinListReader};
 use testkit::fuzz::{pieces, Input};
 
 /// All entries of a list that comes in these pieces; `None` when it is no text.
-fn entries(pieces: Vec<Bytes>) -> Option<Vec<Entry>> {
-    let (mut list, mut all) = (List::default(), Vec::new());
+fn entries(pieces: Vec<Bytes>) -> Option<Vec<ListEntry>> {
+    let (mut list, mut all) = (PinListReader::default(), Vec::new());
     for piece in pieces {
         list.push(piece).ok()?;
         all.extend(std::iter::from_fn(|| list.next_entry()));
@@ -25,31 +25,31 @@ pub(super) fn lists(data: &[u8]) {
     assert_eq!(torn, whole);
     let whole = whole.unwrap_or_default();
     // That a list has no end is told at its end, of the line where it begins.
-    let in_order = |pair: &[Entry]| {
-        pair[0].line() <= pair[1].line() || matches!(pair[1], Entry::Bad { fatal: true, .. })
+    let in_order = |pair: &[ListEntry]| {
+        pair[0].line() <= pair[1].line() || matches!(pair[1], ListEntry::Bad { fatal: true, .. })
     };
     assert!(whole.windows(2).all(in_order), "{whole:?}");
     let (mut plain, mut pins) = (String::new(), Vec::new());
     for entry in &whole {
         match entry {
-            Entry::Pin { pin, .. } => {
+            ListEntry::Pin { pin, .. } => {
                 let is_direct = pin.direct == Some(true);
                 let (what, kind) = (pin.what.escaped(), if is_direct { "direct" } else { "recursive" });
                 // As `ipfs://…`, where a blank in a name is none in the line.
                 plain.push_str(&format!("{} {kind}\n", what[1..].replacen('/', "://", 1)));
                 pins.push((pin.what.clone(), is_direct));
             }
-            Entry::Note { text, .. } => assert!(text.len() < 1_000, "{text}"),
-            Entry::Bad { why, .. } => assert!(!why.is_empty() && why.len() < 1_000, "{why}"),
+            ListEntry::Note { text, .. } => assert!(text.len() < 1_000, "{text}"),
+            ListEntry::Bad { why, .. } => assert!(!why.is_empty() && why.len() < 1_000, "{why}"),
             // Whether its ends belong together is for who reads it.
-            Entry::Object { bytes, .. } => {
+            ListEntry::Object { bytes, .. } => {
                 assert!(bytes.starts_with(b"{") && bytes.ends_with(b"}") || bytes.ends_with(b"]"))
             }
         }
     }
     let again = entries(vec![plain.into()]).expect("text");
     let again = again.into_iter().map(|entry| match entry {
-        Entry::Pin { pin, .. } => (pin.what, pin.direct == Some(true)),
+        ListEntry::Pin { pin, .. } => (pin.what, pin.direct == Some(true)),
         other => panic!("{other:?} is no pin any more"),
     });
     assert_eq!(again.collect::<Vec<_>>(), pins);

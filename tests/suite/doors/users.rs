@@ -2,7 +2,7 @@
 
 use crate::support;
 
-use pinfold_base::password::Hashed;
+use pinfold_base::password::PasswordHash;
 use serde_json::{json, Value};
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
@@ -307,7 +307,7 @@ fn users_of_service_json_move_to_the_cluster_with_their_tokens() {
     let mut cluster = boards(2);
     let [here, there] = &mut cluster.peers[..] else { panic!("two peers") };
     here.stop();
-    let users = json!({ "ann": "plain", "tv": Hashed::new(PASSWORD).expect("a hash").to_text() });
+    let users = json!({ "ann": "plain", "tv": PasswordHash::new(PASSWORD).expect("a hash").to_text() });
     here.edit(|config| {
         config["api"]["restapi"]["basic_auth_credentials"] = users.clone();
         config["api"]["restapi"]["read_only_users"] = json!(["tv"]);

@@ -6,7 +6,7 @@ use super::caller::Proof;
 use super::{Account, Caller};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_base::password::{Hashed, Password};
+use pinfold_base::password::{Password, PasswordHash};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -28,7 +28,7 @@ impl ConfiguredUsers {
         self.0.get(name).map(|password| Account { name: name.into(), password: password.clone(), user: None })
     }
 
-    pub(super) fn hashes(&self) -> impl Iterator<Item = Hashed> + '_ {
+    pub(super) fn hashes(&self) -> impl Iterator<Item = PasswordHash> + '_ {
         self.0.values().filter_map(|password| match password {
             Password::Hashed(hashed) => Some(hashed.clone()),
             Password::Plain(_) => None,

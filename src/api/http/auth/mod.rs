@@ -26,7 +26,7 @@ use hyper::StatusCode;
 use ipfs_cluster::ConfiguredUsers;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::login::{composed, fold};
-use pinfold_base::password::{Hashed, Password};
+use pinfold_base::password::{Password, PasswordHash};
 use pinfold_base::random;
 use pinfold_base::runtime;
 use pinfold_cluster::accounts::{fingerprint, tokens, Accounts};
@@ -286,12 +286,12 @@ impl Auth {
 
     /// What an unknown user is checked against, so that it takes as long as for a known one.
     fn decoy(&self) -> Result<Password> {
-        let of_cluster = (!self.logins.accounts.roster()?.users.is_empty()).then(Hashed::decoy);
+        let of_cluster = (!self.logins.accounts.roster()?.users.is_empty()).then(PasswordHash::decoy);
         Ok(self
             .configured
             .hashes()
             .chain(of_cluster)
-            .max_by_key(Hashed::rounds)
+            .max_by_key(PasswordHash::rounds)
             .map_or(Password::Plain(String::new()), Password::Hashed))
     }
 
@@ -408,7 +408,7 @@ mod tests {
     #[test]
     #[ignore = "slow: CPU time"]
     fn hashed_passwords_beside_plain_ones() {
-        let hash = Hashed::new("sesame:open").expect("hash").to_text();
+        let hash = PasswordHash::new("sesame:open").expect("hash").to_text();
         let auth = users(&[("ann", "secret"), ("bob", &hash)]);
         assert_eq!(check(&auth, &basic("bob:sesame:open")), Ok("bob".into()));
         assert_eq!(check(&auth, &basic("ann:secret")), Ok("ann".into()));
@@ -442,7 +442,7 @@ mod tests {
 
     #[test]
     fn a_hash_alone_signs_no_token() {
-        let hash = Hashed::new("secret").expect("hash").to_text();
+        let hash = PasswordHash::new("secret").expect("hash").to_text();
         let [here, elsewhere, open] =
             [Some([1; 32]), Some([2; 32]), None].map(|secret| users_of(&[("ann", &hash)], secret));
         let token = |auth: &Auth| format!("Bearer {}", token_of(auth, "ann").expect("token"));
@@ -454,7 +454,8 @@ mod tests {
 
     #[test]
     fn a_token_ends_with_the_password_that_signed_it() {
-        let (one, two) = (Hashed::new("secret").expect("hash"), Hashed::new("secret").expect("hash"));
+        let (one, two) =
+            (PasswordHash::new("secret").expect("hash"), PasswordHash::new("secret").expect("hash"));
         let (one, two) = (users(&[("ann", &one.to_text())]), users(&[("ann", &two.to_text())]));
         let token = format!("Bearer {}", token_of(&one, "ann").expect("token"));
         assert_eq!(check(&one, &token), Ok("ann".into()));

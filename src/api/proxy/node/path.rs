@@ -10,7 +10,7 @@ use bstr::BString;
 use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::content::{self, ContentPath, Root};
+use pinfold_base::input::content::{self, ContentPath, ContentRoot};
 use pinfold_base::input::raw;
 use pinfold_ipfs::ipld::{self, Value};
 use pinfold_ipfs::unixfs::hash::{DAG_PB, RAW};
@@ -78,7 +78,7 @@ impl Path {
     /// A path as people copy it: `ipfs://…`, the address of a gateway.
     fn copied(text: &str) -> Option<Path> {
         let path = ContentPath::parse(text).ok()?;
-        let namespace = if matches!(path.root, Root::Ipld(_)) { "ipld" } else { "ipfs" };
+        let namespace = if matches!(path.root, ContentRoot::Ipld(_)) { "ipld" } else { "ipfs" };
         Some(Path {
             namespace,
             root: path.root_cid()?,

@@ -12,21 +12,21 @@
 //! No line is skipped in silence. It is a pin, or several; or it is a heading, a comment or blank; or it is refused with its
 //! number. Lines above the first pin that hold nothing like a CID are a title, which is told.
 
-mod cutter;
 mod row;
+mod splitter;
 mod table;
 
-pub use cutter::{folded, Piece, MAX_ENTRY};
+pub use splitter::{folded, ListItem, MAX_ENTRY};
 
 use crate::clock::Timestamp;
 use crate::error::Result;
 use crate::input::content::ContentPath;
 use bstr::ByteSlice;
 use bytes::Bytes;
-use cutter::Cutter;
-use row::Row;
+use row::ParsedRow;
+use splitter::ListSplitter;
 use std::collections::VecDeque;
-use table::Table;
+use table::CsvTable;
 
 /// Lines above the first pin that can be a title and a heading.
 const MAX_HEADING: usize = 16;
@@ -37,7 +37,7 @@ const SHOWN: usize = 64;
 
 /// A pin as a line describes it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Listed {
+pub struct ListedPin {
     pub what: ContentPath,
     pub name: Option<String>,
     /// Whether it is pinned without what is below it.
@@ -47,9 +47,9 @@ pub struct Listed {
     pub expire_at: Option<Timestamp>,
 }
 
-impl From<ContentPath> for Listed {
+impl From<ContentPath> for ListedPin {
     fn from(what: ContentPath) -> Self {
-        Listed {
+        ListedPin {
             what,
             name: None,
             direct: None,
@@ -61,7 +61,7 @@ impl From<ContentPath> for Listed {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Entry {
+pub enum ListEntry {
     /// A JSON object, and the key that it stood under.
     Object {
         /// The line it begins in, from 1.
@@ -74,7 +74,7 @@ pub enum Entry {
     Pin {
         /// From 1.
         line: u64,
-        pin: Listed,
+        pin: ListedPin,
     },
     /// A line that is neither a pin nor wrong, or a part of one that is not used: somebody may have meant it otherwise.
     Note {
@@ -92,39 +92,39 @@ pub enum Entry {
     },
 }
 
-impl Entry {
+impl ListEntry {
     pub fn line(&self) -> u64 {
         match self {
-            Entry::Object { line, .. }
-            | Entry::Pin { line, .. }
-            | Entry::Note { line, .. }
-            | Entry::Bad { line, .. } => *line,
+            ListEntry::Object { line, .. }
+            | ListEntry::Pin { line, .. }
+            | ListEntry::Note { line, .. }
+            | ListEntry::Bad { line, .. } => *line,
         }
     }
 }
 
 /// The number of a line, and its text.
-type Line = (u64, Bytes);
+type NumberedLine = (u64, Bytes);
 
 /// Reads a list that comes piece by piece.
 #[derive(Debug, Default)]
-pub struct List {
-    cutter: Cutter,
+pub struct PinListReader {
+    cutter: ListSplitter,
     /// What the cutter found behind a row that is open.
-    behind: Option<Piece>,
-    table: Option<Table>,
+    behind: Option<ListItem>,
+    table: Option<CsvTable>,
     /// Lines before the first pin, with what is wrong with them. Those without a fault are a title if a pin follows.
-    above: Vec<(Line, Option<String>)>,
+    above: Vec<(NumberedLine, Option<String>)>,
     /// Whether a pin was found, or too much else.
     begun: bool,
     /// The lines of a row with a quote that is open.
-    open: Vec<Line>,
+    open: Vec<NumberedLine>,
     /// Lines that are read once more, each by itself.
-    again: VecDeque<Line>,
-    ready: VecDeque<Entry>,
+    again: VecDeque<NumberedLine>,
+    ready: VecDeque<ListEntry>,
 }
 
-impl List {
+impl PinListReader {
     /// More of the list.
     pub fn push(&mut self, piece: Bytes) -> Result<()> {
         self.cutter.push(piece)
@@ -141,7 +141,7 @@ impl List {
     }
 
     /// The next entry; `None` when more is needed first, or at the end.
-    pub fn next_entry(&mut self) -> Option<Entry> {
+    pub fn next_entry(&mut self) -> Option<ListEntry> {
         loop {
             if let Some(entry) = self.ready.pop_front() {
                 return Some(entry);
@@ -151,18 +151,18 @@ impl List {
                 continue;
             }
             match self.behind.take().or_else(|| self.cutter.next()) {
-                Some(Piece::Plain { line, text }) => self.read((line, text)),
+                Some(ListItem::Plain { line, text }) => self.read((line, text)),
                 Some(found) if !self.open.is_empty() => {
                     self.behind = Some(found);
                     self.close();
                 }
-                Some(Piece::Object { line, key, bytes }) => {
+                Some(ListItem::Object { line, key, bytes }) => {
                     self.begin(true);
-                    self.ready.push_back(Entry::Object { line, key, bytes });
+                    self.ready.push_back(ListEntry::Object { line, key, bytes });
                 }
-                Some(Piece::Bad { line, why, fatal }) => {
+                Some(ListItem::Bad { line, why, fatal }) => {
                     self.begin(false);
-                    self.ready.push_back(Entry::Bad { line, why, fatal });
+                    self.ready.push_back(ListEntry::Bad { line, why, fatal });
                 }
                 None if !self.cutter.has_ended() => return None,
                 None if !self.open.is_empty() => self.close(),
@@ -173,7 +173,7 @@ impl List {
     }
 
     /// Reads a line, together with those of the same row that came before it.
-    fn read(&mut self, line: Line) {
+    fn read(&mut self, line: NumberedLine) {
         self.open.push(line);
         let (line, text) = match self.open.as_slice() {
             [one] => one.clone(),
@@ -184,9 +184,9 @@ impl List {
         };
         let row = match text.to_str() {
             Ok(text) => self.row(text),
-            Err(_) => Row::Bad("it is not UTF-8 text: save the list as UTF-8".into()),
+            Err(_) => ParsedRow::Bad("it is not UTF-8 text: save the list as UTF-8".into()),
         };
-        if row == Row::Open {
+        if row == ParsedRow::Open {
             if self.open.len() >= MAX_ROW_LINES || text.len() > MAX_ENTRY {
                 self.close();
             }
@@ -194,33 +194,33 @@ impl List {
         }
         self.open.clear();
         match row {
-            Row::Pins(pins) => {
+            ParsedRow::Pins(pins) => {
                 self.begin(true);
-                self.ready.extend(pins.into_iter().map(|pin| Entry::Pin { line, pin }));
-                let unread = self.table.as_mut().map(Table::unread).unwrap_or_default();
-                self.ready.extend(unread.into_iter().map(|title| Entry::Note {
+                self.ready.extend(pins.into_iter().map(|pin| ListEntry::Pin { line, pin }));
+                let unread = self.table.as_mut().map(CsvTable::unread).unwrap_or_default();
+                self.ready.extend(unread.into_iter().map(|title| ListEntry::Note {
                     line,
                     text: format!("the column {} is not used", shown(title.as_bytes())),
                 }));
             }
-            Row::Text => self.refuse((line, text), None),
-            Row::Bad(why) => self.refuse((line, text), Some(why)),
-            Row::Nothing | Row::Open => {}
+            ParsedRow::Text => self.refuse((line, text), None),
+            ParsedRow::Bad(why) => self.refuse((line, text), Some(why)),
+            ParsedRow::Nothing | ParsedRow::Open => {}
         }
     }
 
-    fn row(&mut self, text: &str) -> Row {
+    fn row(&mut self, text: &str) -> ParsedRow {
         if self.table.is_none() {
             let above = self.above.last().filter(|(_, why)| why.is_none());
             let above = above.and_then(|((_, text), _)| text.to_str().ok());
-            if let Some(table) = Table::of_row(text, above) {
+            if let Some(table) = CsvTable::of_row(text, above) {
                 if table.is_headed() {
                     self.above.pop();
                 }
                 self.table = Some(table);
-            } else if let Some(table) = Table::of_heading(text) {
+            } else if let Some(table) = CsvTable::of_heading(text) {
                 self.table = Some(table);
-                return Row::Nothing;
+                return ParsedRow::Nothing;
             }
         }
         match &mut self.table {
@@ -239,7 +239,7 @@ impl List {
     }
 
     /// Takes note of a line that is no pin, and why; `None` for one that may be a title.
-    fn refuse(&mut self, line: Line, why: Option<String>) {
+    fn refuse(&mut self, line: NumberedLine, why: Option<String>) {
         self.above.push((line, why));
         if self.begun || self.above.len() > MAX_HEADING {
             self.tell(false);
@@ -259,9 +259,11 @@ impl List {
         for ((line, text), why) in std::mem::take(&mut self.above) {
             let shown = shown(&text);
             self.ready.push_back(match why {
-                None if are_titles => Entry::Note { line, text: format!("{shown} is taken for a title") },
-                None => Entry::Bad { line, why: format!("{shown} is not a CID"), fatal: false },
-                Some(why) => Entry::Bad { line, why: format!("{shown} is not a pin: {why}"), fatal: false },
+                None if are_titles => ListEntry::Note { line, text: format!("{shown} is taken for a title") },
+                None => ListEntry::Bad { line, why: format!("{shown} is not a CID"), fatal: false },
+                Some(why) => {
+                    ListEntry::Bad { line, why: format!("{shown} is not a pin: {why}"), fatal: false }
+                }
             });
         }
     }
@@ -285,14 +287,16 @@ mod tests {
 
     /// Each entry as `line:first letters of the CID/path:name:mode`, `line:{…}`, `line~note` or `line!why`.
     fn read(text: &str) -> Vec<String> {
-        let mut list = List::default();
+        let mut list = PinListReader::default();
         list.push(Bytes::copy_from_slice(text.as_bytes())).expect("text");
         list.end().expect("text");
         let mut entries = Vec::new();
         while let Some(entry) = list.next_entry() {
             entries.push(match entry {
-                Entry::Object { line, bytes, .. } => format!("{line}:{}", String::from_utf8_lossy(&bytes)),
-                Entry::Pin { line, pin } => {
+                ListEntry::Object { line, bytes, .. } => {
+                    format!("{line}:{}", String::from_utf8_lossy(&bytes))
+                }
+                ListEntry::Pin { line, pin } => {
                     let mode = pin.direct.map_or("", |direct| if direct { "direct" } else { "recursive" });
                     let cid = pin.what.root_cid().map(|cid| cid.to_string()).unwrap_or_default();
                     let names: String = pin.what.names.iter().map(|name| format!("/{name}")).collect();
@@ -302,8 +306,8 @@ mod tests {
                     let name = pin.name.unwrap_or_default();
                     format!("{line}:{}{names}:{name}:{mode}{copies}{expires}", &cid[..3])
                 }
-                Entry::Note { line, text } => format!("{line}~{text}"),
-                Entry::Bad { line, why, .. } => format!("{line}!{why}"),
+                ListEntry::Note { line, text } => format!("{line}~{text}"),
+                ListEntry::Bad { line, why, .. } => format!("{line}!{why}"),
             });
         }
         entries
@@ -462,10 +466,10 @@ mod tests {
         assert_eq!(read(&format!("{}\n{A}\n", "title\n".repeat(20))).len(), 21);
         assert_eq!(read(&format!("{}{A}\n", "# comment\n".repeat(5_000))).len(), 1);
         assert!(read(&"x".repeat(200))[0].ends_with("x\"… is not a CID"));
-        let mut list = List::default();
+        let mut list = PinListReader::default();
         list.push([A.as_bytes(), b",Caf\xe9\n"].concat().into()).expect("text");
         assert_eq!(list.next_entry(), None);
         list.end().expect("the end");
-        assert!(matches!(list.next_entry(), Some(Entry::Bad { why, .. }) if why.ends_with("as UTF-8")));
+        assert!(matches!(list.next_entry(), Some(ListEntry::Bad { why, .. }) if why.ends_with("as UTF-8")));
     }
 }

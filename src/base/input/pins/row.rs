@@ -1,6 +1,6 @@
 //! One line that is neither JSON nor the row of a table: CIDs, and what stands beside them.
 
-use super::Listed;
+use super::ListedPin;
 use crate::clock::Timestamp;
 use crate::input::content::{exact_cid, split_name, ContentPath};
 
@@ -15,8 +15,8 @@ const BULLETS: [&str; 10] = ["- ", "* ", "+ ", "• ", "· ", "– ", "— ", "[
 const COMMENTS: [&str; 3] = ["#", "//", "```"];
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Row {
-    Pins(Vec<Listed>),
+pub(super) enum ParsedRow {
+    Pins(Vec<ListedPin>),
     /// A comment, or what belongs to the line before.
     Nothing,
     /// Nothing in it was meant to be a CID: a title, if it stands above the first pin.
@@ -27,39 +27,39 @@ pub(super) enum Row {
     Bad(String),
 }
 
-pub(super) fn read(line: &str) -> Row {
+pub(super) fn read(line: &str) -> ParsedRow {
     // Long lists are mostly bare CIDs.
     if line.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
         if let Ok(cid) = exact_cid(line) {
-            return Row::Pins(vec![ContentPath::from(cid).as_pinned().into()]);
+            return ParsedRow::Pins(vec![ContentPath::from(cid).as_pinned().into()]);
         }
     }
     let (text, is_quoted) = undecorated(line.trim());
     let is_rule = |c: char| BETWEEN.contains(&c) || "-=*_:~ ".contains(c);
     if text.chars().all(is_rule) || text.starts_with("sep=") || is_quoted && is_status(text) {
-        return Row::Nothing;
+        return ParsedRow::Nothing;
     }
     let words =
         || text.split(|c: char| c.is_whitespace() || BETWEEN.contains(&c)).filter(|word| !word.is_empty());
-    let all: Option<Vec<Listed>> = words().map(|word| reference(word).map(Listed::from)).collect();
+    let all: Option<Vec<ListedPin>> = words().map(|word| reference(word).map(ListedPin::from)).collect();
     if let Some(pins) = all {
-        return Row::Pins(pins);
+        return ParsedRow::Pins(pins);
     }
     if let Some(row) = beside(text) {
         return row;
     }
     if let Some(path) = reference(text) {
-        return Row::Pins(vec![path.into()]);
+        return ParsedRow::Pins(vec![path.into()]);
     }
     let is_meant = words().any(is_meant_as_cid);
     if COMMENTS.iter().any(|comment| text.starts_with(comment)) || is_quoted && !is_meant {
-        Row::Nothing
+        ParsedRow::Nothing
     } else if words().any(|word| reference(word).is_some()) {
-        Row::Bad("its CID does not come first: write the CID, and its name behind it".into())
+        ParsedRow::Bad("its CID does not come first: write the CID, and its name behind it".into())
     } else if is_meant {
-        Row::Bad("its CID is not valid: it may have been cut off".into())
+        ParsedRow::Bad("its CID is not valid: it may have been cut off".into())
     } else {
-        Row::Text
+        ParsedRow::Text
     }
 }
 
@@ -88,12 +88,12 @@ fn is_status(text: &str) -> bool {
 }
 
 /// A CID, and behind it a name or what a program says of it.
-fn beside(text: &str) -> Option<Row> {
+fn beside(text: &str) -> Option<ParsedRow> {
     if let Some((name, path)) =
         text.strip_prefix('[').and_then(|link| link.strip_suffix(')')?.split_once("]("))
     {
         // A link in Markdown.
-        return Some(Row::Pins(vec![Listed { name: some(name), ..reference(path)?.into() }]));
+        return Some(ParsedRow::Pins(vec![ListedPin { name: some(name), ..reference(path)?.into() }]));
     }
     let text = ["added ", "pinned "].iter().find_map(|verb| text.strip_prefix(verb)).unwrap_or(text);
     let (first, rest) = match text.split_once(char::is_whitespace) {
@@ -103,36 +103,41 @@ fn beside(text: &str) -> Option<Row> {
         // A name below a CID may have blanks.
         _ => (text, ""),
     };
-    let pin = Listed::from(reference(first.trim_end_matches(':'))?);
+    let pin = ListedPin::from(reference(first.trim_end_matches(':'))?);
     if let Some(cells) = rest.strip_prefix('|') {
-        return Some(printed(pin, cells).unwrap_or_else(Row::Bad));
+        return Some(printed(pin, cells).unwrap_or_else(ParsedRow::Bad));
     }
     if rest.split_whitespace().any(|word| reference(word).is_some()) {
-        return Some(Row::Bad("it has several CIDs and a name: write each CID in a line of its own".into()));
+        return Some(ParsedRow::Bad(
+            "it has several CIDs and a name: write each CID in a line of its own".into(),
+        ));
     }
     let (word, name) = rest.split_once(char::is_whitespace).unwrap_or((rest, ""));
-    Some(match Mode::read(word) {
-        Some(Mode::Indirect) => Row::Nothing,
-        Some(Mode::Pinned { direct }) => {
-            Row::Pins(vec![Listed { name: some(name), direct: Some(direct), ..pin }])
+    Some(match ListedMode::read(word) {
+        Some(ListedMode::Indirect) => ParsedRow::Nothing,
+        Some(ListedMode::Pinned { direct }) => {
+            ParsedRow::Pins(vec![ListedPin { name: some(name), direct: Some(direct), ..pin }])
         }
-        None => Row::Pins(vec![Listed { name: some(rest.trim_start_matches("- ")), ..pin }]),
+        None => ParsedRow::Pins(vec![ListedPin { name: some(rest.trim_start_matches("- ")), ..pin }]),
     })
 }
 
 /// What `pin ls` and `status` print behind a CID: `name | PIN | Repl. Factor: 2--3 | … | Exp: 2030-01-02 03:04:05 | …`.
-fn printed(pin: Listed, cells: &str) -> Result<Row, String> {
+fn printed(pin: ListedPin, cells: &str) -> Result<ParsedRow, String> {
     let cells: Vec<&str> = cells.split(" | ").map(str::trim).collect();
     let Some(kind) =
         cells.iter().position(|cell| matches!(*cell, "PIN" | "PIN-DIRECT") || cell.ends_with("-PIN"))
     else {
-        return Ok(Row::Pins(vec![Listed { name: some(cells.join(" | ").trim_end_matches(':')), ..pin }]));
+        return Ok(ParsedRow::Pins(vec![ListedPin {
+            name: some(cells.join(" | ").trim_end_matches(':')),
+            ..pin
+        }]));
     };
     if !cells[kind].starts_with("PIN") {
         return Err("it is a part of sharded content, which only `state export` has as a whole".into());
     }
-    let said = |what: &str| cells[kind..].iter().find_map(|cell| cell.strip_prefix(what));
-    let (fewest, most) = match said("Repl. Factor: ") {
+    let field = |what: &str| cells[kind..].iter().find_map(|cell| cell.strip_prefix(what));
+    let (fewest, most) = match field("Repl. Factor: ") {
         None => (None, None),
         Some(factors) => {
             let (fewest, most) = factors.split_once("--").unwrap_or((factors, factors));
@@ -141,18 +146,18 @@ fn printed(pin: Listed, cells: &str) -> Result<Row, String> {
             (Some(number(fewest)?), Some(number(most)?))
         }
     };
-    Ok(Row::Pins(vec![Listed {
+    Ok(ParsedRow::Pins(vec![ListedPin {
         name: some(&cells[..kind].join(" | ")),
         direct: Some(cells[kind] == "PIN-DIRECT"),
         replication_min: fewest,
         replication_max: most,
-        expire_at: said("Exp: ").map(time).transpose()?.flatten(),
+        expire_at: field("Exp: ").map(time).transpose()?.flatten(),
         ..pin
     }]))
 }
 
 /// How a pin stands in `ipfs pin ls`.
-pub(super) enum Mode {
+pub(super) enum ListedMode {
     Pinned {
         direct: bool,
     },
@@ -160,12 +165,12 @@ pub(super) enum Mode {
     Indirect,
 }
 
-impl Mode {
-    pub(super) fn read(word: &str) -> Option<Mode> {
+impl ListedMode {
+    pub(super) fn read(word: &str) -> Option<ListedMode> {
         match word.to_ascii_lowercase().as_str() {
-            "recursive" | "recursively" => Some(Mode::Pinned { direct: false }),
-            "direct" | "directly" => Some(Mode::Pinned { direct: true }),
-            "indirect" => Some(Mode::Indirect),
+            "recursive" | "recursively" => Some(ListedMode::Pinned { direct: false }),
+            "direct" | "directly" => Some(ListedMode::Pinned { direct: true }),
+            "indirect" => Some(ListedMode::Indirect),
             _ => None,
         }
     }

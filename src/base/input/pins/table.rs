@@ -7,8 +7,8 @@
 //! more when a quote is open; a list comes in pieces from a connection, and a quote that never ends must not swallow the
 //! pins behind it.
 
-use super::row::{is_meant_as_cid, reference, time, Mode, Row};
-use super::Listed;
+use super::row::{is_meant_as_cid, reference, time, ListedMode, ParsedRow};
+use super::ListedPin;
 use crate::input::content::ContentPath;
 use crate::input::value::size;
 use csv_core::{ReadRecordResult, Reader, ReaderBuilder};
@@ -26,7 +26,7 @@ const EXPIRY: [&str; 4] = ["expireat", "expiresat", "expires", "expiry"];
 
 /// Which cell of a row is what.
 #[derive(Debug, Default)]
-struct Columns {
+struct ColumnMap {
     cid: usize,
     name: Option<usize>,
     mode: Option<usize>,
@@ -37,9 +37,9 @@ struct Columns {
 }
 
 #[derive(Debug)]
-pub(super) struct Table {
-    parser: Parser,
-    columns: Columns,
+pub(super) struct CsvTable {
+    parser: CsvParser,
+    columns: ColumnMap,
     /// The heading, until the first row has shown which columns are read.
     heading: Vec<String>,
     is_headed: bool,
@@ -49,14 +49,14 @@ pub(super) struct Table {
 
 /// Cuts rows into cells.
 #[derive(Debug)]
-struct Parser {
+struct CsvParser {
     csv: Reader,
     separator: u8,
 }
 
-impl Parser {
-    fn new(separator: u8) -> Parser {
-        Parser { csv: ReaderBuilder::new().delimiter(separator).build(), separator }
+impl CsvParser {
+    fn new(separator: u8) -> CsvParser {
+        CsvParser { csv: ReaderBuilder::new().delimiter(separator).build(), separator }
     }
 
     /// The cells of a row; `None` while a quote in it is open.
@@ -101,25 +101,25 @@ impl Parser {
     }
 }
 
-impl Table {
+impl CsvTable {
     /// The table that a line is the heading of, if it is one.
-    pub(super) fn of_heading(line: &str) -> Option<Table> {
+    pub(super) fn of_heading(line: &str) -> Option<CsvTable> {
         separators(line).find_map(|separator| {
-            let mut parser = Parser::new(separator);
+            let mut parser = CsvParser::new(separator);
             let heading = parser.cells(line).filter(|cells| cells.len() > 1)?;
             if heading.iter().any(|cell| is_meant_as_cid(cell)) {
                 return None;
             }
-            let columns = Columns { cid: find(&heading, &CID)?, ..Columns::read(&heading) };
-            Some(Table { parser, columns, heading, is_headed: true, begun: false })
+            let columns = ColumnMap { cid: find(&heading, &CID)?, ..ColumnMap::read(&heading) };
+            Some(CsvTable { parser, columns, heading, is_headed: true, begun: false })
         })
     }
 
     /// The table that a line with a CID is the first row of, if it is one. `above` is the line above it, which may be a heading
     /// in another language.
-    pub(super) fn of_row(line: &str, above: Option<&str>) -> Option<Table> {
+    pub(super) fn of_row(line: &str, above: Option<&str>) -> Option<CsvTable> {
         separators(line).find_map(|separator| {
-            let mut parser = Parser::new(separator);
+            let mut parser = CsvParser::new(separator);
             // A quoted cell may go on in the next line.
             let cells = parser.cells(line).or_else(|| parser.cells(&format!("{line}\"")))?;
             let cid = cells.iter().position(|cell| reference(cell).is_some())?;
@@ -129,8 +129,8 @@ impl Table {
             }
             let heading = above.and_then(|above| parser.cells(above)).filter(|cells| cells.len() > 1);
             let (is_headed, heading) = (heading.is_some(), heading.unwrap_or_default());
-            let columns = Columns { cid, ..Columns::read(&heading) };
-            Some(Table { parser, columns, heading, is_headed, begun: false })
+            let columns = ColumnMap { cid, ..ColumnMap::read(&heading) };
+            Some(CsvTable { parser, columns, heading, is_headed, begun: false })
         })
     }
 
@@ -139,14 +139,14 @@ impl Table {
         self.is_headed
     }
 
-    /// Reads a row. A quoted cell may go on in the next line: [`Row::Open`].
-    pub(super) fn read(&mut self, line: &str) -> Row {
-        let Some(cells) = self.parser.cells(line) else { return Row::Open };
+    /// Reads a row. A quoted cell may go on in the next line: [`ParsedRow::Open`].
+    pub(super) fn read(&mut self, line: &str) -> ParsedRow {
+        let Some(cells) = self.parser.cells(line) else { return ParsedRow::Open };
         if line.contains('\n') && !self.closes_its_quotes(line) {
-            return Row::Open;
+            return ParsedRow::Open;
         }
         if cells.iter().all(|cell| cell.chars().all(|c| "-=:".contains(c))) {
-            return Row::Nothing;
+            return ParsedRow::Nothing;
         }
         let Some(what) = cells.get(self.columns.cid).and_then(|cell| reference(cell)) else {
             return self.without_cid(line, &cells);
@@ -154,13 +154,13 @@ impl Table {
         // `#1 beach,Qm…` has a number, `#beach,Qm…` may be a row that somebody took out.
         let is_comment = |rest: &str| !rest.starts_with(|c: char| c.is_ascii_digit());
         if self.columns.cid > 0 && line.trim_start().strip_prefix('#').is_some_and(is_comment) {
-            return Row::Bad(
+            return ParsedRow::Bad(
                 "it may be a comment or a pin: put its first cell in quotes, or remove it".into(),
             );
         }
         let others = cells.iter().filter(|cell| reference(cell).is_some()).count() - 1;
         if others > 0 && !self.is_headed {
-            return Row::Bad(
+            return ParsedRow::Bad(
                 "it has several CIDs: write each in a line of its own, or a heading with \"cid\" above them"
                     .into(),
             );
@@ -169,19 +169,19 @@ impl Table {
             self.columns.name = self.columns.name.or_else(|| self.columns.first_text(&cells));
         }
         self.begun = true;
-        self.columns.pin(what, &cells).unwrap_or_else(Row::Bad)
+        self.columns.pin(what, &cells).unwrap_or_else(ParsedRow::Bad)
     }
 
     /// What a row is that has no CID where the others have it.
-    fn without_cid(&mut self, line: &str, cells: &[String]) -> Row {
+    fn without_cid(&mut self, line: &str, cells: &[String]) -> ParsedRow {
         if find(cells, &CID).is_some() {
             // Two tables, one behind the other.
-            return Row::Nothing;
+            return ParsedRow::Nothing;
         }
         if cells.len() == 1 || self.columns.cid == 0 || line.trim_start().starts_with('#') {
             return super::row::read(line);
         }
-        Row::Bad(format!("there is no CID in its column {}", self.columns.cid + 1))
+        ParsedRow::Bad(format!("there is no CID in its column {}", self.columns.cid + 1))
     }
 
     /// Whether each quote that a row of several lines opens is closed where a cell ends. One that only seems so is a single
@@ -212,10 +212,10 @@ impl Table {
     }
 }
 
-impl Columns {
+impl ColumnMap {
     /// Those that have a heading; the one of the CIDs is not looked for.
-    fn read(heading: &[String]) -> Columns {
-        Columns {
+    fn read(heading: &[String]) -> ColumnMap {
+        ColumnMap {
             cid: 0,
             name: find(heading, &NAME),
             mode: find(heading, &MODE),
@@ -245,7 +245,7 @@ impl Columns {
         found.map(|(at, _)| at)
     }
 
-    fn pin(&self, what: ContentPath, cells: &[String]) -> Result<Row, String> {
+    fn pin(&self, what: ContentPath, cells: &[String]) -> Result<ParsedRow, String> {
         let cell =
             |at: Option<usize>| at.and_then(|at| cells.get(at)).map(String::as_str).filter(|c| !c.is_empty());
         let number = |at: Option<usize>| {
@@ -257,18 +257,18 @@ impl Columns {
             number.transpose()
         };
         let copies = number(self.copies)?;
-        let direct = match cell(self.mode).and_then(Mode::read) {
-            Some(Mode::Indirect) => return Ok(Row::Nothing),
-            Some(Mode::Pinned { direct }) => Some(direct),
+        let direct = match cell(self.mode).and_then(ListedMode::read) {
+            Some(ListedMode::Indirect) => return Ok(ParsedRow::Nothing),
+            Some(ListedMode::Pinned { direct }) => Some(direct),
             None => None,
         };
-        Ok(Row::Pins(vec![Listed {
+        Ok(ParsedRow::Pins(vec![ListedPin {
             name: cell(self.name).map(|name| name.split_whitespace().collect::<Vec<_>>().join(" ")),
             direct,
             replication_min: number(self.fewest)?.or(copies),
             replication_max: number(self.most)?.or(copies),
             expire_at: cell(self.expiry).map(time).transpose()?.flatten(),
-            ..Listed::from(what)
+            ..ListedPin::from(what)
         }]))
     }
 }

@@ -6,7 +6,7 @@ use crate::PinOptions;
 use bstr::{BStr, BString, ByteSlice as _};
 use pinfold_base::error::Result;
 use pinfold_base::input::raw;
-use pinfold_base::types::Renamed;
+use pinfold_base::types::RenamedPath;
 use pinfold_ipfs::unixfs::{Attributes, Imported};
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::{Added, Body, Claim, Id, Lookup as _, Op, StoredCid};
@@ -80,10 +80,10 @@ impl Filing {
             let inside = &path[if wrap { 0 } else { root.len() + 1 }..];
             let outline = self.growing.entry(root).or_default();
             let stored = outline.add(folder, entry)?;
-            if stored != name && outline.renamed.len() < Renamed::MAX {
+            if stored != name && outline.renamed.len() < RenamedPath::MAX {
                 let from = raw::text(inside);
                 let to = format!("{}{stored}", from.strip_suffix(&name).unwrap_or_default());
-                outline.renamed.push(Renamed { from, to });
+                outline.renamed.push(RenamedPath { from, to });
             }
             return Ok(());
         }
@@ -145,7 +145,9 @@ impl Filing {
         }
         let whole = |path: String| format!("{}/{path}", placed.path);
         placed.renamed.extend(
-            renamed.into_iter().map(|Renamed { from, to }| Renamed { from: whole(from), to: whole(to) }),
+            renamed
+                .into_iter()
+                .map(|RenamedPath { from, to }| RenamedPath { from: whole(from), to: whole(to) }),
         );
         Ok(placed)
     }

@@ -7,7 +7,7 @@ use crate::Principal;
 use futures::stream::{self, BoxStream};
 use futures::{Stream, StreamExt, TryStreamExt};
 use pinfold_base::error::{Error, Result};
-use pinfold_base::input::pins::Entry;
+use pinfold_base::input::pins::ListEntry;
 use pinfold_base::types::PinJson;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -31,7 +31,7 @@ impl FileService {
         options: PinOptions,
     ) -> Result<BoxStream<'static, Result<Planned>>>
     where
-        S: Stream<Item = Result<Entry>> + Unpin + Send + 'static,
+        S: Stream<Item = Result<ListEntry>> + Unpin + Send + 'static,
     {
         by.check_admin("pin")?;
         self.check_list_options(&options)?;

@@ -7,11 +7,11 @@ fn cid(n: u64) -> Cid {
     Cid::new_v1(0x55, digest)
 }
 
-fn line(line: u64, bytes: usize) -> Entry {
-    Entry::Object { line, key: None, bytes: vec![b'x'; bytes].into() }
+fn line(line: u64, bytes: usize) -> ListEntry {
+    ListEntry::Object { line, key: None, bytes: vec![b'x'; bytes].into() }
 }
 
-fn batches(entries: Vec<Result<Entry>>) -> Batches<impl Stream<Item = Result<Entry>> + Unpin> {
+fn batches(entries: Vec<Result<ListEntry>>) -> Batches<impl Stream<Item = Result<ListEntry>> + Unpin> {
     Batches::of(stream::iter(entries))
 }
 
@@ -43,7 +43,7 @@ fn decide(wish: Pin, existing: Option<&Pin>, open: bool, all: &[PeerId]) -> Resu
 
 #[test]
 fn batches_are_bounded_in_lines_and_in_bytes() {
-    let sizes = |lines: Vec<Entry>| {
+    let sizes = |lines: Vec<ListEntry>| {
         pinfold_base::runtime::block_on(async {
             let mut batches = batches(lines.into_iter().map(Ok).collect());
             let mut sizes = Vec::new();

@@ -28,7 +28,7 @@ use matching::Match;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
-use pinfold_base::types::Access;
+use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::transfer::Record;
 use pinfold_state::tree::{
     noting_moves, Body, Claim, FolderForm, Former, Id, Lookup as _, Node, Op, Setting, Trail, DERIVED_IDS,
@@ -103,7 +103,7 @@ enum Place {
 #[derive(Clone, Default)]
 struct Destination {
     id: Id,
-    access: Option<Access>,
+    access: Option<FolderAccess>,
     /// This restore has created it.
     is_new: bool,
     /// It is being put together as it was, and so keeps its CID and its time.
@@ -346,7 +346,7 @@ impl Merge {
         if entry.is_folder() && entry.id != saved_id && !saved.is_ancestor {
             self.folders.insert(saved_id, entry.id);
         }
-        if entry.access().is_some_and(Access::is_ownerless) && to.id == ROOT {
+        if entry.access().is_some_and(FolderAccess::is_ownerless) && to.id == ROOT {
             change = Change::new(ChangeKind::Ownerless, &entry.name);
         }
         let mut rebuilds = !saved.is_ancestor;

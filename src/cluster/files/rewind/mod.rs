@@ -14,7 +14,7 @@ use super::Files;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_base::types::{Rewound, Skipped};
+use pinfold_base::types::{RewindReport, SkippedPath};
 use pinfold_state::tree::{Batch, Lookup as _, Op, Trail, REMOVED};
 use plan::{Plan, Step};
 
@@ -24,7 +24,7 @@ const MAX_LISTED: usize = 1_000;
 impl Files {
     /// What was removed, replaced or moved since a time returns, and what was added or restored since goes to Removed. What was
     /// moved in from elsewhere stays.
-    pub async fn rewind(&self, folder: &Trail, to: Timestamp, is_dry_run: bool) -> Result<Rewound> {
+    pub async fn rewind(&self, folder: &Trail, to: Timestamp, is_dry_run: bool) -> Result<RewindReport> {
         self.check_write(folder)?;
         if !folder.node.is_folder() {
             return Err(Error::invalid(format!(
@@ -45,12 +45,12 @@ impl Files {
             skipped.extend(
                 refused
                     .into_iter()
-                    .map(|(step, why)| Skipped { path: step.path, reason: why.message().to_owned() }),
+                    .map(|(step, why)| SkippedPath { path: step.path, reason: why.message().to_owned() }),
             );
             self.commit(vec![Op::Review]).await?;
         }
         let listed: Vec<_> = steps.iter().filter(|_| is_dry_run).filter_map(Step::shown).collect();
-        Ok(Rewound {
+        Ok(RewindReport {
             restored: steps.iter().map(|step| u64::from(step.returning.is_some())).sum(),
             removed: steps.iter().map(|step| step.removed_files).sum(),
             unlisted: (listed.len().saturating_sub(MAX_LISTED) + skipped.len().saturating_sub(MAX_LISTED))

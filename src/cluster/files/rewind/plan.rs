@@ -7,14 +7,14 @@ use super::timeline::{Fate, Spot, Timeline};
 use crate::files::{joined, Files};
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
-use pinfold_base::types::{RewindStep, Right, Skipped};
+use pinfold_base::types::{AccessLevel, RewindStep, SkippedPath};
 use pinfold_state::tree::{Entry, Id, Lookup as _, Node, Op, OwnSettings, Setting, Trail, ROOT};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::rc::Rc;
 
 pub(super) struct Plan {
     pub(super) steps: Vec<Step>,
-    pub(super) skipped: Vec<Skipped>,
+    pub(super) skipped: Vec<SkippedPath>,
 }
 
 #[derive(Default)]
@@ -84,7 +84,7 @@ struct Planner<'f> {
     lost: HashSet<(Id, Vec<u8>)>,
     first: Vec<Step>,
     steps: Vec<Step>,
-    skipped: Vec<Skipped>,
+    skipped: Vec<SkippedPath>,
 }
 
 pub(super) fn plan(files: &Files, top: Trail, time: i64) -> Result<Plan> {
@@ -143,7 +143,7 @@ impl Planner<'_> {
                 && !self.files.tree.child(folder, &name.key)?.is_some_and(is_old)
                 && self.lost.insert((folder, name.key))
             {
-                self.skipped.push(Skipped { path, reason: why.message().to_owned() });
+                self.skipped.push(SkippedPath { path, reason: why.message().to_owned() });
             }
         }
         Ok(())
@@ -213,7 +213,7 @@ impl Planner<'_> {
         for found in files.tree.list(folder.id) {
             let node = found?.1;
             let is_blocking = wanted.contains_key(&node.key);
-            if files.principal.right(node.access()) < Right::Write {
+            if files.principal.right(node.access()) < AccessLevel::Write {
                 blockers.extend(is_blocking.then_some((node.key, None)));
                 continue;
             }
@@ -241,7 +241,7 @@ impl Planner<'_> {
                     let reason =
                         "the version that it had then was deleted for good, so the present one stays"
                             .to_owned();
-                    self.skipped.push(Skipped { path: inside.path, reason });
+                    self.skipped.push(SkippedPath { path: inside.path, reason });
                     continue;
                 }
                 Verdict::Stays | Verdict::Irreplaceable => None,
@@ -375,7 +375,7 @@ impl Planner<'_> {
             match room {
                 _ if is_over => {
                     let reason = "its folder would exceed its quota: raise that, and rewind again".to_owned();
-                    self.skipped.push(Skipped { path: step.path.clone(), reason });
+                    self.skipped.push(SkippedPath { path: step.path.clone(), reason });
                 }
                 Some(room) if !is_orphan => *room -= growth,
                 _ => {}

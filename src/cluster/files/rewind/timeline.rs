@@ -6,7 +6,7 @@ use crate::files::moving::{readers, Conditions};
 use crate::files::{joined, Files};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{is_clutter, too_deep, Name, TreePath, MAX_DEPTH};
-use pinfold_base::types::{Access, Right};
+use pinfold_base::types::{AccessLevel, FolderAccess};
 use pinfold_state::tree::{opens_wider, Former, Id, Lookup as _, Node, Origin, Trail, REMOVED, ROOT};
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
@@ -32,7 +32,7 @@ pub(super) struct Spot {
     /// The top-level folder that it is to be in, or that it is.
     pub(super) top: Id,
     pub(super) return_trip: Option<Box<ReturnTrip>>,
-    access: Option<Access>,
+    access: Option<FolderAccess>,
     keep: Option<u64>,
     depth: usize,
 }
@@ -319,7 +319,7 @@ impl<'f> Timeline<'f> {
             let own = former.settings.as_ref().map_or(trail.node.own_access(), |own| own.access.as_ref());
             let access = if is_top { own.cloned() } else { folder.access.clone() };
             // Nothing is said of a folder that is none of the caller's business.
-            if self.files.principal.right(access.as_ref()) < Right::Write {
+            if self.files.principal.right(access.as_ref()) < AccessLevel::Write {
                 continue;
             }
             let mut spot = Spot {

@@ -15,7 +15,7 @@ use pinfold_base::error::Result;
 use pinfold_base::types::GlobalPinInfo;
 use pinfold_net::rpc::{Each, Method};
 use pinfold_state::store::Table;
-use pinfold_tracker::{Row, Status, StatusFilter, TableReader};
+use pinfold_tracker::{Row, StatusFilter, TableReader, TrackerStatus};
 use std::collections::VecDeque;
 
 /// Compare this CID with IPFS; your row of it.
@@ -47,7 +47,7 @@ impl PinService {
         // The state only for what a peer should hold that does not answer.
         let reader = TableReader::new(self.local.state.clone(), Table::Pins);
         let pins = Some(PinWalk { reader: Some(reader), ahead: VecDeque::new() });
-        let mut merge = self.merge(StatusFilter::only(Status::ClusterError), peers, pins);
+        let mut merge = self.merge(StatusFilter::only(TrackerStatus::ClusterError), peers, pins);
         merge.complain = true;
         run(merge)
     }

@@ -40,15 +40,15 @@ fn pin(n: u32, members: &[Member]) -> Pin {
     pin
 }
 
-fn status_of(n: u32, peer: usize) -> Status {
+fn status_of(n: u32, peer: usize) -> TrackerStatus {
     match (n as usize + peer) % 4 {
-        0 => Status::PinError,
-        1 => Status::Pinning,
-        _ => Status::Pinned,
+        0 => TrackerStatus::PinError,
+        1 => TrackerStatus::Pinning,
+        _ => TrackerStatus::Pinned,
     }
 }
 
-fn row_of(n: u32, status: Status) -> Row {
+fn row_of(n: u32, status: TrackerStatus) -> Row {
     let error = if status.is_error() { format!("error of {n}") } else { String::new() };
     Row { key: cid(n).to_bytes(), error, attempts: 1, ..plain_row(status) }
 }
@@ -124,7 +124,7 @@ fn many_peers_and_pins_come_together_in_order() {
         for peer in 0..PEERS {
             let wanted = match pin.is_allocated_to(&model.members[peer].peer_id) {
                 true => status_of(n, peer),
-                false => Status::Remote,
+                false => TrackerStatus::Remote,
             };
             let info = model.on(item, peer).expect("a status of each peer");
             assert_eq!(info.status, wanted, "pin {n} on peer {peer}");
@@ -163,8 +163,10 @@ fn a_silent_peer_is_an_error_where_it_holds_something() {
     for (item, pin) in items.iter().zip(&model.pins) {
         let info = model.on(item, 2).expect("a status");
         match pin.is_allocated_to(&model.members[2].peer_id) {
-            true => assert_eq!((info.status, info.error.as_str()), (Status::ClusterError, "no answer")),
-            false => assert_eq!(info.status, Status::Remote),
+            true => {
+                assert_eq!((info.status, info.error.as_str()), (TrackerStatus::ClusterError, "no answer"))
+            }
+            false => assert_eq!(info.status, TrackerStatus::Remote),
         }
         assert_eq!(item.peer_map.len(), PEERS);
     }
@@ -175,7 +177,7 @@ fn a_silent_peer_is_an_error_where_it_holds_something() {
     assert!(items.iter().all(|i| i.peer_map.len() == 1 && model.on(i, 2).is_some()));
     // Asked for something else, it comes with what others say, and makes no item of its own.
     for item in model.merge(filter("pinning"), silent(), true) {
-        assert!(item.peer_map.values().any(|i| i.status == Status::Pinning), "{item:?}");
+        assert!(item.peer_map.values().any(|i| i.status == TrackerStatus::Pinning), "{item:?}");
     }
     // Without anybody the state is still told.
     let nobody = (0..PEERS).map(|n| (n, model.silent(n))).collect();
@@ -193,7 +195,7 @@ fn a_peer_lost_on_the_way_is_an_error_from_there_on() {
         source: None,
         ahead: lost.into(),
         last: Vec::new(),
-        unsaid: Status::Unpinned,
+        unsaid: TrackerStatus::Unpinned,
         known: None,
         error: Some("the connection was closed".into()),
     };
@@ -201,7 +203,8 @@ fn a_peer_lost_on_the_way_is_an_error_from_there_on() {
     assert_eq!(items.len(), model.pins.len());
     for ((n, item), pin) in (0u32..).zip(&items).zip(&model.pins) {
         if pin.is_allocated_to(&model.members[1].peer_id) {
-            let wanted = if pin.cid.to_bytes() <= last { status_of(n, 1) } else { Status::ClusterError };
+            let wanted =
+                if pin.cid.to_bytes() <= last { status_of(n, 1) } else { TrackerStatus::ClusterError };
             assert_eq!(model.on(item, 1).expect("a status").status, wanted, "{n}");
         }
     }
@@ -212,14 +215,14 @@ fn a_peer_that_sends_nonsense_spoils_nothing_for_the_others() {
     let model = Model::new(30);
     let mut backwards = model.rows(3, StatusFilter::ALL);
     backwards.swap(0, 1);
-    let no_cid = vec![Row { key: b"nonsense".to_vec(), ..plain_row(Status::Pinned) }];
-    let twice = vec![row_of(0, Status::Pinned), row_of(0, Status::Pinned)];
+    let no_cid = vec![Row { key: b"nonsense".to_vec(), ..plain_row(TrackerStatus::Pinned) }];
+    let twice = vec![row_of(0, TrackerStatus::Pinned), row_of(0, TrackerStatus::Pinned)];
     for rows in [backwards, no_cid, twice] {
         let odd = HashMap::from([(3, model.speaking(3, rows))]);
         let items = model.merge(StatusFilter::ALL, odd, true);
         assert_eq!(items.len(), model.pins.len());
         let last = model.on(&items[27], 3).expect("a status");
-        assert_eq!(last.status, Status::ClusterError);
+        assert_eq!(last.status, TrackerStatus::ClusterError);
         assert!(last.error.contains("out of order"), "{}", last.error);
         assert_eq!(model.on(&items[27], 4).expect("a status").status, status_of(27, 4));
     }
@@ -230,20 +233,23 @@ fn a_row_without_a_pin_is_shown() {
     // Unpinning failed there: the state has forgotten the CID, that peer has not.
     let model = Model::new(5);
     let mut rows = model.rows(0, StatusFilter::ALL);
-    rows.push(row_of(1_000, Status::UnpinError));
+    rows.push(row_of(1_000, TrackerStatus::UnpinError));
     let items = model.merge(StatusFilter::ALL, HashMap::from([(0, model.speaking(0, rows))]), true);
     assert_eq!(items.len(), 6);
     assert_eq!(items[5].cid, cid(1_000).to_string());
     assert_eq!(items[5].peer_map.len(), 1);
-    assert_eq!(model.on(&items[5], 0).expect("a status").status, Status::UnpinError);
+    assert_eq!(model.on(&items[5], 0).expect("a status").status, TrackerStatus::UnpinError);
 }
 
 #[test]
 fn recovering_shows_only_what_was_queued_again() {
     let model = Model::new(20);
     let mut odd: HashMap<usize, Rows> = (0..PEERS).map(|n| (n, model.speaking(n, Vec::new()))).collect();
-    odd.insert(1, model.speaking(1, vec![row_of(3, Status::PinQueued), row_of(6, Status::PinQueued)]));
-    odd.insert(4, model.speaking(4, vec![row_of(6, Status::Pinning)]));
+    odd.insert(
+        1,
+        model.speaking(1, vec![row_of(3, TrackerStatus::PinQueued), row_of(6, TrackerStatus::PinQueued)]),
+    );
+    odd.insert(4, model.speaking(4, vec![row_of(6, TrackerStatus::Pinning)]));
     let items = model.merge(filter("queued,pinning,unpinning"), odd, false);
     let seen: Vec<_> = items.iter().map(|i| (i.name.as_str(), i.peer_map.len())).collect();
     assert_eq!(seen, [("n3", 1), ("n6", 2)]);
@@ -252,12 +258,13 @@ fn recovering_shows_only_what_was_queued_again() {
 #[test]
 fn a_peer_that_is_behind_has_only_what_it_says() {
     let model = Model::new(0);
-    let rows = || vec![row_of(1, Status::PinError), row_of(3, Status::Pinned)];
-    for (unsaid, there) in
-        [(Status::Pinned, [true, false, true, true]), (Status::Unpinned, [false, false, false, true])]
-    {
+    let rows = || vec![row_of(1, TrackerStatus::PinError), row_of(3, TrackerStatus::Pinned)];
+    for (unsaid, there) in [
+        (TrackerStatus::Pinned, [true, false, true, true]),
+        (TrackerStatus::Unpinned, [false, false, false, true]),
+    ] {
         let mut peer = Rows { unsaid, ..model.speaking(0, rows()) };
-        let said = (0..4).map(|n| block_on(peer.said_of(&cid(n).to_bytes())).status == Status::Pinned);
+        let said = (0..4).map(|n| block_on(peer.said_of(&cid(n).to_bytes())).status == TrackerStatus::Pinned);
         assert_eq!(said.collect::<Vec<_>>(), there, "{unsaid:?}");
     }
 }

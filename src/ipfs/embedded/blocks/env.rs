@@ -6,7 +6,7 @@
 use super::held::Held;
 use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, Env, EnvOpenOptions, MdbError, RoTxn, RwTxn, WithoutTls};
-use pinfold_base::durable::Spare;
+use pinfold_base::durable::ReservedSpace;
 use pinfold_base::error::{Error, Kind, Result};
 use rustix::fs::OFlags;
 use std::path::Path;
@@ -35,7 +35,7 @@ pub(crate) struct Tables {
     env: Env<WithoutTls>,
     held: Arc<Held>,
     /// So that content can still be removed when others have filled the disk.
-    spare: Arc<Spare>,
+    spare: Arc<ReservedSpace>,
     /// Why LMDB lets nobody at the environment until it is opened again.
     refused: Arc<OnceLock<Error>>,
     /// Multihash → where its block lies.
@@ -83,7 +83,7 @@ impl Tables {
         let (meta, pins) = (open("meta")?, open("pins")?);
         Ok(Tables {
             env,
-            spare: Arc::new(Spare::behind(held.file(FILE, OFlags::RDWR).ok())),
+            spare: Arc::new(ReservedSpace::behind(held.file(FILE, OFlags::RDWR).ok())),
             held: held.clone(),
             refused: Arc::default(),
             blocks,

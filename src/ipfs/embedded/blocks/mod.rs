@@ -50,7 +50,7 @@ use held::Held;
 use leases::Leases;
 use lost::{Loss, Losses};
 use parking_lot::{Mutex, RwLock};
-use pinfold_base::durable::Locked;
+use pinfold_base::durable::FileLock;
 use pinfold_base::error::{Context, Error, Result};
 use rustix::fs::OFlags;
 use rustix::io::Errno;
@@ -190,7 +190,7 @@ struct Shared {
     /// Blocks in index and overlay.
     blocks: AtomicU64,
     /// Held while the store is open: one process per folder.
-    _lock: Locked,
+    _lock: FileLock,
 }
 
 /// Segments open for reading, least recently used last.
@@ -497,10 +497,10 @@ fn is_bad_medium(error: &std::io::Error) -> bool {
 }
 
 /// Takes the folder for this process.
-fn lock_folder(folder: &Held) -> Result<Locked> {
+fn lock_folder(folder: &Held) -> Result<FileLock> {
     let doing = format!("opening {}", folder.shown("lock").display());
     let file = folder.file("lock", OFlags::CREATE | OFlags::WRONLY).context(&doing)?;
-    match Locked::take(&file) {
+    match FileLock::take(&file) {
         Err(e) if e.kind() == std::io::ErrorKind::WouldBlock => Err(Error::conflict(format!(
             "another process uses the block store in {}: stop it first",
             folder.path().display()

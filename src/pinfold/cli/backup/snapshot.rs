@@ -9,7 +9,7 @@ use crate::cli::since;
 use hyper::Method;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_base::types::Version;
+use pinfold_base::types::VersionInfo;
 use pinfold_cluster::backup::{
     check_format, Extra, Head, LeftOut, Secrets, Sharing, Snapshot, FORMAT_WITHOUT_LIMITS,
 };
@@ -84,7 +84,7 @@ fn is_unknown(client: &Client, code: u16) -> bool {
 
 /// A board before 0.12 has nothing but its list to give.
 fn ask_older(client: &Client) -> Outcome<Arriving> {
-    let release = client.ask::<Version>(&Method::GET, "/version")?.0.version;
+    let release = client.ask::<VersionInfo>(&Method::GET, "/version")?.0.version;
     let text =
         format!("everything but the pins and the file tree, because the board runs {release}: upgrade it");
     let snapshot = Snapshot {

@@ -19,7 +19,7 @@ use super::program_name::ProgramName;
 use hyper::Method;
 use pinfold_api::http::endpoint::{Address, Endpoint};
 use pinfold_base::input::percent;
-use pinfold_base::tls::{self, Trust};
+use pinfold_base::tls::{self, ServerTrust};
 use pinfold_base::types::ErrorBody;
 use pinfold_config::{Env, Folder, SERVICE_FOLDER};
 use saved_login::SavedLogin;
@@ -52,7 +52,7 @@ pub struct Client {
     endpoints: Vec<Endpoint>,
     authorization: Option<String>,
     timeout: Option<Duration>,
-    trust: Trust,
+    trust: ServerTrust,
     /// Whether errors may point to `pinfold login`.
     suggests_login: bool,
     https: Https,
@@ -79,7 +79,7 @@ impl Client {
         if let Some(saved) = saved {
             let token = format!("Bearer {}", saved.token);
             let authorization = globals.basic_auth.as_deref().map_or(token, basic);
-            let trust = if verify { saved.trust() } else { Trust::Any };
+            let trust = if verify { saved.trust() } else { ServerTrust::Any };
             return Ok(Client {
                 suggests_login,
                 ..Client::at(saved.endpoint()?, trust, Some(authorization), globals)
@@ -135,14 +135,19 @@ impl Client {
         }
         let first = Client::at(
             endpoints[0].clone(),
-            if verify { Trust::System } else { Trust::Any },
+            if verify { ServerTrust::System } else { ServerTrust::Any },
             authorization,
             globals,
         );
         Ok(Client { endpoints, https, owner, suggests_login, ..first })
     }
 
-    pub fn at(endpoint: Endpoint, trust: Trust, authorization: Option<String>, globals: &Globals) -> Client {
+    pub fn at(
+        endpoint: Endpoint,
+        trust: ServerTrust,
+        authorization: Option<String>,
+        globals: &Globals,
+    ) -> Client {
         Client {
             endpoints: vec![endpoint],
             authorization,
@@ -354,7 +359,7 @@ impl Client {
 
     fn tls_failure(&self, endpoint: &Endpoint, error: &std::io::Error) -> String {
         match tls::trouble(error) {
-            Some(trouble) if self.trust == Trust::System => trouble + &self.login_advice(endpoint),
+            Some(trouble) if self.trust == ServerTrust::System => trouble + &self.login_advice(endpoint),
             Some(_) => format!(
                 "the certificate is not one that was accepted at the login, or has expired{}",
                 self.login_advice(endpoint)

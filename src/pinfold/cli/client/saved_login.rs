@@ -5,7 +5,7 @@ use data_encoding::BASE64;
 use pinfold_api::http::endpoint::Endpoint;
 use pinfold_base::durable;
 use pinfold_base::error::{Error, Result};
-use pinfold_base::tls::Trust;
+use pinfold_base::tls::ServerTrust;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -20,11 +20,11 @@ pub struct SavedLogin {
 }
 
 impl SavedLogin {
-    pub fn new(endpoint: &Endpoint, trust: &Trust, token_name: String, token: String) -> SavedLogin {
+    pub fn new(endpoint: &Endpoint, trust: &ServerTrust, token_name: String, token: String) -> SavedLogin {
         let (authority, certificate) = match trust {
-            Trust::Authority(der) => (Some(BASE64.encode(der)), None),
-            Trust::Certificate(der) => (None, Some(BASE64.encode(der))),
-            Trust::System | Trust::Any => (None, None),
+            ServerTrust::Authority(der) => (Some(BASE64.encode(der)), None),
+            ServerTrust::Certificate(der) => (None, Some(BASE64.encode(der))),
+            ServerTrust::System | ServerTrust::Any => (None, None),
         };
         SavedLogin { url: endpoint.url(""), token, token_name, authority, certificate }
     }
@@ -63,14 +63,14 @@ impl SavedLogin {
         parse_host(&self.url, false)
     }
 
-    pub(super) fn trust(&self) -> Trust {
+    pub(super) fn trust(&self) -> ServerTrust {
         // A damaged certificate matches no server.
         let der = |text: &Option<String>| {
             text.as_ref().map(|text| BASE64.decode(text.as_bytes()).unwrap_or_default())
         };
         der(&self.authority)
-            .map(Trust::Authority)
-            .or(der(&self.certificate).map(Trust::Certificate))
-            .unwrap_or(Trust::System)
+            .map(ServerTrust::Authority)
+            .or(der(&self.certificate).map(ServerTrust::Certificate))
+            .unwrap_or(ServerTrust::System)
     }
 }

@@ -86,7 +86,7 @@ mod tests {
     use super::super::entries;
     use super::*;
     use crate::cli::program_name::ProgramName;
-    use pinfold_tracker::{Status, StatusFilter};
+    use pinfold_tracker::{StatusFilter, TrackerStatus};
 
     const PROGRAM_NAMES: [ProgramName; 3] = [ProgramName::Pinfold, ProgramName::Service, ProgramName::Ctl];
 
@@ -130,8 +130,8 @@ mod tests {
         for status in STATUSES {
             assert!(StatusFilter::parse(status).is_ok(), "{status}");
         }
-        for (status, name) in Status::NAMES {
-            assert!(status == Status::Undefined || STATUSES.contains(&name), "{name}");
+        for (status, name) in TrackerStatus::NAMES {
+            assert!(status == TrackerStatus::Undefined || STATUSES.contains(&name), "{name}");
         }
     }
 }

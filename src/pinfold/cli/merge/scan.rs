@@ -11,7 +11,7 @@ use pinfold_base::input::login::composed;
 use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
 use pinfold_base::runtime;
-use pinfold_base::types::Renamed;
+use pinfold_base::types::RenamedPath;
 use pinfold_cluster::files::ManifestEntry;
 use pinfold_ipfs::unixfs::{build_symlink, ImportOptions};
 use std::collections::{HashMap, HashSet};
@@ -50,7 +50,7 @@ pub(super) struct Scan {
     pub(super) to_send: Vec<Source>,
     /// Unchanged files with another time or mode.
     pub(super) to_touch: Vec<(String, ManifestEntry)>,
-    pub(super) renamed: Vec<Renamed>,
+    pub(super) renamed: Vec<RenamedPath>,
 }
 
 fn modified(about: &Metadata) -> i64 {
@@ -133,7 +133,7 @@ impl Scan {
             let mut inner = format!("{name}/{}", raw::text(own.as_bytes()));
             if let Some(numbered) = numbered.get(own) {
                 let from = std::mem::replace(&mut inner, format!("{name}/{numbered}"));
-                self.renamed.push(Renamed { from, to: inner.clone() });
+                self.renamed.push(RenamedPath { from, to: inner.clone() });
             }
             let content = self.entry(look, &path.join(own), &inner, depth + 1)?;
             entries.extend(content.map(|content| LocalEntry { name: own.as_bytes().into(), content }));

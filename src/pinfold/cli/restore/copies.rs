@@ -8,7 +8,7 @@ use crate::cli::text::plain;
 use hyper::Method;
 use pinfold_base::advice::here;
 use pinfold_base::types::GlobalPinInfo;
-use pinfold_tracker::Status;
+use pinfold_tracker::TrackerStatus;
 use std::collections::HashSet;
 use std::io::{self, Write as _};
 use std::time::{Duration, Instant};
@@ -46,7 +46,7 @@ pub fn wait(client: &Client, restored: &HashSet<u64>, report: &mut Report) -> Ou
     }
     each_with_status(client, restored, "pin_error", |pin| {
         report.short_of_copies += 1;
-        for board in pin.peer_map.values().filter(|board| board.status == Status::PinError) {
+        for board in pin.peer_map.values().filter(|board| board.status == TrackerStatus::PinError) {
             let line = format!("{} {}: {} has no copy: {}", pin.cid, pin.name, board.peername, board.error);
             writeln!(io::stderr(), "{}", plain(&line))?;
         }

@@ -27,7 +27,7 @@ pub use state::LmdbState;
 
 use env::{Db, Environment};
 use pinfold_base::advice::here;
-use pinfold_base::durable::Spare;
+use pinfold_base::durable::ReservedSpace;
 use pinfold_base::error::{Error, Result};
 use std::path::Path;
 
@@ -86,7 +86,7 @@ pub(in crate::store) fn release(dir: &Path) {
     let state = dir.join("state");
     let live = generation::current(&state).ok().flatten().map(|live| generation::path(&state, live));
     for env in live.into_iter().chain([dir.join("log")]) {
-        Spare::of(&env.join("data.mdb")).give_up();
+        ReservedSpace::of(&env.join("data.mdb")).give_up();
     }
 }
 

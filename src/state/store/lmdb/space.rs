@@ -6,12 +6,12 @@
 //! about being useful, not about being safe.
 //!
 //! Others do not look at our marks: a system upgrade takes the last byte, and removing a pin, which would help, has to
-//! be written down first. So a quarter of the reserve is really set aside, behind the end of the database ([`Spare`]).
+//! be written down first. So a quarter of the reserve is really set aside, behind the end of the database ([`ReservedSpace`]).
 //!
 //! Blocks stop far earlier (`ipfs::embedded::blocks::room`).
 
 use parking_lot::Mutex;
-use pinfold_base::durable::Spare;
+use pinfold_base::durable::ReservedSpace;
 use pinfold_base::error::{Error, Result};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -31,7 +31,7 @@ const LAST_PART: u64 = 16;
 pub(super) struct Space {
     dir: PathBuf,
     reserve: u64,
-    spare: Mutex<Spare>,
+    spare: Mutex<ReservedSpace>,
     seen: Mutex<Option<(Instant, Measured)>>,
 }
 
@@ -44,7 +44,7 @@ struct Measured {
 impl Space {
     /// Keeps `reserve` bytes free where the environment in `dir` is; 0 watches nothing.
     pub(super) fn new(dir: &Path, reserve: u64) -> Self {
-        let spare = Mutex::new(Spare::of(&dir.join("data.mdb")));
+        let spare = Mutex::new(ReservedSpace::of(&dir.join("data.mdb")));
         let space = Space { dir: dir.to_path_buf(), reserve, spare, seen: Mutex::new(None) };
         space.measure();
         space
@@ -52,7 +52,7 @@ impl Space {
 
     /// The database's file has been replaced.
     pub(super) fn follow_file(&self) {
-        *self.spare.lock() = Spare::of(&self.dir.join("data.mdb"));
+        *self.spare.lock() = ReservedSpace::of(&self.dir.join("data.mdb"));
         *self.seen.lock() = None;
         self.measure();
     }

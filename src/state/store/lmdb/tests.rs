@@ -6,7 +6,7 @@ use crate::{transfer, Applied, Command, Machine, Pin, PinChange, Pins};
 use cid::Cid;
 use multihash::Multihash;
 use pinfold_base::clock::Timestamp;
-use pinfold_base::durable::Spare;
+use pinfold_base::durable::ReservedSpace;
 use pinfold_base::error::Kind;
 use raft::eraftpb::{Entry, EntryType, HardState};
 use sha2::{Digest as _, Sha256};
@@ -231,7 +231,7 @@ fn a_nearly_full_disk_refuses_new_work_first_and_writes_last() {
 fn a_commit_that_runs_into_the_end_of_the_disk_gets_what_was_set_aside() {
     let dir = tempfile::tempdir().expect("tempdir");
     let env = Environment::open(dir.path(), ["one"], &Options { reserve: 4 << 20, ..TINY }).expect("open");
-    let (left, mut tries) = (Spare::of(&dir.path().join("data.mdb")), 0);
+    let (left, mut tries) = (ReservedSpace::of(&dir.path().join("data.mdb")), 0);
     assert!(left.left() >= 1 << 20, "{}", left.left());
     let full = || heed::Error::Io(std::io::Error::from_raw_os_error(28));
     let once = env.write(|_, _| {

@@ -2,7 +2,7 @@
 //!
 //! The room lies behind the end of the database's own file. Deleting some other file would not do: ext4 keeps its last
 //! twentieth for root, and gives what is freed there to nobody else. Where even overwriting takes new room (btrfs), the
-//! room goes back to the file system, once a commit has run into the end of the disk ([`Spare::give_up`]).
+//! room goes back to the file system, once a commit has run into the end of the disk ([`ReservedSpace::give_up`]).
 
 use rustix::fs::FallocateFlags;
 use std::fs::File;
@@ -14,21 +14,21 @@ use std::sync::atomic::{AtomicU64, Ordering};
 const STAT_BLOCK: u64 = 512;
 
 /// The room behind the end of one file.
-pub struct Spare {
+pub struct ReservedSpace {
     /// `None` where the file cannot be opened: then nothing is set aside.
     file: Option<File>,
     /// Up to where it was set aside last.
     until: AtomicU64,
 }
 
-impl Spare {
+impl ReservedSpace {
     /// For the file at this path, which exists.
-    pub fn of(path: &Path) -> Spare {
-        Spare::behind(File::options().read(true).write(true).open(path).ok())
+    pub fn of(path: &Path) -> ReservedSpace {
+        ReservedSpace::behind(File::options().read(true).write(true).open(path).ok())
     }
 
-    pub fn behind(file: Option<File>) -> Spare {
-        Spare { file, until: AtomicU64::new(0) }
+    pub fn behind(file: Option<File>) -> ReservedSpace {
+        ReservedSpace { file, until: AtomicU64::new(0) }
     }
 
     /// Sets so many bytes aside, or what has been used of them. To be called while there is plenty of room; a file system
@@ -73,7 +73,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("data");
         std::fs::write(&path, [1; 10_000]).expect("written");
-        let spare = Spare::of(&path);
+        let spare = ReservedSpace::of(&path);
         assert!(spare.left() < 1 << 16);
         spare.load(1 << 20);
         assert!(spare.left() >= 1 << 20, "{}", spare.left());

@@ -10,7 +10,7 @@
 //! endless entry for one that will end, or panic.
 
 use crate::error::Result;
-use crate::input::text::Decoder;
+use crate::input::text::TextDecoder;
 use bstr::ByteSlice;
 use bytes::{Bytes, BytesMut};
 
@@ -26,7 +26,7 @@ const ENVELOPES: [&str; 6] = ["pinmap", "pins", "state", "keys", "pinlslist", "r
 const BEFORE: [&str; 2] = ["version", "count"];
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Piece {
+pub enum ListItem {
     /// A JSON object, and the key that it stood under.
     Object {
         /// The line it begins in, from 1.
@@ -61,7 +61,7 @@ enum Container {
 
 /// How far the end of an object was looked for.
 #[derive(Clone, Copy, Debug, Default)]
-struct Search {
+struct ObjectScan {
     at: usize,
     depth: usize,
     in_text: bool,
@@ -71,7 +71,7 @@ struct Search {
 }
 
 /// Where an object ends, or why it does not.
-enum End {
+enum ObjectEnd {
     At(usize),
     /// Another entry begins here, at the beginning of a line.
     Another(usize),
@@ -82,7 +82,7 @@ enum End {
 }
 
 /// What stands where a key may.
-enum Key {
+enum KeyToken {
     /// Its name, and where its value begins.
     Named(String, usize),
     No,
@@ -91,15 +91,15 @@ enum Key {
 }
 
 /// What one look at the buffer gives.
-enum Step {
-    Found(Piece),
+enum SplitStep {
+    Found(ListItem),
     Again,
     More,
 }
 
 #[derive(Debug, Default)]
-pub struct Cutter {
-    decoder: Decoder,
+pub struct ListSplitter {
+    decoder: TextDecoder,
     buffer: BytesMut,
     /// Lines that lie behind.
     lines: u64,
@@ -107,18 +107,18 @@ pub struct Cutter {
     /// What follows is not looked at.
     over: bool,
     containers: Vec<(Container, u64)>,
-    search: Search,
+    search: ObjectScan,
     /// The number of a line of which nothing is kept, and its bytes so far.
     skipping: Option<(u64, u64, Option<String>)>,
     /// Whether there was a list or a map: one that is empty was meant to be.
     wrapped: bool,
 }
 
-fn bad(line: u64, why: impl Into<String>) -> Step {
-    Step::Found(Piece::Bad { line, why: why.into(), fatal: false })
+fn bad(line: u64, why: impl Into<String>) -> SplitStep {
+    SplitStep::Found(ListItem::Bad { line, why: why.into(), fatal: false })
 }
 
-impl Cutter {
+impl ListSplitter {
     /// More of the list.
     pub fn push(&mut self, piece: Bytes) -> Result<()> {
         let text = self.decoder.decode(piece)?;
@@ -145,23 +145,23 @@ impl Cutter {
     }
 
     /// The next entry; `None` when more is needed first, or at the end.
-    pub fn next(&mut self) -> Option<Piece> {
+    pub fn next(&mut self) -> Option<ListItem> {
         while !self.over {
             match self.step() {
-                Step::Found(found) => {
-                    self.over |= matches!(found, Piece::Bad { fatal: true, .. });
+                SplitStep::Found(found) => {
+                    self.over |= matches!(found, ListItem::Bad { fatal: true, .. });
                     return Some(found);
                 }
-                Step::Again => {}
-                Step::More if self.ended => {
+                SplitStep::Again => {}
+                SplitStep::More if self.ended => {
                     self.over = true;
                     let open = self.containers.pop().map(|(_, line)| line);
                     return open.map(|line| {
                         let why = "the list or map that starts here has no end: the file was cut off".into();
-                        Piece::Bad { line, why, fatal: true }
+                        ListItem::Bad { line, why, fatal: true }
                     });
                 }
-                Step::More => return None,
+                SplitStep::More => return None,
             }
         }
         None
@@ -176,15 +176,15 @@ impl Cutter {
     fn take(&mut self, length: usize) -> Bytes {
         let taken = self.buffer.split_to(length).freeze();
         self.lines += taken.iter().filter(|b| **b == b'\n').count() as u64;
-        self.search = Search::default();
+        self.search = ObjectScan::default();
         taken
     }
 
-    fn give_up(&mut self, why: &str) -> Step {
-        Step::Found(Piece::Bad { line: self.line(), why: why.to_owned(), fatal: true })
+    fn give_up(&mut self, why: &str) -> SplitStep {
+        SplitStep::Found(ListItem::Bad { line: self.line(), why: why.to_owned(), fatal: true })
     }
 
-    fn step(&mut self) -> Step {
+    fn step(&mut self) -> SplitStep {
         if self.skipping.is_some() {
             return self.skip();
         }
@@ -201,27 +201,27 @@ impl Cutter {
         if blank > 0 {
             self.take(blank);
         }
-        let Some(first) = self.buffer.iter().find(|b| !white(b)) else { return Step::More };
+        let Some(first) = self.buffer.iter().find(|b| !white(b)) else { return SplitStep::More };
         match (first, inside) {
             (b'{', None) => self.outermost(),
             (b'{', Some(Container::List)) => self.object(None, 0),
             (b'[', None) => match self.black(1).map(|at| self.buffer[at]) {
                 // `[photos](ipfs://…)`
                 Some(next) if next.is_ascii_alphabetic() => self.plain(),
-                None if !self.ended && self.buffer.len() < MAX_ENTRY => Step::More,
+                None if !self.ended && self.buffer.len() < MAX_ENTRY => SplitStep::More,
                 _ => self.open(Container::List, 1),
             },
             (b']', Some(Container::List)) | (b'}', Some(Container::Map)) => {
                 self.take(1);
                 self.containers.pop();
-                Step::Again
+                SplitStep::Again
             }
             (b'"', Some(Container::Map)) => self.entry(),
             (b'"', Some(Container::List)) => match self.text_at(0) {
                 Some(Ok((text, end))) => {
                     let line = self.line();
                     self.take(end);
-                    Step::Found(Piece::Plain { line, text: text.into() })
+                    SplitStep::Found(ListItem::Plain { line, text: text.into() })
                 }
                 Some(Err(why)) => self.give_up(why),
                 None => self.more_or_cut(),
@@ -234,49 +234,49 @@ impl Cutter {
         }
     }
 
-    fn open(&mut self, container: Container, length: usize) -> Step {
+    fn open(&mut self, container: Container, length: usize) -> SplitStep {
         let line = self.line();
         self.take(length);
         self.containers.push((container, line));
         self.wrapped = true;
-        Step::Again
+        SplitStep::Again
     }
 
     /// Inside of something that needs more.
-    fn more_or_cut(&mut self) -> Step {
+    fn more_or_cut(&mut self) -> SplitStep {
         match self.ended {
             true => self.give_up("it has no end: the file was cut off"),
-            false => Step::More,
+            false => SplitStep::More,
         }
     }
 
     /// A line that is no JSON.
-    fn plain(&mut self) -> Step {
+    fn plain(&mut self) -> SplitStep {
         let Some(end) = self.buffer[self.search.at..].find_byte(b'\n') else {
             if self.buffer.len() > MAX_ENTRY {
                 self.skipping = Some((self.line(), 0, None));
-                return Step::Again;
+                return SplitStep::Again;
             }
             if !self.ended {
                 self.search.at = self.buffer.len();
-                return Step::More;
+                return SplitStep::More;
             }
             let line = self.line();
             let text = self.take(self.buffer.len());
-            return Step::Found(Piece::Plain { line, text });
+            return SplitStep::Found(ListItem::Plain { line, text });
         };
         let (line, end) = (self.line(), self.search.at + end);
         if end > MAX_ENTRY {
             self.skipping = Some((line, 0, None));
-            return Step::Again;
+            return SplitStep::Again;
         }
         let text = self.take(end + 1);
-        Step::Found(Piece::Plain { line, text: text.slice(..end) })
+        SplitStep::Found(ListItem::Plain { line, text: text.slice(..end) })
     }
 
     /// Goes on with the next line, keeping nothing of this one.
-    fn skip(&mut self) -> Step {
-        let Some((line, before, why)) = self.skipping.take() else { return Step::Again };
+    fn skip(&mut self) -> SplitStep {
+        let Some((line, before, why)) = self.skipping.take() else { return SplitStep::Again };
         let end = self.buffer.find_byte(b'\n');
         let bytes = before + end.unwrap_or(self.buffer.len()) as u64;
         self.take(end.map_or(self.buffer.len(), |end| end + 1));
@@ -285,12 +285,12 @@ impl Cutter {
             Some(_) => bad(line, why.unwrap_or_else(long)),
             None if bytes > MAX_RUBBISH => {
                 let why = format!("{}, and the line has no end", why.unwrap_or_else(long));
-                Step::Found(Piece::Bad { line, why, fatal: true })
+                SplitStep::Found(ListItem::Bad { line, why, fatal: true })
             }
             None if self.ended => bad(line, why.unwrap_or_else(long)),
             None => {
                 self.skipping = Some((line, bytes, why));
-                Step::More
+                SplitStep::More
             }
         }
     }
@@ -319,35 +319,37 @@ impl Cutter {
     }
 
     /// The key behind an offset and blanks.
-    fn key(&self, from: usize) -> Key {
+    fn key(&self, from: usize) -> KeyToken {
         let next = |from| self.black(from).map(|at| (at, self.buffer[at]));
         let (name, end) = match next(from) {
-            None => return Key::Open,
+            None => return KeyToken::Open,
             Some((at, b'"')) => match self.text_at(at) {
-                None => return Key::Open,
-                Some(Err(_)) => return Key::No,
+                None => return KeyToken::Open,
+                Some(Err(_)) => return KeyToken::No,
                 Some(Ok(text)) => text,
             },
-            Some(_) => return Key::No,
+            Some(_) => return KeyToken::No,
         };
         match next(end) {
-            None => Key::Open,
-            Some((colon, b':')) => next(colon + 1).map_or(Key::Open, |(value, _)| Key::Named(name, value)),
-            Some(_) => Key::No,
+            None => KeyToken::Open,
+            Some((colon, b':')) => {
+                next(colon + 1).map_or(KeyToken::Open, |(value, _)| KeyToken::Named(name, value))
+            }
+            Some(_) => KeyToken::No,
         }
     }
 
     /// An object outside of all others: a pin, or a map of pins. Its first key tells.
-    fn outermost(&mut self) -> Step {
+    fn outermost(&mut self) -> SplitStep {
         if self.search.at == 0 {
             let is_map = match self.key(1) {
-                Key::Named(name, value) => match self.buffer[value] {
+                KeyToken::Named(name, value) => match self.buffer[value] {
                     b'{' => is_envelope(&name) || name.parse::<cid::Cid>().is_ok(),
                     b'[' => is_envelope(&name),
                     _ => BEFORE.iter().any(|key| name.eq_ignore_ascii_case(key)),
                 },
-                Key::Open if !self.ended && self.buffer.len() < MAX_ENTRY => return Step::More,
-                Key::Open | Key::No => false,
+                KeyToken::Open if !self.ended && self.buffer.len() < MAX_ENTRY => return SplitStep::More,
+                KeyToken::Open | KeyToken::No => false,
             };
             if is_map {
                 return self.open(Container::Map, 1);
@@ -357,11 +359,11 @@ impl Cutter {
     }
 
     /// An entry of a map: a pin under its CID, the envelope of the pins, or something beside them.
-    fn entry(&mut self) -> Step {
+    fn entry(&mut self) -> SplitStep {
         let (key, value) = match self.key(0) {
-            Key::Named(key, value) => (key, value),
-            Key::Open => return self.more_or_cut(),
-            Key::No => {
+            KeyToken::Named(key, value) => (key, value),
+            KeyToken::Open => return self.more_or_cut(),
+            KeyToken::No => {
                 let why = self.text_at(0).and_then(std::result::Result::err).unwrap_or("a key has no value");
                 return self.give_up(why);
             }
@@ -375,7 +377,7 @@ impl Cutter {
             b'"' => match self.text_at(value) {
                 Some(Ok((_, end))) => {
                     self.take(end);
-                    Step::Again
+                    SplitStep::Again
                 }
                 Some(Err(why)) => self.give_up(why),
                 None => self.more_or_cut(),
@@ -384,48 +386,48 @@ impl Cutter {
             _ => match self.buffer[value..].iter().position(|b| matches!(b, b',' | b'}' | b']' | b'\n')) {
                 Some(end) => {
                     self.take(value + end);
-                    Step::Again
+                    SplitStep::Again
                 }
                 None => self.more_or_cut(),
             },
         }
     }
 
-    fn object(&mut self, key: Option<String>, from: usize) -> Step {
+    fn object(&mut self, key: Option<String>, from: usize) -> SplitStep {
         self.search.at = self.search.at.max(from);
         let (line, inside) = (self.line(), !self.containers.is_empty());
         let end = self.object_end(!inside);
         match end {
-            End::At(end) => {
+            ObjectEnd::At(end) => {
                 let start = self.buffer[..from].iter().filter(|b| **b == b'\n').count() as u64;
                 let bytes = self.take(end).slice(from..);
-                Step::Found(Piece::Object { line: line + start, key, bytes })
+                SplitStep::Found(ListItem::Object { line: line + start, key, bytes })
             }
-            End::Open => self.more_or_cut(),
+            ObjectEnd::Open => self.more_or_cut(),
             _ if inside => self.give_up("it has no end, so the rest of the list cannot be read"),
-            End::Another(at) => {
+            ObjectEnd::Another(at) => {
                 self.take(at);
                 bad(line, format!("it has no end: line {} starts another", self.line()))
             }
-            End::InText(at) => {
+            ObjectEnd::InText(at) => {
                 self.take(at + 1);
                 bad(line, "a string in it has no end")
             }
-            End::TooLong => {
+            ObjectEnd::TooLong => {
                 self.skipping = Some((line, 0, Some(format!("it is longer than {MAX_ENTRY} bytes"))));
-                Step::Again
+                SplitStep::Again
             }
         }
     }
 
     /// Goes on looking for the end of the object that the search is in.
-    fn object_end(&mut self, lines: bool) -> End {
-        let Search { mut at, mut depth, mut in_text, mut escaped, mut new_line } = self.search;
+    fn object_end(&mut self, lines: bool) -> ObjectEnd {
+        let ObjectScan { mut at, mut depth, mut in_text, mut escaped, mut new_line } = self.search;
         let found = loop {
-            let Some(byte) = self.buffer.get(at) else { break End::Open };
+            let Some(byte) = self.buffer.get(at) else { break ObjectEnd::Open };
             if in_text {
                 match byte {
-                    b'\n' => break End::InText(at),
+                    b'\n' => break ObjectEnd::InText(at),
                     _ if escaped => escaped = false,
                     b'\\' => escaped = true,
                     b'"' => in_text = false,
@@ -434,23 +436,23 @@ impl Cutter {
             } else {
                 // What goes on in a new line is JSON, and no brace stands at its very beginning.
                 if new_line && lines && !b" \t\r\n\"}[],:-0123456789tfn".contains(byte) {
-                    break End::Another(at);
+                    break ObjectEnd::Another(at);
                 }
                 new_line = *byte == b'\n';
                 match byte {
                     b'"' => in_text = true,
                     b'{' | b'[' => depth += 1,
-                    b'}' | b']' if depth == 1 => break End::At(at + 1),
+                    b'}' | b']' if depth == 1 => break ObjectEnd::At(at + 1),
                     b'}' | b']' => depth -= 1,
                     _ => {}
                 }
             }
             at += 1;
             if at > MAX_ENTRY {
-                break End::TooLong;
+                break ObjectEnd::TooLong;
             }
         };
-        self.search = Search { at, depth, in_text, escaped, new_line };
+        self.search = ObjectScan { at, depth, in_text, escaped, new_line };
         found
     }
 }
@@ -473,17 +475,17 @@ mod tests {
     /// What is found in a list that comes in pieces of `step` bytes: `line:bytes`, `line:key=bytes`, `line~text` or
     /// `line!why`.
     fn cut_in(text: &[u8], step: usize) -> Vec<String> {
-        let (mut cutter, mut found) = (Cutter::default(), Vec::new());
+        let (mut cutter, mut found) = (ListSplitter::default(), Vec::new());
         let mut pieces = text.chunks(step);
         loop {
             while let Some(next) = cutter.next() {
                 found.push(match next {
-                    Piece::Object { line, key, bytes } => {
+                    ListItem::Object { line, key, bytes } => {
                         let key = key.map(|k| format!("{}=", &k[..k.len().min(4)])).unwrap_or_default();
                         format!("{line}:{key}{}", String::from_utf8_lossy(&bytes).replace(['\n', ' '], ""))
                     }
-                    Piece::Plain { line, text } => format!("{line}~{}", String::from_utf8_lossy(&text)),
-                    Piece::Bad { line, why, fatal } => {
+                    ListItem::Plain { line, text } => format!("{line}~{}", String::from_utf8_lossy(&text)),
+                    ListItem::Bad { line, why, fatal } => {
                         format!("{line}{}{why}", if fatal { "!!" } else { "!" })
                     }
                 });
