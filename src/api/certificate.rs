@@ -17,7 +17,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_cluster::accounts::authority::{is_private, Issued, LOCAL_ZONES};
 use pinfold_cluster::Cluster;
-use pinfold_config::Folder;
+use pinfold_config::PeerFolder;
 use pinfold_net::lan;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -113,7 +113,7 @@ impl Served {
 }
 
 impl BoardCertificate {
-    pub(super) fn new(cluster: Cluster, folder: &Folder, peername: &str) -> BoardCertificate {
+    pub(super) fn new(cluster: Cluster, folder: &PeerFolder, peername: &str) -> BoardCertificate {
         let (file, label) = (folder.path().join(FILE), lan::label(peername));
         BoardCertificate {
             cluster,

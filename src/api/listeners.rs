@@ -16,7 +16,9 @@ use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::OpenListener;
 use pinfold_cluster::{Cluster, OpenPage, Page};
-use pinfold_config::{host_port, reach, Api, Config, Env, Folder, HttpListener, Listener, RestApiConfig};
+use pinfold_config::{
+    host_port, reach, Api, Config, Env, HttpListener, ListenerSpec, PeerFolder, RestApiConfig,
+};
 
 use pinfold_net::lan;
 use std::net::SocketAddr;
@@ -32,7 +34,7 @@ const DRAIN_LIMIT: Duration = Duration::from_millis(500);
 pub type TestAlert = Arc<dyn Fn(String) -> Result<()> + Send + Sync>;
 
 pub struct Listeners {
-    folder: Folder,
+    folder: PeerFolder,
     cluster: Cluster,
     pub(super) test_alert: TestAlert,
     logins: Arc<Logins>,
@@ -46,7 +48,7 @@ pub struct Listeners {
 }
 
 struct Open {
-    listener: &'static Listener,
+    listener: &'static ListenerSpec,
     server: Server,
     scheme: &'static str,
     issued_tls: bool,
@@ -64,7 +66,7 @@ impl Open {
 /// The peer that an API speaks for.
 pub(super) struct Backend<'p> {
     pub config: &'p Config,
-    pub folder: &'p Folder,
+    pub folder: &'p PeerFolder,
     pub cluster: &'p Cluster,
 
     listeners: &'p Arc<Listeners>,
@@ -97,7 +99,7 @@ impl Listeners {
     /// Opens every listener that speaks HTTP.
     pub async fn open(
         config: &Config,
-        folder: &Folder,
+        folder: &PeerFolder,
         cluster: &Cluster,
         test_alert: TestAlert,
     ) -> Result<Arc<Listeners>> {
@@ -142,7 +144,10 @@ impl Listeners {
     }
 
     async fn change(self: &Arc<Self>, old: &Config, new: &Config) -> Result<()> {
-        fn api<'c>(config: &'c Config, listener: &Listener) -> Option<(Api<'c>, Option<&'c Vec<String>>)> {
+        fn api<'c>(
+            config: &'c Config,
+            listener: &ListenerSpec,
+        ) -> Option<(Api<'c>, Option<&'c Vec<String>>)> {
             let http = config.http_listeners().find(|http| http.listener.section == listener.section)?;
             Some((http.api, config.restapi.as_ref().map(|api| &api.read_only_users)))
         }

@@ -16,7 +16,7 @@ use pinfold_base::error::{Context, Error, Kind, Result};
 use pinfold_base::password::{Password, PREFIX};
 use pinfold_base::runtime;
 use pinfold_base::types::ErrorBody;
-use pinfold_config::{host_port, Config, Folder, RestApiConfig, Secret};
+use pinfold_config::{host_port, Config, PeerFolder, RestApiConfig, Secret};
 use serde_json::Value;
 use std::fmt::Display;
 use std::time::Duration;
@@ -39,7 +39,7 @@ pub struct FolderApi {
 
 impl FolderApi {
     /// As the configuration says.
-    pub fn of(folder: &Folder, api: &RestApiConfig, secret: &Secret) -> Result<FolderApi> {
+    pub fn of(folder: &PeerFolder, api: &RestApiConfig, secret: &Secret) -> Result<FolderApi> {
         let tcp = api.http_listen_multiaddress.iter().filter_map(host_port).map(|at| at.for_client());
         let endpoint = |place, https| Endpoint { place, https };
         let endpoints: Vec<_> = tcp.map(|at| endpoint(Address::Tcp(at.host, at.port), api.tls())).collect();
@@ -81,7 +81,7 @@ pub struct OwnApi {
 
 impl OwnApi {
     /// From a configuration; answers must come within `limit`.
-    pub fn of(folder: &Folder, config: &Config, limit: Duration) -> Result<OwnApi> {
+    pub fn of(folder: &PeerFolder, config: &Config, limit: Duration) -> Result<OwnApi> {
         let api = config.restapi.as_ref().ok_or_else(|| {
             Error::invalid("api.restapi is off in service.json, so the daemon cannot be queried")
         })?;
@@ -89,7 +89,7 @@ impl OwnApi {
     }
 
     /// Asks only through the folder's socket, where no other peer can answer and nothing is refused.
-    pub fn by_socket(folder: &Folder, config: &Config, limit: Duration) -> Result<OwnApi> {
+    pub fn by_socket(folder: &PeerFolder, config: &Config, limit: Duration) -> Result<OwnApi> {
         let mut api = OwnApi::of(folder, config, limit)?;
         let at = folder.path().display();
         let socket = folder.api_socket().ok_or_else(|| {
@@ -203,7 +203,7 @@ impl OwnApi {
 
 /// Asks the running daemon of a folder; its absence becomes the sentence that says how to start it.
 pub fn ask<T: serde::de::DeserializeOwned>(
-    folder: &Folder,
+    folder: &PeerFolder,
     config: &Config,
     path: &str,
     limit: Duration,
@@ -213,7 +213,7 @@ pub fn ask<T: serde::de::DeserializeOwned>(
 
 /// The same with another method.
 pub fn tell<T: serde::de::DeserializeOwned>(
-    folder: &Folder,
+    folder: &PeerFolder,
     config: &Config,
     method: Method,
     path: &str,

@@ -1,7 +1,7 @@
 //! What the services need of service.json.
 
 use crate::Informer;
-use pinfold_config::{ContentKeys, EmbeddedSection, Folder};
+use pinfold_config::{ContentKeys, EmbeddedSection, PeerFolder};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ pub struct ClusterSettings {
     pub follower: bool,
     /// The keys to the content that this peer knows.
     pub content_keys: ContentKeys,
-    pub folder: Folder,
+    pub folder: PeerFolder,
     /// The embedded node's section as it was at the start; `None` without such a node.
     pub public: Option<Box<EmbeddedSection>>,
 }

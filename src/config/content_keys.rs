@@ -4,7 +4,7 @@
 //! They lie in a file of the folder, with mode 0600, and never in the log, where a witness would find them. Which of them
 //! is in force is for the cluster to say.
 
-use super::{Folder, SECRET_BYTES};
+use super::{PeerFolder, SECRET_BYTES};
 use data_encoding::HEXLOWER;
 use parking_lot::Mutex;
 use pinfold_base::durable::write_private;
@@ -28,7 +28,7 @@ pub struct ContentKeys {
 }
 
 #[derive(Clone, Default, PartialEq, Eq)]
-pub struct Known {
+pub struct KnownContentKeys {
     /// By which the node goes; `None` while the key follows from the secret.
     pub present: Option<Key>,
     /// All others: former ones, and one that the cluster may still agree on. The latest is the last.
@@ -37,7 +37,7 @@ pub struct Known {
 
 #[derive(Default, Serialize, Deserialize)]
 #[serde(default)]
-struct File {
+struct KeyFile {
     present: Option<String>,
     others: Vec<String>,
 }
@@ -48,7 +48,7 @@ impl fmt::Debug for ContentKeys {
     }
 }
 
-impl Known {
+impl KnownContentKeys {
     pub fn find(&self, is_it: impl Fn(&Key) -> bool) -> Option<Key> {
         self.present.iter().chain(&self.others).find(|key| is_it(key)).copied()
     }
@@ -56,14 +56,16 @@ impl Known {
 
 impl ContentKeys {
     #[must_use]
-    pub fn of(folder: &Folder) -> ContentKeys {
+    pub fn of(folder: &PeerFolder) -> ContentKeys {
         ContentKeys { path: folder.path().join(FILE), writing: Arc::default() }
     }
 
     /// All that are known here.
-    pub fn read(&self) -> Result<Known> {
+    pub fn read(&self) -> Result<KnownContentKeys> {
         let text = match std::fs::read(&self.path) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(Known::default()),
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
+                return Ok(KnownContentKeys::default())
+            }
             text => text.context(format!("reading {}", self.path.display()))?,
         };
         let damaged = || {
@@ -72,13 +74,13 @@ impl ContentKeys {
                 self.path.display()
             ))
         };
-        let file: File = serde_json::from_slice(&text).map_err(|_| damaged())?;
+        let file: KeyFile = serde_json::from_slice(&text).map_err(|_| damaged())?;
         let key = |text: String| {
             let bytes = HEXLOWER.decode(text.as_bytes()).map_err(|_| damaged())?;
             Key::try_from(bytes).map_err(|_| damaged())
         };
         let present = file.present.map(key).transpose()?;
-        Ok(Known { present, others: file.others.into_iter().map(key).collect::<Result<_>>()? })
+        Ok(KnownContentKeys { present, others: file.others.into_iter().map(key).collect::<Result<_>>()? })
     }
 
     /// Remembers a key.
@@ -100,7 +102,7 @@ impl ContentKeys {
         })
     }
 
-    fn change(&self, change: impl FnOnce(&mut Known)) -> Result<()> {
+    fn change(&self, change: impl FnOnce(&mut KnownContentKeys)) -> Result<()> {
         let _writing = self.writing.lock();
         let before = self.read()?;
         let mut known = before.clone();
@@ -110,7 +112,7 @@ impl ContentKeys {
         }
         let surplus = known.others.len().saturating_sub(MAX_FORMER);
         let text = |key: &Key| HEXLOWER.encode(key);
-        let file = File {
+        let file = KeyFile {
             present: known.present.as_ref().map(text),
             others: known.others[surplus..].iter().map(text).collect(),
         };
@@ -127,8 +129,8 @@ mod tests {
     #[test]
     fn keys_are_kept_and_one_of_them_is_gone_by() {
         let dir = tempfile::tempdir().expect("folder");
-        let keys = ContentKeys::of(&Folder::new(dir.path()));
-        assert!(keys.read().expect("none yet") == Known::default());
+        let keys = ContentKeys::of(&PeerFolder::new(dir.path()));
+        assert!(keys.read().expect("none yet") == KnownContentKeys::default());
         keys.go_by(None).expect("nothing to write");
         assert!(!keys.path.exists());
         for n in 1..=30 {

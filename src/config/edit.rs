@@ -15,9 +15,9 @@
 //! This module must never show a secret, nor take one from the command line, where every user of the machine can read it.
 
 use super::file::{self, shown, tame};
-use super::schema::{insert, lookup, remove, Flag, KeyAt, Section, Visitor};
+use super::schema::{insert, lookup, remove, KeyAt, KeyFlag, KeyVisitor, Section};
 use super::setting::Setting;
-use super::{keys, old, unknown, Config, Env, Folder, Hidden, Key};
+use super::{keys, old, unknown, Config, Env, KeyInfo, PeerFolder, SecretString};
 use pinfold_base::advice::{here, own};
 use pinfold_base::durable::write_private;
 use pinfold_base::durable::FileLock;
@@ -30,17 +30,17 @@ use std::path::Path;
 
 /// What is to be set: by dotted path, in the order of their names.
 #[derive(Clone, Debug, Default)]
-pub struct Assignments(BTreeMap<String, Given>);
+pub struct Assignments(BTreeMap<String, GivenValue>);
 
 /// A value as it was given. Its `Debug` is silent, as it may be a secret.
 #[derive(Clone)]
-enum Given {
+enum GivenValue {
     /// As a variable would say it.
     Text(String),
     Json(Value),
 }
 
-impl std::fmt::Debug for Given {
+impl std::fmt::Debug for GivenValue {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Given")
     }
@@ -48,7 +48,7 @@ impl std::fmt::Debug for Given {
 
 /// One key, or one section that was switched on or off.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Set {
+pub struct ChangedKey {
     /// Dotted path.
     pub key: String,
     /// What stood there, as JSON; `None` when nothing did. Never a secret.
@@ -59,16 +59,16 @@ pub struct Set {
 
 /// What setting would do, or nothing.
 #[derive(Debug)]
-pub struct Edit {
+pub struct ConfigEdit {
     /// What changes, in the order of the table.
-    pub changes: Vec<Set>,
+    pub changes: Vec<ChangedKey>,
     pub warnings: Vec<String>,
     pub after: Config,
-    text: Hidden,
-    record: Record,
+    text: SecretString,
+    record: UndoRecord,
     /// The record that leads back from the old file as well as from the new one.
-    bridge: Record,
-    old_record: Record,
+    bridge: UndoRecord,
+    old_record: UndoRecord,
 }
 
 impl Assignments {
@@ -91,7 +91,7 @@ impl Assignments {
                 own("config set --stdin")
             )));
         }
-        self.add(path, Given::Text(text.to_owned()))
+        self.add(path, GivenValue::Text(text.to_owned()))
     }
 
     /// Adds what standard input said: a JSON object, or one `KEY=VALUE` in a line. Here secrets are welcome.
@@ -105,7 +105,7 @@ impl Assignments {
             let (name, text) = line
                 .split_once('=')
                 .ok_or_else(|| Error::invalid("a line of standard input has no \"=\"; write KEY=VALUE"))?;
-            self.add(underscored(name), Given::Text(text.to_owned()))?;
+            self.add(underscored(name), GivenValue::Text(text.to_owned()))?;
         }
         Ok(())
     }
@@ -126,13 +126,13 @@ impl Assignments {
             if section && value.is_object() {
                 self.flatten(&path, value)?;
             } else {
-                self.add(path, Given::Json(value))?;
+                self.add(path, GivenValue::Json(value))?;
             }
         }
         Ok(())
     }
 
-    fn add(&mut self, path: String, given: Given) -> Result<()> {
+    fn add(&mut self, path: String, given: GivenValue) -> Result<()> {
         if self.0.contains_key(&path) {
             return Err(Error::invalid(format!("{} is given twice; remove one", clip(&path))));
         }
@@ -153,7 +153,7 @@ fn clip(text: &str) -> String {
 }
 
 /// Where keys are whose value a typing mistake is told of before anything else.
-struct Fitting<'a> {
+struct TypeChecker<'a> {
     given: &'a Assignments,
     /// By path, as it will stand in the file.
     fitted: Vec<(String, Value)>,
@@ -161,20 +161,20 @@ struct Fitting<'a> {
     optional: Vec<String>,
 }
 
-impl Visitor for Fitting<'_> {
+impl KeyVisitor for TypeChecker<'_> {
     fn leaf<T: Setting>(&mut self, at: &KeyAt, _value: &mut T, _default: &T) -> Result<()> {
         let Some(given) = self.given.0.get(&at.path) else { return Ok(()) };
         let as_variable =
             |text: &str| unquoted(text).and_then(T::from_env).and_then(|json| T::parse(&json).map(|_| json));
         let (raw, fitted) = match given {
-            Given::Text(text) => (Value::String(text.clone()), as_variable(text)),
-            Given::Json(Value::String(text)) => (Value::String(text.clone()), as_variable(text)),
+            GivenValue::Text(text) => (Value::String(text.clone()), as_variable(text)),
+            GivenValue::Json(Value::String(text)) => (Value::String(text.clone()), as_variable(text)),
             // 1234 may well be meant as a name: whoever hands it on may have made a number of it.
-            Given::Json(raw @ (Value::Number(_) | Value::Bool(_))) => {
+            GivenValue::Json(raw @ (Value::Number(_) | Value::Bool(_))) => {
                 let fitted = T::parse(raw).map(|_| raw.clone());
                 (raw.clone(), fitted.or_else(|why| as_variable(&raw.to_string()).map_err(|_| why)))
             }
-            Given::Json(raw) => (raw.clone(), T::parse(raw).map(|_| raw.clone())),
+            GivenValue::Json(raw) => (raw.clone(), T::parse(raw).map(|_| raw.clone())),
         };
         let fitted = fitted.map_err(|why| {
             Error::invalid(format!("{} is {}: {}", at.path, shown(&raw, T::SECRET), tame(why, &raw)))
@@ -183,7 +183,7 @@ impl Visitor for Fitting<'_> {
             return Err(Error::invalid(format!("{} is {}: {doubt}", at.path, shown(&raw, T::SECRET))));
         }
         // A list of one is written as a fresh file has it.
-        let fitted = match (T::parse(&fitted).map(|value| value.to_json(at.has(Flag::List))), fitted) {
+        let fitted = match (T::parse(&fitted).map(|value| value.to_json(at.has(KeyFlag::List))), fitted) {
             (Ok(Value::String(one)), Value::Array(_)) => Value::String(one),
             (_, fitted) => fitted,
         };
@@ -199,23 +199,23 @@ impl Visitor for Fitting<'_> {
 
 /// What stood where something was changed, in the order of the changes; `null` for nothing.
 #[derive(Clone, PartialEq)]
-struct Record(Vec<(String, Value)>);
+struct UndoRecord(Vec<(String, Value)>);
 
-impl std::fmt::Debug for Record {
+impl std::fmt::Debug for UndoRecord {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_list().entries(self.0.iter().map(|(path, _)| path)).finish()
     }
 }
 
-impl Record {
-    fn load(path: &Path) -> Result<Record> {
+impl UndoRecord {
+    fn load(path: &Path) -> Result<UndoRecord> {
         if path.symlink_metadata().is_err() {
-            return Ok(Record(Vec::new()));
+            return Ok(UndoRecord(Vec::new()));
         }
         let name = path.display().to_string();
         let tree = file::parse_json(&name, &file::read_text(path)?)?;
-        let Value::Object(map) = tree else { return Ok(Record(Vec::new())) };
-        Ok(Record(map.into_iter().collect()))
+        let Value::Object(map) = tree else { return Ok(UndoRecord(Vec::new())) };
+        Ok(UndoRecord(map.into_iter().collect()))
     }
 
     fn save(&self, path: &Path) -> Result<()> {
@@ -239,7 +239,7 @@ impl Record {
     }
 
     /// This record, and what only the other one has.
-    fn with(&self, other: &Record) -> Record {
+    fn with(&self, other: &UndoRecord) -> UndoRecord {
         let mut both = other.clone();
         both.0.retain(|(path, _)| !self.0.iter().any(|(mine, _)| mine == path));
         both.0.extend(self.0.iter().cloned());
@@ -247,10 +247,15 @@ impl Record {
     }
 }
 
-impl Edit {
+impl ConfigEdit {
     /// Reads service.json of a folder and says what setting would do. `managed` names the record of assignments that
     /// are meant to be all there are.
-    pub fn plan(folder: &Folder, given: &Assignments, managed: Option<&Path>, env: &Env) -> Result<Edit> {
+    pub fn plan(
+        folder: &PeerFolder,
+        given: &Assignments,
+        managed: Option<&Path>,
+        env: &Env,
+    ) -> Result<ConfigEdit> {
         let path = folder.service_json();
         let name = path.display().to_string();
         let before = file::parse_json(&name, &file::read_text(&path)?)?;
@@ -259,10 +264,10 @@ impl Edit {
                 "{name} was written for an older version; run `pinfold config upgrade` first"
             ))));
         }
-        let old_record = managed.map_or(Ok(Record(Vec::new())), Record::load)?;
+        let old_record = managed.map_or(Ok(UndoRecord(Vec::new())), UndoRecord::load)?;
         let mut after = before.clone();
         old_record.put_back(&mut after);
-        let mut record = Record(Vec::new());
+        let mut record = UndoRecord(Vec::new());
         let optional = assign(&mut after, given, &mut record)?;
         let text = file::to_text(&after)?;
         let (config, mut warnings) = good(folder, &before, &text, env)?;
@@ -274,12 +279,12 @@ impl Edit {
         }
         let changes =
             if before == after { Vec::new() } else { differences(&before, &after, given, &optional) };
-        Ok(Edit {
+        Ok(ConfigEdit {
             changes,
             warnings,
             after: config,
             bridge: record.with(&old_record),
-            text: Hidden(text),
+            text: SecretString(text),
             record,
             old_record,
         })
@@ -301,7 +306,7 @@ impl Edit {
     ///
     /// # Errors
     /// Names the file and what the system said; service.json is then as it was.
-    pub fn apply(&self, folder: &Folder, managed: Option<&Path>) -> Result<()> {
+    pub fn apply(&self, folder: &PeerFolder, managed: Option<&Path>) -> Result<()> {
         if let Some(path) = managed.filter(|_| self.is_needed()) {
             self.bridge.save(path)?;
         }
@@ -317,7 +322,7 @@ impl Edit {
 
 /// Keeps two commands from editing one file at a time, until it is dropped. The daemon's own lock is left alone: it
 /// reads the file only when it starts.
-pub fn lock(folder: &Folder) -> Result<FileLock> {
+pub fn lock(folder: &PeerFolder) -> Result<FileLock> {
     let path = folder.path();
     let held = File::open(path).context(format!("opening {}", path.display()))?;
     FileLock::take(&held).map_err(|_| {
@@ -326,7 +331,7 @@ pub fn lock(folder: &Folder) -> Result<FileLock> {
 }
 
 /// Reads the new file as the daemon would. Gives it, and the warnings that the old one did not have.
-fn good(folder: &Folder, before: &Value, text: &str, env: &Env) -> Result<(Config, Vec<String>)> {
+fn good(folder: &PeerFolder, before: &Value, text: &str, env: &Env) -> Result<(Config, Vec<String>)> {
     let name = "service.json as it would be";
     let known = Config::parse(name, &before.to_string(), env);
     let (config, mut warnings) = Config::parse(name, text, env)?;
@@ -343,10 +348,10 @@ fn good(folder: &Folder, before: &Value, text: &str, env: &Env) -> Result<(Confi
 }
 
 /// Makes the assignments, and notes what stood there. Gives the sections that may be absent.
-fn assign(tree: &mut Value, given: &Assignments, record: &mut Record) -> Result<Vec<String>> {
-    let mut fitting = Fitting { given, fitted: Vec::new(), optional: Vec::new() };
+fn assign(tree: &mut Value, given: &Assignments, record: &mut UndoRecord) -> Result<Vec<String>> {
+    let mut fitting = TypeChecker { given, fitted: Vec::new(), optional: Vec::new() };
     Config::default().visit(&mut fitting)?;
-    let Fitting { fitted, optional, .. } = fitting;
+    let TypeChecker { fitted, optional, .. } = fitting;
     for (path, value) in &given.0 {
         if fitted.iter().any(|(known, _)| known == path) {
             continue;
@@ -379,12 +384,12 @@ fn assign(tree: &mut Value, given: &Assignments, record: &mut Record) -> Result<
 }
 
 /// Whether a section is to be there.
-fn switch(path: &str, given: &Given) -> Result<bool> {
+fn switch(path: &str, given: &GivenValue) -> Result<bool> {
     let text = match given {
-        Given::Text(text) | Given::Json(Value::String(text)) => text.as_str(),
-        Given::Json(Value::Bool(true)) => "on",
-        Given::Json(Value::Bool(false)) => "off",
-        Given::Json(_) => "",
+        GivenValue::Text(text) | GivenValue::Json(Value::String(text)) => text.as_str(),
+        GivenValue::Json(Value::Bool(true)) => "on",
+        GivenValue::Json(Value::Bool(false)) => "off",
+        GivenValue::Json(_) => "",
     };
     match text {
         "on" | "true" => Ok(true),
@@ -415,7 +420,7 @@ fn example(section: &str) -> &'static str {
 }
 
 /// Makes a section that is not there, and those that it is in, each with the keys of a fresh file.
-fn make(tree: &mut Value, section: &str, record: &mut Record) {
+fn make(tree: &mut Value, section: &str, record: &mut UndoRecord) {
     let ends = section.match_indices('.').map(|(at, _)| at).chain([section.len()]);
     for level in ends.filter_map(|end| section.get(..end)) {
         if lookup(tree, level).is_some() {
@@ -424,7 +429,7 @@ fn make(tree: &mut Value, section: &str, record: &mut Record) {
         record.note(tree, level);
         insert(tree, level, Value::Object(Map::new()));
         let inside = format!("{level}.");
-        let direct = |key: &&Key| key.path.strip_prefix(&inside).is_some_and(|name| !name.contains('.'));
+        let direct = |key: &&KeyInfo| key.path.strip_prefix(&inside).is_some_and(|name| !name.contains('.'));
         for key in keys().iter().filter(direct).filter(|key| !key.optional) {
             // A default that is said in words differs from machine to machine, and is no boolean.
             if let Ok(default) = serde_json::from_str(&key.default) {
@@ -435,7 +440,7 @@ fn make(tree: &mut Value, section: &str, record: &mut Record) {
 }
 
 /// What is not the same in both trees: sections that come or go as one line each, with what was asked for in them.
-fn differences(before: &Value, after: &Value, given: &Assignments, optional: &[String]) -> Vec<Set> {
+fn differences(before: &Value, after: &Value, given: &Assignments, optional: &[String]) -> Vec<ChangedKey> {
     let there = |tree: &Value, section: &str| lookup(tree, section).is_some();
     let mut changes = Vec::new();
     let mut switched: Vec<String> = Vec::new();
@@ -443,7 +448,7 @@ fn differences(before: &Value, after: &Value, given: &Assignments, optional: &[S
         let (old, new) = (there(before, section), there(after, section));
         if old != new {
             let word = |on: bool| Some(if on { "on" } else { "off" }.to_owned());
-            changes.push(Set { key: section.clone(), before: word(old), after: word(new) });
+            changes.push(ChangedKey { key: section.clone(), before: word(old), after: word(new) });
             switched.push(format!("{section}."));
         }
     }
@@ -453,12 +458,12 @@ fn differences(before: &Value, after: &Value, given: &Assignments, optional: &[S
         if old == new || by_section && !given.0.contains_key(&key.path) {
             continue;
         }
-        let said = |value: Option<&Value>| value.map(|value| shown(value, key.secret));
-        changes.push(Set { key: key.path.clone(), before: said(old), after: said(new) });
+        let display = |value: Option<&Value>| value.map(|value| shown(value, key.secret));
+        changes.push(ChangedKey { key: key.path.clone(), before: display(old), after: display(new) });
     }
     if changes.is_empty() {
         // Something that no key is about, like an empty section that was put back.
-        changes.push(Set { key: "service.json".into(), before: None, after: None });
+        changes.push(ChangedKey { key: "service.json".into(), before: None, after: None });
     }
     changes
 }

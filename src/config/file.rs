@@ -5,10 +5,10 @@
 //! changes only what it knows: a section or key that this program has never heard of stays where it was.
 
 use super::env::Env;
-use super::old::{self, Change};
-use super::schema::{env_name, insert, lookup, Flag, KeyAt, Section, Visitor};
+use super::old::{self, KeyChange};
+use super::schema::{env_name, insert, lookup, KeyAt, KeyFlag, KeyVisitor, Section};
 use super::setting::Setting;
-use super::Key;
+use super::KeyInfo;
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::input::json::{self, SyntaxError};
 use pinfold_base::input::text;
@@ -94,21 +94,21 @@ pub(super) fn one_line(text: &str, most: usize) -> String {
 }
 
 /// Walks a file (and the environment) into the configuration.
-pub(super) struct Reader<'a> {
+pub(super) struct ConfigReader<'a> {
     pub(super) tree: &'a Value,
     /// What became of the file's keys of older versions.
-    pub(super) changes: &'a [Change],
+    pub(super) changes: &'a [KeyChange],
     pub(super) env: &'a Env,
     pub(super) warnings: &'a mut Vec<String>,
 }
 
-impl Reader<'_> {
+impl ConfigReader<'_> {
     fn in_file<T: Setting>(&mut self, at: &KeyAt, default: &T) -> Result<T> {
         let Some(raw) = lookup(self.tree, &at.path) else {
             let parent = at.path.rsplit_once('.').map_or("", |(parent, _)| parent);
-            let trimmed = T::ZERO_WHEN_MISSING || at.has(Flag::ZeroWhenMissing);
+            let trimmed = T::ZERO_WHEN_MISSING || at.has(KeyFlag::ZeroWhenMissing);
             // The section is there and the key is not: a boolean is then false, whatever its default.
-            if trimmed && !at.has(Flag::Optional) && lookup(self.tree, parent).is_some() {
+            if trimmed && !at.has(KeyFlag::Optional) && lookup(self.tree, parent).is_some() {
                 return Ok(T::zero().unwrap_or_else(|| default.clone()));
             }
             return Ok(default.clone());
@@ -130,7 +130,7 @@ impl Reader<'_> {
 
     fn or_default<T: Setting>(&self, at: &KeyAt, value: T, default: &T) -> T {
         let zero_is_default =
-            !at.has(Flag::Zero) && !T::ZERO_WHEN_MISSING && T::zero().as_ref() == Some(&value);
+            !at.has(KeyFlag::Zero) && !T::ZERO_WHEN_MISSING && T::zero().as_ref() == Some(&value);
         if zero_is_default {
             default.clone()
         } else {
@@ -139,7 +139,7 @@ impl Reader<'_> {
     }
 }
 
-impl Visitor for Reader<'_> {
+impl KeyVisitor for ConfigReader<'_> {
     fn leaf<T: Setting>(&mut self, at: &KeyAt, value: &mut T, default: &T) -> Result<()> {
         *value = self.in_file(at, default).map_err(|error| old::explain(error, self.changes))?;
         let name = env_name(&at.path);
@@ -160,14 +160,14 @@ impl Visitor for Reader<'_> {
             }
             *value = self.or_default(at, parsed, default);
         }
-        if let Some(Flag::NoEffect(why)) = at.flags.iter().find(|f| matches!(f, Flag::NoEffect(_))) {
+        if let Some(KeyFlag::NoEffect(why)) = at.flags.iter().find(|f| matches!(f, KeyFlag::NoEffect(_))) {
             // A missing boolean is no wish of anybody's; only what was written down is worth a word.
-            let said = match self.env.get(&name) {
+            let given = match self.env.get(&name) {
                 Some(_) => Some(&name),
                 None => lookup(self.tree, &at.path).map(|_| &at.path),
             };
-            if let Some(said) = said.filter(|_| value != default && !at.has(Flag::Silent)) {
-                self.warnings.push(format!("{said} has no effect in this version: {why}"));
+            if let Some(given) = given.filter(|_| value != default && !at.has(KeyFlag::Silent)) {
+                self.warnings.push(format!("{given} has no effect in this version: {why}"));
             }
         }
         Ok(())
@@ -179,16 +179,16 @@ impl Visitor for Reader<'_> {
 }
 
 /// Walks the configuration into a file.
-pub(super) struct Writer<'a> {
+pub(super) struct ConfigWriter<'a> {
     pub(super) tree: &'a mut Value,
 }
 
-impl Visitor for Writer<'_> {
+impl KeyVisitor for ConfigWriter<'_> {
     fn leaf<T: Setting>(&mut self, at: &KeyAt, value: &mut T, default: &T) -> Result<()> {
-        if at.has(Flag::Optional) && value == default && lookup(self.tree, &at.path).is_none() {
+        if at.has(KeyFlag::Optional) && value == default && lookup(self.tree, &at.path).is_none() {
             return Ok(());
         }
-        let json = value.to_json(at.has(Flag::List));
+        let json = value.to_json(at.has(KeyFlag::List));
         // "90s" and "1m30s" are the same: what a person wrote stays as it was written.
         let same =
             lookup(self.tree, &at.path).and_then(|old| T::parse(old).ok()).is_some_and(|old| old == *value);
@@ -202,29 +202,33 @@ impl Visitor for Writer<'_> {
 }
 
 /// Walks the declaration into the table of keys.
-pub(super) struct Lister {
-    pub(super) keys: Vec<Key>,
+pub(super) struct KeyLister {
+    pub(super) keys: Vec<KeyInfo>,
 }
 
-impl Visitor for Lister {
+impl KeyVisitor for KeyLister {
     fn leaf<T: Setting>(&mut self, at: &KeyAt, _value: &mut T, default: &T) -> Result<()> {
-        let mut key = Key {
+        let mut key = KeyInfo {
             path: at.path.clone(),
             env: env_name(&at.path),
             kind: T::KIND,
-            default: default.to_json(at.has(Flag::List)).to_string(),
+            default: default.to_json(at.has(KeyFlag::List)).to_string(),
             meaning: at.meaning.clone(),
             unit: None,
             no_effect: None,
-            optional: at.has(Flag::Optional),
+            optional: at.has(KeyFlag::Optional),
             secret: T::SECRET,
         };
         for flag in at.flags {
             match flag {
-                Flag::Unit(unit) => key.unit = Some(unit),
-                Flag::NoEffect(why) => key.no_effect = Some(why),
-                Flag::Shown(text) => key.default = (*text).to_owned(),
-                Flag::Optional | Flag::Zero | Flag::ZeroWhenMissing | Flag::List | Flag::Silent => {}
+                KeyFlag::Unit(unit) => key.unit = Some(unit),
+                KeyFlag::NoEffect(why) => key.no_effect = Some(why),
+                KeyFlag::Shown(text) => key.default = (*text).to_owned(),
+                KeyFlag::Optional
+                | KeyFlag::Zero
+                | KeyFlag::ZeroWhenMissing
+                | KeyFlag::List
+                | KeyFlag::Silent => {}
             }
         }
         self.keys.push(key);

@@ -39,7 +39,7 @@ impl ProgramName {
 
 /// The folder of a peer. Making one touches nothing on disk.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Folder {
+pub struct PeerFolder {
     path: PathBuf,
     /// Relative to the folder, unless it is a whole path.
     peerstore: PathBuf,
@@ -54,15 +54,15 @@ const MAX_SOCKET_PATH: usize = 108;
 const PEERSTORE: &str = "peerstore";
 const SERVICE_JSON: &str = "service.json";
 
-impl Folder {
+impl PeerFolder {
     pub fn new(path: impl Into<PathBuf>) -> Self {
-        Folder { path: path.into(), peerstore: PEERSTORE.into() }
+        PeerFolder { path: path.into(), peerstore: PEERSTORE.into() }
     }
 
     /// The same with another file of addresses: `cluster.peerstore_file`.
     #[must_use]
     pub fn with_peerstore(self, file: &str) -> Self {
-        Folder { peerstore: file.into(), ..self }
+        PeerFolder { peerstore: file.into(), ..self }
     }
 
     /// The folder to use: the `-c` option, else `$IPFS_CLUSTER_PATH`, else the default of the name in `$HOME`. Under
@@ -103,7 +103,7 @@ impl Folder {
         };
         // Absolute, so that messages can be acted upon from anywhere.
         let path = std::path::absolute(&path).context(format!("finding {}", path.display()))?;
-        Ok(Folder::new(path))
+        Ok(PeerFolder::new(path))
     }
 
     pub fn path(&self) -> &Path {
@@ -278,9 +278,9 @@ impl Drop for FolderLock {
 mod tests {
     use super::*;
 
-    fn temp() -> (tempfile::TempDir, Folder) {
+    fn temp() -> (tempfile::TempDir, PeerFolder) {
         let dir = tempfile::tempdir().expect("temp dir");
-        let folder = Folder::new(dir.path().join("deep/peer"));
+        let folder = PeerFolder::new(dir.path().join("deep/peer"));
         folder.create().expect("create");
         (dir, folder)
     }
@@ -298,7 +298,7 @@ mod tests {
         };
         let home = |name: &str| (name == "HOME").then(|| OsString::from("/home/someone"));
         let found = |option: Option<&str>, program_name, variable: &dyn Fn(&str) -> Option<OsString>| {
-            Folder::find_in(option.map(Path::new), program_name, Path::new("/nosuch/service"), variable)
+            PeerFolder::find_in(option.map(Path::new), program_name, Path::new("/nosuch/service"), variable)
                 .map(|f| f.path().display().to_string())
         };
         assert_eq!(found(Some("/x"), ProgramName::Pinfold, &both).expect("option"), "/x");
@@ -321,7 +321,7 @@ mod tests {
         let (home, service) = (dir.path().join("home"), dir.path().join("service"));
         let variable = |name: &str| (name == "HOME").then(|| home.clone().into_os_string());
         let found = |program_name, variable: &dyn Fn(&str) -> Option<OsString>| {
-            Folder::find_in(None, program_name, &service, variable).expect("found").path().to_owned()
+            PeerFolder::find_in(None, program_name, &service, variable).expect("found").path().to_owned()
         };
         assert_eq!(
             found(ProgramName::Pinfold, &variable),
@@ -337,7 +337,7 @@ mod tests {
         assert_eq!(found(ProgramName::Pinfold, &variable), service, "an empty folder is no peer");
         std::fs::write(home.join(".pinfold/service.json"), "{}").expect("own");
         assert_eq!(found(ProgramName::Pinfold, &variable), home.join(".pinfold"));
-        let option = Folder::find_in(Some(Path::new("/x")), ProgramName::Pinfold, &service, variable);
+        let option = PeerFolder::find_in(Some(Path::new("/x")), ProgramName::Pinfold, &service, variable);
         assert_eq!(option.expect("option").path(), Path::new("/x"));
     }
 
@@ -384,7 +384,7 @@ mod tests {
 
     #[test]
     fn a_lock_in_a_folder_that_is_not_there_says_so() {
-        let error = Folder::new("/nonexistent/peer").lock("x").expect_err("no folder");
+        let error = PeerFolder::new("/nonexistent/peer").lock("x").expect_err("no folder");
         assert!(error.message().contains("/nonexistent/peer/cluster.lock"), "{error}");
     }
 

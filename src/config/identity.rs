@@ -8,7 +8,7 @@
 
 use super::env::Env;
 use super::file::read_text;
-use super::folder::Folder;
+use super::folder::PeerFolder;
 use data_encoding::BASE64;
 use libp2p::identity::Keypair;
 use libp2p::PeerId;
@@ -22,12 +22,12 @@ const MAX_KEY_TEXT: usize = 16 * 1024;
 
 /// The file's two texts.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Stored {
+pub struct IdentityFile {
     pub(crate) id: String,
     pub(crate) private_key: String,
 }
 
-impl fmt::Debug for Stored {
+impl fmt::Debug for IdentityFile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Stored({})", self.id)
     }
@@ -69,7 +69,7 @@ impl Identity {
     /// none and the configuration is an old one that carries it, it is moved into identity.json; the second
     /// value then says so.
     pub fn load(
-        folder: &Folder,
+        folder: &PeerFolder,
         config: Option<&super::Config>,
         env: &Env,
     ) -> Result<(Self, Option<String>)> {
@@ -93,7 +93,7 @@ impl Identity {
         match (env.get("CLUSTER_ID"), env.get("CLUSTER_PRIVATEKEY")) {
             (None, None) => {}
             (Some(id), Some(key)) => {
-                stored = Some(Stored { id: id.into(), private_key: key.into() });
+                stored = Some(IdentityFile { id: id.into(), private_key: key.into() });
                 source = "the environment (CLUSTER_ID, CLUSTER_PRIVATEKEY)".into();
             }
             _ => {
@@ -111,7 +111,7 @@ impl Identity {
 
     /// The key of an IPFS node, from a folder of its own; both are created on first use.
     pub fn of_node(folder: &std::path::Path) -> Result<Keypair> {
-        let folder = Folder::new(folder);
+        let folder = PeerFolder::new(folder);
         folder.create()?;
         if !folder.identity_json().exists() {
             Identity::generate()?.save_new(&folder)?;
@@ -120,15 +120,15 @@ impl Identity {
     }
 
     /// Writes identity.json, which must not exist.
-    pub fn save_new(&self, folder: &Folder) -> Result<()> {
-        let stored = Stored { id: self.peer_id().to_string(), private_key: self.private_key.clone() };
+    pub fn save_new(&self, folder: &PeerFolder) -> Result<()> {
+        let stored = IdentityFile { id: self.peer_id().to_string(), private_key: self.private_key.clone() };
         let mut text = serde_json::to_string_pretty(&stored)
             .map_err(|e| Error::internal(format!("writing the identity as JSON: {e}")))?;
         text.push('\n');
         write_new_private(&folder.identity_json(), text.as_bytes())
     }
 
-    fn parse_file(name: &str, text: &str) -> Result<Stored> {
+    fn parse_file(name: &str, text: &str) -> Result<IdentityFile> {
         let damaged = |what: &str| {
             Error::invalid(format!(
                 "{what}; restore {name} from a backup, or move it away and make a new identity with init"
@@ -144,10 +144,10 @@ impl Identity {
             let found = value.get(key).and_then(serde_json::Value::as_str).map(str::to_owned);
             found.ok_or_else(|| damaged(&format!("{name} has no text \"{key}\"")))
         };
-        Ok(Stored { id: get("id")?, private_key: get("private_key")? })
+        Ok(IdentityFile { id: get("id")?, private_key: get("private_key")? })
     }
 
-    pub(super) fn from_stored(source: &str, stored: &Stored) -> Result<Self> {
+    pub(super) fn from_stored(source: &str, stored: &IdentityFile) -> Result<Self> {
         let doing = format!("the identity in {source}");
         let key = stored.private_key.trim();
         if key.len() > MAX_KEY_TEXT {

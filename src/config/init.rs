@@ -4,8 +4,8 @@
 //! line's question ([`would_overwrite`]). An identity that is there stays, whatever is asked.
 
 use super::{
-    ports, Config, CrdtSection, EmbeddedSection, Env, Folder, GatewayConfig, Identity, IpfsSection,
-    PortChange, RaftSection, Secret, Storage, SwarmKey, SAME_ORIGIN,
+    ports, Config, CrdtSection, EmbeddedSection, Env, GatewayConfig, Identity, IpfsSection, PeerFolder,
+    PortChange, RaftSection, Secret, StorageLimit, SwarmKey, SAME_ORIGIN,
 };
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
@@ -16,27 +16,27 @@ use std::time::Duration;
 
 /// Which section `consensus` gets. Raft runs in either case.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Consensus {
+pub enum ConsensusChoice {
     #[default]
     Raft,
     /// `crdt`, for scripts that ask for it.
     Crdt,
 }
 
-impl std::str::FromStr for Consensus {
+impl std::str::FromStr for ConsensusChoice {
     type Err = Error;
 
     fn from_str(text: &str) -> Result<Self> {
         match text {
-            "raft" => Ok(Consensus::Raft),
-            "crdt" => Ok(Consensus::Crdt),
+            "raft" => Ok(ConsensusChoice::Raft),
+            "crdt" => Ok(ConsensusChoice::Crdt),
             _ => Err(Error::invalid("error choosing consensus: flag value must be set to 'raft' or 'crdt'")),
         }
     }
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Ports {
+pub enum PortChoice {
     /// The default ones, taken or not.
     #[default]
     Default,
@@ -47,14 +47,14 @@ pub enum Ports {
 
 #[derive(Clone, Debug, Default)]
 pub struct InitOptions {
-    pub consensus: Consensus,
+    pub consensus: ConsensusChoice,
     /// The cluster's secret; a random one when `None`.
     pub secret: Option<Secret>,
     /// Addresses of peers that are known, each with `/p2p/<peer id>`.
     pub peers: Vec<Multiaddr>,
     /// Overwrite a configuration that is there.
     pub force: bool,
-    pub ports: Ports,
+    pub ports: PortChoice,
     /// The embedded IPFS node and the times of our own; otherwise exactly what ipfs-cluster writes, with Kubo.
     pub embedded: bool,
     /// Make a dead peer's copies again, also with Kubo.
@@ -89,19 +89,19 @@ pub struct InitReport {
 }
 
 /// The configuration that [`init`] would replace, if there is one.
-pub fn would_overwrite(folder: &Folder) -> Option<PathBuf> {
+pub fn would_overwrite(folder: &PeerFolder) -> Option<PathBuf> {
     let path = folder.service_json();
     path.symlink_metadata().is_ok().then_some(path)
 }
 
 /// Whether the folder has nothing of a peer yet.
-pub fn is_fresh(folder: &Folder) -> bool {
+pub fn is_fresh(folder: &PeerFolder) -> bool {
     would_overwrite(folder).is_none() && folder.identity_json().symlink_metadata().is_err()
 }
 
 /// Whether an [`init`] was cut off: no configuration and no data yet, but an identity. Doing it again keeps that.
 /// Where there is data, a configuration was lost, and a new one with another secret would not do.
-pub fn is_unfinished(folder: &Folder) -> bool {
+pub fn is_unfinished(folder: &PeerFolder) -> bool {
     let data = folder.path().join(&Config::default().consensus.data_folder);
     would_overwrite(folder).is_none() && data.symlink_metadata().is_err() && !is_fresh(folder)
 }
@@ -123,7 +123,7 @@ pub fn new_config(options: &InitOptions) -> Result<Config> {
         let swarm_key_file = options.swarm_key.as_ref().map_or("", |_| SWARM_KEY).to_owned();
         config.ipfs = IpfsSection::Embedded(EmbeddedSection {
             swarm_key_file,
-            storage_max: Storage::Disk,
+            storage_max: StorageLimit::Disk,
             ..EmbeddedSection::default()
         });
         config.cluster.listen_multiaddress.truncate(1);
@@ -156,8 +156,8 @@ pub fn new_config(options: &InitOptions) -> Result<Config> {
     let mut ids: Vec<String> = options.peers.iter().filter_map(peer_of).map(|id| id.to_string()).collect();
     ids.dedup();
     match options.consensus {
-        Consensus::Raft => config.consensus.init_peerset = ids,
-        Consensus::Crdt => {
+        ConsensusChoice::Raft => config.consensus.init_peerset = ids,
+        ConsensusChoice::Crdt => {
             let mut crdt = CrdtSection::default();
             if !ids.is_empty() {
                 crdt.trusted_peers = ids;
@@ -175,7 +175,7 @@ fn peer_of(address: &Multiaddr) -> Option<PeerId> {
     }
 }
 
-pub struct Own {
+pub struct OwnIdentity {
     pub identity: Identity,
     /// Whether it was made just now.
     pub is_new: bool,
@@ -183,7 +183,7 @@ pub struct Own {
 }
 
 /// The identity of a folder, which is made if there is none.
-pub fn identity(folder: &Folder, env: &Env) -> Result<Own> {
+pub fn identity(folder: &PeerFolder, env: &Env) -> Result<OwnIdentity> {
     folder.create()?;
     // A power cut or a failed copy leaves an empty file, which is nobody's identity.
     let empty = std::fs::read(folder.identity_json()).is_ok_and(|file| file.trim_ascii().is_empty());
@@ -198,12 +198,12 @@ pub fn identity(folder: &Folder, env: &Env) -> Result<Own> {
     if is_new {
         identity.save_new(folder)?;
     }
-    Ok(Own { identity, is_new, notice })
+    Ok(OwnIdentity { identity, is_new, notice })
 }
 
 /// Makes a peer in a folder. Nothing is written when anything is wrong with the options or variables. The
 /// caller holds the folder's lock when the folder is not fresh.
-pub fn init(folder: &Folder, options: &InitOptions, env: &Env) -> Result<InitReport> {
+pub fn init(folder: &PeerFolder, options: &InitOptions, env: &Env) -> Result<InitReport> {
     if let (Some(path), false) = (would_overwrite(folder), options.force) {
         return Err(Error::conflict(format!(
             "{} already exists; use --force to overwrite it (the identity is kept)",
@@ -223,9 +223,9 @@ pub fn init(folder: &Folder, options: &InitOptions, env: &Env) -> Result<InitRep
     }
     let mut config = new_config(options)?;
     let changed = match options.ports {
-        Ports::Default => Vec::new(),
-        Ports::Free => ports::settle_ports(&mut config)?,
-        Ports::Random => ports::random_ports(&mut config)?,
+        PortChoice::Default => Vec::new(),
+        PortChoice::Free => ports::settle_ports(&mut config)?,
+        PortChoice::Random => ports::random_ports(&mut config)?,
     };
     // The variables come last, as at every load: whoever sets a port by one means it.
     let (config, mut warnings) = config.with_env(env)?;
@@ -233,7 +233,7 @@ pub fn init(folder: &Folder, options: &InitOptions, env: &Env) -> Result<InitRep
     folder.create()?;
     let mut messages = Vec::new();
     // The configuration last: where there is one, the rest is there too, whenever the power goes.
-    let Own { identity, is_new, notice } = self::identity(folder, env)?;
+    let OwnIdentity { identity, is_new, notice } = self::identity(folder, env)?;
     warnings.extend(notice);
     if let Some(key) = &options.swarm_key {
         write_private(&folder.path().join(SWARM_KEY), key.to_text().as_bytes())?;

@@ -9,9 +9,9 @@
 //! setting such a key to something else than its default is answered with a warning.
 
 use super::address;
-use super::schema::{section, KeyAt, Node, Visitor};
+use super::schema::{section, ConfigNode, KeyAt, KeyVisitor};
 use super::setting::{
-    ByteSize, Credentials, DiskMetric, Hidden, ImportProfile, Network, Provide, Secret, Storage,
+    ByteSize, Credentials, DiskMetric, ImportProfile, Network, Provide, Secret, SecretString, StorageLimit,
     WebhookFormat,
 };
 use libp2p::Multiaddr;
@@ -299,7 +299,7 @@ section! {
         /// Peer id of the API over libp2p.
         id: String = String::new(), Optional, NoEffect("the API is served over TCP only");
         /// Private key of the API over libp2p.
-        private_key: Hidden = Hidden::default(), Optional, NoEffect("the API is served over TCP only");
+        private_key: SecretString = SecretString::default(), Optional, NoEffect("the API is served over TCP only");
         /// Users of this section only, with passwords (plain, or hashed by `pinfold hash-password`); implies require_login.
         basic_auth_credentials: Credentials = Credentials::default();
         /// Let other machines in only with a user or token, and only over TLS, with a certificate from the cluster unless one
@@ -466,7 +466,7 @@ section! {
         unpin_disable: bool = false, Optional;
         /// Credentials for the daemon's API (see its `API.Authorizations`): "bearer:TOKEN" or "basic:USER:PASSWORD";
         /// empty: none.
-        api_auth: Hidden = Hidden::default(), Optional;
+        api_auth: SecretString = SecretString::default(), Optional;
     }
 }
 
@@ -487,7 +487,7 @@ section! {
         swarm_key_file: String = String::new();
         /// Maximum size of all blocks; when it is reached, no more are accepted. "disk": the whole disk except for a
         /// reserve, as `pinfold init` and `up` write it.
-        storage_max: Storage = Storage::Limited(ByteSize(10_000_000_000));
+        storage_max: StorageLimit = StorageLimit::Limited(ByteSize(10_000_000_000));
         /// How long a pin may go without progress.
         pin_timeout: Duration = secs(120);
         /// When to connect the nodes to each other, after startup and after a peer has joined; "0s": never.
@@ -548,10 +548,10 @@ impl Default for IpfsSection {
     }
 }
 
-impl Node for IpfsSection {
+impl ConfigNode for IpfsSection {
     /// Both kinds are walked as sections that may be absent. The loader has made sure that a file has
     /// only one; a walk that lists the keys meets both and throws the values away.
-    fn visit<V: Visitor>(&mut self, at: &KeyAt, _default: &Self, visitor: &mut V) -> Result<()> {
+    fn visit<V: KeyVisitor>(&mut self, at: &KeyAt, _default: &Self, visitor: &mut V) -> Result<()> {
         let (mut http, mut embedded) = match self.clone() {
             IpfsSection::Http(section) => (Some(section), None),
             IpfsSection::Embedded(section) => (None, Some(section)),
@@ -707,7 +707,7 @@ section! {
     /// of several, one tells. Absent: nobody is told.
     NotificationsSection {
         /// URL that receives each alert by POST; empty: none.
-        webhook: Hidden = Hidden::default();
+        webhook: SecretString = SecretString::default();
         /// Format of these requests: "json", or "ntfy" (plain text).
         webhook_format: WebhookFormat = WebhookFormat::Json;
         /// Program to run for each alert, with the text on standard input and the rest in `PINFOLD_` variables; empty:

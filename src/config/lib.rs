@@ -1,8 +1,8 @@
 //! The configuration of a peer: its folder, service.json, identity.json, `CLUSTER_*` variables.
 //!
-//! A folder holds everything of one peer. [`Folder`] finds, makes and locks it; [`Config`] is its
+//! A folder holds everything of one peer. [`PeerFolder`] finds, makes and locks it; [`Config`] is its
 //! service.json, in ipfs-cluster's shape, typed; [`Identity`] its libp2p key; [`init`] makes a new one;
-//! [`Invite`] is what a second peer needs to know of the first.
+//! [`InviteToken`] is what a second peer needs to know of the first.
 //!
 //! # Invariants
 //! - Loading is a function of the file's text and an [`Env`]: defaults, then the file, then the variables,
@@ -47,10 +47,10 @@ mod validate;
 pub(crate) mod tests;
 
 pub use address::{host_port, HostPort};
-pub use content_keys::{ContentKeys, Known as KnownContentKeys};
+pub use content_keys::{ContentKeys, KnownContentKeys};
 pub use env::Env;
 pub use file::MAX_FILE_BYTES;
-pub use folder::{Folder, FolderLock, ProgramName, SERVICE_FOLDER};
+pub use folder::{FolderLock, PeerFolder, ProgramName, SERVICE_FOLDER};
 pub use identity::Identity;
 pub use keys::{
     AllocatorSection, ClusterConfig, ConnectionManager, CrdtBatching, CrdtSection, DiskInformer,
@@ -59,22 +59,22 @@ pub use keys::{
     PinTrackerSection, PubSub, RaftSection, ResourceManager, RestApiConfig, TagsInformer, TracingSection,
     MIN_HEARTBEAT,
 };
-pub use listeners::{Admits, Api, HttpLimits, HttpListener, Listener, Login, LISTENERS};
-pub use old::Change;
+pub use listeners::{AdmissionRule, Api, HttpLimits, HttpListener, ListenerSpec, LoginRule, LISTENERS};
+pub use old::KeyChange;
 pub use own_api::{own_api, OwnApiKeys};
 pub use ports::{check_ports, random_ports, settle_ports, PortChange};
 pub use setting::{
-    ByteSize, Credentials, DiskMetric, Hidden, ImportProfile, Network, Provide, Secret, Storage,
+    ByteSize, Credentials, DiskMetric, ImportProfile, Network, Provide, Secret, SecretString, StorageLimit,
     WebhookFormat, MAX_ELEMENTS, SAME_ORIGIN, SECRET_BYTES,
 };
 pub use swarm_key::SwarmKey;
-pub use token::{Invite, Opener, MAX_PEERS as MAX_INVITE_PEERS};
-pub use upgrade::{Upgrade, Upgraded};
+pub use token::{InviteToken, JoinCredential, MAX_PEERS as MAX_INVITE_PEERS};
+pub use upgrade::{PlannedUpgrade, UpgradedFiles};
 
-use file::{Lister, Reader, Writer};
+use file::{ConfigReader, ConfigWriter, KeyLister};
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context, Error, Result};
-use schema::{lookup, KeyAt, Node, Visitor};
+use schema::{lookup, ConfigNode, KeyAt, KeyVisitor};
 use serde_json::Value;
 use std::path::Path;
 use std::sync::OnceLock;
@@ -108,27 +108,27 @@ pub struct Config {
     /// Section `notifications`; `None`: nobody is told.
     pub notifications: Option<NotificationsSection>,
     /// Peer id and private key that an old file carries in its `cluster` section.
-    pub old_identity: Option<identity::Stored>,
+    pub old_identity: Option<identity::IdentityFile>,
     /// The keys that environment variables have set.
-    by_variable: Vec<&'static Key>,
+    by_variable: Vec<&'static KeyInfo>,
     /// The file as it was read, with all that is not known here.
-    raw: Raw,
+    raw: RawConfig,
 }
 
 /// The tree of the file. Its `Debug` is silent, as secrets are in it.
 #[derive(Clone, PartialEq)]
-struct Raw(Value);
+struct RawConfig(Value);
 
-impl std::fmt::Debug for Raw {
+impl std::fmt::Debug for RawConfig {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Raw")
     }
 }
 
-struct Reading {
+struct ParsedConfig {
     config: Config,
     warnings: Vec<String>,
-    changes: Vec<Change>,
+    changes: Vec<KeyChange>,
     /// The file's tree with every key under its present name.
     modern: Value,
 }
@@ -146,7 +146,7 @@ fn refuse_source(name: &str, tree: &Value) -> Result<()> {
 
 /// One line of the table of keys.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Key {
+pub struct KeyInfo {
     /// Dotted path, `cluster.secret`.
     pub path: String,
     /// Environment variable that sets it.
@@ -166,10 +166,10 @@ pub struct Key {
 }
 
 /// The table of all keys, in the order of a fresh file.
-pub fn keys() -> &'static [Key] {
-    static TABLE: OnceLock<Vec<Key>> = OnceLock::new();
+pub fn keys() -> &'static [KeyInfo] {
+    static TABLE: OnceLock<Vec<KeyInfo>> = OnceLock::new();
     TABLE.get_or_init(|| {
-        let mut lister = Lister { keys: Vec::new() };
+        let mut lister = KeyLister { keys: Vec::new() };
         // A walk that only lists has nothing to fail on.
         let _ = Config::default().visit(&mut lister);
         lister.keys
@@ -197,14 +197,14 @@ impl Default for Config {
             notifications: None,
             old_identity: None,
             by_variable: Vec::new(),
-            raw: Raw(Value::Object(serde_json::Map::new())),
+            raw: RawConfig(Value::Object(serde_json::Map::new())),
         }
     }
 }
 
 impl Config {
     /// The one list of sections, in the order of a fresh file.
-    fn visit<V: Visitor>(&mut self, v: &mut V) -> Result<()> {
+    fn visit<V: KeyVisitor>(&mut self, v: &mut V) -> Result<()> {
         let at = KeyAt::section;
         let pinning = Some(RestApiConfig::pinning_service());
         self.cluster.visit(&at("cluster"), &ClusterConfig::default(), v)?;
@@ -225,7 +225,7 @@ impl Config {
 
     /// Loads service.json of a folder, with the variables of `env`, and checks it. Returns the configuration
     /// and what is worth a warning.
-    pub fn load(folder: &Folder, env: &Env) -> Result<(Config, Vec<String>)> {
+    pub fn load(folder: &PeerFolder, env: &Env) -> Result<(Config, Vec<String>)> {
         let path = folder.service_json();
         let text = file::read_text(&path)?;
         let (config, mut warnings) = Self::parse(&path.display().to_string(), &text, env)?;
@@ -235,13 +235,13 @@ impl Config {
 
     /// Like [`Config::load`], for the text of a file that is called `name` in messages.
     pub fn parse(name: &str, text: &str, env: &Env) -> Result<(Config, Vec<String>)> {
-        let Reading { config, mut warnings, changes, .. } = Self::read(name, text, env)?;
+        let ParsedConfig { config, mut warnings, changes, .. } = Self::read(name, text, env)?;
         old::warn(&changes, &mut warnings);
         Ok((config, warnings))
     }
 
     /// Like [`Config::load`], with what was done with each key of an older version instead of a word about all.
-    pub fn inspect(folder: &Folder, env: &Env) -> Result<(Config, Vec<String>, Vec<Change>)> {
+    pub fn inspect(folder: &PeerFolder, env: &Env) -> Result<(Config, Vec<String>, Vec<KeyChange>)> {
         let path = folder.service_json();
         let read = Self::read(&path.display().to_string(), &file::read_text(&path)?, env)?;
         let mut warnings = read.warnings;
@@ -249,29 +249,29 @@ impl Config {
         Ok((read.config, warnings, read.changes))
     }
 
-    fn read(name: &str, text: &str, env: &Env) -> Result<Reading> {
+    fn read(name: &str, text: &str, env: &Env) -> Result<ParsedConfig> {
         let raw = file::parse_json(name, text)?;
         refuse_source(name, &raw)?;
         let mut warnings = Vec::new();
         let mut modern = raw.clone();
-        let old::Old { changes, identity } = old::modernise(&mut modern, &mut warnings);
-        let mut config = Config { old_identity: identity, raw: Raw(raw), ..Config::default() };
+        let old::LegacyFindings { changes, identity } = old::modernise(&mut modern, &mut warnings);
+        let mut config = Config { old_identity: identity, raw: RawConfig(raw), ..Config::default() };
         config.fill(&modern, &changes, env, &mut warnings).context(name)?;
-        Ok(Reading { config, warnings, changes, modern })
+        Ok(ParsedConfig { config, warnings, changes, modern })
     }
 
     /// Takes over a tree of present keys and the variables, and checks the whole.
     fn fill(
         &mut self,
         tree: &Value,
-        changes: &[Change],
+        changes: &[KeyChange],
         env: &Env,
         warnings: &mut Vec<String>,
     ) -> Result<()> {
         validate::shape(tree).map_err(|error| old::explain(error, changes))?;
         unknown::warn(tree, env, keys(), warnings);
         self.by_variable = keys().iter().filter(|key| env.get(&key.env).is_some()).collect();
-        self.visit(&mut Reader { tree, changes, env, warnings })?;
+        self.visit(&mut ConfigReader { tree, changes, env, warnings })?;
         validate::fill_gaps(self, tree, warnings);
         let known = warnings.len();
         let checked = validate::check(self, warnings);
@@ -287,7 +287,7 @@ impl Config {
         let bare = |config: &Config| Config {
             old_identity: None,
             by_variable: Vec::new(),
-            raw: Raw(Value::Null),
+            raw: RawConfig(Value::Null),
             ..config.clone()
         };
         bare(self) == bare(other)
@@ -305,7 +305,7 @@ impl Config {
     pub fn to_text(&self) -> Result<String> {
         let mut tree = self.raw.0.clone();
         let had_raft = lookup(&tree, "consensus.raft").is_some();
-        self.clone().visit(&mut Writer { tree: &mut tree })?;
+        self.clone().visit(&mut ConfigWriter { tree: &mut tree })?;
         if self.crdt.is_some() && !had_raft {
             // A file for the other consensus stays one: ipfs-cluster accepts a single section only.
             schema::remove(&mut tree, "consensus.raft");
@@ -318,7 +318,7 @@ impl Config {
     }
 
     /// Writes service.json into a folder: whole or not at all, readable by the owner only.
-    pub fn save(&self, folder: &Folder) -> Result<()> {
+    pub fn save(&self, folder: &PeerFolder) -> Result<()> {
         let path = folder.service_json();
         write_private(&path, self.to_text()?.as_bytes())
     }
@@ -347,12 +347,12 @@ impl Config {
 
     /// A message about the configuration, with the variable's name in place of each key that one has set.
     fn sourced(&self, message: &str) -> String {
-        self.by_variable.iter().fold(message.to_owned(), |said, key| {
-            let places: Vec<usize> = schema::mentions(&said, &key.path).collect();
+        self.by_variable.iter().fold(message.to_owned(), |printed, key| {
+            let places: Vec<usize> = schema::mentions(&printed, &key.path).collect();
             let end = |at: usize| at + key.path.len();
-            places.into_iter().rev().fold(said, |mut said, at| {
-                said.replace_range(at..end(at), &key.env);
-                said
+            places.into_iter().rev().fold(printed, |mut printed, at| {
+                printed.replace_range(at..end(at), &key.env);
+                printed
             })
         })
     }
@@ -369,7 +369,7 @@ impl Config {
     }
 
     /// A path of the configuration, relative to its folder unless it is absolute.
-    pub fn resolve(&self, folder: &Folder, path: &str) -> std::path::PathBuf {
+    pub fn resolve(&self, folder: &PeerFolder, path: &str) -> std::path::PathBuf {
         folder.path().join(Path::new(path))
     }
 }

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 /// Who may come in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Admits {
+pub enum AdmissionRule {
     /// Boards of this cluster.
     Boards,
     /// Users and tokens. Where the section requires no login, programs of this machine; those of others only if
@@ -25,28 +25,28 @@ pub enum Admits {
     Strangers,
 }
 
-impl Admits {
+impl AdmissionRule {
     pub fn sentence(self) -> &'static str {
         match self {
-            Admits::Strangers => "anyone, for public content only; closed until `pinfold public`",
-            Admits::Boards => "boards of this cluster",
-            Admits::Users => {
+            AdmissionRule::Strangers => "anyone, for public content only; closed until `pinfold public`",
+            AdmissionRule::Boards => "boards of this cluster",
+            AdmissionRule::Users => {
                 "users and tokens; unless a login is required, every program on this machine, and on others with `open_to_network`"
             }
-            Admits::Readers => "users and tokens; unless a login is required, anyone who can reach the port",
+            AdmissionRule::Readers => "users and tokens; unless a login is required, anyone who can reach the port",
         }
     }
 }
 
 /// Who has to log in at a listener.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Login {
+pub enum LoginRule {
     Nobody,
     OtherMachines,
     Everyone,
 }
 
-/// The keys of a section that decide its [`Login`].
+/// The keys of a section that decide its [`LoginRule`].
 pub(super) struct LoginKeys<'c> {
     pub(super) users: &'c mut Credentials,
     pub(super) open_to_users: &'c mut bool,
@@ -63,14 +63,14 @@ macro_rules! login_keys {
     };
 }
 
-pub struct Listener {
+pub struct ListenerSpec {
     /// Its section of service.json.
     pub section: &'static str,
     /// The key of its addresses in there.
     pub key: &'static str,
     /// Its port, unless that key says another.
     pub port: u16,
-    pub admits: Admits,
+    pub admits: AdmissionRule,
     /// Whether a witness opens it, too.
     pub on_witness: bool,
     /// Whether a peer does not start without it. Another program may have taken the port since the last start: that must not
@@ -88,12 +88,12 @@ pub struct Listener {
 }
 
 /// All of them, in the order in which they are opened and told.
-pub static LISTENERS: [Listener; 8] = [
-    Listener {
+pub static LISTENERS: [ListenerSpec; 8] = [
+    ListenerSpec {
         section: "cluster",
         key: "listen_multiaddress",
         port: 9096,
-        admits: Admits::Boards,
+        admits: AdmissionRule::Boards,
         on_witness: true,
         is_needed: true,
         for_people: false,
@@ -103,11 +103,11 @@ pub static LISTENERS: [Listener; 8] = [
         api: |_| None,
         login_keys: |_| None,
     },
-    Listener {
+    ListenerSpec {
         section: "api.restapi",
         key: "http_listen_multiaddress",
         port: 9094,
-        admits: Admits::Users,
+        admits: AdmissionRule::Users,
         on_witness: true,
         is_needed: true,
         for_people: true,
@@ -117,11 +117,11 @@ pub static LISTENERS: [Listener; 8] = [
         api: |config| config.restapi.as_ref().map(Api::Rest),
         login_keys: |config| login_keys!(config.restapi.as_mut()),
     },
-    Listener {
+    ListenerSpec {
         section: "api.ipfsproxy",
         key: "listen_multiaddress",
         port: 9095,
-        admits: Admits::Users,
+        admits: AdmissionRule::Users,
         on_witness: false,
         is_needed: true,
         for_people: false,
@@ -131,11 +131,11 @@ pub static LISTENERS: [Listener; 8] = [
         api: |config| config.ipfsproxy.as_ref().map(Api::Proxy),
         login_keys: |config| login_keys!(config.ipfsproxy.as_mut()),
     },
-    Listener {
+    ListenerSpec {
         section: "api.gateway",
         key: "http_listen_multiaddress",
         port: 8080,
-        admits: Admits::Users,
+        admits: AdmissionRule::Users,
         on_witness: false,
         is_needed: false,
         for_people: true,
@@ -145,11 +145,11 @@ pub static LISTENERS: [Listener; 8] = [
         api: |config| config.gateway.as_ref().map(Api::Gateway),
         login_keys: |config| login_keys!(config.gateway.as_mut()),
     },
-    Listener {
+    ListenerSpec {
         section: "api.pinsvcapi",
         key: "http_listen_multiaddress",
         port: 9097,
-        admits: Admits::Users,
+        admits: AdmissionRule::Users,
         on_witness: true,
         is_needed: false,
         for_people: true,
@@ -159,11 +159,11 @@ pub static LISTENERS: [Listener; 8] = [
         api: |config| config.pinsvcapi.as_ref().map(Api::Pinning),
         login_keys: |config| login_keys!(config.pinsvcapi.as_mut()),
     },
-    Listener {
+    ListenerSpec {
         section: "observations.metrics",
         key: "prometheus_endpoint",
         port: 8888,
-        admits: Admits::Readers,
+        admits: AdmissionRule::Readers,
         on_witness: true,
         is_needed: false,
         for_people: false,
@@ -179,11 +179,11 @@ pub static LISTENERS: [Listener; 8] = [
         },
         login_keys: |config| login_keys!(Some(&mut config.observations.metrics)),
     },
-    Listener {
+    ListenerSpec {
         section: "ipfs_connector.embedded",
         key: "listen_multiaddress",
         port: 4001,
-        admits: Admits::Boards,
+        admits: AdmissionRule::Boards,
         on_witness: false,
         is_needed: true,
         for_people: false,
@@ -196,11 +196,11 @@ pub static LISTENERS: [Listener; 8] = [
         api: |_| None,
         login_keys: |_| None,
     },
-    Listener {
+    ListenerSpec {
         section: "ipfs_connector.embedded",
         key: "public_listen_multiaddress",
         port: 4002,
-        admits: Admits::Strangers,
+        admits: AdmissionRule::Strangers,
         on_witness: false,
         is_needed: false,
         for_people: false,
@@ -217,7 +217,7 @@ pub static LISTENERS: [Listener; 8] = [
     },
 ];
 
-impl Listener {
+impl ListenerSpec {
     /// The whole name of the key of its addresses.
     pub fn path(&self) -> String {
         format!("{}.{}", self.section, self.key)
@@ -242,7 +242,7 @@ pub enum Api<'c> {
 /// A listener that speaks HTTP, and what all their sections say alike.
 #[derive(Clone, Copy)]
 pub struct HttpListener<'c> {
-    pub listener: &'static Listener,
+    pub listener: &'static ListenerSpec,
     pub api: Api<'c>,
     pub listen: &'c [Multiaddr],
     /// Its certificate; empty without TLS.
@@ -302,7 +302,7 @@ macro_rules! limits {
 }
 
 impl<'c> HttpListener<'c> {
-    fn of(listener: &'static Listener, api: Api<'c>) -> HttpListener<'c> {
+    fn of(listener: &'static ListenerSpec, api: Api<'c>) -> HttpListener<'c> {
         match api {
             Api::Rest(section) | Api::Pinning(section) => HttpListener {
                 listener,
@@ -370,11 +370,11 @@ impl<'c> HttpListener<'c> {
         }
     }
 
-    pub fn login(&self) -> Login {
+    pub fn login(&self) -> LoginRule {
         match (self.require_login || self.users.is_set(), self.open_to_users) {
-            (true, _) => Login::Everyone,
-            (false, true) => Login::OtherMachines,
-            (false, false) => Login::Nobody,
+            (true, _) => LoginRule::Everyone,
+            (false, true) => LoginRule::OtherMachines,
+            (false, false) => LoginRule::Nobody,
         }
     }
 
@@ -400,12 +400,12 @@ impl<'c> HttpListener<'c> {
 
 impl Config {
     /// Whether this peer opens a listener for which it has a section.
-    fn opens(&self, listener: &Listener) -> bool {
+    fn opens(&self, listener: &ListenerSpec) -> bool {
         listener.on_witness || !self.consensus.witness
     }
 
     /// The listeners that this peer opens, with their addresses.
-    pub fn listeners(&self) -> Vec<(&'static Listener, Vec<Multiaddr>)> {
+    pub fn listeners(&self) -> Vec<(&'static ListenerSpec, Vec<Multiaddr>)> {
         let mut config = self.clone();
         let open = LISTENERS.iter().filter(|listener| self.opens(listener));
         open.filter_map(|listener| Some((listener, listener.addresses(&mut config)?.clone()))).collect()

@@ -3,7 +3,7 @@
 //! Both come from the declaration that the program itself reads by, so that neither can promise what is not
 //! there. A test compares the page in the repository with what is written here.
 
-use super::Key;
+use super::KeyInfo;
 use std::fmt::Write;
 
 /// What the page says before its tables.
@@ -32,7 +32,7 @@ These are accepted so that ipfs-cluster's files load. `pinfold config keys` has 
 ";
 
 /// The keys as they are shown in a terminal: one paragraph each.
-pub fn plain(keys: &[&Key]) -> String {
+pub fn plain(keys: &[&KeyInfo]) -> String {
     let mut out = String::new();
     for key in keys {
         let _ = writeln!(out, "{}\n    {}", key.path, key.meaning);
@@ -46,8 +46,8 @@ pub fn plain(keys: &[&Key]) -> String {
 
 /// The keys as a page: one table for each section, in the order in which a fresh file has them, and one for the keys
 /// without effect.
-pub fn page(keys: &[&Key]) -> String {
-    let mut sections: Vec<(&str, Vec<(&str, &Key)>)> = Vec::new();
+pub fn page(keys: &[&KeyInfo]) -> String {
+    let mut sections: Vec<(&str, Vec<(&str, &KeyInfo)>)> = Vec::new();
     for key in keys.iter().filter(|key| key.no_effect.is_none()) {
         let (section, name) = key.path.rsplit_once('.').unwrap_or(("", &key.path));
         match sections.iter_mut().find(|(known, _)| *known == section) {
@@ -79,7 +79,7 @@ pub fn page(keys: &[&Key]) -> String {
 }
 
 /// The kind of a key's value, with its unit.
-pub fn kind(key: &Key) -> String {
+pub fn kind(key: &KeyInfo) -> String {
     match key.unit {
         Some(unit) => format!("{} of {unit}", key.kind),
         None => key.kind.to_owned(),
@@ -87,7 +87,7 @@ pub fn kind(key: &Key) -> String {
 }
 
 /// A default is JSON, but for the few that differ from machine to machine and are said in words.
-fn default(key: &Key) -> String {
+fn default(key: &KeyInfo) -> String {
     match serde_json::from_str::<serde_json::Value>(&key.default) {
         Ok(_) => format!("`{}`", key.default),
         Err(_) => cell(&key.default),

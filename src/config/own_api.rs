@@ -2,9 +2,9 @@
 //! reach it while its file is being edited.
 
 use super::env::Env;
-use super::file::{parse_json, Reader};
+use super::file::{parse_json, ConfigReader};
 use super::keys::RestApiConfig;
-use super::schema::{insert, lookup, KeyAt, Node};
+use super::schema::{insert, lookup, ConfigNode, KeyAt};
 use super::setting::Secret;
 use super::{old, refuse_source};
 use pinfold_base::error::{Error, Result};
@@ -44,7 +44,7 @@ pub fn own_api(name: &str, text: &str, env: &Env) -> Result<OwnApiKeys> {
         }
     }
     let mut api = RestApiConfig::default();
-    let mut reader = Reader { tree: &needed, changes: &[], env, warnings: &mut Vec::new() };
+    let mut reader = ConfigReader { tree: &needed, changes: &[], env, warnings: &mut Vec::new() };
     api.visit(&KeyAt::section(section), &RestApiConfig::default(), &mut reader)?;
     let written = lookup(&tree, "cluster.secret").and_then(Value::as_str);
     let secret = env.get("CLUSTER_SECRET").filter(|text| !text.is_empty()).or(written);

@@ -1,7 +1,7 @@
 //! The switch for the public network in service.json.
 
-use super::edit::{self, Assignments, Edit};
-use super::{Config, EmbeddedSection, Env, Folder, IpfsSection};
+use super::edit::{self, Assignments, ConfigEdit};
+use super::{Config, EmbeddedSection, Env, IpfsSection, PeerFolder};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::PublicScope;
 
@@ -21,7 +21,7 @@ pub fn section(config: &mut Config) -> Result<&mut EmbeddedSection> {
 }
 
 /// The settings as they would be with this scope.
-pub fn planned(folder: &Folder, scope: PublicScope) -> Result<EmbeddedSection> {
+pub fn planned(folder: &PeerFolder, scope: PublicScope) -> Result<EmbeddedSection> {
     let (mut config, _) = Config::load(folder, &Env::process())?;
     let node = section(&mut config)?.clone();
     match config.variable(KEY).filter(|_| node.public != scope) {
@@ -33,10 +33,10 @@ pub fn planned(folder: &Folder, scope: PublicScope) -> Result<EmbeddedSection> {
 }
 
 /// Writes the scope, and leaves the rest of the file as it is.
-pub fn save(folder: &Folder, scope: PublicScope) -> Result<()> {
+pub fn save(folder: &PeerFolder, scope: PublicScope) -> Result<()> {
     planned(folder, scope)?;
     let mut given = Assignments::default();
     given.read(&serde_json::json!({ KEY: scope }).to_string())?;
     let _lock = edit::lock(folder)?;
-    Edit::plan(folder, &given, None, &Env::process())?.apply(folder, None)
+    ConfigEdit::plan(folder, &given, None, &Env::process())?.apply(folder, None)
 }

@@ -7,7 +7,7 @@
 
 use super::address::host_port;
 use super::keys::ClusterConfig;
-use super::{Admits, Config, Listener, LISTENERS};
+use super::{AdmissionRule, Config, ListenerSpec, LISTENERS};
 use libp2p::multiaddr::Protocol;
 use libp2p::Multiaddr;
 use pinfold_base::error::{Error, Result};
@@ -126,7 +126,7 @@ fn lift_local_limit(config: &mut Config) {
 /// Makes every listener that admits users listen on this machine only. What was changed, line by line.
 pub fn close_to_users(config: &mut Config) -> Vec<String> {
     let mut changes = Vec::new();
-    for listener in LISTENERS.iter().filter(|listener| listener.admits == Admits::Users) {
+    for listener in LISTENERS.iter().filter(|listener| listener.admits == AdmissionRule::Users) {
         changes.extend(rebind(listener, config, is_beyond, Ipv4Addr::LOCALHOST, Ipv6Addr::LOCALHOST));
         changes.extend(set_open_to_users(listener, config, false));
     }
@@ -135,17 +135,17 @@ pub fn close_to_users(config: &mut Config) -> Vec<String> {
     changes
 }
 
-fn set_open_to_users(listener: &Listener, config: &mut Config, open: bool) -> Option<String> {
+fn set_open_to_users(listener: &ListenerSpec, config: &mut Config, open: bool) -> Option<String> {
     let was = std::mem::replace((listener.login_keys)(config)?.open_to_users, open);
     (was != open).then(|| format!("{}.open_to_users: {open}", listener.section))
 }
 
-fn widen(listener: &Listener, config: &mut Config) -> Vec<String> {
+fn widen(listener: &ListenerSpec, config: &mut Config) -> Vec<String> {
     rebind(listener, config, is_local, Ipv4Addr::UNSPECIFIED, Ipv6Addr::UNSPECIFIED)
 }
 
 fn rebind(
-    listener: &Listener,
+    listener: &ListenerSpec,
     config: &mut Config,
     which: fn(&Multiaddr) -> bool,
     four: Ipv4Addr,
@@ -166,8 +166,8 @@ fn rebind(
 }
 
 /// The listeners of the peer-to-peer side.
-fn swarms() -> impl Iterator<Item = &'static Listener> {
-    LISTENERS.iter().filter(|listener| listener.admits == Admits::Boards)
+fn swarms() -> impl Iterator<Item = &'static ListenerSpec> {
+    LISTENERS.iter().filter(|listener| listener.admits == AdmissionRule::Boards)
 }
 
 /// The same port at another address of this machine. A name becomes the IPv4 address.

@@ -1,7 +1,7 @@
 //! How sections of service.json are declared, and walked.
 //!
 //! [`section!`] declares a section once: its Rust struct, and for each key the default, the meaning and
-//! how it behaves in the file. Everything else is a *walk* over that declaration by a [`Visitor`]: reading
+//! how it behaves in the file. Everything else is a *walk* over that declaration by a [`KeyVisitor`]: reading
 //! a file, writing one, listing the keys for the documentation. So a key cannot be in the struct and
 //! missing from the documentation, or read and then not written back.
 //!
@@ -13,7 +13,7 @@ use serde_json::Value;
 
 /// What is special about a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Flag {
+pub(super) enum KeyFlag {
     /// Written to the file only when it was there or differs from the default.
     Optional,
     /// An explicit zero (`0`, `"0s"`, `""`) is a value of its own; elsewhere it stands for the default.
@@ -36,7 +36,7 @@ pub(super) enum Flag {
 pub(super) struct KeyAt {
     pub(super) path: String,
     pub(super) meaning: String,
-    pub(super) flags: &'static [Flag],
+    pub(super) flags: &'static [KeyFlag],
 }
 
 impl KeyAt {
@@ -45,19 +45,19 @@ impl KeyAt {
     }
 
     /// A key of this section.
-    pub(super) fn field(&self, name: &str, meaning: &str, flags: &'static [Flag]) -> Self {
+    pub(super) fn field(&self, name: &str, meaning: &str, flags: &'static [KeyFlag]) -> Self {
         let meaning = meaning.split_whitespace().collect::<Vec<_>>().join(" ");
         KeyAt { path: format!("{}.{name}", self.path), meaning, flags }
     }
 
     /// Whether the declaration carries this flag.
-    pub(super) fn has(&self, flag: Flag) -> bool {
+    pub(super) fn has(&self, flag: KeyFlag) -> bool {
         self.flags.contains(&flag)
     }
 }
 
 /// What is done at each key of a walk.
-pub(super) trait Visitor {
+pub(super) trait KeyVisitor {
     /// At a key. `default` is what the declaration says.
     fn leaf<T: Setting>(&mut self, at: &KeyAt, value: &mut T, default: &T) -> Result<()>;
     /// Before a section that may be absent: which sections are walked is the visitor's choice.
@@ -65,21 +65,21 @@ pub(super) trait Visitor {
 }
 
 /// A part of the configuration that can be walked.
-pub(super) trait Node: Clone {
-    fn visit<V: Visitor>(&mut self, at: &KeyAt, default: &Self, visitor: &mut V) -> Result<()>;
+pub(super) trait ConfigNode: Clone {
+    fn visit<V: KeyVisitor>(&mut self, at: &KeyAt, default: &Self, visitor: &mut V) -> Result<()>;
 }
 
 /// A JSON object with declared keys.
-pub(super) trait Section: Node + Default {}
+pub(super) trait Section: ConfigNode + Default {}
 
-impl<T: Setting> Node for T {
-    fn visit<V: Visitor>(&mut self, at: &KeyAt, default: &Self, visitor: &mut V) -> Result<()> {
+impl<T: Setting> ConfigNode for T {
+    fn visit<V: KeyVisitor>(&mut self, at: &KeyAt, default: &Self, visitor: &mut V) -> Result<()> {
         visitor.leaf(at, self, default)
     }
 }
 
-impl<T: Section> Node for Option<T> {
-    fn visit<V: Visitor>(&mut self, at: &KeyAt, default: &Self, visitor: &mut V) -> Result<()> {
+impl<T: Section> ConfigNode for Option<T> {
+    fn visit<V: KeyVisitor>(&mut self, at: &KeyAt, default: &Self, visitor: &mut V) -> Result<()> {
         let default = default.clone().unwrap_or_default();
         visitor.optional(at, self, &default);
         match self {
@@ -114,15 +114,15 @@ macro_rules! section {
 
         impl $crate::schema::Section for $name {}
 
-        impl $crate::schema::Node for $name {
-            fn visit<V: $crate::schema::Visitor>(
+        impl $crate::schema::ConfigNode for $name {
+            fn visit<V: $crate::schema::KeyVisitor>(
                 &mut self,
                 at: &$crate::schema::KeyAt,
                 default: &Self,
                 visitor: &mut V,
             ) -> pinfold_base::error::Result<()> {
                 #[allow(unused_imports)]
-                use $crate::schema::Flag::*;
+                use $crate::schema::KeyFlag::*;
                 $(
                     let place = at.field(stringify!($field), concat!($($meaning),+), &[$($flag $(($arg))?),*]);
                     self.$field.visit(&place, &default.$field, visitor)?;

@@ -69,7 +69,7 @@ impl Setting for bool {
     fn from_env(text: &str) -> Result<Value, String> {
         match text {
             "" => Ok(Value::Bool(false)),
-            _ => value::boolean(text).map_or_else(|| expected("true or false"), |said| Ok(Value::Bool(said))),
+            _ => value::boolean(text).map_or_else(|| expected("true or false"), |flag| Ok(Value::Bool(flag))),
         }
     }
     fn to_json(&self, _list: bool) -> Value {
@@ -407,26 +407,26 @@ impl Setting for Credentials {
 
 /// A text that must not be shown, such as a private key.
 #[derive(Clone, PartialEq, Eq, Default)]
-pub struct Hidden(pub String);
+pub struct SecretString(pub String);
 
-impl fmt::Debug for Hidden {
+impl fmt::Debug for SecretString {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(if self.0.is_empty() { "Hidden(empty)" } else { "Hidden" })
     }
 }
 
-impl Setting for Hidden {
+impl Setting for SecretString {
     const KIND: &'static str = "string";
     const SECRET: bool = true;
 
     fn parse(value: &Value) -> Result<Self, String> {
-        String::parse(value).map(Hidden)
+        String::parse(value).map(SecretString)
     }
     fn to_json(&self, _list: bool) -> Value {
         Value::String(self.0.clone())
     }
     fn zero() -> Option<Self> {
-        Some(Hidden::default())
+        Some(SecretString::default())
     }
 }
 
@@ -473,32 +473,32 @@ impl Setting for ByteSize {
 
 /// How much of a disk content may take.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Storage {
+pub enum StorageLimit {
     /// What the disk has, but for the reserve that the rest of the board needs.
     Disk,
     /// So many bytes at most.
     Limited(ByteSize),
 }
 
-impl Storage {
+impl StorageLimit {
     const DISK: &'static str = "disk";
 
     /// The limit in bytes, if there is one.
     pub fn limit(self) -> Option<u64> {
         match self {
-            Storage::Disk => None,
-            Storage::Limited(size) => Some(size.0),
+            StorageLimit::Disk => None,
+            StorageLimit::Limited(size) => Some(size.0),
         }
     }
 }
 
-impl Setting for Storage {
+impl Setting for StorageLimit {
     const KIND: &'static str = "size or \"disk\"";
 
     fn parse(value: &Value) -> Result<Self, String> {
         match value.as_str() {
-            Some(Self::DISK) => Ok(Storage::Disk),
-            _ => ByteSize::parse(value).map(Storage::Limited),
+            Some(Self::DISK) => Ok(StorageLimit::Disk),
+            _ => ByteSize::parse(value).map(StorageLimit::Limited),
         }
     }
     fn doubt(value: &Value) -> Option<String> {
@@ -506,12 +506,12 @@ impl Setting for Storage {
     }
     fn to_json(&self, list: bool) -> Value {
         match self {
-            Storage::Disk => Self::DISK.into(),
-            Storage::Limited(size) => size.to_json(list),
+            StorageLimit::Disk => Self::DISK.into(),
+            StorageLimit::Limited(size) => size.to_json(list),
         }
     }
     fn zero() -> Option<Self> {
-        Some(Storage::Limited(ByteSize(0)))
+        Some(StorageLimit::Limited(ByteSize(0)))
     }
 }
 
@@ -610,7 +610,7 @@ mod tests {
         assert!(!format!("{secret:?}").contains("ab"), "{secret:?}");
         let users = Credentials(Some([("u".to_owned(), "pass".to_owned())].into()));
         assert!(!format!("{users:?}").contains("pass"));
-        assert!(!format!("{:?}", Hidden("key".into())).contains("key"));
+        assert!(!format!("{:?}", SecretString("key".into())).contains("key"));
     }
 
     #[test]

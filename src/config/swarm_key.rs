@@ -5,7 +5,7 @@
 //! that `ipfs_connector.embedded.swarm_key_file` names; without one it goes by the key that the cluster made for its content
 //! ([`ContentKeys`]), or derives one from `cluster.secret`, so that the cluster's own secret is on no other wire. A key appears in no message and no `Debug`.
 
-use super::{Config, ContentKeys, Folder, IpfsSection, Network, SECRET_BYTES};
+use super::{Config, ContentKeys, IpfsSection, Network, PeerFolder, SECRET_BYTES};
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use pinfold_base::durable::write_new_private;
 use pinfold_base::error::{Context, Error, Result};
@@ -92,7 +92,7 @@ impl SwarmKey {
     ///
     /// # Errors
     /// A key file that cannot be used; Invalid when the IPFS node is not the embedded one.
-    pub fn of_node(config: &Config, folder: &Folder) -> Result<Option<Self>> {
+    pub fn of_node(config: &Config, folder: &PeerFolder) -> Result<Option<Self>> {
         let IpfsSection::Embedded(node) = &config.ipfs else {
             return Err(Error::invalid(
                 "this peer uses an IPFS daemon, which has the key in its own repository ($IPFS_PATH/swarm.key)",

@@ -3,7 +3,7 @@
 mod edit;
 mod values;
 
-use super::init::{init, is_fresh, would_overwrite, Consensus, InitOptions, Ports};
+use super::init::{init, is_fresh, would_overwrite, ConsensusChoice, InitOptions, PortChoice};
 use super::*;
 use pinfold_base::Kind;
 use serde_json::json;
@@ -43,9 +43,9 @@ pub(super) fn error_of(value: &Value) -> String {
     parse(value).expect_err("must be refused").message().to_owned()
 }
 
-pub(super) fn temp() -> (tempfile::TempDir, Folder) {
+pub(super) fn temp() -> (tempfile::TempDir, PeerFolder) {
     let dir = tempfile::tempdir().expect("temp dir");
-    let folder = Folder::new(dir.path().join("peer"));
+    let folder = PeerFolder::new(dir.path().join("peer"));
     (dir, folder)
 }
 
@@ -725,7 +725,7 @@ fn init_again_asks_first_and_keeps_the_identity() {
 #[test]
 fn init_for_ourselves_has_the_embedded_node_and_ten_heartbeats_to_an_election() {
     let (_dir, folder) = temp();
-    let options = InitOptions { embedded: true, ports: Ports::Random, ..InitOptions::default() };
+    let options = InitOptions { embedded: true, ports: PortChoice::Random, ..InitOptions::default() };
     let report = init(&folder, &options, &Env::empty()).expect("init");
     assert_eq!(report.ports.len(), 7, "{:?}", report.ports);
     let (config, warnings) = Config::load(&folder, &Env::empty()).expect("load");
@@ -746,7 +746,7 @@ fn init_with_crdt_writes_that_section_and_no_other() {
     assert!(lookup(&tree, "consensus.crdt").is_some() && lookup(&tree, "consensus.raft").is_none());
     Config::load(&folder, &Env::empty()).expect("load");
     assert_eq!(
-        "nosuch".parse::<Consensus>().expect_err("neither").message(),
+        "nosuch".parse::<ConsensusChoice>().expect_err("neither").message(),
         "error choosing consensus: flag value must be set to 'raft' or 'crdt'"
     );
 }
@@ -783,7 +783,7 @@ fn a_saved_file_is_the_owner_s_alone_and_survives_a_failed_write() {
     let before = std::fs::read(folder.service_json()).expect("read");
     config.cluster.peername = "other".into();
     // A folder that cannot be written to. (Root writes everywhere, so it is taken away altogether.)
-    let away = Folder::new(folder.path().join("gone"));
+    let away = PeerFolder::new(folder.path().join("gone"));
     let error = config.save(&away).expect_err("no folder");
     assert!(error.message().contains("gone/service.json"), "{error}");
     assert_eq!(std::fs::read(folder.service_json()).expect("read"), before);

@@ -41,7 +41,7 @@ const CHECKSUM: usize = 4;
 
 /// What opens the cluster to who has the token.
 #[derive(Clone, PartialEq, Eq)]
-pub enum Opener {
+pub enum JoinCredential {
     Secret(Secret),
     /// The key of an invitation, with which the secret can be asked for.
     Invitation {
@@ -52,8 +52,8 @@ pub enum Opener {
 
 /// What a token says.
 #[derive(Clone, PartialEq, Eq)]
-pub struct Invite {
-    pub opener: Opener,
+pub struct InviteToken {
+    pub opener: JoinCredential,
     pub cluster_id: u64,
     /// Its name, for people; may be empty.
     pub cluster_name: String,
@@ -63,7 +63,7 @@ pub struct Invite {
     pub opens_page: bool,
 }
 
-impl fmt::Debug for Invite {
+impl fmt::Debug for InviteToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Invite")
             .field("cluster_id", &self.cluster_id)
@@ -74,7 +74,7 @@ impl fmt::Debug for Invite {
 }
 
 #[derive(Serialize, Deserialize)]
-struct Body {
+struct TokenBody {
     secret: Option<[u8; 32]>,
     cluster_id: u64,
     cluster_name: String,
@@ -102,7 +102,7 @@ fn names_its_peer(address: &Multiaddr) -> bool {
     matches!(address.iter().last(), Some(Protocol::P2p(_)))
 }
 
-impl Invite {
+impl InviteToken {
     /// Writes the token. Addresses beyond [`MAX_PEERS`] are left out.
     pub fn to_token(&self) -> Result<String> {
         if self.peers.is_empty() {
@@ -119,11 +119,11 @@ impl Invite {
         let (cluster_id, cluster_name) = (self.cluster_id, self.cluster_name.clone());
         let peers = self.peers.iter().take(MAX_PEERS).map(Multiaddr::to_vec).collect();
         let (version, body) = match &self.opener {
-            Opener::Secret(secret) => {
+            JoinCredential::Secret(secret) => {
                 let secret = secret.psk();
-                (SECRET, postcard::to_stdvec(&Body { secret, cluster_id, cluster_name, peers }))
+                (SECRET, postcard::to_stdvec(&TokenBody { secret, cluster_id, cluster_name, peers }))
             }
-            Opener::Invitation { id, key } => {
+            JoinCredential::Invitation { id, key } => {
                 let (id, key) = (*id, *key);
                 let body = InvitationBody { id, key, cluster_id, cluster_name, peers };
                 (if self.opens_page { OPENS_PAGE } else { INVITATION }, postcard::to_stdvec(&body))
@@ -218,15 +218,20 @@ impl Invite {
         let unreadable = |_| broken("something this pinfold cannot read");
         let (opener, body, left) = match version {
             SECRET => {
-                let (mut body, left): (Body, _) = postcard::take_from_bytes(bytes).map_err(unreadable)?;
+                let (mut body, left): (TokenBody, _) =
+                    postcard::take_from_bytes(bytes).map_err(unreadable)?;
                 let secret = body.secret.take().map_or(Secret::NONE, Secret::new);
-                (Opener::Secret(secret), body, left)
+                (JoinCredential::Secret(secret), body, left)
             }
             _ => {
                 let (body, left): (InvitationBody, _) =
                     postcard::take_from_bytes(bytes).map_err(unreadable)?;
                 let InvitationBody { id, key, cluster_id, cluster_name, peers } = body;
-                (Opener::Invitation { id, key }, Body { secret: None, cluster_id, cluster_name, peers }, left)
+                (
+                    JoinCredential::Invitation { id, key },
+                    TokenBody { secret: None, cluster_id, cluster_name, peers },
+                    left,
+                )
             }
         };
         if !left.is_empty() {
@@ -244,7 +249,7 @@ impl Invite {
             .map(|bytes| Multiaddr::try_from(bytes).ok().filter(names_its_peer))
             .collect::<Option<Vec<_>>>()
             .ok_or_else(|| broken("an invalid address"))?;
-        Ok(Invite {
+        Ok(InviteToken {
             opener,
             cluster_id: body.cluster_id,
             cluster_name: body.cluster_name,
@@ -280,11 +285,11 @@ mod tests {
     use super::*;
     use pinfold_base::Kind;
 
-    fn invite(peers: usize) -> Invite {
+    fn invite(peers: usize) -> InviteToken {
         let peer = "12D3KooWEnbHdSKYsWy2jFd9srbdrcvABEUsL5vRQZk97cjJZdxy";
-        Invite {
+        InviteToken {
             opens_page: false,
-            opener: Opener::Secret(Secret::new(std::array::from_fn(|i| i as u8))),
+            opener: JoinCredential::Secret(Secret::new(std::array::from_fn(|i| i as u8))),
             cluster_id: 0x1234_5678_9abc_def0,
             cluster_name: "home".into(),
             peers: (0..peers)
@@ -299,16 +304,16 @@ mod tests {
             let invite = invite(peers);
             let token = invite.to_token().expect("token");
             assert!(token.starts_with("pinfold1:"));
-            assert_eq!(Invite::parse(&token), Ok(invite));
+            assert_eq!(InviteToken::parse(&token), Ok(invite));
         }
         let (id, key) = (7, std::array::from_fn(|i| i as u8));
-        let ends = Invite { opener: Opener::Invitation { id, key }, ..invite(2) };
-        for invite in [Invite { opens_page: true, ..ends.clone() }, ends] {
-            assert_eq!(Invite::parse(&invite.to_token().expect("token")), Ok(invite));
+        let ends = InviteToken { opener: JoinCredential::Invitation { id, key }, ..invite(2) };
+        for invite in [InviteToken { opens_page: true, ..ends.clone() }, ends] {
+            assert_eq!(InviteToken::parse(&invite.to_token().expect("token")), Ok(invite));
         }
-        let open = Invite { opener: Opener::Secret(Secret::NONE), ..invite(1) };
-        assert_eq!(Invite::parse(&open.to_token().expect("token")), Ok(open));
-        let many = Invite::parse(&invite(40).to_token().expect("token")).expect("parse");
+        let open = InviteToken { opener: JoinCredential::Secret(Secret::NONE), ..invite(1) };
+        assert_eq!(InviteToken::parse(&open.to_token().expect("token")), Ok(open));
+        let many = InviteToken::parse(&invite(40).to_token().expect("token")).expect("parse");
         assert_eq!(many.peers.len(), MAX_PEERS);
     }
 
@@ -317,14 +322,14 @@ mod tests {
         let invite = invite(2);
         let token = invite.to_token().expect("token");
         let (a, b) = token.split_at(token.len() / 2);
-        assert_eq!(Invite::parse(&format!("  \"{a}\r\n   {b}\"\n")), Ok(invite));
+        assert_eq!(InviteToken::parse(&format!("  \"{a}\r\n   {b}\"\n")), Ok(invite));
     }
 
     #[test]
     fn every_cut_token_is_said_to_be_incomplete() {
         let token = invite(2).to_token().expect("token");
         for end in 1..token.len() {
-            let error = Invite::parse(&token[..end]).expect_err("cut");
+            let error = InviteToken::parse(&token[..end]).expect_err("cut");
             assert!(error.message().starts_with("the token is incomplete"), "cut at {end}: {error}");
         }
     }
@@ -341,10 +346,13 @@ mod tests {
                 }
                 chars[at] = replacement;
                 let text: String = chars.into_iter().collect();
-                assert!(Invite::parse(&text).is_err(), "changed at {at} to {replacement}");
+                assert!(InviteToken::parse(&text).is_err(), "changed at {at} to {replacement}");
             }
         }
-        assert!(Invite::parse(&format!("{token}AAAA")).expect_err("longer").message().contains("damaged"));
+        assert!(InviteToken::parse(&format!("{token}AAAA"))
+            .expect_err("longer")
+            .message()
+            .contains("damaged"));
     }
 
     #[test]
@@ -356,13 +364,13 @@ mod tests {
             ("pinfold1:", "incomplete", Kind::Invalid),
             ("pinf", "incomplete", Kind::Invalid),
         ] {
-            let error = Invite::parse(text).expect_err(text);
+            let error = InviteToken::parse(text).expect_err(text);
             assert!(error.message().contains(words), "{text}: {error}");
             assert_eq!(error.kind(), kind, "{text}");
         }
-        assert!(Invite::parse(&"x".repeat(1 << 20)).is_err());
+        assert!(InviteToken::parse(&"x".repeat(1 << 20)).is_err());
         let newer = format!("{PREFIX}{}", BASE64URL_NOPAD.encode(&[9, 0, 4, 1, 2, 3, 4]));
-        assert_eq!(Invite::parse(&newer).expect_err("newer").kind(), Kind::Version);
+        assert_eq!(InviteToken::parse(&newer).expect_err("newer").kind(), Kind::Version);
     }
 
     #[test]
@@ -372,10 +380,10 @@ mod tests {
             bytes.extend(((body.len() + CHECKSUM) as u16).to_be_bytes());
             bytes.extend(body);
             bytes.extend(checksum(&bytes));
-            Invite::parse(&format!("{PREFIX}{}", BASE64URL_NOPAD.encode(&bytes)))
+            InviteToken::parse(&format!("{PREFIX}{}", BASE64URL_NOPAD.encode(&bytes)))
         };
         let body = |peers: Vec<Vec<u8>>, name: &str| {
-            let body = Body { secret: None, cluster_id: 1, cluster_name: name.into(), peers };
+            let body = TokenBody { secret: None, cluster_id: 1, cluster_name: name.into(), peers };
             postcard::to_stdvec(&body).expect("encode")
         };
         let no_id: Multiaddr = "/ip4/1.2.3.4/tcp/1".parse().expect("addr");
@@ -405,7 +413,7 @@ mod tests {
     #[test]
     fn an_invitation_needs_addresses_with_peer_ids() {
         assert!(invite(0).to_token().is_err());
-        let bad = Invite { peers: vec!["/ip4/1.2.3.4/tcp/1".parse().expect("addr")], ..invite(1) };
+        let bad = InviteToken { peers: vec!["/ip4/1.2.3.4/tcp/1".parse().expect("addr")], ..invite(1) };
         assert!(bad.to_token().expect_err("no id").message().contains("/ip4/1.2.3.4/tcp/1"));
     }
 }

@@ -6,7 +6,7 @@
 
 use super::env::Env;
 use super::schema::lookup;
-use super::Key;
+use super::KeyInfo;
 use pinfold_base::input::nearest;
 use serde_json::Value;
 
@@ -19,7 +19,7 @@ const MAX_COMPARED: usize = 64;
 const QUIET: &[&str] = &["state", "datastore"];
 
 /// Names every key and variable that means nothing, with the known one that looks most like it.
-pub(super) fn warn(tree: &Value, env: &Env, keys: &[Key], warnings: &mut Vec<String>) {
+pub(super) fn warn(tree: &Value, env: &Env, keys: &[KeyInfo], warnings: &mut Vec<String>) {
     let mut unknown = Vec::new();
     collect_unknown(tree, "", keys, &mut unknown);
     let more = unknown.len().saturating_sub(MAX_UNKNOWN);
@@ -63,7 +63,7 @@ fn absent_section<'p>(tree: &Value, path: &'p str) -> Option<&'p str> {
     lookup(tree, section).is_none().then_some(section)
 }
 
-fn collect_unknown(tree: &Value, prefix: &str, keys: &[Key], unknown: &mut Vec<String>) {
+fn collect_unknown(tree: &Value, prefix: &str, keys: &[KeyInfo], unknown: &mut Vec<String>) {
     let Value::Object(map) = tree else { return };
     for (name, value) in map {
         let path = if prefix.is_empty() { name.clone() } else { format!("{prefix}.{name}") };
@@ -80,7 +80,7 @@ fn collect_unknown(tree: &Value, prefix: &str, keys: &[Key], unknown: &mut Vec<S
 }
 
 /// The known key or section most like an unknown one: among its neighbours first, then by its name anywhere.
-pub(super) fn nearest(path: &str, keys: &[Key]) -> Option<String> {
+pub(super) fn nearest(path: &str, keys: &[KeyInfo]) -> Option<String> {
     let (parent, name) = path.rsplit_once('.').map_or(("", path), |(parent, name)| (parent, name));
     let mut neighbours: Vec<&str> = Vec::new();
     for key in keys {
@@ -96,7 +96,7 @@ pub(super) fn nearest(path: &str, keys: &[Key]) -> Option<String> {
     if let Some(found) = nearest::nearest(name, neighbours.into_iter()) {
         return Some(if parent.is_empty() { found.to_owned() } else { format!("{parent}.{found}") });
     }
-    let last = |key: &Key| key.path.rsplit('.').next().unwrap_or_default().to_owned();
+    let last = |key: &KeyInfo| key.path.rsplit('.').next().unwrap_or_default().to_owned();
     keys.iter().find(|key| last(key) == name).map(|key| key.path.clone())
 }
 

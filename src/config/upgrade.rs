@@ -4,15 +4,15 @@
 //! fresh file has, in a fresh file's order, and what is not known stays. Variables have no part in it, or the
 //! value of one start would be there for ever.
 //!
-//! [`Upgrade::plan`] only reads. [`Upgrade::apply`] writes in an order in which every power cut leaves a folder
+//! [`PlannedUpgrade::plan`] only reads. [`PlannedUpgrade::apply`] writes in an order in which every power cut leaves a folder
 //! that starts: first the backup, then identity.json, then service.json, each whole or not at all. It never
 //! overwrites a backup or an identity. Done twice, the second time finds nothing to do.
 
 use super::file;
-use super::identity::{Identity, Stored};
-use super::old::Change;
+use super::identity::{Identity, IdentityFile};
+use super::old::KeyChange;
 use super::schema::{insert, lookup, remove};
-use super::{keys, Config, Env, Folder, Raw, Reading};
+use super::{keys, Config, Env, ParsedConfig, PeerFolder, RawConfig};
 use pinfold_base::durable::{write_new_private, write_private};
 use pinfold_base::error::{Context, Error, Kind, Result};
 use serde_json::{Map, Value};
@@ -23,47 +23,47 @@ const MAX_BACKUPS: usize = 1000;
 
 /// What an upgrade would do, or nothing.
 #[derive(Debug)]
-pub struct Upgrade {
+pub struct PlannedUpgrade {
     /// What moves, goes and comes, in the order of the file.
-    pub changes: Vec<Change>,
+    pub changes: Vec<KeyChange>,
     pub warnings: Vec<String>,
-    before: Hidden,
-    after: Hidden,
+    before: SecretText,
+    after: SecretText,
     identity: Option<Identity>,
 }
 
 /// A text with secrets in it.
-struct Hidden(String);
+struct SecretText(String);
 
-impl std::fmt::Debug for Hidden {
+impl std::fmt::Debug for SecretText {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Hidden")
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Upgraded {
+pub struct UpgradedFiles {
     pub backup: PathBuf,
     /// identity.json, when it was made from what service.json carried.
     pub identity: Option<PathBuf>,
 }
 
-impl Upgrade {
+impl PlannedUpgrade {
     /// Reads service.json of a folder and says what an upgrade would do.
     ///
     /// # Errors
     /// As [`Config::load`]: a file with a mistake is not upgraded.
-    pub fn plan(folder: &Folder) -> Result<Upgrade> {
+    pub fn plan(folder: &PeerFolder) -> Result<PlannedUpgrade> {
         let path = folder.service_json();
         let before = file::read_text(&path)?;
         let name = path.display().to_string();
-        let Reading { mut config, mut warnings, mut changes, mut modern } =
+        let ParsedConfig { mut config, mut warnings, mut changes, mut modern } =
             Config::read(&name, &before, &Env::empty())?;
         warnings.extend(folder.readable_by_others());
         if lookup(&modern, "consensus.raft").is_some() && remove(&mut modern, "consensus.crdt").is_some() {
             config.crdt = None;
             let (key, why) = ("consensus.crdt".to_owned(), "consensus.raft exists and is used".to_owned());
-            changes.push(Change::Dropped { key, why });
+            changes.push(KeyChange::Dropped { key, why });
         }
         let identity = config.old_identity.take();
         let present = folder.identity_json().symlink_metadata().is_ok();
@@ -75,7 +75,7 @@ impl Upgrade {
             Some(old) => Some(Identity::from_stored("service.json (cluster.id, cluster.private_key)", &old)?),
             None => None,
         };
-        config.raw = Raw(modern.clone());
+        config.raw = RawConfig(modern.clone());
         let written = file::parse_json("the upgraded configuration", &config.to_text()?)?;
         changes.extend(added(&modern, &written));
         let after = file::to_text(&in_order(written))?;
@@ -86,7 +86,13 @@ impl Upgrade {
                 "upgrading {name} would change its meaning; it was left unchanged"
             )));
         }
-        Ok(Upgrade { changes, warnings, before: Hidden(before), after: Hidden(after), identity })
+        Ok(PlannedUpgrade {
+            changes,
+            warnings,
+            before: SecretText(before),
+            after: SecretText(after),
+            identity,
+        })
     }
 
     /// Whether there is anything to do.
@@ -103,27 +109,27 @@ impl Upgrade {
     ///
     /// # Errors
     /// Names the file and what the system said; service.json is then as it was.
-    pub fn apply(&self, folder: &Folder) -> Result<Upgraded> {
+    pub fn apply(&self, folder: &PeerFolder) -> Result<UpgradedFiles> {
         let backup = back_up(folder, self.before.0.as_bytes())?;
         if let Some(identity) = &self.identity {
             identity.save_new(folder)?;
         }
         write_private(&folder.service_json(), self.after.0.as_bytes())?;
-        Ok(Upgraded { backup, identity: self.identity.as_ref().map(|_| folder.identity_json()) })
+        Ok(UpgradedFiles { backup, identity: self.identity.as_ref().map(|_| folder.identity_json()) })
     }
 }
 
 /// Where there is an identity.json, it has always been the one that counts.
-fn another_identity(folder: &Folder, old: &Stored, changes: &mut [Change]) -> Result<()> {
+fn another_identity(folder: &PeerFolder, old: &IdentityFile, changes: &mut [KeyChange]) -> Result<()> {
     let (kept, _) = Identity::load(folder, None, &Env::empty())?;
     if kept.peer_id().to_string() == old.id.trim() {
         return Ok(());
     }
     for change in changes {
-        if let Change::Moved { from, to } = change {
+        if let KeyChange::Moved { from, to } = change {
             if to == "identity.json" {
                 let why = format!("identity.json already exists and says {}", kept.peer_id());
-                *change = Change::Dropped { key: from.clone(), why };
+                *change = KeyChange::Dropped { key: from.clone(), why };
             }
         }
     }
@@ -131,7 +137,7 @@ fn another_identity(folder: &Folder, old: &Stored, changes: &mut [Change]) -> Re
 }
 
 /// Copies the old text to the first free `service.json.bak.N`.
-fn back_up(folder: &Folder, bytes: &[u8]) -> Result<PathBuf> {
+fn back_up(folder: &PeerFolder, bytes: &[u8]) -> Result<PathBuf> {
     for n in 0..MAX_BACKUPS {
         let path = folder.path().join(format!("service.json.bak.{n}"));
         match write_new_private(&path, bytes) {
@@ -147,12 +153,12 @@ fn back_up(folder: &Folder, bytes: &[u8]) -> Result<PathBuf> {
 }
 
 /// The keys that are in the new file and were not in the old one, not even under another name.
-fn added(before: &Value, after: &Value) -> Vec<Change> {
+fn added(before: &Value, after: &Value) -> Vec<KeyChange> {
     let new = keys().iter().filter(|key| get(before, &key.path).is_none());
     new.filter_map(|key| {
         let value = get(after, &key.path)?;
         let value = if key.secret && !value.is_null() { "(not shown)".to_owned() } else { value.to_string() };
-        Some(Change::Added { key: key.path.clone(), value })
+        Some(KeyChange::Added { key: key.path.clone(), value })
     })
     .collect()
 }

@@ -3,19 +3,19 @@
 use super::{Config, LISTENERS};
 use std::collections::BTreeMap;
 
-pub struct Movable {
+pub struct ConfiguredUser {
     /// As it stands in the file, plain or hashed.
     pub password: String,
     pub read_only: bool,
 }
 
 /// Every user by name, or why that user has to stay in the file.
-pub fn list(config: &Config) -> BTreeMap<String, Result<Movable, String>> {
+pub fn list(config: &Config) -> BTreeMap<String, Result<ConfiguredUser, String>> {
     let names = config.http_sections().flat_map(|http| http.users.0.iter().flatten()).map(|(name, _)| name);
     names.map(|name| (name.clone(), judge(config, name))).collect()
 }
 
-fn judge(config: &Config, name: &String) -> Result<Movable, String> {
+fn judge(config: &Config, name: &String) -> Result<ConfiguredUser, String> {
     let of_rest = config
         .restapi
         .as_ref()
@@ -33,7 +33,7 @@ fn judge(config: &Config, name: &String) -> Result<Movable, String> {
             return Err(format!("has a different password or role in {section}"));
         }
     }
-    Ok(Movable { password: password.clone(), read_only })
+    Ok(ConfiguredUser { password: password.clone(), read_only })
 }
 
 /// Takes a user out of every section. A section that loses its last user goes on requiring a login.

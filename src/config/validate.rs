@@ -7,8 +7,8 @@ use super::address::{host_port, is_tcp, not_tcp};
 use super::keys::{AllocatorSection, DiskInformer, IpfsSection, NotificationsSection, RestApiConfig};
 use super::schema::{env_name, lookup};
 use super::setting::{ByteSize, Credentials, DiskMetric, Network};
-use super::Login;
-use super::{keys, Admits, Api, Config, HttpListener};
+use super::LoginRule;
+use super::{keys, AdmissionRule, Api, Config, HttpListener};
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::elsewhere;
@@ -425,7 +425,7 @@ fn readers(section: &str, api: &RestApiConfig) -> Result<()> {
 fn unencrypted(config: &Config, warnings: &mut Vec<String>) {
     // The proxy says so itself.
     let could = |http: &HttpListener<'_>| http.scheme() == "http" && !matches!(http.api, Api::Proxy(_));
-    for http in config.http_listeners().filter(|http| http.login() == Login::Everyone && could(http)) {
+    for http in config.http_listeners().filter(|http| http.login() == LoginRule::Everyone && could(http)) {
         if let Some(address) = beyond(http.listen) {
             warnings.push(format!(
                 "{} asks for passwords at \"{address}\" without TLS, so anyone on the network path can read them; \
@@ -665,9 +665,10 @@ pub(super) fn exposure(config: &Config, insecure_no_secret: bool) -> Result<()> 
             ));
         }
     }
-    let asks_nobody = |http: &HttpListener<'_>| http.login() == Login::Nobody && !http.open_to_network;
-    for http in
-        config.http_listeners().filter(|http| http.listener.admits == Admits::Users && asks_nobody(http))
+    let asks_nobody = |http: &HttpListener<'_>| http.login() == LoginRule::Nobody && !http.open_to_network;
+    for http in config
+        .http_listeners()
+        .filter(|http| http.listener.admits == AdmissionRule::Users && asks_nobody(http))
     {
         if let Some(address) = beyond(http.listen) {
             let (key, section) = (http.listener.path(), http.listener.section);

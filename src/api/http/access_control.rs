@@ -21,7 +21,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_cluster::accounts::authority::is_nearby;
 use pinfold_cluster::Principal;
-use pinfold_config::{Api, Folder, HttpListener, Login};
+use pinfold_config::{Api, HttpListener, LoginRule, PeerFolder};
 use pinfold_state::tree::Viewer;
 use std::sync::Arc;
 
@@ -71,7 +71,7 @@ impl Who {
 pub struct AccessControl {
     /// `None` on the folder's socket, where credentials mean nothing.
     auth: Option<Auth>,
-    login: Login,
+    login: LoginRule,
     /// Whether the page is served here. Browsers send its cookie to the other ports too.
     has_sessions: bool,
     local_network_only: bool,
@@ -84,7 +84,7 @@ impl AccessControl {
     /// As the section of a listener says. `readers` are the users whom other sections let only read.
     pub fn of(
         http: &HttpListener<'_>,
-        folder: &Folder,
+        folder: &PeerFolder,
         logins: Arc<Logins>,
         readers: &ReadOnly,
     ) -> Result<AccessControl> {
@@ -96,7 +96,7 @@ impl AccessControl {
             has_sessions: matches!(http.api, Api::Rest(_)),
             local_network_only: matches!(http.api, Api::Rest(api) | Api::Pinning(api) if api.local_network_only),
             readers: readers.and(section, http.read_only_users),
-            browsers: Browsers::new(section, &listen, http.allowed_hosts, login == Login::Everyone),
+            browsers: Browsers::new(section, &listen, http.allowed_hosts, login == LoginRule::Everyone),
             access_file: folder.file(http.log_file).map(AccessFile::open).transpose()?,
         })
     }
@@ -106,7 +106,7 @@ impl AccessControl {
     pub fn for_owner(&self) -> AccessControl {
         AccessControl {
             auth: None,
-            login: Login::Nobody,
+            login: LoginRule::Nobody,
             has_sessions: false,
             local_network_only: false,
             readers: ReadOnly::default(),
@@ -167,9 +167,9 @@ impl AccessControl {
 
     pub fn requires_login(&self, headers: &HeaderMap, remote: Remote) -> bool {
         match self.login {
-            Login::Nobody => false,
-            Login::OtherMachines => !remote.is_loopback() || is_forwarded(headers),
-            Login::Everyone => true,
+            LoginRule::Nobody => false,
+            LoginRule::OtherMachines => !remote.is_loopback() || is_forwarded(headers),
+            LoginRule::Everyone => true,
         }
     }
 
@@ -177,7 +177,8 @@ impl AccessControl {
     pub async fn identify(&self, headers: &HeaderMap, remote: Remote) -> Result<Option<Caller>, Refusal> {
         let Some(auth) = &self.auth else { return Ok(None) };
         let is_required = self.requires_login(headers, remote);
-        let is_ours = |given: &Presented| is_required || auth.recognises(given, self.login != Login::Nobody);
+        let is_ours =
+            |given: &Presented| is_required || auth.recognises(given, self.login != LoginRule::Nobody);
         let session = self.has_sessions.then(|| Presented::session(headers)).flatten();
         if let Some(session) = &session {
             if let Ok(caller) = auth.check(session, remote).await {
@@ -237,7 +238,7 @@ impl AccessControl {
 
     /// Whether everybody is asked for a password.
     pub fn asks(&self) -> bool {
-        self.login == Login::Everyone
+        self.login == LoginRule::Everyone
     }
 
     pub fn is_read_only(&self, caller: Option<&Caller>) -> bool {

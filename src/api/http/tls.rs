@@ -24,7 +24,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::text;
 use pinfold_base::runtime;
 use pinfold_base::tls::Validity;
-use pinfold_config::Folder;
+use pinfold_config::PeerFolder;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Weak};
@@ -90,7 +90,7 @@ impl std::fmt::Debug for Tls {
 
 impl Tls {
     /// [`Tls::open`] for the files that a section of the configuration names; `None` when it names none.
-    pub async fn of(what: &str, folder: &Folder, certificate: &str, key: &str) -> Result<Option<Tls>> {
+    pub async fn of(what: &str, folder: &PeerFolder, certificate: &str, key: &str) -> Result<Option<Tls>> {
         match folder.file(certificate).zip(folder.file(key)) {
             Some((certificate, key)) => Tls::open(what, &certificate, &key).await.map(Some),
             None => Ok(None),

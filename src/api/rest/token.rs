@@ -10,7 +10,7 @@ use libp2p::Multiaddr;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::InvitationInfo;
-use pinfold_config::{reach, Invite, Opener, MAX_INVITE_PEERS};
+use pinfold_config::{reach, InviteToken, JoinCredential, MAX_INVITE_PEERS};
 use pinfold_state as state;
 use qrcodegen::{QrCode, QrCodeEcc};
 use serde::Serialize;
@@ -78,10 +78,10 @@ impl Rest {
             u64::from_str_radix(text, 16).map_err(|e| Error::internal(format!("invalid invitation id: {e}")))
         };
         let id = number(&invitation.id)?;
-        let opener = Opener::Invitation { id, key: state::Invitation::key(id, &secret) };
+        let opener = JoinCredential::Invitation { id, key: state::Invitation::key(id, &secret) };
         let Hosts { cluster_name, peers, opens_page } = hosts;
         let token =
-            Invite { opener, cluster_id: number(&invitation.cluster)?, cluster_name, peers, opens_page }
+            InviteToken { opener, cluster_id: number(&invitation.cluster)?, cluster_name, peers, opens_page }
                 .to_token()?;
         let witness = if invitation.witness { " --witness" } else { "" };
         let command = format!("echo {token} | sudo pinfold join{witness}");

@@ -23,7 +23,7 @@ use pinfold_base::advice::{command, of};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Backoff};
 use pinfold_base::worker::{Round, Worker};
-use pinfold_config::{Config, Env, Folder, NotificationsSection};
+use pinfold_config::{Config, Env, NotificationsSection, PeerFolder};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -39,7 +39,7 @@ const FIRST_AGAIN: Duration = Duration::from_secs(30);
 const LAST_AGAIN: Duration = Duration::from_secs(1_800);
 
 /// Sends a test alert as service.json says now, which may be more than a running peer has read. Blocks.
-pub fn try_out(folder: &Folder, message: String) -> Result<()> {
+pub fn try_out(folder: &PeerFolder, message: String) -> Result<()> {
     let (config, _) = Config::load(folder, &Env::process())?;
     let how = config.notifications.filter(NotificationsSection::reaches_somebody).ok_or_else(|| {
         Error::invalid(format!(

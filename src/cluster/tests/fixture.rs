@@ -4,7 +4,7 @@ use cid::Cid;
 use libp2p::PeerId;
 use pinfold_base::runtime::block_on;
 use pinfold_base::worker::Workers;
-use pinfold_config::{ClusterConfig, ContentKeys, DiskMetric, Folder, PinTrackerSection};
+use pinfold_config::{ClusterConfig, ContentKeys, DiskMetric, PeerFolder, PinTrackerSection};
 use pinfold_ipfs::scripted::Scripted;
 use pinfold_net::rpc::{Membership, Rpc};
 use pinfold_net::{Host, HostConfig};
@@ -66,7 +66,7 @@ impl Fixture {
             state,
             tracker,
             ipfs: Arc::new(ipfs.clone()),
-            settings: settings(&Folder::new(folder.path())),
+            settings: settings(&PeerFolder::new(folder.path())),
             workers,
         });
         block_on(cluster.local().consensus().wait_ready(LIMIT)).unwrap();
@@ -124,7 +124,7 @@ fn raft_config(peer_id: PeerId) -> ConsensusConfig {
     }
 }
 
-fn settings(folder: &Folder) -> ClusterSettings {
+fn settings(folder: &PeerFolder) -> ClusterSettings {
     ClusterSettings {
         replication_min: -1,
         replication_max: -1,

@@ -4,46 +4,46 @@
 //! work of two keys of today (`monitoring_interval_seconds` was both the rhythm of the pings and that of looking
 //! at them), both get it.
 
-use super::{dropped, follow_the_connector, put, Change};
+use super::{dropped, follow_the_connector, put, KeyChange};
 use crate::schema::{insert, lookup, remove};
 use serde_json::{json, Value};
 
 /// How an old value is written today.
 #[derive(Clone, Copy)]
-enum As {
+enum Conversion {
     Same,
     /// A number of seconds becomes a duration; a duration stays one.
     Seconds,
 }
 
 /// A key of the flat file, and what it became.
-const FLAT: &[(&str, &[&str], As)] = &[
-    ("id", &["cluster.id"], As::Same),
-    ("private_key", &["cluster.private_key"], As::Same),
-    ("cluster_secret", &["cluster.secret"], As::Same),
-    ("secret", &["cluster.secret"], As::Same),
-    ("cluster_peers", &["cluster.peers"], As::Same),
-    ("peers", &["cluster.peers"], As::Same),
-    ("bootstrap", &["cluster.bootstrap"], As::Same),
-    ("leave_on_shutdown", &["cluster.leave_on_shutdown"], As::Same),
-    ("cluster_multiaddress", &["cluster.listen_multiaddress"], As::Same),
-    ("state_sync_seconds", &["cluster.state_sync_interval"], As::Seconds),
-    ("state_sync_interval", &["cluster.state_sync_interval"], As::Seconds),
-    ("ipfs_sync_seconds", &["cluster.ipfs_sync_interval"], As::Seconds),
-    ("ipfs_sync_interval", &["cluster.ipfs_sync_interval"], As::Seconds),
+const FLAT: &[(&str, &[&str], Conversion)] = &[
+    ("id", &["cluster.id"], Conversion::Same),
+    ("private_key", &["cluster.private_key"], Conversion::Same),
+    ("cluster_secret", &["cluster.secret"], Conversion::Same),
+    ("secret", &["cluster.secret"], Conversion::Same),
+    ("cluster_peers", &["cluster.peers"], Conversion::Same),
+    ("peers", &["cluster.peers"], Conversion::Same),
+    ("bootstrap", &["cluster.bootstrap"], Conversion::Same),
+    ("leave_on_shutdown", &["cluster.leave_on_shutdown"], Conversion::Same),
+    ("cluster_multiaddress", &["cluster.listen_multiaddress"], Conversion::Same),
+    ("state_sync_seconds", &["cluster.state_sync_interval"], Conversion::Seconds),
+    ("state_sync_interval", &["cluster.state_sync_interval"], Conversion::Seconds),
+    ("ipfs_sync_seconds", &["cluster.ipfs_sync_interval"], Conversion::Seconds),
+    ("ipfs_sync_interval", &["cluster.ipfs_sync_interval"], Conversion::Seconds),
     (
         "monitoring_interval_seconds",
         &["cluster.monitor_ping_interval", "monitor.pubsubmon.check_interval"],
-        As::Seconds,
+        Conversion::Seconds,
     ),
-    ("monitor_ping_interval", &["cluster.monitor_ping_interval"], As::Seconds),
-    ("api_listen_multiaddress", &["api.restapi.http_listen_multiaddress"], As::Same),
-    ("TLSCertFile", &["api.restapi.ssl_cert_file"], As::Same),
-    ("TLSKeyFile", &["api.restapi.ssl_key_file"], As::Same),
-    ("ipfs_proxy_listen_multiaddress", &["api.ipfsproxy.listen_multiaddress"], As::Same),
-    ("ipfs_node_multiaddress", &["ipfs_connector.ipfshttp.node_multiaddress"], As::Same),
-    ("consensus_data_folder", &["consensus.raft.data_folder"], As::Same),
-    ("raft_config.snapshot_interval_seconds", &["consensus.raft.snapshot_interval"], As::Seconds),
+    ("monitor_ping_interval", &["cluster.monitor_ping_interval"], Conversion::Seconds),
+    ("api_listen_multiaddress", &["api.restapi.http_listen_multiaddress"], Conversion::Same),
+    ("TLSCertFile", &["api.restapi.ssl_cert_file"], Conversion::Same),
+    ("TLSKeyFile", &["api.restapi.ssl_key_file"], Conversion::Same),
+    ("ipfs_proxy_listen_multiaddress", &["api.ipfsproxy.listen_multiaddress"], Conversion::Same),
+    ("ipfs_node_multiaddress", &["ipfs_connector.ipfshttp.node_multiaddress"], Conversion::Same),
+    ("consensus_data_folder", &["consensus.raft.data_folder"], Conversion::Same),
+    ("raft_config.snapshot_interval_seconds", &["consensus.raft.snapshot_interval"], Conversion::Seconds),
 ];
 
 /// What chose the metric to allocate by, under its names of several versions, and the informer that tells it.
@@ -54,7 +54,7 @@ const STRATEGIES: &[(&[&str], &str)] = &[
 ];
 
 /// Brings the keys of a flat file into the sections of today; does nothing to another one.
-pub(super) fn unfold(tree: &mut Value, changes: &mut Vec<Change>) {
+pub(super) fn unfold(tree: &mut Value, changes: &mut Vec<KeyChange>) {
     let listed = FLAT.iter().map(|(old, ..)| *old);
     let more = ["replication_factor", "allocation_strategy", "raft_config"];
     if !listed.chain(more).any(|key| lookup(tree, key).is_some()) {
@@ -63,8 +63,8 @@ pub(super) fn unfold(tree: &mut Value, changes: &mut Vec<Change>) {
     for (old, targets, kind) in FLAT {
         let Some(value) = remove(tree, old) else { continue };
         let value = match kind {
-            As::Same => value,
-            As::Seconds => seconds(value),
+            Conversion::Same => value,
+            Conversion::Seconds => seconds(value),
         };
         for target in *targets {
             put(tree, old, target, value.clone(), changes);
@@ -94,7 +94,7 @@ fn seconds(value: Value) -> Value {
 }
 
 /// The number of copies; 0 stood for everywhere.
-fn replication(tree: &mut Value, changes: &mut Vec<Change>) {
+fn replication(tree: &mut Value, changes: &mut Vec<KeyChange>) {
     const OLD: &str = "replication_factor";
     let Some(value) = remove(tree, OLD) else { return };
     let value = if value == 0 { json!(-1) } else { value };
@@ -103,7 +103,7 @@ fn replication(tree: &mut Value, changes: &mut Vec<Change>) {
     }
 }
 
-fn strategy(tree: &mut Value, changes: &mut Vec<Change>) {
+fn strategy(tree: &mut Value, changes: &mut Vec<KeyChange>) {
     const OLD: &str = "allocation_strategy";
     let Some(value) = remove(tree, OLD) else { return };
     let known = STRATEGIES.iter().find(|(names, _)| value.as_str().is_some_and(|v| names.contains(&v)));
@@ -123,7 +123,7 @@ fn strategy(tree: &mut Value, changes: &mut Vec<Change>) {
 }
 
 /// What the first versions had of Raft's own settings.
-fn raft(tree: &mut Value, changes: &mut Vec<Change>) {
+fn raft(tree: &mut Value, changes: &mut Vec<KeyChange>) {
     if remove(tree, "raft_config.enable_single_node").is_some() {
         dropped(changes, "raft_config.enable_single_node", "a single peer always elects itself");
     }

@@ -6,14 +6,14 @@
 //! file of 0.0.x ([`flat`]), the sections of 0.1 to 0.14, and today's.
 //!
 //! What is done here is done to the tree that is read, never to the file, and is written down as a list of
-//! [`Change`]s: the daemon makes warnings of it, `config upgrade` a new file. A modernised tree modernises to
+//! [`KeyChange`]s: the daemon makes warnings of it, `config upgrade` a new file. A modernised tree modernises to
 //! itself.
 
 mod flat;
 #[cfg(test)]
 mod tests;
 
-use super::identity::Stored;
+use super::identity::IdentityFile;
 use super::schema::{insert, lookup, mentions, remove};
 use pinfold_base::advice::here;
 use pinfold_base::error::Error;
@@ -24,7 +24,7 @@ const MAX_NAMED: usize = 3;
 
 /// What became of a key when an older file was read or rewritten.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Change {
+pub enum KeyChange {
     /// Its value is used under another name (or in another file).
     Moved { from: String, to: String },
     Dropped {
@@ -72,14 +72,14 @@ const ADDRESS_LISTS: &[&str] = &["cluster.peers", "cluster.bootstrap", "cluster.
 
 /// What was found in a file of another age.
 #[derive(Debug, Default)]
-pub(super) struct Old {
-    pub(super) changes: Vec<Change>,
+pub(super) struct LegacyFindings {
+    pub(super) changes: Vec<KeyChange>,
     /// Peer id and private key that it carries.
-    pub(super) identity: Option<Stored>,
+    pub(super) identity: Option<IdentityFile>,
 }
 
 /// Brings old keys to their present names, in the tree that is read (not in the file).
-pub(super) fn modernise(tree: &mut Value, warnings: &mut Vec<String>) -> Old {
+pub(super) fn modernise(tree: &mut Value, warnings: &mut Vec<String>) -> LegacyFindings {
     let mut changes = Vec::new();
     flat::unfold(tree, &mut changes);
     replication_factor(tree, &mut changes);
@@ -114,21 +114,21 @@ pub(super) fn modernise(tree: &mut Value, warnings: &mut Vec<String>) -> Old {
         _ => {}
     }
     let identity = identity(tree, &mut changes);
-    Old { changes, identity }
+    LegacyFindings { changes, identity }
 }
 
-fn dropped(changes: &mut Vec<Change>, key: &str, why: &str) {
-    changes.push(Change::Dropped { key: key.to_owned(), why: why.to_owned() });
+fn dropped(changes: &mut Vec<KeyChange>, key: &str, why: &str) {
+    changes.push(KeyChange::Dropped { key: key.to_owned(), why: why.to_owned() });
 }
 
 /// Takes a value from its old place to its present one, unless that has one already.
-fn moved(tree: &mut Value, from: &str, to: &str, changes: &mut Vec<Change>) {
+fn moved(tree: &mut Value, from: &str, to: &str, changes: &mut Vec<KeyChange>) {
     let Some(value) = remove(tree, from) else { return };
     put(tree, from, to, value, changes);
 }
 
 /// Puts a value taken from `from` under its present name, unless that has one already.
-fn put(tree: &mut Value, from: &str, to: &str, value: Value, changes: &mut Vec<Change>) {
+fn put(tree: &mut Value, from: &str, to: &str, value: Value, changes: &mut Vec<KeyChange>) {
     if value.is_null() {
         return;
     }
@@ -136,12 +136,12 @@ fn put(tree: &mut Value, from: &str, to: &str, value: Value, changes: &mut Vec<C
         dropped(changes, from, &format!("{to} is set; remove it"));
     } else {
         insert(tree, to, value);
-        changes.push(Change::Moved { from: from.to_owned(), to: to.to_owned() });
+        changes.push(KeyChange::Moved { from: from.to_owned(), to: to.to_owned() });
     }
 }
 
 /// One number for both bounds, before 0.3.2.
-fn replication_factor(tree: &mut Value, changes: &mut Vec<Change>) {
+fn replication_factor(tree: &mut Value, changes: &mut Vec<KeyChange>) {
     const OLD: &str = "cluster.replication_factor";
     let (min, max) = ("cluster.replication_factor_min", "cluster.replication_factor_max");
     let Some(value) = remove(tree, OLD) else { return };
@@ -170,7 +170,7 @@ fn peer_addresses(tree: &mut Value) {
 }
 
 /// The proxy was part of the connector up to 0.7, and always on.
-fn proxy(tree: &mut Value, changes: &mut Vec<Change>) {
+fn proxy(tree: &mut Value, changes: &mut Vec<KeyChange>) {
     const CONNECTOR: &str = "ipfs_connector.ipfshttp";
     const API: &str = "api.ipfsproxy";
     let wanted = lookup(tree, &format!("{CONNECTOR}.proxy_listen_multiaddress")).is_some();
@@ -199,7 +199,7 @@ fn follow_the_connector(tree: &mut Value) {
 }
 
 /// Peer id and key were part of service.json up to 0.10.
-fn identity(tree: &mut Value, changes: &mut Vec<Change>) -> Option<Stored> {
+fn identity(tree: &mut Value, changes: &mut Vec<KeyChange>) -> Option<IdentityFile> {
     const KEYS: [&str; 2] = ["cluster.id", "cluster.private_key"];
     let [id, key] = KEYS.map(|path| remove(tree, path).filter(|v| !v.is_null() && v != ""));
     if id.is_none() && key.is_none() {
@@ -207,14 +207,14 @@ fn identity(tree: &mut Value, changes: &mut Vec<Change>) -> Option<Stored> {
     }
     let stored = match (&id, &key) {
         (Some(Value::String(id)), Some(Value::String(key))) => {
-            Some(Stored { id: id.clone(), private_key: key.clone() })
+            Some(IdentityFile { id: id.clone(), private_key: key.clone() })
         }
         _ => None,
     };
     for (path, _) in KEYS.iter().zip([id, key]).filter(|(_, value)| value.is_some()) {
         match stored {
             Some(_) => {
-                changes.push(Change::Moved { from: (*path).to_owned(), to: "identity.json".to_owned() });
+                changes.push(KeyChange::Moved { from: (*path).to_owned(), to: "identity.json".to_owned() });
             }
             None => dropped(changes, path, "cluster.id and cluster.private_key must both be strings"),
         }
@@ -223,18 +223,18 @@ fn identity(tree: &mut Value, changes: &mut Vec<Change>) -> Option<Stored> {
 }
 
 /// What a person should hear about a file of another age at every start.
-pub(super) fn warn(changes: &[Change], warnings: &mut Vec<String>) {
+pub(super) fn warn(changes: &[KeyChange], warnings: &mut Vec<String>) {
     let mut moves: Vec<(&String, String)> = Vec::new();
     for change in changes {
         match change {
-            Change::Moved { from, to } => match moves.iter_mut().find(|(earlier, _)| *earlier == from) {
+            KeyChange::Moved { from, to } => match moves.iter_mut().find(|(earlier, _)| *earlier == from) {
                 Some((_, now)) => *now = format!("{now} and {to}"),
                 None => moves.push((from, to.clone())),
             },
-            Change::Dropped { key, why } => {
+            KeyChange::Dropped { key, why } => {
                 warnings.push(format!("{key} is a key of older versions and has no effect: {why}"));
             }
-            Change::Added { .. } => {}
+            KeyChange::Added { .. } => {}
         }
     }
     if moves.is_empty() {
@@ -252,9 +252,11 @@ pub(super) fn warn(changes: &[Change], warnings: &mut Vec<String>) {
 }
 
 /// Names the key as the file has it, when the message speaks of the one that it became.
-pub(super) fn explain(error: Error, changes: &[Change]) -> Error {
+pub(super) fn explain(error: Error, changes: &[KeyChange]) -> Error {
     let from = changes.iter().find_map(|change| match change {
-        Change::Moved { from, to } if mentions(error.message(), to).next().is_some() => Some(from.as_str()),
+        KeyChange::Moved { from, to } if mentions(error.message(), to).next().is_some() => {
+            Some(from.as_str())
+        }
         _ => None,
     });
     match from {

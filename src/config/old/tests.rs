@@ -20,21 +20,21 @@ fn file(version: &str) -> Value {
     serde_json::from_str(text).expect("JSON")
 }
 
-fn read(tree: &Value) -> Reading {
+fn read(tree: &Value) -> ParsedConfig {
     Config::read("service.json", &tree.to_string(), &Env::empty()).expect("load")
 }
 
-fn moves(changes: &[Change]) -> Vec<(&str, &str)> {
+fn moves(changes: &[KeyChange]) -> Vec<(&str, &str)> {
     let pairs = changes.iter().filter_map(|change| match change {
-        Change::Moved { from, to } => Some((from.as_str(), to.as_str())),
+        KeyChange::Moved { from, to } => Some((from.as_str(), to.as_str())),
         _ => None,
     });
     pairs.collect()
 }
 
-fn drops(changes: &[Change]) -> Vec<&str> {
+fn drops(changes: &[KeyChange]) -> Vec<&str> {
     let keys = changes.iter().filter_map(|change| match change {
-        Change::Dropped { key, .. } => Some(key.as_str()),
+        KeyChange::Dropped { key, .. } => Some(key.as_str()),
         _ => None,
     });
     keys.collect()
@@ -48,7 +48,7 @@ const SECS: fn(u64) -> Duration = Duration::from_secs;
 
 #[test]
 fn every_key_of_a_flat_file_of_0_0_12_has_its_meaning() {
-    let Reading { config, warnings, changes, .. } = read(&file("0.0.12"));
+    let ParsedConfig { config, warnings, changes, .. } = read(&file("0.0.12"));
     assert_eq!(warnings, Vec::<String>::new());
     let c = &config.cluster;
     assert_eq!(c.secret.expose_hex(), "ab".repeat(32));
@@ -113,7 +113,7 @@ fn the_other_names_and_values_of_flat_keys_mean_the_same() {
             remove(&mut tree, other);
         }
         tree[key] = value;
-        let Reading { config, modern, warnings, .. } = read(&tree);
+        let ParsedConfig { config, modern, warnings, .. } = read(&tree);
         assert_eq!(lookup(&modern, path), Some(&became), "{key}");
         assert_eq!(warnings, Vec::<String>::new(), "{key}");
         assert_eq!(config.informer.numpin.is_some(), became == json!(["numpin"]), "{key}");
@@ -126,7 +126,7 @@ fn the_other_names_and_values_of_flat_keys_mean_the_same() {
 
 #[test]
 fn the_very_first_files_load_too() {
-    let Reading { config, changes, .. } = read(&file("0.0.1"));
+    let ParsedConfig { config, changes, .. } = read(&file("0.0.1"));
     assert_eq!(config.consensus.snapshot_interval, SECS(120));
     assert_eq!(config.consensus.data_folder, "ipfscluster-data");
     assert_eq!(config.cluster.replication_factor_min, -1);
@@ -136,7 +136,7 @@ fn the_very_first_files_load_too() {
 
 #[test]
 fn every_key_of_a_file_of_0_3_has_its_meaning() {
-    let Reading { config, changes, .. } = read(&file("0.3.0"));
+    let ParsedConfig { config, changes, .. } = read(&file("0.3.0"));
     let c = &config.cluster;
     assert_eq!(texts(&c.bootstrap).len(), 1);
     assert!(c.peers.is_empty() && c.leave_on_shutdown && !c.disable_repinning);
@@ -174,7 +174,7 @@ fn every_key_of_a_file_of_0_3_has_its_meaning() {
 
 #[test]
 fn what_0_3_5_added_has_its_meaning() {
-    let Reading { config, changes, .. } = read(&file("0.3.5"));
+    let ParsedConfig { config, changes, .. } = read(&file("0.3.5"));
     assert_eq!(config.cluster.peername, "attic");
     assert_eq!((config.cluster.replication_factor_min, config.cluster.replication_factor_max), (1, 2));
     assert_eq!(config.consensus.data_folder, "ipfs-cluster-data");
@@ -195,7 +195,7 @@ fn what_0_3_5_added_has_its_meaning() {
 
 #[test]
 fn a_file_of_0_4_prefers_its_newer_keys() {
-    let Reading { config, changes, .. } = read(&file("0.4.0"));
+    let ParsedConfig { config, changes, .. } = read(&file("0.4.0"));
     let IpfsSection::Http(http) = &config.ipfs else { panic!("Kubo expected") };
     assert_eq!((http.pin_timeout, http.unpin_timeout), (SECS(24 * 3600), SECS(3 * 3600)));
     assert_eq!(config.monitor.check_interval, SECS(15), "pubsubmon's");
@@ -250,7 +250,7 @@ fn new_keys_win_over_old_ones() {
     insert(&mut tree, "api.restapi.listen_multiaddress", json!("/ip4/127.0.0.1/tcp/1"));
     insert(&mut tree, "api.ipfsproxy", json!({"listen_multiaddress": "/ip4/127.0.0.1/tcp/2"}));
     insert(&mut tree, "cluster_secret", json!("ef".repeat(32)));
-    let Reading { config, changes, .. } = read(&tree);
+    let ParsedConfig { config, changes, .. } = read(&tree);
     assert_eq!((config.cluster.replication_factor_min, config.cluster.replication_factor_max), (1, 2));
     assert_eq!(config.cluster.secret.expose_hex(), "ab".repeat(32));
     assert_eq!(texts(&config.restapi.expect("on").http_listen_multiaddress), ["/ip4/127.0.0.1/tcp/9194"]);
@@ -310,7 +310,7 @@ fn the_identity_in_an_old_service_json_moves_out_with_a_notice() {
 }
 
 /// A folder with this service.json.
-fn folder_with(text: &str) -> (tempfile::TempDir, Folder) {
+fn folder_with(text: &str) -> (tempfile::TempDir, PeerFolder) {
     let (dir, folder) = temp();
     folder.create().expect("create");
     write_private(&folder.service_json(), text.as_bytes()).expect("write");
@@ -322,7 +322,7 @@ fn an_upgraded_file_of_any_age_means_the_same_and_is_upgraded_once() {
     for (version, text) in FILES {
         let (_dir, folder) = folder_with(text);
         let (old, _) = Config::load(&folder, &Env::empty()).expect(version);
-        let plan = Upgrade::plan(&folder).expect(version);
+        let plan = PlannedUpgrade::plan(&folder).expect(version);
         assert!(plan.is_needed(), "{version}");
         let done = plan.apply(&folder).expect(version);
         assert_eq!(std::fs::read_to_string(&done.backup).expect("backup"), text);
@@ -335,7 +335,7 @@ fn an_upgraded_file_of_any_age_means_the_same_and_is_upgraded_once() {
         let (identity, notice) = Identity::load(&folder, None, &Env::empty()).expect("identity.json");
         assert_eq!(identity.peer_id().to_string(), "QmVhpRX8en8cZyb9GSxFFAtgPB1d7t1aKWW6iBf8nsuP4p");
         assert_eq!((done.identity, notice), (Some(folder.identity_json()), None));
-        let again = Upgrade::plan(&folder).expect("again");
+        let again = PlannedUpgrade::plan(&folder).expect("again");
         assert!(!again.is_needed(), "{version}: {:#?}", again.changes);
         assert_eq!(again.text(), written, "{version}");
     }
@@ -344,7 +344,7 @@ fn an_upgraded_file_of_any_age_means_the_same_and_is_upgraded_once() {
 #[test]
 fn an_upgrade_writes_the_keys_in_the_order_of_a_fresh_file() {
     let (_dir, folder) = folder_with(FILES[1].1);
-    Upgrade::plan(&folder).expect("plan").apply(&folder).expect("apply");
+    PlannedUpgrade::plan(&folder).expect("plan").apply(&folder).expect("apply");
     let order = |text: &str| {
         let tree: Value = serde_json::from_str(text).expect("JSON");
         let names = |v: &Value| v.as_object().expect("object").keys().cloned().collect::<Vec<_>>();
@@ -361,33 +361,33 @@ fn an_upgrade_writes_the_keys_in_the_order_of_a_fresh_file() {
 #[test]
 fn files_of_today_need_no_upgrade() {
     let (_dir, folder) = folder_with(&golden());
-    let plan = Upgrade::plan(&folder).expect("plan");
+    let plan = PlannedUpgrade::plan(&folder).expect("plan");
     assert!(!plan.is_needed() && plan.text() == golden(), "{plan:?}");
     for embedded in [true, false] {
         let (_dir, folder) = temp();
         init::init(&folder, &init::InitOptions { embedded, ..Default::default() }, &Env::empty())
             .expect("init");
-        assert!(!Upgrade::plan(&folder).expect("plan").is_needed());
+        assert!(!PlannedUpgrade::plan(&folder).expect("plan").is_needed());
     }
     // Another indentation or order is no reason to write a file anew.
     let tree: Value = serde_json::from_str(&golden()).expect("JSON");
     let (_dir, folder) = folder_with(&tree.to_string());
-    assert!(!Upgrade::plan(&folder).expect("plan").is_needed());
+    assert!(!PlannedUpgrade::plan(&folder).expect("plan").is_needed());
 }
 
 #[test]
 fn an_upgrade_adds_what_is_missing_and_shows_no_secret() {
     let tree = json!({"cluster": {"secret": "ab".repeat(32)}, "mine": {"x": 1}, "datastore": {"pebble": {}}});
     let (_dir, folder) = folder_with(&tree.to_string());
-    let plan = Upgrade::plan(&folder).expect("plan");
+    let plan = PlannedUpgrade::plan(&folder).expect("plan");
     let shown = format!("{plan:?}");
     assert!(!shown.contains(&"ab".repeat(32)), "{shown}");
     assert!(plan
         .changes
-        .contains(&Change::Added { key: "cluster.mdns_interval".into(), value: "\"10s\"".into() }));
+        .contains(&KeyChange::Added { key: "cluster.mdns_interval".into(), value: "\"10s\"".into() }));
     assert!(plan
         .changes
-        .contains(&Change::Added { key: "cluster.disable_repinning".into(), value: "false".into() }));
+        .contains(&KeyChange::Added { key: "cluster.disable_repinning".into(), value: "false".into() }));
     assert_eq!(plan.warnings.len(), 2, "{:?}", plan.warnings);
     let new: Value = serde_json::from_str(plan.text()).expect("JSON");
     assert_eq!(
@@ -403,7 +403,7 @@ fn a_file_with_both_consensus_sections_keeps_the_one_in_use() {
     let mut tree: Value = serde_json::from_str(&golden()).expect("JSON");
     insert(&mut tree, "consensus.crdt", json!({"cluster_name": "x"}));
     let (_dir, folder) = folder_with(&tree.to_string());
-    let plan = Upgrade::plan(&folder).expect("plan");
+    let plan = PlannedUpgrade::plan(&folder).expect("plan");
     assert_eq!(drops(&plan.changes), ["consensus.crdt"]);
     assert_eq!(plan.text(), golden());
 }
@@ -416,7 +416,7 @@ fn backups_are_never_overwritten_and_identities_neither() {
     }
     let identity = Identity::generate().expect("generate");
     identity.save_new(&folder).expect("save");
-    let plan = Upgrade::plan(&folder).expect("plan");
+    let plan = PlannedUpgrade::plan(&folder).expect("plan");
     assert!(drops(&plan.changes).contains(&"cluster.private_key"), "{:?}", plan.changes);
     let done = plan.apply(&folder).expect("apply");
     assert_eq!((done.backup, done.identity), (folder.path().join("service.json.bak.2"), None));
@@ -439,7 +439,7 @@ fn a_file_with_a_mistake_is_not_upgraded() {
         let mut tree = file("0.3.5");
         insert(&mut tree, key, value);
         let (_dir, folder) = folder_with(&tree.to_string());
-        let error = Upgrade::plan(&folder).expect_err(key).to_string();
+        let error = PlannedUpgrade::plan(&folder).expect_err(key).to_string();
         assert!(error.contains(words), "{error}");
         let names: Vec<_> = std::fs::read_dir(folder.path()).expect("list").collect();
         assert_eq!(names.len(), 1, "nothing was written: {names:?}");
@@ -450,6 +450,6 @@ fn a_file_with_a_mistake_is_not_upgraded() {
 fn half_an_identity_is_named_and_not_used() {
     let mut tree = file("0.3.5");
     remove(&mut tree, "cluster.private_key");
-    let Reading { config, changes, .. } = read(&tree);
+    let ParsedConfig { config, changes, .. } = read(&tree);
     assert!(config.old_identity.is_none() && drops(&changes).contains(&"cluster.id"), "{changes:?}");
 }

@@ -1,22 +1,22 @@
 //! Keys that get other values: all of them or none, secrets unseen, and everything else as it was.
 
 use super::*;
-use crate::edit::{Assignments, Edit};
+use crate::edit::{Assignments, ConfigEdit};
 use std::path::PathBuf;
 
 /// A folder with the file of `pinfold init`.
-fn peer() -> (tempfile::TempDir, Folder) {
+fn peer() -> (tempfile::TempDir, PeerFolder) {
     let (dir, folder) = temp();
     let options = InitOptions { embedded: true, peername: Some("attic".into()), ..InitOptions::default() };
     init(&folder, &options, &Env::empty()).expect("init");
     (dir, folder)
 }
 
-fn text(folder: &Folder) -> String {
+fn text(folder: &PeerFolder) -> String {
     std::fs::read_to_string(folder.service_json()).expect("service.json")
 }
 
-fn tree(folder: &Folder) -> Value {
+fn tree(folder: &PeerFolder) -> Value {
     serde_json::from_str(&text(folder)).expect("JSON")
 }
 
@@ -33,13 +33,13 @@ fn input(text: &str) -> Assignments {
 }
 
 /// Sets, and gives what changed.
-fn set(folder: &Folder, given: &Assignments) -> Result<Vec<String>> {
-    let plan = Edit::plan(folder, given, None, &Env::empty())?;
+fn set(folder: &PeerFolder, given: &Assignments) -> Result<Vec<String>> {
+    let plan = ConfigEdit::plan(folder, given, None, &Env::empty())?;
     plan.apply(folder, None)?;
     Ok(plan.changes.into_iter().map(|change| change.key).collect())
 }
 
-fn refused(folder: &Folder, given: &Assignments) -> String {
+fn refused(folder: &PeerFolder, given: &Assignments) -> String {
     let before = text(folder);
     let error = set(folder, given).expect_err("must be refused");
     assert_eq!(text(folder), before, "nothing is written");
@@ -53,7 +53,7 @@ fn every_key_of_the_table_can_be_set_to_its_default() {
         let Ok(default) = serde_json::from_str::<Value>(&key.default) else { continue };
         let mut given = json!({});
         schema::insert(&mut given, &key.path.replace('_', "-"), default);
-        let plan = Edit::plan(&folder, &input(&given.to_string()), None, &Env::empty());
+        let plan = ConfigEdit::plan(&folder, &input(&given.to_string()), None, &Env::empty());
         // Without a secret strangers could come in; that must be refused, and nothing else.
         match plan {
             Ok(_) => assert_ne!(key.path, "cluster.secret"),
@@ -93,29 +93,33 @@ fn only_what_is_asked_for_is_touched() {
 fn one_mistake_and_nothing_is_written() {
     let (_dir, folder) = peer();
     let given = words(&["cluster.peername=shed", "cluster.replication_factor_min=many"]);
-    let said = refused(&folder, &given);
+    let message = refused(&folder, &given);
     assert!(
-        said.starts_with("cluster.replication_factor_min is \"many\": it must be a whole number"),
-        "{said}"
+        message.starts_with("cluster.replication_factor_min is \"many\": it must be a whole number"),
+        "{message}"
     );
     // Each for itself is right; together they are not.
     let given = words(&["cluster.replication_factor_min=3", "cluster.replication_factor_max=2"]);
-    let said = refused(&folder, &given);
-    assert!(said.starts_with("service.json as it would be: cluster.replication_factor_min"), "{said}");
-    let said = refused(&folder, &words(&["cluster.peernam=shed"]));
+    let message = refused(&folder, &given);
+    assert!(message.starts_with("service.json as it would be: cluster.replication_factor_min"), "{message}");
+    let message = refused(&folder, &words(&["cluster.peernam=shed"]));
     assert!(
-        said.contains("cluster.peernam is not a key") && said.contains("did you mean cluster.peername?"),
-        "{said}"
+        message.contains("cluster.peernam is not a key")
+            && message.contains("did you mean cluster.peername?"),
+        "{message}"
     );
-    let said = refused(&folder, &words(&["cluster=on"]));
-    assert!(said.contains("cluster is a section; set a key of it, like cluster.peername"), "{said}");
-    let said = refused(&folder, &words(&["api.restapi=perhaps"]));
-    assert!(said.contains("set it to on or off"), "{said}");
-    let said = refused(&folder, &words(&["api.restapi.http_listen_multiaddress=/ip4/0.0.0.0/tcp/9094"]));
-    assert!(said.contains("was not changed: ") && said.contains("api.restapi"), "open to strangers: {said}");
+    let message = refused(&folder, &words(&["cluster=on"]));
+    assert!(message.contains("cluster is a section; set a key of it, like cluster.peername"), "{message}");
+    let message = refused(&folder, &words(&["api.restapi=perhaps"]));
+    assert!(message.contains("set it to on or off"), "{message}");
+    let message = refused(&folder, &words(&["api.restapi.http_listen_multiaddress=/ip4/0.0.0.0/tcp/9094"]));
+    assert!(
+        message.contains("was not changed: ") && message.contains("api.restapi"),
+        "open to strangers: {message}"
+    );
     let both = words(&["ipfs_connector.ipfshttp.node_multiaddress=/ip4/127.0.0.1/tcp/5001"]);
-    let said = refused(&folder, &both);
-    assert!(said.contains("ipfs_connector has both"), "{said}");
+    let message = refused(&folder, &both);
+    assert!(message.contains("ipfs_connector has both"), "{message}");
 }
 
 #[test]
@@ -132,12 +136,12 @@ fn secrets_come_by_standard_input_and_are_shown_nowhere() {
     let (_dir, folder) = peer();
     let secret = "ab".repeat(SECRET_BYTES);
     let mut given = Assignments::default();
-    let said = given.word(&format!("cluster.secret={secret}")).expect_err("refused").message().to_owned();
-    assert!(said.contains("--stdin") && !said.contains(&secret), "{said}");
+    let message = given.word(&format!("cluster.secret={secret}")).expect_err("refused").message().to_owned();
+    assert!(message.contains("--stdin") && !message.contains(&secret), "{message}");
     given.word("api.restapi.basic-auth-credentials=me:pass").expect_err("a secret under its other name");
 
     let lines = format!("cluster.secret={secret}\n\n  api.restapi.basic_auth_credentials=me:pass:word \n");
-    let plan = Edit::plan(&folder, &input(&lines), None, &Env::empty()).expect("plan");
+    let plan = ConfigEdit::plan(&folder, &input(&lines), None, &Env::empty()).expect("plan");
     let shown = format!("{plan:?}");
     assert!(!shown.contains(&secret) && !shown.contains("pass:word"), "{shown}");
     plan.apply(&folder, None).expect("apply");
@@ -145,11 +149,11 @@ fn secrets_come_by_standard_input_and_are_shown_nowhere() {
     assert_eq!(config.cluster.secret.expose_hex(), secret);
     assert_eq!(tree(&folder)["api"]["restapi"]["basic_auth_credentials"], json!({"me": "pass:word"}));
 
-    let said = refused(&folder, &input("cluster.secret=too-short-a-secret"));
-    assert!(!said.contains("too-short"), "{said}");
-    let said =
+    let message = refused(&folder, &input("cluster.secret=too-short-a-secret"));
+    assert!(!message.contains("too-short"), "{message}");
+    let message =
         Assignments::default().read("cluster.secret too-short").expect_err("no =").message().to_owned();
-    assert!(!said.contains("too-short"), "{said}");
+    assert!(!message.contains("too-short"), "{message}");
 }
 
 #[test]
@@ -194,8 +198,8 @@ fn sections_are_switched_and_come_with_the_keys_of_a_fresh_file() {
         .expect("another node");
     let (config, _) = Config::load(&folder, &Env::empty()).expect("load");
     assert_eq!(config.ipfs, IpfsSection::Http(IpfsHttpConfig::default()), "its booleans have their defaults");
-    let said = refused(&folder, &words(&["api.restapi=off", "api.restapi.read_timeout=1s"]));
-    assert!(said.contains("remove one"), "{said}");
+    let message = refused(&folder, &words(&["api.restapi=off", "api.restapi.read_timeout=1s"]));
+    assert!(message.contains("remove one"), "{message}");
 }
 
 #[test]
@@ -204,7 +208,7 @@ fn managed_values_are_put_back_when_they_are_no_longer_asked_for() {
     let record: PathBuf = dir.path().join("record.json");
     let before = tree(&folder);
     let manage = |json: Value| {
-        let plan = Edit::plan(&folder, &input(&json.to_string()), Some(&record), &Env::empty())?;
+        let plan = ConfigEdit::plan(&folder, &input(&json.to_string()), Some(&record), &Env::empty())?;
         plan.apply(&folder, Some(&record))?;
         Ok::<_, Error>(plan.is_needed())
     };
@@ -239,7 +243,7 @@ fn a_power_cut_between_the_two_files_leaves_a_way_back() {
     let record: PathBuf = dir.path().join("record.json");
     let before = tree(&folder);
     let plan = |json: Value| {
-        Edit::plan(&folder, &input(&json.to_string()), Some(&record), &Env::empty()).expect("plan")
+        ConfigEdit::plan(&folder, &input(&json.to_string()), Some(&record), &Env::empty()).expect("plan")
     };
     let first = json!({"cluster": {"peername": "shed", "repin-grace": "5s"}});
     let second = json!({"cluster": {"peername": "cellar", "dial-peer-timeout": "7s"}});
@@ -268,15 +272,15 @@ fn an_older_file_is_not_edited() {
     let (_dir, folder) = peer();
     std::fs::write(folder.service_json(), include_str!("../../../tests/data/config/0.3.5.json"))
         .expect("write");
-    let said = refused(&folder, &words(&["cluster.peername=shed"]));
-    assert!(said.contains("`pinfold config upgrade` first"), "{said}");
+    let message = refused(&folder, &words(&["cluster.peername=shed"]));
+    assert!(message.contains("`pinfold config upgrade` first"), "{message}");
 }
 
 #[test]
 fn a_variable_that_wins_is_named() {
     let (_dir, folder) = peer();
     let env = Env::from_pairs([("CLUSTER_PEERNAME", "by-variable")]);
-    let plan = Edit::plan(&folder, &words(&["cluster.peername=shed"]), None, &env).expect("plan");
+    let plan = ConfigEdit::plan(&folder, &words(&["cluster.peername=shed"]), None, &env).expect("plan");
     assert_eq!(plan.warnings.len(), 1, "{:?}", plan.warnings);
     assert!(plan.warnings[0].contains("CLUSTER_PEERNAME overrides cluster.peername"), "{:?}", plan.warnings);
 }

@@ -53,7 +53,7 @@ fn names(message: &str, path: &str) -> bool {
 }
 
 /// A value must load and survive being written, or be refused in one sentence that names the key.
-fn try_value(key: &Key, value: &Value) {
+fn try_value(key: &KeyInfo, value: &Value) {
     let mut tree = file_for(&key.path);
     insert(&mut tree, &key.path, value.clone());
     let told = |what: &str| {
@@ -70,7 +70,7 @@ fn try_value(key: &Key, value: &Value) {
     }
 }
 
-fn check_message(key: &Key, kind: Kind, message: &str, value: &Value, told: &str) {
+fn check_message(key: &KeyInfo, kind: Kind, message: &str, value: &Value, told: &str) {
     assert_eq!(kind, Kind::Invalid, "{told}: {message}");
     assert!(names(message, &key.path), "{told} is not named: {message}");
     assert!(message.chars().count() <= LONGEST_MESSAGE, "{told}: {} bytes", message.len());
@@ -169,7 +169,7 @@ fn every_variable_given_what_does_not_belong_is_refused_by_its_name() {
 }
 
 /// What a variable is set to, and what the file then would say; never the default.
-fn sample(key: &Key) -> (String, Value) {
+fn sample(key: &KeyInfo) -> (String, Value) {
     const PEER: &str = "12D3KooWEnbHdSKYsWy2jFd9srbdrcvABEUsL5vRQZk97cjJZdxy";
     let text = |text: &str| (text.to_owned(), json!(text));
     let list = |items: &[&str]| (items.join(","), json!(items));

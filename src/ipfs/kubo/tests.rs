@@ -5,7 +5,7 @@ use super::http::{MAX_JSON, MAX_LINE, QUICK_FAILURES};
 use super::*;
 use crate::unixfs::hash;
 use pinfold_base::runtime::block_on;
-use pinfold_config::Hidden;
+use pinfold_config::SecretString;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 const CID: &str = "QmYw4XzAQxGkjhXwcbPdFrf2Toip4uioyuJstfzEPayf9w";
@@ -123,7 +123,7 @@ fn a_daemon_that_asks_for_a_secret_hears_it() {
     let config = IpfsHttpConfig { node_multiaddress: vec![fake.address()], ..IpfsHttpConfig::default() };
     let error = block_on(Kubo::new(&config).expect("kubo").id()).expect_err("no secret");
     assert!(error.message().contains("ipfs_connector.ipfshttp.api_auth"), "{error}");
-    let api_auth = Hidden("token".into());
+    let api_auth = SecretString("token".into());
     let error = block_on(Kubo::new(&IpfsHttpConfig { api_auth, ..config }).expect("kubo").id());
     assert!(error.expect_err("no peer id").message().contains("says that its id is"));
 }

@@ -1,7 +1,7 @@
 //! Where things are on a card. `packaging/image/system` uses the same paths.
 
 use pinfold_base::error::{Context as _, Result};
-use pinfold_config::{Folder, SERVICE_FOLDER};
+use pinfold_config::{PeerFolder, SERVICE_FOLDER};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
@@ -53,8 +53,8 @@ impl Places {
         self.at("/usr/lib/pinfold-card").join(name)
     }
 
-    pub fn peer(&self) -> Folder {
-        Folder::new(self.at(SERVICE_FOLDER))
+    pub fn peer(&self) -> PeerFolder {
+        PeerFolder::new(self.at(SERVICE_FOLDER))
     }
 
     /// Why there is no data partition, if there is none.

@@ -6,7 +6,7 @@
 use data_encoding::BASE64;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::{nearest::nearest, text};
-use pinfold_config::Invite;
+use pinfold_config::InviteToken;
 use pinfold_net::lan;
 use std::io::Read as _;
 use std::net::Ipv4Addr;
@@ -229,7 +229,7 @@ pub fn token(pasted: &str) -> Result<String> {
         ));
     }
     let token = pasted.strip_prefix("echo ").unwrap_or(pasted).split('|').next().unwrap_or_default();
-    Invite::parse(token)?.to_token()
+    InviteToken::parse(token)?.to_token()
 }
 
 #[cfg(test)]

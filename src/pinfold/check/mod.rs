@@ -18,7 +18,7 @@ mod state;
 
 use pinfold_base::advice::of;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_config::{Config, Env, Folder, FolderLock, IpfsSection};
+use pinfold_config::{Config, Env, FolderLock, IpfsSection, PeerFolder};
 use pinfold_ipfs::removable::{self, Place};
 use pinfold_state::store::lmdb::inspect;
 use pinfold_state::store::pages::PageReport;
@@ -186,7 +186,7 @@ impl Findings {
 ///
 /// # Errors
 /// There is no data, or the configuration cannot be read. Damage is no error: it is in the report.
-pub fn examine(folder: &Folder, wish: Wish, progress: &mut dyn FnMut(u64, u64)) -> Result<Report> {
+pub fn examine(folder: &PeerFolder, wish: Wish, progress: &mut dyn FnMut(u64, u64)) -> Result<Report> {
     let (config, _) = Config::load(folder, &Env::process())?;
     let lock: Option<FolderLock> = match folder.lock("state check") {
         Ok(lock) => Some(lock),

@@ -39,7 +39,7 @@ use pinfold_base::advice::here;
 use pinfold_base::durable::{write_private, write_private_with};
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_cluster::backup::{LeftOut, Secrets};
-use pinfold_config::{Folder, ProgramName};
+use pinfold_config::{PeerFolder, ProgramName};
 use pinfold_state::transfer::Shelf;
 use serde_json::json;
 use snapshot::{Fetched, WithSecrets};
@@ -66,7 +66,7 @@ const MEASURE: u64 = 1 << 20;
 pub fn on_behalf(config: Option<&str>, command: &Parsed, encoding: Encoding) -> Option<Outcome> {
     match command {
         Parsed::Backup(commands::Backup { folder: None, .. }) => {
-            let folder = Folder::find(config.map(Path::new), ProgramName::Pinfold).ok()?;
+            let folder = PeerFolder::find(config.map(Path::new), ProgramName::Pinfold).ok()?;
             service::on_behalf(&folder, command, encoding)
         }
         _ => None,
@@ -99,7 +99,7 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encod
         None if args.content => return wrong(
             "--content saves the files themselves: name a FOLDER on another disk, or - for standard output",
         ),
-        None => Folder::find(config.map(Path::new), ProgramName::Pinfold)?.path().join(PLACE),
+        None => PeerFolder::find(config.map(Path::new), ProgramName::Pinfold)?.path().join(PLACE),
     };
     if args.verify {
         return verify::run(&dir.to_string_lossy(), &mut Output::stdout(encoding));

@@ -5,7 +5,7 @@ use super::failure::{Failure, Outcome};
 use super::output::{self, Encoding};
 use crate::check::{self, Report, Wish};
 use pinfold_base::error::Error;
-use pinfold_config::Folder;
+use pinfold_config::PeerFolder;
 use std::io::{IsTerminal as _, Write as _};
 use std::path::Path;
 
@@ -13,11 +13,11 @@ use std::path::Path;
 ///
 /// # Errors
 /// [`pinfold_base::Kind::Corrupt`] when something is damaged; the report has been printed then.
-pub(super) fn run(folder: &Folder, args: &StateCheck, encoding: Encoding) -> Outcome {
+pub(super) fn run(folder: &PeerFolder, args: &StateCheck, encoding: Encoding) -> Outcome {
     let wish = Wish { blocks: args.blocks };
-    let folders: Vec<Folder> = match args.folders.as_slice() {
+    let folders: Vec<PeerFolder> = match args.folders.as_slice() {
         [] => vec![folder.clone()],
-        named => named.iter().map(|path| Folder::new(Path::new(path))).collect(),
+        named => named.iter().map(|path| PeerFolder::new(Path::new(path))).collect(),
     };
     let mut reports: Vec<Report> = Vec::new();
     for folder in &folders {

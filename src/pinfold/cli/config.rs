@@ -10,14 +10,16 @@ use crate::daemon::{check_files, check_start};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context, Error};
 use pinfold_base::input::text;
-use pinfold_config::edit::{self, Assignments, Edit};
-use pinfold_config::{self as config, Change, Config, Env, Folder, Key, Upgrade, MAX_FILE_BYTES};
+use pinfold_config::edit::{self, Assignments, ConfigEdit};
+use pinfold_config::{
+    self as config, Config, Env, KeyChange, KeyInfo, PeerFolder, PlannedUpgrade, MAX_FILE_BYTES,
+};
 use serde_json::{json, Value};
 use std::io::{Read, Write};
 use std::path::Path;
 
 /// `config check`: reads the configuration as the daemon would, variables included.
-pub fn check(folder: &Folder, encoding: Encoding) -> Outcome {
+pub fn check(folder: &PeerFolder, encoding: Encoding) -> Outcome {
     let (config, warnings, changes) = Config::inspect(folder, &Env::process())?;
     let mut out = encoding.text_out();
     list(&mut out, &changes)?;
@@ -35,7 +37,7 @@ pub fn check(folder: &Folder, encoding: Encoding) -> Outcome {
 }
 
 /// `config set`.
-pub fn set(folder: &Folder, args: &ConfigSet, encoding: Encoding) -> Outcome {
+pub fn set(folder: &PeerFolder, args: &ConfigSet, encoding: Encoding) -> Outcome {
     let mut given = Assignments::default();
     for word in &args.words {
         given.word(word)?;
@@ -47,7 +49,7 @@ pub fn set(folder: &Folder, args: &ConfigSet, encoding: Encoding) -> Outcome {
     }
     let managed = args.managed.as_ref().map(Path::new);
     let lock = if args.dry_run { None } else { Some(edit::lock(folder)?) };
-    let plan = Edit::plan(folder, &given, managed, &Env::process())?;
+    let plan = ConfigEdit::plan(folder, &given, managed, &Env::process())?;
     warn(&plan.warnings)?;
     if let Err(error) = check_files(&plan.after, folder) {
         let known =
@@ -104,10 +106,10 @@ fn standard_input() -> Outcome<String> {
 }
 
 /// `config upgrade`.
-pub fn upgrade(folder: &Folder, dry_run: bool, encoding: Encoding) -> Outcome {
+pub fn upgrade(folder: &PeerFolder, dry_run: bool, encoding: Encoding) -> Outcome {
     // Reading needs no lock; what is written must be what was read under it.
     let lock = if dry_run || !folder.path().is_dir() { None } else { Some(folder.lock("config upgrade")?) };
-    let plan = Upgrade::plan(folder)?;
+    let plan = PlannedUpgrade::plan(folder)?;
     let path = folder.service_json();
     let mut out = encoding.text_out();
     warn(&plan.warnings)?;
@@ -121,11 +123,11 @@ pub fn upgrade(folder: &Folder, dry_run: bool, encoding: Encoding) -> Outcome {
         return encoding.print_json(&result);
     }
     list(&mut out, &plan.changes)?;
-    let count = |kind: fn(&Change) -> bool| plan.changes.iter().filter(|change| kind(change)).count();
+    let count = |kind: fn(&KeyChange) -> bool| plan.changes.iter().filter(|change| kind(change)).count();
     let (moved, dropped, added) = (
-        count(|c| matches!(c, Change::Moved { .. })),
-        count(|c| matches!(c, Change::Dropped { .. })),
-        count(|c| matches!(c, Change::Added { .. })),
+        count(|c| matches!(c, KeyChange::Moved { .. })),
+        count(|c| matches!(c, KeyChange::Dropped { .. })),
+        count(|c| matches!(c, KeyChange::Added { .. })),
     );
     if dry_run {
         writeln!(out, "nothing was written: would move {moved} keys, drop {dropped} and add {added}")?;
@@ -142,20 +144,20 @@ pub fn upgrade(folder: &Folder, dry_run: bool, encoding: Encoding) -> Outcome {
     encoding.print_json(&result)
 }
 
-fn change_json(change: &Change) -> Value {
+fn change_json(change: &KeyChange) -> Value {
     match change {
-        Change::Moved { from, to } => json!({ "change": "moved", "key": from, "to": to }),
-        Change::Dropped { key, why } => json!({ "change": "dropped", "key": key, "reason": why }),
-        Change::Added { key, value } => json!({ "change": "added", "key": key, "value": value }),
+        KeyChange::Moved { from, to } => json!({ "change": "moved", "key": from, "to": to }),
+        KeyChange::Dropped { key, why } => json!({ "change": "dropped", "key": key, "reason": why }),
+        KeyChange::Added { key, value } => json!({ "change": "added", "key": key, "value": value }),
     }
 }
 
-fn list(out: &mut impl Write, changes: &[Change]) -> Outcome {
+fn list(out: &mut impl Write, changes: &[KeyChange]) -> Outcome {
     for change in changes {
         match change {
-            Change::Moved { from, to } => writeln!(out, "moved    {from} -> {to}")?,
-            Change::Dropped { key, why } => writeln!(out, "dropped  {key}: {why}")?,
-            Change::Added { key, value } => writeln!(out, "added    {key} = {value}")?,
+            KeyChange::Moved { from, to } => writeln!(out, "moved    {from} -> {to}")?,
+            KeyChange::Dropped { key, why } => writeln!(out, "dropped  {key}: {why}")?,
+            KeyChange::Added { key, value } => writeln!(out, "added    {key} = {value}")?,
         }
     }
     Ok(())
@@ -172,7 +174,7 @@ fn warn(warnings: &[String]) -> Outcome {
 /// `config keys`.
 pub fn explain(prefix: Option<&str>, markdown: bool, encoding: Encoding) -> Outcome {
     let prefix = prefix.unwrap_or_default();
-    let keys: Vec<&Key> = config::keys().iter().filter(|key| key.path.starts_with(prefix)).collect();
+    let keys: Vec<&KeyInfo> = config::keys().iter().filter(|key| key.path.starts_with(prefix)).collect();
     if keys.is_empty() {
         let error = format!("no key starts with \"{prefix}\"; `pinfold config keys` lists them all");
         return Err(Failure::Local(Error::not_found(error)));
@@ -182,7 +184,7 @@ pub fn explain(prefix: Option<&str>, markdown: bool, encoding: Encoding) -> Outc
     encoding.print_json(&keys.into_iter().map(key_json).collect())
 }
 
-fn key_json(key: &Key) -> Value {
+fn key_json(key: &KeyInfo) -> Value {
     json!({
         "key": key.path,
         "meaning": key.meaning,

@@ -3,7 +3,7 @@
 use super::failure::{Failure, Outcome};
 use super::output::{self, Encoding};
 use crate::doctor;
-use pinfold_config::{Env, Folder};
+use pinfold_config::{Env, PeerFolder};
 use std::io::{IsTerminal as _, Write};
 
 /// Looks at the folder and everything around it. What does not work is said in the report, so that the failure itself is
@@ -11,7 +11,7 @@ use std::io::{IsTerminal as _, Write};
 ///
 /// # Errors
 /// [`Failure::Found`] when something fails.
-pub(super) fn run(folder: &Folder, all: bool, encoding: Encoding) -> Outcome {
+pub(super) fn run(folder: &PeerFolder, all: bool, encoding: Encoding) -> Outcome {
     let report = doctor::examine(folder, &Env::process());
     let text = match encoding {
         Encoding::Json => {

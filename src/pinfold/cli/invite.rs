@@ -7,12 +7,12 @@ use super::text::plain;
 use super::users::author;
 use crate::daemon::{self, Wanted};
 use pinfold_base::types::InvitationInfo;
-use pinfold_config::Folder;
+use pinfold_config::PeerFolder;
 use serde_json::json;
 use std::io::Write;
 
 /// Runs it.
-pub(super) fn run(folder: &Folder, args: &commands::Invite, encoding: Encoding) -> Outcome {
+pub(super) fn run(folder: &PeerFolder, args: &commands::Invite, encoding: Encoding) -> Outcome {
     let mut out = encoding.text_out();
     match args.what.iter().map(String::as_str).collect::<Vec<_>>().as_slice() {
         [] => {

@@ -20,8 +20,8 @@ use pinfold_api::own::OwnApi;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::percent;
 use pinfold_cluster::notices;
-use pinfold_config::init::{self, InitOptions, Ports};
-use pinfold_config::{self as config, Config, Env, Folder, NotificationsSection, Secret, SwarmKey};
+use pinfold_config::init::{self, InitOptions, PortChoice};
+use pinfold_config::{self as config, Config, Env, NotificationsSection, PeerFolder, Secret, SwarmKey};
 use pinfold_ipfs::removable;
 use serde_json::json;
 use std::io::Write;
@@ -50,7 +50,7 @@ pub fn run(program_name: ProgramName, globals: &Globals, command: Parsed, encodi
     } else {
         config::ProgramName::IpfsCluster
     };
-    let folder = Folder::find(globals.config.as_ref().map(Path::new), home)?;
+    let folder = PeerFolder::find(globals.config.as_ref().map(Path::new), home)?;
     program_name.reader(folder.path()).listens();
     if let Some(done) = service::on_behalf(&folder, &command, encoding) {
         return done;
@@ -128,7 +128,7 @@ pub fn run(program_name: ProgramName, globals: &Globals, command: Parsed, encodi
 }
 
 /// By the running peer, whose alerts may take another way than those of a person's command: a service may start no program.
-fn notify(folder: &Folder, message: Option<String>, encoding: Encoding) -> Outcome {
+fn notify(folder: &PeerFolder, message: Option<String>, encoding: Encoding) -> Outcome {
     let message = message.unwrap_or_default();
     let (config, _) = Config::load(folder, &Env::process())?;
     let path = format!("/alerts/test?message={}", percent::encode(message.as_bytes()));
@@ -189,7 +189,7 @@ fn fresh(ipfs: Option<&str>, swarm_key: Option<&str>, witness: bool) -> Outcome<
 
 fn init(
     program_name: ProgramName,
-    folder: &Folder,
+    folder: &PeerFolder,
     args: &commands::Init,
     force: bool,
     encoding: Encoding,
@@ -227,7 +227,7 @@ fn init(
         secret,
         peers,
         force: true,
-        ports: if args.randomports { Ports::Random } else { Ports::Default },
+        ports: if args.randomports { PortChoice::Random } else { PortChoice::Default },
         embedded,
         repins: program_name == ProgramName::Pinfold,
         peername: None,
@@ -255,7 +255,7 @@ fn init(
     }))
 }
 
-fn swarm_key(folder: &Folder, args: &commands::SwarmKey, encoding: Encoding) -> Outcome {
+fn swarm_key(folder: &PeerFolder, args: &commands::SwarmKey, encoding: Encoding) -> Outcome {
     let key = if args.show {
         let (config, _) = Config::load(folder, &Env::process())?;
         SwarmKey::of_node(&config, folder)?.ok_or_else(|| {

@@ -8,12 +8,12 @@ use super::output::Encoding;
 use pinfold_base::advice::here;
 use pinfold_base::error::Error;
 use pinfold_base::input::login::quoted;
-use pinfold_config::{users, Config, Env, Folder};
+use pinfold_config::{users, Config, Env, PeerFolder};
 use serde_json::json;
 use std::io::{stderr, Write as _};
 
 /// Points to the migration, if there is anyone to migrate.
-pub(super) fn offer(folder: &Folder) -> Outcome {
+pub(super) fn offer(folder: &PeerFolder) -> Outcome {
     let Ok((config, _)) = Config::load(folder, &Env::process()) else { return Ok(()) };
     if !config.consensus.witness && users::list(&config).values().any(Result::is_ok) {
         let offer = "service.json has users that only this board knows. While the peer runs, `pinfold config upgrade --users` \
@@ -23,7 +23,7 @@ pub(super) fn offer(folder: &Folder) -> Outcome {
     Ok(())
 }
 
-pub(super) fn run(folder: &Folder, dry_run: bool, encoding: Encoding) -> Outcome {
+pub(super) fn run(folder: &PeerFolder, dry_run: bool, encoding: Encoding) -> Outcome {
     let all = users::list(&Config::load(folder, &Env::process())?.0);
     let mut out = encoding.text_out();
     if all.is_empty() {

@@ -89,7 +89,7 @@ use normalise::{Asked, UsageError};
 use output::{Encoding, Output};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::input::raw;
-use pinfold_config::{self as configuration, Env, Folder};
+use pinfold_config::{self as configuration, Env, PeerFolder};
 use program_name::ProgramName;
 use std::ffi::OsString;
 use std::io::{IsTerminal as _, Write};
@@ -244,7 +244,8 @@ fn started_plainly(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> As
 fn beside_a_peer(words: &[String], env: &dyn Fn(&str) -> Option<String>) -> Asked {
     let words: Vec<String> = words.iter().cloned().chain(["overview".to_owned()]).collect();
     let runs = |given: &Given| {
-        let folder = Folder::find(given.folder().map(Path::new), configuration::ProgramName::Pinfold).ok();
+        let folder =
+            PeerFolder::find(given.folder().map(Path::new), configuration::ProgramName::Pinfold).ok();
         let socket = folder.and_then(|folder| folder.api_socket());
         socket.is_some_and(|socket| std::os::unix::net::UnixStream::connect(socket).is_ok())
     };
@@ -273,8 +274,8 @@ fn pinfolds(
 }
 
 /// The folder that a command line for `ipfs-cluster-service` is about.
-fn folder_of(words: &Given) -> Option<Folder> {
-    Folder::find(words.folder().map(Path::new), configuration::ProgramName::IpfsCluster).ok()
+fn folder_of(words: &Given) -> Option<PeerFolder> {
+    PeerFolder::find(words.folder().map(Path::new), configuration::ProgramName::IpfsCluster).ok()
 }
 
 fn misunderstood(program_name: ProgramName, what: UsageError, pinfolds: Option<String>) -> u8 {

@@ -13,7 +13,7 @@ use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::input::login::{self, fold};
 use pinfold_base::types::{CertificateFingerprints, OpenListener, UserInfo};
-use pinfold_config::{edit, reach, Admits, Config, Env, Folder, LISTENERS};
+use pinfold_config::{edit, reach, AdmissionRule, Config, Env, PeerFolder, LISTENERS};
 use qrcodegen::{QrCode, QrCodeEcc};
 use serde_json::json;
 use std::io::{stderr, stdout, IsTerminal as _, Write as _};
@@ -25,17 +25,17 @@ const ANSWER: Duration = Duration::from_secs(120);
 const MARGIN: i32 = 2;
 
 /// The configuration as the daemon reads it.
-fn effective(folder: &Folder) -> Result<Config> {
+fn effective(folder: &PeerFolder) -> Result<Config> {
     Ok(Config::load(folder, &Env::process())?.0)
 }
 
 /// The running peer of this folder.
-pub(super) fn peer(folder: &Folder) -> Result<OwnApi> {
+pub(super) fn peer(folder: &PeerFolder) -> Result<OwnApi> {
     OwnApi::by_socket(folder, &effective(folder)?, ANSWER)
 }
 
 /// Changes service.json, without letting environment variables become part of it.
-pub(super) fn rewrite<T>(folder: &Folder, change: impl FnOnce(&mut Config) -> T) -> Result<T> {
+pub(super) fn rewrite<T>(folder: &PeerFolder, change: impl FnOnce(&mut Config) -> T) -> Result<T> {
     let _lock = edit::lock(folder)?;
     let (before, _) = Config::load(folder, &Env::empty())?;
     let mut after = before.clone();
@@ -51,7 +51,7 @@ pub(super) fn reload(peer: &OwnApi) -> Result<Vec<OpenListener>> {
     peer.typed(&Method::POST, "/doors")
 }
 
-pub(super) fn open(folder: &Folder, args: &Open, encoding: Encoding) -> Outcome {
+pub(super) fn open(folder: &PeerFolder, args: &Open, encoding: Encoding) -> Outcome {
     if args.password_stdin && args.user.is_none() {
         return Err(Failure::Usage("--password-stdin needs --user NAME".into()));
     }
@@ -142,7 +142,7 @@ fn print_changes(changes: &[String], encoding: Encoding) -> Outcome {
 }
 
 /// Asks a person, unless the page is open already: then they want to see its address.
-fn wants_page(folder: &Folder) -> Result<bool> {
+fn wants_page(folder: &PeerFolder) -> Result<bool> {
     let config = effective(folder)?;
     match config.restapi.filter(|_| is_attended() && !config.consensus.witness) {
         None => Ok(false),
@@ -242,11 +242,11 @@ fn overridden(section: &str) -> Error {
     ))
 }
 
-pub(super) fn close(folder: &Folder, encoding: Encoding) -> Outcome {
+pub(super) fn close(folder: &PeerFolder, encoding: Encoding) -> Outcome {
     let config = effective(folder)?;
     // Without its login such a listener would keep the peer from starting.
     let fixed = config.http_listeners().find(|http| {
-        http.listener.admits == Admits::Users
+        http.listener.admits == AdmissionRule::Users
             && http.listen.iter().any(reach::is_beyond)
             && config.variable(&http.listener.path()).is_some()
     });
@@ -263,7 +263,9 @@ pub(super) fn close(folder: &Folder, encoding: Encoding) -> Outcome {
     };
     let open = reload(&peer).context("the running peer is still open")?;
     let admits_users = |open: &&OpenListener| {
-        LISTENERS.iter().any(|listener| listener.section == open.section && listener.admits == Admits::Users)
+        LISTENERS
+            .iter()
+            .any(|listener| listener.section == open.section && listener.admits == AdmissionRule::Users)
     };
     if let Some(listener) = open.iter().find(admits_users) {
         return Err(overridden(&listener.section).into());

@@ -14,7 +14,7 @@ use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind};
 use pinfold_base::input::content;
 use pinfold_base::types::{ConsensusHealth, FileStat, PublicScope, PublicStatus};
-use pinfold_config::{self as config, Folder};
+use pinfold_config::{self as config, PeerFolder};
 use serde_json::json;
 use std::io::{stderr, Write as _};
 use std::time::{Duration, Instant};
@@ -37,7 +37,7 @@ pub(super) fn scope(word: Option<&str>) -> Outcome<Option<PublicScope>> {
     parsed.map_err(|_| Failure::Usage("the choice must be all, marked or off".into()))
 }
 
-pub(super) fn public(folder: &Folder, args: &Public, encoding: Encoding) -> Outcome {
+pub(super) fn public(folder: &PeerFolder, args: &Public, encoding: Encoding) -> Outcome {
     match (args.all, args.marked, &args.what) {
         (true, false, None) => switch(folder, PublicScope::All, encoding),
         (false, true, None) => switch(folder, PublicScope::Marked, encoding),
@@ -47,14 +47,14 @@ pub(super) fn public(folder: &Folder, args: &Public, encoding: Encoding) -> Outc
     }
 }
 
-pub(super) fn private(folder: &Folder, what: Option<&str>, encoding: Encoding) -> Outcome {
+pub(super) fn private(folder: &PeerFolder, what: Option<&str>, encoding: Encoding) -> Outcome {
     what.map_or_else(
         || switch(folder, PublicScope::Off, encoding),
         |what| mark(&peer(folder)?, what, false, encoding),
     )
 }
 
-fn show_or_ask(folder: &Folder, encoding: Encoding) -> Outcome {
+fn show_or_ask(folder: &PeerFolder, encoding: Encoding) -> Outcome {
     let (mut settings, _) = config::Config::load(folder, &config::Env::process())?;
     if config::public::section(&mut settings)?.public != PublicScope::Off {
         return show(&peer(folder)?, encoding);
@@ -73,7 +73,7 @@ fn show_or_ask(folder: &Folder, encoding: Encoding) -> Outcome {
     scope(answer.as_deref())?.map_or(Ok(()), |scope| switch(folder, scope, encoding))
 }
 
-fn switch(folder: &Folder, scope: PublicScope, encoding: Encoding) -> Outcome {
+fn switch(folder: &PeerFolder, scope: PublicScope, encoding: Encoding) -> Outcome {
     // A daemon that runs but cannot be asked must not be taken for a stopped one: it would stay public.
     match folder.lock("public") {
         Err(error) if error.kind() == Kind::Conflict => {}

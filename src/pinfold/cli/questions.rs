@@ -4,7 +4,7 @@ use super::failure::Outcome;
 use super::secrets;
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::input::text;
-use pinfold_config::Invite;
+use pinfold_config::InviteToken;
 use std::io::{BufRead, IsTerminal, Read, Write};
 
 /// How often a question is asked before no answer counts as "no".
@@ -24,7 +24,7 @@ pub(super) fn token(word: Option<&str>) -> Outcome<String> {
             text::whole(bytes).context(doing)?
         }
     };
-    Invite::parse(&token)?;
+    InviteToken::parse(&token)?;
     Ok(token)
 }
 

@@ -6,7 +6,7 @@ use super::output::{self, Encoding};
 use crate::daemon::{self, Done, Look, Offer};
 use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::error::Error;
-use pinfold_config::Folder;
+use pinfold_config::PeerFolder;
 use pinfold_state::Role;
 use serde_json::{json, Value};
 use std::fmt::Write as _;
@@ -14,7 +14,7 @@ use std::io::{IsTerminal as _, Write};
 use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-pub(super) fn run(folder: &Folder, args: &StateRecover, encoding: Encoding) -> Outcome {
+pub(super) fn run(folder: &PeerFolder, args: &StateRecover, encoding: Encoding) -> Outcome {
     let agreed = args.yes;
     if args.look {
         return show(folder, &args.folders, args.json || encoding == Encoding::Json);
@@ -57,10 +57,10 @@ pub(super) fn run(folder: &Folder, args: &StateRecover, encoding: Encoding) -> O
 }
 
 /// `--look`.
-fn show(folder: &Folder, others: &[String], json: bool) -> Outcome {
+fn show(folder: &PeerFolder, others: &[String], json: bool) -> Outcome {
     let mut looks = vec![daemon::look(folder)?];
     for path in others {
-        looks.push(daemon::look(&Folder::new(Path::new(path)))?);
+        looks.push(daemon::look(&PeerFolder::new(Path::new(path)))?);
     }
     let mut out = std::io::stdout();
     if json {

@@ -16,7 +16,7 @@ use super::output::Encoding;
 use super::{port80, questions, state};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
-use pinfold_config::{Folder, SERVICE_FOLDER};
+use pinfold_config::{PeerFolder, SERVICE_FOLDER};
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::Write;
@@ -41,7 +41,7 @@ struct Service<'a> {
 }
 
 /// Does a command in the place of the owner of a service's folder; `None` when it is to be done right here.
-pub(super) fn on_behalf(folder: &Folder, command: &Parsed, encoding: Encoding) -> Option<Outcome> {
+pub(super) fn on_behalf(folder: &PeerFolder, command: &Parsed, encoding: Encoding) -> Option<Outcome> {
     let unit = unit_of(folder.path())?;
     if !works_on_folder(command) {
         return None;
@@ -295,7 +295,7 @@ mod tests {
     fn a_folder_of_ones_own_is_worked_on_right_here() {
         let dir = tempfile::tempdir().expect("temp dir");
         let doctor = Parsed::Doctor(commands::Doctor::default());
-        assert!(on_behalf(&Folder::new(dir.path()), &doctor, Encoding::Text).is_none());
+        assert!(on_behalf(&PeerFolder::new(dir.path()), &doctor, Encoding::Text).is_none());
     }
 
     #[test]

@@ -8,7 +8,7 @@ use super::text::plain;
 use crate::daemon::{self, ImportOverrides, Imported, Turn, Upgraded};
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::input::value::duration;
-use pinfold_config::Folder;
+use pinfold_config::PeerFolder;
 use pinfold_state::Pin;
 use serde_json::json;
 use std::fs::File;
@@ -18,7 +18,7 @@ use std::path::Path;
 /// Asked before `state import`.
 pub(super) const REPLACE: &str = "The pinset (state) of this peer will be replaced. Continue? [y/n]:";
 
-pub(super) fn export(folder: &Folder, file: Option<&str>) -> Outcome {
+pub(super) fn export(folder: &PeerFolder, file: Option<&str>) -> Outcome {
     let count = match file {
         None => {
             let mut out = BufWriter::new(std::io::stdout().lock());
@@ -39,7 +39,7 @@ pub(super) fn export(folder: &Folder, file: Option<&str>) -> Outcome {
 }
 
 pub(super) fn import(
-    folder: &Folder,
+    folder: &PeerFolder,
     args: &commands::StateImport,
     force: bool,
     encoding: Encoding,
@@ -169,7 +169,7 @@ fn tell_import(imported: &Imported) -> Outcome {
     Ok(())
 }
 
-pub(super) fn upgrade(folder: &Folder, agreed: bool, encoding: Encoding) -> Outcome {
+pub(super) fn upgrade(folder: &PeerFolder, agreed: bool, encoding: Encoding) -> Outcome {
     let done = daemon::state_upgrade(folder, &mut |plan| {
         let question = format!(
             "The data of this peer ({} pins, {} members) will be upgraded from format {} to {}; the old data is kept \
@@ -206,7 +206,7 @@ pub(super) fn upgrade(folder: &Folder, agreed: bool, encoding: Encoding) -> Outc
 }
 
 /// `state upgrade --turn`.
-pub(super) fn await_turn(folder: &Folder, limit: &str, encoding: Encoding) -> Outcome {
+pub(super) fn await_turn(folder: &PeerFolder, limit: &str, encoding: Encoding) -> Outcome {
     let limit = duration(limit).map_err(|e| Failure::argument("parsing turn", e))?;
     let turn = daemon::await_turn(folder, limit, &mut |why| {
         let _ = writeln!(std::io::stderr(), "waiting until the others can do without this peer: {why}");

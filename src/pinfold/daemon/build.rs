@@ -2,7 +2,7 @@
 
 use pinfold_base::error::Result;
 use pinfold_cluster::{ClusterSettings, Informer, Measure};
-use pinfold_config::{self as config, Config, ContentKeys, Folder, Identity, IpfsSection};
+use pinfold_config::{self as config, Config, ContentKeys, Identity, IpfsSection, PeerFolder};
 use pinfold_ipfs::embedded::EmbeddedConfig;
 use pinfold_ipfs::kubo::Kubo;
 use pinfold_ipfs::none::NoNode;
@@ -57,7 +57,7 @@ pub(super) fn consensus(config: &Config, identity: &Identity) -> ConsensusConfig
     }
 }
 
-pub(super) fn settings(config: &Config, folder: &Folder) -> ClusterSettings {
+pub(super) fn settings(config: &Config, folder: &PeerFolder) -> ClusterSettings {
     let connect = match &config.ipfs {
         IpfsSection::Http(http) => http.connect_swarms_delay,
         IpfsSection::Embedded(embedded) => embedded.connect_swarms_delay,
@@ -107,7 +107,7 @@ fn informers(config: &Config) -> Vec<Informer> {
 }
 
 /// The IPFS node of this peer. `keys` are those of an embedded one.
-pub(super) async fn ipfs(config: &Config, folder: &Folder, keys: &Keys) -> Result<Arc<dyn Ipfs>> {
+pub(super) async fn ipfs(config: &Config, folder: &PeerFolder, keys: &Keys) -> Result<Arc<dyn Ipfs>> {
     if config.consensus.witness {
         return Ok(Arc::new(NoNode));
     }

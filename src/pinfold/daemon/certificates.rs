@@ -8,7 +8,7 @@ use pinfold_base::runtime;
 use pinfold_base::tls::CertificateState;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_cluster::Cluster;
-use pinfold_config::{Config, Folder, HttpListener};
+use pinfold_config::{Config, HttpListener, PeerFolder};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use std::time::Duration;
 const LOOK: Duration = Duration::from_secs(600);
 
 /// Watches them for as long as it runs; `None` when there are none.
-pub(super) fn watch(cluster: &Cluster, config: &Config, folder: &Folder) -> Option<smol::Task<()>> {
+pub(super) fn watch(cluster: &Cluster, config: &Config, folder: &PeerFolder) -> Option<smol::Task<()>> {
     let apis = config.http_listeners().filter(HttpListener::tls);
     let pairs =
         apis.map(|api| [api.ssl_cert_file, api.ssl_key_file].map(|file| config.resolve(folder, file)));

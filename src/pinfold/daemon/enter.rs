@@ -21,7 +21,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_cluster::founding::{read_record, BootstrapResponder};
 use pinfold_cluster::{self as cluster, JoinRequest};
-use pinfold_config::{Config, Folder, Identity};
+use pinfold_config::{Config, Identity, PeerFolder};
 use pinfold_net::rpc::Rpc;
 use pinfold_net::split_p2p;
 use pinfold_raft::founding::{
@@ -48,7 +48,7 @@ const REMOVED: &str = "removed";
 
 /// Everything that the decision needs.
 pub(super) struct Entry<'a> {
-    pub folder: &'a Folder,
+    pub folder: &'a PeerFolder,
     pub config: &'a Config,
     pub identity: &'a Identity,
     pub data: &'a Path,
@@ -417,7 +417,7 @@ pub(super) fn waiting_is_in_vain(kind: Kind) -> bool {
 
 /// Leaves a note that the others removed this peer; see [`Entry::not_removed`]. The addresses of the old cluster
 /// go with it: they are no way home any more.
-pub(super) fn note_removal(folder: &Folder, cluster_id: u64) {
+pub(super) fn note_removal(folder: &PeerFolder, cluster_id: u64) {
     let note = folder.path().join(REMOVED);
     let text = format!("removed from the cluster {cluster_id:016x}\n");
     let written = pinfold_base::durable::write_private(&note, text.as_bytes())
@@ -427,7 +427,7 @@ pub(super) fn note_removal(folder: &Folder, cluster_id: u64) {
     }
 }
 
-pub(super) fn forget_removal(folder: &Folder) {
+pub(super) fn forget_removal(folder: &PeerFolder) {
     match std::fs::remove_file(folder.path().join(REMOVED)) {
         Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
             log::warn!(target: "service", "removing {}: {error}", folder.path().join(REMOVED).display());

@@ -6,8 +6,8 @@ use super::switch::{self, Destination, Switched};
 use super::{check_files, invite, invited_page, keys, say, witness, FreshOptions, Join, RunMode};
 use libp2p::Multiaddr;
 use pinfold_base::error::{Error, Result};
-use pinfold_config::init::{self, InitOptions, Ports};
-use pinfold_config::{check_ports, Config, Env, Folder, Invite, Opener};
+use pinfold_config::init::{self, InitOptions, PortChoice};
+use pinfold_config::{check_ports, Config, Env, InviteToken, JoinCredential, PeerFolder};
 use pinfold_state::store::recover::cluster_of;
 use pinfold_state::Invitation;
 
@@ -22,7 +22,7 @@ pub(super) struct Prepared {
 
 impl Prepared {
     /// The peer is a member now.
-    pub(super) fn entered(self, folder: &Folder) -> Result<()> {
+    pub(super) fn entered(self, folder: &PeerFolder) -> Result<()> {
         if let Some(switched) = self.switched {
             switched.joined();
         }
@@ -35,7 +35,7 @@ impl Prepared {
 
 /// Prepares the folder for the mode.
 pub(super) async fn prepare(
-    folder: &Folder,
+    folder: &PeerFolder,
     mode: &RunMode,
     fresh: &FreshOptions,
     env: &Env,
@@ -60,7 +60,7 @@ pub(super) async fn prepare(
 }
 
 /// Makes the folder that of a peer which is about to join.
-async fn join(folder: &Folder, asked: &Join, fresh: &FreshOptions, env: &Env) -> Result<Prepared> {
+async fn join(folder: &PeerFolder, asked: &Join, fresh: &FreshOptions, env: &Env) -> Result<Prepared> {
     let done = make_ready(folder, asked, fresh, env).await;
     // Nobody was there, and a fresh peer has nothing else to be: the next start tries again.
     let later = |error: &Error| init::is_unfinished(folder) && !waiting_is_in_vain(error.kind());
@@ -70,8 +70,8 @@ async fn join(folder: &Folder, asked: &Join, fresh: &FreshOptions, env: &Env) ->
     done
 }
 
-async fn make_ready(folder: &Folder, asked: &Join, fresh: &FreshOptions, env: &Env) -> Result<Prepared> {
-    let invite = Invite::parse(&asked.token)?;
+async fn make_ready(folder: &PeerFolder, asked: &Join, fresh: &FreshOptions, env: &Env) -> Result<Prepared> {
+    let invite = InviteToken::parse(&asked.token)?;
     // Not for a peer that is a member already: a service may be started with its token again after `pinfold close`.
     let open_page = |is_new| match invite.opens_page && !asked.closed {
         true => invited_page::open(folder, env, is_new),
@@ -105,7 +105,7 @@ async fn make_ready(folder: &Folder, asked: &Join, fresh: &FreshOptions, env: &E
 }
 
 /// Whether the data of a peer belongs to the cluster of this token.
-fn is_of(folder: &Folder, config: &Config, invite: &Invite) -> bool {
+fn is_of(folder: &PeerFolder, config: &Config, invite: &InviteToken) -> bool {
     let data = config.resolve(folder, &config.consensus.data_folder);
     invite.cluster_id != 0 && cluster_of(&data) == invite.cluster_id
 }
@@ -113,16 +113,16 @@ fn is_of(folder: &Folder, config: &Config, invite: &Invite) -> bool {
 /// Where a token leads, asking the boards that it names if need be. `known` is the configuration of a peer that is there
 /// already.
 async fn destination(
-    folder: &Folder,
-    invite: &Invite,
+    folder: &PeerFolder,
+    invite: &InviteToken,
     known: Option<&Config>,
     (asked, fresh): (&Join, &FreshOptions),
     env: &Env,
 ) -> Result<Destination> {
     let to = |secret| Destination { secret, peers: invite.peers.clone() };
     let (id, key) = match &invite.opener {
-        Opener::Secret(secret) => return Ok(to(secret.clone())),
-        Opener::Invitation { id, key } => (*id, key),
+        JoinCredential::Secret(secret) => return Ok(to(secret.clone())),
+        JoinCredential::Invitation { id, key } => (*id, key),
     };
     let own = known.map(|config| &config.cluster.secret);
     // A service may be started with the token that it once came with.
@@ -166,14 +166,14 @@ async fn destination(
 }
 
 /// Initialises a fresh folder with free ports and the IPFS node that was asked for.
-fn create(folder: &Folder, options: InitOptions, fresh: &FreshOptions, env: &Env) -> Result<()> {
+fn create(folder: &PeerFolder, options: InitOptions, fresh: &FreshOptions, env: &Env) -> Result<()> {
     let swarm_key = fresh.swarm_key.clone();
     let (witness, loopback) = (fresh.witness, fresh.loopback);
     let options = InitOptions {
         embedded: !fresh.kubo,
         repins: true,
         swarm_key,
-        ports: Ports::Free,
+        ports: PortChoice::Free,
         witness,
         loopback,
         public: fresh.public,

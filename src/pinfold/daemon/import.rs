@@ -9,7 +9,7 @@
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context, Error, Result};
-use pinfold_config::{Config, Env, Folder, Identity};
+use pinfold_config::{Config, Env, Identity, PeerFolder};
 use pinfold_net::split_p2p;
 use pinfold_raft::{bootstrap, Start};
 use pinfold_state::store::{self, rotate, LogBatch, LogStore, StateStore};
@@ -63,7 +63,7 @@ pub type Judge<'a> = dyn FnMut(&mut dyn Iterator<Item = Result<Pin>>) -> Result<
 /// The file or the folder cannot be read or written, there is no pin in the file, or the folder is in use; nothing has
 /// changed then.
 pub fn state_import(
-    folder: &Folder,
+    folder: &PeerFolder,
     input: &mut dyn Read,
     overrides: &ImportOverrides,
     judge: &mut Judge<'_>,
@@ -195,7 +195,7 @@ fn replace(data: &Path, fresh: &Path, keep: usize) -> Result<Option<PathBuf>> {
 }
 
 /// This peer, and those whose addresses it has kept: the members that are to come back.
-fn known_peers(folder: &Folder, identity: &Identity) -> BTreeSet<PeerId> {
+fn known_peers(folder: &PeerFolder, identity: &Identity) -> BTreeSet<PeerId> {
     let kept = folder.read_peerstore().map(|(addresses, _)| addresses).unwrap_or_default();
     let kept = kept.iter().filter_map(|address| split_p2p(address).ok()).map(|(peer, _)| peer);
     kept.chain([identity.peer_id()]).collect()

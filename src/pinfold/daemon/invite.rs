@@ -14,7 +14,9 @@ use pinfold_base::input::value::duration;
 use pinfold_base::runtime;
 use pinfold_base::types::{self, ConsensusHealth, IdResponse};
 use pinfold_cluster::{Introduction, Welcome};
-use pinfold_config::{reach, Config, Env, Folder, Identity, Invite, Opener, Secret, MAX_INVITE_PEERS};
+use pinfold_config::{
+    reach, Config, Env, Identity, InviteToken, JoinCredential, PeerFolder, Secret, MAX_INVITE_PEERS,
+};
 use pinfold_net::guest;
 use pinfold_state::{version, Invitation};
 use std::time::{Duration, Instant};
@@ -46,7 +48,7 @@ pub struct Invited {
 }
 
 /// The configuration of the peer that runs in this folder.
-fn running(folder: &Folder) -> Result<(Config, IdResponse)> {
+fn running(folder: &PeerFolder) -> Result<(Config, IdResponse)> {
     let (config, _) = Config::load(folder, &Env::process())?;
     let id: IdResponse = own::ask(folder, &config, "/id", ASK_DAEMON)?;
     let me = Identity::load(folder, Some(&config), &Env::process())?.0.peer_id().to_string();
@@ -62,7 +64,7 @@ fn running(folder: &Folder) -> Result<(Config, IdResponse)> {
 }
 
 /// Makes a token with which other boards can join the running peer of this folder.
-pub fn invite(folder: &Folder, wanted: &Wanted) -> Result<Invited> {
+pub fn invite(folder: &PeerFolder, wanted: &Wanted) -> Result<Invited> {
     let (config, id) = running(folder)?;
     let own = id.addresses.unwrap_or_default();
     let others = id.cluster_peers_addresses.unwrap_or_default();
@@ -89,26 +91,27 @@ pub fn invite(folder: &Folder, wanted: &Wanted) -> Result<Invited> {
                      invitations (or was just upgraded): anyone who has it can join until the secret is changed"
                 }
             };
-            (Opener::Secret(config.cluster.secret.clone()), 0, notice.to_owned())
+            (JoinCredential::Secret(config.cluster.secret.clone()), 0, notice.to_owned())
         }
     };
     // Older releases may still join a cluster without roles, and would refuse such a token.
-    let can_open = speaks >= version::ROLES && matches!(opener, Opener::Invitation { .. });
+    let can_open = speaks >= version::ROLES && matches!(opener, JoinCredential::Invitation { .. });
     let opens_page = can_open && !wanted.closed && !wanted.witness && reach::is_page_open(&config);
     if opens_page {
         notice.push_str("\na board that joins with it opens its page to the local network, with TLS and a login; `invite --closed` avoids that");
     }
-    let token = Invite { opener, cluster_id, cluster_name: id.peername, peers, opens_page }.to_token()?;
+    let token =
+        InviteToken { opener, cluster_id, cluster_name: id.peername, peers, opens_page }.to_token()?;
     Ok(Invited { token, notice })
 }
 
 /// Opens an invitation. Its key, the cluster that it is for, and what to say of it.
 fn open(
-    folder: &Folder,
+    folder: &PeerFolder,
     config: &Config,
     wanted: &Wanted,
     secret: &[u8; 32],
-) -> Result<(Opener, u64, String)> {
+) -> Result<(JoinCredential, u64, String)> {
     let mut query = format!("/invitations?boards={}&witness={}", wanted.boards.unwrap_or(1), wanted.witness);
     if let Some(life) = &wanted.life {
         // As a number of seconds: what a person wrote may have blanks in it.
@@ -140,17 +143,17 @@ fn open(
         made.until.plain(),
         command(folder.path(), &format!("invite rm {}", made.id))
     );
-    Ok((Opener::Invitation { id, key }, cluster_id, notice))
+    Ok((JoinCredential::Invitation { id, key }, cluster_id, notice))
 }
 
 /// The invitations of the cluster of this folder's running peer.
-pub fn invitations(folder: &Folder) -> Result<Vec<types::InvitationInfo>> {
+pub fn invitations(folder: &PeerFolder) -> Result<Vec<types::InvitationInfo>> {
     let (config, _) = running(folder)?;
     own::ask(folder, &config, "/invitations", ASK_DAEMON)
 }
 
 /// Lets nobody else come with an invitation.
-pub fn withdraw(folder: &Folder, id: &str) -> Result<()> {
+pub fn withdraw(folder: &PeerFolder, id: &str) -> Result<()> {
     let id = u64::from_str_radix(id.trim(), 16).map_err(|_| {
         let list = command(folder.path(), "invite ls");
         Error::invalid(format!("\"{id}\" is not an invitation id; `{list}` lists them"))
@@ -161,8 +164,13 @@ pub fn withdraw(folder: &Folder, id: &str) -> Result<()> {
 }
 
 /// Asks the boards of an invitation to be let in, until one has an answer. The secret of their cluster.
-pub(super) async fn come(invite: &Invite, identity: &Identity, name: &str, witness: bool) -> Result<Secret> {
-    let Opener::Invitation { key, .. } = &invite.opener else {
+pub(super) async fn come(
+    invite: &InviteToken,
+    identity: &Identity,
+    name: &str,
+    witness: bool,
+) -> Result<Secret> {
+    let JoinCredential::Invitation { key, .. } = &invite.opener else {
         return Err(Error::internal("a token that has the secret needs nobody to ask"));
     };
     let introduction = Introduction { release: pinfold_base::VERSION.into(), name: name.into(), witness };

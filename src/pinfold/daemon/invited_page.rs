@@ -4,7 +4,7 @@ use crate::cli::port80;
 use pinfold_base::advice::here;
 use pinfold_base::error::Result;
 use pinfold_cluster::accounts::authority::is_private;
-use pinfold_config::{reach, Config, Env, Folder, RestApiConfig};
+use pinfold_config::{reach, Config, Env, PeerFolder, RestApiConfig};
 use pinfold_net::lan;
 use std::io::Write as _;
 use std::net::IpAddr;
@@ -12,7 +12,7 @@ use std::net::IpAddr;
 const LISTEN_KEY: &str = "api.restapi.http_listen_multiaddress";
 
 /// Opens it unless something speaks against that, and says which. `is_new`: service.json was written just now.
-pub(super) fn open(folder: &Folder, env: &Env, is_new: bool) -> Result<()> {
+pub(super) fn open(folder: &PeerFolder, env: &Env, is_new: bool) -> Result<()> {
     let (effective, _) = Config::load(folder, env)?;
     if effective.consensus.witness || reach::is_page_open(&effective) {
         return Ok(());

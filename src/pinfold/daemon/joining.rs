@@ -7,7 +7,7 @@
 use super::{FreshOptions, Join};
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context, Error, Result};
-use pinfold_config::{Folder, SwarmKey};
+use pinfold_config::{PeerFolder, SwarmKey};
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
 
@@ -25,7 +25,7 @@ pub(super) struct Joining {
     swarm_key: Option<String>,
 }
 
-fn path(folder: &Folder) -> PathBuf {
+fn path(folder: &PeerFolder) -> PathBuf {
     folder.path().join(FILE)
 }
 
@@ -37,7 +37,7 @@ impl Joining {
     }
 
     /// What is to be gone on with; `None` when there is nothing.
-    pub(super) fn read(folder: &Folder) -> Result<Option<(Join, FreshOptions)>> {
+    pub(super) fn read(folder: &PeerFolder) -> Result<Option<(Join, FreshOptions)>> {
         let (path, doing) = (path(folder), || format!("reading {}", path(folder).display()));
         let text = match std::fs::read(&path) {
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
@@ -52,13 +52,13 @@ impl Joining {
         Ok(Some((join, FreshOptions { kubo, swarm_key, witness, ..FreshOptions::default() })))
     }
 
-    pub(super) fn write(&self, folder: &Folder) -> Result<()> {
+    pub(super) fn write(&self, folder: &PeerFolder) -> Result<()> {
         let text = serde_json::to_vec_pretty(self).map_err(|e| Error::internal(e.to_string()))?;
         write_private(&path(folder), &text)
     }
 
     /// It is done, or will never be.
-    pub(super) fn end(folder: &Folder) -> Result<()> {
+    pub(super) fn end(folder: &PeerFolder) -> Result<()> {
         match std::fs::remove_file(path(folder)) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 Err(Error::from_io(format!("removing {}", path(folder).display()), &error))
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn what_was_asked_for_comes_back_until_it_is_done() {
         let dir = tempfile::tempdir().expect("folder");
-        let folder = Folder::new(dir.path());
+        let folder = PeerFolder::new(dir.path());
         assert!(Joining::read(&folder).expect("nothing").is_none());
         let join = Join { token: "pinfold1:x".into(), once: true, force: true, closed: true };
         let key = SwarmKey::generate().expect("key");

@@ -10,8 +10,8 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Backoff};
 use pinfold_base::worker::{next_event, retry_or, Round, Worker};
 use pinfold_cluster::{content_key as by_call, Cluster};
-use pinfold_config::edit::{self, Assignments, Edit};
-use pinfold_config::{Config, ContentKeys, Env, Folder, IpfsSection, Network, Secret, SwarmKey};
+use pinfold_config::edit::{self, Assignments, ConfigEdit};
+use pinfold_config::{Config, ContentKeys, Env, IpfsSection, Network, PeerFolder, Secret, SwarmKey};
 use pinfold_net::rpc::Rpc;
 use pinfold_net::{Host, Key, Keyring, Keys, Pass};
 use pinfold_raft::Consensus;
@@ -71,7 +71,7 @@ pub(super) fn at_start(config: &mut Config, state: &dyn StateStore) -> Result<Ke
 /// and the public one, do not.
 pub(super) fn of_node(
     config: &Config,
-    folder: &Folder,
+    folder: &PeerFolder,
     ring: &Keyring,
     state: &dyn StateStore,
 ) -> Result<(Keys, bool)> {
@@ -91,7 +91,7 @@ pub(super) fn of_node(
 
 /// What a running peer goes over to another secret with.
 pub(super) struct Keeper {
-    pub folder: Folder,
+    pub folder: PeerFolder,
     pub host: Host,
     /// The keys of the embedded node, where they are the cluster's business, and where this peer keeps them.
     pub content: Option<(Keys, ContentKeys)>,
@@ -212,11 +212,11 @@ impl Worker for KeySync {
 }
 
 /// Writes the secret into service.json and leaves all else there as it is.
-pub(super) fn save(folder: &Folder, present: Key) -> Result<()> {
+pub(super) fn save(folder: &PeerFolder, present: Key) -> Result<()> {
     let mut given = Assignments::default();
     given.read(&format!("cluster.secret={}", Secret::new(present).expose_hex()))?;
     let _lock = edit::lock(folder)?;
-    Edit::plan(folder, &given, None, &Env::empty())?.apply(folder, None)
+    ConfigEdit::plan(folder, &given, None, &Env::empty())?.apply(folder, None)
 }
 
 #[cfg(test)]
@@ -241,7 +241,7 @@ mod tests {
         let change = |from: u8, to: u8| Trust::ChangeSecret { from: [from; 32], to: [to; 32] };
         let state = state_after(vec![change(1, 2), change(2, 3)]);
         let dir = tempfile::tempdir().expect("folder");
-        let own_keys = ContentKeys::of(&Folder::new(dir.path()));
+        let own_keys = ContentKeys::of(&PeerFolder::new(dir.path()));
         for (own, present, former) in [(1, 3, 2), (2, 3, 2), (3, 3, 2), (9, 9, 0)] {
             let ring = ring(Some([own; 32]), &*state).expect("keys");
             assert_eq!((ring.present, ring.others.len()), (Some([present; 32]), former), "{own}");
@@ -256,7 +256,7 @@ mod tests {
     fn content_goes_by_the_key_that_the_cluster_agreed_on_once_it_is_here() {
         let state = state_after(vec![Trust::ContentKey(content_mark(&[5; 32]))]);
         let dir = tempfile::tempdir().expect("folder");
-        let own = ContentKeys::of(&Folder::new(dir.path()));
+        let own = ContentKeys::of(&PeerFolder::new(dir.path()));
         let (secret, follows) =
             (Keyring { present: Some([1; 32]), others: Vec::new() }, SwarmKey::derived(&[1; 32]));
         own.keep([4; 32]).expect("one that nobody agreed on");
@@ -272,7 +272,7 @@ mod tests {
     #[test]
     fn the_file_keeps_everything_but_the_secret() {
         let dir = tempfile::tempdir().expect("folder");
-        let folder = Folder::new(dir.path().join("peer"));
+        let folder = PeerFolder::new(dir.path().join("peer"));
         init::init(&folder, &InitOptions::default(), &Env::empty()).expect("init");
         let before = Config::load(&folder, &Env::empty()).expect("config").0;
         save(&folder, [7; 32]).expect("written");

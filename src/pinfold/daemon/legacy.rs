@@ -13,7 +13,7 @@
 
 use pinfold_base::advice::{of, quoted};
 use pinfold_base::error::{Error, Result};
-use pinfold_config::Folder;
+use pinfold_config::PeerFolder;
 use pinfold_state::store::rotate;
 use std::path::{Path, PathBuf};
 
@@ -37,7 +37,7 @@ fn is_old(folder: &Path) -> bool {
 }
 
 /// The Go program's data of a folder, that in our own data folder first.
-fn old(folder: &Folder, data: &Path) -> Vec<PathBuf> {
+fn old(folder: &PeerFolder, data: &Path) -> Vec<PathBuf> {
     let mut found = vec![data.to_owned()];
     for name in FOLDERS {
         let path = folder.path().join(name);
@@ -50,7 +50,7 @@ fn old(folder: &Folder, data: &Path) -> Vec<PathBuf> {
 }
 
 /// Refuses to go on without data of our own where there is some of the Go program.
-pub(super) fn refuse(folder: &Folder, data: &Path) -> Result<()> {
+pub(super) fn refuse(folder: &PeerFolder, data: &Path) -> Result<()> {
     if has_own(data) {
         return Ok(());
     }
@@ -71,7 +71,7 @@ pub(super) fn refuse(folder: &Folder, data: &Path) -> Result<()> {
 
 /// Before the stores are opened: refuses as [`refuse`] does, or, when this peer joins a cluster that has the pins, moves
 /// what is in the way aside.
-pub(super) fn before_start(folder: &Folder, data: &Path, keep: usize, joins: bool) -> Result<()> {
+pub(super) fn before_start(folder: &PeerFolder, data: &Path, keep: usize, joins: bool) -> Result<()> {
     if !joins {
         return refuse(folder, data);
     }
@@ -82,7 +82,7 @@ pub(super) fn before_start(folder: &Folder, data: &Path, keep: usize, joins: boo
 }
 
 /// `state cleanup`: moves our data and the Go program's aside.
-pub(super) fn clean_up(folder: &Folder, data: &Path, keep: usize) -> Result<()> {
+pub(super) fn clean_up(folder: &PeerFolder, data: &Path, keep: usize) -> Result<()> {
     for path in old(folder, data) {
         put_aside(&path, keep)?;
     }
@@ -101,9 +101,9 @@ fn put_aside(path: &Path, keep: usize) -> Result<()> {
 mod tests {
     use super::*;
 
-    fn folder() -> (tempfile::TempDir, Folder, PathBuf) {
+    fn folder() -> (tempfile::TempDir, PeerFolder, PathBuf) {
         let dir = tempfile::tempdir().expect("folder");
-        let folder = Folder::new(dir.path());
+        let folder = PeerFolder::new(dir.path());
         let data = dir.path().join("raft");
         (dir, folder, data)
     }

@@ -47,7 +47,7 @@ pub use turn::{await_turn, reason_to_stay, Turn};
 pub use upgrade::{state_upgrade, Upgraded};
 
 use libp2p::Multiaddr;
-use pinfold_config::{Folder, SwarmKey};
+use pinfold_config::{PeerFolder, SwarmKey};
 use std::io::Write;
 use std::time::Duration;
 
@@ -101,7 +101,7 @@ pub struct FreshOptions {
 /// Options of `daemon`, `up` and `join`.
 #[derive(Clone, Debug)]
 pub struct DaemonOptions {
-    pub folder: Folder,
+    pub folder: PeerFolder,
     /// Peers to join through, with `/p2p/…`.
     pub bootstrap: Vec<Multiaddr>,
     /// Whether the start ends when none of those answers within `wait_for_leader_timeout`, as in ipfs-cluster. Otherwise
@@ -119,7 +119,7 @@ pub struct DaemonOptions {
 
 impl DaemonOptions {
     /// Nothing is asked for but where and how to start.
-    pub fn new(folder: Folder, mode: RunMode) -> Self {
+    pub fn new(folder: PeerFolder, mode: RunMode) -> Self {
         DaemonOptions {
             folder,
             bootstrap: Vec::new(),

@@ -2,11 +2,11 @@
 
 use pinfold_base::advice::here;
 use pinfold_base::error::Result;
-use pinfold_config::{Config, Env, Folder};
+use pinfold_config::{Config, Env, PeerFolder};
 
 /// Takes the name that the cluster has given a board that joins, where that of its machine was taken. One that somebody chose
 /// stays.
-pub(super) fn settle(config: &mut Config, folder: &Folder, given: Option<String>) -> Result<()> {
+pub(super) fn settle(config: &mut Config, folder: &PeerFolder, given: Option<String>) -> Result<()> {
     let name = &config.cluster.peername;
     let Some(given) = given.filter(|given| given != name && *name == Config::default().cluster.peername)
     else {

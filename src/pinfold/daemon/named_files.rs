@@ -4,11 +4,11 @@ use super::legacy;
 use pinfold_api::http::tls;
 use pinfold_base::durable::folder_of;
 use pinfold_base::error::{Error, Result};
-use pinfold_config::{Config, Env, Folder, HttpListener, Identity, IpfsSection, SwarmKey};
+use pinfold_config::{Config, Env, HttpListener, Identity, IpfsSection, PeerFolder, SwarmKey};
 
 /// Reads the certificate and its key, that of the private network, and the identity, if there is one yet, and looks for the
 /// folders of the access logs.
-pub fn check_files(config: &Config, folder: &Folder) -> Result<()> {
+pub fn check_files(config: &Config, folder: &PeerFolder) -> Result<()> {
     for api in config.http_listeners().filter(HttpListener::tls) {
         let [certificate, key] =
             [api.ssl_cert_file, api.ssl_key_file].map(|name| config.resolve(folder, name));
@@ -24,7 +24,7 @@ pub fn check_files(config: &Config, folder: &Folder) -> Result<()> {
 }
 
 /// Whether the access logs that the configuration names can be made.
-pub fn check_access_logs(config: &Config, folder: &Folder) -> Result<()> {
+pub fn check_access_logs(config: &Config, folder: &PeerFolder) -> Result<()> {
     for (key, name) in config.access_logs() {
         let Some(path) = folder.file(name) else { continue };
         if !folder_of(&path).is_dir() {
@@ -38,7 +38,7 @@ pub fn check_access_logs(config: &Config, folder: &Folder) -> Result<()> {
 }
 
 /// Looks for everything that would stop the peer of this folder at its start, as far as files tell.
-pub fn check_start(config: &Config, folder: &Folder) -> Result<()> {
+pub fn check_start(config: &Config, folder: &PeerFolder) -> Result<()> {
     check_files(config, folder)?;
     if !folder.identity_json().exists() && config.old_identity.is_none() {
         Identity::load(folder, None, &Env::process())?;
@@ -47,7 +47,7 @@ pub fn check_start(config: &Config, folder: &Folder) -> Result<()> {
 }
 
 /// Refuses a folder with pins of ipfs-cluster that were not taken over.
-pub fn check_old_data(config: &Config, folder: &Folder) -> Result<()> {
+pub fn check_old_data(config: &Config, folder: &PeerFolder) -> Result<()> {
     legacy::refuse(folder, &config.resolve(folder, &config.consensus.data_folder))
 }
 
@@ -59,7 +59,7 @@ mod tests {
     #[test]
     fn what_would_stop_a_start_is_found_before_it() {
         let dir = tempfile::tempdir().expect("folder");
-        let folder = Folder::new(dir.path());
+        let folder = PeerFolder::new(dir.path());
         init(&folder, &InitOptions::default(), &Env::empty()).expect("init");
         let (mut config, _) = Config::load(&folder, &Env::empty()).expect("a configuration");
         check_start(&config, &folder).expect("nothing is wrong");

@@ -16,7 +16,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::worker::{next_event, Round, Worker};
 use pinfold_cluster::founding::BootstrapResponder;
-use pinfold_config::{Env, Folder};
+use pinfold_config::{Env, PeerFolder};
 use pinfold_net::{Host, HostEvent};
 use pinfold_raft::founding::{Answer, Membership};
 use pinfold_raft::Consensus;
@@ -194,6 +194,6 @@ impl Worker for NearbyClusterReporter {
 }
 
 /// Whether nobody else can know the secret of this folder yet: it is about to be made.
-pub(super) fn secret_is_new(folder: &Folder, env: &Env) -> bool {
+pub(super) fn secret_is_new(folder: &PeerFolder, env: &Env) -> bool {
     pinfold_config::init::is_fresh(folder) && env.get("CLUSTER_SECRET").is_none()
 }

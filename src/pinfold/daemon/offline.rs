@@ -3,7 +3,7 @@
 
 use super::{enter, legacy, upgrade};
 use pinfold_base::error::Result;
-use pinfold_config::{self as config, reach, Config, Env, Folder};
+use pinfold_config::{self as config, reach, Config, Env, PeerFolder};
 use pinfold_raft::recover;
 use pinfold_state::store::{self, LogStore as _, StateStore};
 use pinfold_state::{transfer, Machine, Pins};
@@ -12,7 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// Lets other machines reach the peer of this folder, from its next start on. What was changed, line by line.
-pub fn open(folder: &Folder) -> Result<Vec<String>> {
+pub fn open(folder: &PeerFolder) -> Result<Vec<String>> {
     // A secret from a variable counts; what the variables say must not become part of the file.
     let secret = Config::load(folder, &Env::process())?.0.cluster.secret;
     let (mut config, _) = Config::load(folder, &Env::empty())?;
@@ -26,14 +26,14 @@ pub fn open(folder: &Folder) -> Result<Vec<String>> {
 }
 
 /// Opens the state of a stopped peer.
-fn stopped(folder: &Folder, what: &str) -> Result<(Config, config::FolderLock)> {
+fn stopped(folder: &PeerFolder, what: &str) -> Result<(Config, config::FolderLock)> {
     let lock = folder.lock(what)?;
     let (config, _) = Config::load(folder, &Env::process())?;
     Ok((config, lock))
 }
 
 /// Writes every pin, one JSON object per line. Returns how many.
-pub fn state_export(folder: &Folder, out: &mut dyn Write) -> Result<u64> {
+pub fn state_export(folder: &PeerFolder, out: &mut dyn Write) -> Result<u64> {
     let (config, _lock) = stopped(folder, "state export")?;
     let data = config.resolve(folder, &config.consensus.data_folder);
     legacy::refuse(folder, &data)?;
@@ -55,7 +55,7 @@ pub(super) fn replayed(data: &Path) -> Result<Arc<dyn StateStore>> {
 }
 
 /// Rotates the state of this peer away: the next start founds or joins anew.
-pub fn state_cleanup(folder: &Folder) -> Result<()> {
+pub fn state_cleanup(folder: &PeerFolder) -> Result<()> {
     let (config, _lock) = stopped(folder, "state cleanup")?;
     let data = config.resolve(folder, &config.consensus.data_folder);
     legacy::clean_up(folder, &data, config.consensus.backups_rotate as usize)?;

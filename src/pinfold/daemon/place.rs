@@ -10,7 +10,7 @@
 
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_config::{Config, Folder, IpfsSection};
+use pinfold_config::{Config, IpfsSection, PeerFolder};
 use pinfold_ipfs::removable::mounts;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -54,7 +54,7 @@ impl Remote {
 }
 
 /// Every folder with databases of this peer that lies on a network file system.
-pub fn remote(config: &Config, folder: &Folder) -> Vec<Remote> {
+pub fn remote(config: &Config, folder: &PeerFolder) -> Vec<Remote> {
     let mut places = vec![(&config.consensus.data_folder, "consensus.raft.data_folder", "log/data.mdb")];
     if let (IpfsSection::Embedded(node), false) = (&config.ipfs, config.consensus.witness) {
         places.push((&node.data_folder, "ipfs_connector.embedded.data_folder", "data.mdb"));
@@ -68,7 +68,7 @@ pub fn remote(config: &Config, folder: &Folder) -> Vec<Remote> {
 }
 
 /// Refuses to make databases on a network file system; says so of those that are there.
-pub(super) fn check(config: &Config, folder: &Folder) -> Result<()> {
+pub(super) fn check(config: &Config, folder: &PeerFolder) -> Result<()> {
     for place in remote(config, folder) {
         let told = format!("{place}: {}", place.fix());
         if !place.used {
@@ -92,7 +92,7 @@ pub(super) struct Mounted {
 }
 
 impl Mounted {
-    pub(super) fn of(folder: &Folder) -> Mounted {
+    pub(super) fn of(folder: &PeerFolder) -> Mounted {
         Mounted { folder: folder.path().to_owned(), device: device(folder.path()) }
     }
 
@@ -124,7 +124,7 @@ mod tests {
     #[test]
     fn a_folder_that_is_renamed_is_no_disk_that_is_gone() {
         let tmp = tempfile::tempdir().expect("folder");
-        let folder = Folder::new(tmp.path().join("peer"));
+        let folder = PeerFolder::new(tmp.path().join("peer"));
         folder.create().expect("made");
         let mounted = Mounted::of(&folder);
         assert!(mounted.is_there());

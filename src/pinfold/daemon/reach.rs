@@ -15,7 +15,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::worker::{next_event, Round, Worker};
 use pinfold_cluster::founding::BootstrapResponder;
-use pinfold_config::{Config, Folder};
+use pinfold_config::{Config, PeerFolder};
 use pinfold_net::{split_p2p, Host, HostEvent};
 use pinfold_raft::founding::Answer;
 use pinfold_raft::Consensus;
@@ -32,7 +32,7 @@ const SETTLE: Duration = Duration::from_secs(1);
 
 /// Addresses by peer: those this start was told, those of the configuration, those of the last run.
 pub(super) fn known_addresses(
-    folder: &Folder,
+    folder: &PeerFolder,
     config: &Config,
     told: &[Multiaddr],
 ) -> BTreeMap<PeerId, Vec<Multiaddr>> {
@@ -178,7 +178,7 @@ pub(super) fn member_addresses(me: PeerId, consensus: &Consensus) -> Vec<Multiad
 
 /// Writes the addresses of the members down whenever they change, so that a peer that loses its data finds home.
 pub(super) struct PeerstoreWriter {
-    folder: Folder,
+    folder: PeerFolder,
     me: PeerId,
     consensus: Consensus,
     events: Receiver<Event>,
@@ -186,7 +186,7 @@ pub(super) struct PeerstoreWriter {
 }
 
 impl PeerstoreWriter {
-    pub(super) fn new(folder: &Folder, me: PeerId, consensus: &Consensus) -> Self {
+    pub(super) fn new(folder: &PeerFolder, me: PeerId, consensus: &Consensus) -> Self {
         let written = folder.read_peerstore().map(|(all, _)| all).unwrap_or_default();
         PeerstoreWriter {
             folder: folder.clone(),

@@ -13,7 +13,7 @@ use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_cluster::founding;
-use pinfold_config::{Config, Env, Folder, FolderLock, Identity};
+use pinfold_config::{Config, Env, FolderLock, Identity, PeerFolder};
 use pinfold_raft::recover::{self, Recovered, Survivor};
 use pinfold_state::store::recover::{settle, size, Draft};
 use pinfold_state::store::{self, Options, StateStore, Table};
@@ -68,14 +68,14 @@ pub struct Done {
 }
 
 struct Held {
-    folder: Folder,
+    folder: PeerFolder,
     config: Config,
     identity: Identity,
     data: PathBuf,
     _lock: FolderLock,
 }
 
-fn hold(folder: &Folder) -> Result<Held> {
+fn hold(folder: &PeerFolder) -> Result<Held> {
     let lock = folder.lock("state recover")?;
     let (config, _) = Config::load(folder, &Env::process())?;
     let (identity, _) = Identity::load(folder, Some(&config), &Env::process())?;
@@ -88,7 +88,7 @@ fn hold(folder: &Folder) -> Result<Held> {
 ///
 /// # Errors
 /// The folder is in use, never was a member's, was removed from its cluster, or is damaged.
-pub fn look(folder: &Folder) -> Result<Look> {
+pub fn look(folder: &PeerFolder) -> Result<Look> {
     look_at(&hold(folder)?)
 }
 
@@ -128,7 +128,7 @@ fn look_at(held: &Held) -> Result<Look> {
 /// # Errors
 /// As [`look`]; another member answers; the disk refuses or is full. The data is then what it was.
 pub fn state_recover(
-    folder: &Folder,
+    folder: &PeerFolder,
     force: bool,
     agree: &mut dyn FnMut(&Offer) -> Result<bool>,
 ) -> Result<Option<Done>> {

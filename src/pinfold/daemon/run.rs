@@ -24,7 +24,7 @@ use pinfold_cluster::accounts::Accounts;
 use pinfold_cluster::founding::BootstrapResponder;
 use pinfold_cluster::notices;
 use pinfold_cluster::{Cluster, JoinHandler, Parts};
-use pinfold_config::{self as config, init, Config, Env, Folder, FolderLock, Identity, IpfsSection};
+use pinfold_config::{self as config, init, Config, Env, FolderLock, Identity, IpfsSection, PeerFolder};
 use pinfold_ipfs::removable::{check_mounted, mounts::in_memory};
 use pinfold_ipfs::Ipfs;
 use pinfold_net::rpc::{Membership, Rpc};
@@ -102,7 +102,7 @@ pub fn run(options: DaemonOptions) -> Result<()> {
 }
 
 struct Peer {
-    folder: Folder,
+    folder: PeerFolder,
     config: Config,
     host: Host,
     consensus: Consensus,
@@ -365,7 +365,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
 
 /// Takes the folder, waiting for whoever has it: a limited time for a person, and as long as it takes under systemd, where
 /// nobody is there to try again.
-async fn lock(folder: &Folder, what: &str) -> Result<FolderLock> {
+async fn lock(folder: &PeerFolder, what: &str) -> Result<FolderLock> {
     match notify::is_heard() {
         true => lock_within(folder, what, LOCK_UNATTENDED).await.map_err(|error| match error.kind() {
             // With an exit after which systemd starts it again.
@@ -376,7 +376,7 @@ async fn lock(folder: &Folder, what: &str) -> Result<FolderLock> {
     }
 }
 
-async fn lock_within(folder: &Folder, what: &str, patience: Duration) -> Result<FolderLock> {
+async fn lock_within(folder: &PeerFolder, what: &str, patience: Duration) -> Result<FolderLock> {
     let until = Instant::now() + patience;
     let mut stage = None;
     loop {

@@ -15,7 +15,7 @@ use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::durable::{self, write_private};
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_config::init::{self, SWARM_KEY};
-use pinfold_config::{reach, Config, Env, Folder, IpfsSection, Secret};
+use pinfold_config::{reach, Config, Env, IpfsSection, PeerFolder, Secret};
 use pinfold_state::store::rotate;
 use pinfold_state::{Machine, Pins};
 use std::path::{Path, PathBuf};
@@ -37,7 +37,7 @@ enum Own {
 /// A folder that has been made ready for another cluster. What was there before comes back on drop, unless the peer
 /// [has joined](Switched::joined).
 pub(super) struct Switched {
-    folder: Folder,
+    folder: PeerFolder,
     service: Vec<u8>,
     data: PathBuf,
     rotated: Option<PathBuf>,
@@ -45,7 +45,7 @@ pub(super) struct Switched {
 }
 
 /// Whether the peer of this folder may give up its cluster for another one. Changes nothing.
-pub(super) fn check(folder: &Folder, config: &Config, force: bool, env: &Env) -> Result<()> {
+pub(super) fn check(folder: &PeerFolder, config: &Config, force: bool, env: &Env) -> Result<()> {
     may_go(folder, own(folder, &config.resolve(folder, &config.consensus.data_folder))?, force)?;
     env.get("CLUSTER_SECRET").map_or(Ok(()), |_| Err(secret_is_overridden()))
 }
@@ -61,7 +61,7 @@ pub(super) fn secret_is_overridden() -> Error {
 /// # Errors
 /// [`pinfold_base::Kind::Conflict`] that says what the present cluster holds and how to give it up.
 pub(super) fn switch(
-    folder: &Folder,
+    folder: &PeerFolder,
     to: &Destination,
     fresh: &FreshOptions,
     force: bool,
@@ -110,7 +110,7 @@ fn open_for(peers: &[Multiaddr], config: &mut Config) -> Result<bool> {
 }
 
 /// The same for a folder that has the token's secret already.
-pub(super) fn open_folder(folder: &Folder, peers: &[Multiaddr]) -> Result<()> {
+pub(super) fn open_folder(folder: &PeerFolder, peers: &[Multiaddr]) -> Result<()> {
     let (mut config, _) = Config::load(folder, &Env::empty())?;
     match reach::is_closed(&config) && open_for(peers, &mut config)? {
         true => config.save(folder),
@@ -119,7 +119,7 @@ pub(super) fn open_folder(folder: &Folder, peers: &[Multiaddr]) -> Result<()> {
 }
 
 /// What the peer has, with every committed entry counted. The folder's lock is held.
-fn own(folder: &Folder, data: &Path) -> Result<Own> {
+fn own(folder: &PeerFolder, data: &Path) -> Result<Own> {
     legacy::refuse(folder, data)?;
     if !data.exists() {
         return Ok(Own::Nothing);
@@ -132,7 +132,7 @@ fn own(folder: &Folder, data: &Path) -> Result<Own> {
     })
 }
 
-fn may_go(folder: &Folder, own: Own, force: bool) -> Result<()> {
+fn may_go(folder: &PeerFolder, own: Own, force: bool) -> Result<()> {
     let at = folder.path().display();
     let pins = match own {
         Own::Nothing | Own::Cluster { members: 1, pins: 0 } => return Ok(()),
@@ -189,7 +189,7 @@ impl Drop for Switched {
 }
 
 /// After the joining: whom the peer joined through is in its data now, and the file need not say it.
-pub(super) fn forget_bootstrap(folder: &Folder, invited: &[Multiaddr]) -> Result<()> {
+pub(super) fn forget_bootstrap(folder: &PeerFolder, invited: &[Multiaddr]) -> Result<()> {
     if init::is_fresh(folder) {
         return Ok(());
     }
@@ -207,9 +207,9 @@ mod tests {
     use super::*;
     use pinfold_config::init::InitOptions;
 
-    fn peer() -> (tempfile::TempDir, Folder) {
+    fn peer() -> (tempfile::TempDir, PeerFolder) {
         let dir = tempfile::tempdir().expect("temp dir");
-        let folder = Folder::new(dir.path().join("peer"));
+        let folder = PeerFolder::new(dir.path().join("peer"));
         let options = InitOptions { embedded: true, loopback: true, ..InitOptions::default() };
         init::init(&folder, &options, &Env::empty()).expect("init");
         (dir, folder)
@@ -223,13 +223,13 @@ mod tests {
         }
     }
 
-    fn config(folder: &Folder) -> Config {
+    fn config(folder: &PeerFolder) -> Config {
         Config::load(folder, &Env::empty()).expect("config").0
     }
 
     #[test]
     fn what_may_be_given_up() {
-        let folder = Folder::new("/peer");
+        let folder = PeerFolder::new("/peer");
         let refused = |own, force| may_go(&folder, own, force).expect_err("refused").message().to_owned();
         may_go(&folder, Own::Cluster { members: 1, pins: 0 }, false).expect("an empty one");
         assert!(refused(Own::Cluster { members: 1, pins: 3 }, false).contains("3 pin(s)"));

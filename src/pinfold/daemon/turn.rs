@@ -9,7 +9,7 @@
 use pinfold_api::own;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::{ConsensusHealth, MemberHealth};
-use pinfold_config::{Config, Env, Folder, Identity};
+use pinfold_config::{Config, Env, Identity, PeerFolder};
 use pinfold_state::store::lmdb::inspect;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -37,7 +37,7 @@ pub enum Turn {
 ///
 /// # Errors
 /// [`pinfold_base::Kind::Unavailable`] after the limit, with who is missing; or the configuration cannot be read.
-pub fn await_turn(folder: &Folder, limit: Duration, tell: &mut dyn FnMut(&str)) -> Result<Turn> {
+pub fn await_turn(folder: &PeerFolder, limit: Duration, tell: &mut dyn FnMut(&str)) -> Result<Turn> {
     let (config, _) = Config::load(folder, &Env::process())?;
     if !inspect::is_older(&config.resolve(folder, &config.consensus.data_folder))? {
         return Ok(Turn::NothingToUpgrade);

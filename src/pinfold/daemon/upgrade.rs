@@ -3,7 +3,7 @@
 use super::legacy;
 use pinfold_base::advice::of;
 use pinfold_base::error::{Error, Kind, Result};
-use pinfold_config::{Config, Env, Folder};
+use pinfold_config::{Config, Env, PeerFolder};
 use pinfold_raft::bootstrap::goes_on;
 use pinfold_state::store::upgrade::{plan, Plan, Upgrade};
 use pinfold_state::store::{self, Options, StateStore};
@@ -27,7 +27,7 @@ pub enum Upgraded {
 ///
 /// # Errors
 /// The folder is in use, the data is ipfs-cluster's, damaged or of a newer pinfold, the disk is full; the data is then what it was.
-pub fn state_upgrade(folder: &Folder, agree: &mut dyn FnMut(&Plan) -> Result<bool>) -> Result<Upgraded> {
+pub fn state_upgrade(folder: &PeerFolder, agree: &mut dyn FnMut(&Plan) -> Result<bool>) -> Result<Upgraded> {
     let _lock = folder.lock("state upgrade")?;
     let (config, _) = Config::load(folder, &Env::process())?;
     let data = config.resolve(folder, &config.consensus.data_folder);
@@ -62,7 +62,7 @@ fn verify(copy: &Path) -> Result<()> {
 }
 
 /// What opening the data met; for older data, with the command that brings it forward, as it has to be typed.
-pub(super) fn explain(error: Error, folder: &Folder, data: &Path) -> Error {
+pub(super) fn explain(error: Error, folder: &PeerFolder, data: &Path) -> Error {
     if error.kind() != Kind::Version {
         return error;
     }

@@ -11,13 +11,13 @@ use libp2p::PeerId;
 use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_config::{Config, Folder};
+use pinfold_config::{Config, PeerFolder};
 use pinfold_state::store::StateStore;
 use pinfold_state::{came_as_witness, invitations, version, Machine, Pins};
 use std::sync::Arc;
 
 /// Whether a folder that is there already is a witness's, when the command line says that it is to be one.
-pub(super) fn agrees(folder: &Folder, config: &Config) -> Result<()> {
+pub(super) fn agrees(folder: &PeerFolder, config: &Config) -> Result<()> {
     if config.consensus.witness {
         return Ok(());
     }

@@ -5,7 +5,7 @@ use pinfold_api::own::OwnApi;
 use pinfold_base::advice::command;
 use pinfold_base::types::ConnectGraph;
 use pinfold_cluster::{BoardScrub, ContentHealth, Group, StoreOf};
-use pinfold_config::{Config, Folder, IpfsSection, Network};
+use pinfold_config::{Config, IpfsSection, Network, PeerFolder};
 use std::time::Duration;
 
 /// How long the daemon may take to look at all pins and ask all members.
@@ -18,7 +18,7 @@ const FULL_PART: u64 = 100;
 const NEARLY_FULL_PART: u64 = 10;
 
 /// Asks the running daemon.
-pub(super) fn look(folder: &Folder, config: &Config, findings: &mut Vec<Finding>) {
+pub(super) fn look(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
     // An older daemon has no such route.
     let Ok(api) = OwnApi::of(folder, config, ANSWER) else { return };
     let Ok(answer) = api.get("/health/content") else { return };

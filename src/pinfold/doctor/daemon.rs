@@ -6,7 +6,7 @@ use pinfold_base::advice::{command, elsewhere, own};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Kind;
 use pinfold_base::log::plain;
-use pinfold_config::{Config, Folder};
+use pinfold_config::{Config, PeerFolder};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt;
@@ -44,7 +44,7 @@ impl Told {
 }
 
 /// Who holds the folder's lock, without touching it: taking it even for a moment could make a daemon fail to start.
-pub(super) fn running(folder: &Folder) -> Option<Running> {
+pub(super) fn running(folder: &PeerFolder) -> Option<Running> {
     let path = folder.lock_file();
     let text = std::fs::read_to_string(&path).ok()?;
     let (pid, what) = text.split_once(' ')?;
@@ -65,7 +65,7 @@ fn is_lock(line: &str, pid: u32, inode: u64) -> bool {
 }
 
 pub(super) fn look(
-    folder: &Folder,
+    folder: &PeerFolder,
     config: &Config,
     running: Option<&Running>,
     findings: &mut Vec<Finding>,
@@ -308,7 +308,7 @@ mod tests {
     #[test]
     fn a_held_lock_is_recognised_without_taking_it() {
         let dir = tempfile::tempdir().expect("dir");
-        let folder = Folder::new(dir.path());
+        let folder = PeerFolder::new(dir.path());
         assert!(running(&folder).is_none(), "no file");
         let lock = folder.lock("daemon").expect("lock");
         let found = running(&folder).expect("held");

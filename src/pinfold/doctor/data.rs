@@ -6,7 +6,7 @@
 use super::Finding;
 use crate::daemon::check_old_data;
 use pinfold_base::advice::{command, of};
-use pinfold_config::{Config, Folder};
+use pinfold_config::{Config, PeerFolder};
 use pinfold_state::store::lmdb::inspect;
 use pinfold_state::store::pages::Pages;
 use std::time::Duration;
@@ -16,7 +16,7 @@ const LOOKS: u32 = 5;
 /// Between two of them: longer than a commit.
 const PAUSE: Duration = Duration::from_millis(100);
 
-pub(super) fn look(folder: &Folder, config: &Config, findings: &mut Vec<Finding>) {
+pub(super) fn look(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
     if let Err(error) = check_old_data(config, folder) {
         findings.push(Finding::fail("data", error.to_string(), ""));
     }

@@ -4,7 +4,7 @@
 //! name (`O_TMPFILE`), of which nothing is left, however this ends.
 
 use super::{quoted, Finding};
-use pinfold_config::{ByteSize, Config, Folder, IpfsSection};
+use pinfold_config::{ByteSize, Config, IpfsSection, PeerFolder};
 use pinfold_ipfs::removable::mounts::{self, Health};
 use rustix::fs::{statvfs, OFlags, StatVfsMountFlags};
 use std::fs::{File, OpenOptions};
@@ -25,7 +25,7 @@ const PAGE: usize = 4096;
 const SLOW: Duration = Duration::from_millis(50);
 
 /// Looks at the folder's disk, and at that of the blocks if it is another.
-pub(super) fn look(folder: &Folder, config: &Config, findings: &mut Vec<Finding>) {
+pub(super) fn look(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
     let mut places: Vec<(PathBuf, u64)> = vec![(folder.path().to_owned(), 0)];
     if let IpfsSection::Embedded(node) = &config.ipfs {
         let blocks = config.resolve(folder, &node.data_folder);
@@ -46,7 +46,7 @@ pub(super) fn look(folder: &Folder, config: &Config, findings: &mut Vec<Finding>
     }
 }
 
-fn space(path: &Path, storage_max: u64, config: &Config, folder: &Folder, findings: &mut Vec<Finding>) {
+fn space(path: &Path, storage_max: u64, config: &Config, folder: &PeerFolder, findings: &mut Vec<Finding>) {
     let shown = path.display();
     let stat = match statvfs(path) {
         Ok(stat) => stat,
@@ -115,7 +115,7 @@ fn amount(bytes: u64) -> String {
     }
 }
 
-fn blocks(config: &Config, folder: &Folder) -> PathBuf {
+fn blocks(config: &Config, folder: &PeerFolder) -> PathBuf {
     match &config.ipfs {
         IpfsSection::Embedded(node) => config.resolve(folder, &node.data_folder),
         IpfsSection::Http(_) => folder.path().to_owned(),

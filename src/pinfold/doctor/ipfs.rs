@@ -3,7 +3,7 @@
 use super::daemon::Told;
 use super::{quoted, Finding};
 use pinfold_base::runtime;
-use pinfold_config::{Config, EmbeddedSection, Folder, IpfsHttpConfig, IpfsSection, Network, SwarmKey};
+use pinfold_config::{Config, EmbeddedSection, IpfsHttpConfig, IpfsSection, Network, PeerFolder, SwarmKey};
 use pinfold_ipfs::kubo::Kubo;
 use pinfold_ipfs::removable::{self, Place};
 use pinfold_ipfs::Ipfs;
@@ -19,7 +19,7 @@ const OLDEST_KUBO: (u32, u32) = (0, 18);
 const MAX_KEY: u64 = 4 << 10;
 
 /// Looks at whichever node the configuration names.
-pub(super) async fn look(folder: &Folder, config: &Config, told: Option<&Told>) -> Vec<Finding> {
+pub(super) async fn look(folder: &PeerFolder, config: &Config, told: Option<&Told>) -> Vec<Finding> {
     if config.consensus.witness {
         return vec![Finding::ok("ipfs", "none: this peer is a witness, which votes but holds no content")];
     }
@@ -114,7 +114,12 @@ fn without_disk(cause: &str) -> Finding {
     )
 }
 
-fn embedded(folder: &Folder, config: &Config, node: &EmbeddedSection, told: Option<&Told>) -> Vec<Finding> {
+fn embedded(
+    folder: &PeerFolder,
+    config: &Config,
+    node: &EmbeddedSection,
+    told: Option<&Told>,
+) -> Vec<Finding> {
     let mut findings = Vec::new();
     let blocks = config.resolve(folder, &node.data_folder);
     let place = Place { blocks: blocks.clone(), home: folder.path().to_owned() };

@@ -7,7 +7,7 @@ use pinfold_base::advice::{elsewhere, own, quoted};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::log::plain;
 use pinfold_base::types::{CertificateFingerprints, ConsensusHealth, Role, TokenInfo, UserInfo};
-use pinfold_config::{Config, Login};
+use pinfold_config::{Config, LoginRule};
 use std::path::Path;
 
 fn may_do_everything(token: &TokenInfo) -> bool {
@@ -68,7 +68,7 @@ pub(super) fn look(api: &OwnApi, config: &Config, findings: &mut Vec<Finding>) {
         ));
     }
     let needs_users =
-        config.http_listeners().any(|http| http.login() != Login::Nobody && !http.users.is_set());
+        config.http_listeners().any(|http| http.login() != LoginRule::Nobody && !http.users.is_set());
     if needs_users && users.is_empty() && tokens.is_ok_and(|all| all.is_empty()) {
         findings.push(Finding::warn(
             "logins",

@@ -33,7 +33,7 @@ mod settings;
 
 use pinfold_base::advice::quoted;
 use pinfold_base::runtime;
-use pinfold_config::{Env, Folder};
+use pinfold_config::{Env, PeerFolder};
 use serde::Serialize;
 use std::fmt::Write as _;
 
@@ -117,7 +117,7 @@ impl Report {
     }
 }
 
-pub fn examine(folder: &Folder, env: &Env) -> Report {
+pub fn examine(folder: &PeerFolder, env: &Env) -> Report {
     let (mut findings, config) = settings::look(folder, env);
     machine::clock(&mut findings);
     machine::memory(&mut findings);

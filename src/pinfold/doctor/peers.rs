@@ -10,7 +10,7 @@ use futures::stream::{self, StreamExt};
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::command;
 use pinfold_base::error::Kind;
-use pinfold_config::{Config, Env, Folder, Identity};
+use pinfold_config::{Config, Env, Identity, PeerFolder};
 use pinfold_net::{split_p2p, DialFailure, Host, HostConfig};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,7 +24,12 @@ const SHORTEST: Duration = Duration::from_secs(1);
 const LONGEST: Duration = Duration::from_secs(10);
 
 /// Dials all that are known.
-pub(super) async fn look(folder: &Folder, config: &Config, env: &Env, told: Option<&Told>) -> Vec<Finding> {
+pub(super) async fn look(
+    folder: &PeerFolder,
+    config: &Config,
+    env: &Env,
+    told: Option<&Told>,
+) -> Vec<Finding> {
     let (stored, mut findings) = match folder.read_peerstore() {
         Ok((addresses, warnings)) => {
             let fix = format!("remove the line from {}", quoted(&folder.peerstore()));
@@ -96,7 +101,7 @@ pub(super) async fn look(folder: &Folder, config: &Config, env: &Env, told: Opti
     findings
 }
 
-fn judge(folder: &Folder, peer: &str, dialled: Result<(), DialFailure>) -> Finding {
+fn judge(folder: &PeerFolder, peer: &str, dialled: Result<(), DialFailure>) -> Finding {
     let DialFailure { error, secrets_differ } = match dialled {
         Ok(()) => return Finding::ok("peers", format!("{peer} answers, with our secret")),
         Err(failure) => failure,

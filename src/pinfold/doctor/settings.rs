@@ -6,12 +6,12 @@ use pinfold_api::http::tls;
 use pinfold_base::advice::{command, of};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::tls::CertificateState;
-use pinfold_config::{Config, Env, Folder, HttpListener, Identity, IpfsSection};
+use pinfold_config::{Config, Env, HttpListener, Identity, IpfsSection, PeerFolder};
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 /// Looks at all of it; gives the configuration if it can be used.
-pub(super) fn look(folder: &Folder, env: &Env) -> (Vec<Finding>, Option<Config>) {
+pub(super) fn look(folder: &PeerFolder, env: &Env) -> (Vec<Finding>, Option<Config>) {
     let mut findings = Vec::new();
     let at = folder.path();
     if !folder.path().is_dir() {
@@ -52,12 +52,12 @@ pub(super) fn look(folder: &Folder, env: &Env) -> (Vec<Finding>, Option<Config>)
     (findings, Some(config))
 }
 
-fn editor(folder: &Folder) -> String {
+fn editor(folder: &PeerFolder) -> String {
     format!("edit {}", quoted(&folder.service_json()))
 }
 
 /// Files with secrets, and who can read them.
-fn modes(folder: &Folder, config: &Config, findings: &mut Vec<Finding>) {
+fn modes(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
     let mut files: Vec<PathBuf> = vec![folder.service_json(), folder.identity_json()];
     files
         .extend(["content-keys.json", "vault.json", "certificate.json"].map(|name| folder.path().join(name)));
@@ -95,7 +95,7 @@ fn modes(folder: &Folder, config: &Config, findings: &mut Vec<Finding>) {
     }
 }
 
-fn secret(folder: &Folder, config: &Config, findings: &mut Vec<Finding>) {
+fn secret(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
     if !config.cluster.secret.is_none() {
         findings.push(Finding::ok("secret", "the cluster has a secret"));
         return;
@@ -114,7 +114,7 @@ fn secret(folder: &Folder, config: &Config, findings: &mut Vec<Finding>) {
     });
 }
 
-fn identity(folder: &Folder, config: &Config, env: &Env, findings: &mut Vec<Finding>) {
+fn identity(folder: &PeerFolder, config: &Config, env: &Env, findings: &mut Vec<Finding>) {
     let file = folder.identity_json();
     if !file.exists() && config.old_identity.is_some() {
         findings.push(Finding::ok(
@@ -142,7 +142,7 @@ fn identity(folder: &Folder, config: &Config, env: &Env, findings: &mut Vec<Find
     });
 }
 
-fn certificates(folder: &Folder, config: &Config, findings: &mut Vec<Finding>) {
+fn certificates(folder: &PeerFolder, config: &Config, findings: &mut Vec<Finding>) {
     for api in config.http_listeners().filter(HttpListener::tls) {
         let section = api.listener.section;
         let (cert, key) =

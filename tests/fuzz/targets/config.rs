@@ -1,6 +1,6 @@
 //! What a folder holds: service.json of all ages, identity.json, swarm.key, peerstore.
 
-use super::{Config, Env, Folder, Identity, SwarmKey, Upgrade};
+use super::{Config, Env, Identity, PeerFolder, PlannedUpgrade, SwarmKey};
 use testkit::fuzz::folder;
 
 /// Any text as service.json: what is understood, written down, is understood the same and does not change any more; what is
@@ -16,9 +16,9 @@ pub fn config(data: &[u8]) {
     let _ = (config.check_exposure(false), config.check_exposure(true), format!("{config:?}"));
 
     let base = folder("config");
-    let here = Folder::new(&base);
+    let here = PeerFolder::new(&base);
     std::fs::write(here.service_json(), text.as_bytes()).expect("written");
-    match Upgrade::plan(&here) {
+    match PlannedUpgrade::plan(&here) {
         Ok(plan) => {
             if plan.is_needed() {
                 plan.apply(&here).expect("what was planned can be done");
@@ -27,7 +27,10 @@ pub fn config(data: &[u8]) {
                     Config { crdt: config.crdt.clone(), ..upgraded }.means(&config),
                     "upgrading has changed what it means"
                 );
-                assert!(!Upgrade::plan(&here).expect("once more").is_needed(), "done twice it is not done");
+                assert!(
+                    !PlannedUpgrade::plan(&here).expect("once more").is_needed(),
+                    "done twice it is not done"
+                );
             }
         }
         // A file may carry an identity that is none: that is for its owner to mend.
@@ -43,7 +46,7 @@ pub fn identity(data: &[u8]) {
         assert_eq!(SwarmKey::parse(key.to_text().as_bytes()), Some(key));
     }
     let base = folder("identity");
-    let here = Folder::new(&base);
+    let here = PeerFolder::new(&base);
     std::fs::write(here.identity_json(), text.as_bytes()).expect("written");
     match Identity::load(&here, None, &Env::empty()) {
         Ok((identity, _)) => {

@@ -4,7 +4,7 @@ use super::token::{check, issue, issuer, Claims};
 use super::{credentials::pair, same};
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
 use pinfold_base::password::Password;
-use pinfold_config::{Invite, Opener};
+use pinfold_config::{InviteToken, JoinCredential};
 use ring::hmac;
 use sha2::{Digest, Sha256};
 use testkit::fuzz::Input;
@@ -61,13 +61,13 @@ pub fn tokens(data: &[u8]) {
 }
 
 fn invitation(text: &str) {
-    match Invite::parse(text) {
+    match InviteToken::parse(text) {
         Ok(invite) => {
             let token = invite.to_token().expect("what was read can be written");
-            assert_eq!(Invite::parse(&token).expect("read again"), invite);
+            assert_eq!(InviteToken::parse(&token).expect("read again"), invite);
             let key = match &invite.opener {
-                Opener::Secret(secret) => secret.psk(),
-                Opener::Invitation { key, .. } => Some(*key),
+                JoinCredential::Secret(secret) => secret.psk(),
+                JoinCredential::Invitation { key, .. } => Some(*key),
             };
             if let Some(key) = key {
                 let shown = format!("{invite:?}");

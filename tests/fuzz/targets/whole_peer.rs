@@ -8,8 +8,8 @@ use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime::block_on;
 use pinfold_cluster::files::LockRequest;
 use pinfold_cluster::Principal;
-use pinfold_config::init::{init, InitOptions, Ports};
-use pinfold_config::{Config, Env, Folder};
+use pinfold_config::init::{init, InitOptions, PortChoice};
+use pinfold_config::{Config, Env, PeerFolder};
 use pinfold_state::store::Table;
 use pinfold_state::tree::{Audit, Node, ROOT};
 use pinfold_state::{Command, Pin, PinChange};
@@ -35,8 +35,8 @@ fn whole() -> &'static Whole {
     static WHOLE: OnceLock<Whole> = OnceLock::new();
     WHOLE.get_or_init(|| {
         let base = folder("peer");
-        let here = Folder::new(base.join("peer"));
-        let options = InitOptions { embedded: true, ports: Ports::Random, ..InitOptions::default() };
+        let here = PeerFolder::new(base.join("peer"));
+        let options = InitOptions { embedded: true, ports: PortChoice::Random, ..InitOptions::default() };
         init(&here, &options, &Env::empty()).expect("a fresh folder");
         let (mut config, _) = Config::load(&here, &Env::empty()).expect("a configuration");
         config.cluster.mdns_interval = Duration::ZERO;

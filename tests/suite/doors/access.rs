@@ -4,7 +4,7 @@ use super::routes::rows;
 use super::targets::Targets;
 use crate::support;
 
-use pinfold_config::{Admits, LISTENERS};
+use pinfold_config::{AdmissionRule, LISTENERS};
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpStream};
 use support::cluster::{ok, Cluster, Peer, PATIENCE};
@@ -37,7 +37,9 @@ fn every_route_and_door_has_a_row() {
         let decided = matrix().filter(|row| row[0] == door).map(|row| row[1..3].join(" ")).collect();
         assert_eq!(&routes ^ &decided, BTreeSet::new(), "access.txt and the routes of {door} differ");
     }
-    let doors = LISTENERS.iter().filter(|door| !matches!(door.admits, Admits::Boards | Admits::Strangers));
+    let doors = LISTENERS
+        .iter()
+        .filter(|door| !matches!(door.admits, AdmissionRule::Boards | AdmissionRule::Strangers));
     assert_eq!(matrix().map(|row| row[0]).collect::<BTreeSet<_>>().len(), doors.count());
 }
 

@@ -9,7 +9,7 @@ use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::error::{Error, Kind};
 use pinfold_base::runtime::{block_on, sleep, spawn};
-use pinfold_config::{Env, Folder, Identity};
+use pinfold_config::{Env, Identity, PeerFolder};
 use pinfold_net::rpc::{Each, Freely, Limits, Membership, Method, Rpc, MAX_FRAME, PROTOCOL};
 use pinfold_net::{Host, HostConfig, HostEvent};
 use std::collections::HashSet;
@@ -180,7 +180,7 @@ fn an_rsa_identity_of_ipfs_cluster_talks_to_an_ed25519_one() {
     let golden = include_str!("../../golden/identities.json");
     let golden: Vec<serde_json::Value> = serde_json::from_str(golden).expect("json");
     let dir = tempfile::tempdir().expect("a folder");
-    let folder = Folder::new(dir.path());
+    let folder = PeerFolder::new(dir.path());
     block_on(async {
         let mut rsa = config("/ip4/127.0.0.1/tcp/0");
         for entry in &golden {

@@ -3,7 +3,7 @@
 use crate::support;
 
 use data_encoding::{BASE64URL_NOPAD, HEXLOWER};
-use pinfold_config::{Invite, Opener};
+use pinfold_config::{InviteToken, JoinCredential};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::{Output, Stdio};
@@ -320,9 +320,10 @@ fn files(folder: &Path) -> Vec<PathBuf> {
 fn a_token_of_the_time_before_invitations_still_opens() {
     let cluster = Cluster::of(1);
     let host = &cluster.peers[0];
-    let mut invitation = Invite::parse(&invite(host, &[])).expect("a token");
+    let mut invitation = InviteToken::parse(&invite(host, &[])).expect("a token");
     let own = HEXLOWER.decode(secret(host).as_bytes()).expect("hex");
-    invitation.opener = Opener::Secret(pinfold_config::Secret::new(own.try_into().expect("32 bytes")));
+    invitation.opener =
+        JoinCredential::Secret(pinfold_config::Secret::new(own.try_into().expect("32 bytes")));
     let token = invitation.to_token().expect("a token");
     let mut attic = Peer::fresh(cluster.path("attic"));
     attic.start(&["join", &token]);

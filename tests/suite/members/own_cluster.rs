@@ -3,7 +3,7 @@
 
 use crate::support;
 
-use pinfold_config::{Invite, Opener, Secret};
+use pinfold_config::{InviteToken, JoinCredential, Secret};
 use std::io::Write;
 use std::process::Stdio;
 use support::cluster::{cid_of, ok, pinfold, Cluster, Peer, PATIENCE};
@@ -29,8 +29,8 @@ fn token(cluster: &Cluster) -> String {
 /// A token for the same place with a secret that nobody there has.
 fn useless(cluster: &Cluster) -> String {
     let peers = vec![cluster.peers[0].address().parse().expect("address")];
-    let opener = Opener::Secret(Secret::random().expect("secret"));
-    Invite { opener, cluster_id: 0, cluster_name: String::new(), peers, opens_page: false }
+    let opener = JoinCredential::Secret(Secret::random().expect("secret"));
+    InviteToken { opener, cluster_id: 0, cluster_name: String::new(), peers, opens_page: false }
         .to_token()
         .expect("token")
 }

@@ -10,7 +10,7 @@ use super::trace::{Child, Recording};
 use crate::support::copy_tree;
 use pinfold::daemon::{state_import, ImportOverrides};
 use pinfold_base::clock::Timestamp;
-use pinfold_config::{init, Config, Env, Folder, Identity};
+use pinfold_config::{init, Config, Env, Identity, PeerFolder};
 use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
 use pinfold_state::store::upgrade::{plan, Upgrade};
 use pinfold_state::store::{self, Options, StateStore};
@@ -21,8 +21,8 @@ use std::sync::Arc;
 /// Versions of the configuration, and imports.
 const ROUNDS: u64 = 8;
 
-fn folder(root: &Path) -> Folder {
-    Folder::new(root.join("home/peer"))
+fn folder(root: &Path) -> PeerFolder {
+    PeerFolder::new(root.join("home/peer"))
 }
 
 fn data(root: &Path) -> PathBuf {

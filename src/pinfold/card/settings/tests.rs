@@ -1,5 +1,5 @@
 use super::*;
-use pinfold_config::Opener;
+use pinfold_config::JoinCredential;
 
 const SHIPPED: &str = include_str!("../../../../packaging/image/boot/pinfold.txt");
 const KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB";
@@ -7,8 +7,8 @@ const KEY: &str = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIAEBAQEBAQEBAQEBAQEBAQEBA
 pub fn a_token() -> String {
     let peer =
         format!("/ip4/127.0.0.1/tcp/9096/p2p/{}", libp2p::PeerId::random()).parse().expect("an address");
-    let opener = Opener::Invitation { id: 7, key: [9; 32] };
-    Invite { opener, cluster_id: 1, cluster_name: "attic".into(), peers: vec![peer], opens_page: false }
+    let opener = JoinCredential::Invitation { id: 7, key: [9; 32] };
+    InviteToken { opener, cluster_id: 1, cluster_name: "attic".into(), peers: vec![peer], opens_page: false }
         .to_token()
         .expect("a token")
 }

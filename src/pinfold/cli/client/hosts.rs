@@ -10,7 +10,7 @@ use pinfold_api::http::endpoint::{Address, Endpoint};
 use pinfold_api::own::FolderApi;
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::input::text;
-use pinfold_config::{own_api, Env, Folder, MAX_FILE_BYTES};
+use pinfold_config::{own_api, Env, PeerFolder, MAX_FILE_BYTES};
 use serde_json::Value;
 use std::io::Read as _;
 use std::net::{Ipv6Addr, ToSocketAddrs as _};
@@ -113,7 +113,7 @@ pub fn parse_hosts(text: &str, https: bool) -> Result<Vec<Endpoint>> {
 
 /// Where the API of the peer in `folder` is, and the id of that peer if it can be read. `env` overrides the files as it does
 /// for the daemon.
-pub fn from_folder(folder: &Folder, env: &Env) -> Result<(FolderApi, Option<String>)> {
+pub fn from_folder(folder: &PeerFolder, env: &Env) -> Result<(FolderApi, Option<String>)> {
     let file = folder.service_json();
     let doing = format!("reading the API address from {}", file.display());
     let size = std::fs::metadata(&file).map_err(|e| unreadable(&doing, &e))?.len();
@@ -209,7 +209,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("folder");
         let read = |config: &str, env: &[(&str, &str)]| {
             std::fs::write(folder.path().join("service.json"), config).expect("write");
-            from_folder(&Folder::new(folder.path()), &Env::from_pairs(env.iter().copied()))
+            from_folder(&PeerFolder::new(folder.path()), &Env::from_pairs(env.iter().copied()))
         };
         let config = r#"{"cluster": {"id": "old", "secret": "damaged"}, "api": {"restapi": {"read_timeout": "no time",
             "http_listen_multiaddress": ["/ip4/0.0.0.0/tcp/19094", "/ip6/::/tcp/19094"],

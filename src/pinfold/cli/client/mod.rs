@@ -21,7 +21,7 @@ use pinfold_api::http::endpoint::{Address, Endpoint};
 use pinfold_base::input::percent;
 use pinfold_base::tls::{self, ServerTrust};
 use pinfold_base::types::ErrorBody;
-use pinfold_config::{Env, Folder, SERVICE_FOLDER};
+use pinfold_config::{Env, PeerFolder, SERVICE_FOLDER};
 use saved_login::SavedLogin;
 use serde_json::Value;
 use std::path::PathBuf;
@@ -86,7 +86,7 @@ impl Client {
             });
         }
         if let Some(folder) = folder {
-            match hosts::from_folder(&Folder::new(&folder), env) {
+            match hosts::from_folder(&PeerFolder::new(&folder), env) {
                 Ok((api, peer)) => {
                     // The daemon's certificate names the board, not 127.0.0.1; and nobody is in between.
                     verify &= !api.endpoints.iter().all(Endpoint::is_this_machine);
