@@ -6,7 +6,7 @@
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_net::rpc::Answers;
+use pinfold_net::rpc::HandlerRegistry;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,7 +15,7 @@ use std::time::Duration;
 const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
 
 /// Where a service registers its answers.
-pub(super) type Calls<'r, Service> = Answers<'r, Arc<Service>>;
+pub(super) type Calls<'r, Service> = HandlerRegistry<'r, Arc<Service>>;
 
 pub(super) fn cid_of(bytes: &[u8]) -> Result<Cid> {
     Cid::try_from(bytes).map_err(|e| Error::invalid(format!("a peer sent an invalid CID: {e}")))

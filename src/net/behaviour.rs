@@ -1,7 +1,7 @@
 //! What a host does on its connections: identify, ping, limits, raw streams.
 
-use super::strangers::{kademlia, Kademlia, Strangers};
-use super::streams::{self, Registry};
+use super::public::{kademlia, Kademlia, PublicHostState};
+use super::streams::{self, StreamRegistry};
 use super::{handshakes, HostConfig};
 use libp2p::connection_limits::{self, ConnectionLimits};
 use libp2p::swarm::behaviour::toggle::Toggle;
@@ -31,7 +31,7 @@ const PUBLIC_INTERVALS: (Duration, Duration) = (Duration::from_secs(600), Durati
 #[derive(NetworkBehaviour)]
 pub(super) struct Behaviour {
     pub(super) limits: connection_limits::Behaviour,
-    pub(super) handshakes: handshakes::Behaviour,
+    pub(super) handshakes: handshakes::HandshakeLimiter,
     pub(super) identify: identify::Behaviour,
     pub(super) ping: ping::Behaviour,
     pub(super) streams: streams::Behaviour,
@@ -39,7 +39,11 @@ pub(super) struct Behaviour {
 }
 
 impl Behaviour {
-    pub(super) fn new(config: &HostConfig, registry: Registry, strangers: Option<&Strangers>) -> Behaviour {
+    pub(super) fn new(
+        config: &HostConfig,
+        registry: StreamRegistry,
+        strangers: Option<&PublicHostState>,
+    ) -> Behaviour {
         let (ping_interval, identify_interval) =
             if strangers.is_some() { PUBLIC_INTERVALS } else { (PING_INTERVAL, IDENTIFY_INTERVAL) };
         // With announced addresses those are told (as external ones) and the real ones are kept back.
@@ -52,7 +56,7 @@ impl Behaviour {
         let ping = ping::Config::new().with_interval(ping_interval).with_timeout(PING_TIMEOUT);
         Behaviour {
             limits: connection_limits::Behaviour::new(limits(config.max_connections, 0)),
-            handshakes: handshakes::Behaviour::default(),
+            handshakes: handshakes::HandshakeLimiter::default(),
             identify: identify::Behaviour::new(identify),
             ping: ping::Behaviour::new(ping),
             streams: streams::Behaviour::new(registry),

@@ -9,7 +9,7 @@
 //! without multicast is a log line. What comes from the LAN is untrusted: bounded, parsed, and only a hint where
 //! to dial.
 
-use super::book;
+use super::address_book;
 use super::transport;
 use data_encoding::HEXLOWER;
 use libp2p::multiaddr::Protocol;
@@ -138,7 +138,7 @@ fn parse(tag: &str, value: impl Fn(&str) -> Option<String>) -> Option<Announceme
     }
     let peer: PeerId = value("peer")?.parse().ok()?;
     let addresses = (0..ADDRESSES).map_while(|n| value(&format!("a{n}"))).filter_map(|a| a.parse().ok());
-    let addresses = book::clean(addresses);
+    let addresses = address_book::clean(addresses);
     (!addresses.is_empty()).then_some((peer, addresses))
 }
 

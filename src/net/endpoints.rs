@@ -6,7 +6,7 @@ use libp2p::PeerId;
 use std::collections::HashMap;
 use std::net::IpAddr;
 
-struct Ends {
+struct ConnectionEnds {
     peer: PeerId,
     remote: Option<IpAddr>,
     /// As the peer sees it.
@@ -16,11 +16,11 @@ struct Ends {
 }
 
 #[derive(Default)]
-pub(super) struct Endpoints(HashMap<ConnectionId, Ends>);
+pub(super) struct Endpoints(HashMap<ConnectionId, ConnectionEnds>);
 
 impl Endpoints {
     pub(super) fn opened(&mut self, id: ConnectionId, peer: PeerId, remote: Option<IpAddr>) {
-        self.0.insert(id, Ends { peer, remote, local: None, was_listed: false });
+        self.0.insert(id, ConnectionEnds { peer, remote, local: None, was_listed: false });
     }
 
     pub(super) fn closed(&mut self, id: ConnectionId) {

@@ -4,12 +4,12 @@
 //! it never becomes one of the host's: the guest says one thing, the [`AdmissionPolicy`] answers, and that was all. So no call and
 //! no protocol of the cluster is within its reach.
 
-use super::handshake::Failure;
-use super::hello::{self, Way};
+use super::handshake::HandshakeError;
+use super::hello::{self, NegotiatedMode};
 use super::keys::{AdmissionPolicy, Key};
-use super::sealed::{self, Credentials, Sealed, Terms};
-use super::transport::{self, Socket};
-use super::{sentences, split_p2p};
+use super::sealed::{self, NoiseCredentials, NoiseParameters, NoiseStream};
+use super::transport::{self, CountingSocket};
+use super::{errors, split_p2p};
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use libp2p::identity::Keypair;
 use libp2p::{Multiaddr, PeerId};
@@ -33,7 +33,7 @@ pub(super) struct Guest {
     pub(super) invitation: u64,
     /// The present secret of the network.
     pub(super) secret: Key,
-    pub(super) io: Sealed<Socket>,
+    pub(super) io: NoiseStream<CountingSocket>,
 }
 
 async fn say<S: AsyncWrite + Unpin>(io: &mut S, words: &[u8]) -> io::Result<()> {
@@ -84,25 +84,25 @@ impl Guest {
 /// [`pinfold_base::Kind::Forbidden`] when the invitation is not known there; otherwise as a dial.
 pub async fn ask(address: &Multiaddr, identity: &Keypair, key: &Key, question: &[u8]) -> Result<Vec<u8>> {
     let (peer, at) = split_p2p(address)?;
-    let unreached = |failure: Failure| sentences::unreached(peer, &at, &failure);
+    let unreached = |failure: HandshakeError| errors::unreached(peer, &at, &failure);
     let broken = |error: io::Error| {
         Error::unavailable(format!("the conversation with peer {peer} at {at} broke off: {error}"))
     };
     runtime::timeout(LIMIT, &format!("asking peer {peer} at {at} to be let in"), async {
         let socket = transport::dial(&at, DIAL).await;
-        let mut socket = socket.map_err(|error| unreached(Failure::Tcp(error)))?;
+        let mut socket = socket.map_err(|error| unreached(HandshakeError::Tcp(error)))?;
         let way = hello::call(&mut socket, key).await.map_err(broken)?;
-        let Way::Sealed { key, aes, hellos, .. } = way else {
+        let NegotiatedMode::Sealed { key, aes, hellos, .. } = way else {
             return Err(Error::forbidden(elsewhere(format!(
                 "peer {peer} at {at} does not accept this invitation: it has expired, was used up or revoked, or the \
                  cluster's secret has changed; get a new one with `pinfold invite`"
             ))));
         };
-        let us = Credentials::new(identity).map_err(broken)?;
-        let terms = Terms { key: &key, prologue: hellos.as_flattened(), aes, dials: true };
+        let us = NoiseCredentials::new(identity).map_err(broken)?;
+        let terms = NoiseParameters { key: &key, prologue: hellos.as_flattened(), aes, dials: true };
         let (obtained, mut io) = sealed::seal(socket, &us, &terms).await.map_err(broken)?;
         if obtained != peer {
-            return Err(unreached(Failure::WrongPeer { expected: peer, obtained }));
+            return Err(unreached(HandshakeError::WrongPeer { expected: peer, obtained }));
         }
         say(&mut io, question).await.map_err(broken)?;
         let answer = hear(&mut io).await.map_err(broken)?;

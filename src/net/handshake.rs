@@ -2,20 +2,20 @@
 //!
 //! Two pinfolds with a key in common seal their connection with it ([`sealed`]) and go on with yamux. With everybody else
 //! the steps are libp2p's (pre-shared key, noise, yamux), so that Kubo and older pinfolds can take part. They are driven
-//! here by hand, because then each failure is known by its step: [`Failure`] is what [`super::sentences`] turns into words.
+//! here by hand, because then each failure is known by its step: [`HandshakeError`] is what [`super::errors`] turns into words.
 //! Two peers with different secrets see each other's bytes as noise; a naive multistream reader would wait for
-//! a message of a random length until the timeout. [`Greeted`] looks at the very first bytes instead and
+//! a message of a random length until the timeout. [`GreetingCheck`] looks at the very first bytes instead and
 //! gives up at once when they are not multistream's greeting.
 //!
 //! Nothing here may log or keep the key.
 
 use super::guest::Guest;
-use super::hello::{self, Way};
-use super::keys::{Key, Keys, Pass};
-use super::masked::Masked;
-use super::sealed::{self, Credentials, Terms};
-use super::strangers::{Backlog, Metered};
-use super::transport::Socket;
+use super::hello::{self, NegotiatedMode};
+use super::keys::{HostKeys, Key, KeyScope};
+use super::psk::PskStream;
+use super::public::{Backlog, MeteredStream};
+use super::sealed::{self, NoiseCredentials, NoiseParameters};
+use super::transport::CountingSocket;
 use super::websocket;
 use futures::io::{BufReader, BufWriter};
 use futures::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -44,7 +44,7 @@ const MAX_STREAMS: usize = 1024;
 const GREETING: &[u8; 20] = b"\x13/multistream/1.0.0\n";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Step {
+pub(super) enum HandshakeStep {
     /// Exchanging the hellos of a private network.
     Secret,
     /// Proving who one is, under the key that both have.
@@ -53,19 +53,19 @@ pub(super) enum Step {
     Yamux,
 }
 
-impl fmt::Display for Step {
+impl fmt::Display for HandshakeStep {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Step::Secret => "private-network handshake",
-            Step::Seal | Step::Noise => "encryption handshake",
-            Step::Yamux => "multiplexer negotiation",
+            HandshakeStep::Secret => "private-network handshake",
+            HandshakeStep::Seal | HandshakeStep::Noise => "encryption handshake",
+            HandshakeStep::Yamux => "multiplexer negotiation",
         })
     }
 }
 
 /// Why a connection did not come up.
 #[derive(Debug)]
-pub(super) enum Failure {
+pub(super) enum HandshakeError {
     Tcp(io::Error),
     /// The first bytes were not libp2p's under our secret (or under none, when we have none).
     Foreign {
@@ -74,13 +74,13 @@ pub(super) enum Failure {
     },
     /// The far side hung up.
     Closed {
-        step: Step,
+        step: HandshakeStep,
         /// Whether we have a secret.
         private: bool,
     },
     /// The far side went silent after TCP was up.
     Silent {
-        step: Step,
+        step: HandshakeStep,
         limit: Duration,
     },
     /// Somebody else answers there.
@@ -97,31 +97,31 @@ pub(super) enum Failure {
     Guest(PeerId),
     /// Anything else, in the libraries' words.
     Broken {
-        step: Step,
+        step: HandshakeStep,
         reason: String,
     },
 }
 
-impl fmt::Display for Failure {
+impl fmt::Display for HandshakeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&super::sentences::failure(self))
+        f.write_str(&super::errors::failure(self))
     }
 }
 
-impl std::error::Error for Failure {}
+impl std::error::Error for HandshakeError {}
 
 #[derive(Clone)]
 pub(super) struct Handshake {
     local: PeerId,
     noise: noise::Config,
-    credentials: Credentials,
-    keys: Keys,
+    credentials: NoiseCredentials,
+    keys: HostKeys,
     limit: Duration,
     /// Only on the public network.
     pub(super) backlog: Option<Arc<Backlog>>,
 }
 
-enum Met {
+enum RemoteParty {
     Peer(PeerId, StreamMuxerBox),
     Guest(Box<Guest>),
 }
@@ -134,7 +134,7 @@ impl Handshake {
     /// Handshakes of this identity; each must be over within `limit`.
     pub(super) fn new(
         keypair: &libp2p::identity::Keypair,
-        keys: Keys,
+        keys: HostKeys,
         limit: Duration,
     ) -> pinfold_base::Result<Handshake> {
         let useless = |error: &dyn fmt::Display| {
@@ -143,7 +143,7 @@ impl Handshake {
             ))
         };
         let noise = noise::Config::new(keypair).map_err(|error| useless(&error))?;
-        let credentials = Credentials::new(keypair).map_err(|error| useless(&error))?;
+        let credentials = NoiseCredentials::new(keypair).map_err(|error| useless(&error))?;
         let local = keypair.public().to_peer_id();
         Ok(Handshake { local, noise, credentials, keys, limit, backlog: None })
     }
@@ -151,11 +151,12 @@ impl Handshake {
     /// Runs the handshake on a fresh connection.
     pub(super) async fn run(
         self,
-        socket: Socket,
+        socket: CountingSocket,
         point: ConnectedPoint,
-    ) -> Result<(PeerId, StreamMuxerBox), Failure> {
+    ) -> Result<(PeerId, StreamMuxerBox), HandshakeError> {
         let limit = self.limit;
-        let mut step = if self.keys.ring().present.is_some() { Step::Secret } else { Step::Noise };
+        let mut step =
+            if self.keys.ring().present.is_some() { HandshakeStep::Secret } else { HandshakeStep::Noise };
         let outcome = {
             let work = self.steps(socket, point, &mut step);
             smol::future::or(async { Some(work.await) }, async {
@@ -164,22 +165,22 @@ impl Handshake {
             })
             .await
         };
-        match outcome.unwrap_or(Err(Failure::Silent { step, limit }))? {
-            Met::Peer(peer, muxer) => Ok((peer, muxer)),
-            Met::Guest(guest) => {
+        match outcome.unwrap_or(Err(HandshakeError::Silent { step, limit }))? {
+            RemoteParty::Peer(peer, muxer) => Ok((peer, muxer)),
+            RemoteParty::Guest(guest) => {
                 let peer = guest.peer;
                 guest.serve(self.keys.admission()).await;
-                Err(Failure::Guest(peer))
+                Err(HandshakeError::Guest(peer))
             }
         }
     }
 
     async fn steps(
         &self,
-        mut socket: Socket,
+        mut socket: CountingSocket,
         point: ConnectedPoint,
-        step: &mut Step,
-    ) -> Result<Met, Failure> {
+        step: &mut HandshakeStep,
+    ) -> Result<RemoteParty, HandshakeError> {
         let dials = point.to_endpoint() == Endpoint::Dialer;
         let ring = self.keys.ring();
         let private = ring.present.is_some();
@@ -187,8 +188,8 @@ impl Handshake {
             if self.backlog.is_some() { (PUBLIC_BUFFER, PUBLIC_BUFFER) } else { (READ_BUFFER, WRITE_BUFFER) };
         let buffered = |socket| BufReader::with_capacity(read, BufWriter::with_capacity(write, socket));
         let io: Box<dyn Io> = match &ring.present {
-            None => match websocket::Server::at(point.get_remote_address()) {
-                Some(server) => server.open(socket).await.map_err(Failure::Tcp)?,
+            None => match websocket::WebSocketTarget::at(point.get_remote_address()) {
+                Some(server) => server.open(socket).await.map_err(HandshakeError::Tcp)?,
                 None => Box::new(buffered(socket)),
             },
             Some(present) => {
@@ -196,47 +197,48 @@ impl Handshake {
                     true => hello::call(&mut socket, present).await,
                     false => hello::answer(&mut socket, present, &ring).await,
                 };
-                match way.map_err(|error| broken(Step::Secret, private, error))? {
-                    Way::Sealed { key, pass, aes, judged, hellos } => {
-                        *step = Step::Seal;
-                        let terms = Terms { key: &key, prologue: hellos.as_flattened(), aes, dials };
+                match way.map_err(|error| broken(HandshakeStep::Secret, private, error))? {
+                    NegotiatedMode::Sealed { key, pass, aes, judged, hellos } => {
+                        *step = HandshakeStep::Seal;
+                        let terms =
+                            NoiseParameters { key: &key, prologue: hellos.as_flattened(), aes, dials };
                         let pass = (pass, judged);
                         return self.seal(socket, &point, &terms, pass, present).await;
                     }
-                    Way::Masked { key, ours, theirs } => {
-                        Box::new(Masked::new(buffered(socket), &key, &ours, &theirs))
+                    NegotiatedMode::Masked { key, ours, theirs } => {
+                        Box::new(PskStream::new(buffered(socket), &key, &ours, &theirs))
                     }
                 }
             }
         };
         let first = Arc::new(FirstBytes::default());
-        let io = Greeted { io, seen: 0, first: first.clone() };
+        let io = GreetingCheck { io, seen: 0, first: first.clone() };
         let judge = |step, error: io::Error| {
             if first.foreign.load(Ordering::Relaxed) {
-                Failure::Foreign { private }
+                HandshakeError::Foreign { private }
             } else if !first.greeted.load(Ordering::Relaxed) && hung_up_unheard(&error) {
-                Failure::Closed { step, private }
+                HandshakeError::Closed { step, private }
             } else {
                 broken(step, private, error)
             }
         };
 
-        *step = Step::Noise;
+        *step = HandshakeStep::Noise;
         let noise = self.noise.clone();
         let (peer, io) = if dials {
             let (name, io) = multistream_select::dialer_select_proto(io, ["/noise"], Version::V1)
                 .await
-                .map_err(|e| judge(Step::Noise, e.into()))?;
+                .map_err(|e| judge(HandshakeStep::Noise, e.into()))?;
             noise.upgrade_outbound(io, name).await
         } else {
             let (name, io) = multistream_select::listener_select_proto(io, ["/noise"])
                 .await
-                .map_err(|e| judge(Step::Noise, e.into()))?;
+                .map_err(|e| judge(HandshakeStep::Noise, e.into()))?;
             noise.upgrade_inbound(io, name).await
         }
         .map_err(|error| match error {
-            noise::Error::Io(error) => judge(Step::Noise, error),
-            other => Failure::Broken { step: Step::Noise, reason: other.to_string() },
+            noise::Error::Io(error) => judge(HandshakeStep::Noise, error),
+            other => HandshakeError::Broken { step: HandshakeStep::Noise, reason: other.to_string() },
         })?;
         if let Some(failure) = self.mistaken(peer, &point) {
             return Err(failure);
@@ -244,43 +246,43 @@ impl Handshake {
 
         if !private && !self.keys.lets_in_without_key(&peer) {
             let reason = "a public board connects only to its cluster on this port".into();
-            return Err(Failure::Broken { step: Step::Noise, reason });
+            return Err(HandshakeError::Broken { step: HandshakeStep::Noise, reason });
         }
-        let io = Metered { io, peer, backlog: self.backlog.clone() };
+        let io = MeteredStream { io, peer, backlog: self.backlog.clone() };
 
-        *step = Step::Yamux;
+        *step = HandshakeStep::Yamux;
         let config = streams();
         let muxer = if dials {
             let (name, io) = multistream_select::dialer_select_proto(io, ["/yamux/1.0.0"], Version::V1)
                 .await
-                .map_err(|e| judge(Step::Yamux, e.into()))?;
+                .map_err(|e| judge(HandshakeStep::Yamux, e.into()))?;
             config.upgrade_outbound(io, name).await
         } else {
             let (name, io) = multistream_select::listener_select_proto(io, ["/yamux/1.0.0"])
                 .await
-                .map_err(|e| judge(Step::Yamux, e.into()))?;
+                .map_err(|e| judge(HandshakeStep::Yamux, e.into()))?;
             config.upgrade_inbound(io, name).await
         }
-        .map_err(|error| judge(Step::Yamux, error))?;
-        Ok(Met::Peer(peer, StreamMuxerBox::new(muxer)))
+        .map_err(|error| judge(HandshakeStep::Yamux, error))?;
+        Ok(RemoteParty::Peer(peer, StreamMuxerBox::new(muxer)))
     }
 
     /// Goes on with who has a key of ours and is pinfold.
     async fn seal(
         &self,
-        socket: Socket,
+        socket: CountingSocket,
         point: &ConnectedPoint,
-        terms: &Terms<'_>,
-        (pass, judged): (Pass, bool),
+        terms: &NoiseParameters<'_>,
+        (pass, judged): (KeyScope, bool),
         present: &Key,
-    ) -> Result<Met, Failure> {
-        let judge = |error| broken(Step::Seal, true, error);
+    ) -> Result<RemoteParty, HandshakeError> {
+        let judge = |error| broken(HandshakeStep::Seal, true, error);
         let (peer, mut io) = sealed::seal(socket, &self.credentials, terms).await.map_err(judge)?;
         if let Some(failure) = self.mistaken(peer, point) {
             return Err(failure);
         }
-        if let Pass::Guest(invitation) = pass {
-            return Ok(Met::Guest(Box::new(Guest { peer, invitation, secret: *present, io })));
+        if let KeyScope::Guest(invitation) = pass {
+            return Ok(RemoteParty::Guest(Box::new(Guest { peer, invitation, secret: *present, io })));
         }
         if judged {
             let mut verdict = [u8::from(self.keys.lets_in(&peer, pass))];
@@ -292,7 +294,11 @@ impl Handshake {
                 }
             }
             if verdict == [0] {
-                return Err(if terms.dials { Failure::NotLetIn } else { Failure::Former(peer) });
+                return Err(if terms.dials {
+                    HandshakeError::NotLetIn
+                } else {
+                    HandshakeError::Former(peer)
+                });
             }
         }
         let info = "/yamux/1.0.0";
@@ -300,14 +306,14 @@ impl Handshake {
             true => streams().upgrade_outbound(io, info).await,
             false => streams().upgrade_inbound(io, info).await,
         };
-        muxer.map(|muxer| Met::Peer(peer, StreamMuxerBox::new(muxer))).map_err(judge)
+        muxer.map(|muxer| RemoteParty::Peer(peer, StreamMuxerBox::new(muxer))).map_err(judge)
     }
 
     /// Why this is not whom we wanted. Judged here and not only by the swarm: there a wrong answer at one address ends the
     /// whole dial, here the other addresses still get their chance.
-    fn mistaken(&self, peer: PeerId, point: &ConnectedPoint) -> Option<Failure> {
+    fn mistaken(&self, peer: PeerId, point: &ConnectedPoint) -> Option<HandshakeError> {
         if peer == self.local {
-            return Some(Failure::Ourselves);
+            return Some(HandshakeError::Ourselves);
         }
         let ConnectedPoint::Dialer { address, .. } = point else { return None };
         let expected = address.iter().find_map(|part| match part {
@@ -315,7 +321,7 @@ impl Handshake {
             _ => None,
         });
         let expected = expected.filter(|expected| *expected != peer)?;
-        Some(Failure::WrongPeer { expected, obtained: peer })
+        Some(HandshakeError::WrongPeer { expected, obtained: peer })
     }
 }
 
@@ -326,15 +332,15 @@ fn streams() -> yamux::Config {
 }
 
 /// Sorts an input/output error of a step: hung up, or something rarer.
-fn broken(step: Step, private: bool, error: io::Error) -> Failure {
+fn broken(step: HandshakeStep, private: bool, error: io::Error) -> HandshakeError {
     match error.kind() {
         io::ErrorKind::UnexpectedEof
         | io::ErrorKind::ConnectionReset
         | io::ErrorKind::BrokenPipe
         | io::ErrorKind::ConnectionAborted
         | io::ErrorKind::NotConnected
-        | io::ErrorKind::WriteZero => Failure::Closed { step, private },
-        _ => Failure::Broken { step, reason: error.to_string() },
+        | io::ErrorKind::WriteZero => HandshakeError::Closed { step, private },
+        _ => HandshakeError::Broken { step, reason: error.to_string() },
     }
 }
 
@@ -353,13 +359,13 @@ struct FirstBytes {
 }
 
 /// A stream whose first bytes must be multistream's greeting. Anything else ends it.
-struct Greeted {
+struct GreetingCheck {
     io: Box<dyn Io>,
     seen: usize,
     first: Arc<FirstBytes>,
 }
 
-impl AsyncRead for Greeted {
+impl AsyncRead for GreetingCheck {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -379,7 +385,7 @@ impl AsyncRead for Greeted {
     }
 }
 
-impl AsyncWrite for Greeted {
+impl AsyncWrite for GreetingCheck {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.io).poll_write(cx, bytes)
     }
@@ -399,15 +405,15 @@ mod tests {
     use libp2p::core::transport::PortUse;
     use std::net::{TcpListener, TcpStream};
 
-    fn peer_of(met: &Met) -> PeerId {
+    fn peer_of(met: &RemoteParty) -> PeerId {
         match met {
-            Met::Peer(peer, _) => *peer,
-            Met::Guest(guest) => guest.peer,
+            RemoteParty::Peer(peer, _) => *peer,
+            RemoteParty::Guest(guest) => guest.peer,
         }
     }
 
     /// The last step of each end, and whom it has found.
-    async fn meet(keys: [Option<[u8; 32]>; 2]) -> Result<[(Step, PeerId); 2], Failure> {
+    async fn meet(keys: [Option<[u8; 32]>; 2]) -> Result<[(HandshakeStep, PeerId); 2], HandshakeError> {
         let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
         let stream = TcpStream::connect(listener.local_addr().expect("address")).expect("connected");
         let (other, _) = listener.accept().expect("accepted");
@@ -422,11 +428,11 @@ mod tests {
             port_use: PortUse::New,
         };
         let listens = ConnectedPoint::Listener { local_addr: here.clone(), send_back_addr: here };
-        let (mut last, [a, b]) = ([Step::Secret; 2], keys.map(end));
+        let (mut last, [a, b]) = ([HandshakeStep::Secret; 2], keys.map(end));
         let [first, second] = &mut last;
         let (met, other) = futures::future::try_join(
-            a.steps(Socket::of(stream), dials, first),
-            b.steps(Socket::of(other), listens, second),
+            a.steps(CountingSocket::of(stream), dials, first),
+            b.steps(CountingSocket::of(other), listens, second),
         )
         .await?;
         let (theirs, ours) = (peer_of(&met), peer_of(&other));
@@ -437,7 +443,7 @@ mod tests {
     #[test]
     fn pinfolds_with_a_key_seal_their_connection_and_others_do_as_libp2p() {
         pinfold_base::runtime::block_on(async {
-            for (key, step) in [(Some([7; 32]), Step::Seal), (None, Step::Yamux)] {
+            for (key, step) in [(Some([7; 32]), HandshakeStep::Seal), (None, HandshakeStep::Yamux)] {
                 let ends = meet([key; 2]).await.expect("they understand each other");
                 assert!(ends.iter().all(|(last, _)| *last == step), "{ends:?}");
             }

@@ -17,13 +17,13 @@ use std::task::{Context, Poll};
 const PENDING_PER_ADDRESS: usize = 16;
 
 #[derive(Debug, Default)]
-pub(super) struct Behaviour {
+pub(super) struct HandshakeLimiter {
     pending: HashMap<ConnectionId, IpAddr>,
 }
 
 /// Where a connection comes from; `None` for this machine, whose programs need no limit.
 fn source(address: &Multiaddr) -> Option<IpAddr> {
-    super::strangers::ip_of(address).filter(|ip| !ip.to_canonical().is_loopback()).map(network_of)
+    super::public::ip_of(address).filter(|ip| !ip.to_canonical().is_loopback()).map(network_of)
 }
 
 /// An IPv4 address, or the network of an IPv6 address, all of which one machine may have.
@@ -34,7 +34,7 @@ pub(super) fn network_of(ip: IpAddr) -> IpAddr {
     }
 }
 
-impl NetworkBehaviour for Behaviour {
+impl NetworkBehaviour for HandshakeLimiter {
     type ConnectionHandler = dummy::ConnectionHandler;
     type ToSwarm = Infallible;
 
@@ -97,9 +97,9 @@ mod tests {
 
     #[test]
     fn one_address_does_not_take_the_places_of_others() {
-        let mut behaviour = Behaviour::default();
+        let mut behaviour = HandshakeLimiter::default();
         let mut next = 0;
-        let mut comes = |behaviour: &mut Behaviour, from: &str| {
+        let mut comes = |behaviour: &mut HandshakeLimiter, from: &str| {
             next += 1;
             let (here, from) = ("/ip4/10.0.0.1/tcp/9096".parse().expect("here"), from.parse().expect(from));
             let id = ConnectionId::new_unchecked(next);

@@ -2,15 +2,15 @@
 //!
 //! Each begins with a *hello* of 24 bytes: what it offers, chance, and a tag that only a holder of the same key can make. To
 //! a program that knows no tags (pinfold 0.4 and older, Kubo with a `swarm.key`) a hello is the nonce of libp2p's private
-//! networks, and the conversation goes on as that ([`masked`](super::masked)). Two pinfolds recognise each other by the tag
+//! networks, and the conversation goes on as that ([`psk`](super::psk)). Two pinfolds recognise each other by the tag
 //! and go on [`sealed`](super::sealed).
 //!
 //! A listener hears the dialer's hello before it says its own, so that it can tell by the tag with which of its keys
 //! ([`keys`](super::keys)) it is called.
 //! The first byte is for offers: a bit that one of the two does not know is zero in its hello, and then it does not count.
 
-use super::keys::{Key, Keyring, Pass};
-use super::transport::Socket;
+use super::keys::{Key, KeyScope, Keyring};
+use super::transport::CountingSocket;
 use futures::{AsyncReadExt, AsyncWriteExt};
 use ring::hmac;
 use std::io;
@@ -30,12 +30,12 @@ pub(super) type Hello = [u8; LENGTH];
 
 /// What both ends have found out.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Way {
+pub(super) enum NegotiatedMode {
     /// Both are pinfold and have this key.
     Sealed {
         key: Key,
         /// To whom it opens at the listener.
-        pass: Pass,
+        pass: KeyScope,
         /// Whether both have instructions for AES.
         aes: bool,
         /// Whether the listener says if the dialer may come in.
@@ -48,7 +48,7 @@ pub(super) enum Way {
 }
 
 /// Calls a listener with this key.
-pub(super) async fn call(socket: &mut Socket, key: &Key) -> io::Result<Way> {
+pub(super) async fn call(socket: &mut CountingSocket, key: &Key) -> io::Result<NegotiatedMode> {
     let (ours, mut theirs) = (hello(key, 0, None)?, [0; LENGTH]);
     say(socket, &ours).await?;
     socket.read_exact(&mut theirs).await?;
@@ -56,7 +56,11 @@ pub(super) async fn call(socket: &mut Socket, key: &Key) -> io::Result<Way> {
 }
 
 /// Answers a dialer, who has one of these keys or is taken for a stranger with the present one.
-pub(super) async fn answer(socket: &mut Socket, present: &Key, ring: &Keyring) -> io::Result<Way> {
+pub(super) async fn answer(
+    socket: &mut CountingSocket,
+    present: &Key,
+    ring: &Keyring,
+) -> io::Result<NegotiatedMode> {
     let mut theirs = [0; LENGTH];
     socket.read_exact(&mut theirs).await?;
     let (ours, way) = answer_to(theirs, present, ring)?;
@@ -64,37 +68,38 @@ pub(super) async fn answer(socket: &mut Socket, present: &Key, ring: &Keyring) -
     Ok(way)
 }
 
-async fn say(socket: &mut Socket, hello: &Hello) -> io::Result<()> {
+async fn say(socket: &mut CountingSocket, hello: &Hello) -> io::Result<()> {
     socket.write_all(hello).await?;
     socket.flush().await
 }
 
 /// What a dialer makes of the answer.
-fn answered(key: &Key, ours: Hello, theirs: Hello) -> Way {
+fn answered(key: &Key, ours: Hello, theirs: Hello) -> NegotiatedMode {
     match theirs[TAG..] == tag(key, &theirs, Some(&ours)) {
-        true => sealed(key, Pass::Anyone, [ours, theirs]),
-        false => Way::Masked { key: *key, ours, theirs },
+        true => sealed(key, KeyScope::Anyone, [ours, theirs]),
+        false => NegotiatedMode::Masked { key: *key, ours, theirs },
     }
 }
 
 /// What a listener says to a hello, and how it goes on.
-fn answer_to(theirs: Hello, present: &Key, ring: &Keyring) -> io::Result<(Hello, Way)> {
-    let mut keys = std::iter::once((present, Pass::Anyone)).chain(ring.others.iter().map(|(k, p)| (k, *p)));
+fn answer_to(theirs: Hello, present: &Key, ring: &Keyring) -> io::Result<(Hello, NegotiatedMode)> {
+    let mut keys =
+        std::iter::once((present, KeyScope::Anyone)).chain(ring.others.iter().map(|(k, p)| (k, *p)));
     Ok(match keys.find(|(key, _)| theirs[TAG..] == tag(key, &theirs, None)) {
         Some((key, pass)) => {
-            let ours = hello(key, if pass == Pass::Members { JUDGES } else { 0 }, Some(&theirs))?;
+            let ours = hello(key, if pass == KeyScope::Members { JUDGES } else { 0 }, Some(&theirs))?;
             (ours, sealed(key, pass, [theirs, ours]))
         }
         None => {
             let ours = hello(present, 0, Some(&theirs))?;
-            (ours, Way::Masked { key: *present, ours, theirs })
+            (ours, NegotiatedMode::Masked { key: *present, ours, theirs })
         }
     })
 }
 
-fn sealed(key: &Key, pass: Pass, hellos: [Hello; 2]) -> Way {
+fn sealed(key: &Key, pass: KeyScope, hellos: [Hello; 2]) -> NegotiatedMode {
     let (aes, judged) = (hellos[0][0] & hellos[1][0] & OFFERS_AES != 0, hellos[1][0] & JUDGES != 0);
-    Way::Sealed { key: *key, pass, aes, judged, hellos }
+    NegotiatedMode::Sealed { key: *key, pass, aes, judged, hellos }
 }
 
 fn hello(key: &Key, says: u8, answers: Option<&Hello>) -> io::Result<Hello> {
@@ -134,7 +139,7 @@ mod tests {
     use super::*;
 
     /// What a dialer with this key and a listener with those make of each other.
-    fn meet(dialer: Key, listener: &Keyring) -> (Way, Way) {
+    fn meet(dialer: Key, listener: &Keyring) -> (NegotiatedMode, NegotiatedMode) {
         let call = hello(&dialer, 0, None).expect("chance");
         let present = listener.present.expect("a private network");
         let (answer, theirs) = answer_to(call, &present, listener).expect("chance");
@@ -143,22 +148,24 @@ mod tests {
 
     #[test]
     fn a_listener_tells_by_which_key_it_is_called() {
-        let others = vec![([2; 32], Pass::Members), ([3; 32], Pass::Guest(7))];
+        let others = vec![([2; 32], KeyScope::Members), ([3; 32], KeyScope::Guest(7))];
         let listener = Keyring { present: Some([1; 32]), others };
-        for (key, expected) in [(1, Pass::Anyone), (2, Pass::Members), (3, Pass::Guest(7))] {
+        for (key, expected) in [(1, KeyScope::Anyone), (2, KeyScope::Members), (3, KeyScope::Guest(7))] {
             let (
-                Way::Sealed { key: a, hellos: b, aes: c, judged, .. },
-                Way::Sealed { key: d, hellos: e, aes: f, judged: heard, pass },
+                NegotiatedMode::Sealed { key: a, hellos: b, aes: c, judged, .. },
+                NegotiatedMode::Sealed { key: d, hellos: e, aes: f, judged: heard, pass },
             ) = meet([key; 32], &listener)
             else {
                 panic!("not known by key {key}");
             };
             assert_eq!((a, b, c), (d, e, f), "both know the same");
             assert_eq!((a, pass), ([key; 32], expected));
-            assert_eq!((judged, heard), (pass == Pass::Members, judged));
+            assert_eq!((judged, heard), (pass == KeyScope::Members, judged));
         }
-        let (Way::Masked { ours: a, theirs: b, .. }, Way::Masked { ours: c, theirs: d, .. }) =
-            meet([4; 32], &listener)
+        let (
+            NegotiatedMode::Masked { ours: a, theirs: b, .. },
+            NegotiatedMode::Masked { ours: c, theirs: d, .. },
+        ) = meet([4; 32], &listener)
         else {
             panic!("taken for holders of one key");
         };
@@ -168,6 +175,6 @@ mod tests {
     #[test]
     fn nobody_is_answered_with_his_own_words() {
         let call = hello(&[1; 32], 0, None).expect("chance");
-        assert!(matches!(answered(&[1; 32], call, call), Way::Masked { .. }));
+        assert!(matches!(answered(&[1; 32], call, call), NegotiatedMode::Masked { .. }));
     }
 }

@@ -22,41 +22,41 @@ const AT_ONCE: usize = 256;
 
 /// What has happened to an address of this machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Change {
+pub(super) enum InterfaceChange {
     Came(IpAddr),
     /// No interface has it any more.
     Went(IpAddr),
 }
 
 /// Watches the addresses of all interfaces of the network namespace in which it was made.
-pub(super) struct Interfaces {
+pub(super) struct InterfaceWatcher {
     socket: Async<OwnedFd>,
     known: BTreeSet<IpAddr>,
     /// The kernel has spoken since `known` was listed.
     stale: bool,
-    changes: VecDeque<Change>,
+    changes: VecDeque<InterfaceChange>,
 }
 
-impl Interfaces {
+impl InterfaceWatcher {
     /// Begins; the first changes are the addresses that are there.
     ///
     /// # Errors
     /// A sandbox without netlink; no file descriptor left.
-    pub(super) fn new() -> io::Result<Interfaces> {
+    pub(super) fn new() -> io::Result<InterfaceWatcher> {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         // No protocol is protocol 0, NETLINK_ROUTE.
         let socket = socket_with(AddressFamily::NETLINK, SocketType::RAW, flags, None)?;
         bind(&socket, &SocketAddrNetlink::new(0, GROUPS))?;
         let socket = Async::new_nonblocking(socket)?;
         let mut interfaces =
-            Interfaces { socket, known: BTreeSet::new(), stale: true, changes: VecDeque::new() };
+            InterfaceWatcher { socket, known: BTreeSet::new(), stale: true, changes: VecDeque::new() };
         // After the socket listens: nothing falls between.
         interfaces.look()?;
         Ok(interfaces)
     }
 
     /// The next change. An error is one that passes: to be asked again after a while.
-    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<Change>> {
+    pub(super) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<InterfaceChange>> {
         loop {
             if let Some(change) = self.changes.pop_front() {
                 return Poll::Ready(Ok(change));
@@ -88,8 +88,8 @@ impl Interfaces {
 
     fn look(&mut self) -> io::Result<()> {
         let now: BTreeSet<IpAddr> = get_if_addrs()?.iter().map(if_addrs::Interface::ip).collect();
-        self.changes.extend(self.known.difference(&now).map(|ip| Change::Went(*ip)));
-        self.changes.extend(now.difference(&self.known).map(|ip| Change::Came(*ip)));
+        self.changes.extend(self.known.difference(&now).map(|ip| InterfaceChange::Went(*ip)));
+        self.changes.extend(now.difference(&self.known).map(|ip| InterfaceChange::Came(*ip)));
         (self.known, self.stale) = (now, false);
         Ok(())
     }
@@ -103,7 +103,7 @@ mod tests {
     #[test]
     fn loopback_is_there_from_the_beginning_and_then_it_is_quiet() {
         pinfold_base::runtime::block_on(async {
-            let mut interfaces = Interfaces::new().expect("netlink");
+            let mut interfaces = InterfaceWatcher::new().expect("netlink");
             let mut all = Vec::new();
             futures::future::poll_fn(|cx| {
                 while let Poll::Ready(change) = interfaces.poll(cx) {
@@ -112,20 +112,20 @@ mod tests {
                 Poll::Ready(())
             })
             .await;
-            assert!(all.contains(&Change::Came(Ipv4Addr::LOCALHOST.into())), "{all:?}");
-            assert!(all.iter().all(|change| matches!(change, Change::Came(_))), "{all:?}");
+            assert!(all.contains(&InterfaceChange::Came(Ipv4Addr::LOCALHOST.into())), "{all:?}");
+            assert!(all.iter().all(|change| matches!(change, InterfaceChange::Came(_))), "{all:?}");
         });
     }
 
     #[test]
     fn what_goes_and_what_comes_is_the_difference() {
-        let mut interfaces = Interfaces::new().expect("netlink");
-        let first: Vec<Change> = interfaces.changes.drain(..).collect();
+        let mut interfaces = InterfaceWatcher::new().expect("netlink");
+        let first: Vec<InterfaceChange> = interfaces.changes.drain(..).collect();
         // As if the last look had shown another machine.
         let other = IpAddr::from([192, 0, 2, 77]);
         interfaces.known = BTreeSet::from([other]);
         interfaces.look().expect("a look");
-        assert_eq!(interfaces.changes[0], Change::Went(other));
+        assert_eq!(interfaces.changes[0], InterfaceChange::Went(other));
         assert_eq!(Vec::from(interfaces.changes.clone())[1..], first);
     }
 }

@@ -13,23 +13,23 @@ use std::time::{Duration, Instant};
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
 const LONGEST_PAUSE: Duration = Duration::from_secs(10);
 
-struct Target {
+struct RedialTarget {
     /// When to dial; `None` while connected or dialling.
     due: Option<Instant>,
     /// Before the next dial, once one has failed.
     pause: Backoff,
     /// What the last failure said, so that only news is logged.
-    said: Option<String>,
+    last_logged: Option<String>,
 }
 
 #[derive(Default)]
-pub(super) struct Keeper {
-    targets: HashMap<PeerId, Target>,
+pub(super) struct Redialer {
+    targets: HashMap<PeerId, RedialTarget>,
 }
 
-impl Target {
-    fn new(due: Option<Instant>) -> Target {
-        Target { due, pause: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE), said: None }
+impl RedialTarget {
+    fn new(due: Option<Instant>) -> RedialTarget {
+        RedialTarget { due, pause: Backoff::new(FIRST_PAUSE, LONGEST_PAUSE), last_logged: None }
     }
 
     /// The pause after a further failure; `jitter` is in 0..=1 and takes away up to half.
@@ -40,13 +40,13 @@ impl Target {
     }
 }
 
-impl Keeper {
+impl Redialer {
     /// Keeps exactly these peers. New ones that are not connected are due now.
     pub(super) fn set(&mut self, peers: &[PeerId], now: Instant, connected: impl Fn(&PeerId) -> bool) {
         self.targets.retain(|peer, _| peers.contains(peer));
         for peer in peers {
             let due = (!connected(peer)).then_some(now);
-            self.targets.entry(*peer).or_insert_with(|| Target::new(due));
+            self.targets.entry(*peer).or_insert_with(|| RedialTarget::new(due));
         }
     }
 
@@ -74,7 +74,7 @@ impl Keeper {
 
     pub(super) fn connected(&mut self, peer: &PeerId) {
         if let Some(target) = self.targets.get_mut(peer) {
-            *target = Target::new(None);
+            *target = RedialTarget::new(None);
         }
     }
 
@@ -95,11 +95,11 @@ impl Keeper {
     ) -> Option<String> {
         let target = self.targets.get_mut(peer)?;
         target.due = Some(now + target.failed(jitter));
-        if target.said.as_deref() == Some(sentence) {
+        if target.last_logged.as_deref() == Some(sentence) {
             return None;
         }
-        target.said = Some(sentence.to_owned());
-        target.said.clone()
+        target.last_logged = Some(sentence.to_owned());
+        target.last_logged.clone()
     }
 
     /// Something makes success likely: forget the failures and, if waiting, dial now.
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn the_pause_doubles_up_to_the_longest_and_jitter_only_shortens_it() {
-        let mut target = Target::new(None);
+        let mut target = RedialTarget::new(None);
         let pauses = [0.0, 0.0, 1.0].map(|jitter| target.failed(jitter));
         assert_eq!(pauses, [FIRST_PAUSE, FIRST_PAUSE * 2, FIRST_PAUSE * 2]);
         for _ in 0..100 {
@@ -132,7 +132,7 @@ mod tests {
     fn a_lost_peer_is_dialled_again_until_it_is_up_or_no_longer_wanted() {
         let (a, b) = (PeerId::random(), PeerId::random());
         let start = Instant::now();
-        let mut keeper = Keeper::default();
+        let mut keeper = Redialer::default();
         keeper.set(&[a, b], start, |peer| *peer == b);
         assert_eq!(keeper.take_due(start), [a]);
         assert!(keeper.take_due(start).is_empty(), "a dial under way is not due again");

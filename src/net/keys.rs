@@ -28,7 +28,7 @@ pub type Key = [u8; 32];
 
 /// To whom a key opens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Pass {
+pub enum KeyScope {
     /// To whoever knows it.
     Anyone,
     /// To members: a former secret.
@@ -43,12 +43,12 @@ pub struct Keyring {
     /// With which others are called. It opens to anyone who knows it; `None` is an open network.
     pub present: Option<Key>,
     /// With which others may call besides.
-    pub others: Vec<(Key, Pass)>,
+    pub others: Vec<(Key, KeyScope)>,
 }
 
 impl fmt::Debug for Keyring {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let others: Vec<Pass> = self.others.iter().map(|(_, pass)| *pass).collect();
+        let others: Vec<KeyScope> = self.others.iter().map(|(_, pass)| *pass).collect();
         f.debug_struct("Keyring").field("others", &others).finish_non_exhaustive()
     }
 }
@@ -64,7 +64,7 @@ pub trait AdmissionPolicy: Send + Sync + 'static {
 
 /// The keys of a host, which may change while it runs. Clones share them.
 #[derive(Clone, Default)]
-pub struct Keys {
+pub struct HostKeys {
     inner: Arc<Inner>,
 }
 
@@ -80,27 +80,27 @@ struct Inner {
     is_restricted: AtomicBool,
 }
 
-impl From<Option<Key>> for Keys {
-    fn from(present: Option<Key>) -> Keys {
-        Keys::from(Keyring { present, others: Vec::new() })
+impl From<Option<Key>> for HostKeys {
+    fn from(present: Option<Key>) -> HostKeys {
+        HostKeys::from(Keyring { present, others: Vec::new() })
     }
 }
 
-impl From<Keyring> for Keys {
-    fn from(ring: Keyring) -> Keys {
-        let keys = Keys::default();
+impl From<Keyring> for HostKeys {
+    fn from(ring: Keyring) -> HostKeys {
+        let keys = HostKeys::default();
         *keys.inner.ring.write() = Arc::new(ring);
         keys
     }
 }
 
-impl fmt::Debug for Keys {
+impl fmt::Debug for HostKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         self.ring().fmt(f)
     }
 }
 
-impl Keys {
+impl HostKeys {
     /// As they are now.
     pub fn ring(&self) -> Arc<Keyring> {
         self.inner.ring.read().clone()
@@ -128,8 +128,8 @@ impl Keys {
     }
 
     /// Keys as a board remembers them from its last run.
-    pub fn unconfirmed(ring: Keyring) -> Keys {
-        let keys = Keys::from(ring);
+    pub fn unconfirmed(ring: Keyring) -> HostKeys {
+        let keys = HostKeys::from(ring);
         *keys.inner.unconfirmed.write() = Some(Vec::new());
         keys
     }
@@ -188,15 +188,15 @@ impl Keys {
     }
 
     pub(super) fn lets_in_without_key(&self, peer: &PeerId) -> bool {
-        !self.inner.is_restricted.load(Ordering::Relaxed) || self.lets_in(peer, Pass::Members)
+        !self.inner.is_restricted.load(Ordering::Relaxed) || self.lets_in(peer, KeyScope::Members)
     }
 
     /// Whether a peer may come in with a key that opens so far.
-    pub(super) fn lets_in(&self, peer: &PeerId, pass: Pass) -> bool {
+    pub(super) fn lets_in(&self, peer: &PeerId, pass: KeyScope) -> bool {
         match pass {
-            Pass::Anyone => true,
-            Pass::Members => self.admission().is_some_and(|admission| admission.is_member(peer)),
-            Pass::Guest(_) => false,
+            KeyScope::Anyone => true,
+            KeyScope::Members => self.admission().is_some_and(|admission| admission.is_member(peer)),
+            KeyScope::Guest(_) => false,
         }
     }
 }

@@ -11,9 +11,9 @@ pub const MAX_LABEL: usize = 50;
 const AVAHI: &str = "/run/avahi-daemon/socket";
 
 /// A type of service, and its path.
-pub type Service = (&'static str, &'static str);
-pub const PAGE: Service = ("_https._tcp.local.", "/");
-pub const DRIVE: Service = ("_webdavs._tcp.local.", "/dav");
+pub type MdnsService = (&'static str, &'static str);
+pub const PAGE: MdnsService = ("_https._tcp.local.", "/");
+pub const DRIVE: MdnsService = ("_webdavs._tcp.local.", "/dav");
 
 /// The first label of a host name, or what comes closest to it for any other name.
 pub fn label(name: &str) -> String {
@@ -70,21 +70,21 @@ pub fn is_on_link(ip: Ipv4Addr) -> bool {
 }
 
 /// A multicast DNS responder, which withdraws its records when it is dropped.
-pub struct Responder(pub(crate) ServiceDaemon);
+pub struct MdnsResponder(pub(crate) ServiceDaemon);
 
-impl Responder {
+impl MdnsResponder {
     /// Answers queries over IPv6 too, which Android prefers.
-    pub fn start() -> mdns_sd::Result<Responder> {
-        Responder::without(IfKind::LoopbackV6)
+    pub fn start() -> mdns_sd::Result<MdnsResponder> {
+        MdnsResponder::without(IfKind::LoopbackV6)
     }
 
     /// For records that only other boards ask for.
-    pub(crate) fn between_boards() -> mdns_sd::Result<Responder> {
-        Responder::without(IfKind::IPv6)
+    pub(crate) fn between_boards() -> mdns_sd::Result<MdnsResponder> {
+        MdnsResponder::without(IfKind::IPv6)
     }
 
-    fn without(interfaces: IfKind) -> mdns_sd::Result<Responder> {
-        let responder = Responder(ServiceDaemon::new()?);
+    fn without(interfaces: IfKind) -> mdns_sd::Result<MdnsResponder> {
+        let responder = MdnsResponder(ServiceDaemon::new()?);
         responder.0.disable_interface(vec![interfaces, IfKind::LoopbackV4])?;
         Ok(responder)
     }
@@ -105,13 +105,19 @@ impl Responder {
     /// Announces `LABEL.local` with these services, or repeats that.
     pub fn announce(
         &self,
-        services: &[Service],
+        services: &[MdnsService],
         instance: &str,
         label: &str,
         port: u16,
     ) -> mdns_sd::Result<()> {
         services.iter().try_for_each(|(kind, path)| {
-            self.0.register(Responder::service(kind, instance, label, port, &[("path", (*path).to_owned())])?)
+            self.0.register(MdnsResponder::service(
+                kind,
+                instance,
+                label,
+                port,
+                &[("path", (*path).to_owned())],
+            )?)
         })
     }
 
@@ -120,7 +126,7 @@ impl Responder {
     }
 }
 
-impl Drop for Responder {
+impl Drop for MdnsResponder {
     fn drop(&mut self) {
         let _ = self.0.shutdown();
     }
@@ -129,7 +135,7 @@ impl Drop for Responder {
 /// Keeps `LABEL.local` pointing to this machine until it is dropped.
 pub struct LocalName {
     pub name: String,
-    _responder: Responder,
+    _responder: MdnsResponder,
 }
 
 impl LocalName {
@@ -137,7 +143,7 @@ impl LocalName {
     pub fn announce(label: &str, port: u16) -> Option<LocalName> {
         // Avahi would see a second claim to its name as a conflict, and rename the machine. The page then uses the alias.
         let host = if belongs_to_avahi(label) { alias(label) } else { label.to_owned() };
-        let started = Responder::start().and_then(|responder| {
+        let started = MdnsResponder::start().and_then(|responder| {
             responder.announce(&[PAGE], &format!("pinfold on {label}"), &host, port)?;
             Ok(LocalName { name: format!("{label}.local"), _responder: responder })
         });

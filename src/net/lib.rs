@@ -13,10 +13,11 @@
 //! # Tasks
 //! One for each host drives its swarm; each connection and each incoming call has its own.
 
+mod address_book;
 mod behaviour;
-mod book;
 mod discovery;
 mod endpoints;
+mod errors;
 pub mod guest;
 mod handshake;
 mod handshakes;
@@ -25,19 +26,18 @@ pub mod interfaces;
 mod keepalive;
 pub mod keys;
 pub mod lan;
-mod masked;
+mod psk;
+pub mod public;
 pub mod rpc;
 mod sealed;
-mod sentences;
 pub mod shared_name;
-pub mod strangers;
 mod streams;
 mod swarm;
 mod transport;
 mod version;
 mod websocket;
 
-pub use keys::{AdmissionPolicy, Key, Keyring, Keys, Pass};
+pub use keys::{AdmissionPolicy, HostKeys, Key, KeyScope, Keyring};
 pub use transport::{multiaddr, socket_of};
 
 use futures::channel::oneshot;
@@ -46,10 +46,10 @@ use libp2p::core::Transport;
 use libp2p::{Multiaddr, PeerId, Swarm};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
+use public::{Backlog, Dht, DhtCommand, DhtQuery, DhtResult, PublicHostState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use strangers::{Backlog, Dht, Finding, Order, Query, Strangers};
-use swarm::{Command, Shared};
+use swarm::{Shared, SwarmCommand};
 
 /// A connection that nothing uses and nobody keeps is closed after this.
 const IDLE_CONNECTION: Duration = Duration::from_secs(600);
@@ -68,7 +68,7 @@ pub type Stream = libp2p::Stream;
 #[derive(Clone)]
 pub struct HostConfig {
     pub keypair: libp2p::identity::Keypair,
-    pub keys: Keys,
+    pub keys: HostKeys,
     /// TCP addresses to listen on (port 0 is allowed).
     pub listen: Vec<Multiaddr>,
     /// Where they are configured, for error messages.
@@ -146,10 +146,10 @@ struct Inner {
     announce: Vec<Multiaddr>,
     dial_timeout: Duration,
     shared: Arc<Shared>,
-    registry: streams::Registry,
+    registry: streams::StreamRegistry,
     traffic: Arc<transport::Traffic>,
-    commands: async_channel::Sender<Command>,
-    keys: Keys,
+    commands: async_channel::Sender<SwarmCommand>,
+    keys: HostKeys,
     backlog: Option<Arc<Backlog>>,
 }
 
@@ -162,19 +162,19 @@ impl Host {
     }
 
     /// The same; with `strangers`, as a host of the public network.
-    pub async fn start_among(config: HostConfig, strangers: Option<&Strangers>) -> Result<Host> {
+    pub async fn start_among(config: HostConfig, strangers: Option<&PublicHostState>) -> Result<Host> {
         let (limiter, backlog) = strangers.map(|all| (all.limiter.clone(), all.backlog.clone())).unzip();
         let peer = config.keypair.public().to_peer_id();
         let traffic = Arc::new(transport::Traffic::new(limiter.clone()));
         let mut handshake =
             handshake::Handshake::new(&config.keypair, config.keys.clone(), config.dial_timeout)?;
         handshake.backlog.clone_from(&backlog);
-        let transport = transport::Tcp::new(config.dial_timeout, traffic.clone())
-            .map_err(handshake::Failure::Tcp)
+        let transport = transport::TcpTransport::new(config.dial_timeout, traffic.clone())
+            .map_err(handshake::HandshakeError::Tcp)
             .and_then(move |socket, point| handshake.run(socket, point))
             .map_err(|error| error.into_inner())
             .boxed();
-        let registry = streams::Registry::default();
+        let registry = streams::StreamRegistry::default();
         let behaviour = behaviour::Behaviour::new(&config, registry.clone(), strangers);
         let mut settings = libp2p::swarm::Config::with_executor(|task| runtime::spawn(task).detach())
             .with_idle_connection_timeout(IDLE_CONNECTION)
@@ -194,11 +194,11 @@ impl Host {
         let mut listeners = Vec::new();
         for address in &tcp {
             let bound = swarm.listen_on(address.clone());
-            listeners.push(bound.map_err(|error| sentences::listen(address, config.listen_key, &error))?);
+            listeners.push(bound.map_err(|error| errors::listen(address, config.listen_key, &error))?);
         }
         for address in other {
             let unsupported = libp2p::core::transport::TransportError::MultiaddrNotSupported(address.clone());
-            let error = sentences::listen(&address, config.listen_key, &unsupported);
+            let error = errors::listen(&address, config.listen_key, &unsupported);
             if listeners.is_empty() {
                 return Err(error);
             }
@@ -211,7 +211,7 @@ impl Host {
             backlog.host.get_or_init(|| Arc::downgrade(&shared));
         }
         let (commands, orders) = async_channel::bounded(swarm::COMMAND_QUEUE);
-        let mut task = swarm::Task {
+        let mut task = swarm::SwarmTask {
             swarm,
             commands: orders,
             wakeups,
@@ -222,7 +222,7 @@ impl Host {
             keys: config.keys.clone(),
             announce: config.announce.clone(),
             max_connections: config.max_connections,
-            dials: swarm::Dials::default(),
+            dials: swarm::DialState::default(),
             dht: limiter.map(Dht::new),
             backlog: backlog.clone(),
         };
@@ -256,7 +256,7 @@ impl Host {
         }
     }
 
-    pub fn keys(&self) -> &Keys {
+    pub fn keys(&self) -> &HostKeys {
         &self.inner.keys
     }
 
@@ -324,15 +324,15 @@ impl Host {
     /// Those of the addresses that this host can dial, the best first.
     pub fn dialable(&self, addresses: Vec<Multiaddr>) -> Vec<Multiaddr> {
         match self.backlog() {
-            Some(_) => book::clean_public(addresses),
-            None => book::clean(addresses),
+            Some(_) => address_book::clean_public(addresses),
+            None => address_book::clean(addresses),
         }
     }
 
     async fn dial(&self, peer: Option<PeerId>, addresses: Vec<Multiaddr>) -> Result<PeerId, DialFailure> {
         let gone = |_| Error::unavailable("the network of this peer is shut down");
         let (reply, answer) = oneshot::channel();
-        let command = Command::Connect { peer, addresses, reply };
+        let command = SwarmCommand::Connect { peer, addresses, reply };
         // The swarm's own limits end every dial; this one is for a swarm that does not get to run.
         let limit = self.inner.dial_timeout * 2 + ANSWER_SLACK;
         runtime::timeout(limit, "connecting", async {
@@ -397,16 +397,14 @@ impl Host {
                 }
                 match self.inner.registry.open(peer, protocol, limit).await {
                     Ok(stream) => return Ok(stream),
-                    Err(streams::OpenError::Unsupported) => {
-                        return Err(sentences::unsupported(peer, protocol))
-                    }
+                    Err(streams::OpenError::Unsupported) => return Err(errors::unsupported(peer, protocol)),
                     Err(streams::OpenError::Busy) => {
                         return Err(Error::unavailable(format!(
                             "{what}: too many streams are being opened to it"
                         )))
                     }
                     Err(streams::OpenError::Io(error)) if last => {
-                        return Err(sentences::stream(peer, protocol, "opening a stream to", &error))
+                        return Err(errors::stream(peer, protocol, "opening a stream to", &error))
                     }
                     Err(streams::OpenError::Io(_) | streams::OpenError::NotConnected) => {}
                 }
@@ -439,21 +437,21 @@ impl Host {
     }
 
     /// Has no effect on a host that is private or closed.
-    pub async fn order(&self, order: Order) {
-        let _ = self.inner.commands.send(Command::Dht(order)).await;
+    pub async fn order(&self, order: DhtCommand) {
+        let _ = self.inner.commands.send(SwarmCommand::Dht(order)).await;
     }
 
     /// Asks the DHT. Dropping the receiver ends the query.
-    pub async fn query(&self, query: Query) -> async_channel::Receiver<Finding> {
+    pub async fn query(&self, query: DhtQuery) -> async_channel::Receiver<DhtResult> {
         let (sender, findings) = async_channel::bounded(FINDINGS);
-        self.order(Order::Query(query, sender)).await;
+        self.order(DhtCommand::Query(query, sender)).await;
         findings
     }
 
     /// Closes connections and listeners. Everything that waits for this host ends with an error.
     pub async fn close(&self) {
         let (reply, done) = oneshot::channel();
-        if self.inner.commands.send(Command::Close { reply }).await.is_ok() {
+        if self.inner.commands.send(SwarmCommand::Close { reply }).await.is_ok() {
             let _ = done.await;
         }
     }
@@ -469,7 +467,7 @@ fn not_dialable(address: &Multiaddr) -> Error {
 /// The sentence for an error on a stream that [`Host::open`] or [`Host::accept`] gave; `doing` reads like
 /// `"asking"` before `"peer <id>"`.
 pub fn stream_error(peer: PeerId, protocol: &str, doing: &str, error: &std::io::Error) -> Error {
-    sentences::stream(peer, protocol, doing, error)
+    errors::stream(peer, protocol, doing, error)
 }
 
 /// Splits `/…/p2p/<id>` into peer and dialable address.

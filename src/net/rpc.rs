@@ -3,7 +3,7 @@
 //! A call ([`Method`]) is: its name, then request frames from the caller, then response frames from the callee, then
 //! an end mark with success or an [`Error`]. Frames are length-prefixed with [`MAX_FRAME`]; bodies are
 //! postcard. The protocol name carries the version. Authorisation is decided before the first frame is
-//! handed to a handler: [`Access::Members`] calls are refused to anyone who is not in the member list.
+//! handed to a handler: [`MethodAccess::Members`] calls are refused to anyone who is not in the member list.
 //! Dropping either end cancels the call.
 //!
 //! A call to ourselves takes the same way through the same code, over a pipe in memory.
@@ -17,12 +17,12 @@ mod method;
 mod pipe;
 
 pub use call::Call;
-pub use method::{Answers, Each, Freely, Items, Method, Out};
+pub use method::{Bidirectional, HandlerRegistry, Method, ResponseSink, ResponseStream, StreamOf};
 
 use super::{Host, Stream};
 use async_trait::async_trait;
-use call::End;
-use frame::{Channel, Line};
+use call::CallSide;
+use frame::{FrameChannel, FrameTransport};
 use libp2p::PeerId;
 use parking_lot::{Mutex, RwLock};
 use pinfold_base::error::{Error, Result};
@@ -45,7 +45,7 @@ const REFUSALS: usize = 64;
 
 /// Who may call a method.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Access {
+enum MethodAccess {
     /// Whoever got through the secret.
     Open,
     Members,
@@ -75,25 +75,25 @@ trait Handler: Send + Sync + 'static {
 
 /// How many calls this peer serves at once.
 #[derive(Clone, Copy, Debug)]
-pub struct Limits {
+pub struct CallLimits {
     pub per_peer: usize,
     pub total: usize,
 }
 
-impl Default for Limits {
+impl Default for CallLimits {
     fn default() -> Self {
-        Limits { per_peer: 256, total: 2048 }
+        CallLimits { per_peer: 256, total: 2048 }
     }
 }
 
-struct Served {
-    access: Access,
+struct RegisteredMethod {
+    access: MethodAccess,
     handler: Arc<dyn Handler>,
 }
 
 /// Running calls, for the limits.
 #[derive(Default)]
-struct Running {
+struct RunningCalls {
     total: usize,
     by_peer: HashMap<PeerId, usize>,
     refusals: usize,
@@ -102,9 +102,9 @@ struct Running {
 struct Inner {
     host: Host,
     members: Arc<dyn Membership>,
-    limits: Limits,
-    methods: RwLock<HashMap<&'static str, Served>>,
-    running: Mutex<Running>,
+    limits: CallLimits,
+    methods: RwLock<HashMap<&'static str, RegisteredMethod>>,
+    running: Mutex<RunningCalls>,
 }
 
 #[derive(Clone)]
@@ -113,13 +113,13 @@ pub struct Rpc {
 }
 
 /// The right to run one call; given back on drop.
-struct Permit {
+struct CallPermit {
     inner: Arc<Inner>,
     peer: PeerId,
 }
 
-impl Permit {
-    fn take(inner: &Arc<Inner>, peer: PeerId) -> Result<Permit> {
+impl CallPermit {
+    fn take(inner: &Arc<Inner>, peer: PeerId) -> Result<CallPermit> {
         let limits = inner.limits;
         let mut running = inner.running.lock();
         if running.total >= limits.total {
@@ -139,11 +139,11 @@ impl Permit {
         }
         *of_peer += 1;
         running.total += 1;
-        Ok(Permit { inner: inner.clone(), peer })
+        Ok(CallPermit { inner: inner.clone(), peer })
     }
 }
 
-impl Drop for Permit {
+impl Drop for CallPermit {
     fn drop(&mut self) {
         let mut running = self.inner.running.lock();
         running.total -= 1;
@@ -157,12 +157,12 @@ impl Drop for Permit {
 }
 
 impl Rpc {
-    /// Starts serving on the host. Limits: calls per peer, calls in all ([`Limits::default`]).
+    /// Starts serving on the host. Limits: calls per peer, calls in all ([`CallLimits::default`]).
     pub fn start(host: Host, members: Arc<dyn Membership>) -> Result<Rpc> {
-        Rpc::start_with(host, members, Limits::default())
+        Rpc::start_with(host, members, CallLimits::default())
     }
 
-    pub fn start_with(host: Host, members: Arc<dyn Membership>, limits: Limits) -> Result<Rpc> {
+    pub fn start_with(host: Host, members: Arc<dyn Membership>, limits: CallLimits) -> Result<Rpc> {
         let incoming = host.accept(PROTOCOL)?;
         let inner = Inner { host, members, limits, methods: RwLock::default(), running: Mutex::default() };
         let inner = Arc::new(inner);
@@ -181,9 +181,9 @@ impl Rpc {
     }
 
     /// A second registration of a name is a defect (panics in debug).
-    fn register(&self, method: &'static str, access: Access, handler: Arc<dyn Handler>) {
+    fn register(&self, method: &'static str, access: MethodAccess, handler: Arc<dyn Handler>) {
         let mut methods = self.inner.methods.write();
-        let before = methods.insert(method, Served { access, handler });
+        let before = methods.insert(method, RegisteredMethod { access, handler });
         debug_assert!(before.is_none(), "the method {method} is registered twice");
     }
 
@@ -191,29 +191,29 @@ impl Rpc {
     async fn begin(&self, peer: PeerId, method: &'static str, limit: Duration) -> Result<Call> {
         let wire = if peer == self.inner.host.peer_id() {
             let (ours, theirs) = pipe::pipe();
-            match Permit::take(&self.inner, peer) {
-                Ok(permit) => runtime::spawn(serve(permit, Line::Local(theirs))).detach(),
+            match CallPermit::take(&self.inner, peer) {
+                Ok(permit) => runtime::spawn(serve(permit, FrameTransport::Local(theirs))).detach(),
                 Err(error) => return Err(error),
             }
-            Line::Local(ours)
+            FrameTransport::Local(ours)
         } else {
             let stream = self.inner.host.open(peer, PROTOCOL, limit).await;
-            Line::Net(Box::new(stream.map_err(|error| {
+            FrameTransport::Net(Box::new(stream.map_err(|error| {
                 Error::new(error.kind(), format!("calling \"{method}\": {}", error.message()))
             })?))
         };
-        let mut channel = Channel::new(wire);
+        let mut channel = FrameChannel::new(wire);
         let pushed = channel.push_method(method);
         debug_assert!(pushed.is_ok(), "the method name {method} is too long");
-        Ok(Call::new(peer, method.to_owned(), End::Caller, Arc::new(Mutex::new(channel))))
+        Ok(Call::new(peer, method.to_owned(), CallSide::Caller, Arc::new(Mutex::new(channel))))
     }
 }
 
 impl Inner {
     /// Serves a stream, or says why not.
     fn admit(inner: &Arc<Inner>, peer: PeerId, stream: Stream) {
-        let wire = Line::Net(Box::new(stream));
-        match Permit::take(inner, peer) {
+        let wire = FrameTransport::Net(Box::new(stream));
+        match CallPermit::take(inner, peer) {
             Ok(permit) => runtime::spawn(serve(permit, wire)).detach(),
             Err(error) => {
                 {
@@ -249,12 +249,12 @@ impl Inner {
             )));
         };
         // What we ask of ourselves is never a stranger's wish.
-        if found.access != Access::Open && peer != ourselves && !self.members.is_member(&peer) {
+        if found.access != MethodAccess::Open && peer != ourselves && !self.members.is_member(&peer) {
             return Err(Error::forbidden(format!(
                 "peer {peer} is not a member of the cluster, so peer {ourselves} refuses the call \"{method}\"; join first"
             )));
         }
-        if found.access == Access::Holders && self.members.is_witness(&peer) {
+        if found.access == MethodAccess::Holders && self.members.is_witness(&peer) {
             return Err(Error::forbidden(format!(
                 "peer {peer} is a witness, which only votes, so peer {ourselves} refuses the call \"{method}\"; use \
                  another board"
@@ -264,14 +264,14 @@ impl Inner {
     }
 }
 
-fn callee(peer: PeerId, method: &str, wire: Line) -> Call {
-    Call::new(peer, method.to_owned(), End::Callee, Arc::new(Mutex::new(Channel::new(wire))))
+fn callee(peer: PeerId, method: &str, wire: FrameTransport) -> Call {
+    Call::new(peer, method.to_owned(), CallSide::Callee, Arc::new(Mutex::new(FrameChannel::new(wire))))
 }
 
 /// Serves one call from its first byte to its end mark.
-async fn serve(permit: Permit, wire: Line) {
+async fn serve(permit: CallPermit, wire: FrameTransport) {
     let (inner, peer) = (&permit.inner, permit.peer);
-    let channel = Arc::new(Mutex::new(Channel::new(wire)));
+    let channel = Arc::new(Mutex::new(FrameChannel::new(wire)));
     let method =
         smol::future::or(async { Some(poll_fn(|cx| channel.lock().poll_method(cx)).await) }, async {
             Timer::after(METHOD_LIMIT).await;
@@ -288,7 +288,7 @@ async fn serve(permit: Permit, wire: Line) {
             return log::debug!("peer {peer} started a call without naming a method within {METHOD_LIMIT:?}")
         }
     };
-    let mut call = Call::new(peer, method, End::Callee, channel.clone());
+    let mut call = Call::new(peer, method, CallSide::Callee, channel.clone());
     let result = match inner.find(peer, call.method()) {
         Err(error) => Err(error),
         Ok(handler) => {

@@ -33,13 +33,13 @@ const DOMAIN: &[u8] = b"pinfold-noise-static-key:";
 
 /// What proves who we are: a Noise key of this run, and the identity's word for it.
 #[derive(Clone)]
-pub(super) struct Credentials {
+pub(super) struct NoiseCredentials {
     private: Vec<u8>,
     proof: Vec<u8>,
 }
 
 /// What both ends know before they begin.
-pub(super) struct Terms<'a> {
+pub(super) struct NoiseParameters<'a> {
     pub(super) key: &'a [u8; 32],
     pub(super) prologue: &'a [u8],
     pub(super) aes: bool,
@@ -53,13 +53,13 @@ fn broken(error: impl std::fmt::Display) -> io::Error {
 fn builder<'a>(aes: bool) -> io::Result<Builder<'a>> {
     let cipher = if aes { "AESGCM" } else { "ChaChaPoly" };
     let params = format!("Noise_XXpsk0_25519_{cipher}_SHA256").parse().map_err(broken)?;
-    Ok(Builder::with_resolver(params, Box::new(Resolver)))
+    Ok(Builder::with_resolver(params, Box::new(NoiseResolver)))
 }
 
 /// Everything by ring, but for the curve, which it gives to nobody.
-struct Resolver;
+struct NoiseResolver;
 
-impl CryptoResolver for Resolver {
+impl CryptoResolver for NoiseResolver {
     fn resolve_rng(&self) -> Option<Box<dyn Random>> {
         RingResolver.resolve_rng()
     }
@@ -77,13 +77,13 @@ impl CryptoResolver for Resolver {
     }
 }
 
-impl Credentials {
-    pub(super) fn new(identity: &Keypair) -> io::Result<Credentials> {
+impl NoiseCredentials {
+    pub(super) fn new(identity: &Keypair) -> io::Result<NoiseCredentials> {
         let keys = builder(false)?.generate_keypair().map_err(broken)?;
         let signature = identity.sign(&[DOMAIN, &keys.public].concat()).map_err(broken)?;
         let public = identity.public().encode_protobuf();
         let length = u16::try_from(public.len()).map_err(broken)?.to_be_bytes();
-        Ok(Credentials { private: keys.private, proof: [&length[..], &public, &signature].concat() })
+        Ok(NoiseCredentials { private: keys.private, proof: [&length[..], &public, &signature].concat() })
     }
 }
 
@@ -126,9 +126,9 @@ async fn hear<S: AsyncRead + Unpin>(socket: &mut S, noise: &mut HandshakeState) 
 /// Agrees on the keys of this connection; who is at its other end.
 pub(super) async fn seal<S: AsyncRead + AsyncWrite + Unpin>(
     mut socket: S,
-    us: &Credentials,
-    terms: &Terms<'_>,
-) -> io::Result<(PeerId, Sealed<S>)> {
+    us: &NoiseCredentials,
+    terms: &NoiseParameters<'_>,
+) -> io::Result<(PeerId, NoiseStream<S>)> {
     let builder = builder(terms.aes)?
         .prologue(terms.prologue)
         .and_then(|b| b.local_private_key(&us.private))
@@ -153,10 +153,10 @@ pub(super) async fn seal<S: AsyncRead + AsyncWrite + Unpin>(
     let key = noise.get_remote_static().map(<[u8]>::to_vec).unwrap_or_default();
     let peer = prover(&theirs, &key)?;
     let noise = noise.into_transport_mode().map_err(broken)?;
-    Ok((peer, Sealed::new(socket, noise)))
+    Ok((peer, NoiseStream::new(socket, noise)))
 }
 
-pub(super) struct Sealed<S> {
+pub(super) struct NoiseStream<S> {
     socket: S,
     noise: TransportState,
     /// Frames as they came, from `opened` to `came`.
@@ -175,10 +175,10 @@ pub(super) struct Sealed<S> {
     waited: bool,
 }
 
-impl<S> Sealed<S> {
-    fn new(socket: S, noise: TransportState) -> Sealed<S> {
+impl<S> NoiseStream<S> {
+    fn new(socket: S, noise: TransportState) -> NoiseStream<S> {
         let (incoming, text, written, outgoing) = (Vec::new(), Vec::new(), Vec::new(), Vec::new());
-        Sealed {
+        NoiseStream {
             socket,
             noise,
             incoming,
@@ -219,7 +219,7 @@ fn put(noise: &mut TransportState, text: &[u8], outgoing: &mut Vec<u8>) -> io::R
     Ok(())
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Sealed<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for NoiseStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -250,7 +250,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Sealed<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> Sealed<S> {
+impl<S: AsyncWrite + Unpin> NoiseStream<S> {
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.sent < self.outgoing.len() {
             match ready!(Pin::new(&mut self.socket).poll_write(cx, &self.outgoing[self.sent..]))? {
@@ -264,7 +264,7 @@ impl<S: AsyncWrite + Unpin> Sealed<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Sealed<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for NoiseStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let this = &mut *self;
         if this.outgoing.len() >= GATHERED {
@@ -322,11 +322,14 @@ mod tests {
     }
 
     /// Both ends of a channel, each with the peer that it found at the other one.
-    async fn meet(keys: [[u8; 32]; 2], aes: bool) -> io::Result<([PeerId; 2], [(PeerId, Sealed<End>); 2])> {
+    async fn meet(
+        keys: [[u8; 32]; 2],
+        aes: bool,
+    ) -> io::Result<([PeerId; 2], [(PeerId, NoiseStream<End>); 2])> {
         let identities = [Keypair::generate_ed25519(), Keypair::generate_ed25519()];
-        let us = [Credentials::new(&identities[0])?, Credentials::new(&identities[1])?];
+        let us = [NoiseCredentials::new(&identities[0])?, NoiseCredentials::new(&identities[1])?];
         let (dialer, listener) = pair();
-        let terms = |n: usize| Terms { key: &keys[n], prologue: b"hellos", aes, dials: n == 0 };
+        let terms = |n: usize| NoiseParameters { key: &keys[n], prologue: b"hellos", aes, dials: n == 0 };
         let (ours, theirs) = (terms(0), terms(1));
         let both = futures::future::try_join(seal(dialer, &us[0], &ours), seal(listener, &us[1], &theirs));
         let (dialer, listener) = both.await?;
@@ -379,7 +382,7 @@ mod tests {
     #[test]
     fn nobody_borrows_an_identity() {
         let (ann, eve) = (Keypair::generate_ed25519(), Keypair::generate_ed25519());
-        let mut theirs = Credentials::new(&eve).expect("credentials");
+        let mut theirs = NoiseCredentials::new(&eve).expect("credentials");
         let keys = builder(false).and_then(|b| b.generate_keypair().map_err(broken)).expect("keys");
         let good = eve.sign(&[DOMAIN, &keys.public].concat()).expect("signed");
         let claim = |identity: &Keypair, signature: &[u8]| {

@@ -1,10 +1,10 @@
 //! A name under `.local` that one of several machines answers at a time.
 //!
 //! Every machine that could answer it publishes an [`Advert`], and all watch each other's. The one whose turn it is takes a
-//! [`Lease`], which probes first (RFC 6762, section 8) and so never takes a name from a machine that still answers. Anyone on
+//! [`NameLease`], which probes first (RFC 6762, section 8) and so never takes a name from a machine that still answers. Anyone on
 //! the network can publish an advert: it decides who answers, and lets nobody in.
 
-use crate::lan::{Responder, Service};
+use crate::lan::{MdnsResponder, MdnsService};
 use libp2p::PeerId;
 use mdns_sd::{DaemonEvent, Receiver, ServiceEvent};
 use pinfold_base::error::{Error, Result};
@@ -83,7 +83,7 @@ struct HeardAdvert {
 
 /// The adverts on the local network.
 pub struct Adverts {
-    responder: Responder,
+    responder: MdnsResponder,
     events: Receiver<ServiceEvent>,
     heard: BTreeMap<String, HeardAdvert>,
     own: Option<Advert>,
@@ -92,7 +92,7 @@ pub struct Adverts {
 
 impl Adverts {
     pub fn watch() -> Result<Adverts> {
-        let responder = Responder::between_boards().map_err(failed)?;
+        let responder = MdnsResponder::between_boards().map_err(failed)?;
         let events = responder.browse(ADVERTS).map_err(failed)?;
         Ok(Adverts { responder, events, heard: BTreeMap::new(), own: None, refreshed: Instant::now() })
     }
@@ -104,7 +104,8 @@ impl Adverts {
         }
         let id = advert.peer.to_string();
         let label = format!("page-{}", id[id.len().saturating_sub(16)..].to_lowercase());
-        let mut service = Responder::service(ADVERTS, &id, &label, port, &advert.record()).map_err(failed)?;
+        let mut service =
+            MdnsResponder::service(ADVERTS, &id, &label, port, &advert.record()).map_err(failed)?;
         // A peer id is unique, and a probe would take the previous advert for a rival's.
         service.set_requires_probe(false);
         self.responder.0.register(service).map_err(failed)?;
@@ -157,27 +158,27 @@ impl Adverts {
 }
 
 /// A responder is used for one attempt only, because after a conflict it would keep a name of its own choice.
-struct Attempt {
-    responder: Responder,
+struct ProbeAttempt {
+    responder: MdnsResponder,
     events: Receiver<DaemonEvent>,
     /// When the name was last announced, and how often that was repeated. `None` while it is being probed.
     announced: Option<(Instant, usize)>,
 }
 
 /// Answers a name for as long as it is asked to and no other device does.
-pub struct Lease {
-    services: &'static [Service],
+pub struct NameLease {
+    services: &'static [MdnsService],
     port: u16,
     label: Option<String>,
-    attempt: Option<Attempt>,
+    attempt: Option<ProbeAttempt>,
     conflicts: u32,
     last_conflict: Instant,
 }
 
-impl Lease {
+impl NameLease {
     /// These services are announced with the name.
-    pub fn new(services: &'static [Service], port: u16) -> Lease {
-        Lease { services, port, label: None, attempt: None, conflicts: 0, last_conflict: Instant::now() }
+    pub fn new(services: &'static [MdnsService], port: u16) -> NameLease {
+        NameLease { services, port, label: None, attempt: None, conflicts: 0, last_conflict: Instant::now() }
     }
 
     /// Answers `LABEL.local`, or nothing. To be called every [`LOOK`].
@@ -229,11 +230,11 @@ impl Lease {
         self.conflicts = 0;
     }
 
-    fn probe(&self, label: &str) -> mdns_sd::Result<Attempt> {
-        let responder = Responder::start()?;
+    fn probe(&self, label: &str) -> mdns_sd::Result<ProbeAttempt> {
+        let responder = MdnsResponder::start()?;
         let events = responder.0.monitor()?;
         responder.announce(self.services, label, label, self.port)?;
-        Ok(Attempt { responder, events, announced: None })
+        Ok(ProbeAttempt { responder, events, announced: None })
     }
 }
 

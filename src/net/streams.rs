@@ -50,13 +50,13 @@ pub(super) enum OpenError {
 }
 
 /// An order to the task of a connection.
-enum Order {
-    Open(Open),
+enum ConnectionCommand {
+    Open(OpenRequest),
     /// The set of accepted protocols, or of kept peers, has changed: look again (and tell the peer).
     Refresh,
 }
 
-struct Open {
+struct OpenRequest {
     protocol: StreamProtocol,
     limit: Duration,
     reply: oneshot::Sender<Result<Stream, OpenError>>,
@@ -69,18 +69,18 @@ struct Inner {
     protocols: Arc<[StreamProtocol]>,
     /// Connections in the order they came up; the newest is used, because an older one to the same peer may
     /// be the dead end that its reboot left behind.
-    connections: HashMap<PeerId, Vec<(ConnectionId, mpsc::Sender<Order>)>>,
+    connections: HashMap<PeerId, Vec<(ConnectionId, mpsc::Sender<ConnectionCommand>)>>,
     /// Connections that the swarm has not confirmed yet.
-    unconfirmed: HashMap<ConnectionId, mpsc::Sender<Order>>,
+    unconfirmed: HashMap<ConnectionId, mpsc::Sender<ConnectionCommand>>,
     /// Peers whose connections are never closed for idleness.
     kept: HashSet<PeerId>,
 }
 
 /// The meeting point of hosts, connections and takers. Clone is cheap.
 #[derive(Clone, Default)]
-pub(super) struct Registry(Arc<Mutex<Inner>>);
+pub(super) struct StreamRegistry(Arc<Mutex<Inner>>);
 
-impl Registry {
+impl StreamRegistry {
     /// Opens a stream on the newest connection to the peer.
     pub(super) async fn open(
         &self,
@@ -89,7 +89,8 @@ impl Registry {
         limit: Duration,
     ) -> Result<Stream, OpenError> {
         let (reply, answer) = oneshot::channel();
-        let order = Order::Open(Open { protocol: StreamProtocol::new(protocol), limit, reply });
+        let order =
+            ConnectionCommand::Open(OpenRequest { protocol: StreamProtocol::new(protocol), limit, reply });
         {
             let mut inner = self.0.lock();
             let connection = inner.connections.get_mut(&peer).and_then(|all| all.last_mut());
@@ -152,19 +153,19 @@ impl Inner {
     fn refresh(&mut self) {
         for (_, orders) in self.connections.values_mut().flatten() {
             // A full queue means that the task is awake anyway.
-            let _ = orders.try_send(Order::Refresh);
+            let _ = orders.try_send(ConnectionCommand::Refresh);
         }
     }
 }
 
 /// The behaviour: only bookkeeping of connections; the work is in [`Handler`].
 pub(super) struct Behaviour {
-    registry: Registry,
+    registry: StreamRegistry,
 }
 
 impl Behaviour {
     /// A behaviour whose streams go through this registry.
-    pub(super) fn new(registry: Registry) -> Behaviour {
+    pub(super) fn new(registry: StreamRegistry) -> Behaviour {
         Behaviour { registry }
     }
 
@@ -237,20 +238,20 @@ impl NetworkBehaviour for Behaviour {
 /// One connection's end: opens what it is ordered to, hands on what comes in.
 pub(super) struct Handler {
     peer: PeerId,
-    registry: Registry,
-    orders: mpsc::Receiver<Order>,
+    registry: StreamRegistry,
+    orders: mpsc::Receiver<ConnectionCommand>,
 }
 
 impl ConnectionHandler for Handler {
     type FromBehaviour = Infallible;
     type ToBehaviour = Infallible;
-    type InboundProtocol = Offer;
-    type OutboundProtocol = Offer;
+    type InboundProtocol = ProtocolOffer;
+    type OutboundProtocol = ProtocolOffer;
     type InboundOpenInfo = ();
     type OutboundOpenInfo = oneshot::Sender<Result<Stream, OpenError>>;
 
-    fn listen_protocol(&self) -> SubstreamProtocol<Offer> {
-        SubstreamProtocol::new(Offer { protocols: self.registry.protocols() }, ())
+    fn listen_protocol(&self) -> SubstreamProtocol<ProtocolOffer> {
+        SubstreamProtocol::new(ProtocolOffer { protocols: self.registry.protocols() }, ())
     }
 
     fn connection_keep_alive(&self) -> bool {
@@ -260,14 +261,14 @@ impl ConnectionHandler for Handler {
     fn poll(
         &mut self,
         cx: &mut Context<'_>,
-    ) -> Poll<ConnectionHandlerEvent<Offer, Self::OutboundOpenInfo, Infallible>> {
+    ) -> Poll<ConnectionHandlerEvent<ProtocolOffer, Self::OutboundOpenInfo, Infallible>> {
         // A refresh needs nothing but this very poll: the caller compares the protocols afterwards.
         while let Poll::Ready(Some(order)) = self.orders.poll_next_unpin(cx) {
-            let Order::Open(open) = order else { continue };
+            let ConnectionCommand::Open(open) = order else { continue };
             if open.reply.is_canceled() {
                 continue;
             }
-            let offer = Offer { protocols: Arc::new([open.protocol]) };
+            let offer = ProtocolOffer { protocols: Arc::new([open.protocol]) };
             let protocol = SubstreamProtocol::new(offer, open.reply).with_timeout(open.limit);
             return Poll::Ready(ConnectionHandlerEvent::OutboundSubstreamRequest { protocol });
         }
@@ -278,7 +279,10 @@ impl ConnectionHandler for Handler {
         match event {}
     }
 
-    fn on_connection_event(&mut self, event: ConnectionEvent<'_, Offer, Offer, (), Self::OutboundOpenInfo>) {
+    fn on_connection_event(
+        &mut self,
+        event: ConnectionEvent<'_, ProtocolOffer, ProtocolOffer, (), Self::OutboundOpenInfo>,
+    ) {
         match event {
             ConnectionEvent::FullyNegotiatedInbound(FullyNegotiatedInbound {
                 protocol: (stream, protocol),
@@ -304,17 +308,17 @@ impl ConnectionHandler for Handler {
 }
 
 /// The protocols offered for one stream; the upgrade is the bare stream and the name agreed on.
-pub(super) struct Offer {
+pub(super) struct ProtocolOffer {
     protocols: Arc<[StreamProtocol]>,
 }
 
-/// The names of an [`Offer`], without copying the list (it is asked for at every turn of a connection).
-pub(super) struct Names {
+/// The names of an [`ProtocolOffer`], without copying the list (it is asked for at every turn of a connection).
+pub(super) struct ProtocolNames {
     protocols: Arc<[StreamProtocol]>,
     next: usize,
 }
 
-impl Iterator for Names {
+impl Iterator for ProtocolNames {
     type Item = StreamProtocol;
 
     fn next(&mut self) -> Option<StreamProtocol> {
@@ -324,16 +328,16 @@ impl Iterator for Names {
     }
 }
 
-impl UpgradeInfo for Offer {
+impl UpgradeInfo for ProtocolOffer {
     type Info = StreamProtocol;
-    type InfoIter = Names;
+    type InfoIter = ProtocolNames;
 
-    fn protocol_info(&self) -> Names {
-        Names { protocols: self.protocols.clone(), next: 0 }
+    fn protocol_info(&self) -> ProtocolNames {
+        ProtocolNames { protocols: self.protocols.clone(), next: 0 }
     }
 }
 
-impl InboundUpgrade<Stream> for Offer {
+impl InboundUpgrade<Stream> for ProtocolOffer {
     type Output = (Stream, StreamProtocol);
     type Error = Infallible;
     type Future = Ready<Result<Self::Output, Infallible>>;
@@ -343,7 +347,7 @@ impl InboundUpgrade<Stream> for Offer {
     }
 }
 
-impl OutboundUpgrade<Stream> for Offer {
+impl OutboundUpgrade<Stream> for ProtocolOffer {
     type Output = (Stream, StreamProtocol);
     type Error = Infallible;
     type Future = Ready<Result<Self::Output, Infallible>>;

@@ -8,16 +8,16 @@
 //! Invariants: every dial order is answered; a peer counts as connected from its first connection to its
 //! last; a slow subscriber of events loses the oldest ones and holds nobody up.
 
+use super::address_book::AddressBook;
 use super::behaviour::{Behaviour, BehaviourEvent, PING_FAILURES};
-use super::book::Book;
 use super::discovery::{Announcement, Discovery};
 use super::endpoints::Endpoints;
-use super::keepalive::Keeper;
-use super::keys::Keys;
-use super::strangers::{ip_of, Backlog, Dht, Kademlia, Order};
-use super::streams::Registry;
-use super::version::{self, Spoken};
-use super::{book, sentences, transport, DialFailure, HostEvent};
+use super::keepalive::Redialer;
+use super::keys::HostKeys;
+use super::public::{ip_of, Backlog, Dht, DhtCommand, Kademlia};
+use super::streams::StreamRegistry;
+use super::version::{self, AnnouncedVersion};
+use super::{address_book, errors, transport, DialFailure, HostEvent};
 use futures::channel::oneshot;
 use futures::StreamExt;
 use libp2p::core::transport::ListenerId;
@@ -48,14 +48,14 @@ const FAREWELL: Duration = Duration::from_millis(500);
 const COMPLAINT_INTERVAL: Duration = Duration::from_secs(60);
 
 /// What the task is asked to do, with an answer.
-pub(super) enum Command {
+pub(super) enum SwarmCommand {
     /// Dial these addresses of the peer (or of whoever answers).
     Connect {
         peer: Option<PeerId>,
         addresses: Vec<Multiaddr>,
         reply: oneshot::Sender<Result<PeerId, DialFailure>>,
     },
-    Dht(Order),
+    Dht(DhtCommand),
     /// Close everything and end.
     Close {
         reply: oneshot::Sender<()>,
@@ -63,10 +63,10 @@ pub(super) enum Command {
 }
 
 #[derive(Default)]
-struct Peer {
+struct ConnectedPeer {
     connections: usize,
     /// What it said of itself; `None` before identify.
-    spoken: Option<Spoken>,
+    spoken: Option<AnnouncedVersion>,
     /// Where it is connected, of its first connection.
     address: Option<Multiaddr>,
     /// Whether we dialled that.
@@ -76,10 +76,10 @@ struct Peer {
 
 /// The part of the state that hosts read and write directly.
 #[derive(Default)]
-pub(super) struct State {
-    pub(super) book: Book,
+pub(super) struct SwarmState {
+    pub(super) book: AddressBook,
     pub(super) listening: Vec<Multiaddr>,
-    peers: HashMap<PeerId, Peer>,
+    peers: HashMap<PeerId, ConnectedPeer>,
     /// When they last gave a sign of life, also of kept ones that are gone.
     heard: HashMap<PeerId, Instant>,
     /// The wish: peers to keep connected. `None` when the task has seen it.
@@ -92,9 +92,9 @@ pub(super) struct State {
     closed: bool,
 }
 
-/// [`State`] under its lock, and the channel that tells the task to look at it.
+/// [`SwarmState`] under its lock, and the channel that tells the task to look at it.
 pub(super) struct Shared {
-    state: Mutex<State>,
+    state: Mutex<SwarmState>,
     wakeups: async_channel::Sender<()>,
 }
 
@@ -106,7 +106,7 @@ impl Shared {
     }
 
     /// The state. The lock is held for moments and never across an await.
-    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, SwarmState> {
         self.state.lock()
     }
 
@@ -179,7 +179,7 @@ impl Shared {
     pub(super) fn peer_info(&self, peer: &PeerId) -> Option<super::PeerInfo> {
         let state = self.lock();
         let known = state.peers.get(peer)?;
-        let Spoken { agent, mut protocols } = known.spoken.clone().unwrap_or_default();
+        let AnnouncedVersion { agent, mut protocols } = known.spoken.clone().unwrap_or_default();
         protocols.sort();
         Some(super::PeerInfo {
             address: known.address.clone(),
@@ -211,14 +211,14 @@ impl Shared {
     }
 }
 
-struct Dial {
+struct PendingDial {
     peer: Option<PeerId>,
     addresses: Vec<Multiaddr>,
     waiting: Vec<oneshot::Sender<Result<PeerId, DialFailure>>>,
 }
 
-enum Turn {
-    Command(Command),
+enum SwarmInput {
+    Command(SwarmCommand),
     Orphaned,
     Notify,
     Event(Box<SwarmEvent<BehaviourEvent>>),
@@ -226,20 +226,20 @@ enum Turn {
     Due,
 }
 
-pub(super) struct Task {
+pub(super) struct SwarmTask {
     pub(super) swarm: Swarm<Behaviour>,
-    pub(super) commands: async_channel::Receiver<Command>,
+    pub(super) commands: async_channel::Receiver<SwarmCommand>,
     pub(super) wakeups: async_channel::Receiver<()>,
     pub(super) shared: Arc<Shared>,
-    pub(super) registry: Registry,
+    pub(super) registry: StreamRegistry,
     pub(super) discovery: Option<Discovery>,
     /// Service name and interval of discovery, where it is on.
     pub(super) mdns: Option<(String, Duration)>,
-    pub(super) keys: Keys,
+    pub(super) keys: HostKeys,
     /// Addresses to tell instead of those we listen on.
     pub(super) announce: Vec<Multiaddr>,
     pub(super) max_connections: usize,
-    pub(super) dials: Dials,
+    pub(super) dials: DialState,
     /// These two only on the public network.
     pub(super) dht: Option<Dht>,
     pub(super) backlog: Option<Arc<Backlog>>,
@@ -247,16 +247,16 @@ pub(super) struct Task {
 
 /// What the task remembers between turns besides the swarm.
 #[derive(Default)]
-pub(super) struct Dials {
-    under_way: HashMap<ConnectionId, Dial>,
+pub(super) struct DialState {
+    under_way: HashMap<ConnectionId, PendingDial>,
     endpoints: Endpoints,
-    keeper: Keeper,
+    redialer: Redialer,
     failed_pings: HashMap<ConnectionId, u8>,
     outgoing: HashSet<ConnectionId>,
     complained: HashMap<&'static str, Instant>,
 }
 
-impl Task {
+impl SwarmTask {
     /// Waits until every listener told its first address, or nothing more comes.
     pub(super) async fn await_listeners(&mut self, listeners: &[ListenerId], limit: Duration) {
         let mut silent: HashSet<ListenerId> = listeners.iter().copied().collect();
@@ -284,29 +284,29 @@ impl Task {
                 smol::future::yield_now().await;
             }
             match self.turn().await {
-                Turn::Command(Command::Dht(order)) => {
+                SwarmInput::Command(SwarmCommand::Dht(order)) => {
                     if let Some(dht) = &mut self.dht {
                         dht.order(&mut self.swarm, order);
                     }
                 }
-                Turn::Command(Command::Connect { peer, addresses, reply }) => {
+                SwarmInput::Command(SwarmCommand::Connect { peer, addresses, reply }) => {
                     self.connect(peer, addresses, Some(reply));
                 }
-                Turn::Command(Command::Close { reply }) => {
+                SwarmInput::Command(SwarmCommand::Close { reply }) => {
                     self.close().await;
                     drop(self);
                     let _ = reply.send(());
                     return;
                 }
-                Turn::Orphaned => {
+                SwarmInput::Orphaned => {
                     self.close().await;
                     return;
                 }
-                Turn::Notify => self.on_notify(),
-                Turn::Event(event) => self.on_event(*event),
-                Turn::Found(found) => self.on_found(found),
-                Turn::Due => {
-                    for peer in self.dials.keeper.take_due(Instant::now()) {
+                SwarmInput::Notify => self.on_notify(),
+                SwarmInput::Event(event) => self.on_event(*event),
+                SwarmInput::Found(found) => self.on_found(found),
+                SwarmInput::Due => {
+                    for peer in self.dials.redialer.take_due(Instant::now()) {
                         self.dial_kept(peer);
                     }
                 }
@@ -318,33 +318,33 @@ impl Task {
         self.dht.as_mut().zip(self.swarm.behaviour_mut().dht.as_mut())
     }
 
-    async fn turn(&mut self) -> Turn {
+    async fn turn(&mut self) -> SwarmInput {
         let due =
-            self.dials.keeper.next_due().into_iter().chain(self.dht.as_ref().and_then(|dht| dht.due)).min();
+            self.dials.redialer.next_due().into_iter().chain(self.dht.as_ref().and_then(|dht| dht.due)).min();
         let due = async {
             match due {
                 Some(at) => runtime::Timer::at(at).await,
                 None => std::future::pending().await,
             }
-            Turn::Due
+            SwarmInput::Due
         };
-        let command = async { self.commands.recv().await.map_or(Turn::Orphaned, Turn::Command) };
+        let command = async { self.commands.recv().await.map_or(SwarmInput::Orphaned, SwarmInput::Command) };
         let notify = async {
             // The channel's other end lives as long as the shared state, which we hold.
             if self.wakeups.recv().await.is_err() {
                 std::future::pending::<()>().await;
             }
-            Turn::Notify
+            SwarmInput::Notify
         };
         let found = async {
             match &self.discovery {
-                Some(discovery) => Turn::Found(discovery.next().await),
+                Some(discovery) => SwarmInput::Found(discovery.next().await),
                 None => std::future::pending().await,
             }
         };
-        let event = async { Turn::Event(Box::new(self.swarm.select_next_some().await)) };
-        let wishes = smol::future::or(command, notify);
-        smol::future::or(wishes, smol::future::or(event, smol::future::or(found, due))).await
+        let event = async { SwarmInput::Event(Box::new(self.swarm.select_next_some().await)) };
+        let requests = smol::future::or(command, notify);
+        smol::future::or(requests, smol::future::or(event, smol::future::or(found, due))).await
     }
 
     fn on_notify(&mut self) {
@@ -362,12 +362,12 @@ impl Task {
             let ourselves = *self.swarm.local_peer_id();
             peers.retain(|peer| *peer != ourselves);
             self.registry.keep(&peers);
-            self.dials.keeper.set(&peers, now, |peer| self.swarm.is_connected(peer));
+            self.dials.redialer.set(&peers, now, |peer| self.swarm.is_connected(peer));
             let state = &mut *self.shared.lock();
             state.heard.retain(|peer, _| peers.contains(peer) || state.peers.contains_key(peer));
         }
         for peer in nudged {
-            self.dials.keeper.nudge(&peer, now);
+            self.dials.redialer.nudge(&peer, now);
         }
         for peer in dropped {
             let _ = self.swarm.disconnect_peer_id(peer);
@@ -378,19 +378,19 @@ impl Task {
         if peer == *self.swarm.local_peer_id() {
             return;
         }
-        let addresses = book::clean(addresses);
+        let addresses = address_book::clean(addresses);
         if addresses.is_empty() {
             return;
         }
         if self.shared.lock().book.learn(peer, addresses.clone()) {
-            self.dials.keeper.nudge(&peer, Instant::now());
+            self.dials.redialer.nudge(&peer, Instant::now());
         }
         self.shared.emit(&HostEvent::Discovered(peer, addresses));
     }
 
     fn dial_kept(&mut self, peer: PeerId) {
         if self.swarm.is_connected(&peer) {
-            self.dials.keeper.connected(&peer);
+            self.dials.redialer.connected(&peer);
             return;
         }
         let addresses = self.shared.lock().book.of(&peer);
@@ -432,14 +432,14 @@ impl Task {
                 }
                 None => {
                     if let Some(reply) = reply {
-                        let _ = reply.send(Err(sentences::no_addresses(None).into()));
+                        let _ = reply.send(Err(errors::no_addresses(None).into()));
                     }
                     return;
                 }
             },
         };
         let id = options.connection_id();
-        let mut dial = Dial { peer, addresses, waiting: Vec::new() };
+        let mut dial = PendingDial { peer, addresses, waiting: Vec::new() };
         dial.waiting.extend(reply);
         self.dials.under_way.insert(id, dial);
         if let Err(error) = self.swarm.dial(options) {
@@ -450,15 +450,15 @@ impl Task {
 
     fn dial_failed(&mut self, id: ConnectionId, error: &libp2p::swarm::DialError) {
         let Some(dial) = self.dials.under_way.remove(&id) else { return };
-        let secrets_differ = sentences::secrets_differ(error);
-        let error = sentences::dial(dial.peer, error);
+        let secrets_differ = errors::secrets_differ(error);
+        let error = errors::dial(dial.peer, error);
         if let Some(peer) = dial.peer {
             // Another connection may have come up meanwhile (both dialled at once): then all is well.
             if self.swarm.is_connected(&peer) {
                 dial.waiting.into_iter().for_each(|reply| drop(reply.send(Ok(peer))));
                 return;
             }
-            let news = self.dials.keeper.failed(&peer, Instant::now(), jitter(), error.message());
+            let news = self.dials.redialer.failed(&peer, Instant::now(), jitter(), error.message());
             if let Some(sentence) = news {
                 log::warn!("{sentence}; trying again");
             }
@@ -481,7 +481,7 @@ impl Task {
                 self.dial_failed(connection_id, &error);
             }
             SwarmEvent::IncomingConnectionError { send_back_addr, error, .. } => {
-                let (sentence, important) = sentences::incoming(&send_back_addr, &error);
+                let (sentence, important) = errors::incoming(&send_back_addr, &error);
                 if important && self.dht.is_none() {
                     self.complain("secret", &sentence);
                 } else {
@@ -577,7 +577,7 @@ impl Task {
                 known.outgoing = endpoint.is_dialer();
             }
         }
-        self.dials.keeper.connected(&peer);
+        self.dials.redialer.connected(&peer);
         if let Some(dial) = self.dials.under_way.remove(&id) {
             dial.waiting.into_iter().for_each(|reply| drop(reply.send(Ok(peer))));
         }
@@ -618,11 +618,11 @@ impl Task {
         {
             let mut state = self.shared.lock();
             state.peers.remove(&peer);
-            if !self.dials.keeper.keeps(&peer) {
+            if !self.dials.redialer.keeps(&peer) {
                 state.heard.remove(&peer);
             }
         }
-        self.dials.keeper.disconnected(&peer, Instant::now(), jitter());
+        self.dials.redialer.disconnected(&peer, Instant::now(), jitter());
         self.shared.emit(&HostEvent::Disconnected(peer));
     }
 
@@ -630,11 +630,11 @@ impl Task {
         if let Some((dht, kad)) = self.dht() {
             dht.identified(kad, peer, &info);
         }
-        let addresses = book::clean(info.listen_addrs);
+        let addresses = address_book::clean(info.listen_addrs);
         let protocols: Vec<String> =
             info.protocols.iter().take(PROTOCOLS_PER_PEER).map(ToString::to_string).collect();
         let agent = info.agent_version.chars().take(AGENT_CHARS).collect();
-        let spoken = Spoken { agent, protocols: protocols.clone() };
+        let spoken = AnnouncedVersion { agent, protocols: protocols.clone() };
         {
             let mut state = self.shared.lock();
             if let Some(known) = state.peers.get_mut(&peer) {
@@ -685,9 +685,9 @@ impl Task {
         let gone = || Error::unavailable("the network of this peer is shutting down");
         while let Ok(command) = self.commands.try_recv() {
             match command {
-                Command::Connect { reply, .. } => drop(reply.send(Err(gone().into()))),
-                Command::Dht(_) => {}
-                Command::Close { reply } => drop(reply.send(())),
+                SwarmCommand::Connect { reply, .. } => drop(reply.send(Err(gone().into()))),
+                SwarmCommand::Dht(_) => {}
+                SwarmCommand::Close { reply } => drop(reply.send(())),
             }
         }
         for dial in self.dials.under_way.drain().map(|(_, dial)| dial) {

@@ -8,8 +8,8 @@
 //! [`ACCEPT_PAUSE`] and goes on accepting); an IPv6 wildcard never takes the IPv4 port too; a dial ends within
 //! the limit it was given. Source ports are never reused: that only serves hole punching, which we do not do.
 
-use super::interfaces::{Change, Interfaces};
-use super::strangers::ConnectionLimiter;
+use super::interfaces::{InterfaceChange, InterfaceWatcher};
+use super::public::ConnectionLimiter;
 use super::websocket;
 use async_io::Async;
 use futures::future::{self, BoxFuture, Ready};
@@ -61,26 +61,26 @@ impl Traffic {
 }
 
 /// One TCP connection that counts its bytes.
-pub(super) struct Socket {
+pub(super) struct CountingSocket {
     inner: runtime::Socket,
     traffic: Arc<Traffic>,
 }
 
-impl Socket {
-    fn new(stream: TcpStream, traffic: Arc<Traffic>) -> io::Result<Socket> {
+impl CountingSocket {
+    fn new(stream: TcpStream, traffic: Arc<Traffic>) -> io::Result<CountingSocket> {
         stream.set_nodelay(true)?;
-        Ok(Socket { inner: runtime::Socket::new(stream)?, traffic })
+        Ok(CountingSocket { inner: runtime::Socket::new(stream)?, traffic })
     }
 }
 
 #[cfg(test)]
-impl Socket {
-    pub(super) fn of(stream: TcpStream) -> Socket {
-        Socket::new(stream, Arc::default()).expect("a socket that the system lets wait")
+impl CountingSocket {
+    pub(super) fn of(stream: TcpStream) -> CountingSocket {
+        CountingSocket::new(stream, Arc::default()).expect("a socket that the system lets wait")
     }
 }
 
-impl AsyncRead for Socket {
+impl AsyncRead for CountingSocket {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -92,7 +92,7 @@ impl AsyncRead for Socket {
     }
 }
 
-impl AsyncWrite for Socket {
+impl AsyncWrite for CountingSocket {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let polled = Pin::new(&mut self.inner).poll_write(cx, bytes);
         if let Poll::Ready(Ok(n)) = polled {
@@ -112,20 +112,20 @@ impl AsyncWrite for Socket {
 
 /// What a multiaddress asks us to dial or to listen on.
 #[derive(Debug, PartialEq, Eq)]
-enum Target {
+enum SocketTarget {
     Address(SocketAddr),
-    Name { name: String, port: u16, family: Option<Family> },
+    Name { name: String, port: u16, family: Option<IpFamily> },
 }
 
 /// The IP version that `/dns4` or `/dns6` asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Family {
+enum IpFamily {
     V4,
     V6,
 }
 
 /// Reads `/ip4|ip6|dns|dns4|dns6/…/tcp/…[/p2p/…]`; everything else is not TCP and `None`.
-fn target(address: &Multiaddr) -> Option<Target> {
+fn target(address: &Multiaddr) -> Option<SocketTarget> {
     let mut parts = address.iter();
     let host = parts.next()?;
     let Protocol::Tcp(port) = parts.next()? else { return None };
@@ -133,13 +133,13 @@ fn target(address: &Multiaddr) -> Option<Target> {
         (None, _) | (Some(Protocol::P2p(_)), None) => {}
         _ => return None,
     }
-    let named = |name: &str, family| Target::Name { name: name.to_owned(), port, family };
+    let named = |name: &str, family| SocketTarget::Name { name: name.to_owned(), port, family };
     Some(match host {
-        Protocol::Ip4(ip) => Target::Address((ip, port).into()),
-        Protocol::Ip6(ip) => Target::Address((ip, port).into()),
+        Protocol::Ip4(ip) => SocketTarget::Address((ip, port).into()),
+        Protocol::Ip6(ip) => SocketTarget::Address((ip, port).into()),
         Protocol::Dns(name) => named(&name, None),
-        Protocol::Dns4(name) => named(&name, Some(Family::V4)),
-        Protocol::Dns6(name) => named(&name, Some(Family::V6)),
+        Protocol::Dns4(name) => named(&name, Some(IpFamily::V4)),
+        Protocol::Dns6(name) => named(&name, Some(IpFamily::V6)),
         _ => return None,
     })
 }
@@ -147,10 +147,10 @@ fn target(address: &Multiaddr) -> Option<Target> {
 /// Whether this transport could dial the address (it may still be unreachable).
 pub(super) fn is_dialable(address: &Multiaddr) -> bool {
     match target(address) {
-        Some(Target::Address(socket)) => {
+        Some(SocketTarget::Address(socket)) => {
             socket.port() != 0 && !socket.ip().is_unspecified() && !is_link_local(socket.ip())
         }
-        Some(Target::Name { port, .. }) => port != 0,
+        Some(SocketTarget::Name { port, .. }) => port != 0,
         None => false,
     }
 }
@@ -158,14 +158,14 @@ pub(super) fn is_dialable(address: &Multiaddr) -> bool {
 /// The IP address and port of a plain TCP address.
 pub fn socket_of(address: &Multiaddr) -> Option<SocketAddr> {
     match target(address)? {
-        Target::Address(socket) => Some(socket),
-        Target::Name { .. } => None,
+        SocketTarget::Address(socket) => Some(socket),
+        SocketTarget::Name { .. } => None,
     }
 }
 
 /// Whether this transport can listen on the address.
 pub(super) fn is_listenable(address: &Multiaddr) -> bool {
-    matches!(target(address), Some(Target::Address(_)))
+    matches!(target(address), Some(SocketTarget::Address(_)))
 }
 
 /// Whether the address leads back to this machine only.
@@ -186,10 +186,10 @@ pub fn multiaddr(ip: IpAddr, port: u16) -> Multiaddr {
     Multiaddr::empty().with(ip.into()).with(Protocol::Tcp(port))
 }
 
-type Event = TransportEvent<Ready<io::Result<Socket>>, io::Error>;
+type Event = TransportEvent<Ready<io::Result<CountingSocket>>, io::Error>;
 
 /// The transport: any number of listeners, and dials that each run on their own.
-pub(super) struct Tcp {
+pub(super) struct TcpTransport {
     listeners: SelectAll<Listener>,
     /// Events that happened while binding.
     pending: VecDeque<Event>,
@@ -198,10 +198,16 @@ pub(super) struct Tcp {
     traffic: Arc<Traffic>,
 }
 
-impl Tcp {
+impl TcpTransport {
     /// A transport whose dials give up after `dial_limit`.
-    pub(super) fn new(dial_limit: Duration, traffic: Arc<Traffic>) -> Tcp {
-        Tcp { listeners: SelectAll::new(), pending: VecDeque::new(), waker: None, dial_limit, traffic }
+    pub(super) fn new(dial_limit: Duration, traffic: Arc<Traffic>) -> TcpTransport {
+        TcpTransport {
+            listeners: SelectAll::new(),
+            pending: VecDeque::new(),
+            waker: None,
+            dial_limit,
+            traffic,
+        }
     }
 }
 
@@ -233,11 +239,11 @@ fn not_asked(name: &str) -> &'static str {
     }
 }
 
-async fn connect(target: Target, limit: Duration, traffic: Arc<Traffic>) -> io::Result<Socket> {
+async fn connect(target: SocketTarget, limit: Duration, traffic: Arc<Traffic>) -> io::Result<CountingSocket> {
     let work = async {
         let addresses: Vec<SocketAddr> = match target {
-            Target::Address(address) => vec![address],
-            Target::Name { name, port, family } => {
+            SocketTarget::Address(address) => vec![address],
+            SocketTarget::Name { name, port, family } => {
                 let asked = name.clone();
                 let resolved = runtime::unblock(move || (asked.as_str(), port).to_socket_addrs()).await;
                 // The system's words name neither the name nor what to do, and their kind is none of its own.
@@ -246,7 +252,7 @@ async fn connect(target: Target, limit: Duration, traffic: Arc<Traffic>) -> io::
                     io::Error::new(io::ErrorKind::NotFound, words)
                 })?;
                 resolved
-                    .filter(|a| family.is_none_or(|f| a.is_ipv4() == (f == Family::V4)))
+                    .filter(|a| family.is_none_or(|f| a.is_ipv4() == (f == IpFamily::V4)))
                     .take(RESOLVED_MAX)
                     .collect()
             }
@@ -260,7 +266,7 @@ async fn connect(target: Target, limit: Duration, traffic: Arc<Traffic>) -> io::
                 continue;
             }
             match Async::<TcpStream>::connect(address).await {
-                Ok(stream) => return Socket::new(stream.into_inner()?, traffic),
+                Ok(stream) => return CountingSocket::new(stream.into_inner()?, traffic),
                 Err(error) => failure = error,
             }
             if let (Some(limiter), io::ErrorKind::NetworkUnreachable | io::ErrorKind::AddrNotAvailable) =
@@ -279,21 +285,21 @@ async fn connect(target: Target, limit: Duration, traffic: Arc<Traffic>) -> io::
 }
 
 /// A connection that belongs to no host.
-pub(super) async fn dial(address: &Multiaddr, limit: Duration) -> io::Result<Socket> {
+pub(super) async fn dial(address: &Multiaddr, limit: Duration) -> io::Result<CountingSocket> {
     let target = target(address).filter(|_| is_dialable(address)).ok_or_else(|| {
         io::Error::new(io::ErrorKind::InvalidInput, "this is not a TCP address that can be dialled")
     })?;
     connect(target, limit, Arc::default()).await
 }
 
-impl Transport for Tcp {
-    type Output = Socket;
+impl Transport for TcpTransport {
+    type Output = CountingSocket;
     type Error = io::Error;
-    type ListenerUpgrade = Ready<io::Result<Socket>>;
-    type Dial = BoxFuture<'static, io::Result<Socket>>;
+    type ListenerUpgrade = Ready<io::Result<CountingSocket>>;
+    type Dial = BoxFuture<'static, io::Result<CountingSocket>>;
 
     fn listen_on(&mut self, id: ListenerId, address: Multiaddr) -> Result<(), TransportError<io::Error>> {
-        let Some(Target::Address(wanted)) = target(&address) else {
+        let Some(SocketTarget::Address(wanted)) = target(&address) else {
             return Err(TransportError::MultiaddrNotSupported(address));
         };
         let listener = Listener::bind(id, wanted, self.traffic.clone()).map_err(TransportError::Other)?;
@@ -325,7 +331,7 @@ impl Transport for Tcp {
     ) -> Result<Self::Dial, TransportError<Self::Error>> {
         // Only our own dials ask for a new port. The DHT's stay with plain TCP, or each dead node would cost several attempts.
         let may_upgrade = self.traffic.limiter.is_some() && options.port_use == PortUse::New;
-        let server = websocket::Server::at(&address).filter(|_| may_upgrade);
+        let server = websocket::WebSocketTarget::at(&address).filter(|_| may_upgrade);
         let tcp = server.as_ref().map_or(&address, |server| &server.tcp);
         match target(tcp) {
             Some(target) if is_dialable(tcp) => {
@@ -354,7 +360,7 @@ struct Listener {
     v4: bool,
     socket: Async<TcpListener>,
     /// Present on wildcard listeners: tells which addresses the wildcard means.
-    watcher: Option<Interfaces>,
+    watcher: Option<InterfaceWatcher>,
     /// Addresses the swarm knows of.
     reported: HashSet<IpAddr>,
     pause: Option<Timer>,
@@ -372,7 +378,7 @@ impl Listener {
         let mut reported = HashSet::new();
         let mut watcher = None;
         if bound.ip().is_unspecified() {
-            match Interfaces::new() {
+            match InterfaceWatcher::new() {
                 Ok(started) => watcher = Some(started),
                 // Sandboxes may forbid netlink. Listening works all the same; only changes go unnoticed.
                 Err(error) => {
@@ -413,13 +419,13 @@ impl Listener {
         while let Some(watcher) = &mut self.watcher {
             let Poll::Ready(change) = watcher.poll(cx) else { break };
             match change {
-                Ok(Change::Came(ip)) => {
+                Ok(InterfaceChange::Came(ip)) => {
                     if ip.is_ipv4() == self.v4 && !is_link_local(ip) && self.reported.insert(ip) {
                         let listen_addr = multiaddr(ip, port);
                         return Poll::Ready(TransportEvent::NewAddress { listener_id, listen_addr });
                     }
                 }
-                Ok(Change::Went(ip)) => {
+                Ok(InterfaceChange::Went(ip)) => {
                     if self.reported.remove(&ip) {
                         let listen_addr = multiaddr(ip, port);
                         return Poll::Ready(TransportEvent::AddressExpired { listener_id, listen_addr });
@@ -478,7 +484,7 @@ impl Listener {
 
     fn incoming(&self, stream: TcpStream, remote: SocketAddr) -> io::Result<Event> {
         let local = stream.local_addr()?;
-        let socket = Socket::new(stream, self.traffic.clone())?;
+        let socket = CountingSocket::new(stream, self.traffic.clone())?;
         Ok(TransportEvent::Incoming {
             listener_id: self.id,
             upgrade: future::ok(socket),
@@ -566,15 +572,18 @@ mod tests {
 
     #[test]
     fn only_tcp_addresses_are_targets() {
-        let name = |family| Some(Target::Name { name: "pi.local".into(), port: 9096, family });
-        assert_eq!(target(&address("/ip4/10.0.0.1/tcp/1")), Some(Target::Address(([10, 0, 0, 1], 1).into())));
+        let name = |family| Some(SocketTarget::Name { name: "pi.local".into(), port: 9096, family });
+        assert_eq!(
+            target(&address("/ip4/10.0.0.1/tcp/1")),
+            Some(SocketTarget::Address(([10, 0, 0, 1], 1).into()))
+        );
         assert_eq!(
             target(&address("/ip6/::1/tcp/1")),
-            Some(Target::Address((Ipv6Addr::LOCALHOST, 1).into()))
+            Some(SocketTarget::Address((Ipv6Addr::LOCALHOST, 1).into()))
         );
         assert_eq!(target(&address("/dns/pi.local/tcp/9096")), name(None));
-        assert_eq!(target(&address("/dns4/pi.local/tcp/9096")), name(Some(Family::V4)));
-        assert_eq!(target(&address("/dns6/pi.local/tcp/9096")), name(Some(Family::V6)));
+        assert_eq!(target(&address("/dns4/pi.local/tcp/9096")), name(Some(IpFamily::V4)));
+        assert_eq!(target(&address("/dns6/pi.local/tcp/9096")), name(Some(IpFamily::V6)));
         let peer = libp2p::PeerId::random();
         assert!(target(&address(&format!("/dns/pi.local/tcp/9096/p2p/{peer}"))).is_some());
         for other in [
@@ -628,7 +637,7 @@ mod tests {
             let mut held = Vec::new();
             for _ in 0..4 {
                 let limit = Duration::from_millis(100);
-                match connect(Target::Address(address), limit, Arc::default()).await {
+                match connect(SocketTarget::Address(address), limit, Arc::default()).await {
                     Ok(socket) => held.push(socket),
                     Err(error) => {
                         assert_eq!(error.kind(), io::ErrorKind::TimedOut);
@@ -644,7 +653,7 @@ mod tests {
     fn traffic_is_counted_and_a_closed_listener_says_goodbye() {
         pinfold_base::runtime::block_on(async {
             let traffic = Arc::new(Traffic::default());
-            let mut transport = Tcp::new(Duration::from_secs(5), traffic.clone());
+            let mut transport = TcpTransport::new(Duration::from_secs(5), traffic.clone());
             let id = ListenerId::next();
             transport.listen_on(id, address("/ip4/127.0.0.1/tcp/0")).expect("listen");
             macro_rules! next {

@@ -19,7 +19,7 @@ const MAX_SHOWN: usize = 64;
 
 /// What a peer said of itself when it connected.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Spoken {
+pub(super) struct AnnouncedVersion {
     /// Its software: `pinfold/0.2.0`, `kubo/0.42.0`.
     pub(super) agent: String,
     pub(super) protocols: Vec<String>,
@@ -37,7 +37,7 @@ fn shown(text: &str) -> String {
 }
 
 /// The sentence for a peer that does not take `protocol`, if it is known what it takes and that is not among it.
-pub(super) fn mismatch(peer: PeerId, protocol: &str, spoken: &Spoken) -> Option<Error> {
+pub(super) fn mismatch(peer: PeerId, protocol: &str, spoken: &AnnouncedVersion) -> Option<Error> {
     if spoken.protocols.iter().any(|p| p == protocol) {
         return None;
     }
@@ -79,7 +79,7 @@ pub(super) fn mismatch(peer: PeerId, protocol: &str, spoken: &Spoken) -> Option<
     )))
 }
 
-fn speaks_ipfs_cluster(spoken: &Spoken) -> bool {
+fn speaks_ipfs_cluster(spoken: &AnnouncedVersion) -> bool {
     spoken.protocols.iter().any(|protocol| protocol.starts_with(IPFS_CLUSTER))
 }
 
@@ -88,7 +88,7 @@ fn speaks_ipfs_cluster(spoken: &Spoken) -> bool {
 pub(super) fn stranger<'a>(
     peer: PeerId,
     ours: impl IntoIterator<Item = &'a str>,
-    spoken: &Spoken,
+    spoken: &AnnouncedVersion,
 ) -> Option<Error> {
     let ours: Vec<&str> =
         ours.into_iter().filter(|p| split(p).is_some_and(|(n, _)| n.starts_with("/pinfold/"))).collect();
@@ -108,8 +108,11 @@ mod tests {
     use super::*;
     use pinfold_base::error::Kind;
 
-    fn spoken(agent: &str, protocols: &[&str]) -> Spoken {
-        Spoken { agent: agent.into(), protocols: protocols.iter().map(ToString::to_string).collect() }
+    fn spoken(agent: &str, protocols: &[&str]) -> AnnouncedVersion {
+        AnnouncedVersion {
+            agent: agent.into(),
+            protocols: protocols.iter().map(ToString::to_string).collect(),
+        }
     }
 
     #[test]

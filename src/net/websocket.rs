@@ -1,7 +1,7 @@
 //! Dialling libp2p over WebSocket, which is all that some pinning services offer. Only a host of the public network does it.
 
 use super::handshake::Io;
-use super::transport::{self, Socket};
+use super::transport::{self, CountingSocket};
 use futures::io::{BufReader, BufWriter};
 use futures::{ready, sink, stream, AsyncRead, AsyncWrite, Sink, TryStreamExt as _};
 use futures_rustls::rustls::pki_types::ServerName;
@@ -22,7 +22,7 @@ const MAX_MESSAGE: usize = 256 << 10;
 
 /// What `…/tcp/PORT/ws`, `…/wss`, `…/tls/ws` and `…/tls/sni/NAME/ws` ask for.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Server {
+pub(super) struct WebSocketTarget {
     /// The address of its TCP port.
     pub tcp: Multiaddr,
     /// The name or IP address that its certificate must have.
@@ -32,8 +32,8 @@ pub(super) struct Server {
     is_secure: bool,
 }
 
-impl Server {
-    pub fn at(address: &Multiaddr) -> Option<Server> {
+impl WebSocketTarget {
+    pub fn at(address: &Multiaddr) -> Option<WebSocketTarget> {
         let parts = Vec::from_iter(address.iter().filter(|part| !matches!(part, Protocol::P2p(_))));
         let [host, Protocol::Tcp(port), rest @ ..] = &parts[..] else { return None };
         let (is_secure, sni, path) = match rest {
@@ -54,7 +54,7 @@ impl Server {
         let is_plain =
             path.starts_with('/') && name.bytes().chain(path.bytes()).all(|byte| byte.is_ascii_graphic());
         let tcp = Multiaddr::from_iter([host.clone(), Protocol::Tcp(*port)]);
-        (is_plain && transport::is_dialable(&tcp)).then(|| Server {
+        (is_plain && transport::is_dialable(&tcp)).then(|| WebSocketTarget {
             tcp,
             name,
             port: *port,
@@ -63,8 +63,8 @@ impl Server {
         })
     }
 
-    /// Turns a connection to [`Server::tcp`] into a stream of the bytes in its messages.
-    pub async fn open(&self, socket: Socket) -> io::Result<Box<dyn Io>> {
+    /// Turns a connection to [`WebSocketTarget::tcp`] into a stream of the bytes in its messages.
+    pub async fn open(&self, socket: CountingSocket) -> io::Result<Box<dyn Io>> {
         let socket: Box<dyn Io> = if self.is_secure {
             let name = ServerName::try_from(self.name.clone()).map_err(io::Error::other)?;
             Box::new(runtime::unblock(connector).await?.connect(name, socket).await?)
@@ -99,7 +99,7 @@ impl Server {
             sender.flush().await.map_err(io::Error::other)?;
             Ok::<_, io::Error>(sender)
         });
-        Ok(Box::new(Messages {
+        Ok(Box::new(MessageStream {
             incoming: Box::new(Box::pin(incoming).into_async_read()),
             outgoing: Some(Box::pin(outgoing)),
         }))
@@ -116,13 +116,13 @@ fn connector() -> io::Result<TlsConnector> {
 type Outgoing = Pin<Box<dyn Sink<Vec<u8>, Error = io::Error> + Send>>;
 
 /// Sends each write as a message, and reads across the boundaries of those that arrive.
-struct Messages {
+struct MessageStream {
     incoming: Box<dyn AsyncRead + Send + Unpin>,
     /// Gone after its first error, because a sink that has failed must not be used again.
     outgoing: Option<Outgoing>,
 }
 
-impl Messages {
+impl MessageStream {
     fn poll_outgoing<T>(
         &mut self,
         poll: impl FnOnce(&mut Outgoing) -> Poll<io::Result<T>>,
@@ -133,7 +133,7 @@ impl Messages {
     }
 }
 
-impl AsyncRead for Messages {
+impl AsyncRead for MessageStream {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -143,7 +143,7 @@ impl AsyncRead for Messages {
     }
 }
 
-impl AsyncWrite for Messages {
+impl AsyncWrite for MessageStream {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.poll_outgoing(|sink| {
             ready!(sink.as_mut().poll_ready(cx))?;
@@ -167,7 +167,7 @@ mod tests {
     #[test]
     fn every_spelling_of_an_address_is_understood() {
         let read = |text: &str| {
-            Server::at(&text.parse().expect(text))
+            WebSocketTarget::at(&text.parse().expect(text))
                 .map(|server| format!("{} {} {} {}", server.tcp, server.name, server.path, server.is_secure))
         };
         for (address, server) in [

@@ -19,7 +19,7 @@ use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime::{self, Backoff};
-use pinfold_net::rpc::{Call, Each, Freely, Items, Method, Out, Rpc};
+use pinfold_net::rpc::{Bidirectional, Call, Method, ResponseSink, ResponseStream, Rpc, StreamOf};
 use pinfold_net::{Host, HostEvent};
 use pinfold_state::{Member, RaftId};
 use std::collections::HashMap;
@@ -45,7 +45,7 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 const NOTE: Duration = Duration::from_secs(1);
 
 /// The long-lived streams of Raft frames.
-const RAFT: Method<Freely, Freely> = Method::open("raft", DIAL).silent_for(WRITE);
+const RAFT: Method<Bidirectional, Bidirectional> = Method::open("raft", DIAL).silent_for(WRITE);
 /// A member asks the leader to commit commands, of the first cluster versions. Who asks says how long it may take.
 const PROPOSE: Method<Vec<ProposeRequest>, Vec<Result<ProposeAnswer>>> =
     Method::of_members("raft.propose", LINK_IDLE);
@@ -55,7 +55,7 @@ const PROPOSE_SINCE: Method<Vec<ProposeSince>, Vec<Result<ProposeAnswer>>> =
 /// A member asks the leader for a membership change. Who asks says how long it may take.
 const MEMBER: Method<MemberRequest, u64> = Method::of_members("raft.member", LINK_IDLE);
 /// A member fetches the whole state.
-const SNAPSHOT: Method<SnapshotRequest, Each<Chunk>> =
+const SNAPSHOT: Method<SnapshotRequest, StreamOf<Chunk>> =
     Method::of_members("raft.snapshot", OPEN).silent_for(IDLE);
 
 struct Letter {
@@ -91,7 +91,7 @@ impl RpcWire {
         let _ = self.consensus.set(weak.clone());
         self.rpc
             .answers((weak.clone(), self.rpc.host().clone()))
-            .freely(&RAFT, |(consensus, host), call| Box::pin(take_frames(consensus, host, call)));
+            .bidirectional(&RAFT, |(consensus, host), call| Box::pin(take_frames(consensus, host, call)));
         let calls = self.rpc.answers(weak.clone());
         calls.one(&PROPOSE, |consensus, caller, requests| {
             Box::pin(propose_all(consensus, caller, requests.into_iter().map(|request| (None, request))))
@@ -291,9 +291,9 @@ impl Outbox {
 }
 
 #[async_trait]
-impl ChunkStream for Items<Chunk> {
+impl ChunkStream for ResponseStream<Chunk> {
     async fn next(&mut self) -> Result<Option<Chunk>> {
-        Items::next(self).await
+        ResponseStream::next(self).await
     }
 }
 
@@ -335,7 +335,7 @@ async fn propose_all(
 async fn give_snapshot(
     consensus: &WeakConsensus,
     request: SnapshotRequest,
-    mut out: Out<'_, Chunk>,
+    mut out: ResponseSink<'_, Chunk>,
 ) -> Result<()> {
     out.set_idle(IDLE);
     let mut giving = running(consensus)?.handle_snapshot(out.peer(), request).await?;
@@ -475,7 +475,7 @@ mod tests {
             let rpc = |host: &Host| Rpc::start(host.clone(), Arc::new(Gate::default())).unwrap();
             let (wire, receiver, to) = (RpcWire::new(rpc(&ours)), rpc(&theirs), member(&theirs, 2));
             let (frames, arrived) = async_channel::unbounded::<Option<u8>>();
-            receiver.answers(frames).freely(&RAFT, |frames, call| {
+            receiver.answers(frames).bidirectional(&RAFT, |frames, call| {
                 Box::pin(async move {
                     let _end = ReportEnd(frames);
                     while let Ok(Some(frame)) = call.recv_bytes().await {

@@ -10,8 +10,8 @@ use parking_lot::Mutex;
 use pinfold_base::runtime::{block_on, spawn};
 use pinfold_ipfs::embedded::bitswap::wire::{self, Encoder, Entry, Message, WantKind};
 use pinfold_ipfs::embedded::bitswap::{verify, PROTOCOL};
-use pinfold_net::strangers::{ConnectionLimiter, Finding, Query, Strangers};
-use pinfold_net::{Host, HostConfig, Keys, Stream};
+use pinfold_net::public::{ConnectionLimiter, DhtQuery, DhtResult, PublicHostState};
+use pinfold_net::{Host, HostConfig, HostKeys, Stream};
 use serde_json::{json, Value};
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -89,7 +89,7 @@ impl Stranger {
     pub fn new(lies: bool) -> Stranger {
         let config = HostConfig {
             keypair: libp2p::identity::Keypair::generate_ed25519(),
-            keys: Keys::default(),
+            keys: HostKeys::default(),
             listen: vec!["/ip4/127.0.0.1/tcp/0".parse().expect("an address")],
             listen_key: "",
             announce: Vec::new(),
@@ -99,7 +99,7 @@ impl Stranger {
             mdns: None,
             max_connections: 64,
         };
-        let strangers = Strangers {
+        let strangers = PublicHostState {
             limiter: Arc::new(ConnectionLimiter::new(10_000)),
             backlog: Arc::default(),
             validator: |_, _, _| true,
@@ -143,8 +143,8 @@ impl Stranger {
 
     /// Whether the DHT names a provider.
     pub fn finds(&self, cid: &str) -> bool {
-        let query = Query::Providers(cid.parse::<Cid>().expect("a CID").hash().to_bytes());
-        matches!(block_on(self.host.query(query)).recv_blocking(), Ok(Finding::Peer(..)))
+        let query = DhtQuery::Providers(cid.parse::<Cid>().expect("a CID").hash().to_bytes());
+        matches!(block_on(self.host.query(query)).recv_blocking(), Ok(DhtResult::Peer(..)))
     }
 }
 

@@ -16,7 +16,7 @@ use pinfold_base::worker::Workers;
 use pinfold_config::ContentKeys;
 use pinfold_ipfs::Ipfs;
 use pinfold_net::rpc::Rpc;
-use pinfold_net::{Key, Keys};
+use pinfold_net::{HostKeys, Key};
 use pinfold_raft::Consensus;
 use pinfold_state::store::StateStore;
 use pinfold_state::{came_as_witness, invitations, version, Member};
@@ -155,7 +155,7 @@ impl LocalPeer {
     }
 
     /// The keys that open this cluster's network.
-    pub fn keys(&self) -> Keys {
+    pub fn keys(&self) -> HostKeys {
         self.rpc.host().keys().clone()
     }
 

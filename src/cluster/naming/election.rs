@@ -14,7 +14,7 @@ use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_net::lan;
 use pinfold_net::rpc::{Call, Method};
-use pinfold_net::shared_name::{Advert, Adverts, Lease, DEFAULT_LABEL, LISTEN, LOOK};
+use pinfold_net::shared_name::{Advert, Adverts, NameLease, DEFAULT_LABEL, LISTEN, LOOK};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
@@ -77,7 +77,7 @@ pub(super) struct Election {
     service: Arc<NameService>,
     port: u16,
     adverts: Option<Adverts>,
-    lease: Lease,
+    lease: NameLease,
     /// Since when this board has been on the network with its page open.
     waiting_since: Instant,
     last_ready: Option<Instant>,
@@ -94,7 +94,7 @@ impl Election {
             service: service.clone(),
             port,
             adverts: None,
-            lease: Lease::new(&[lan::PAGE, lan::DRIVE], port),
+            lease: NameLease::new(&[lan::PAGE, lan::DRIVE], port),
             waiting_since: Instant::now(),
             last_ready: None,
             last_poll: Instant::now(),

@@ -8,7 +8,7 @@ use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_ipfs::{RepoFacts, RepoStat};
-use pinfold_net::rpc::{Each, Method, Out};
+use pinfold_net::rpc::{Method, ResponseSink, StreamOf};
 use pinfold_state::Member;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -24,7 +24,7 @@ pub(crate) const STAT: Method<(), (u64, u64)> = Method::of_members("cluster.repo
 /// What else is there to know of it.
 const FACTS: Method<(), RepoFacts> = Method::of_members("cluster.repo_facts", STAT_TIMEOUT);
 /// Collect garbage; CIDs in batches.
-const GC: Method<(), Each<Vec<String>>> =
+const GC: Method<(), StreamOf<Vec<String>>> =
     Method::of_holders("cluster.gc", crate::PEER_TIMEOUT).silent_for(GC_IDLE);
 /// A collection may take long between two frames.
 const GC_IDLE: Duration = Duration::from_secs(24 * 3600);
@@ -41,7 +41,7 @@ pub(crate) fn answers(calls: &Calls<'_, PinService>) {
 }
 
 /// Whatever goes wrong, what was removed is told first.
-async fn serve_gc(service: &PinService, mut out: Out<'_, Vec<String>>) -> Result<()> {
+async fn serve_gc(service: &PinService, mut out: ResponseSink<'_, Vec<String>>) -> Result<()> {
     out.set_idle(GC_IDLE);
     let mut removed = service.collect_here().await?;
     let mut batch = Vec::new();

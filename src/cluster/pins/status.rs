@@ -18,7 +18,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::{GlobalPinInfo, PinInfo};
-use pinfold_net::rpc::{Each, Items, Method, Out};
+use pinfold_net::rpc::{Method, ResponseSink, ResponseStream, StreamOf};
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::{Member, Pin};
 use pinfold_tracker::{Row, StatusFilter, TableReader, TrackerStatus};
@@ -45,7 +45,7 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 const MISSING: &str = "cluster_error,pin_error,pinning,pin_queued,unpinned,unexpectedly_unpinned";
 
 /// Your rows that pass this filter, in key order.
-const STATUS: Method<StatusFilter, Each<Vec<Row>>> = Method::of_members("cluster.status", PEER_TIMEOUT);
+const STATUS: Method<StatusFilter, StreamOf<Vec<Row>>> = Method::of_members("cluster.status", PEER_TIMEOUT);
 /// Answer when you have applied this entry of the log: from then on you know all pins that are up to there.
 const HAS_APPLIED: Method<u64, ()> = Method::of_members("cluster.has_applied", CATCH_UP);
 /// Your row of this CID.
@@ -53,7 +53,7 @@ pub(crate) const STATUS_ONE: Method<Vec<u8>, Row> = Method::of_members("cluster.
 /// Try this CID again; your row of it.
 const RECOVER_ONE: Method<Vec<u8>, Row> = Method::of_holders("cluster.recover_one", PEER_TIMEOUT);
 /// Try everything again; what was re-queued.
-const RECOVER: Method<(), Each<Vec<Row>>> = Method::of_holders("cluster.recover", PEER_TIMEOUT);
+const RECOVER: Method<(), StreamOf<Vec<Row>>> = Method::of_holders("cluster.recover", PEER_TIMEOUT);
 
 pub(crate) fn answers(calls: &Calls<'_, PinService>) {
     calls.each(&STATUS, |service, filter, out| Box::pin(send_rows(service, filter, out)));
@@ -73,7 +73,11 @@ pub(crate) fn answers(calls: &Calls<'_, PinService>) {
     sync::answers(calls);
 }
 
-async fn send_rows(service: &PinService, filter: StatusFilter, mut out: Out<'_, Vec<Row>>) -> Result<()> {
+async fn send_rows(
+    service: &PinService,
+    filter: StatusFilter,
+    mut out: ResponseSink<'_, Vec<Row>>,
+) -> Result<()> {
     out.set_idle(STATUS_IDLE);
     service.local.tracker().refresh().await;
     let mut rows = service.local.tracker().rows(filter);
@@ -96,7 +100,7 @@ async fn send_rows(service: &PinService, filter: StatusFilter, mut out: Out<'_, 
 /// Does work that compares a whole repository, and sends the rows that it finds as it finds them, with signs of life
 /// between them: that takes its time.
 async fn send_found<F>(
-    mut out: Out<'_, Vec<Row>>,
+    mut out: ResponseSink<'_, Vec<Row>>,
     work: impl FnOnce(async_channel::Sender<Row>) -> F,
 ) -> Result<()>
 where
@@ -497,7 +501,7 @@ impl PinService {
     async fn rows<Q: Serialize + Sync>(
         &self,
         local: bool,
-        method: &Method<Q, Each<Vec<Row>>>,
+        method: &Method<Q, StreamOf<Vec<Row>>>,
         request: &Q,
     ) -> Vec<Rows> {
         let me = self.local.me;
@@ -508,7 +512,7 @@ impl PinService {
     async fn rows_of<Q: Serialize + Sync>(
         &self,
         member: Member,
-        method: &Method<Q, Each<Vec<Row>>>,
+        method: &Method<Q, StreamOf<Vec<Row>>>,
         request: &Q,
     ) -> Rows {
         if member.witness {
@@ -517,7 +521,7 @@ impl PinService {
         // The others wait while this one is waited for, see `STATUS_IDLE`.
         let rows = self.local.rpc.each(member.peer_id, method, request).await;
         let rows = rows.map_err(|error| Error::new(error.kind(), self.local.unreached(&member, &error)));
-        Rows::new(member, rows.map(Items::stream))
+        Rows::new(member, rows.map(ResponseStream::stream))
     }
 
     /// Retries everything in error; yields what was re-queued.

@@ -38,7 +38,7 @@ use pinfold_base::input::content::ContentPath;
 use pinfold_base::runtime;
 use pinfold_base::types::PinMode;
 use pinfold_config::EmbeddedSection;
-use pinfold_net::{Host, HostConfig, Keys};
+use pinfold_net::{Host, HostConfig, HostKeys};
 pub use repair::Pace;
 pub(super) use walk::Walk;
 
@@ -79,7 +79,7 @@ pub struct EmbeddedConfig {
     /// Addresses to tell others; empty: what we listen on.
     pub announce: Vec<Multiaddr>,
     /// Keys of the private network; without one it is the public one.
-    pub keys: Keys,
+    pub keys: HostKeys,
     /// Service name and interval of multicast discovery; `None` is off.
     pub mdns: Option<(String, Duration)>,
     pub max_connections: usize,
@@ -102,7 +102,7 @@ impl EmbeddedConfig {
             gc_interval: None,
             listen: Vec::new(),
             announce: Vec::new(),
-            keys: Keys::default(),
+            keys: HostKeys::default(),
             mdns: None,
             max_connections: Self::MAX_CONNECTIONS,
             import: unixfs::ImportWish::default(),

@@ -10,7 +10,7 @@ use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::runtime::{self, Notify};
-use pinfold_net::strangers::DIALS_PER_QUERY;
+use pinfold_net::public::DIALS_PER_QUERY;
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};

@@ -52,8 +52,8 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::{PublicBoard, PublicScope, PublicStatus};
 use pinfold_config::{EmbeddedSection, Identity};
-use pinfold_net::strangers::{ip_of, ConnectionLimiter, Strangers};
-use pinfold_net::{self as net, Host, HostConfig, Keys};
+use pinfold_net::public::{ip_of, ConnectionLimiter, PublicHostState};
+use pinfold_net::{self as net, Host, HostConfig, HostKeys};
 use std::collections::HashSet;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -112,7 +112,7 @@ impl PublicNode {
         let config = HostConfig {
             listen_key: "ipfs_connector.embedded.public_listen_multiaddress",
             keypair: keypair?,
-            keys: Keys::default(),
+            keys: HostKeys::default(),
             listen: settings.public_listen_multiaddress.clone(),
             announce: Vec::new(),
             agent: node.agent().to_owned(),
@@ -121,8 +121,11 @@ impl PublicNode {
             mdns: None,
             max_connections: settings.public_max_connections as usize + SPARE_CONNECTIONS,
         };
-        let strangers =
-            Strangers { limiter: limiter.clone(), backlog: Arc::default(), validator: ipns::may_replace };
+        let strangers = PublicHostState {
+            limiter: limiter.clone(),
+            backlog: Arc::default(),
+            validator: ipns::may_replace,
+        };
         let host = Host::start_among(config, Some(&strangers)).await?;
         let exposure = Arc::new(exposure::Exposure::new(node.clone()));
         let public_node = Arc::new(PublicNode {

@@ -9,7 +9,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::runtime;
-use pinfold_net::strangers::{Finding, Query};
+use pinfold_net::public::{DhtQuery, DhtResult};
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
@@ -120,8 +120,11 @@ impl PublicNode {
             ipns::text(name)
         ));
         // `None` marks the end of the DHT's answers.
-        let dht =
-            self.ask_dht(Query::Get(ipns::key(name))).take(DHT_QUORUM).map(Some).chain(stream::iter([None]));
+        let dht = self
+            .ask_dht(DhtQuery::Get(ipns::key(name)))
+            .take(DHT_QUORUM)
+            .map(Some)
+            .chain(stream::iter([None]));
         let mut answers = stream::select(self.records_at_routers(name).map(Some), dht);
         let mut until = Instant::now() + LOOKUP;
         let mut patience = if fresh { LOOKUP } else { DHT_IN_A_HURRY };
@@ -132,7 +135,7 @@ impl PublicNode {
             });
             let Ok(Some(answer)) = next.await else { break };
             match answer {
-                Some(Finding::Value(bytes)) => match verify(bytes) {
+                Some(DhtResult::Value(bytes)) => match verify(bytes) {
                     Ok(found) => {
                         best = best.max(Some(found));
                         has_record = true;

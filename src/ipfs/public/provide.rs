@@ -10,7 +10,7 @@ use futures::{AsyncReadExt as _, AsyncWriteExt as _};
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_net::strangers::{Finding, Query};
+use pinfold_net::public::{DhtQuery, DhtResult};
 use std::time::Duration;
 
 const PROTOCOL: &str = "/ipfs/kad/1.0.0";
@@ -22,11 +22,11 @@ impl PublicNode {
     /// Succeeds if the closest servers were found, and three quarters of them have received the record.
     pub(super) async fn provide(&self, key: &[u8], addresses: &[Multiaddr]) -> Result<()> {
         let refused = self.limiter.refused_dials();
-        let findings = self.host.query(Query::Closest(key.to_vec())).await;
+        let findings = self.host.query(DhtQuery::Closest(key.to_vec())).await;
         let (mut servers, mut is_complete) = (Vec::new(), true);
         while let Ok(finding) = findings.recv().await {
             match finding {
-                Finding::Peer(peer, addresses) => servers.push((peer, addresses)),
+                DhtResult::Peer(peer, addresses) => servers.push((peer, addresses)),
                 _ => is_complete = false,
             }
         }

@@ -6,7 +6,7 @@ use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use libp2p::PeerId;
 use pinfold_base::error::Result;
-use pinfold_net::strangers::{Finding, Query};
+use pinfold_net::public::{DhtQuery, DhtResult};
 use serde_json::Value;
 use std::io::{BufReader, Read};
 
@@ -19,25 +19,25 @@ const FETCHABLE: &str = "filter-protocols=transport-bitswap,transport-ipfs-gatew
 const MAX_PEERS_ANSWER: usize = 1 << 20;
 const MAX_RECORD: usize = 64 << 10;
 
-type Findings = Box<dyn Iterator<Item = Finding>>;
+type Findings = Box<dyn Iterator<Item = DhtResult>>;
 /// Reads a router's answer.
 type Reader = fn(Answer) -> Result<Findings>;
 
 impl PublicNode {
-    pub(super) fn providers(&self, cid: &Cid) -> BoxStream<'_, Finding> {
+    pub(super) fn providers(&self, cid: &Cid) -> BoxStream<'_, DhtResult> {
         let path = format!("providers/{}?{FETCHABLE}", Cid::new_v1(cid.codec(), *cid.hash()));
-        self.route(Query::Providers(cid.hash().to_bytes()), &path, PEERS, None, read_peers)
+        self.route(DhtQuery::Providers(cid.hash().to_bytes()), &path, PEERS, None, read_peers)
     }
 
     /// Any nodes that the routers know.
-    pub(super) fn nodes_at_routers(&self) -> BoxStream<'_, Finding> {
+    pub(super) fn nodes_at_routers(&self) -> BoxStream<'_, DhtResult> {
         self.ask_routers(&format!("providers/{EMPTY_FOLDER}"), PEERS, None, read_peers)
     }
 
     /// Yields other peers too.
-    pub(super) fn addresses(&self, peer: PeerId) -> BoxStream<'_, Finding> {
+    pub(super) fn addresses(&self, peer: PeerId) -> BoxStream<'_, DhtResult> {
         self.route(
-            Query::Closest(peer.to_bytes()),
+            DhtQuery::Closest(peer.to_bytes()),
             &format!("peers/{}", ipns::text(&peer)),
             PEERS,
             None,
@@ -45,34 +45,34 @@ impl PublicNode {
         )
     }
 
-    pub(super) fn records_at_routers(&self, name: &PeerId) -> BoxStream<'_, Finding> {
+    pub(super) fn records_at_routers(&self, name: &PeerId) -> BoxStream<'_, DhtResult> {
         self.ask_routers(&format!("ipns/{}", ipns::text(name)), ipns::MEDIA, None, |answer| {
             // Routers say "not found" with status 200 and a text.
             let is_record = !answer.media.starts_with("text/");
-            Ok(Box::new(is_record.then_some(Finding::Value(answer.bytes(MAX_RECORD)?)).into_iter()))
+            Ok(Box::new(is_record.then_some(DhtResult::Value(answer.bytes(MAX_RECORD)?)).into_iter()))
         })
     }
 
-    pub(super) fn ask_dht(&self, query: Query) -> BoxStream<'_, Finding> {
+    pub(super) fn ask_dht(&self, query: DhtQuery) -> BoxStream<'_, DhtResult> {
         stream::once(self.host.query(query)).flatten().boxed()
     }
 
-    pub(super) fn store(&self, name: &PeerId, record: Vec<u8>) -> BoxStream<'_, Finding> {
-        let query = Query::Put { key: ipns::key(name), value: record.clone() };
+    pub(super) fn store(&self, name: &PeerId, record: Vec<u8>) -> BoxStream<'_, DhtResult> {
+        let query = DhtQuery::Put { key: ipns::key(name), value: record.clone() };
         self.route(query, &format!("ipns/{}", ipns::text(name)), ipns::MEDIA, Some(record), |answer| {
             answer.successful()?;
-            Ok(Box::new(std::iter::once(Finding::Stored)))
+            Ok(Box::new(std::iter::once(DhtResult::Stored)))
         })
     }
 
     fn route(
         &self,
-        query: Query,
+        query: DhtQuery,
         path: &str,
         media: &'static str,
         body: Option<Vec<u8>>,
         read: Reader,
-    ) -> BoxStream<'_, Finding> {
+    ) -> BoxStream<'_, DhtResult> {
         stream::select(self.ask_routers(path, media, body, read), self.ask_dht(query)).boxed()
     }
 
@@ -82,7 +82,7 @@ impl PublicNode {
         media: &'static str,
         body: Option<Vec<u8>>,
         read: Reader,
-    ) -> BoxStream<'_, Finding> {
+    ) -> BoxStream<'_, DhtResult> {
         let routers = self.settings.routers.iter().map(|router| {
             let (path, body) = (format!("/routing/v1/{path}"), body.clone());
             let (sender, found) = async_channel::unbounded();
@@ -108,11 +108,11 @@ fn read_peers(answer: Answer) -> Result<Findings> {
 }
 
 /// Reads records as they arrive, one per line or in a list. Skips what it does not understand.
-pub(super) fn peers(answer: impl Read) -> impl Iterator<Item = Finding> {
+pub(super) fn peers(answer: impl Read) -> impl Iterator<Item = DhtResult> {
     let peer = |record: &Value| {
         let addresses =
             record["Addrs"].as_array().into_iter().flatten().filter_map(|text| text.as_str()?.parse().ok());
-        Some(Finding::Peer(ipns::parse(record["ID"].as_str()?)?, addresses.collect()))
+        Some(DhtResult::Peer(ipns::parse(record["ID"].as_str()?)?, addresses.collect()))
     };
     let values =
         serde_json::Deserializer::from_reader(answer).into_iter::<Value>().map_while(|value| value.ok());

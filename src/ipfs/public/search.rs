@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Backoff};
 use pinfold_base::types::PinMode;
-use pinfold_net::strangers::Finding;
+use pinfold_net::public::DhtResult;
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
@@ -251,7 +251,7 @@ impl Search {
         let chosen = self.public_node.providers(&cid).filter_map(|found| {
             std::future::ready(match found {
                 // A provider may have several records, such as one for Bitswap and one for HTTP.
-                Finding::Peer(peer, addresses)
+                DhtResult::Peer(peer, addresses)
                     if peer != own && has_turn(peer) && seen.insert((peer, addresses.clone())) =>
                 {
                     Some((peer, addresses))
@@ -283,7 +283,9 @@ impl Search {
         let mut tried = HashSet::new();
         while !self.public_node.host.is_connected(&peer) && tried.len() < MAX_LOOKUP_ANSWERS {
             match answers.next().await {
-                Some(Finding::Peer(named, addresses)) if named == peer && tried.insert(addresses.clone()) => {
+                Some(DhtResult::Peer(named, addresses))
+                    if named == peer && tried.insert(addresses.clone()) =>
+                {
                     self.dial(peer, addresses).await
                 }
                 Some(_) => {}

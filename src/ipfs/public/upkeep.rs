@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::{self, Backoff};
-use pinfold_net::strangers::{Finding, Order, Query};
+use pinfold_net::public::{DhtCommand, DhtQuery, DhtResult};
 use pinfold_net::{split_p2p, HostEvent};
 use std::collections::HashMap;
 use std::sync::atomic::Ordering::Relaxed;
@@ -50,8 +50,12 @@ pub(super) async fn stay_connected(public_node: Arc<PublicNode>) {
             }
         }
         // The routing table may know better than the bootstrap nodes.
-        let _ =
-            public_node.host.query(Query::Closest(public_node.host.peer_id().to_bytes())).await.recv().await;
+        let _ = public_node
+            .host
+            .query(DhtQuery::Closest(public_node.host.peer_id().to_bytes()))
+            .await
+            .recv()
+            .await;
         runtime::sleep(backoff.pause().min(public_node.settings.public_check_interval)).await;
         if public_node.dialled_servers().is_empty() && public_node.limiter.is_calm() {
             let _ = runtime::timeout(LOOK, "", public_node.enter_by_routers().map(Ok)).await;
@@ -133,7 +137,7 @@ impl PublicNode {
     pub(super) async fn present(&self) {
         let addresses = self.reach.verdict().addresses().to_vec();
         let serves = self.settings.dht_server && self.sent_today() < self.settings.daily_upload.0;
-        self.host.order(Order::Present { addresses, serves }).await;
+        self.host.order(DhtCommand::Present { addresses, serves }).await;
     }
 
     fn is_lonely(&self) -> bool {
@@ -162,7 +166,7 @@ impl PublicNode {
     /// The way in for a new board whose bootstrap nodes are gone.
     async fn enter_by_routers(&self) {
         let nodes = self.nodes_at_routers().filter_map(|found| async {
-            let Finding::Peer(peer, addresses) = found else { return None };
+            let DhtResult::Peer(peer, addresses) = found else { return None };
             Some((peer, self.host.dialable(addresses))).filter(|(_, addresses)| !addresses.is_empty())
         });
         let connect = |(peer, addresses)| async move { _ = logged(self.host.connect(peer, addresses).await) };

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::tls;
 use pinfold_base::web;
-use pinfold_net::strangers::ConnectionLimiter;
+use pinfold_net::public::ConnectionLimiter;
 use smol::lock::Semaphore;
 use std::collections::HashMap;
 use std::io::Read;

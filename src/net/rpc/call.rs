@@ -1,8 +1,8 @@
 //! One call, seen from either end.
 
-use super::frame::{Channel, Frame, WireError};
+use super::frame::{Frame, FrameChannel, WireError};
 use super::{IDLE_LIMIT, PROTOCOL};
-use crate::sentences;
+use crate::errors;
 use bytes::Bytes;
 use libp2p::PeerId;
 use parking_lot::Mutex;
@@ -21,14 +21,14 @@ const FLUSH_AT: usize = 64 << 10;
 const LAST_WORDS: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum End {
+pub(super) enum CallSide {
     Caller,
     Callee,
 }
 
 /// The channel under its lock. Only one task uses it, so the lock is never waited for; it exists because the
 /// handler and the watcher of its stream both look at the channel.
-pub(super) type SharedChannel = Arc<Mutex<Channel>>;
+pub(super) type SharedChannel = Arc<Mutex<FrameChannel>>;
 
 /// One call, seen from either end.
 ///
@@ -39,7 +39,7 @@ pub(super) type SharedChannel = Arc<Mutex<Channel>>;
 pub struct Call {
     peer: PeerId,
     method: String,
-    end: End,
+    end: CallSide,
     channel: SharedChannel,
     idle: Duration,
     /// This end has sent its end mark.
@@ -49,7 +49,7 @@ pub struct Call {
 }
 
 impl Call {
-    pub(super) fn new(peer: PeerId, method: String, end: End, channel: SharedChannel) -> Call {
+    pub(super) fn new(peer: PeerId, method: String, end: CallSide, channel: SharedChannel) -> Call {
         Call { peer, method, end, channel, idle: IDLE_LIMIT, finished: false, outcome: None }
     }
 
@@ -174,7 +174,7 @@ impl Call {
         Ok(())
     }
 
-    fn push(&self, push: impl FnOnce(&mut Channel) -> Result<(), WireError>) -> Result<()> {
+    fn push(&self, push: impl FnOnce(&mut FrameChannel) -> Result<(), WireError>) -> Result<()> {
         push(&mut self.channel.lock()).map_err(|error| self.sentence(error))
     }
 
@@ -210,7 +210,7 @@ impl Call {
 
     /// Why sending failed: the far end may have said so before it hung up.
     async fn reason(&mut self, error: WireError) -> Error {
-        if self.end == End::Callee || self.outcome.is_some() || !matches!(error, WireError::Gone) {
+        if self.end == CallSide::Callee || self.outcome.is_some() || !matches!(error, WireError::Gone) {
             return self.sentence(error);
         }
         let channel = self.channel.clone();
@@ -244,14 +244,14 @@ impl Call {
     fn sentence(&self, error: WireError) -> Error {
         let (peer, method) = (self.peer, &self.method);
         match error {
-            WireError::Gone if self.end == End::Callee => {
+            WireError::Gone if self.end == CallSide::Callee => {
                 Error::cancelled(format!("peer {peer} cancelled the call \"{method}\""))
             }
             WireError::Gone => Error::unavailable(format!(
                 "the connection to peer {peer} was closed during the call \"{method}\"; try again"
             )),
             WireError::Io(error) => {
-                sentences::stream(peer, PROTOCOL, &format!("in the call \"{method}\" with"), &error)
+                errors::stream(peer, PROTOCOL, &format!("in the call \"{method}\" with"), &error)
             }
             WireError::Format(reason) => Error::corrupt(format!(
                 "peer {peer} does not follow the protocol in the call \"{method}\": {reason}"

@@ -7,7 +7,7 @@
 //! kind:    0 data   1 the end, all is well (empty body)   2 the end, with a postcard `Error`
 //! ```
 //!
-//! [`Channel`] is polled, never awaited, so that a call and the watcher of its stream can both look at it
+//! [`FrameChannel`] is polled, never awaited, so that a call and the watcher of its stream can both look at it
 //! from one task. Outgoing frames are gathered until somebody flushes; a large body is written from where it
 //! lies. Incoming bodies are read straight into the memory they are handed out in; memory for a body grows with
 //! what has arrived, so a length alone costs its sender's victim nothing.
@@ -73,49 +73,49 @@ impl From<io::Error> for WireError {
 }
 
 /// Where frames travel.
-pub(super) enum Line {
+pub(super) enum FrameTransport {
     Net(Box<libp2p::Stream>),
     Local(Pipe),
 }
 
-impl Line {
+impl FrameTransport {
     fn poll_read(&mut self, cx: &mut Context<'_>, buffer: &mut [u8]) -> Poll<io::Result<usize>> {
         match self {
-            Line::Net(stream) => Pin::new(stream).poll_read(cx, buffer),
-            Line::Local(pipe) => Pin::new(pipe).poll_read(cx, buffer),
+            FrameTransport::Net(stream) => Pin::new(stream).poll_read(cx, buffer),
+            FrameTransport::Local(pipe) => Pin::new(pipe).poll_read(cx, buffer),
         }
     }
 
     fn poll_write(&mut self, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         match self {
-            Line::Net(stream) => Pin::new(stream).poll_write(cx, bytes),
-            Line::Local(pipe) => Pin::new(pipe).poll_write(cx, bytes),
+            FrameTransport::Net(stream) => Pin::new(stream).poll_write(cx, bytes),
+            FrameTransport::Local(pipe) => Pin::new(pipe).poll_write(cx, bytes),
         }
     }
 
     fn poll_flush(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         match self {
-            Line::Net(stream) => Pin::new(stream).poll_flush(cx),
-            Line::Local(pipe) => Pin::new(pipe).poll_flush(cx),
+            FrameTransport::Net(stream) => Pin::new(stream).poll_flush(cx),
+            FrameTransport::Local(pipe) => Pin::new(pipe).poll_flush(cx),
         }
     }
 }
 
-struct Body {
+struct FrameBody {
     kind: u8,
     bytes: BytesMut,
     filled: usize,
     length: usize,
 }
 
-pub(super) struct Channel {
-    wire: Line,
+pub(super) struct FrameChannel {
+    wire: FrameTransport,
     /// Bytes read and not yet used, from `at` to `filled`; behind them is room, made once and not for every read, since
     /// most reads find nothing.
     input: Vec<u8>,
     at: usize,
     filled: usize,
-    body: Option<Body>,
+    body: Option<FrameBody>,
     /// The stream has ended.
     gone: bool,
     /// Who waits for a frame; woken when somebody else reads for it.
@@ -126,9 +126,9 @@ pub(super) struct Channel {
     tail: Bytes,
 }
 
-impl Channel {
-    pub(super) fn new(wire: Line) -> Channel {
-        Channel {
+impl FrameChannel {
+    pub(super) fn new(wire: FrameTransport) -> FrameChannel {
+        FrameChannel {
             wire,
             input: Vec::new(),
             at: 0,
@@ -277,7 +277,7 @@ impl Channel {
                 }
                 self.at += HEADER;
                 let bytes = BytesMut::zeroed(length.min(FIRST_PIECE));
-                self.body = Some(Body { kind, bytes, filled: 0, length });
+                self.body = Some(FrameBody { kind, bytes, filled: 0, length });
                 continue;
             }
             ready!(self.poll_more(cx))?;
@@ -388,7 +388,7 @@ fn too_large(size: usize) -> Error {
     ))
 }
 
-fn frame(body: Body) -> Result<Frame, WireError> {
+fn frame(body: FrameBody) -> Result<Frame, WireError> {
     match body.kind {
         DATA => Ok(Frame::Data(body.bytes.freeze())),
         END_OK if body.length == 0 => Ok(Frame::End(Ok(()))),

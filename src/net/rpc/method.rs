@@ -6,7 +6,7 @@
 //! let theirs = rpc.ask(peer, &CLOCK, &()).await?;                 // there
 //! ```
 
-use super::{Access, Call, Handler, Rpc, PROTOCOL};
+use super::{Call, Handler, MethodAccess, Rpc, PROTOCOL};
 use async_trait::async_trait;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream, StreamExt as _};
@@ -22,20 +22,20 @@ use std::time::Duration;
 const KEPT: Duration = Duration::from_secs(120);
 
 /// A call: its name, who may make it, how long it may take, and what is said in it. `Q` is the request; `A` is the answer,
-/// [`Each`] of many, or [`Freely`].
+/// [`StreamOf`] of many, or [`Bidirectional`].
 pub struct Method<Q, A> {
     pub(super) name: &'static str,
-    access: Access,
+    access: MethodAccess,
     limit: Duration,
     idle: Duration,
-    said: PhantomData<fn(Q) -> A>,
+    types: PhantomData<fn(Q) -> A>,
 }
 
 /// Any number of these, until the end. A request of `()` is not sent.
-pub struct Each<I>(PhantomData<I>);
+pub struct StreamOf<I>(PhantomData<I>);
 
 /// Both ends say what they like, in any order.
-pub struct Freely;
+pub struct Bidirectional;
 
 impl<Q, A> Clone for Method<Q, A> {
     fn clone(&self) -> Self {
@@ -49,17 +49,17 @@ impl<Q, A> Method<Q, A> {
     /// A call that members make. The whole of it may take `limit`; of one with many answers it is the opening, and each
     /// pause.
     pub const fn of_members(name: &'static str, limit: Duration) -> Self {
-        Method { name, access: Access::Members, limit, idle: limit, said: PhantomData }
+        Method { name, access: MethodAccess::Members, limit, idle: limit, types: PhantomData }
     }
 
     /// A call that changes something or reveals a secret, and is therefore refused to witnesses.
     pub const fn of_holders(name: &'static str, limit: Duration) -> Self {
-        Method { access: Access::Holders, ..Self::of_members(name, limit) }
+        Method { access: MethodAccess::Holders, ..Self::of_members(name, limit) }
     }
 
     /// A call that whoever got through the secret may make.
     pub const fn open(name: &'static str, limit: Duration) -> Self {
-        Method { access: Access::Open, ..Self::of_members(name, limit) }
+        Method { access: MethodAccess::Open, ..Self::of_members(name, limit) }
     }
 
     #[must_use]
@@ -85,12 +85,12 @@ impl<Q, A> Method<Q, A> {
 }
 
 /// What comes back, one after the other.
-pub struct Items<I> {
+pub struct ResponseStream<I> {
     call: Call,
-    said: PhantomData<fn() -> I>,
+    types: PhantomData<fn() -> I>,
 }
 
-impl<I: DeserializeOwned> Items<I> {
+impl<I: DeserializeOwned> ResponseStream<I> {
     /// The next one; `None` after the other end finished well; its error if it failed.
     pub async fn next(&mut self) -> Result<Option<I>> {
         self.call.recv().await
@@ -113,12 +113,12 @@ impl<I: DeserializeOwned> Items<I> {
 }
 
 /// Where the many answers to one request go.
-pub struct Out<'a, I> {
+pub struct ResponseSink<'a, I> {
     call: &'a mut Call,
-    said: PhantomData<fn(I)>,
+    types: PhantomData<fn(I)>,
 }
 
-impl<I: Serialize + Sync> Out<'_, I> {
+impl<I: Serialize + Sync> ResponseSink<'_, I> {
     pub fn peer(&self) -> PeerId {
         self.call.peer()
     }
@@ -198,7 +198,12 @@ impl Rpc {
     }
 
     /// One request, many answers.
-    pub async fn each<Q, I>(&self, peer: PeerId, method: &Method<Q, Each<I>>, request: &Q) -> Result<Items<I>>
+    pub async fn each<Q, I>(
+        &self,
+        peer: PeerId,
+        method: &Method<Q, StreamOf<I>>,
+        request: &Q,
+    ) -> Result<ResponseStream<I>>
     where
         Q: Serialize + Sync,
     {
@@ -207,7 +212,7 @@ impl Rpc {
             call.send(request).await?;
         }
         call.finish().await?;
-        Ok(Items { call, said: PhantomData })
+        Ok(ResponseStream { call, types: PhantomData })
     }
 
     /// Opens a call in which both ends talk as they like. The far side hears of it with the first flush.
@@ -218,24 +223,24 @@ impl Rpc {
     }
 
     /// Answers calls with something at hand, as the cluster.
-    pub fn answers<C: Clone + Send + Sync + 'static>(&self, with: C) -> Answers<'_, C> {
-        Answers { rpc: self, with }
+    pub fn answers<C: Clone + Send + Sync + 'static>(&self, with: C) -> HandlerRegistry<'_, C> {
+        HandlerRegistry { rpc: self, with }
     }
 }
 
 /// Where it is said what this peer answers.
-pub struct Answers<'r, C> {
+pub struct HandlerRegistry<'r, C> {
     rpc: &'r Rpc,
     with: C,
 }
 
-type One<C, Q, A> = for<'c> fn(&'c C, PeerId, Q) -> BoxFuture<'c, Result<A>>;
-type Many<C, Q, I> = for<'c> fn(&'c C, Q, Out<'c, I>) -> BoxFuture<'c, Result<()>>;
-type Talk<C> = for<'c> fn(&'c C, &'c mut Call) -> BoxFuture<'c, Result<()>>;
+type UnaryHandler<C, Q, A> = for<'c> fn(&'c C, PeerId, Q) -> BoxFuture<'c, Result<A>>;
+type StreamingHandler<C, Q, I> = for<'c> fn(&'c C, Q, ResponseSink<'c, I>) -> BoxFuture<'c, Result<()>>;
+type BidirectionalHandler<C> = for<'c> fn(&'c C, &'c mut Call) -> BoxFuture<'c, Result<()>>;
 
-impl<C: Clone + Send + Sync + 'static> Answers<'_, C> {
+impl<C: Clone + Send + Sync + 'static> HandlerRegistry<'_, C> {
     /// What comes with the call: who makes it, and the request.
-    pub fn one<Q, A>(&self, method: &Method<Q, A>, answer: One<C, Q, A>)
+    pub fn one<Q, A>(&self, method: &Method<Q, A>, answer: UnaryHandler<C, Q, A>)
     where
         Q: DeserializeOwned + Send + 'static,
         A: Serialize + Send + Sync + 'static,
@@ -244,7 +249,7 @@ impl<C: Clone + Send + Sync + 'static> Answers<'_, C> {
     }
 
     /// The same for any number of requests on one call: see [`Rpc::ask_again`].
-    pub fn repeatedly<Q, A>(&self, method: &Method<Q, A>, answer: One<C, Q, A>)
+    pub fn repeatedly<Q, A>(&self, method: &Method<Q, A>, answer: UnaryHandler<C, Q, A>)
     where
         Q: DeserializeOwned + Send + 'static,
         A: Serialize + Send + Sync + 'static,
@@ -252,7 +257,7 @@ impl<C: Clone + Send + Sync + 'static> Answers<'_, C> {
         self.serve(method, AnswerRepeatedly(self.with.clone(), answer));
     }
 
-    pub fn each<Q, I>(&self, method: &Method<Q, Each<I>>, answer: Many<C, Q, I>)
+    pub fn each<Q, I>(&self, method: &Method<Q, StreamOf<I>>, answer: StreamingHandler<C, Q, I>)
     where
         Q: DeserializeOwned + Send + 'static,
         I: Serialize + Sync + 'static,
@@ -260,7 +265,11 @@ impl<C: Clone + Send + Sync + 'static> Answers<'_, C> {
         self.serve(method, AnswerMany(self.with.clone(), answer));
     }
 
-    pub fn freely(&self, method: &Method<Freely, Freely>, answer: Talk<C>) {
+    pub fn bidirectional(
+        &self,
+        method: &Method<Bidirectional, Bidirectional>,
+        answer: BidirectionalHandler<C>,
+    ) {
         self.serve(method, AnswerFreely(self.with.clone(), answer));
     }
 
@@ -269,7 +278,7 @@ impl<C: Clone + Send + Sync + 'static> Answers<'_, C> {
     }
 }
 
-struct AnswerOne<C, Q, A>(C, One<C, Q, A>);
+struct AnswerOne<C, Q, A>(C, UnaryHandler<C, Q, A>);
 
 #[async_trait]
 impl<C, Q, A> Handler for AnswerOne<C, Q, A>
@@ -285,7 +294,7 @@ where
     }
 }
 
-struct AnswerRepeatedly<C, Q, A>(C, One<C, Q, A>);
+struct AnswerRepeatedly<C, Q, A>(C, UnaryHandler<C, Q, A>);
 
 #[async_trait]
 impl<C, Q, A> Handler for AnswerRepeatedly<C, Q, A>
@@ -304,7 +313,7 @@ where
     }
 }
 
-struct AnswerMany<C, Q, I>(C, Many<C, Q, I>);
+struct AnswerMany<C, Q, I>(C, StreamingHandler<C, Q, I>);
 
 #[async_trait]
 impl<C, Q, I> Handler for AnswerMany<C, Q, I>
@@ -319,11 +328,11 @@ where
                 .map_err(|e| Error::internal(format!("a request of nothing: {e}")))?,
             _ => call.need().await?,
         };
-        (self.1)(&self.0, request, Out { call, said: PhantomData }).await
+        (self.1)(&self.0, request, ResponseSink { call, types: PhantomData }).await
     }
 }
 
-struct AnswerFreely<C>(C, Talk<C>);
+struct AnswerFreely<C>(C, BidirectionalHandler<C>);
 
 #[async_trait]
 impl<C: Send + Sync + 'static> Handler for AnswerFreely<C> {

@@ -16,14 +16,14 @@ use std::task::{Context, Poll, Waker};
 const CAPACITY: usize = 256 << 10;
 
 #[derive(Default)]
-struct Lane {
+struct PipeBuffer {
     bytes: VecDeque<u8>,
     closed: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
 }
 
-impl Lane {
+impl PipeBuffer {
     fn close(&mut self) {
         self.closed = true;
         [self.reader.take(), self.writer.take()].into_iter().flatten().for_each(Waker::wake);
@@ -31,12 +31,12 @@ impl Lane {
 }
 
 pub(super) struct Pipe {
-    incoming: Arc<Mutex<Lane>>,
-    outgoing: Arc<Mutex<Lane>>,
+    incoming: Arc<Mutex<PipeBuffer>>,
+    outgoing: Arc<Mutex<PipeBuffer>>,
 }
 
 pub(super) fn pipe() -> (Pipe, Pipe) {
-    let (a, b) = (Arc::<Mutex<Lane>>::default(), Arc::<Mutex<Lane>>::default());
+    let (a, b) = (Arc::<Mutex<PipeBuffer>>::default(), Arc::<Mutex<PipeBuffer>>::default());
     (Pipe { incoming: a.clone(), outgoing: b.clone() }, Pipe { incoming: b, outgoing: a })
 }
 

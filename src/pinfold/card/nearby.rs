@@ -12,8 +12,8 @@ use pinfold_api::http::endpoint::{Address, Endpoint};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_net::lan::{self, Responder};
-use pinfold_net::shared_name::{Adverts, Lease, DEFAULT_LABEL, LISTEN, LOOK};
+use pinfold_net::lan::{self, MdnsResponder};
+use pinfold_net::shared_name::{Adverts, NameLease, DEFAULT_LABEL, LISTEN, LOOK};
 use serde::Serialize;
 use serde_json::{json, Value};
 use std::collections::BTreeMap;
@@ -55,7 +55,7 @@ impl Nearby {
     }
 
     fn announce_and_listen(&self, name: &str) -> mdns_sd::Result<()> {
-        let responder = Responder::start()?;
+        let responder = MdnsResponder::start()?;
         responder.announce(&[(SERVICE, "/")], name, &own_label(name), PORT)?;
         let (events, nearby) = (responder.browse(SERVICE)?, self.clone());
         runtime::spawn(async move {
@@ -113,7 +113,7 @@ pub fn own_label(name: &str) -> String {
 
 /// Answers the default name while no cluster does, so that the first card of a household can be found.
 async fn stand_in_for_cluster() -> Result<()> {
-    let (mut adverts, mut lease) = (Adverts::watch()?, Lease::new(&[("_http._tcp.local.", "/")], PORT));
+    let (mut adverts, mut lease) = (Adverts::watch()?, NameLease::new(&[("_http._tcp.local.", "/")], PORT));
     runtime::sleep(LISTEN).await;
     loop {
         let is_free = adverts.current().iter().all(|advert| advert.label != DEFAULT_LABEL);

@@ -9,11 +9,11 @@ use pinfold_ipfs::none::NoNode;
 use pinfold_ipfs::removable::{Place, Removable};
 use pinfold_ipfs::unixfs::ImportWish;
 use pinfold_ipfs::Ipfs;
-use pinfold_net::{HostConfig, Keys};
+use pinfold_net::{HostConfig, HostKeys};
 use pinfold_raft::ConsensusConfig;
 use std::sync::Arc;
 
-pub(super) fn host(config: &Config, identity: &Identity, keys: Keys) -> HostConfig {
+pub(super) fn host(config: &Config, identity: &Identity, keys: HostKeys) -> HostConfig {
     let cluster = &config.cluster;
     let listen = cluster.listen_multiaddress.iter().filter(|a| config::address::is_tcp(a)).cloned().collect();
     let mdns = (!cluster.mdns_interval.is_zero()).then(|| ("cluster".to_string(), cluster.mdns_interval));
@@ -107,7 +107,7 @@ fn informers(config: &Config) -> Vec<Informer> {
 }
 
 /// The IPFS node of this peer. `keys` are those of an embedded one.
-pub(super) async fn ipfs(config: &Config, folder: &PeerFolder, keys: &Keys) -> Result<Arc<dyn Ipfs>> {
+pub(super) async fn ipfs(config: &Config, folder: &PeerFolder, keys: &HostKeys) -> Result<Arc<dyn Ipfs>> {
     if config.consensus.witness {
         return Ok(Arc::new(NoNode));
     }

@@ -13,7 +13,7 @@ use pinfold_cluster::{content_key as by_call, Cluster};
 use pinfold_config::edit::{self, Assignments, ConfigEdit};
 use pinfold_config::{Config, ContentKeys, Env, IpfsSection, Network, PeerFolder, Secret, SwarmKey};
 use pinfold_net::rpc::Rpc;
-use pinfold_net::{Host, Key, Keyring, Keys, Pass};
+use pinfold_net::{Host, HostKeys, Key, KeyScope, Keyring};
 use pinfold_raft::Consensus;
 use pinfold_state::store::StateStore;
 use pinfold_state::{content_key, content_mark, invitations, secrets, Event, Invitation, Member};
@@ -31,18 +31,18 @@ fn ring(own: Option<Key>, state: &dyn StateStore) -> Result<Keyring> {
     let Some(own) = own else { return Ok(Keyring::default()) };
     let known = secrets(state)?.filter(|known| known.present == own || known.former.contains(&own));
     let (present, former) = known.map_or((own, Vec::new()), |known| (known.present, known.former));
-    let mut others: Vec<(Key, Pass)> = former.into_iter().map(|key| (key, Pass::Members)).collect();
+    let mut others: Vec<(Key, KeyScope)> = former.into_iter().map(|key| (key, KeyScope::Members)).collect();
     // Those that have ended, too: who comes with one is told why it is of no use, or has lost its answer.
     let invited = invitations(state)?.into_iter();
-    others.extend(invited.map(|known| (Invitation::key(known.id, &present), Pass::Guest(known.id))));
+    others.extend(invited.map(|known| (Invitation::key(known.id, &present), KeyScope::Guest(known.id))));
     Ok(Keyring { present: Some(present), others })
 }
 
 /// The keys of the embedded nodes' private network, and the mark of the one that this peer has yet to learn.
 fn of_content(ring: &Keyring, own: &ContentKeys, state: &dyn StateStore) -> Result<(Keyring, Option<Key>)> {
     let derived = |key: &Key| SwarmKey::derived(key).psk();
-    let former = ring.others.iter().filter(|(_, pass)| *pass == Pass::Members);
-    let mut others: Vec<(Key, Pass)> = former.map(|(key, pass)| (derived(key), *pass)).collect();
+    let former = ring.others.iter().filter(|(_, pass)| *pass == KeyScope::Members);
+    let mut others: Vec<(Key, KeyScope)> = former.map(|(key, pass)| (derived(key), *pass)).collect();
     let (follows, known, mark) = (ring.present.as_ref().map(derived), own.read()?, content_key(state)?);
     let key = mark.and_then(|mark| known.find(|key| content_mark(key) == mark));
     if let Err(error) = own.go_by(key) {
@@ -50,10 +50,10 @@ fn of_content(ring: &Keyring, own: &ContentKeys, state: &dyn StateStore) -> Resu
         log::warn!(target: "cluster", "cannot record the content key: {error}");
     }
     let all = known.present.into_iter().chain(known.others).filter(|there| Some(*there) != key);
-    others.extend(all.map(|key| (key, Pass::Members)));
+    others.extend(all.map(|key| (key, KeyScope::Members)));
     if key.is_some() {
         // Members that have yet to learn the key come with this one.
-        others.extend(follows.map(|key| (key, Pass::Members)));
+        others.extend(follows.map(|key| (key, KeyScope::Members)));
     }
     Ok((Keyring { present: key.or(follows), others }, mark.filter(|_| key.is_none())))
 }
@@ -74,15 +74,15 @@ pub(super) fn of_node(
     folder: &PeerFolder,
     ring: &Keyring,
     state: &dyn StateStore,
-) -> Result<(Keys, bool)> {
+) -> Result<(HostKeys, bool)> {
     // A witness has no node, and may have no key for one.
     let (IpfsSection::Embedded(node), false) = (&config.ipfs, config.consensus.witness) else {
-        return Ok((Keys::default(), false));
+        return Ok((HostKeys::default(), false));
     };
     match node.network == Network::Private && node.swarm_key_file.is_empty() {
-        true => Ok((Keys::unconfirmed(of_content(ring, &ContentKeys::of(folder), state)?.0), true)),
+        true => Ok((HostKeys::unconfirmed(of_content(ring, &ContentKeys::of(folder), state)?.0), true)),
         false => {
-            let keys = Keys::from(SwarmKey::of_node(config, folder)?.map(|key| key.psk()));
+            let keys = HostKeys::from(SwarmKey::of_node(config, folder)?.map(|key| key.psk()));
             keys.restrict(node.public != pinfold_base::types::PublicScope::Off);
             Ok((keys, false))
         }
@@ -94,7 +94,7 @@ pub(super) struct Keeper {
     pub folder: PeerFolder,
     pub host: Host,
     /// The keys of the embedded node, where they are the cluster's business, and where this peer keeps them.
-    pub content: Option<(Keys, ContentKeys)>,
+    pub content: Option<(HostKeys, ContentKeys)>,
     pub state: Arc<dyn StateStore>,
     pub rpc: Rpc,
 }
@@ -265,7 +265,7 @@ mod tests {
         own.keep([5; 32]).expect("learned");
         let (after, missing) = of_content(&secret, &own, &*state).expect("keys");
         assert_eq!((after.present, missing), (Some([5; 32]), None));
-        assert_eq!(after.others, [([4; 32], Pass::Members), (follows.psk(), Pass::Members)]);
+        assert_eq!(after.others, [([4; 32], KeyScope::Members), (follows.psk(), KeyScope::Members)]);
         assert_eq!(own.read().expect("there").present, Some([5; 32]), "for whoever reads the file");
     }
 

@@ -28,7 +28,7 @@ use pinfold_config::{self as config, init, Config, Env, FolderLock, Identity, Ip
 use pinfold_ipfs::removable::{check_mounted, mounts::in_memory};
 use pinfold_ipfs::Ipfs;
 use pinfold_net::rpc::{Membership, Rpc};
-use pinfold_net::{Host, Keys};
+use pinfold_net::{Host, HostKeys};
 use pinfold_raft::wire_rpc::RpcWire;
 use pinfold_raft::{Consensus, Start};
 use pinfold_state::store::{self, rotate, LogStore, StateStore, Table};
@@ -217,7 +217,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     let stage = notify::Stage::begin("looking for the cluster", ENTER_LIMIT);
     let ring = keys::at_start(&mut config, &*state)?;
     let (content, follows) = keys::of_node(&config, &folder, &ring, &*state)?;
-    let host = Host::start(build::host(&config, &identity, Keys::unconfirmed(ring))).await?;
+    let host = Host::start(build::host(&config, &identity, HostKeys::unconfirmed(ring))).await?;
     let members = Arc::new(Members::default());
     let rpc = Rpc::start(host.clone(), members.clone())?;
     let responder = BootstrapResponder::open(&rpc, &data);

@@ -1,7 +1,7 @@
 //! A stream of a call, as any peer that got through the secret may write it.
 
-use super::frame::{Channel, Frame, Line, WireError, METHOD_MAX};
-use super::{pipe, serve, Permit, Rpc, MAX_FRAME};
+use super::frame::{Frame, FrameChannel, FrameTransport, WireError, METHOD_MAX};
+use super::{pipe, serve, CallPermit, Rpc, MAX_FRAME};
 use bytes::Bytes;
 use futures::task::noop_waker;
 use futures::AsyncWriteExt;
@@ -20,7 +20,7 @@ struct Said {
 /// Reads a stream whose pieces arrive one by one; the watcher looks at it in between when `watched`.
 fn listen(pieces: &[Bytes], watched: bool) -> Said {
     let (mut far, near) = pipe::pipe();
-    let mut channel = Channel::new(Line::Local(near));
+    let mut channel = FrameChannel::new(FrameTransport::Local(near));
     let waker = noop_waker();
     let mut cx = Context::from_waker(&waker);
     let mut said = Said { method: None, frames: Vec::new(), end: String::new() };
@@ -85,7 +85,7 @@ pub fn frames(data: &[u8]) {
 
     let Some(method) = &whole.method else { return };
     let (near, far) = pipe::pipe();
-    let mut channel = Channel::new(Line::Local(near));
+    let mut channel = FrameChannel::new(FrameTransport::Local(near));
     channel.push_method(method).expect("a name that was read can be written");
     let waker = noop_waker();
     let mut cx = Context::from_waker(&waker);
@@ -103,7 +103,7 @@ pub fn frames(data: &[u8]) {
     assert!(matches!(channel.poll_flush(&mut cx), Poll::Ready(Ok(()))), "the pipe has room for an input");
     assert_eq!(channel.pending(), 0);
     drop(channel);
-    let mut back = Channel::new(Line::Local(far));
+    let mut back = FrameChannel::new(FrameTransport::Local(far));
     let Poll::Ready(Ok(again)) = back.poll_method(&mut cx) else { panic!("the method is gone") };
     assert_eq!(&again, method);
     for frame in &whole.frames {
@@ -119,12 +119,12 @@ pub fn frames(data: &[u8]) {
 /// stream of nonsense ends.
 pub async fn raw_call(rpc: &Rpc, bytes: &[u8]) -> Option<Vec<Bytes>> {
     let (mut near, far) = pipe::pipe();
-    let permit = Permit::take(&rpc.inner, rpc.host().peer_id()).ok()?;
-    let serving = pinfold_base::runtime::spawn(serve(permit, Line::Local(far)));
+    let permit = CallPermit::take(&rpc.inner, rpc.host().peer_id()).ok()?;
+    let serving = pinfold_base::runtime::spawn(serve(permit, FrameTransport::Local(far)));
     // A handler that does not want to read all of it ends the call.
     let _ = near.write_all(bytes).await;
     let _ = near.close().await;
-    let mut channel = Channel::new(Line::Local(near));
+    let mut channel = FrameChannel::new(FrameTransport::Local(near));
     let mut messages = Vec::new();
     loop {
         match std::future::poll_fn(|cx| channel.poll_frame(cx)).await {

@@ -10,7 +10,7 @@ use libp2p::{Multiaddr, PeerId};
 use pinfold_base::error::{Error, Kind};
 use pinfold_base::runtime::{block_on, sleep, spawn};
 use pinfold_config::{Env, Identity, PeerFolder};
-use pinfold_net::rpc::{Each, Freely, Limits, Membership, Method, Rpc, MAX_FRAME, PROTOCOL};
+use pinfold_net::rpc::{Bidirectional, CallLimits, Membership, Method, Rpc, StreamOf, MAX_FRAME, PROTOCOL};
 use pinfold_net::{Host, HostConfig, HostEvent};
 use std::collections::HashSet;
 use std::io::Write;
@@ -93,10 +93,10 @@ impl Membership for Everyone {
 
 const DOUBLE: Method<u64, u64> = Method::open("double", LIMIT);
 const FAIL: Method<(), u64> = Method::open("fail", LIMIT);
-const COUNT: Method<u64, Each<(u64, String)>> = Method::open("count", LIMIT);
-const SUM: Method<Freely, Freely> = Method::open("sum", LIMIT);
-const WEIGH: Method<Freely, Freely> = Method::open("weigh", LIMIT);
-const PICKY: Method<Freely, Freely> = Method::open("picky", LIMIT);
+const COUNT: Method<u64, StreamOf<(u64, String)>> = Method::open("count", LIMIT);
+const SUM: Method<Bidirectional, Bidirectional> = Method::open("sum", LIMIT);
+const WEIGH: Method<Bidirectional, Bidirectional> = Method::open("weigh", LIMIT);
+const PICKY: Method<Bidirectional, Bidirectional> = Method::open("picky", LIMIT);
 const PUBLIC: Method<(), u8> = Method::open("public", LIMIT);
 const PRIVATE: Method<(), u8> = Method::of_members("private", LIMIT);
 const HANG: Method<(), ()> = Method::open("hang", LIMIT);
@@ -118,7 +118,7 @@ async fn pair() -> (Rpc, Rpc) {
                 Ok(())
             })
         });
-        calls.freely(&SUM, |(), call| {
+        calls.bidirectional(&SUM, |(), call| {
             Box::pin(async {
                 let mut sum = 0u64;
                 while let Some(n) = call.recv::<u64>().await? {
@@ -127,7 +127,7 @@ async fn pair() -> (Rpc, Rpc) {
                 call.send(&sum).await
             })
         });
-        calls.freely(&WEIGH, |(), call| {
+        calls.bidirectional(&WEIGH, |(), call| {
             Box::pin(async {
                 let mut weight = 0u64;
                 while let Some(bytes) = call.recv_bytes().await? {
@@ -136,7 +136,7 @@ async fn pair() -> (Rpc, Rpc) {
                 call.send(&weight).await
             })
         });
-        calls.freely(&PICKY, |(), call| {
+        calls.bidirectional(&PICKY, |(), call| {
             Box::pin(async {
                 let _: Option<Bytes> = call.recv_bytes().await?;
                 Err(Error::full("no room for more blocks"))
@@ -609,7 +609,7 @@ fn a_dropped_call_is_cancelled_at_the_far_end_and_too_many_calls_are_refused() {
     block_on(async {
         let (a, b) = (host().await, host().await);
         let rpc_a = Rpc::start(a.clone(), Arc::new(Everyone)).expect("rpc");
-        let limits = Limits { per_peer: 5, total: 6 };
+        let limits = CallLimits { per_peer: 5, total: 6 };
         let rpc_b = Rpc::start_with(b.clone(), Arc::new(Everyone), limits).expect("rpc");
         let running = Arc::new(AtomicUsize::new(0));
         rpc_b.answers(running.clone()).one(&HANG, |running, _, ()| {

@@ -3,7 +3,7 @@
 use crate::support;
 
 use pinfold_base::runtime::block_on;
-use pinfold_net::strangers::Order;
+use pinfold_net::public::DhtCommand;
 use serde_json::json;
 use support::files::becomes;
 use support::public::{boards, Stranger};
@@ -12,7 +12,7 @@ use support::public::{boards, Stranger};
 fn every_server_gets_the_record_although_few_connections_are_allowed() {
     let servers = Vec::from_iter((0..8).map(|_| Stranger::new(false)));
     let bootstrap = Vec::from_iter(servers.iter().map(|Stranger { host, .. }| {
-        block_on(host.order(Order::Present { addresses: host.addresses(), serves: true }));
+        block_on(host.order(DhtCommand::Present { addresses: host.addresses(), serves: true }));
         format!("{}/p2p/{}", host.addresses()[0], host.peer_id())
     }));
     let keys =

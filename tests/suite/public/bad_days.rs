@@ -6,7 +6,7 @@ use futures::AsyncWriteExt as _;
 use libp2p::PeerId;
 use pinfold_base::runtime::{block_on, sleep, spawn};
 use pinfold_ipfs::embedded::bitswap::PROTOCOL;
-use pinfold_net::strangers::Order;
+use pinfold_net::public::DhtCommand;
 use serde_json::json;
 use std::net::TcpListener;
 use std::time::Duration;
@@ -70,7 +70,7 @@ fn content_is_found_in_a_dht_of_which_half_is_dead() {
     let entry = hub.peers[0].go_public("--marked");
     let mut servers: Vec<Stranger> = (0..12).map(|_| Stranger::at(&entry)).collect();
     for Stranger { host, .. } in &servers {
-        block_on(host.order(Order::Present { addresses: host.addresses(), serves: true }));
+        block_on(host.order(DhtCommand::Present { addresses: host.addresses(), serves: true }));
     }
     let source = boards(1, &json!({ "public": "all", "bootstrap": [entry] }));
     becomes(true, || source.peers[0].json("GET", "/public")["connections"].as_u64() > Some(6));

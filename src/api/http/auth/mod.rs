@@ -30,7 +30,7 @@ use pinfold_base::password::{Password, PasswordHash};
 use pinfold_base::random;
 use pinfold_base::runtime;
 use pinfold_cluster::accounts::{fingerprint, tokens, Accounts};
-use pinfold_net::{Key, Keys};
+use pinfold_net::{HostKeys, Key};
 use pinfold_state::roster;
 pub use read_only::ReadOnly;
 use sha2::{Digest, Sha256};
@@ -129,14 +129,14 @@ impl From<Error> for Refusal {
 pub struct Logins {
     accounts: Arc<Accounts>,
     /// The cluster's: its secret has a part in the tokens of hashed passwords.
-    keys: Keys,
+    keys: HostKeys,
     throttle: LoginThrottle,
     /// Random for each start.
     run: u64,
 }
 
 impl Logins {
-    pub fn new(accounts: Arc<Accounts>, keys: Keys) -> Result<Arc<Logins>> {
+    pub fn new(accounts: Arc<Accounts>, keys: HostKeys) -> Result<Arc<Logins>> {
         Ok(Arc::new(Logins { accounts, keys, throttle: LoginThrottle::new()?, run: random::id()? }))
     }
 

@@ -25,16 +25,16 @@ use pinfold_base::meter;
 use pinfold_base::runtime::{self, Backoff};
 use pinfold_base::types::Shortfall;
 use pinfold_ipfs::{Block, Ipfs, Lease};
-use pinfold_net::rpc::{Call, Freely, Method};
+use pinfold_net::rpc::{Bidirectional, Call, Method};
 use serde::{Deserialize, Serialize};
 use smol::lock::RwLockReadGuardArc;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// Store blocks, and keep them until their pins are known.
-const UPLOAD: Method<Freely, Freely> = Method::of_holders("cluster.upload", PEER_TIMEOUT);
+const UPLOAD: Method<Bidirectional, Bidirectional> = Method::of_holders("cluster.upload", PEER_TIMEOUT);
 /// Store these blocks: the call of pinfold 0.4 and older.
-const BLOCKS: Method<Freely, Freely> = Method::of_holders("cluster.blocks", PEER_TIMEOUT);
+const BLOCKS: Method<Bidirectional, Bidirectional> = Method::of_holders("cluster.blocks", PEER_TIMEOUT);
 /// Is an upload on its way to you?
 const RECEIVING: Method<(), bool> = Method::of_members("cluster.receiving", PEER_TIMEOUT);
 /// How long blocks are kept for an importer of pinfold 0.4 or older, which does not say when it has pinned them.
@@ -263,9 +263,9 @@ impl Drop for Receiving<'_> {
 }
 
 pub(crate) fn answers(calls: &Calls<'_, FileService>) {
-    calls.freely(&UPLOAD, |service, call| Box::pin(serve(service, call)));
+    calls.bidirectional(&UPLOAD, |service, call| Box::pin(serve(service, call)));
     calls.one(&RECEIVING, |service, _, ()| Box::pin(async { Ok(Arc::strong_count(&service.receiving) > 1) }));
-    calls.freely(&BLOCKS, |service, call| Box::pin(serve_older(service, call)));
+    calls.bidirectional(&BLOCKS, |service, call| Box::pin(serve_older(service, call)));
 }
 
 impl FileService {

@@ -14,13 +14,13 @@ use futures::StreamExt;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
-use pinfold_net::rpc::{Each, Method, Out};
+use pinfold_net::rpc::{Method, ResponseSink, StreamOf};
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 /// Do this, and tell how it goes. Answered by the leader only.
-const JOB: Method<Job, Each<MoveProgress>> = Method::of_holders("cluster.job", CALL);
+const JOB: Method<Job, StreamOf<MoveProgress>> = Method::of_holders("cluster.job", CALL);
 /// How long there may be no leader, or none that answers, before a job that is followed is given up.
 const LEADERLESS: Duration = Duration::from_secs(60);
 /// Between two attempts to reach the leader.
@@ -264,7 +264,7 @@ pub(super) fn answers(calls: &Calls<'_, PlacementService>) {
     calls.each(&JOB, |service, job, out| Box::pin(work(service, job, out)));
 }
 
-async fn work(service: &PlacementService, job: Job, mut out: Out<'_, MoveProgress>) -> Result<()> {
+async fn work(service: &PlacementService, job: Job, mut out: ResponseSink<'_, MoveProgress>) -> Result<()> {
     // A witness is about to hand over, and its successor would refuse the remaining moves.
     if !service.local.leads() || service.local.is_witness() {
         return Err(Error::not_leader("this peer is not the leader"));

@@ -12,7 +12,7 @@ use libp2p::{Multiaddr, PeerId};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::random;
 use pinfold_base::runtime;
-use pinfold_net::strangers::ip_of;
+use pinfold_net::public::ip_of;
 use pinfold_net::Stream;
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};

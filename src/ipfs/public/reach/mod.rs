@@ -14,7 +14,7 @@ use libp2p::{Multiaddr, PeerId};
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Backoff};
-use pinfold_net::strangers::is_global;
+use pinfold_net::public::is_global;
 use pinfold_net::{self as net, lan, Host, Stream};
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -4,7 +4,7 @@
 //! [`Kind::Unavailable`] may go away by themselves; [`Kind::Conflict`] (other secret, other peer) and
 //! [`Kind::Version`] will not, so a caller may stop trying.
 
-use super::handshake::{Failure, Step};
+use super::handshake::{HandshakeError, HandshakeStep};
 use libp2p::core::transport::TransportError;
 use libp2p::core::upgrade::NegotiationError;
 use libp2p::multiaddr::Multiaddr;
@@ -17,33 +17,33 @@ use std::io;
 const ADDRESSES_TOLD: usize = 4;
 
 /// The cause of a failed connection, without the address.
-pub(super) fn failure(failure: &Failure) -> String {
+pub(super) fn failure(failure: &HandshakeError) -> String {
     match failure {
-        Failure::Tcp(error) => tcp(error),
-        Failure::Foreign { private: true } => "the cluster secret there differs from ours (or it is not pinfold); \
+        HandshakeError::Tcp(error) => tcp(error),
+        HandshakeError::Foreign { private: true } => "the cluster secret there differs from ours (or it is not pinfold); \
             use the same cluster.secret on every peer".into(),
-        Failure::Foreign { private: false } => "the other side does not speak libp2p without a secret; it probably \
+        HandshakeError::Foreign { private: false } => "the other side does not speak libp2p without a secret; it probably \
             has a cluster.secret and we have none".into(),
-        Failure::Closed { step: Step::Yamux, .. } => "the connection was closed after encryption; that peer is \
+        HandshakeError::Closed { step: HandshakeStep::Yamux, .. } => "the connection was closed after encryption; that peer is \
             probably stopping, or runs an incompatible version".into(),
-        Failure::Closed { step: Step::Noise, private: true } => "the connection was closed during the handshake; most likely the cluster secret there differs from ours: use the same cluster.secret on every peer".into(),
-        Failure::Closed { step: Step::Noise, private: false } => "the connection was closed during the handshake; \
+        HandshakeError::Closed { step: HandshakeStep::Noise, private: true } => "the connection was closed during the handshake; most likely the cluster secret there differs from ours: use the same cluster.secret on every peer".into(),
+        HandshakeError::Closed { step: HandshakeStep::Noise, private: false } => "the connection was closed during the handshake; \
             that peer probably has a cluster.secret and we have none".into(),
-        Failure::Closed { step: Step::Seal, .. } => "the connection was closed during the handshake; that peer is \
+        HandshakeError::Closed { step: HandshakeStep::Seal, .. } => "the connection was closed during the handshake; that peer is \
             probably stopping".into(),
-        Failure::Closed { step: Step::Secret, .. } => "the connection was closed immediately; that peer has no \
+        HandshakeError::Closed { step: HandshakeStep::Secret, .. } => "the connection was closed immediately; that peer has no \
             cluster.secret, or no room for more connections, or it is not pinfold".into(),
-        Failure::Silent { step, limit } => format!("no answer to the {step} within {limit:?}; it is not pinfold, or \
+        HandshakeError::Silent { step, limit } => format!("no answer to the {step} within {limit:?}; it is not pinfold, or \
             it hangs"),
-        Failure::WrongPeer { expected, obtained } => format!("peer {obtained} answers there, not {expected}; it has \
+        HandshakeError::WrongPeer { expected, obtained } => format!("peer {obtained} answers there, not {expected}; it has \
             a new identity, or the address now belongs to another machine"),
-        Failure::Ourselves => "that address belongs to this peer itself".into(),
-        Failure::Former(peer) => format!("peer {peer} has an old secret of this cluster and is no longer a member; \
+        HandshakeError::Ourselves => "that address belongs to this peer itself".into(),
+        HandshakeError::Former(peer) => format!("peer {peer} has an old secret of this cluster and is no longer a member; \
             to let it back in, invite it again"),
-        Failure::NotLetIn => "that cluster has changed its secret, and this peer is not a member of it (any more): \
+        HandshakeError::NotLetIn => "that cluster has changed its secret, and this peer is not a member of it (any more): \
             join it with a new token".into(),
-        Failure::Guest(peer) => format!("answered peer {peer}, which came with an invitation"),
-        Failure::Broken { step, reason } => format!("the {step} failed: {reason}"),
+        HandshakeError::Guest(peer) => format!("answered peer {peer}, which came with an invitation"),
+        HandshakeError::Broken { step, reason } => format!("the {step} failed: {reason}"),
     }
 }
 
@@ -65,14 +65,15 @@ fn tcp(error: &io::Error) -> String {
     }
 }
 
-fn kind(failure: &Failure) -> Kind {
+fn kind(failure: &HandshakeError) -> Kind {
     match failure {
-        Failure::Tcp(error) if error.kind() == io::ErrorKind::TimedOut => Kind::Timeout,
-        Failure::Silent { .. } => Kind::Timeout,
-        Failure::Foreign { .. } | Failure::WrongPeer { .. } | Failure::Ourselves | Failure::NotLetIn => {
-            Kind::Conflict
-        }
-        Failure::Closed { step: Step::Noise, .. } => Kind::Conflict,
+        HandshakeError::Tcp(error) if error.kind() == io::ErrorKind::TimedOut => Kind::Timeout,
+        HandshakeError::Silent { .. } => Kind::Timeout,
+        HandshakeError::Foreign { .. }
+        | HandshakeError::WrongPeer { .. }
+        | HandshakeError::Ourselves
+        | HandshakeError::NotLetIn => Kind::Conflict,
+        HandshakeError::Closed { step: HandshakeStep::Noise, .. } => Kind::Conflict,
         _ => Kind::Unavailable,
     }
 }
@@ -85,18 +86,18 @@ pub(super) fn secrets_differ(error: &DialError) -> bool {
         matches!(
             inner(error),
             Some(
-                Failure::Foreign { .. }
-                    | Failure::Closed { step: Step::Secret | Step::Noise, .. }
-                    | Failure::Former(_)
-                    | Failure::NotLetIn
+                HandshakeError::Foreign { .. }
+                    | HandshakeError::Closed { step: HandshakeStep::Secret | HandshakeStep::Noise, .. }
+                    | HandshakeError::Former(_)
+                    | HandshakeError::NotLetIn
             )
         )
     })
 }
 
 /// Our own failure inside what the boxed transport reports.
-fn inner(error: &io::Error) -> Option<&Failure> {
-    error.get_ref()?.downcast_ref::<Failure>()
+fn inner(error: &io::Error) -> Option<&HandshakeError> {
+    error.get_ref()?.downcast_ref::<HandshakeError>()
 }
 
 /// Who is being dialled, for the beginning of a sentence.
@@ -109,14 +110,15 @@ pub(super) fn dial(peer: Option<PeerId>, error: &DialError) -> Error {
     match error {
         DialError::Transport(attempts) => attempts_failed(&whom, attempts),
         DialError::NoAddresses => no_addresses(peer),
-        DialError::LocalPeerId { address } => {
-            Error::conflict(format!("cannot reach {whom} at {address}: {}", failure(&Failure::Ourselves)))
-        }
+        DialError::LocalPeerId { address } => Error::conflict(format!(
+            "cannot reach {whom} at {address}: {}",
+            failure(&HandshakeError::Ourselves)
+        )),
         DialError::WrongPeerId { obtained, address } => {
             let expected = peer.unwrap_or(*obtained);
             Error::conflict(format!(
                 "cannot reach {whom} at {address}: {}",
-                failure(&Failure::WrongPeer { expected, obtained: *obtained })
+                failure(&HandshakeError::WrongPeer { expected, obtained: *obtained })
             ))
         }
         DialError::Denied { cause } => Error::unavailable(format!("cannot connect to {whom}: {cause}")),
@@ -129,7 +131,7 @@ pub(super) fn dial(peer: Option<PeerId>, error: &DialError) -> Error {
     }
 }
 
-pub(super) fn unreached(peer: PeerId, at: &Multiaddr, found: &Failure) -> Error {
+pub(super) fn unreached(peer: PeerId, at: &Multiaddr, found: &HandshakeError) -> Error {
     Error::new(kind(found), format!("cannot reach {} at {at}: {}", whom(Some(peer)), failure(found)))
 }
 
@@ -188,7 +190,7 @@ fn without_peer(address: &Multiaddr) -> Multiaddr {
 pub(super) fn incoming(from: &Multiaddr, error: &ListenError) -> (String, bool) {
     match error {
         ListenError::Transport(TransportError::Other(error)) => match inner(error) {
-            Some(found @ Failure::Foreign { private }) => {
+            Some(found @ HandshakeError::Foreign { private }) => {
                 let reason = if *private {
                     "its secret differs from ours, or it is not pinfold".to_owned()
                 } else {
@@ -196,7 +198,7 @@ pub(super) fn incoming(from: &Multiaddr, error: &ListenError) -> (String, bool) 
                 };
                 (format!("refused a connection from {from}: {reason}"), true)
             }
-            Some(found @ Failure::Former(_)) => {
+            Some(found @ HandshakeError::Former(_)) => {
                 (format!("refused a connection from {from}: {}", failure(found)), true)
             }
             Some(found) => (format!("a connection from {from} failed: {}", failure(found)), false),
@@ -214,7 +216,7 @@ pub(super) fn listen(address: &Multiaddr, key: &str, error: &TransportError<io::
         TransportError::Other(error) => error,
     };
     let io = match inner(error) {
-        Some(Failure::Tcp(io)) => io,
+        Some(HandshakeError::Tcp(io)) => io,
         _ => error,
     };
     let reason = match io.kind() {
@@ -265,20 +267,20 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    fn attempt(address: &str, failure: Failure) -> (Multiaddr, TransportError<io::Error>) {
+    fn attempt(address: &str, failure: HandshakeError) -> (Multiaddr, TransportError<io::Error>) {
         (address.parse().expect(address), TransportError::Other(io::Error::other(failure)))
     }
 
     #[test]
     fn the_failure_that_waiting_does_not_cure_decides_the_kind() {
         let peer = PeerId::random();
-        let refused = || Failure::Tcp(io::ErrorKind::ConnectionRefused.into());
-        let silent = || Failure::Silent { step: Step::Noise, limit: Duration::from_secs(10) };
+        let refused = || HandshakeError::Tcp(io::ErrorKind::ConnectionRefused.into());
+        let silent = || HandshakeError::Silent { step: HandshakeStep::Noise, limit: Duration::from_secs(10) };
         let cases = [
             (vec![refused(), silent()], Kind::Unavailable),
             (vec![silent()], Kind::Timeout),
-            (vec![silent(), Failure::Foreign { private: true }, refused()], Kind::Conflict),
-            (vec![Failure::WrongPeer { expected: peer, obtained: PeerId::random() }], Kind::Conflict),
+            (vec![silent(), HandshakeError::Foreign { private: true }, refused()], Kind::Conflict),
+            (vec![HandshakeError::WrongPeer { expected: peer, obtained: PeerId::random() }], Kind::Conflict),
         ];
         for (failures, expected) in cases {
             let attempts: Vec<_> =
@@ -293,7 +295,10 @@ mod tests {
     #[test]
     fn a_long_list_of_failures_is_cut() {
         let refused = |n| {
-            attempt(&format!("/ip4/10.0.0.{n}/tcp/1"), Failure::Tcp(io::ErrorKind::ConnectionRefused.into()))
+            attempt(
+                &format!("/ip4/10.0.0.{n}/tcp/1"),
+                HandshakeError::Tcp(io::ErrorKind::ConnectionRefused.into()),
+            )
         };
         let error = dial(None, &DialError::Transport((1..=10).map(refused).collect()));
         assert!(error.message().ends_with("(and 6 more addresses)"), "{error}");
@@ -302,7 +307,8 @@ mod tests {
     #[test]
     fn a_listener_says_what_to_do() {
         let address: Multiaddr = "/ip4/0.0.0.0/tcp/9096".parse().expect("address");
-        let taken = TransportError::Other(io::Error::other(Failure::Tcp(io::ErrorKind::AddrInUse.into())));
+        let taken =
+            TransportError::Other(io::Error::other(HandshakeError::Tcp(io::ErrorKind::AddrInUse.into())));
         assert_eq!(
             listen(&address, "cluster.listen_multiaddress", &taken).message(),
             "cannot listen on /ip4/0.0.0.0/tcp/9096: address already in use; is another daemon running? choose \

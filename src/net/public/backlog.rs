@@ -23,18 +23,18 @@ pub struct Backlog {
 }
 
 /// Memory that counts against a peer until this is dropped.
-pub struct Charge(Arc<Backlog>, PeerId, usize);
+pub struct MemoryCharge(Arc<Backlog>, PeerId, usize);
 
-impl Drop for Charge {
+impl Drop for MemoryCharge {
     fn drop(&mut self) {
         self.0.credit(&self.1, self.2);
     }
 }
 
 impl Backlog {
-    pub fn charge(self: &Arc<Self>, peer: PeerId, bytes: usize) -> Charge {
+    pub fn charge(self: &Arc<Self>, peer: PeerId, bytes: usize) -> MemoryCharge {
         self.add(&peer, bytes);
-        Charge(self.clone(), peer, bytes)
+        MemoryCharge(self.clone(), peer, bytes)
     }
 
     pub fn credit(&self, peer: &PeerId, bytes: usize) {
@@ -68,13 +68,13 @@ impl Backlog {
 }
 
 /// A connection whose incoming bytes count against its peer, if there is a backlog.
-pub(crate) struct Metered<T> {
+pub(crate) struct MeteredStream<T> {
     pub io: T,
     pub peer: PeerId,
     pub backlog: Option<Arc<Backlog>>,
 }
 
-impl<T: AsyncRead + Unpin> AsyncRead for Metered<T> {
+impl<T: AsyncRead + Unpin> AsyncRead for MeteredStream<T> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -88,7 +88,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Metered<T> {
     }
 }
 
-impl<T: AsyncWrite + Unpin> AsyncWrite for Metered<T> {
+impl<T: AsyncWrite + Unpin> AsyncWrite for MeteredStream<T> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.io).poll_write(cx, bytes)
     }

@@ -5,19 +5,19 @@ mod dht;
 mod limiter;
 mod records;
 
-pub(super) use backlog::Metered;
-pub use backlog::{Backlog, Charge};
+pub(super) use backlog::MeteredStream;
+pub use backlog::{Backlog, MemoryCharge};
 pub(super) use dht::{kademlia, Dht, Kademlia};
-pub use dht::{Finding, Order, Query, DIALS_PER_QUERY};
+pub use dht::{DhtCommand, DhtQuery, DhtResult, DIALS_PER_QUERY};
 pub use limiter::{ip_of, is_global, ConnectionLimiter};
-pub use records::Validator;
+pub use records::RecordValidator;
 
 use std::sync::Arc;
 
 /// Shared by a public host's transport and swarm, and by whoever started it.
 #[derive(Clone)]
-pub struct Strangers {
+pub struct PublicHostState {
     pub limiter: Arc<ConnectionLimiter>,
     pub backlog: Arc<Backlog>,
-    pub validator: Validator,
+    pub validator: RecordValidator,
 }

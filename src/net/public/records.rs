@@ -18,23 +18,23 @@ const MAX_ADDRESSES: usize = 3;
 const MAX_BYTES: usize = 80;
 
 /// Whether a value is valid under its key, and at least as recent as the stored one.
-pub type Validator = fn(key: &[u8], value: &[u8], stored: Option<&[u8]>) -> bool;
+pub type RecordValidator = fn(key: &[u8], value: &[u8], stored: Option<&[u8]>) -> bool;
 
-pub struct Records {
+pub struct DhtRecords {
     own: PeerId,
-    validator: Validator,
+    validator: RecordValidator,
     values: VecDeque<Record>,
     providers: VecDeque<ProviderRecord>,
 }
 
-impl Records {
-    pub(super) fn new(own: PeerId, validator: Validator) -> Records {
-        Records { own, validator, values: VecDeque::new(), providers: VecDeque::new() }
+impl DhtRecords {
+    pub(super) fn new(own: PeerId, validator: RecordValidator) -> DhtRecords {
+        DhtRecords { own, validator, values: VecDeque::new(), providers: VecDeque::new() }
     }
 }
 
 /// kad republishes what the two iterators yield. The announcer does that at its own pace, so they are empty.
-impl RecordStore for Records {
+impl RecordStore for DhtRecords {
     type RecordsIter<'a> = Empty<Cow<'a, Record>>;
     type ProvidedIter<'a> = Empty<Cow<'a, ProviderRecord>>;
 
@@ -98,7 +98,7 @@ mod tests {
 
     #[test]
     fn floods_and_invalid_values_are_not_stored() {
-        let mut records = Records::new(PeerId::random(), |_, value, stored| Some(value) > stored);
+        let mut records = DhtRecords::new(PeerId::random(), |_, value, stored| Some(value) > stored);
         let key = |n: usize| RecordKey::new(&n.to_be_bytes());
         let greedy = PeerId::random();
         let accepted = (0..300)

@@ -14,7 +14,7 @@ pub(super) const ADDRESSES_PER_PEER: usize = 16;
 const LEARNED_PEERS: usize = 1024;
 
 #[derive(Default)]
-struct Entry {
+struct PeerAddresses {
     told: Vec<Multiaddr>,
     learned: Vec<Multiaddr>,
     /// When the peer was last heard of, as a count of lessons.
@@ -22,8 +22,8 @@ struct Entry {
 }
 
 #[derive(Default)]
-pub(super) struct Book {
-    entries: HashMap<PeerId, Entry>,
+pub(super) struct AddressBook {
+    entries: HashMap<PeerId, PeerAddresses>,
     lessons: u64,
 }
 
@@ -35,7 +35,7 @@ pub(super) fn clean(addresses: impl IntoIterator<Item = Multiaddr>) -> Vec<Multi
 /// The same for the public network: WebSocket addresses follow the plain ones, which cost less.
 pub(super) fn clean_public(addresses: Vec<Multiaddr>) -> Vec<Multiaddr> {
     let plain = clean(addresses.iter().cloned());
-    [plain, select(addresses, |address| websocket::Server::at(address).is_some())].concat()
+    [plain, select(addresses, |address| websocket::WebSocketTarget::at(address).is_some())].concat()
 }
 
 fn select(
@@ -55,7 +55,7 @@ fn select(
     kept
 }
 
-impl Book {
+impl AddressBook {
     /// Replaces what we were told of a peer. True if that changed something.
     pub(super) fn tell(&mut self, peer: PeerId, addresses: Vec<Multiaddr>) -> bool {
         let addresses = clean(addresses);
@@ -117,7 +117,7 @@ mod tests {
 
     #[test]
     fn told_and_learned_addresses_are_merged_and_bounded() {
-        let mut book = Book::default();
+        let mut book = AddressBook::default();
         let peer = PeerId::random();
         assert!(book.tell(peer, vec![address("/ip4/10.0.0.1/tcp/9096"), address("/ip4/0.0.0.0/tcp/9096")]));
         assert!(!book.tell(peer, vec![address(&format!("/ip4/10.0.0.1/tcp/9096/p2p/{peer}"))]));
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn the_peer_heard_of_longest_ago_makes_room() {
-        let mut book = Book::default();
+        let mut book = AddressBook::default();
         let first = PeerId::random();
         let kept = PeerId::random();
         book.learn(first, vec![address("/ip4/10.0.0.1/tcp/1")]);

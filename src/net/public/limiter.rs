@@ -19,13 +19,13 @@ const MAX_ALLOWED: usize = 64;
 
 pub struct ConnectionLimiter {
     per_minute: usize,
-    state: Mutex<State>,
+    state: Mutex<LimiterState>,
 }
 
 #[derive(Default)]
-struct State {
-    outgoing: Window,
-    incoming: Window,
+struct LimiterState {
+    outgoing: RateWindow,
+    incoming: RateWindow,
     /// Port 0 stands for every port.
     allowed: VecDeque<SocketAddr>,
     expected: Option<IpAddr>,
@@ -34,9 +34,9 @@ struct State {
 
 /// The connections of the last minute.
 #[derive(Default)]
-struct Window(VecDeque<(Instant, IpAddr)>);
+struct RateWindow(VecDeque<(Instant, IpAddr)>);
 
-impl Window {
+impl RateWindow {
     fn count(&mut self, now: Instant) -> usize {
         let old = self.0.partition_point(|(at, _)| now.saturating_duration_since(*at) >= MINUTE);
         self.0.drain(..old);
@@ -70,7 +70,7 @@ impl ConnectionLimiter {
         if !self.may_dial(to) {
             return Err(io::Error::other(format!("{to} is not a public address")));
         }
-        let State { outgoing, refused_dials, .. } = &mut *self.state.lock();
+        let LimiterState { outgoing, refused_dials, .. } = &mut *self.state.lock();
         if outgoing.count(now) >= self.per_minute {
             *refused_dials += 1;
             return Err(io::Error::other(

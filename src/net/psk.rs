@@ -11,7 +11,7 @@ use std::task::{ready, Context, Poll};
 /// Bytes that are masked at once.
 const CHUNK: usize = 16 << 10;
 
-pub(super) struct Masked<S> {
+pub(super) struct PskStream<S> {
     socket: S,
     incoming: XSalsa20,
     outgoing: XSalsa20,
@@ -20,10 +20,10 @@ pub(super) struct Masked<S> {
     sent: usize,
 }
 
-impl<S: AsyncWrite + Unpin> Masked<S> {
+impl<S: AsyncWrite + Unpin> PskStream<S> {
     pub(super) fn new(socket: S, key: &[u8; 32], ours: &[u8; 24], theirs: &[u8; 24]) -> Self {
         let cipher = |nonce: &[u8; 24]| XSalsa20::new(key.into(), nonce.into());
-        Masked { socket, incoming: cipher(theirs), outgoing: cipher(ours), waiting: Vec::new(), sent: 0 }
+        PskStream { socket, incoming: cipher(theirs), outgoing: cipher(ours), waiting: Vec::new(), sent: 0 }
     }
 
     fn poll_send(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
@@ -39,7 +39,7 @@ impl<S: AsyncWrite + Unpin> Masked<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Masked<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for PskStream<S> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -51,7 +51,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Masked<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Masked<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for PskStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         ready!(self.poll_send(cx))?;
         let this = &mut *self;

@@ -1,9 +1,9 @@
 //! The DHT, on libp2p-kad: queries for the rest of the program, paced by the [`ConnectionLimiter`], and the choice between client and server.
 
-use super::records::Records;
-use super::{ConnectionLimiter, Strangers};
+use super::records::DhtRecords;
+use super::{ConnectionLimiter, PublicHostState};
 use crate::behaviour::Behaviour;
-use crate::{book, transport};
+use crate::{address_book, transport};
 use async_channel::Sender;
 use libp2p::core::Endpoint;
 use libp2p::kad::{self, GetProvidersOk, GetRecordOk, Mode, QueryId, QueryInfo, QueryResult, Quorum};
@@ -29,9 +29,9 @@ const FLOOD: (u32, Duration) = (1_200, Duration::from_secs(60));
 /// How long an overrun server is only a client.
 const RETREAT: Duration = Duration::from_secs(3_600);
 
-pub(crate) type Kademlia = kad::Behaviour<Records>;
+pub(crate) type Kademlia = kad::Behaviour<DhtRecords>;
 
-pub(crate) fn kademlia(own: PeerId, strangers: &Strangers) -> Kademlia {
+pub(crate) fn kademlia(own: PeerId, strangers: &PublicHostState) -> Kademlia {
     let mut config = kad::Config::new(kad::PROTOCOL_NAME);
     config
         .set_max_packet_size(MAX_PACKET)
@@ -40,12 +40,12 @@ pub(crate) fn kademlia(own: PeerId, strangers: &Strangers) -> Kademlia {
         .set_replication_interval(None)
         .set_publication_interval(None)
         .set_provider_publication_interval(None);
-    let mut kad = Kademlia::with_config(own, Records::new(own, strangers.validator), config);
+    let mut kad = Kademlia::with_config(own, DhtRecords::new(own, strangers.validator), config);
     kad.set_mode(Some(Mode::Client));
     kad
 }
 
-pub enum Query {
+pub enum DhtQuery {
     /// Who has the block with this multihash.
     Providers(Vec<u8>),
     /// The servers closest to a key that answer. A server is closest to its own id.
@@ -57,7 +57,7 @@ pub enum Query {
     },
 }
 
-pub enum Finding {
+pub enum DhtResult {
     Peer(PeerId, Vec<Multiaddr>),
     /// Not validated.
     Value(Vec<u8>),
@@ -67,17 +67,17 @@ pub enum Finding {
     TimedOut,
 }
 
-pub enum Order {
+pub enum DhtCommand {
     /// The channel closes when the query ends; closing it ends the query.
-    Query(Query, Sender<Finding>),
+    Query(DhtQuery, Sender<DhtResult>),
     /// Tells others these addresses, and serves the DHT on them unless `serves` is false.
     Present { addresses: Vec<Multiaddr>, serves: bool },
 }
 
 pub(crate) struct Dht {
     limiter: Arc<ConnectionLimiter>,
-    waiting: VecDeque<(Query, Sender<Finding>)>,
-    running: HashMap<QueryId, Sender<Finding>>,
+    waiting: VecDeque<(DhtQuery, Sender<DhtResult>)>,
+    running: HashMap<QueryId, Sender<DhtResult>>,
     may_serve: bool,
     requests: (u32, Instant),
     overrun: Option<Instant>,
@@ -99,13 +99,13 @@ impl Dht {
         }
     }
 
-    pub fn order(&mut self, swarm: &mut Swarm<Behaviour>, order: Order) {
+    pub fn order(&mut self, swarm: &mut Swarm<Behaviour>, order: DhtCommand) {
         match order {
-            Order::Query(query, found) if self.waiting.len() < MAX_WAITING => {
+            DhtCommand::Query(query, found) if self.waiting.len() < MAX_WAITING => {
                 self.waiting.push_back((query, found))
             }
-            Order::Query(..) => log::debug!(target: "public", "too many lookups are waiting"),
-            Order::Present { addresses, serves } => {
+            DhtCommand::Query(..) => log::debug!(target: "public", "too many lookups are waiting"),
+            DhtCommand::Present { addresses, serves } => {
                 self.may_serve = serves && !addresses.is_empty();
                 let old: Vec<Multiaddr> = swarm.external_addresses().cloned().collect();
                 if !old.iter().rev().eq(&addresses) {
@@ -190,17 +190,17 @@ impl Dht {
     }
 }
 
-fn start(kad: &mut Kademlia, query: Query) -> Option<QueryId> {
+fn start(kad: &mut Kademlia, query: DhtQuery) -> Option<QueryId> {
     match query {
-        Query::Providers(key) => Some(kad.get_providers(key.into())),
-        Query::Closest(key) => Some(kad.get_closest_peers(key)),
-        Query::Get(key) => Some(kad.get_record(key.into())),
-        Query::Put { key, value } => kad.put_record(kad::Record::new(key, value), Quorum::All).ok(),
+        DhtQuery::Providers(key) => Some(kad.get_providers(key.into())),
+        DhtQuery::Closest(key) => Some(kad.get_closest_peers(key)),
+        DhtQuery::Get(key) => Some(kad.get_record(key.into())),
+        DhtQuery::Put { key, value } => kad.put_record(kad::Record::new(key, value), Quorum::All).ok(),
     }
 }
 
-fn findings(kad: &mut Kademlia, result: QueryResult) -> Vec<Finding> {
-    let server = |peer: kad::PeerInfo| Finding::Peer(peer.peer_id, book::clean_public(peer.addrs));
+fn findings(kad: &mut Kademlia, result: QueryResult) -> Vec<DhtResult> {
+    let server = |peer: kad::PeerInfo| DhtResult::Peer(peer.peer_id, address_book::clean_public(peer.addrs));
     match result {
         QueryResult::GetProviders(Ok(GetProvidersOk::FoundProviders { providers, .. })) => {
             // kad forgets the addresses when the query ends, and this is the only way to read them.
@@ -209,19 +209,19 @@ fn findings(kad: &mut Kademlia, result: QueryResult) -> Vec<Finding> {
                 kad.handle_pending_outbound_connection(id, Some(peer), &[], Endpoint::Dialer)
                     .unwrap_or_default()
             };
-            providers.into_iter().map(|peer| Finding::Peer(peer, addresses(peer))).collect()
+            providers.into_iter().map(|peer| DhtResult::Peer(peer, addresses(peer))).collect()
         }
         QueryResult::GetClosestPeers(Ok(found)) => found.peers.into_iter().map(server).collect(),
         QueryResult::GetClosestPeers(Err(kad::GetClosestPeersError::Timeout { peers, .. })) => {
-            peers.into_iter().map(server).chain([Finding::TimedOut]).collect()
+            peers.into_iter().map(server).chain([DhtResult::TimedOut]).collect()
         }
         QueryResult::GetRecord(Ok(GetRecordOk::FoundRecord(found))) => {
-            vec![Finding::Value(found.record.value)]
+            vec![DhtResult::Value(found.record.value)]
         }
-        QueryResult::PutRecord(Ok(_)) => vec![Finding::Stored],
+        QueryResult::PutRecord(Ok(_)) => vec![DhtResult::Stored],
         QueryResult::PutRecord(Err(
             kad::PutRecordError::QuorumFailed { success, .. } | kad::PutRecordError::Timeout { success, .. },
-        )) if !success.is_empty() => vec![Finding::Stored],
+        )) if !success.is_empty() => vec![DhtResult::Stored],
         _ => Vec::new(),
     }
 }
