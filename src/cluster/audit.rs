@@ -6,7 +6,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::types::AuditRecord;
-use pinfold_state::audit_log::{self, Append, MAX_TEXT};
+use pinfold_state::audit_log::{self, AuditAppend, MAX_TEXT};
 use pinfold_state::codec::cut;
 use pinfold_state::{version, Command};
 use std::time::Duration;
@@ -28,7 +28,7 @@ impl AuditLog<'_> {
             address: by.address.map(|address| address.to_canonical().to_string()).unwrap_or_default(),
             action: cut(action, MAX_TEXT).to_owned(),
         };
-        let proposal = Box::pin(self.0.consensus.propose(Command::Audit(Append(record.clone()))));
+        let proposal = Box::pin(self.0.consensus.propose(Command::Audit(AuditAppend(record.clone()))));
         if let Err(error) = runtime::timeout(PATIENCE, "a majority", proposal).await {
             log::warn!(target: "accounts", "the audit log may lack {record:?}: {error}");
         }

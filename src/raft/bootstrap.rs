@@ -10,7 +10,7 @@ use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_state::store::{LogBatch, LogStore, StateStore};
-use pinfold_state::{version, Applied, Machine, Member, Role};
+use pinfold_state::{version, Applied, Member, RaftRole, StateMachine};
 use raft::eraftpb::ConfState;
 use std::sync::Arc;
 
@@ -40,7 +40,7 @@ pub fn prepare(
                 peer_id,
                 name: name.to_owned(),
                 addresses: Vec::new(),
-                role: Role::Voter,
+                role: RaftRole::Voter,
                 version: pinfold_base::VERSION.to_owned(),
                 witness: false,
             };
@@ -86,12 +86,13 @@ fn found(members: &[Member], version: u16, log: &dyn LogStore, state: &Arc<dyn S
         ids.sort_unstable();
         ids
     };
-    let conf = ConfState { voters: ids(Role::Voter), learners: ids(Role::Learner), ..ConfState::default() };
+    let conf =
+        ConfState { voters: ids(RaftRole::Voter), learners: ids(RaftRole::Learner), ..ConfState::default() };
     if state.applied().index == 0 {
         fresh(log, state)?;
-        Machine::open(state.clone())?.found(FOUNDED, members, &conf, version)?;
+        StateMachine::open(state.clone())?.found(FOUNDED, members, &conf, version)?;
         state.flush()?;
-    } else if state.applied() != FOUNDED || Machine::open(state.clone())?.conf_state() != conf {
+    } else if state.applied() != FOUNDED || StateMachine::open(state.clone())?.conf_state() != conf {
         return Err(not_fresh());
     }
     Ok(())

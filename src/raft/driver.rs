@@ -47,7 +47,7 @@ use parking_lot::Mutex;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::planted::{self, Bug};
 use pinfold_state::store::{LogBatch, StateStore};
-use pinfold_state::{Applied, Command, Event, Machine, Member, Outcome, RaftId};
+use pinfold_state::{Applied, Command, Event, Member, Outcome, RaftId, StateMachine};
 use raft::eraftpb::{ConfState, Entry, EntryType};
 use raft::{ProgressState, RawNode, StateRole};
 use std::collections::BTreeMap;
@@ -131,7 +131,7 @@ pub struct Driver {
     settings: RaftSettings,
     node: RawNode<Disk>,
     state: Arc<dyn StateStore>,
-    machine: Machine,
+    machine: StateMachine,
     history: Arc<Mutex<ConfHistory>>,
     journal: Arc<Journal>,
     members: BTreeMap<RaftId, Member>,
@@ -173,7 +173,7 @@ impl Driver {
         state: Arc<dyn StateStore>,
         failure: Failure,
     ) -> Result<Driver> {
-        let machine = Machine::open(state.clone())?;
+        let machine = StateMachine::open(state.clone())?;
         let applied = state.applied();
         let conf = sorted(&machine.conf_state());
         let mut proposals = Proposals::default();
@@ -434,7 +434,7 @@ impl Driver {
         self.journal.clone()
     }
 
-    pub fn machine(&self) -> &Machine {
+    pub fn machine(&self) -> &StateMachine {
         &self.machine
     }
 

@@ -25,7 +25,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::meter;
 use pinfold_base::runtime;
 use pinfold_state::store::{LogStore, StateStore};
-use pinfold_state::{version, Command, Event, Member, Outcome, PinChange, RaftId, Role, UpdateMember};
+use pinfold_state::{version, Command, Event, Member, Outcome, PinChange, RaftId, RaftRole, UpdateMember};
 use std::future::Future;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -439,7 +439,7 @@ impl Consensus {
         if self.status().leader != Some(us) {
             return Ok(());
         }
-        if !self.inner.shared.members().iter().any(|m| m.raft_id != us && m.role == Role::Voter) {
+        if !self.inner.shared.members().iter().any(|m| m.raft_id != us && m.role == RaftRole::Voter) {
             return Err(Error::unavailable("there is no other voter that could lead"));
         }
         self.ask(limit, "handing the leadership over", Input::HandOver).await

@@ -28,7 +28,7 @@ use libp2p::PeerId;
 use pinfold_base::advice::elsewhere;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::planted::{self, Bug};
-use pinfold_state::{Member, MemberChange, RaftId, Role};
+use pinfold_state::{Member, MemberChange, RaftId, RaftRole};
 use raft::eraftpb::{ConfChangeSingle, ConfChangeType, ConfChangeV2};
 use std::collections::VecDeque;
 
@@ -47,8 +47,8 @@ pub fn encode_change(id: ProposalId, change: &MemberChange) -> Vec<u8> {
         }
         MemberChange::SetRole(raft_id, role) => {
             out.push(match role {
-                Role::Voter => 1,
-                Role::Learner => 2,
+                RaftRole::Voter => 1,
+                RaftRole::Learner => 2,
             });
             put_u64(&mut out, *raft_id);
         }
@@ -69,8 +69,8 @@ pub fn decode_change(context: &[u8]) -> Result<(ProposalId, MemberChange)> {
     let id = r.fixed_u64()?;
     let change = match r.u8()? {
         0 => MemberChange::Put(Member::decode(&r.bytes(MAX_CONTEXT_BYTES, "member record")?)?),
-        1 => MemberChange::SetRole(r.u64()?, Role::Voter),
-        2 => MemberChange::SetRole(r.u64()?, Role::Learner),
+        1 => MemberChange::SetRole(r.u64()?, RaftRole::Voter),
+        2 => MemberChange::SetRole(r.u64()?, RaftRole::Learner),
         3 => MemberChange::Remove(r.u64()?),
         n => {
             return Err(Error::version(format!(
@@ -85,12 +85,12 @@ pub fn decode_change(context: &[u8]) -> Result<(ProposalId, MemberChange)> {
 /// What raft-rs must do for a change.
 pub fn conf_change(change: &MemberChange) -> ConfChangeV2 {
     let (kind, node_id) = match change {
-        MemberChange::Put(m) if m.role == Role::Voter || planted::is(Bug::LearnerCounts) => {
+        MemberChange::Put(m) if m.role == RaftRole::Voter || planted::is(Bug::LearnerCounts) => {
             (ConfChangeType::AddNode, m.raft_id)
         }
         MemberChange::Put(m) => (ConfChangeType::AddLearnerNode, m.raft_id),
-        MemberChange::SetRole(id, Role::Voter) => (ConfChangeType::AddNode, *id),
-        MemberChange::SetRole(id, Role::Learner) => (ConfChangeType::AddLearnerNode, *id),
+        MemberChange::SetRole(id, RaftRole::Voter) => (ConfChangeType::AddNode, *id),
+        MemberChange::SetRole(id, RaftRole::Learner) => (ConfChangeType::AddLearnerNode, *id),
         MemberChange::Remove(id) => (ConfChangeType::RemoveNode, *id),
     };
     let mut single = ConfChangeSingle { node_id, ..Default::default() };
@@ -136,7 +136,7 @@ pub fn plan_add(members: &[Member], removed: bool, leader: RaftId, new: Member) 
             steps.push(MemberChange::Remove(old.raft_id));
         }
     }
-    steps.push(MemberChange::Put(Member { role: Role::Learner, ..new }));
+    steps.push(MemberChange::Put(Member { role: RaftRole::Learner, ..new }));
     Ok(steps)
 }
 
@@ -187,7 +187,7 @@ pub fn plan_remove(members: &[Member], leader: RaftId, peer: &PeerId) -> Result<
     if member.raft_id != leader {
         return Ok(Removal::Change(MemberChange::Remove(member.raft_id)));
     }
-    if members.iter().any(|m| m.raft_id != leader && m.role == Role::Voter) {
+    if members.iter().any(|m| m.raft_id != leader && m.role == RaftRole::Voter) {
         Ok(Removal::HandOverFirst)
     } else {
         Ok(Removal::PromoteFirst)
@@ -338,7 +338,7 @@ mod tests {
     use super::*;
     use pinfold_base::Kind;
 
-    fn member(raft_id: RaftId, peer_id: PeerId, role: Role) -> Member {
+    fn member(raft_id: RaftId, peer_id: PeerId, role: RaftRole) -> Member {
         Member {
             raft_id,
             peer_id,
@@ -353,18 +353,18 @@ mod tests {
     #[test]
     fn a_returning_peer_replaces_its_old_self() {
         let (a, b) = (PeerId::random(), PeerId::random());
-        let members = [member(1, a, Role::Voter), member(2, b, Role::Voter)];
-        let steps = plan_add(&members, false, 1, member(3, b, Role::Voter)).unwrap();
-        assert_eq!(steps, [MemberChange::Remove(2), MemberChange::Put(member(3, b, Role::Learner))]);
-        assert!(plan_add(&members, false, 1, member(2, b, Role::Learner)).unwrap().is_empty());
-        let taken = plan_add(&members, false, 1, member(2, a, Role::Learner)).unwrap_err();
+        let members = [member(1, a, RaftRole::Voter), member(2, b, RaftRole::Voter)];
+        let steps = plan_add(&members, false, 1, member(3, b, RaftRole::Voter)).unwrap();
+        assert_eq!(steps, [MemberChange::Remove(2), MemberChange::Put(member(3, b, RaftRole::Learner))]);
+        assert!(plan_add(&members, false, 1, member(2, b, RaftRole::Learner)).unwrap().is_empty());
+        let taken = plan_add(&members, false, 1, member(2, a, RaftRole::Learner)).unwrap_err();
         assert_eq!(taken.kind(), Kind::Conflict);
         assert_eq!(
-            plan_add(&members, false, 1, member(9, a, Role::Learner)).unwrap_err().kind(),
+            plan_add(&members, false, 1, member(9, a, RaftRole::Learner)).unwrap_err().kind(),
             Kind::Conflict
         );
         assert_eq!(
-            plan_add(&members, true, 1, member(9, b, Role::Learner)).unwrap_err().kind(),
+            plan_add(&members, true, 1, member(9, b, RaftRole::Learner)).unwrap_err().kind(),
             Kind::Conflict
         );
     }
@@ -375,7 +375,7 @@ mod tests {
         let names = ["pi", "attic", "pi-2"].map(|name| free_name(name.to_owned(), &others));
         assert_eq!(names, ["pi-3", "attic", "pi-2-2"]);
         let founders = ["pi", "pi", "pi-2", "pi"].map(|name| {
-            let founder = member(1, PeerId::random(), Role::Voter);
+            let founder = member(1, PeerId::random(), RaftRole::Voter);
             Member { name: name.to_owned(), ..founder }
         });
         assert_eq!(names_of_founders(&founders), ["pi", "pi-3", "pi-2", "pi-4"]);
@@ -384,12 +384,12 @@ mod tests {
     #[test]
     fn a_leader_goes_last() {
         let (a, b, c) = (PeerId::random(), PeerId::random(), PeerId::random());
-        let mut members = vec![member(1, a, Role::Voter)];
+        let mut members = vec![member(1, a, RaftRole::Voter)];
         assert_eq!(plan_remove(&members, 1, &a).unwrap_err().kind(), Kind::Conflict);
         assert_eq!(plan_remove(&members, 1, &c).unwrap_err().kind(), Kind::NotFound);
-        members.push(member(2, b, Role::Learner));
+        members.push(member(2, b, RaftRole::Learner));
         assert_eq!(plan_remove(&members, 1, &a).unwrap(), Removal::PromoteFirst);
-        members[1].role = Role::Voter;
+        members[1].role = RaftRole::Voter;
         assert_eq!(plan_remove(&members, 1, &a).unwrap(), Removal::HandOverFirst);
         assert_eq!(plan_remove(&members, 1, &b).unwrap(), Removal::Change(MemberChange::Remove(2)));
     }
@@ -445,11 +445,11 @@ mod tests {
 
     #[test]
     fn changes_travel_in_the_context() {
-        let m = member(5, PeerId::random(), Role::Learner);
+        let m = member(5, PeerId::random(), RaftRole::Learner);
         for change in [
             MemberChange::Put(m),
-            MemberChange::SetRole(5, Role::Voter),
-            MemberChange::SetRole(u64::MAX, Role::Learner),
+            MemberChange::SetRole(5, RaftRole::Voter),
+            MemberChange::SetRole(u64::MAX, RaftRole::Learner),
             MemberChange::Remove(7),
         ] {
             let bytes = encode_change(42, &change);

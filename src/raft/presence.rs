@@ -101,7 +101,7 @@ impl Watch {
 mod tests {
     use super::*;
     use crate::message::{decode, Body};
-    use pinfold_state::Role;
+    use pinfold_state::RaftRole;
 
     fn member(raft_id: RaftId) -> Member {
         Member {
@@ -109,7 +109,7 @@ mod tests {
             peer_id: libp2p::PeerId::random(),
             name: String::new(),
             addresses: Vec::new(),
-            role: Role::Voter,
+            role: RaftRole::Voter,
             version: String::new(),
             witness: false,
         }

@@ -22,7 +22,7 @@ use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_state::store::{LogBatch, LogStore, StateStore};
-use pinfold_state::{Applied, Machine, Member, MemberChange, RaftId, Recovery, Role};
+use pinfold_state::{Applied, Member, MemberChange, RaftId, RaftRole, Recovery, StateMachine};
 use raft::eraftpb::{EntryType, HardState};
 use std::sync::Arc;
 
@@ -68,7 +68,7 @@ pub fn survey(log: &dyn LogStore, state: &Arc<dyn StateStore>) -> Result<Survivo
                 `pinfold join TOKEN` or `pinfold up`",
         )));
     }
-    let machine = Machine::open(state.clone())?;
+    let machine = StateMachine::open(state.clone())?;
     let (hard, applied) = (log.hard_state()?, state.applied());
     if machine.conf_state().voters.is_empty() {
         return Err(Error::not_found(
@@ -113,7 +113,7 @@ pub fn recover(
     name: &str,
     into: u64,
 ) -> Result<Recovered> {
-    let mut machine = Machine::open(state.clone())?;
+    let mut machine = StateMachine::open(state.clone())?;
     let before = machine.applied().index;
     replay(log, &mut machine, survivor.raft_id)?;
     let upto = survivor.last;
@@ -131,7 +131,7 @@ pub fn recover(
         peer_id: us,
         name: name.to_owned(),
         addresses: known.map(|m| m.addresses.clone()).unwrap_or_default(),
-        role: Role::Voter,
+        role: RaftRole::Voter,
         version: known.map(|m| m.version.clone()).unwrap_or_default(),
         witness: known.is_some_and(|m| m.witness),
     };
@@ -156,7 +156,7 @@ pub fn recover(
 /// Applies the log to its end, membership changes included, for reading a stopped peer: after a kill its state lags its
 /// log. To the end and not to the commit index on disk: that one lags too, and what was acknowledged must be there; so
 /// what never was may be there as well. Raft's configuration stays behind: whoever goes on with this must replace it.
-pub fn replay(log: &dyn LogStore, machine: &mut Machine, own: RaftId) -> Result<()> {
+pub fn replay(log: &dyn LogStore, machine: &mut StateMachine, own: RaftId) -> Result<()> {
     let last = last_entry(log, machine.applied())?.index;
     while machine.applied().index < last {
         for entry in log.entries(machine.applied().index + 1, last + 1, READ_BYTES)? {

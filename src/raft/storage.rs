@@ -205,7 +205,7 @@ mod tests {
     use libp2p::PeerId;
     use pinfold_state::store::memory::{MemoryLog, MemoryState};
     use pinfold_state::store::StateStore;
-    use pinfold_state::{Event, Member, MemberChange, RaftId, Role};
+    use pinfold_state::{Event, Member, MemberChange, RaftId, RaftRole};
     use std::collections::BTreeMap;
 
     struct Nowhere;
@@ -235,7 +235,7 @@ mod tests {
             let (peer_id, name) = (PeerId::random(), format!("p{raft_id}"));
             let (addresses, version) = (Vec::new(), String::new());
             let member =
-                Member { raft_id, peer_id, name, addresses, role: Role::Voter, version, witness: false };
+                Member { raft_id, peer_id, name, addresses, role: RaftRole::Voter, version, witness: false };
             let context = encode_change(raft_id, &MemberChange::Put(member)).into();
             let entry_type = EntryType::EntryConfChangeV2;
             entries.push(Entry { index: 10 + raft_id, term: 1, entry_type, context, ..Entry::default() });

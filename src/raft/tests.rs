@@ -14,7 +14,8 @@ use pinfold_state::store::memory::{MemoryLog, MemoryState};
 use pinfold_state::store::{LogBatch, LogStore as _, StateStore};
 use pinfold_state::Applied;
 use pinfold_state::{
-    membership_proof, Command, Event, Member, Outcome, Pin, PinChange, PinRequest, RequestChange, Role, Trust,
+    membership_proof, Command, Event, Member, Outcome, Pin, PinChange, PinRequest, RaftRole, RequestChange,
+    TrustChange,
 };
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -164,7 +165,7 @@ impl Peer {
             peer_id,
             name: "m".to_owned(),
             addresses: Vec::new(),
-            role: Role::Learner,
+            role: RaftRole::Learner,
             version: String::new(),
             witness: false,
         }
@@ -191,7 +192,7 @@ fn cluster_with(switch: &Arc<Switch>, peers: u64, change: impl Fn(&mut Consensus
     }
     until("all vote", || {
         all.iter()
-            .all(|p| p.consensus.members().iter().filter(|m| m.role == Role::Voter).count() == all.len())
+            .all(|p| p.consensus.members().iter().filter(|m| m.role == RaftRole::Voter).count() == all.len())
     });
     all
 }
@@ -514,7 +515,7 @@ fn who_does_not_prove_to_be_a_member_changes_nothing() {
     use super::message::{encode_messages, encode_notice, Body};
     let switch = Arc::new(Switch::default());
     let peer = Peer::start(&switch, 1, Start::Found);
-    block_on(peer.consensus.propose(Command::Trust(Trust::MembershipKey([7; 32])))).unwrap();
+    block_on(peer.consensus.propose(Command::Trust(TrustChange::MembershipKey([7; 32])))).unwrap();
     let (before, stranger) = (peer.consensus.status(), PeerId::random());
     // As a new leader would speak, of whom a peer that was away has not heard; what it says of the log is a lie.
     let mut words = raft::eraftpb::Message::default();

@@ -356,7 +356,7 @@ mod tests {
     use pinfold_net::{Host, HostConfig};
     use pinfold_state::store::memory::{MemoryLog, MemoryState};
     use pinfold_state::store::{StateStore, Table};
-    use pinfold_state::{Command, Pin, PinChange, Role};
+    use pinfold_state::{Command, Pin, PinChange, RaftRole};
 
     const LIMIT: Duration = Duration::from_secs(30);
 
@@ -411,7 +411,7 @@ mod tests {
             peer_id: host.peer_id(),
             name: format!("m{raft_id}"),
             addresses: host.addresses(),
-            role: Role::Learner,
+            role: RaftRole::Learner,
             version: String::new(),
             witness: false,
         }
@@ -427,7 +427,7 @@ mod tests {
 
     #[test]
     fn the_leader_accepts_no_change_from_a_witness() {
-        use pinfold_state::{Guest, Invitation, Trust, UpdateMember};
+        use pinfold_state::{AdmittedGuest, Invitation, TrustChange, UpdateMember};
         block_on(async {
             let board = peer(1, Start::Found).await;
             board.consensus.wait_ready(LIMIT).await.unwrap();
@@ -435,8 +435,8 @@ mod tests {
             let witness = peer(2, Start::Join { cluster_id: board.consensus.status().cluster_id }).await;
             let (made, until) = (Timestamp::from_secs(1), Timestamp::from_secs(9));
             let invitation = Invitation { id: 1, made, until, boards: 1, witness: true, guests: Vec::new() };
-            let guest = Guest { peer: witness.member.peer_id, name: "w".into(), at: made };
-            for change in [Trust::Invite(invitation), Trust::Admit(1, guest)] {
+            let guest = AdmittedGuest { peer: witness.member.peer_id, name: "w".into(), at: made };
+            for change in [TrustChange::Invite(invitation), TrustChange::Admit(1, guest)] {
                 board.consensus.propose(Command::Trust(change)).await.unwrap();
             }
             board.consensus.add_member(Member { witness: true, ..witness.member.clone() }).await.unwrap();
@@ -524,7 +524,8 @@ mod tests {
                 result.unwrap();
             }
             assert_eq!(third.state.count(Table::Pins), 500);
-            let voters = |p: &Peer| p.consensus.members().iter().filter(|m| m.role == Role::Voter).count();
+            let voters =
+                |p: &Peer| p.consensus.members().iter().filter(|m| m.role == RaftRole::Voter).count();
             let deadline = Instant::now() + LIMIT;
             while voters(&second) < 3 {
                 testkit::assert_in_time!(Instant::now() < deadline, "all become voters");

@@ -11,8 +11,8 @@ use super::linear::{self, Act, End, Operation, Verdict};
 use super::network::{Faults, Peer, TICK};
 use libp2p::PeerId;
 use pinfold_base::error::Kind;
-use pinfold_state::store::memory::Trouble;
-use pinfold_state::{RaftId, Role};
+use pinfold_state::store::memory::DiskFaults;
+use pinfold_state::{RaftId, RaftRole};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Election timeouts in which a repaired cluster must accept a change.
@@ -113,8 +113,8 @@ impl Chaos {
         for node in sim.nodes.values_mut() {
             (node.disk, node.every, node.clock, node.doomed) = (disk, TICK, 0, false);
             node.state.set_full(None);
-            node.log.set_trouble(Trouble::None);
-            node.state.set_trouble(Trouble::None);
+            node.log.set_trouble(DiskFaults::None);
+            node.state.set_trouble(DiskFaults::None);
         }
         self.restart_all()?;
         let healed = self.sim.ms;
@@ -166,7 +166,7 @@ impl Chaos {
     fn is_whole(&self) -> bool {
         let Some(members) = self.sim.checks.model.members() else { return false };
         let ids: BTreeSet<RaftId> = self.sim.nodes.values().map(|n| n.raft_id).collect();
-        let voters = members.values().filter(|m| m.role == Role::Voter).count() as u64;
+        let voters = members.values().filter(|m| m.role == RaftRole::Voter).count() as u64;
         self.sim.open_requests() == 0
             && self.outside.is_empty()
             && ids.iter().eq(members.keys())

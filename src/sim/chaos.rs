@@ -16,7 +16,7 @@ use super::network::{Faults, Peer, Ways, TICK};
 use super::report::{Failure, Report};
 use super::schedule::{self, Event, What, Whom, EPOCH};
 use pinfold_base::clock::Timestamp;
-use pinfold_state::store::memory::Trouble;
+use pinfold_state::store::memory::DiskFaults;
 use pinfold_state::RaftId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::Write;
@@ -250,7 +250,7 @@ impl Chaos {
             }
             What::BreakDisk(whom, wrote) => {
                 if let Some(peer) = self.whom(*whom) {
-                    let trouble = if *wrote { Trouble::FailsLate } else { Trouble::Fails };
+                    let trouble = if *wrote { DiskFaults::FailsLate } else { DiskFaults::Fails };
                     self.sim.trouble_disk(peer, trouble);
                     self.report.count(if *wrote { "disk error that wrote" } else { "broken disk" }, 1);
                 }
@@ -262,7 +262,7 @@ impl Chaos {
                     count.count(if *wholly { "full disk, stopped" } else { "full disk, refused" }, 1);
                 }
                 if *wholly {
-                    sim.trouble_disk(*peer, Trouble::Full);
+                    sim.trouble_disk(*peer, DiskFaults::Full);
                 }
             }
             What::Room(peer) => self.make_room(*peer),
@@ -319,7 +319,7 @@ impl Chaos {
             return Ok(());
         }
         self.make_room(peer);
-        self.sim.trouble_disk(peer, Trouble::None);
+        self.sim.trouble_disk(peer, DiskFaults::None);
         if self.sim.life(peer) != Life::Down {
             self.sim.crash(peer);
         }

@@ -11,7 +11,7 @@ use super::network::Peer;
 use pinfold_base::error::{self, Kind};
 use pinfold_raft::driver::Driver;
 use pinfold_state::store::{LogStore, StateStore, Table};
-use pinfold_state::{Meaning as _, Models, Pin, RaftId, Role};
+use pinfold_state::{Models, Pin, RaftId, RaftRole, ReferenceModel as _};
 use raft::eraftpb::{Message, MessageType};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt;
@@ -244,7 +244,7 @@ impl Checks {
         let Some(stamp) = self.model.stamp(committed) else { return Ok(()) };
         let has = |id: RaftId| disks.has(id, committed, stamp.term);
         let safe = |members: &Members| {
-            let voters = members.iter().filter(|(_, m)| m.role == Role::Voter);
+            let voters = members.iter().filter(|(_, m)| m.role == RaftRole::Voter);
             let (all, with) =
                 voters.fold((0, 0), |(all, with), (id, _)| (all + 1, with + usize::from(has(*id))));
             with > all / 2
@@ -268,11 +268,11 @@ impl Checks {
         let none = BTreeSet::new();
         let granted = self.granted.get(&(status.term, status.raft_id)).unwrap_or(&none);
         let elects = |members: &Members| {
-            let voters = members.iter().filter(|(_, m)| m.role == Role::Voter).map(|(id, _)| id);
+            let voters = members.iter().filter(|(_, m)| m.role == RaftRole::Voter).map(|(id, _)| id);
             let (all, with) = voters.fold((0, 0), |(all, with), id| {
                 (all + 1, with + usize::from(*id == status.raft_id || granted.contains(id)))
             });
-            with > all / 2 && members.get(&status.raft_id).is_some_and(|m| m.role == Role::Voter)
+            with > all / 2 && members.get(&status.raft_id).is_some_and(|m| m.role == RaftRole::Voter)
         };
         if self.model.is_founded() && !self.model.members_between(applied, status.applied).any(elects) {
             return Err(broken(
@@ -375,8 +375,8 @@ impl Checks {
         }
         let conf = driver.machine().conf_state();
         let ids = |role| wanted.iter().filter(move |(_, m)| m.role == role).map(|(id, _)| *id);
-        if !ids(Role::Voter).eq(conf.voters.iter().copied())
-            || !ids(Role::Learner).eq(conf.learners.iter().copied())
+        if !ids(RaftRole::Voter).eq(conf.voters.iter().copied())
+            || !ids(RaftRole::Learner).eq(conf.learners.iter().copied())
         {
             return Err(broken(
                 "divergence",
@@ -510,7 +510,7 @@ impl Checks {
     /// The peers that vote now, as far as they are known.
     pub(super) fn voters(&self) -> impl Iterator<Item = RaftId> + '_ {
         let members = self.model.members().into_iter().flatten();
-        members.filter(|(_, m)| m.role == Role::Voter).map(|(id, _)| *id)
+        members.filter(|(_, m)| m.role == RaftRole::Voter).map(|(id, _)| *id)
     }
 }
 

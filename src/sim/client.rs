@@ -16,7 +16,7 @@ use pinfold_raft::proposals::Committed;
 use pinfold_state::store::memory::MemoryState;
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::{
-    Command, Member, Move, Pin, PinChange, PinMode, RaiseVersion, Role, Trust, UpdateMember,
+    Command, Member, Pin, PinChange, PinMode, RaftRole, RaiseVersion, Reallocation, TrustChange, UpdateMember,
 };
 use std::collections::BTreeMap;
 use std::rc::Rc;
@@ -53,7 +53,7 @@ pub enum Request {
     Raise(u16),
     /// Agree on what only members know.
     MembershipKey,
-    /// Any other command; what it means, its family says ([`pinfold_state::Meaning`]).
+    /// Any other command; what it means, its family says ([`pinfold_state::ReferenceModel`]).
     Change(Command),
     Add(Peer),
     Remove(Peer),
@@ -475,7 +475,7 @@ impl Sim {
                 Command::Pin(PinChange::PutMany(wishes.iter().map(|wish| pin_of(ticket, wish)).collect()))
             }
             Request::Unpin(name) => Command::Pin(PinChange::Remove(cid_of(name))),
-            Request::Move(name, from, to) => Command::Pin(PinChange::Move(vec![Move {
+            Request::Move(name, from, to) => Command::Pin(PinChange::Move(vec![Reallocation {
                 cid: cid_of(name),
                 from: vec![peer_id(*from)],
                 to: vec![peer_id(*to)],
@@ -492,13 +492,13 @@ impl Sim {
                     peer_id,
                     name: name.clone(),
                     addresses: Vec::new(),
-                    role: Role::Learner,
+                    role: RaftRole::Learner,
                     version: if ticket.is_multiple_of(2) { RELEASE.to_owned() } else { String::new() },
                     witness: self.witnesses.contains(peer),
                 }))
             }
             Request::Raise(version) => Command::Version(RaiseVersion(*version)),
-            Request::MembershipKey => Command::Trust(Trust::MembershipKey([ticket as u8; 32])),
+            Request::MembershipKey => Command::Trust(TrustChange::MembershipKey([ticket as u8; 32])),
             Request::Change(command) => command.clone(),
             Request::Add(peer) => {
                 let member = self.member(*peer).ok_or_else(|| Error::not_found(format!("no peer {peer}")))?;

@@ -19,9 +19,9 @@ use pinfold_raft::message::Body;
 use pinfold_raft::presence::{Presence, Watch};
 use pinfold_raft::settings::{mix, RaftSettings};
 use pinfold_raft::{bootstrap, ConsensusConfig, Start};
-use pinfold_state::store::memory::{MemoryLog, MemoryState, Trouble};
+use pinfold_state::store::memory::{DiskFaults, MemoryLog, MemoryState};
 use pinfold_state::store::{LogStore, StateStore};
-use pinfold_state::{Member, RaftId, Role};
+use pinfold_state::{Member, RaftId, RaftRole};
 use raft::eraftpb::{Message, MessageType};
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -212,7 +212,7 @@ impl Sim {
         peers.iter().for_each(|peer| self.create(*peer));
         let members: Vec<Member> = peers
             .iter()
-            .filter_map(|peer| Some(Member { role: Role::Voter, ..self.member(*peer)? }))
+            .filter_map(|peer| Some(Member { role: RaftRole::Voter, ..self.member(*peer)? }))
             .collect();
         let start = Start::FoundTogether { cluster_id: CLUSTER, members, version };
         peers.iter().try_for_each(|peer| self.start(*peer, &start))
@@ -367,7 +367,7 @@ impl Sim {
 
     /// Lets a peer's disks fail from now on, or work again.
     pub fn fail_disk(&mut self, peer: Peer, failing: bool) {
-        self.trouble_disk(peer, if failing { Trouble::Fails } else { Trouble::None });
+        self.trouble_disk(peer, if failing { DiskFaults::Fails } else { DiskFaults::None });
     }
 
     /// Lets whatever a peer's disks do take so many milliseconds, least and most.
@@ -378,7 +378,7 @@ impl Sim {
     }
 
     /// Lets a peer's disks meet this trouble.
-    pub(super) fn trouble_disk(&mut self, peer: Peer, trouble: Trouble) {
+    pub(super) fn trouble_disk(&mut self, peer: Peer, trouble: DiskFaults) {
         if let Some(node) = self.nodes.get_mut(&peer) {
             node.log.set_trouble(trouble);
             node.state.set_trouble(trouble);

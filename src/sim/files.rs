@@ -4,7 +4,7 @@ use super::client::Request;
 use super::knobs::Knobs;
 use super::schedule::{Event, What};
 use super::Rng;
-use pinfold_state::tree::{Body, Entry, Folder, Id, Op, Seen, TreeChange, FIRST_ID, ROOT};
+use pinfold_state::tree::{Entry, EntryId, EntryKind, ExpectedEntry, Folder, Op, TreeChange, FIRST_ID, ROOT};
 use pinfold_state::{version, Command};
 
 /// Half of them are folders.
@@ -31,13 +31,17 @@ fn change(rng: &mut Rng) -> TreeChange {
 }
 
 fn op(rng: &mut Rng) -> Op {
-    let any = |rng: &mut Rng| -> Id { FIRST_ID + rng.below(ENTRIES) };
-    let what = Seen { id: any(rng), version: rng.below(3).min(rng.below(3)) };
+    let any = |rng: &mut Rng| -> EntryId { FIRST_ID + rng.below(ENTRIES) };
+    let what = ExpectedEntry { id: any(rng), version: rng.below(3).min(rng.below(3)) };
     let (folder, name) = (if rng.chance(50) { ROOT } else { any(rng) }, format!("name{}", rng.below(3)));
     let key = name.clone().into_bytes();
     match rng.below(12) {
         0..=4 => {
-            let body = if what.id.is_multiple_of(2) { Body::Folder(Folder::default()) } else { Body::File };
+            let body = if what.id.is_multiple_of(2) {
+                EntryKind::Folder(Folder::default())
+            } else {
+                EntryKind::File
+            };
             let entry = Box::new(Entry { size: rng.below(100), ..Entry::new(what.id, &name, body, 0) });
             Op::Put { folder, key, entry, rebuilds: false }
         }

@@ -9,7 +9,9 @@ use libp2p::PeerId;
 use pinfold_base::error::Kind;
 use pinfold_raft::membership;
 use pinfold_raft::proposals::id_of;
-use pinfold_state::{Command, Meaning as _, Member, MemberChange, Models, Pin, PinMode, RaftId, Role};
+use pinfold_state::{
+    Command, Member, MemberChange, Models, Pin, PinMode, RaftId, RaftRole, ReferenceModel as _,
+};
 use raft::eraftpb::{Entry, EntryType};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -74,7 +76,7 @@ impl Stamp {
 pub(super) struct Fact {
     pub(super) peer: PeerId,
     pub(super) name: String,
-    pub(super) role: Role,
+    pub(super) role: RaftRole,
 }
 
 impl Fact {
@@ -259,7 +261,7 @@ impl Model {
             }
         }
         // Nobody would be left to decide anything.
-        if !members.values().any(|m| m.role == Role::Voter) {
+        if !members.values().any(|m| m.role == RaftRole::Voter) {
             return;
         }
         if let MemberChange::Remove(id) = change {

@@ -7,7 +7,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_raft::driver::Driver;
 use pinfold_raft::Status;
 use pinfold_state::store::{StateStore, Table};
-use pinfold_state::{Member, Pin, RaftId, Role};
+use pinfold_state::{Member, Pin, RaftId, RaftRole};
 
 impl Sim {
     /// Ticks since the beginning.
@@ -77,7 +77,7 @@ impl Sim {
     pub(super) fn is_led_by_witness(&self) -> bool {
         let Some(leader) = self.leader().filter(|peer| self.witnesses.contains(peer)) else { return false };
         let members = self.driver(leader).into_iter().flat_map(|driver| driver.members().values());
-        members.filter(|m| m.role == Role::Voter).any(|m| !m.witness)
+        members.filter(|m| m.role == RaftRole::Voter).any(|m| !m.witness)
     }
 
     /// The member record that a peer would join with.
@@ -88,7 +88,7 @@ impl Sim {
             peer_id: node.peer_id,
             name: format!("peer{peer}"),
             addresses: Vec::new(),
-            role: Role::Learner,
+            role: RaftRole::Learner,
             version: String::new(),
             witness: self.witnesses.contains(&peer),
         })

@@ -1,8 +1,8 @@
 //! Who changed users, tokens, boards and publishing, or deleted something for good: the last [`MAX_RECORDS`] of these.
 
 use super::codec::FORMAT_10;
-use super::draft::{Draft, Step};
-use super::family::{self, Encoded, Family, Form};
+use super::draft::{ApplyResult, Transaction};
+use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::{version, Event, Outcome};
 use crate::store::{record, StateStore, Table};
 use pinfold_base::error::{Error, Kind, Result};
@@ -15,11 +15,11 @@ pub const MAX_TEXT: usize = 512;
 const COUNT: &[u8] = b"audit_count";
 /// Followed by the record's number.
 const RECORD: &[u8] = b"a/";
-const APPEND: Form = (FORMAT_10, 0);
+const APPEND: CommandTag = (FORMAT_10, 0);
 
 /// Adds a record, and drops the oldest one if the log is full. From [`version::ROLES`] on.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Append(pub AuditRecord);
+pub struct AuditAppend(pub AuditRecord);
 
 fn key(number: u64) -> Vec<u8> {
     [RECORD, &number.to_be_bytes()].concat()
@@ -37,7 +37,7 @@ pub fn newest(store: &dyn StateStore, limit: usize) -> Result<Vec<AuditRecord>> 
     rows.map(|row| decode(&row?)).collect()
 }
 
-impl Family for Append {
+impl CommandFamily for AuditAppend {
     type Model = ();
     const FORMAT: u8 = FORMAT_10;
 
@@ -45,8 +45,8 @@ impl Family for Append {
         family::encode(APPEND, &self.0)
     }
 
-    fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>> {
-        (encoded.form == APPEND).then(|| encoded.fields().map(Append)).transpose()
+    fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>> {
+        (encoded.form == APPEND).then(|| encoded.fields().map(AuditAppend)).transpose()
     }
 
     fn check(&self) -> Result<()> {
@@ -61,7 +61,7 @@ impl Family for Append {
         version::ROLES
     }
 
-    fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
+    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         let count: u64 = draft.get(Table::Meta, COUNT)?.map_or(Ok(0), |row| decode(&row))?;
         draft.put(Table::Meta, COUNT.to_vec(), Some(record::encode(FORMAT_10, &(count + 1))))?;
         draft.put(Table::Meta, key(count), Some(record::encode(FORMAT_10, &self.0)))?;
@@ -80,16 +80,17 @@ impl Family for Append {
 mod tests {
     use super::*;
     use crate::store::memory::MemoryState;
-    use crate::{Applied, Command, Machine};
+    use crate::{Applied, Command, StateMachine};
     use std::sync::Arc;
 
     #[test]
     fn the_oldest_record_makes_room() {
         let store = Arc::new(MemoryState::new());
-        let mut machine = Machine::open(store.clone()).expect("open");
+        let mut machine = StateMachine::open(store.clone()).expect("open");
         for index in 1..=MAX_RECORDS + 2 {
             let (user, address, action) = Default::default();
-            let command = Command::Audit(Append(AuditRecord { time: index as i64, user, address, action }));
+            let command =
+                Command::Audit(AuditAppend(AuditRecord { time: index as i64, user, address, action }));
             machine.apply_entry(Applied { index, term: 1 }, &command.encode()).unwrap().0.unwrap();
         }
         let times: Vec<i64> = newest(&*store, usize::MAX).unwrap().iter().map(|record| record.time).collect();

@@ -1,15 +1,15 @@
 //! Claims: the reasons to keep a CID, and the pin record that is derived from them. See decision 35.
 //!
 //! There are three kinds: the plain pin, the requests of the pinning service, and entries of the file tree. Each kind has its
-//! own [`Share`]. The record has the highest number of copies, is public if any claim is, and goes with the last claim. Most
+//! own [`ClaimShare`]. The record has the highest number of copies, is public if any claim is, and goes with the last claim. Most
 //! CIDs have one kind of claim, so the shares get a row only when the record does not imply them.
 //!
 //! From [`CLAIMS`](super::version::CLAIMS) on. It must never take a peer out of a pin's allocations: the leader does that, once the other
 //! holders have verified their copies.
 
 use super::codec::FORMAT_9;
-use super::draft::{Draft, Failure, Step};
-use super::tree::{self, Factors, Lookup};
+use super::draft::{ApplyError, ApplyResult, Transaction};
+use super::tree::{self, Lookup, ReplicationFactors};
 use super::{Event, Member, Pin, PinRequest};
 use crate::store::{record, Table};
 use cid::Cid;
@@ -27,18 +27,18 @@ pub(super) const PREFIX: &[u8] = b"claims/";
 
 /// What one kind of claim asks for. This type is its own encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Share {
-    pub copies: Factors,
+pub struct ClaimShare {
+    pub copies: ReplicationFactors,
     /// Requests and added entries can also have a mark in their own metadata.
     pub public: Option<bool>,
 }
 
 /// This type is its own encoding.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Shares {
-    pub pin: Option<Share>,
-    pub requests: Option<Share>,
-    pub files: Option<Share>,
+pub struct ClaimShares {
+    pub pin: Option<ClaimShare>,
+    pub requests: Option<ClaimShare>,
+    pub files: Option<ClaimShare>,
 }
 
 /// `None` if the metadata does not say whether content is public.
@@ -50,14 +50,14 @@ fn key(cid: &Cid) -> Vec<u8> {
     [PREFIX, &cid.to_bytes()].concat()
 }
 
-impl Share {
-    pub fn of(pin: &Pin) -> Share {
-        Share { copies: pin.factors(), public: pin.mark() }
+impl ClaimShare {
+    pub fn of(pin: &Pin) -> ClaimShare {
+        ClaimShare { copies: pin.factors(), public: pin.mark() }
     }
 
     /// Enough for both; the mark of `newer` wins.
-    pub(super) fn joined(known: Option<Share>, newer: Share) -> Share {
-        known.map_or(newer, |known| Share {
+    pub(super) fn joined(known: Option<ClaimShare>, newer: ClaimShare) -> ClaimShare {
+        known.map_or(newer, |known| ClaimShare {
             copies: known.copies.highest(newer.copies),
             public: newer.public.or(known.public),
         })
@@ -65,7 +65,7 @@ impl Share {
 
     /// Gives a pin this number of copies and this mark.
     pub fn describe(self, pin: &mut Pin) {
-        Factors(pin.replication_min, pin.replication_max) = self.copies;
+        ReplicationFactors(pin.replication_min, pin.replication_max) = self.copies;
         match self.public {
             mark if mark == pin.mark() => {}
             Some(mark) => drop(pin.metadata.insert(PUBLIC_KEY.to_owned(), mark.to_string())),
@@ -74,32 +74,33 @@ impl Share {
     }
 }
 
-impl Shares {
-    pub fn of(state: &impl Lookup, pin: &Pin) -> Result<Shares> {
-        let Some(row) = state.row(&key(&pin.cid))? else { return Shares::implied(state, pin) };
-        let mut shares: Shares = record::decode(FORMAT_9, &row)
+impl ClaimShares {
+    pub fn of(state: &impl Lookup, pin: &Pin) -> Result<ClaimShares> {
+        let Some(row) = state.row(&key(&pin.cid))? else { return ClaimShares::implied(state, pin) };
+        let mut shares: ClaimShares = record::decode(FORMAT_9, &row)
             .map_err(|fault| fault.into_error("a pin's claims", Kind::Corrupt))?;
         // Whatever has put an entry there, it is a claim.
         if shares.files.is_none() && state.needs(&pin.cid)? && state.checks_claims()? {
-            shares.files = Some(Share { copies: pin.factors(), public: None });
+            shares.files = Some(ClaimShare { copies: pin.factors(), public: None });
         }
         Ok(shares)
     }
 
     /// Every kind of claim has the record's number of copies, and the first one has its mark.
-    pub(super) fn implied(state: &impl Lookup, pin: &Pin) -> Result<Shares> {
+    pub(super) fn implied(state: &impl Lookup, pin: &Pin) -> Result<ClaimShares> {
         let is_requests_own =
             pin.only_requested && pin.requests.iter().any(|request| mark_in(&request.metadata) == pin.mark());
         let mut mark = pin.mark().filter(|_| !is_requests_own);
-        let mut share = |exists: bool| exists.then(|| Share { copies: pin.factors(), public: mark.take() });
-        Ok(Shares {
+        let mut share =
+            |exists: bool| exists.then(|| ClaimShare { copies: pin.factors(), public: mark.take() });
+        Ok(ClaimShares {
             pin: share(!pin.only_requested),
             requests: share(!pin.requests.is_empty()),
             files: share(pin.is_only_filed() || state.needs(&pin.cid)?),
         })
     }
 
-    fn all(&self) -> impl Iterator<Item = Share> {
+    fn all(&self) -> impl Iterator<Item = ClaimShare> {
         [self.pin, self.requests, self.files].into_iter().flatten()
     }
 }
@@ -108,13 +109,13 @@ impl Shares {
 pub(super) struct Claims {
     /// Its name, metadata and expiry are those of the plain pin, or else of one of the other claims.
     pub(super) record: Pin,
-    pub(super) shares: Shares,
+    pub(super) shares: ClaimShares,
     /// Whether the claim that gave the record its name has ended.
     pub(super) needs_label: bool,
     has_lost_pin: bool,
 }
 
-impl Draft {
+impl Transaction {
     pub(super) fn holders(&self) -> Result<Vec<PeerId>> {
         let mut holders = Vec::new();
         for (_, row) in self.scan(Table::Members, b"\0", super::codec::MAX_ALLOCATIONS)? {
@@ -126,12 +127,17 @@ impl Draft {
 }
 
 impl Claims {
-    pub(super) fn load(draft: &mut Draft, cid: &Cid) -> Result<Option<Claims>> {
+    pub(super) fn load(draft: &mut Transaction, cid: &Cid) -> Result<Option<Claims>> {
         draft.pin(cid)?.map(|record| Claims::of(draft, record)).transpose()
     }
 
-    pub(super) fn of(draft: &Draft, record: Pin) -> Result<Claims> {
-        Ok(Claims { shares: Shares::of(draft, &record)?, record, needs_label: false, has_lost_pin: false })
+    pub(super) fn of(draft: &Transaction, record: Pin) -> Result<Claims> {
+        Ok(Claims {
+            shares: ClaimShares::of(draft, &record)?,
+            record,
+            needs_label: false,
+            has_lost_pin: false,
+        })
     }
 
     /// Puts these peers first among the holders.
@@ -143,7 +149,7 @@ impl Claims {
 
     /// Makes `new` the plain pin.
     pub(super) fn pin(&mut self, mut new: Pin) {
-        self.shares.pin = Some(Share::of(&new));
+        self.shares.pin = Some(ClaimShare::of(&new));
         if let Some(files) = self.shares.files.as_mut().filter(|_| planted::is(Bug::PinOverrulesFiles)) {
             files.copies = new.factors();
         }
@@ -151,7 +157,7 @@ impl Claims {
         new.allocations = std::mem::take(&mut self.record.allocations);
         new.requests = std::mem::take(&mut self.record.requests);
         // Deriving compares with what the record had.
-        Factors(new.replication_min, new.replication_max) = self.record.factors();
+        ReplicationFactors(new.replication_min, new.replication_max) = self.record.factors();
         self.record = new;
     }
 
@@ -167,10 +173,10 @@ impl Claims {
     }
 
     /// Marks one claim as public, the plain pin if there is one, or all of them as private; the record.
-    pub(super) fn mark(mut self, draft: &mut Draft, on: bool) -> Step<Pin> {
+    pub(super) fn mark(mut self, draft: &mut Transaction, on: bool) -> ApplyResult<Pin> {
         let marks_added = !on || self.shares.pin.is_none();
         let has_added = marks_added && tree::mark_added(draft, &self.record.cid, on)?;
-        let Shares { pin, requests, files } = &mut self.shares;
+        let ClaimShares { pin, requests, files } = &mut self.shares;
         let count = if on { usize::from(!has_added) } else { usize::MAX };
         for share in [pin, files, requests].into_iter().flatten().take(count) {
             share.public = Some(on);
@@ -182,7 +188,7 @@ impl Claims {
     }
 
     /// As [`Claims::store`], where a claim is certain to be left; the record.
-    pub(super) fn keep(self, draft: &mut Draft) -> Step<Pin> {
+    pub(super) fn keep(self, draft: &mut Transaction) -> ApplyResult<Pin> {
         match self.store(draft)? {
             Event::Moved(record) => Ok(Arc::unwrap_or_clone(record)),
             _ => Err(Error::internal("a pin was removed although it has a claim").into()),
@@ -190,11 +196,12 @@ impl Claims {
     }
 
     /// Derives the record and stores it, or removes it if no claim is left.
-    pub(super) fn store(mut self, draft: &mut Draft) -> Step<Event> {
+    pub(super) fn store(mut self, draft: &mut Transaction) -> ApplyResult<Event> {
         let cid = self.record.cid;
         self.shares.requests.take_if(|_| self.record.requests.is_empty());
         self.record.only_requested = self.shares.pin.is_none();
-        let Some(copies) = self.shares.all().map(|share| share.copies).reduce(Factors::highest) else {
+        let Some(copies) = self.shares.all().map(|share| share.copies).reduce(ReplicationFactors::highest)
+        else {
             draft.put(Table::Pins, cid.to_bytes(), None)?;
             draft.replace(key(&cid), None)?;
             return Ok(Event::Unpinned(Arc::new(self.record)));
@@ -215,24 +222,24 @@ impl Claims {
         let marks = self.shares.all().map(|share| share.public).chain(requested);
         let public = marks.chain(added.iter().map(|(_, row)| row.public)).max().flatten();
         let was_everywhere = pin.is_everywhere();
-        Share { copies, public }.describe(pin);
+        ClaimShare { copies, public }.describe(pin);
         if pin.is_everywhere() {
             pin.allocations.clear();
         } else if was_everywhere {
             let others = draft.holders()?.into_iter().filter(|peer| !pin.allocations.contains(peer));
             pin.allocations.extend(others.collect::<Vec<_>>());
         }
-        pin.check().map_err(Failure::Answer)?;
+        pin.check().map_err(ApplyError::Answer)?;
         if draft.pin(&cid)?.as_ref() != Some(pin) {
             draft.put_pin(pin)?;
         }
-        let is_implied = Shares::implied(draft, pin)? == self.shares;
+        let is_implied = ClaimShares::implied(draft, pin)? == self.shares;
         draft.replace(key(&cid), (!is_implied).then(|| record::encode(FORMAT_9, &self.shares)))?;
         Ok(Event::Moved(Arc::new(self.record)))
     }
 
     /// Names the record after a claim that is left.
-    fn relabel(&mut self, draft: &Draft) -> Result<()> {
+    fn relabel(&mut self, draft: &Transaction) -> Result<()> {
         let pin = &mut self.record;
         if let Some(added) = draft.first_added(&pin.cid)? {
             added.describe(pin);

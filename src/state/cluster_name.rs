@@ -1,8 +1,8 @@
 //! The name under `.local` at which one live board answers for the whole cluster.
 
 use super::codec::FORMAT_10;
-use super::draft::{Draft, Step};
-use super::family::{self, Encoded, Family, Form};
+use super::draft::{ApplyResult, Transaction};
+use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::{version, Event, Outcome};
 use crate::store::{record, StateStore, Table};
 use pinfold_base::error::{Error, Kind, Result};
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// Longest label of a host name (RFC 1035).
 const MAX_LABEL: usize = 63;
 const KEY: &[u8] = b"cluster_name";
-const SET: Form = (FORMAT_10, 1);
+const SET: CommandTag = (FORMAT_10, 1);
 
 /// The name, and as a command, setting it. From [`version::ROLES`] on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -35,7 +35,7 @@ fn decode(row: &[u8]) -> Result<ClusterName> {
     record::decode(FORMAT_10, row).map_err(|fault| fault.into_error("the cluster's name", Kind::Corrupt))
 }
 
-impl Family for ClusterName {
+impl CommandFamily for ClusterName {
     type Model = ();
     const FORMAT: u8 = FORMAT_10;
 
@@ -43,7 +43,7 @@ impl Family for ClusterName {
         family::encode(SET, self)
     }
 
-    fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>> {
+    fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>> {
         (encoded.form == SET).then(|| encoded.fields()).transpose()
     }
 
@@ -58,7 +58,7 @@ impl Family for ClusterName {
         version::ROLES
     }
 
-    fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
+    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         let present = draft.get(Table::Meta, KEY)?.as_deref().map(decode).transpose()?;
         if self.is_chosen || present.is_none_or(|name| !name.is_chosen) {
             draft.put(Table::Meta, KEY.to_vec(), Some(record::encode(FORMAT_10, &self)))?;
@@ -71,13 +71,13 @@ impl Family for ClusterName {
 mod tests {
     use super::*;
     use crate::store::memory::MemoryState;
-    use crate::{Applied, Command, Machine};
+    use crate::{Applied, Command, StateMachine};
     use std::sync::Arc;
 
     #[test]
     fn only_a_person_replaces_a_chosen_name() {
         let store = Arc::new(MemoryState::new());
-        let mut machine = Machine::open(store.clone()).unwrap();
+        let mut machine = StateMachine::open(store.clone()).unwrap();
         let steps =
             [("a", false, "a"), ("b", false, "b"), ("c", true, "c"), ("d", false, "c"), ("e", true, "e")];
         for (index, (label, is_chosen, then)) in (1..).zip(steps) {

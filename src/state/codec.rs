@@ -281,7 +281,7 @@ impl Pin {
     /// # Errors
     /// [`Kind::Version`] for a record of a newer pinfold, [`Kind::Corrupt`] for anything else.
     pub fn decode(bytes: &[u8]) -> Result<Pin> {
-        let fault = |f: record::Fault| f.into_error("a pin's record", Kind::Corrupt);
+        let fault = |f: record::DecodeError| f.into_error("a pin's record", Kind::Corrupt);
         let pin = match bytes.first() {
             Some(&FORMAT) => record::decode::<PinV1<'_>>(FORMAT, bytes).map_err(fault)?.into_pin(),
             _ => record::decode::<PinV5<'_>>(FORMAT_5, bytes).map_err(fault)?.into_pin(),
@@ -306,7 +306,7 @@ impl Outcome {
     /// # Errors
     /// [`Kind::Version`] for an outcome of a newer pinfold, [`Kind::Corrupt`] for anything else.
     pub fn decode(bytes: &[u8]) -> Result<Outcome> {
-        let fault = |f: record::Fault| f.into_error("an outcome", Kind::Corrupt);
+        let fault = |f: record::DecodeError| f.into_error("an outcome", Kind::Corrupt);
         if bytes.first() != Some(&FORMAT) {
             let OutcomeV2::Moved(count) = record::decode(FORMAT_2, bytes).map_err(fault)?;
             return Ok(Outcome::Moved(count));

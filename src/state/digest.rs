@@ -35,14 +35,14 @@ pub fn row(table: Table, key: &[u8], value: &[u8]) -> u128 {
 
 /// Adds up rows, from wherever they are read, and keeps the digest that is among them.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Sum {
+pub struct DigestBuilder {
     /// What the rows so far add up to.
     pub digest: u128,
     /// What was written as their digest, once its row has come by.
     pub stored: Option<u128>,
 }
 
-impl Sum {
+impl DigestBuilder {
     /// Takes a replicated row.
     pub fn add(&mut self, table: Table, key: &[u8], value: &[u8]) {
         // The digest is a row too, and cannot contain itself.
@@ -56,7 +56,7 @@ impl Sum {
 
 /// The digest of all replicated rows, read anew.
 pub fn compute(store: &dyn StateStore) -> Result<u128> {
-    let mut sum = Sum::default();
+    let mut sum = DigestBuilder::default();
     for table in Table::REPLICATED {
         let mut after: Option<Vec<u8>> = None;
         loop {

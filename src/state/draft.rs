@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::Arc;
 
-pub(super) struct Draft {
+pub(super) struct Transaction {
     store: Arc<dyn StateStore>,
     pub(super) batch: WriteBatch,
     /// Where in the batch each key is.
@@ -21,11 +21,11 @@ pub(super) struct Draft {
     pub(super) digest: u128,
 }
 
-impl Draft {
+impl Transaction {
     /// Nothing written yet, over a state with this digest.
-    pub(super) fn new(store: Arc<dyn StateStore>, at: Applied, digest: u128) -> Draft {
+    pub(super) fn new(store: Arc<dyn StateStore>, at: Applied, digest: u128) -> Transaction {
         let batch = WriteBatch::new(Vec::new(), Some(at));
-        Draft { store, batch, written: BTreeMap::new(), looked_up: None, digest }
+        Transaction { store, batch, written: BTreeMap::new(), looked_up: None, digest }
     }
 
     pub(super) fn get(&mut self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>> {
@@ -39,7 +39,7 @@ impl Draft {
         }
     }
 
-    /// As [`Draft::get`], without remembering the row.
+    /// As [`Transaction::get`], without remembering the row.
     pub(super) fn peek(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>> {
         match self.written.get(&(table, key.to_vec())) {
             Some(&at) => Ok(self.batch.writes[at].2.clone()),
@@ -110,18 +110,18 @@ impl Draft {
 }
 
 /// Why a command does not go through.
-pub(super) enum Failure {
+pub(super) enum ApplyError {
     /// Every peer meets it: the command's answer.
     Answer(Error),
     /// Only this peer meets it.
     Peer(Error),
 }
 
-impl From<Error> for Failure {
+impl From<Error> for ApplyError {
     /// What comes up from the store is this peer's own trouble, whatever its kind says.
     fn from(error: Error) -> Self {
-        Failure::Peer(error)
+        ApplyError::Peer(error)
     }
 }
 
-pub(super) type Step<T> = std::result::Result<T, Failure>;
+pub(super) type ApplyResult<T> = std::result::Result<T, ApplyError>;

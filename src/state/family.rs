@@ -1,17 +1,17 @@
 //! What may change the replicated state: families of commands, each in a module of its own.
 //!
-//! A [`Family`] has everything there is to know about its commands: bytes, limits, the cluster version that they need, what
+//! A [`CommandFamily`] has everything there is to know about its commands: bytes, limits, the cluster version that they need, what
 //! applying them does. [`Command`] and whatever is done with any command are generated from the list at the end of this file;
 //! there is no other list of families.
 //!
-//! The bytes of a command are a record: its format, its place among the commands of that format ([`Form`]), its fields. They never
+//! The bytes of a command are a record: its format, its place among the commands of that format ([`CommandTag`]), its fields. They never
 //! change: the same command has the same bytes whichever build wrote it, so that peers of an older release go on reading it. What
 //! an older release cannot read is a new format, and [`Command::needs`] tells from which [cluster version](super::version) on it
 //! may be proposed.
 
-use super::audit_log::Append;
+use super::audit_log::AuditAppend;
 use super::cluster_name::ClusterName;
-use super::draft::{Draft, Step};
+use super::draft::{ApplyResult, Transaction};
 use super::links::LinkChange;
 use super::members::UpdateMember;
 use super::pins::PinChange;
@@ -20,40 +20,40 @@ use super::requests::RequestChange;
 use super::roster::RosterChange;
 use super::shared_address::AddressChange;
 use super::tree::TreeChange;
-use super::trust::Trust;
+use super::trust::TrustChange;
 use super::types::{Event, Outcome};
 use super::version::RaiseVersion;
-use crate::store::record::{self, Fault};
+use crate::store::record::{self, DecodeError};
 use crate::store::StateStore;
 use pinfold_base::error::{Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 use std::fmt::Debug;
 
 /// How a command is known among the bytes: by the format of its record, and by its place in that format.
-pub(super) type Form = (u8, u32);
+pub(super) type CommandTag = (u8, u32);
 
 /// Writes a command.
-pub(super) fn encode(form: Form, fields: &impl Serialize) -> Vec<u8> {
+pub(super) fn encode(form: CommandTag, fields: &impl Serialize) -> Vec<u8> {
     let (format, place) = form;
     record::encode(format, &(place, fields))
 }
 
 /// A command as it stands in the log.
-pub(super) struct Encoded<'a> {
-    pub(super) form: Form,
+pub(super) struct EncodedCommand<'a> {
+    pub(super) form: CommandTag,
     bytes: &'a [u8],
 }
 
-impl<'a> Encoded<'a> {
+impl<'a> EncodedCommand<'a> {
     fn new(bytes: &'a [u8]) -> Result<Self> {
         let newest = Command::newest_format();
-        let malformed = |why: &dyn ToString| fault(Fault::Malformed(why.to_string()));
+        let malformed = |why: &dyn ToString| fault(DecodeError::Malformed(why.to_string()));
         match bytes.split_first() {
             None => Err(malformed(&"it is empty")),
-            Some((&found, _)) if found > newest => Err(fault(Fault::Newer { found, known: newest })),
+            Some((&found, _)) if found > newest => Err(fault(DecodeError::Newer { found, known: newest })),
             Some((&format, rest)) => {
                 let (place, _) = postcard::take_from_bytes(rest).map_err(|error| malformed(&error))?;
-                Ok(Encoded { form: (format, place), bytes })
+                Ok(EncodedCommand { form: (format, place), bytes })
             }
         }
     }
@@ -69,13 +69,13 @@ impl<'a> Encoded<'a> {
     }
 }
 
-fn fault(fault: Fault) -> Error {
+fn fault(fault: DecodeError) -> Error {
     fault.into_error("a command", Kind::Invalid)
 }
 
 /// A second, simple account of what the commands of a family mean, in plain values instead of rows. The simulator checks every
 /// peer against it (see `sim::model`).
-pub trait Meaning<C>: Clone + Debug + Default + PartialEq {
+pub trait ReferenceModel<C>: Clone + Debug + Default + PartialEq {
     /// Applies a command, or tells with which kind of error every peer refuses it.
     fn take(&mut self, command: &C) -> std::result::Result<(), Kind>;
 
@@ -84,7 +84,7 @@ pub trait Meaning<C>: Clone + Debug + Default + PartialEq {
 }
 
 /// For families that the simulator has a model of its own for, or does not look at.
-impl<C> Meaning<C> for () {
+impl<C> ReferenceModel<C> for () {
     fn take(&mut self, _command: &C) -> std::result::Result<(), Kind> {
         Ok(())
     }
@@ -95,8 +95,8 @@ impl<C> Meaning<C> for () {
 }
 
 /// Commands that belong together, and the rows that they change.
-pub(super) trait Family: Sized {
-    type Model: Meaning<Self>;
+pub(super) trait CommandFamily: Sized {
+    type Model: ReferenceModel<Self>;
 
     /// The newest format that its commands are written in.
     const FORMAT: u8;
@@ -105,7 +105,7 @@ pub(super) trait Family: Sized {
     fn encode(&self) -> Vec<u8>;
 
     /// Reads a command; `None` when it is another family's.
-    fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>>;
+    fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>>;
 
     /// Whether the command is within the limits, so that it is read again.
     fn check(&self) -> Result<()>;
@@ -124,7 +124,7 @@ pub(super) trait Family: Sized {
     }
 
     /// Does it. Pure: the same on every peer, whatever its clock, settings and build.
-    fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)>;
+    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)>;
 
     /// Whether this key of [`Table::Meta`](crate::store::Table::Meta) is that of a row of which there may be as many as pins.
     fn is_one_of_many(_key: &[u8]) -> bool {
@@ -145,10 +145,10 @@ macro_rules! families {
         #[derive(Clone, Debug, Default, PartialEq)]
         #[allow(non_snake_case, reason = "families are called as their commands are")]
         pub struct Models {
-            $( $name: <$change as Family>::Model, )+
+            $( $name: <$change as CommandFamily>::Model, )+
         }
 
-        impl Meaning<Command> for Models {
+        impl ReferenceModel<Command> for Models {
             fn take(&mut self, command: &Command) -> std::result::Result<(), Kind> {
                 match command {
                     $( Command::$name(change) => self.$name.take(change), )+
@@ -156,7 +156,7 @@ macro_rules! families {
             }
 
             fn shown(state: &dyn StateStore) -> Result<Self> {
-                Ok(Models { $( $name: Meaning::<$change>::shown(state)?, )+ })
+                Ok(Models { $( $name: ReferenceModel::<$change>::shown(state)?, )+ })
             }
         }
 
@@ -167,7 +167,7 @@ macro_rules! families {
             /// [`Kind::Invalid`] naming what is wrong; [`Kind::TooLarge`] when only its size is.
             pub fn check(&self) -> Result<()> {
                 match self {
-                    $( Command::$name(change) => Family::check(change), )+
+                    $( Command::$name(change) => CommandFamily::check(change), )+
                 }
             }
 
@@ -175,7 +175,7 @@ macro_rules! families {
             #[must_use]
             pub fn needs(&self) -> u16 {
                 match self {
-                    $( Command::$name(change) => Family::needs(change), )+
+                    $( Command::$name(change) => CommandFamily::needs(change), )+
                 }
             }
 
@@ -198,11 +198,11 @@ macro_rules! families {
             /// The bytes of this command. They are for the log: [`Command::check`] first.
             pub fn encode(&self) -> Vec<u8> {
                 match self {
-                    $( Command::$name(change) => Family::encode(change), )+
+                    $( Command::$name(change) => CommandFamily::encode(change), )+
                 }
             }
 
-            fn read(encoded: &Encoded<'_>) -> Result<Option<Command>> {
+            fn read(encoded: &EncodedCommand<'_>) -> Result<Option<Command>> {
                 $(
                     if let Some(change) = <$change>::decode(encoded)? {
                         return Ok(Some(Command::$name(change)));
@@ -215,7 +215,7 @@ macro_rules! families {
                 [$( <$change>::FORMAT ),+].into_iter().fold(0, u8::max)
             }
 
-            pub(super) fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
+            pub(super) fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
                 match self {
                     $( Command::$name(change) => change.apply(draft), )+
                 }
@@ -249,10 +249,10 @@ impl Command {
                 Command::MAX_BYTES
             )));
         }
-        let encoded = Encoded::new(bytes)?;
+        let encoded = EncodedCommand::new(bytes)?;
         let command = Command::read(&encoded)?.ok_or_else(|| {
             let (format, place) = encoded.form;
-            fault(Fault::Malformed(format!("record format {format} has no command {place}")))
+            fault(DecodeError::Malformed(format!("record format {format} has no command {place}")))
         })?;
         command.check()?;
         Ok(command)
@@ -267,7 +267,7 @@ families! {
     /// Change what the log may say.
     Version(RaiseVersion),
     /// Change who may come in.
-    Trust(Trust),
+    Trust(TrustChange),
     /// Change who asks for a pin, or what has a name.
     Request(RequestChange),
     /// Change what strangers are shown.
@@ -279,7 +279,7 @@ families! {
     /// Change what is public.
     Public(PublicChange),
     /// Note who did something.
-    Audit(Append),
+    Audit(AuditAppend),
     /// Change the name at which the cluster answers.
     Name(ClusterName),
     /// Change the floating address, or the certificate that all boards show.

@@ -1,10 +1,10 @@
 //! The replicated state machine: what must stay pinned, and who the members are.
 //!
-//! [`Command`]s come out of the Raft log in the same order on every peer; [`Machine::apply`] turns each
+//! [`Command`]s come out of the Raft log in the same order on every peer; [`StateMachine::apply`] turns each
 //! into writes on a [`StateStore`](crate::store::StateStore). They come in families, each with a module (`family.rs` has their
 //! list). Applying is pure: no clock, no randomness,
 //! no network, no disk but the store that is handed in. Two peers with the same applied index have the
-//! same state, which the rolling [`digest`](Machine::digest) lets anybody check.
+//! same state, which the rolling [`digest`](StateMachine::digest) lets anybody check.
 //!
 //! [`store`] keeps the state and the Raft log, in two LMDB environments.
 //!
@@ -47,25 +47,25 @@ mod types;
 pub mod version;
 
 pub use crate::store::{Applied, RaftId};
-pub use claims::{mark_in, Share, Shares};
+pub use claims::{mark_in, ClaimShare, ClaimShares};
 pub use cluster_name::ClusterName;
-pub use family::{Command, Meaning, Models};
+pub use family::{Command, Models, ReferenceModel};
 pub use links::{links, LinkChange, ShareLink, MAX_LINKS};
 #[cfg(any(test, feature = "testing"))]
 pub use machine::DIGEST_KEY;
-pub use machine::{recoveries, Machine, MemberChange, Recovery, MAX_REMOVED};
-pub use members::{Member, Role, UpdateMember};
-pub use moves::{Move, MAX_MENTIONS};
+pub use machine::{recoveries, MemberChange, Recovery, StateMachine, MAX_REMOVED};
+pub use members::{Member, RaftRole, UpdateMember};
+pub use moves::{Reallocation, MAX_MENTIONS};
 pub use names::holder;
 pub use pin::{Pin, PinMode, PinType};
 pub use pins::PinChange;
-pub use query::{Iter, Pins, PAGE};
+pub use query::{PinIter, PinReader, PAGE};
 pub use requests::{PinRequest, RequestChange, RequestId, MAX_REQUESTS, MAX_REQUEST_METADATA};
 pub use seed::seed;
 pub use shared_address::{AddressChange, CertificateSecret, SharedAddress};
 pub use trust::{
     came_as_witness, content_key, content_mark, invitations, is_membership_proof, membership_key,
-    membership_proof, secrets, Guest, Invitation, Secrets, Trust,
+    membership_proof, secrets, AdmittedGuest, ClusterSecrets, Invitation, TrustChange,
 };
 pub use types::{Event, Outcome};
 pub use version::RaiseVersion;

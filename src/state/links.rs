@@ -6,8 +6,8 @@
 //! nobody else can make one. All of them end when the secret is changed.
 
 use super::codec::{check_cid, to_cid, FORMAT, FORMAT_5};
-use super::draft::{Draft, Failure, Step};
-use super::family::{self, Encoded, Family, Form, Meaning};
+use super::draft::{ApplyError, ApplyResult, Transaction};
+use super::family::{self, CommandFamily, CommandTag, EncodedCommand, ReferenceModel};
 use super::trust::{signed, Key};
 use super::types::{Event, Outcome};
 use super::version;
@@ -146,10 +146,10 @@ fn decode(row: Option<Vec<u8>>) -> Result<Vec<ShareLink>> {
     known.into_iter().map(LinkV5::into_link).collect()
 }
 
-const CHANGE: Form = (FORMAT_5, 1);
+const CHANGE: CommandTag = (FORMAT_5, 1);
 
 /// The links by their ids.
-impl Meaning<LinkChange> for BTreeMap<u64, ShareLink> {
+impl ReferenceModel<LinkChange> for BTreeMap<u64, ShareLink> {
     fn take(&mut self, command: &LinkChange) -> std::result::Result<(), Kind> {
         match command {
             LinkChange::Give(new) => {
@@ -166,7 +166,7 @@ impl Meaning<LinkChange> for BTreeMap<u64, ShareLink> {
     }
 }
 
-impl Family for LinkChange {
+impl CommandFamily for LinkChange {
     type Model = BTreeMap<u64, ShareLink>;
 
     const FORMAT: u8 = FORMAT_5;
@@ -175,7 +175,7 @@ impl Family for LinkChange {
         family::encode(CHANGE, &LinkChangeV5::of(self))
     }
 
-    fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>> {
+    fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>> {
         let read = || encoded.fields::<LinkChangeV5<'_>>()?.into_change();
         (encoded.form == CHANGE).then(read).transpose()
     }
@@ -195,7 +195,7 @@ impl Family for LinkChange {
         matches!(self, LinkChange::Give(_))
     }
 
-    fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
+    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         let mut all = decode(draft.get(Table::Meta, LINKS_KEY)?)?;
         match self {
             LinkChange::Give(new) => {
@@ -208,14 +208,14 @@ impl Family for LinkChange {
                 all.retain(|known| known.id != id);
                 if all.len() == before {
                     let unknown = format!("no such link: {id:016x}");
-                    return Err(Failure::Answer(Error::not_found(unknown)));
+                    return Err(ApplyError::Answer(Error::not_found(unknown)));
                 }
             }
         }
         let rows: Vec<LinkV5<'_>> = all.iter().map(LinkV5::of).collect();
         let row = record::encode(FORMAT, &rows);
         if all.len() > MAX_LINKS || row.len() > MAX_BYTES {
-            return Err(Failure::Answer(Error::conflict(
+            return Err(ApplyError::Answer(Error::conflict(
                 "there are too many links: revoke some before creating another",
             )));
         }

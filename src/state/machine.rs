@@ -1,6 +1,6 @@
 //! Applying the log: each committed entry becomes one batch of writes, with the applied mark in it.
 //!
-//! Two kinds of failure are kept apart. The *inner* result of [`Machine::apply`] is the command's answer,
+//! Two kinds of failure are kept apart. The *inner* result of [`StateMachine::apply`] is the command's answer,
 //! the same on every peer that applies the same entry to the same state: a pin that is not there, a mode
 //! that contradicts. The *outer* error is this peer's alone (its disk): nothing of the entry was applied,
 //! and the peer must stop, because applying the next one would make it differ from the others.
@@ -9,9 +9,9 @@
 
 use super::codec::FORMAT;
 use super::digest;
-use super::draft::{Draft, Failure};
+use super::draft::{ApplyError, Transaction};
 use super::family::Command;
-use super::members::{member_key, Member, Role};
+use super::members::{member_key, Member, RaftRole};
 use super::types::{Event, Outcome};
 use super::version::{self, check_version, version_of, version_row, VERSION_KEY};
 use crate::store::{record, Applied, RaftId, StateStore, Table};
@@ -55,14 +55,14 @@ pub enum MemberChange {
     /// Add a member, or replace its record.
     Put(Member),
     /// Change what a known member is to Raft; of an unknown one, nothing.
-    SetRole(RaftId, Role),
+    SetRole(RaftId, RaftRole),
     /// Remove a member and remember its Raft id as removed.
     Remove(RaftId),
 }
 
 /// The replicated state machine over a store. One owner (the consensus driver) applies; everybody else
-/// reads through [`super::Pins`].
-pub struct Machine {
+/// reads through [`super::PinReader`].
+pub struct StateMachine {
     store: Arc<dyn StateStore>,
     members: BTreeMap<RaftId, Member>,
     conf_state: ConfState,
@@ -73,10 +73,10 @@ pub struct Machine {
     digest: u128,
 }
 
-impl Machine {
+impl StateMachine {
     /// The machine of this store, as far as it has been applied.
-    pub fn open(store: Arc<dyn StateStore>) -> Result<Machine> {
-        let mut machine = Machine {
+    pub fn open(store: Arc<dyn StateStore>) -> Result<StateMachine> {
+        let mut machine = StateMachine {
             store,
             members: BTreeMap::new(),
             conf_state: ConfState::default(),
@@ -137,7 +137,7 @@ impl Machine {
         };
         let (answer, events) = match done {
             Ok((outcome, events)) => (Ok(outcome), events),
-            Err(Failure::Answer(error)) => {
+            Err(ApplyError::Answer(error)) => {
                 debug_assert!(error.kind().is_deterministic(), "only this peer meets it: {error}");
                 // All or nothing: what a refused command had drafted goes away, its place in history stays.
                 if !planted::is(Bug::RefusedHalfDone) {
@@ -145,7 +145,7 @@ impl Machine {
                 }
                 (Err(error), Vec::new())
             }
-            Err(Failure::Peer(error)) => return Err(error),
+            Err(ApplyError::Peer(error)) => return Err(error),
         };
         // Of the rows that commands change, those of members and of the version are cached.
         let rows = &draft.batch.writes;
@@ -246,7 +246,7 @@ impl Machine {
         self.reload()
     }
 
-    fn draft(&self, at: Applied) -> Result<Draft> {
+    fn draft(&self, at: Applied) -> Result<Transaction> {
         let applied = self.store.applied();
         if at.index <= applied.index {
             return Err(Error::internal(format!(
@@ -254,11 +254,11 @@ impl Machine {
                 at.index, applied.index
             )));
         }
-        Ok(Draft::new(self.store.clone(), at, self.digest))
+        Ok(Transaction::new(self.store.clone(), at, self.digest))
     }
 
     /// Hands the draft to the store and takes its digest over.
-    fn commit(&mut self, mut draft: Draft) -> Result<()> {
+    fn commit(&mut self, mut draft: Transaction) -> Result<()> {
         if !draft.batch.writes.is_empty() {
             let digest = draft.digest.to_be_bytes().to_vec();
             draft.batch.writes.push((Table::Meta, DIGEST_KEY.to_vec(), Some(digest)));

@@ -1,8 +1,8 @@
 //! The members of the cluster: their records, and what they say of themselves.
 
 use super::codec::{cut, damaged, to_address, to_peer, FORMAT, FORMAT_2, FORMAT_3, MAX_ADDRESS};
-use super::draft::{Draft, Failure, Step};
-use super::family::{self, Encoded, Family, Form};
+use super::draft::{ApplyError, ApplyResult, Transaction};
+use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::pin::Pin;
 use super::types::{Event, Outcome};
 use super::version;
@@ -13,7 +13,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Role {
+pub enum RaftRole {
     /// Votes and stores the log.
     Voter,
     /// Stores the log, does all the work of a peer, does not vote (yet).
@@ -31,7 +31,7 @@ pub struct Member {
     /// Where it listens for other peers, without the `/p2p/…` suffix; at most
     /// [`Member::MAX_ADDRESSES`].
     pub addresses: Vec<Multiaddr>,
-    pub role: Role,
+    pub role: RaftRole,
     /// The version of its pinfold, so that the others can tell it when it is dead; empty for one that joined, or
     /// last spoke, while the [cluster version](super::version) was 1.
     pub version: String,
@@ -104,7 +104,7 @@ impl<'a> MemberV1<'a> {
             peer_id: member.peer_id.to_bytes().into(),
             name: cut(&member.name, Member::MAX_NAME),
             addresses: addresses.take(Member::MAX_ADDRESSES).map(|a| Blob::borrowed(a.as_ref())).collect(),
-            voter: member.role == Role::Voter,
+            voter: member.role == RaftRole::Voter,
         }
     }
 
@@ -126,7 +126,7 @@ impl<'a> MemberV1<'a> {
             peer_id: to_peer(&self.peer_id.0)?,
             name: self.name.to_owned(),
             addresses: self.addresses.iter().map(|b| to_address(&b.0)).collect::<Result<_>>()?,
-            role: if self.voter { Role::Voter } else { Role::Learner },
+            role: if self.voter { RaftRole::Voter } else { RaftRole::Learner },
             version: String::new(),
             witness: false,
         })
@@ -185,7 +185,7 @@ impl Member {
     /// # Errors
     /// [`Kind::Version`] for a record of a newer pinfold, [`Kind::Corrupt`] for anything else.
     pub fn decode(bytes: &[u8]) -> Result<Member> {
-        let fault = |f: record::Fault| f.into_error("a member's record", Kind::Corrupt);
+        let fault = |f: record::DecodeError| f.into_error("a member's record", Kind::Corrupt);
         let member = match bytes.first() {
             Some(&FORMAT) => record::decode::<MemberV1<'_>>(FORMAT, bytes).map_err(fault)?.into_member(),
             Some(&FORMAT_2) => record::decode::<MemberV2<'_>>(FORMAT_2, bytes).map_err(fault)?.into_member(),
@@ -196,13 +196,13 @@ impl Member {
 }
 
 /// A member as the first releases write it, …
-const UPDATE: Form = (FORMAT, 3);
+const UPDATE: CommandTag = (FORMAT, 3);
 /// … with the version of its software, …
-const UPDATE_VERSION: Form = (FORMAT_2, 1);
+const UPDATE_VERSION: CommandTag = (FORMAT_2, 1);
 /// … and a witness.
-const UPDATE_WITNESS: Form = (FORMAT_3, 0);
+const UPDATE_WITNESS: CommandTag = (FORMAT_3, 0);
 
-impl Family for UpdateMember {
+impl CommandFamily for UpdateMember {
     type Model = ();
 
     const FORMAT: u8 = FORMAT_3;
@@ -216,7 +216,7 @@ impl Family for UpdateMember {
         }
     }
 
-    fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>> {
+    fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>> {
         let member = match encoded.form {
             UPDATE => encoded.fields::<MemberV1<'_>>()?.into_member(),
             UPDATE_VERSION => encoded.fields::<MemberV2<'_>>()?.into_member(),
@@ -235,12 +235,12 @@ impl Family for UpdateMember {
         self.0.needs()
     }
 
-    fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
+    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         let UpdateMember(update) = self;
         let key = member_key(update.raft_id);
         let known = draft.get(Table::Members, &key)?.map(|record| Member::decode(&record)).transpose()?;
         let Some(known) = known.filter(|known| known.peer_id == update.peer_id) else {
-            return Err(Failure::Answer(Error::not_found(format!(
+            return Err(ApplyError::Answer(Error::not_found(format!(
                 "peer {} with Raft id {} is not a member of this cluster",
                 update.peer_id, update.raft_id
             ))));

@@ -1,7 +1,7 @@
 //! Moving pins between holders: the command's data, its bytes, and how it is applied.
 //!
 //! Whoever decides that content should lie elsewhere (failover, drain, rebalance) looked at the state a
-//! moment ago. A [`Move`] therefore says what it saw and what it wants, and applies only where the allocations
+//! moment ago. A [`Reallocation`] therefore says what it saw and what it wants, and applies only where the allocations
 //! are still what it saw: a user's newer word is never overwritten, a move that was proposed twice is done once, and
 //! one whose pin is gone does nothing. Everything else about the pin, its timestamp included, stays as it is.
 //!
@@ -22,7 +22,7 @@ pub const MAX_MENTIONS: usize = 100_000;
 
 /// From these holders to those.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Move {
+pub struct Reallocation {
     pub cid: Cid,
     /// The allocations as they were seen; where they are others by now, nothing happens.
     pub from: Vec<PeerId>,
@@ -30,7 +30,7 @@ pub struct Move {
     pub to: Vec<PeerId>,
 }
 
-impl Move {
+impl Reallocation {
     /// Whether the move is within the limits and makes sense.
     pub fn check(&self) -> Result<()> {
         check_cid(&self.cid)?;
@@ -76,7 +76,7 @@ struct MoveV2<'a> {
 }
 
 impl MovesV2<'_> {
-    pub(super) fn of(moves: &[Move]) -> Self {
+    pub(super) fn of(moves: &[Reallocation]) -> Self {
         let (mut peers, mut numbers) = (Vec::new(), BTreeMap::new());
         let mut number = |peer: &PeerId| {
             *numbers.entry(*peer).or_insert_with(|| {
@@ -95,7 +95,7 @@ impl MovesV2<'_> {
         MovesV2 { peers, moves }
     }
 
-    pub(super) fn into_moves(self) -> Result<Vec<Move>> {
+    pub(super) fn into_moves(self) -> Result<Vec<Reallocation>> {
         check_mentions(self.moves.iter().map(|m| m.from.len() + m.to.len()).sum())?;
         let peers = self.peers.iter().map(|b| to_peer(&b.0)).collect::<Result<Vec<_>>>()?;
         let named = |numbers: Vec<u32>| {
@@ -111,7 +111,7 @@ impl MovesV2<'_> {
         self.moves
             .into_iter()
             .map(|m| {
-                Ok(Move {
+                Ok(Reallocation {
                     cid: to_cid("the cid of a move", &m.cid.0)?,
                     from: named(m.from)?,
                     to: named(m.to)?,

@@ -4,9 +4,9 @@
 //! before it are requests in their own pins: what ends those, exports or restores them need not know of names. A name
 //! without a row is one that nobody has replaced yet.
 
-use super::claims::{Claims, Share};
+use super::claims::{ClaimShare, Claims};
 use super::codec::{to_cid, FORMAT};
-use super::draft::{Draft, Failure, Step};
+use super::draft::{ApplyError, ApplyResult, Transaction};
 use super::pin::Pin;
 use super::requests::{add, end, PinRequest, RequestId, MAX_REQUEST_METADATA};
 use super::tree::Lookup as _;
@@ -50,13 +50,13 @@ fn has(pin: &Pin, id: &RequestId, name: &str) -> bool {
 
 /// Gives a name to `new`, if `expected` still has it.
 pub(super) fn replace(
-    draft: &mut Draft,
+    draft: &mut Transaction,
     new: Pin,
     expected: Option<RequestId>,
     adopted: u64,
-) -> Step<Vec<Event>> {
+) -> ApplyResult<Vec<Event>> {
     let Some(request) = new.requests.first().cloned() else {
-        return Err(Failure::Answer(Error::invalid("a replacement needs a name")));
+        return Err(ApplyError::Answer(Error::invalid("a replacement needs a name")));
     };
     let name = &request.name;
     let holder = match decode(draft.get(Table::Meta, &key(name))?)? {
@@ -86,8 +86,8 @@ pub(super) fn replace(
     Ok(events)
 }
 
-fn meanwhile(name: &str) -> Failure {
-    Failure::Answer(Error::conflict(format!(
+fn meanwhile(name: &str) -> ApplyError {
+    ApplyError::Answer(Error::conflict(format!(
         "{name:?} has been replaced by someone else in the meantime: check its present content, and repeat the \
          command to replace that"
     )))
@@ -100,7 +100,7 @@ fn version_of(pin: &Pin, name: &str) -> Option<u64> {
 }
 
 /// Makes what had the name an older version of it.
-fn set_aside(draft: &mut Draft, old: &RequestId, by: &PinRequest, adopted: u64) -> Step<Event> {
+fn set_aside(draft: &mut Transaction, old: &RequestId, by: &PinRequest, adopted: u64) -> ApplyResult<Event> {
     let gone = || meanwhile(&by.name);
     let mut pin = draft.pin(&old.cid)?.ok_or_else(gone)?;
     if old.id == 0 {
@@ -117,11 +117,11 @@ fn set_aside(draft: &mut Draft, old: &RequestId, by: &PinRequest, adopted: u64) 
         let known = pin.requests.iter_mut().find(|known| known.id == old.id && known.name == by.name);
         known.filter(|known| !known.is_replaced()).ok_or_else(gone)?.replaced = by.created;
     }
-    pin.check().map_err(Failure::Answer)?;
+    pin.check().map_err(ApplyError::Answer)?;
     if draft.has_claims()? {
         let mut claims = Claims::load(draft, &old.cid)?.ok_or_else(gone)?;
         if let Some(plain) = claims.shares.pin.take_if(|_| old.id == 0) {
-            claims.shares.requests = Some(Share::joined(claims.shares.requests, plain));
+            claims.shares.requests = Some(ClaimShare::joined(claims.shares.requests, plain));
         }
         claims.record = pin;
         return claims.store(draft);
@@ -131,7 +131,7 @@ fn set_aside(draft: &mut Draft, old: &RequestId, by: &PinRequest, adopted: u64) 
 }
 
 /// Forgets who has a name, when that request ends.
-pub(super) fn ended(draft: &mut Draft, pin: &Pin, request: &PinRequest) -> Step<()> {
+pub(super) fn ended(draft: &mut Transaction, pin: &Pin, request: &PinRequest) -> ApplyResult<()> {
     let key = key(&request.name);
     let id = RequestId { cid: pin.cid, id: request.id };
     if !request.is_replaced() && decode(draft.get(Table::Meta, &key)?)? == Some(id) {

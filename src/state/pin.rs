@@ -1,7 +1,7 @@
 //! A pin: what is kept, how, where, and with which options.
 
 use super::requests::{PinRequest, RequestId};
-use super::tree::Factors;
+use super::tree::ReplicationFactors;
 use cid::Cid;
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::clock::Timestamp;
@@ -88,8 +88,8 @@ impl Pin {
         self.only_requested && self.requests.is_empty()
     }
 
-    pub fn factors(&self) -> Factors {
-        Factors(self.replication_min, self.replication_max)
+    pub fn factors(&self) -> ReplicationFactors {
+        ReplicationFactors(self.replication_min, self.replication_max)
     }
 
     /// Whether every member holds it.

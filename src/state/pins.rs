@@ -2,9 +2,9 @@
 
 use super::claims::{self, Claims};
 use super::codec::{check_cid, from_seconds, to_cid, to_seconds, PinV1, FORMAT, FORMAT_2, FORMAT_9};
-use super::draft::{Draft, Failure, Step};
-use super::family::{self, Encoded, Family, Form};
-use super::moves::{check_mentions, Move, MovesV2};
+use super::draft::{ApplyError, ApplyResult, Transaction};
+use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
+use super::moves::{check_mentions, MovesV2, Reallocation};
 use super::pin::{Pin, PinMode};
 use super::tree::{self, Lookup as _};
 use super::types::{Event, Outcome};
@@ -31,20 +31,20 @@ pub enum PinChange {
     Expire(Cid, Timestamp),
     /// Move pins to other holders, each only if its allocations are still what the move says; at most
     /// [`Command::MAX_BATCH`]. Proposed by the leader. From [`version::REALLOCATE`] on.
-    Move(Vec<Move>),
+    Move(Vec<Reallocation>),
     /// Make these the plain pins of their CIDs; at most [`Command::MAX_BATCH`]. Their holders join those that a CID has. It takes
     /// the place of `Put` and `PutMany` from [`version::CLAIMS`] on.
     Claim(Vec<Pin>),
 }
 
-const PUT: Form = (FORMAT, 0);
-const REMOVE: Form = (FORMAT, 1);
-const EXPIRE: Form = (FORMAT, 2);
-const PUT_MANY: Form = (FORMAT, 4);
-const MOVE: Form = (FORMAT_2, 2);
-const CLAIM: Form = (FORMAT_9, 0);
+const PUT: CommandTag = (FORMAT, 0);
+const REMOVE: CommandTag = (FORMAT, 1);
+const EXPIRE: CommandTag = (FORMAT, 2);
+const PUT_MANY: CommandTag = (FORMAT, 4);
+const MOVE: CommandTag = (FORMAT_2, 2);
+const CLAIM: CommandTag = (FORMAT_9, 0);
 
-impl Family for PinChange {
+impl CommandFamily for PinChange {
     type Model = ();
 
     const FORMAT: u8 = FORMAT_9;
@@ -64,7 +64,7 @@ impl Family for PinChange {
         }
     }
 
-    fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>> {
+    fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>> {
         let pins =
             || encoded.fields::<Vec<PinV1<'_>>>()?.into_iter().map(PinV1::into_pin).collect::<Result<_>>();
         Ok(Some(match encoded.form {
@@ -99,7 +99,7 @@ impl Family for PinChange {
             PinChange::Move(moves) => {
                 batch("moves", moves.len())?;
                 check_mentions(moves.iter().map(|m| m.from.len() + m.to.len()).sum())?;
-                moves.iter().try_for_each(Move::check)
+                moves.iter().try_for_each(Reallocation::check)
             }
         }
     }
@@ -126,7 +126,7 @@ impl Family for PinChange {
         }
     }
 
-    fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
+    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         match self {
             PinChange::Put(pin) => put(draft, *pin, false)
                 .map(|pin| (Outcome::Pin(Box::new(pin.clone())), vec![Event::Pinned(Arc::new(pin))])),
@@ -145,12 +145,12 @@ impl Family for PinChange {
 
 /// Puts one pin and gives it back as stored. Who had asked for it still does. Unless it is a `claim`, a pin that
 /// nothing else needs is replaced with its holders.
-fn put(draft: &mut Draft, pin: Pin, claim: bool) -> Step<Pin> {
+fn put(draft: &mut Transaction, pin: Pin, claim: bool) -> ApplyResult<Pin> {
     let mut pin = Pin { requests: Vec::new(), only_requested: false, ..pin.as_stored() };
-    pin.check().map_err(Failure::Answer)?;
+    pin.check().map_err(ApplyError::Answer)?;
     if let Some(mut claims) = Claims::load(draft, &pin.cid)? {
         if pin.mode == PinMode::Direct && claims.record.mode == PinMode::Recursive {
-            return Err(Failure::Answer(Error::conflict(
+            return Err(ApplyError::Answer(Error::conflict(
                 "cannot repin a CID which is already pinned in recursive mode (new pin is pinned as direct). Unpin it first.",
             )));
         }
@@ -166,13 +166,13 @@ fn put(draft: &mut Draft, pin: Pin, claim: bool) -> Step<Pin> {
 }
 
 /// Puts many pins, all or none; the error names the pin that was refused.
-fn put_many(draft: &mut Draft, pins: Vec<Pin>, claim: bool) -> Step<(Outcome, Vec<Event>)> {
+fn put_many(draft: &mut Transaction, pins: Vec<Pin>, claim: bool) -> ApplyResult<(Outcome, Vec<Event>)> {
     let is_list = pins.len() > 1 || !claim;
     let mut events = Vec::with_capacity(pins.len());
     for pin in pins {
         let cid = pin.cid;
         let pin = put(draft, pin, claim).map_err(|failure| match failure {
-            Failure::Answer(error) if is_list => Failure::Answer(error.context(format!("pin {cid}"))),
+            ApplyError::Answer(error) if is_list => ApplyError::Answer(error.context(format!("pin {cid}"))),
             other => other,
         })?;
         events.push(Event::Pinned(Arc::new(pin)));
@@ -181,9 +181,9 @@ fn put_many(draft: &mut Draft, pins: Vec<Pin>, claim: bool) -> Step<(Outcome, Ve
 }
 
 /// Moves pins, each only if it is still where the move saw it.
-fn move_all(draft: &mut Draft, moves: Vec<Move>) -> Step<(Outcome, Vec<Event>)> {
+fn move_all(draft: &mut Transaction, moves: Vec<Reallocation>) -> ApplyResult<(Outcome, Vec<Event>)> {
     let mut events = Vec::with_capacity(moves.len());
-    for Move { cid, from, to } in moves {
+    for Reallocation { cid, from, to } in moves {
         let Some(mut pin) = draft.pin(&cid)? else { continue };
         // An everywhere pin has no list of holders to move in.
         let moved = pin.allocations != from && !planted::is(Bug::MoveWithoutCompare);
@@ -199,7 +199,11 @@ fn move_all(draft: &mut Draft, moves: Vec<Move>) -> Step<(Outcome, Vec<Event>)> 
 
 /// Removes a pin; with `expiry`, only one that still ends exactly then (else nothing happens: somebody
 /// was faster, and that is nobody's error).
-fn remove(draft: &mut Draft, cid: &Cid, expiry: Option<Timestamp>) -> Step<(Outcome, Vec<Event>)> {
+fn remove(
+    draft: &mut Transaction,
+    cid: &Cid,
+    expiry: Option<Timestamp>,
+) -> ApplyResult<(Outcome, Vec<Event>)> {
     let old = draft.pin(cid)?;
     if let Some(expiry) = expiry {
         let prolonged = |pin: &Pin| pin.expire_at != expiry && !planted::is(Bug::ExpiryWithoutCompare);
@@ -209,7 +213,7 @@ fn remove(draft: &mut Draft, cid: &Cid, expiry: Option<Timestamp>) -> Step<(Outc
         }
     }
     let Some(old) = old else {
-        return Err(Failure::Answer(Error::not_found("pin is not part of the pinset")));
+        return Err(ApplyError::Answer(Error::not_found("pin is not part of the pinset")));
     };
     if draft.has_claims()? {
         return end_claims(draft, old, expiry.is_some());
@@ -229,12 +233,12 @@ fn remove(draft: &mut Draft, cid: &Cid, expiry: Option<Timestamp>) -> Step<(Outc
 }
 
 /// Ends the plain pin and, unless it has expired, the requests. Files stay.
-fn end_claims(draft: &mut Draft, old: Pin, has_expired: bool) -> Step<(Outcome, Vec<Event>)> {
+fn end_claims(draft: &mut Transaction, old: Pin, has_expired: bool) -> ApplyResult<(Outcome, Vec<Event>)> {
     if has_expired && old.only_requested {
         return Ok((Outcome::Done, Vec::new()));
     }
     if old.is_only_filed() {
-        return Err(Failure::Answer(Error::not_found("pin is not part of the pinset")));
+        return Err(ApplyError::Answer(Error::not_found("pin is not part of the pinset")));
     }
     let mut claims = Claims::of(draft, old.clone())?;
     claims.unpin();

@@ -1,20 +1,20 @@
 //! What the cluster has declared public, and the names that it publishes.
 //!
-//! A pin's mark is in its metadata, so it travels with exports and through every API. The rest is one row, and one for [`Followed`].
+//! A pin's mark is in its metadata, so it travels with exports and through every API. The rest is one row, and one for [`FollowedNames`].
 //! They have no secrets: the keys of names are in the vault, like passwords.
 //!
 //! These types are their own encoding: a new field means a new format, and new variants go to the end.
 
 mod followed;
 
-pub use followed::Followed;
+pub use followed::FollowedNames;
 
 use super::claims::{mark_in, Claims};
 use super::codec::{check_cid, FORMAT_8};
-use super::draft::{Draft, Failure, Step};
-use super::family::{self, Encoded, Family, Form};
+use super::draft::{ApplyError, ApplyResult, Transaction};
+use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::roster::Fingerprint;
-use super::tree::{Id, Lookup as _, StoredCid};
+use super::tree::{EntryId, Lookup as _, StoredCid};
 use super::{version, Event, Outcome, Pin};
 use crate::store::{record, StateStore, Table};
 use pinfold_base::error::{Error, Kind, Result};
@@ -30,16 +30,16 @@ const MAX_KEYS: usize = 128;
 /// Of a key's name, and of its id.
 const MAX_NAME: usize = 128;
 const MAX_VALUE: usize = 1_024;
-const CHANGE: Form = (FORMAT_8, 0);
+const CHANGE: CommandTag = (FORMAT_8, 0);
 /// The key that `ipfs name publish` uses by default.
 pub const OWN_KEY: &str = "self";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Publicity {
+pub struct PublicSettings {
     /// Whether boards may share all content; `None` until someone decides.
     pub everything: Option<bool>,
     /// Marked files and folders. A copy has another id, and so is not marked.
-    pub entries: BTreeSet<Id>,
+    pub entries: BTreeSet<EntryId>,
     pub keys: BTreeMap<String, NameKey>,
 }
 
@@ -48,11 +48,11 @@ pub struct NameKey {
     /// The IPNS name, `k51…`.
     pub id: String,
     pub secret: Fingerprint,
-    pub published: Option<Published>,
+    pub published: Option<PublishedName>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Published {
+pub struct PublishedName {
     pub value: String,
     /// In a proposal, the least that it should be.
     pub sequence: u64,
@@ -67,7 +67,7 @@ pub enum PublicChange {
         on: bool,
         unless_decided: bool,
     },
-    MarkEntry(Id, bool),
+    MarkEntry(EntryId, bool),
     MarkPin(StoredCid, bool),
     AddKey {
         name: String,
@@ -80,7 +80,7 @@ pub enum PublicChange {
         replace: bool,
     },
     RemoveKey(String),
-    Publish(String, Published),
+    Publish(String, PublishedName),
     /// A record of a followed name was seen. From [`version::CLAIMS`] on.
     Seen {
         name: String,
@@ -96,21 +96,21 @@ impl Pin {
     }
 }
 
-impl Publicity {
-    pub fn read(store: &dyn StateStore) -> Result<Publicity> {
-        Publicity::decode(store.get(Table::Meta, ROW)?)
+impl PublicSettings {
+    pub fn read(store: &dyn StateStore) -> Result<PublicSettings> {
+        PublicSettings::decode(store.get(Table::Meta, ROW)?)
     }
 
-    pub(crate) fn load(draft: &Draft) -> Result<Publicity> {
-        Publicity::decode(draft.row(ROW)?)
+    pub(crate) fn load(draft: &Transaction) -> Result<PublicSettings> {
+        PublicSettings::decode(draft.row(ROW)?)
     }
 
-    pub(crate) fn store(&self, draft: &mut Draft) -> Result<()> {
+    pub(crate) fn store(&self, draft: &mut Transaction) -> Result<()> {
         draft.put(Table::Meta, ROW.to_vec(), Some(record::encode(FORMAT_8, self)))
     }
 
-    fn decode(row: Option<Vec<u8>>) -> Result<Publicity> {
-        let Some(row) = row else { return Ok(Publicity::default()) };
+    fn decode(row: Option<Vec<u8>>) -> Result<PublicSettings> {
+        let Some(row) = row else { return Ok(PublicSettings::default()) };
         record::decode(FORMAT_8, &row)
             .map_err(|fault| fault.into_error("the list of public content", Kind::Corrupt))
     }
@@ -171,7 +171,7 @@ impl Publicity {
             PublicChange::Publish(name, new) => {
                 let published = &mut self.keys.get_mut(&name).ok_or_else(|| unknown(&name))?.published;
                 let next = published.as_ref().map_or(0, |old| old.sequence.saturating_add(1));
-                *published = Some(Published { sequence: new.sequence.max(next), ..new });
+                *published = Some(PublishedName { sequence: new.sequence.max(next), ..new });
             }
         }
         Ok(())
@@ -182,9 +182,11 @@ fn unknown(name: &str) -> Error {
     Error::not_found(format!("no key named {name} was found: `ipfs key ls` lists them"))
 }
 
-fn mark_pin(draft: &mut Draft, cid: &cid::Cid, on: bool) -> Step<Event> {
+fn mark_pin(draft: &mut Transaction, cid: &cid::Cid, on: bool) -> ApplyResult<Event> {
     let missing = || {
-        Failure::Answer(Error::not_found(format!("{cid} is not pinned: name a pin, or a file by its path")))
+        ApplyError::Answer(Error::not_found(format!(
+            "{cid} is not pinned: name a pin, or a file by its path"
+        )))
     };
     if draft.has_claims()? {
         let claims = Claims::load(draft, cid)?.ok_or_else(missing)?;
@@ -196,12 +198,12 @@ fn mark_pin(draft: &mut Draft, cid: &cid::Cid, on: bool) -> Step<Event> {
     for request in pin.requests.iter_mut().filter(|_| !on) {
         request.metadata.remove(PUBLIC_KEY);
     }
-    pin.check().map_err(Failure::Answer)?;
+    pin.check().map_err(ApplyError::Answer)?;
     draft.put_pin(&pin)?;
     Ok(Event::Pinned(Arc::new(pin)))
 }
 
-impl Family for PublicChange {
+impl CommandFamily for PublicChange {
     type Model = ();
     const FORMAT: u8 = FORMAT_8;
 
@@ -209,7 +211,7 @@ impl Family for PublicChange {
         family::encode(CHANGE, self)
     }
 
-    fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>> {
+    fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>> {
         (encoded.form == CHANGE).then(|| encoded.fields()).transpose()
     }
 
@@ -245,7 +247,7 @@ impl Family for PublicChange {
         matches!(self, PublicChange::AddKey { .. })
     }
 
-    fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
+    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         if let PublicChange::MarkPin(cid, on) = self {
             return Ok((Outcome::Done, vec![mark_pin(draft, &cid.0, on)?, Event::TrustChanged]));
         }
@@ -253,11 +255,11 @@ impl Family for PublicChange {
             followed::note(draft, name, sequence, reset)?;
             return Ok((Outcome::Done, Vec::new()));
         }
-        let mut row = Publicity::decode(draft.get(Table::Meta, ROW)?)?;
+        let mut row = PublicSettings::decode(draft.get(Table::Meta, ROW)?)?;
         for id in std::mem::take(&mut row.entries) {
             row.entries.extend(draft.node(id)?.map(|_| id));
         }
-        row.change(self).map_err(Failure::Answer)?;
+        row.change(self).map_err(ApplyError::Answer)?;
         row.store(draft)?;
         Ok((Outcome::Done, vec![Event::TrustChanged]))
     }

@@ -1,6 +1,6 @@
 //! Reading the pins: one, a page, all of them.
 //!
-//! [`Pins`] is a cheap handle over the store that anybody may keep. Reads are local and short: a list is
+//! [`PinReader`] is a cheap handle over the store that anybody may keep. Reads are local and short: a list is
 //! read by pages of [`PAGE`] rows, each in a read transaction of its own, so a slow client never holds one.
 //! A list taken while pins change shows each pin as it was at some moment of the reading, in key order,
 //! none twice. It must never: hold all pins in memory, or block the executor (`stream` goes through
@@ -34,14 +34,14 @@ fn named(pin: Pin, key: &[u8]) -> Result<Pin> {
 
 /// A reader of the pins.
 #[derive(Clone)]
-pub struct Pins {
+pub struct PinReader {
     store: Arc<dyn StateStore>,
 }
 
-impl Pins {
+impl PinReader {
     /// A reader over this store.
     pub fn new(store: Arc<dyn StateStore>) -> Self {
-        Pins { store }
+        PinReader { store }
     }
 
     pub fn tree(&self) -> Tree {
@@ -68,8 +68,8 @@ impl Pins {
     }
 
     /// All pins, read page by page as the iterator advances. Blocks: not for the executor.
-    pub fn iter(&self) -> Iter {
-        Iter { pins: self.clone(), page: VecDeque::new(), after: None, done: false }
+    pub fn iter(&self) -> PinIter {
+        PinIter { pins: self.clone(), page: VecDeque::new(), after: None, done: false }
     }
 
     /// All pins for asynchronous code; each page is read on the blocking pool, while the one before is used.
@@ -112,23 +112,23 @@ impl Pins {
     }
 }
 
-impl IntoIterator for &Pins {
+impl IntoIterator for &PinReader {
     type Item = Result<Pin>;
-    type IntoIter = Iter;
-    fn into_iter(self) -> Iter {
+    type IntoIter = PinIter;
+    fn into_iter(self) -> PinIter {
         self.iter()
     }
 }
 
 /// All pins, in key order. Ends after the first error.
-pub struct Iter {
-    pins: Pins,
+pub struct PinIter {
+    pins: PinReader,
     page: VecDeque<Pin>,
     after: Option<Cid>,
     done: bool,
 }
 
-impl Iterator for Iter {
+impl Iterator for PinIter {
     type Item = Result<Pin>;
 
     fn next(&mut self) -> Option<Self::Item> {

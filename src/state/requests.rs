@@ -9,10 +9,10 @@
 //! A request also holds each version of a name ([`RequestChange::Replace`]): the one in force, and those before it until
 //! somebody ends them.
 
-use super::claims::{Claims, Share};
+use super::claims::{ClaimShare, Claims};
 use super::codec::{check_cid, to_cid, PinV1, FORMAT_5};
-use super::draft::{Draft, Failure, Step};
-use super::family::{self, Encoded, Family, Form};
+use super::draft::{ApplyError, ApplyResult, Transaction};
+use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::pin::{Pin, PinMode};
 use super::tree::Lookup as _;
 use super::types::{Event, Outcome};
@@ -267,9 +267,9 @@ impl<'a> RequestChangeV5<'a> {
     }
 }
 
-const CHANGE: Form = (FORMAT_5, 0);
+const CHANGE: CommandTag = (FORMAT_5, 0);
 
-impl Family for RequestChange {
+impl CommandFamily for RequestChange {
     type Model = ();
 
     const FORMAT: u8 = FORMAT_5;
@@ -278,7 +278,7 @@ impl Family for RequestChange {
         family::encode(CHANGE, &RequestChangeV5::of(self))
     }
 
-    fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>> {
+    fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>> {
         let read = || encoded.fields::<RequestChangeV5<'_>>()?.into_change();
         (encoded.form == CHANGE).then(read).transpose()
     }
@@ -316,7 +316,7 @@ impl Family for RequestChange {
         !matches!(self, RequestChange::End(_))
     }
 
-    fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
+    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         let events = match self {
             RequestChange::End(id) => vec![end(draft, &id)?],
             RequestChange::Add { pin, instead_of } => {
@@ -338,9 +338,9 @@ impl Family for RequestChange {
     }
 }
 
-pub(super) fn add(draft: &mut Draft, new: Pin) -> Step<Event> {
+pub(super) fn add(draft: &mut Transaction, new: Pin) -> ApplyResult<Event> {
     let new = new.as_stored();
-    let share = Share { copies: new.factors(), public: None };
+    let share = ClaimShare { copies: new.factors(), public: None };
     let holders = new.allocations.clone();
     let claims = Claims::load(draft, &new.cid)?;
     let has_claims = draft.has_claims()?;
@@ -361,10 +361,10 @@ pub(super) fn add(draft: &mut Draft, new: Pin) -> Step<Event> {
             pin
         }
     };
-    pin.check().map_err(Failure::Answer)?;
+    pin.check().map_err(ApplyError::Answer)?;
     if let Some(mut claims) = claims.filter(|_| has_claims) {
         claims.record = pin;
-        claims.shares.requests = Some(Share::joined(claims.shares.requests, share));
+        claims.shares.requests = Some(ClaimShare::joined(claims.shares.requests, share));
         claims.add_holders(&holders);
         return Ok(Event::Pinned(Arc::new(claims.keep(draft)?)));
     }
@@ -373,8 +373,8 @@ pub(super) fn add(draft: &mut Draft, new: Pin) -> Step<Event> {
 }
 
 /// Ends a request, and the pin with the last of them.
-pub(super) fn end(draft: &mut Draft, which: &RequestId) -> Step<Event> {
-    let unknown = || Failure::Answer(Error::not_found(format!("no such request: {which}")));
+pub(super) fn end(draft: &mut Transaction, which: &RequestId) -> ApplyResult<Event> {
+    let unknown = || ApplyError::Answer(Error::not_found(format!("no such request: {which}")));
     let mut claims = Claims::load(draft, &which.cid)?.ok_or_else(unknown)?;
     match which.id {
         0 if claims.record.only_requested => return Err(unknown()),
@@ -393,7 +393,7 @@ pub(super) fn end(draft: &mut Draft, which: &RequestId) -> Step<Event> {
 }
 
 /// Before [`version::CLAIMS`]: keeps a pin for those who still want it, or removes it when nobody does.
-pub(super) fn leave(draft: &mut Draft, mut pin: Pin) -> Step<Event> {
+pub(super) fn leave(draft: &mut Transaction, mut pin: Pin) -> ApplyResult<Event> {
     if pin.only_requested {
         // What the others called it, and how long they wanted it, ends with them.
         if let Some(first) = pin.requests.first() {

@@ -11,9 +11,9 @@ mod rights;
 pub use rights::{Author, Grant, Rights, TokenScope};
 
 use super::codec::{FORMAT_10, FORMAT_6};
-use super::draft::{Draft, Failure, Step};
-use super::family::{self, Encoded, Family, Form};
-use super::tree::{self, Id, Lookup as _};
+use super::draft::{ApplyError, ApplyResult, Transaction};
+use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
+use super::tree::{self, EntryId, Lookup as _};
 use super::types::{Event, Outcome};
 use super::{version, MAX_LINKS};
 use crate::store::{record, StateStore, Table};
@@ -122,7 +122,7 @@ pub enum RosterChange {
     /// Adds the accounts of a backup. Users and tokens that exist stay; the authority is replaced. From [`version::CLAIMS`] on.
     Merge(#[serde(with = "without_rights")] Box<Roster>),
     /// Replaces the [masks](addresses) of restored links. From [`version::CLAIMS`] on.
-    SetLinkMasks(addresses::Masks),
+    SetLinkMasks(addresses::LinkMasks),
     /// This and the following need [`version::ROLES`].
     AddAccount {
         key: String,
@@ -153,7 +153,7 @@ pub enum RosterChange {
         forget: Vec<u64>,
     },
     SetLinkPassword {
-        link: Id,
+        link: EntryId,
         password: Fingerprint,
     },
     /// A [`Merge`](RosterChange::Merge) with the backup's [`Rights`].
@@ -187,7 +187,7 @@ mod without_rights {
 }
 
 impl Roster {
-    pub(crate) fn load(draft: &mut Draft) -> Result<Roster> {
+    pub(crate) fn load(draft: &mut Transaction) -> Result<Roster> {
         Roster::decode(draft.get(Table::Meta, ROSTER_KEY)?.as_deref())
     }
 
@@ -386,9 +386,9 @@ fn unknown(what: &str, key: &str) -> Error {
     Error::not_found(format!("there is no {what} {key:?}: `{what} ls` lists them"))
 }
 
-const CHANGE: Form = (FORMAT_6, 0);
+const CHANGE: CommandTag = (FORMAT_6, 0);
 
-impl Family for RosterChange {
+impl CommandFamily for RosterChange {
     type Model = ();
 
     const FORMAT: u8 = FORMAT_6;
@@ -397,7 +397,7 @@ impl Family for RosterChange {
         family::encode(CHANGE, self)
     }
 
-    fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>> {
+    fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>> {
         (encoded.form == CHANGE).then(|| encoded.fields()).transpose()
     }
 
@@ -467,13 +467,13 @@ impl Family for RosterChange {
         )
     }
 
-    fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
+    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         if let RosterChange::SetLinkMasks(masks) = &self {
             addresses::set(draft, masks)?;
             return Ok((Outcome::Done, Vec::new()));
         }
         let mut roster = Roster::load(draft)?;
-        roster.change(self.clone()).map_err(Failure::Answer)?;
+        roster.change(self.clone()).map_err(ApplyError::Answer)?;
         match self {
             RosterChange::RemoveAccount { key, .. } => tree::forget_user(draft, &key)?,
             RosterChange::AddUser { key, .. } | RosterChange::AddAccount { key, .. }

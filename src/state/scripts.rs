@@ -22,10 +22,10 @@
 //! ```
 
 use crate::store::memory::MemoryState;
-use crate::store::{open_state, Options, StateStore};
+use crate::store::{open_state, StateStore, StoreOptions};
 use crate::{
-    Applied, Command, Event, Machine, Member, MemberChange, Move, Outcome, Pin, PinChange, PinMode, Pins,
-    RaiseVersion, Role, UpdateMember,
+    Applied, Command, Event, Member, MemberChange, Outcome, Pin, PinChange, PinMode, PinReader, RaftRole,
+    RaiseVersion, Reallocation, StateMachine, UpdateMember,
 };
 use cid::Cid;
 use goldenscript::Command as Line;
@@ -55,9 +55,10 @@ impl Disk {
     fn open(&self) -> Answer<Arc<dyn StateStore>> {
         Ok(match self {
             Disk::Memory(store) => Arc::new(store.clone()),
-            Disk::Lmdb(dir) => {
-                Arc::new(open_state(dir.path(), &Options { map_size: 1 << 20, ..Options::default() })?)
-            }
+            Disk::Lmdb(dir) => Arc::new(open_state(
+                dir.path(),
+                &StoreOptions { map_size: 1 << 20, ..StoreOptions::default() },
+            )?),
         })
     }
 }
@@ -72,7 +73,7 @@ enum Entry {
 struct Peer {
     disk: Disk,
     store: Option<Arc<dyn StateStore>>,
-    machine: Option<Machine>,
+    machine: Option<StateMachine>,
 }
 
 impl Peer {
@@ -84,12 +85,12 @@ impl Peer {
 
     fn open(&mut self) -> Answer<()> {
         let store = self.disk.open()?;
-        self.machine = Some(Machine::open(store.clone())?);
+        self.machine = Some(StateMachine::open(store.clone())?);
         self.store = Some(store);
         Ok(())
     }
 
-    fn machine(&mut self) -> &mut Machine {
+    fn machine(&mut self) -> &mut StateMachine {
         self.machine.as_mut().expect("open")
     }
 
@@ -217,7 +218,7 @@ impl Stage {
 
     fn conf(&mut self, changes: Vec<MemberChange>) -> Answer<String> {
         // What Raft would say: the members as they will be.
-        let mut roles: BTreeMap<u64, Role> =
+        let mut roles: BTreeMap<u64, RaftRole> =
             self.peer.machine().members().iter().map(|m| (m.raft_id, m.role)).collect();
         for change in &changes {
             match change {
@@ -227,8 +228,11 @@ impl Stage {
             }
         }
         let with = |role| roles.iter().filter(|(_, r)| **r == role).map(|(id, _)| *id).collect::<Vec<_>>();
-        let conf =
-            ConfState { voters: with(Role::Voter), learners: with(Role::Learner), ..ConfState::default() };
+        let conf = ConfState {
+            voters: with(RaftRole::Voter),
+            learners: with(RaftRole::Learner),
+            ..ConfState::default()
+        };
         self.apply(Entry::Members(changes, conf))
     }
 }
@@ -286,7 +290,7 @@ impl goldenscript::Runner for Stage {
                         list.split(',').filter(|p| *p != "nobody").map(|p| self.peer_id(p)).collect()
                     };
                     let (from, to) = (peers(from)?, peers(to)?);
-                    moves.push(Move { cid: self.cid(name), from, to });
+                    moves.push(Reallocation { cid: self.cid(name), from, to });
                 }
                 self.apply(Entry::Command(Some(Command::Pin(PinChange::Move(moves)))))?
             }
@@ -314,7 +318,7 @@ impl goldenscript::Runner for Stage {
                 let voter = args.lookup_parse("voter")?.unwrap_or(false);
                 let name = args.lookup("name").map(|a| a.value.clone()).unwrap_or_default();
                 let address = args.lookup("address").map(|a| a.value.parse()).transpose()?;
-                let role = if voter { Role::Voter } else { Role::Learner };
+                let role = if voter { RaftRole::Voter } else { RaftRole::Learner };
                 let addresses = address.into_iter().collect();
                 let version = args.lookup("version").map(|a| a.value.clone()).unwrap_or_default();
                 let witness = args.lookup_parse("witness")?.unwrap_or(false);
@@ -326,7 +330,7 @@ impl goldenscript::Runner for Stage {
             }
             "role" => {
                 let id = next("ID")?.parse()?;
-                let role = if next("ROLE")? == "voter" { Role::Voter } else { Role::Learner };
+                let role = if next("ROLE")? == "voter" { RaftRole::Voter } else { RaftRole::Learner };
                 self.conf(vec![MemberChange::SetRole(id, role)])?
             }
             "remove" => {
@@ -335,15 +339,15 @@ impl goldenscript::Runner for Stage {
             }
             "ls" => {
                 let pins: Vec<Pin> =
-                    Pins::new(self.peer.store()).iter().collect::<pinfold_base::Result<_>>()?;
+                    PinReader::new(self.peer.store()).iter().collect::<pinfold_base::Result<_>>()?;
                 pins.iter().map(|pin| self.show(pin)).collect::<Vec<_>>().join("\n")
             }
             "get" => {
                 let cid = self.cid(&next("NAME")?);
-                let pin = Pins::new(self.peer.store()).get(&cid)?;
+                let pin = PinReader::new(self.peer.store()).get(&cid)?;
                 pin.map_or("none".into(), |pin| self.show(&pin))
             }
-            "count" => Pins::new(self.peer.store()).count().to_string(),
+            "count" => PinReader::new(self.peer.store()).count().to_string(),
             "members" => {
                 let members = self.peer.machine().members();
                 let mut sorted = members.clone();

@@ -1,8 +1,8 @@
 //! What the boards need to answer at one address: a floating address, and which certificate they all show.
 
 use super::codec::FORMAT_12;
-use super::draft::{Draft, Failure, Step};
-use super::family::{self, Encoded, Family, Form};
+use super::draft::{ApplyError, ApplyResult, Transaction};
+use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::roster::Fingerprint;
 use super::{version, Event, Outcome};
 use crate::store::{record, StateStore, Table};
@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
 
 const KEY: &[u8] = b"shared_address";
-const CHANGE: Form = (FORMAT_12, 0);
+const CHANGE: CommandTag = (FORMAT_12, 0);
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SharedAddress {
@@ -54,7 +54,7 @@ fn decode(row: Option<Vec<u8>>) -> Result<SharedAddress> {
     record::decode(FORMAT_12, &row).map_err(|fault| fault.into_error("the cluster's address", Kind::Corrupt))
 }
 
-impl Family for AddressChange {
+impl CommandFamily for AddressChange {
     type Model = ();
     const FORMAT: u8 = FORMAT_12;
 
@@ -62,7 +62,7 @@ impl Family for AddressChange {
         family::encode(CHANGE, self)
     }
 
-    fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>> {
+    fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>> {
         (encoded.form == CHANGE).then(|| encoded.fields()).transpose()
     }
 
@@ -74,7 +74,7 @@ impl Family for AddressChange {
         version::SHARED_ADDRESS
     }
 
-    fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
+    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         let mut shared = decode(draft.get(Table::Meta, KEY)?)?;
         match self {
             AddressChange::SetFloating(address) => shared.floating = address,
@@ -82,7 +82,7 @@ impl Family for AddressChange {
                 shared.certificate = Some(next);
             }
             AddressChange::ReplaceCertificate { .. } => {
-                return Err(Failure::Answer(Error::conflict(
+                return Err(ApplyError::Answer(Error::conflict(
                     "another board has just renewed the cluster's certificate",
                 )));
             }
@@ -96,7 +96,7 @@ impl Family for AddressChange {
 mod tests {
     use super::*;
     use crate::store::memory::MemoryState;
-    use crate::{Applied, Command, Machine};
+    use crate::{Applied, Command, StateMachine};
     use std::sync::Arc;
 
     fn certificate(byte: u8) -> CertificateSecret {
@@ -106,7 +106,7 @@ mod tests {
     #[test]
     fn of_two_certificates_that_replace_the_same_one_the_first_counts() {
         let store = Arc::new(MemoryState::new());
-        let mut machine = Machine::open(store.clone()).unwrap();
+        let mut machine = StateMachine::open(store.clone()).unwrap();
         for (index, (previous, next, then)) in (1..).zip([(None, 1, 1), (None, 2, 1), (Some(1), 3, 3)]) {
             let change = AddressChange::ReplaceCertificate {
                 previous: previous.map(certificate),

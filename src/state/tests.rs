@@ -52,7 +52,7 @@ fn full_pin(name: &str) -> Pin {
     }
 }
 
-fn member(id: RaftId, name: &str, role: Role) -> Member {
+fn member(id: RaftId, name: &str, role: RaftRole) -> Member {
     let addresses = vec!["/ip4/10.0.0.1/tcp/9096".parse::<Multiaddr>().expect("address")];
     Member {
         raft_id: id,
@@ -70,8 +70,8 @@ fn invitation() -> Invitation {
     Invitation { id: 7, made, until, boards: 3, witness: true, guests: Vec::new() }
 }
 
-fn guest() -> Guest {
-    Guest { peer: peer("x"), name: "attic".into(), at: Timestamp::from_secs(9) }
+fn guest() -> AdmittedGuest {
+    AdmittedGuest { peer: peer("x"), name: "attic".into(), at: Timestamp::from_secs(9) }
 }
 
 fn commands() -> Vec<Command> {
@@ -80,18 +80,18 @@ fn commands() -> Vec<Command> {
         Command::Pin(PinChange::Remove(cid("a"))),
         Command::Pin(PinChange::Expire(cid("a"), Timestamp::from_secs(7))),
         Command::Pin(PinChange::Expire(cid("a"), Timestamp::ZERO)),
-        Command::Member(UpdateMember(member(7, "m", Role::Voter))),
+        Command::Member(UpdateMember(member(7, "m", RaftRole::Voter))),
         Command::Pin(PinChange::PutMany(vec![full_pin("a"), Pin::new(cid("b"), Timestamp::ZERO)])),
         Command::Pin(PinChange::PutMany(Vec::new())),
         Command::Pin(PinChange::Move(vec![
-            Move { cid: cid("a"), from: vec![peer("x"), peer("y")], to: vec![peer("y"), peer("z")] },
-            Move { cid: cid("b"), from: Vec::new(), to: vec![peer("x")] },
+            Reallocation { cid: cid("a"), from: vec![peer("x"), peer("y")], to: vec![peer("y"), peer("z")] },
+            Reallocation { cid: cid("b"), from: Vec::new(), to: vec![peer("x")] },
         ])),
         Command::Pin(PinChange::Move(Vec::new())),
-        Command::Trust(Trust::Invite(invitation())),
-        Command::Trust(Trust::Withdraw(7)),
-        Command::Trust(Trust::Admit(7, guest())),
-        Command::Trust(Trust::ChangeSecret { from: [1; 32], to: [2; 32] }),
+        Command::Trust(TrustChange::Invite(invitation())),
+        Command::Trust(TrustChange::Withdraw(7)),
+        Command::Trust(TrustChange::Admit(7, guest())),
+        Command::Trust(TrustChange::ChangeSecret { from: [1; 32], to: [2; 32] }),
         add("a", request(7, "n", 0), None),
         add("a", request(7, "n", 0), Some(RequestId { cid: cid("b"), id: 0 })),
         end("a", 7),
@@ -134,7 +134,7 @@ fn end(name: &str, id: u64) -> Command {
 #[test]
 fn a_pin_goes_with_the_last_who_wants_it() {
     let store = Arc::new(MemoryState::new());
-    let mut machine = Machine::open(store.clone()).expect("open");
+    let mut machine = StateMachine::open(store.clone()).expect("open");
     let mut index = 0;
     let mut apply = |command: Command| {
         index += 1;
@@ -143,7 +143,7 @@ fn a_pin_goes_with_the_last_who_wants_it() {
         machine.verify().expect("the digest goes along");
         (outcome.map(drop).map_err(|error| error.kind()), events)
     };
-    let pins = Pins::new(store);
+    let pins = PinReader::new(store);
     let names = |name: &str| {
         let pin = pins.get(&cid(name)).expect("read")?;
         Some((pin.name.clone(), pin.requests.iter().map(|r| r.id).collect::<Vec<_>>(), pin.only_requested))
@@ -194,7 +194,7 @@ fn a_pin_goes_with_the_last_who_wants_it() {
 #[test]
 fn a_name_has_one_pin_and_those_before_it_stay() {
     let store = Arc::new(MemoryState::new());
-    let mut machine = Machine::open(store.clone()).expect("open");
+    let mut machine = StateMachine::open(store.clone()).expect("open");
     let mut index = 0;
     let mut apply = |command: Command| {
         index += 1;
@@ -202,7 +202,7 @@ fn a_name_has_one_pin_and_those_before_it_stay() {
         machine.verify().expect("the digest goes along");
         outcome.map(drop).map_err(|error| error.kind())
     };
-    let pins = Pins::new(store.clone());
+    let pins = PinReader::new(store.clone());
     // Which requests have the name, and which had it.
     let versions = |name: &str| {
         let pin = pins.get(&cid(name)).expect("read")?;
@@ -271,7 +271,7 @@ fn a_name_has_one_pin_and_those_before_it_stay() {
 #[ignore = "slow: CPU time"]
 fn links_end_by_time_and_by_hand() {
     let store = Arc::new(MemoryState::new());
-    let mut machine = Machine::open(store.clone()).expect("open");
+    let mut machine = StateMachine::open(store.clone()).expect("open");
     let mut index = 0;
     let mut apply = |change: LinkChange| {
         index += 1;
@@ -301,7 +301,7 @@ fn links_end_by_time_and_by_hand() {
 
 #[test]
 fn a_witness_has_a_record_of_its_own_and_everybody_else_keeps_the_old_ones() {
-    let plain = member(7, "ana", Role::Voter);
+    let plain = member(7, "ana", RaftRole::Voter);
     let told = Member { version: "0.2.0".into(), ..plain.clone() };
     let witness = Member { witness: true, ..told.clone() };
     let young = Member { witness: true, ..plain.clone() };
@@ -342,7 +342,7 @@ fn everything_comes_back_as_it_was() {
     for outcome in [Outcome::Done, Outcome::Moved(0), Outcome::Moved(1_000)] {
         assert_eq!(Outcome::decode(&outcome.encode()).expect("decode"), outcome);
     }
-    let member = member(u64::MAX, "m", Role::Learner);
+    let member = member(u64::MAX, "m", RaftRole::Learner);
     assert_eq!(Member::decode(&member.encode()).expect("decode"), member);
 }
 
@@ -383,7 +383,7 @@ fn no_bytes_make_the_decoders_panic() {
     samples.extend([
         full_pin("a").encode(),
         Pin { only_requested: true, ..full_pin("a") }.encode(),
-        member(7, "m", Role::Voter).encode(),
+        member(7, "m", RaftRole::Voter).encode(),
     ]);
     for sample in &samples {
         for end in 0..sample.len() {
@@ -466,7 +466,7 @@ fn limits_are_kept_on_both_sides() {
 
 #[test]
 fn a_member_s_name_and_addresses_are_cut_and_not_refused() {
-    let mut big = member(1, "m", Role::Voter);
+    let mut big = member(1, "m", RaftRole::Voter);
     big.name = "é".repeat(200);
     big.addresses = (0..40).map(|n| format!("/ip4/10.0.0.{n}/tcp/1").parse().expect("address")).collect();
     let read = Member::decode(&big.encode()).expect("decode");
@@ -474,16 +474,16 @@ fn a_member_s_name_and_addresses_are_cut_and_not_refused() {
     assert_eq!(read.addresses, big.addresses[..Member::MAX_ADDRESSES]);
 
     let store = Arc::new(MemoryState::new());
-    let mut machine = Machine::open(store.clone()).expect("open");
+    let mut machine = StateMachine::open(store.clone()).expect("open");
     let at = Applied { index: 1, term: 1 };
     machine.apply_members(at, &[MemberChange::Put(big)], &ConfState::default()).expect("apply");
-    let reopened = Machine::open(store).expect("open");
+    let reopened = StateMachine::open(store).expect("open");
     assert_eq!(machine.members(), reopened.members());
 }
 
 #[test]
 fn only_the_last_removed_ids_are_remembered() {
-    let mut machine = Machine::open(Arc::new(MemoryState::new())).expect("open");
+    let mut machine = StateMachine::open(Arc::new(MemoryState::new())).expect("open");
     let conf = ConfState::default();
     let count = MAX_REMOVED as u64 + 10;
     for id in 1..=count {
@@ -496,14 +496,14 @@ fn only_the_last_removed_ids_are_remembered() {
 #[test]
 fn a_disk_error_is_the_outer_one_and_nothing_is_applied() {
     let store = Arc::new(MemoryState::new());
-    let mut machine = Machine::open(store.clone()).expect("open");
+    let mut machine = StateMachine::open(store.clone()).expect("open");
     let before = machine.digest();
     store.set_failing(true);
     let at = Applied { index: 1, term: 1 };
     let pin = Command::Pin(PinChange::Put(Box::new(full_pin("a"))));
     assert_eq!(machine.apply(at, Some(pin.clone())).expect_err("disk").kind(), Kind::Io);
     assert!(machine
-        .apply_members(at, &[MemberChange::Put(member(1, "m", Role::Voter))], &ConfState::default())
+        .apply_members(at, &[MemberChange::Put(member(1, "m", RaftRole::Voter))], &ConfState::default())
         .is_err());
     assert_eq!((machine.digest(), machine.members(), machine.applied().index), (before, Vec::new(), 0));
     store.set_failing(false);
@@ -513,7 +513,7 @@ fn a_disk_error_is_the_outer_one_and_nothing_is_applied() {
 
 #[test]
 fn an_entry_is_never_applied_twice() {
-    let mut machine = Machine::open(Arc::new(MemoryState::new())).expect("open");
+    let mut machine = StateMachine::open(Arc::new(MemoryState::new())).expect("open");
     let at = Applied { index: 5, term: 1 };
     machine.apply(at, None).expect("first").0.expect("done");
     assert_eq!(machine.apply(at, None).expect_err("second").kind(), Kind::Internal);
@@ -521,7 +521,7 @@ fn an_entry_is_never_applied_twice() {
 
 #[test]
 fn an_entry_that_cannot_be_read_stops_the_peer_before_it_skips_what_others_apply() {
-    let mut machine = Machine::open(Arc::new(MemoryState::new())).expect("open");
+    let mut machine = StateMachine::open(Arc::new(MemoryState::new())).expect("open");
     let at = |index| Applied { index, term: 1 };
     machine.apply_entry(at(1), &[]).expect("empty").0.expect("done");
     let error = machine.apply_entry(at(2), &[1, 77]).expect_err("no command");
@@ -533,7 +533,7 @@ fn an_entry_that_cannot_be_read_stops_the_peer_before_it_skips_what_others_apply
 #[test]
 fn damage_shows_in_the_digest() {
     let store = Arc::new(MemoryState::new());
-    let mut machine = Machine::open(store.clone()).expect("open");
+    let mut machine = StateMachine::open(store.clone()).expect("open");
     machine
         .apply(Applied { index: 1, term: 1 }, Some(Command::Pin(PinChange::Put(Box::new(full_pin("a"))))))
         .expect("apply")
@@ -550,7 +550,7 @@ fn damage_shows_in_the_digest() {
 #[test]
 fn lists_and_streams_cross_pages() {
     let store: Arc<dyn StateStore> = Arc::new(MemoryState::new());
-    let mut machine = Machine::open(store.clone()).expect("open");
+    let mut machine = StateMachine::open(store.clone()).expect("open");
     let count = 2 * PAGE + 1;
     let all: Vec<Pin> = (0..count).map(|n| Pin::new(cid(&n.to_string()), Timestamp::ZERO)).collect();
     for (n, slice) in all.chunks(Command::MAX_BATCH).enumerate() {
@@ -561,7 +561,7 @@ fn lists_and_streams_cross_pages() {
             .0
             .expect("pins");
     }
-    let pins = Pins::new(store);
+    let pins = PinReader::new(store);
     assert_eq!(pins.count(), count as u64);
     let mut expected: Vec<_> = all.iter().map(|p| p.cid.to_bytes()).collect();
     expected.sort();

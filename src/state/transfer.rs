@@ -5,15 +5,15 @@
 
 mod import;
 mod leaks;
-mod shelf;
+mod rotation;
 
-pub use import::{import, import_all, read_object, Import, ImportOptions, Report, MAX_FAULTS};
-pub use leaks::Leaks;
-pub use shelf::Shelf;
+pub use import::{import, import_all, read_object, ImportOptions, ImportReport, PinImport, MAX_FAULTS};
+pub use leaks::LeakDetector;
+pub use rotation::BackupRotation;
 
 use super::codec::{MAX_ALLOCATIONS, MAX_METADATA_BYTES};
 use super::tree::Viewer;
-use super::{Machine, Pins};
+use super::{PinReader, StateMachine};
 use crate::store::StateStore;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context as _, Result};
@@ -27,7 +27,7 @@ pub const KEEP_BACKUPS: usize = 5;
 const _: () = assert!(6 * MAX_METADATA_BYTES + 64 * MAX_ALLOCATIONS + (512 << 10) <= MAX_ENTRY);
 
 /// Writes all pins, one per line, and the file tree with them; how many pins there were.
-pub fn export(state: &Pins, out: &mut dyn Write) -> Result<u64> {
+pub fn export(state: &PinReader, out: &mut dyn Write) -> Result<u64> {
     for line in state.tree().export(Viewer::Board) {
         out.write_all(&line?).context("writing the export")?;
     }
@@ -39,20 +39,20 @@ pub fn export(state: &Pins, out: &mut dyn Write) -> Result<u64> {
 ///
 /// # Errors
 /// When the state cannot be read or the folder cannot be written; older backups then stay as they are.
-pub fn backup(pins: &Pins, dir: &Path) -> Result<PathBuf> {
-    Shelf::of(dir)?.add(KEEP_BACKUPS, |out| export(pins, out).map(drop))
+pub fn backup(pins: &PinReader, dir: &Path) -> Result<PathBuf> {
+    BackupRotation::of(dir)?.add(KEEP_BACKUPS, |out| export(pins, out).map(drop))
 }
 
 /// The same, unless the newest backup is of this very state. The file `marker` remembers which that was.
 pub fn backup_if_changed(state: Arc<dyn StateStore>, dir: &Path, marker: &Path) -> Result<()> {
-    let digest = Machine::open(state.clone())?.digest();
+    let digest = StateMachine::open(state.clone())?.digest();
     let describe = |file: PathBuf| {
         let length = file.metadata().ok()?.len();
         Some(format!("{} {digest:032x} {length} {}\n", pinfold_base::VERSION, file.file_name()?.to_str()?))
     };
-    let newest = Shelf::of(dir)?.newest().and_then(describe);
+    let newest = BackupRotation::of(dir)?.newest().and_then(describe);
     if newest.is_none() || newest != std::fs::read_to_string(marker).ok() {
-        let description = describe(backup(&Pins::new(state), dir)?).unwrap_or_default();
+        let description = describe(backup(&PinReader::new(state), dir)?).unwrap_or_default();
         // Without it, the next stop only exports again.
         let _ = write_private(marker, description.as_bytes());
     }
@@ -74,12 +74,12 @@ mod tests {
         import_all(text.as_bytes(), ImportOptions::default())
     }
 
-    fn state_of(pins: Vec<Pin>) -> Pins {
+    fn state_of(pins: Vec<Pin>) -> PinReader {
         let store = MemoryState::new();
         let at = Applied { index: 1, term: 1 };
         seed(&store, pins.into_iter().map(Ok), &[], &ConfState::default(), version::SPOKEN, at)
             .expect("seed");
-        Pins::new(Arc::new(store))
+        PinReader::new(Arc::new(store))
     }
 
     #[test]
@@ -194,10 +194,10 @@ mod tests {
         let backups_after = |pins: &[Pin]| {
             backup_if_changed(state_of(pins.to_vec()).tree().0, &dir, &folder.path().join("marker"))
                 .expect("exported");
-            Shelf::of(&dir).expect("a folder").all().count()
+            BackupRotation::of(&dir).expect("a folder").all().count()
         };
         assert_eq!([&[][..], &[], &pin, &pin].map(backups_after), [1, 1, 2, 2]);
-        std::fs::write(dir.join(Shelf::name_of(2)), "").expect("cut");
+        std::fs::write(dir.join(BackupRotation::name_of(2)), "").expect("cut");
         assert_eq!(backups_after(&pin), 3);
     }
 }

@@ -9,8 +9,8 @@
 //! witness has that, too.
 
 use super::codec::{to_peer, FORMAT, FORMAT_4};
-use super::draft::{Draft, Failure, Step};
-use super::family::{Encoded, Family};
+use super::draft::{ApplyError, ApplyResult, Transaction};
+use super::family::{CommandFamily, EncodedCommand};
 use super::members::Member;
 use super::types::{Event, Outcome};
 use super::version;
@@ -25,7 +25,7 @@ use std::fmt;
 
 /// Key of the list of [`Invitation`]s in [`Table::Meta`].
 const INVITATIONS_KEY: &[u8] = b"invitations";
-/// Key of the [`Secrets`] in [`Table::Meta`]; where it is not, each peer's own configuration has the secret.
+/// Key of the [`ClusterSecrets`] in [`Table::Meta`]; where it is not, each peer's own configuration has the secret.
 const SECRETS_KEY: &[u8] = b"secrets";
 /// Key of what only members know in [`Table::Meta`].
 const MEMBERSHIP_KEY: &[u8] = b"membership_key";
@@ -54,7 +54,7 @@ pub struct Invitation {
     pub boards: u32,
     /// Whether they may be witnesses only.
     pub witness: bool,
-    pub guests: Vec<Guest>,
+    pub guests: Vec<AdmittedGuest>,
 }
 
 /// Whether this board came as a witness, and never as anything else.
@@ -67,7 +67,7 @@ pub fn came_as_witness(invitations: &[Invitation], peer: &PeerId) -> bool {
 
 /// A board that came with an invitation.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Guest {
+pub struct AdmittedGuest {
     pub peer: PeerId,
     /// What it calls itself.
     pub name: String,
@@ -99,13 +99,13 @@ impl Invitation {
 
 /// The secrets of a cluster that has changed its own.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Secrets {
+pub struct ClusterSecrets {
     pub present: Key,
     /// Those before it, oldest first: members who were off come with one of them.
     pub former: Vec<Key>,
 }
 
-impl fmt::Debug for Secrets {
+impl fmt::Debug for ClusterSecrets {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Secrets").field("former", &self.former.len()).finish_non_exhaustive()
     }
@@ -113,13 +113,13 @@ impl fmt::Debug for Secrets {
 
 /// A change of who may come in. From [`version::TRUST`] on.
 #[derive(Clone, PartialEq, Eq)]
-pub enum Trust {
+pub enum TrustChange {
     /// Let so many boards come.
     Invite(Invitation),
     /// Let nobody else come with it.
     Withdraw(u64),
     /// This board comes with that invitation; refused when it has ended.
-    Admit(u64, Guest),
+    Admit(u64, AdmittedGuest),
     /// From here on the cluster has another secret; all invitations end.
     ChangeSecret { from: Key, to: Key },
     /// What only members know from now on; the first one stays. From [`version::OWN_KEYS`] on.
@@ -129,15 +129,15 @@ pub enum Trust {
     ContentKey(Key),
 }
 
-impl fmt::Debug for Trust {
+impl fmt::Debug for TrustChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Trust::Invite(invitation) => invitation.fmt(f),
-            Trust::Withdraw(id) => write!(f, "Withdraw({id:016x})"),
-            Trust::Admit(id, guest) => write!(f, "Admit({id:016x}, {guest:?})"),
-            Trust::ChangeSecret { .. } => f.write_str("ChangeSecret"),
-            Trust::MembershipKey(_) => f.write_str("MembershipKey"),
-            Trust::ContentKey(_) => f.write_str("ContentKey"),
+            TrustChange::Invite(invitation) => invitation.fmt(f),
+            TrustChange::Withdraw(id) => write!(f, "Withdraw({id:016x})"),
+            TrustChange::Admit(id, guest) => write!(f, "Admit({id:016x}, {guest:?})"),
+            TrustChange::ChangeSecret { .. } => f.write_str("ChangeSecret"),
+            TrustChange::MembershipKey(_) => f.write_str("MembershipKey"),
+            TrustChange::ContentKey(_) => f.write_str("ContentKey"),
         }
     }
 }
@@ -191,7 +191,7 @@ struct GuestV4<'a> {
     at: i64,
 }
 
-/// The bytes of a [`Trust`]. New ones go to the end: a variant is known by its place.
+/// The bytes of a [`TrustChange`]. New ones go to the end: a variant is known by its place.
 #[derive(Serialize, Deserialize)]
 enum TrustV4<'a> {
     #[serde(borrow)]
@@ -208,12 +208,16 @@ enum TrustV4<'a> {
 }
 
 impl<'a> GuestV4<'a> {
-    fn of(guest: &'a Guest) -> Self {
+    fn of(guest: &'a AdmittedGuest) -> Self {
         GuestV4 { peer: guest.peer.to_bytes().into(), name: &guest.name, at: guest.at.secs }
     }
 
-    fn into_guest(self) -> Result<Guest> {
-        Ok(Guest { peer: to_peer(&self.peer.0)?, name: self.name.into(), at: Timestamp::from_secs(self.at) })
+    fn into_guest(self) -> Result<AdmittedGuest> {
+        Ok(AdmittedGuest {
+            peer: to_peer(&self.peer.0)?,
+            name: self.name.into(),
+            at: Timestamp::from_secs(self.at),
+        })
     }
 }
 
@@ -242,25 +246,25 @@ impl<'a> InvitationV4<'a> {
 }
 
 impl<'a> TrustV4<'a> {
-    fn of(trust: &'a Trust) -> Self {
+    fn of(trust: &'a TrustChange) -> Self {
         match trust {
-            Trust::Invite(invitation) => TrustV4::Invite(InvitationV4::of(invitation)),
-            Trust::Withdraw(id) => TrustV4::Withdraw(*id),
-            Trust::Admit(id, guest) => TrustV4::Admit { id: *id, guest: GuestV4::of(guest) },
-            Trust::ChangeSecret { from, to } => TrustV4::ChangeSecret(*from, *to),
-            Trust::MembershipKey(key) => TrustV4::MembershipKey(*key),
-            Trust::ContentKey(mark) => TrustV4::ContentKey(*mark),
+            TrustChange::Invite(invitation) => TrustV4::Invite(InvitationV4::of(invitation)),
+            TrustChange::Withdraw(id) => TrustV4::Withdraw(*id),
+            TrustChange::Admit(id, guest) => TrustV4::Admit { id: *id, guest: GuestV4::of(guest) },
+            TrustChange::ChangeSecret { from, to } => TrustV4::ChangeSecret(*from, *to),
+            TrustChange::MembershipKey(key) => TrustV4::MembershipKey(*key),
+            TrustChange::ContentKey(mark) => TrustV4::ContentKey(*mark),
         }
     }
 
-    fn into_trust(self) -> Result<Trust> {
+    fn into_trust(self) -> Result<TrustChange> {
         Ok(match self {
-            TrustV4::Invite(invitation) => Trust::Invite(invitation.into_invitation()?),
-            TrustV4::Withdraw(id) => Trust::Withdraw(id),
-            TrustV4::Admit { id, guest } => Trust::Admit(id, guest.into_guest()?),
-            TrustV4::ChangeSecret(from, to) => Trust::ChangeSecret { from, to },
-            TrustV4::MembershipKey(key) => Trust::MembershipKey(key),
-            TrustV4::ContentKey(mark) => Trust::ContentKey(mark),
+            TrustV4::Invite(invitation) => TrustChange::Invite(invitation.into_invitation()?),
+            TrustV4::Withdraw(id) => TrustChange::Withdraw(id),
+            TrustV4::Admit { id, guest } => TrustChange::Admit(id, guest.into_guest()?),
+            TrustV4::ChangeSecret(from, to) => TrustChange::ChangeSecret { from, to },
+            TrustV4::MembershipKey(key) => TrustChange::MembershipKey(key),
+            TrustV4::ContentKey(mark) => TrustChange::ContentKey(mark),
         })
     }
 }
@@ -271,7 +275,7 @@ pub fn invitations(store: &dyn StateStore) -> Result<Vec<Invitation>> {
 }
 
 /// The secrets of this cluster, if it has ever changed its own.
-pub fn secrets(store: &dyn StateStore) -> Result<Option<Secrets>> {
+pub fn secrets(store: &dyn StateStore) -> Result<Option<ClusterSecrets>> {
     decode_secrets(store.get(Table::Meta, SECRETS_KEY)?)
 }
 
@@ -297,13 +301,13 @@ fn decode_invitations(row: Option<Vec<u8>>) -> Result<Vec<Invitation>> {
     known.into_iter().map(InvitationV4::into_invitation).collect()
 }
 
-fn decode_secrets(row: Option<Vec<u8>>) -> Result<Option<Secrets>> {
+fn decode_secrets(row: Option<Vec<u8>>) -> Result<Option<ClusterSecrets>> {
     row.map(|bytes| record::decode(FORMAT, &bytes))
         .transpose()
         .map_err(|fault| fault.into_error("the record of the cluster's secrets", Kind::Corrupt))
 }
 
-impl Family for Trust {
+impl CommandFamily for TrustChange {
     type Model = ();
 
     /// It has this format to itself.
@@ -313,7 +317,7 @@ impl Family for Trust {
         record::encode(FORMAT_4, &TrustV4::of(self))
     }
 
-    fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>> {
+    fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>> {
         let read = || encoded.whole::<TrustV4<'_>>()?.into_trust();
         (encoded.form.0 == FORMAT_4).then(read).transpose()
     }
@@ -321,16 +325,18 @@ impl Family for Trust {
     fn check(&self) -> Result<()> {
         let invalid = |what: &str| Err(Error::invalid(what));
         match self {
-            Trust::Invite(new) if new.id == 0 => invalid("an invitation has no id"),
-            Trust::Invite(new) if new.boards == 0 || new.boards > Invitation::MAX_BOARDS => {
+            TrustChange::Invite(new) if new.id == 0 => invalid("an invitation has no id"),
+            TrustChange::Invite(new) if new.boards == 0 || new.boards > Invitation::MAX_BOARDS => {
                 Err(Error::invalid(format!(
                     "an invitation for {} boards; it must be for 1 to {}",
                     new.boards,
                     Invitation::MAX_BOARDS
                 )))
             }
-            Trust::Invite(new) if !new.guests.is_empty() => invalid("a new invitation has guests already"),
-            Trust::Admit(_, guest) if guest.name.len() > Member::MAX_NAME => {
+            TrustChange::Invite(new) if !new.guests.is_empty() => {
+                invalid("a new invitation has guests already")
+            }
+            TrustChange::Admit(_, guest) if guest.name.len() > Member::MAX_NAME => {
                 invalid("the name of a board that wants to come is too long")
             }
             _ => Ok(()),
@@ -339,30 +345,31 @@ impl Family for Trust {
 
     fn needs(&self) -> u16 {
         match self {
-            Trust::MembershipKey(_) | Trust::ContentKey(_) => version::OWN_KEYS,
-            Trust::Invite(_) | Trust::Withdraw(_) | Trust::Admit(..) | Trust::ChangeSecret { .. } => {
-                version::TRUST
-            }
+            TrustChange::MembershipKey(_) | TrustChange::ContentKey(_) => version::OWN_KEYS,
+            TrustChange::Invite(_)
+            | TrustChange::Withdraw(_)
+            | TrustChange::Admit(..)
+            | TrustChange::ChangeSecret { .. } => version::TRUST,
         }
     }
 
-    fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
+    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         let mut all = decode_invitations(draft.get(Table::Meta, INVITATIONS_KEY)?)?;
         match self {
-            Trust::Invite(new) => {
+            TrustChange::Invite(new) => {
                 all.retain(|known| known.id != new.id);
                 all.push(new);
                 let surplus = all.len().saturating_sub(MAX_INVITATIONS);
                 all.drain(..surplus);
             }
-            Trust::Withdraw(id) => {
+            TrustChange::Withdraw(id) => {
                 if !all.iter().any(|known| known.id == id) {
                     return Err(unknown(id));
                 }
                 end(&mut all, |known| known.id == id);
             }
-            Trust::Admit(id, guest) => admit(&mut all, id, guest)?,
-            Trust::ChangeSecret { from, to } => {
+            TrustChange::Admit(id, guest) => admit(&mut all, id, guest)?,
+            TrustChange::ChangeSecret { from, to } => {
                 let known = decode_secrets(draft.get(Table::Meta, SECRETS_KEY)?)?;
                 let (mut former, before) =
                     known.map_or((Vec::new(), from), |known| (known.former, known.present));
@@ -373,17 +380,17 @@ impl Family for Trust {
                 former.retain(|known| *known != to);
                 let surplus = former.len().saturating_sub(MAX_FORMER);
                 former.drain(..surplus);
-                let secrets = Secrets { present: to, former };
+                let secrets = ClusterSecrets { present: to, former };
                 draft.put(Table::Meta, SECRETS_KEY.to_vec(), Some(record::encode(FORMAT, &secrets)))?;
                 end(&mut all, |_| true);
             }
-            Trust::MembershipKey(key) => {
+            TrustChange::MembershipKey(key) => {
                 // Two leaders may have had the same idea.
                 if draft.get(Table::Meta, MEMBERSHIP_KEY)?.is_none() {
                     draft.put(Table::Meta, MEMBERSHIP_KEY.to_vec(), Some(record::encode(FORMAT, &key)))?;
                 }
             }
-            Trust::ContentKey(mark) => {
+            TrustChange::ContentKey(mark) => {
                 draft.put(Table::Meta, CONTENT_KEY.to_vec(), Some(record::encode(FORMAT, &mark)))?;
             }
         }
@@ -393,8 +400,8 @@ impl Family for Trust {
     }
 }
 
-fn unknown(id: u64) -> Failure {
-    Failure::Answer(Error::not_found(format!("no such invitation: {id:016x}")))
+fn unknown(id: u64) -> ApplyError {
+    ApplyError::Answer(Error::not_found(format!("no such invitation: {id:016x}")))
 }
 
 /// Lets nobody else come with these. Which nobody ever came with are forgotten.
@@ -406,9 +413,9 @@ fn end(all: &mut Vec<Invitation>, which: impl Fn(&Invitation) -> bool) {
 }
 
 /// A board that came before comes again: its answer was lost, or its card.
-fn admit(all: &mut [Invitation], id: u64, guest: Guest) -> Step<()> {
+fn admit(all: &mut [Invitation], id: u64, guest: AdmittedGuest) -> ApplyResult<()> {
     let Some(invitation) = all.iter_mut().find(|known| known.id == id) else { return Err(unknown(id)) };
-    let refused = |why: String| Err(Failure::Answer(Error::forbidden(why)));
+    let refused = |why: String| Err(ApplyError::Answer(Error::forbidden(why)));
     if guest.at.secs + SKEW < invitation.made.secs {
         return refused(format!(
             "that board's clock is wrong ({}), so it cannot tell whether invitation {id:016x} has expired: ask \

@@ -15,8 +15,8 @@
 //! with a sentence, and never guesses.
 
 use super::codec::{FORMAT, FORMAT_2};
-use super::draft::{Draft, Step};
-use super::family::{self, Encoded, Family, Form};
+use super::draft::{ApplyResult, Transaction};
+use super::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use super::types::{Event, Outcome};
 use crate::store::{record, Table};
 use pinfold_base::error::{Error, Kind, Result};
@@ -112,9 +112,9 @@ pub(super) const VERSION_KEY: &[u8] = b"cluster_version";
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RaiseVersion(pub u16);
 
-const RAISE: Form = (FORMAT_2, 0);
+const RAISE: CommandTag = (FORMAT_2, 0);
 
-impl Family for RaiseVersion {
+impl CommandFamily for RaiseVersion {
     type Model = ();
 
     const FORMAT: u8 = FORMAT_2;
@@ -123,7 +123,7 @@ impl Family for RaiseVersion {
         family::encode(RAISE, &self.0)
     }
 
-    fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>> {
+    fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>> {
         (encoded.form == RAISE).then(|| encoded.fields().map(RaiseVersion)).transpose()
     }
 
@@ -140,7 +140,7 @@ impl Family for RaiseVersion {
         true
     }
 
-    fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
+    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
         let RaiseVersion(to) = self;
         // Never down, and asked for twice it is done once: two leaders may have had the same idea.
         let from = version_of(draft.get(Table::Meta, VERSION_KEY)?)?;

@@ -17,8 +17,8 @@ const STEPS: u64 = 40;
 /// Different keys per table: few, so that they meet.
 const KEYS: u64 = 12;
 /// Small maps: a run must not cost address space.
-const OPTIONS: lmdb::Options =
-    lmdb::Options { map_size: 1 << 20, map_limit: 1 << 26, reserve: 0, compact_from: 0 };
+const OPTIONS: lmdb::StoreOptions =
+    lmdb::StoreOptions { map_size: 1 << 20, map_limit: 1 << 26, reserve: 0, compact_from: 0 };
 
 type Rows = BTreeMap<(Table, Vec<u8>), Vec<u8>>;
 

@@ -13,7 +13,7 @@ use pinfold_base::input::path::TreePath;
 use pinfold_base::types::Shortfall;
 use pinfold_cluster::files::{LockRequest, Locks, Placed, Taken};
 use pinfold_ipfs::unixfs::{Attributes, ImportWish};
-use pinfold_state::tree::{Folder, Setting};
+use pinfold_state::tree::{EntrySetting, Folder};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 
@@ -74,7 +74,7 @@ impl DavCall {
         if current.as_ref().is_some_and(|current| current.node.is_folder()) {
             return refuse(StatusCode::METHOD_NOT_ALLOWED, "a folder has this name: choose another one");
         }
-        let seen = current.as_ref().map(|current| current.node.seen());
+        let seen = current.as_ref().map(|current| current.node.expected());
         let taken = if self.is_conditional() { Taken::Expect(seen) } else { Taken::Replace };
         let target = self.files.target(&self.path, taken).map_err(unplaced)?;
         self.pass(
@@ -110,7 +110,7 @@ impl DavCall {
 
     async fn set_given_time(&self, path: &TreePath, placed: &Placed) -> Answer<()> {
         if let Some(time) = self.given_time().nanos().filter(|time| *time != placed.entry.modified) {
-            self.files.set(&self.files.get(path)?, vec![Setting::Modified(time)]).await?;
+            self.files.set(&self.files.get(path)?, vec![EntrySetting::Modified(time)]).await?;
         }
         Ok(())
     }

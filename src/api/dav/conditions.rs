@@ -6,7 +6,7 @@ use crate::serving::entries::tag;
 use hyper::StatusCode;
 use pinfold_base::input::path::TreePath;
 use pinfold_cluster::files::{Lock, LockRequest, Locks};
-use pinfold_state::tree::Trail;
+use pinfold_state::tree::NodePath;
 
 /// One parenthesis of an `If` header: all of its conditions must hold for its resource.
 #[derive(Debug, PartialEq)]
@@ -92,7 +92,11 @@ impl DavCall {
     }
 
     /// Checks all conditions, where `current` is what the request's path has; the locks near the given paths.
-    pub(super) async fn pass(&self, current: Option<&Trail>, writes: &[(&TreePath, Reach)]) -> Answer<Locks> {
+    pub(super) async fn pass(
+        &self,
+        current: Option<&NodePath>,
+        writes: &[(&TreePath, Reach)],
+    ) -> Answer<Locks> {
         let mut locks = Locks::default();
         for (path, _) in writes {
             let earlier = std::mem::replace(&mut locks, self.files.locks(path, LockRequest::Look).await?);

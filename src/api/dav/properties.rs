@@ -12,7 +12,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::input::path::{escaped, TreePath};
 use pinfold_base::input::raw;
 use pinfold_cluster::files::{Checksums, Lock, LockRequest};
-use pinfold_state::tree::{Entry, Setting};
+use pinfold_state::tree::{Entry, EntrySetting};
 use roxmltree::Node;
 use std::fmt::Write as _;
 use std::time::UNIX_EPOCH;
@@ -167,20 +167,22 @@ impl Wish {
 }
 
 /// What setting or removing a property does; `None` if that is not allowed.
-fn setting(key: &str, value: Option<Node<'_, '_>>) -> Option<Setting> {
+fn setting(key: &str, value: Option<Node<'_, '_>>) -> Option<EntrySetting> {
     if TIMES.contains(&key) {
         let text = value?.text()?.trim();
         let date =
             || Some(httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?.as_secs() as i64);
-        return Some(Setting::Modified(Timestamp::from_secs(text.parse().ok().or_else(date)?).unix_nanos()));
+        return Some(EntrySetting::Modified(
+            Timestamp::from_secs(text.parse().ok().or_else(date)?).unix_nanos(),
+        ));
     }
     let is_free = key != Checksums::PROPERTY
         && key.strip_prefix(DAV).is_none_or(|name| ["displayname", "getcontentlanguage"].contains(&name));
-    is_free.then(|| Setting::Property(key.to_owned(), value.map(xml::standalone)))
+    is_free.then(|| EntrySetting::Property(key.to_owned(), value.map(xml::standalone)))
 }
 
 /// The properties that a PROPPATCH names, in its order.
-fn patches(body: &str) -> Answer<Vec<(String, Option<Setting>)>> {
+fn patches(body: &str) -> Answer<Vec<(String, Option<EntrySetting>)>> {
     let (document, mut all) = (xml::parse(body, "propertyupdate")?, Vec::new());
     for step in document.root_element().children() {
         let sets = step.has_tag_name((xml::DAV, "set"));

@@ -10,7 +10,7 @@ use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::types::{FileStat, FolderAccess};
 use pinfold_cluster::files::{Files, Placed, Taken, Target};
 use pinfold_cluster::AddOptions;
-use pinfold_state::tree::{Factors, Folder, FolderForm, Setting};
+use pinfold_state::tree::{EntrySetting, Folder, FolderForm, ReplicationFactors};
 use serde::{Deserialize, Deserializer};
 
 /// The body of `POST /files/PATH`: where it comes from.
@@ -105,9 +105,14 @@ impl Rest {
                 )
             })?;
         }
-        let copies = copies.map(|count| Setting::Copies(count.map(|count| Factors(count, count))));
-        let settings =
-            [copies, min.map(Setting::MinBoards), keep.map(Setting::Keep), access.map(Setting::Access)];
+        let copies =
+            copies.map(|count| EntrySetting::Copies(count.map(|count| ReplicationFactors(count, count))));
+        let settings = [
+            copies,
+            min.map(EntrySetting::MinBoards),
+            keep.map(EntrySetting::Keep),
+            access.map(EntrySetting::Access),
+        ];
         let (files, path) = (self.editing(&call).await?, call.tree_path()?);
         if let Some(public) = public {
             files.mark(&files.get(&path)?, public).await?;
@@ -115,7 +120,7 @@ impl Rest {
         if let Some(quota) = quota {
             files.set_quota(&path, quota).await?;
         }
-        let settings: Vec<Setting> = settings.into_iter().flatten().collect();
+        let settings: Vec<EntrySetting> = settings.into_iter().flatten().collect();
         let mut notes = Vec::new();
         if !settings.is_empty() || quota.is_none() {
             notes = files.set(&files.get(&path)?, settings).await?;
@@ -172,7 +177,7 @@ impl Rest {
         let is_named = !names.is_empty();
         path.0.extend(names);
         let whole = path.clone();
-        let mut current = files.find(&whole)?.map(|trail| trail.node.seen());
+        let mut current = files.find(&whole)?.map(|trail| trail.node.expected());
         let own = path.0.pop_if(|_| is_named);
         let takes_name = options.replace.is_some() && current.is_none();
         if is_demanded {
@@ -181,7 +186,7 @@ impl Rest {
             files.make_folders(&path, FolderForm::default()).await?;
             files.target_in(&path, Taken::Refuse)?;
             Box::pin(files.convert_name(name, &files.get(&path)?, own)).await?;
-            current = files.find(&whole)?.map(|trail| trail.node.seen());
+            current = files.find(&whole)?.map(|trail| trail.node.expected());
         } else if !files.find(&path)?.is_some_and(|folder| folder.node.is_folder())
             || takes_name && files.pins()?.holder_of(name).await?.is_some()
         {

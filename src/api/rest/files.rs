@@ -29,7 +29,7 @@ use pinfold_base::input::search::NameSearch;
 use pinfold_base::runtime;
 use pinfold_base::types::{FileAction, FileInfo, FileStat};
 use pinfold_cluster::files::{Files, PinView};
-use pinfold_state::tree::{Entry, Node, Trail};
+use pinfold_state::tree::{Entry, Node, NodePath};
 use serde::Serialize;
 use std::collections::HashSet;
 use std::future::ready;
@@ -76,7 +76,7 @@ fn info(name: String, entry: &Entry) -> FileInfo {
     }
 }
 
-pub(super) async fn stat(files: &Files, trail: &Trail) -> Result<FileStat> {
+pub(super) async fn stat(files: &Files, trail: &NodePath) -> Result<FileStat> {
     let info = info(trail.node.name.clone(), &files.with_visible_totals(trail.node.clone()).await?.entry);
     Ok(FileStat {
         info,

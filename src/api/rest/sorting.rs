@@ -127,12 +127,13 @@ mod tests {
     use super::*;
     use futures::stream::{self, StreamExt as _};
     use pinfold_base::runtime::block_on;
-    use pinfold_state::tree::{Body, Folder};
+    use pinfold_state::tree::{EntryKind, Folder};
 
     /// A name that ends with a slash is a folder's.
     fn folder(entries: &[(&str, i64, u64)]) -> Vec<(String, Node)> {
         let node = |(id, &(name, modified, size)): (u64, &(&str, i64, u64))| {
-            let body = if name.ends_with('/') { Body::Folder(Folder::default()) } else { Body::File };
+            let body =
+                if name.ends_with('/') { EntryKind::Folder(Folder::default()) } else { EntryKind::File };
             let entry = Entry { size, ..Entry::new(id, name.trim_end_matches('/'), body, modified) };
             (name.to_owned(), Node { folder: 0, key: Vec::new(), entry: Box::new(entry) })
         };

@@ -18,19 +18,19 @@ use pinfold_base::error::Result;
 use pinfold_base::input::raw;
 use pinfold_ipfs::unixfs::Attributes;
 use pinfold_ipfs::{DirEntry, NodeKind};
-use pinfold_state::tree::{Body, Entry, Node};
+use pinfold_state::tree::{Entry, EntryKind, Node};
 use std::sync::Arc;
 
 pub(crate) fn kind(entry: &Entry) -> NodeKind {
     match entry.body {
-        Body::Folder(_) => NodeKind::Directory,
-        Body::Symlink(_) => NodeKind::Symlink,
-        Body::File | Body::Pointer(_) | Body::Pinned { .. } => NodeKind::File,
+        EntryKind::Folder(_) => NodeKind::Directory,
+        EntryKind::Symlink(_) => NodeKind::Symlink,
+        EntryKind::File | EntryKind::Pointer(_) | EntryKind::Pinned { .. } => NodeKind::File,
     }
 }
 
 pub(crate) fn target(entry: &Entry) -> Option<&str> {
-    if let Body::Symlink(target) = &entry.body {
+    if let EntryKind::Symlink(target) = &entry.body {
         Some(target)
     } else {
         None

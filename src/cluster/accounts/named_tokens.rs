@@ -9,7 +9,7 @@ use pinfold_base::input::login::{self, fold};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::types::{FolderAccess, TokenInfo};
 use pinfold_state::roster::{Grant, Roster, RosterChange, Token, TokenScope};
-use pinfold_state::tree::{Id, Lookup as _, ROOT};
+use pinfold_state::tree::{EntryId, Lookup as _, ROOT};
 use pinfold_state::version;
 use std::time::Duration;
 
@@ -72,7 +72,7 @@ impl AccountService {
     }
 
     /// A token's folder; of one in somebody else's private folder, only the top level.
-    fn shown_folder(&self, by: &Principal, id: Id) -> Result<String> {
+    fn shown_folder(&self, by: &Principal, id: EntryId) -> Result<String> {
         Ok(match self.local.tree().trail(id)?.filter(|trail| trail.area() == ROOT) {
             Some(trail) if by.sees(trail.access()) || trail.above.len() < 2 => trail.path(),
             Some(trail) => format!("{}/…", trail.above[1].name),

@@ -18,7 +18,7 @@ use pinfold_base::runtime;
 use pinfold_base::types::{FolderAccess, Role, UserInfo};
 use pinfold_base::worker::{Round, Worker};
 use pinfold_state::roster::{RosterChange, Token, User};
-use pinfold_state::tree::{Id, Lookup as _, Setting, Viewer, ROOT};
+use pinfold_state::tree::{EntryId, EntrySetting, Lookup as _, Viewer, ROOT};
 use pinfold_state::Command;
 use serde::Serialize;
 use smol::Task;
@@ -272,7 +272,7 @@ impl AccountService {
     }
 
     /// Frees the name of a removed user's folder.
-    async fn settle_home(&self, home: Id, legacy: Legacy) -> Result<()> {
+    async fn settle_home(&self, home: EntryId, legacy: Legacy) -> Result<()> {
         let (files, tree) = (self.files.view(Principal::board()), self.local.tree());
         let Some(home) = tree.trail(home)?.filter(|home| home.area() == ROOT) else { return Ok(()) };
         match legacy {
@@ -281,7 +281,7 @@ impl AccountService {
             Legacy::GiveTo(heir) => {
                 let access =
                     FolderAccess { owner: Some(heir), ..home.node.access().cloned().unwrap_or_default() };
-                files.set(&home, vec![Setting::Access(Some(access))]).await?;
+                files.set(&home, vec![EntrySetting::Access(Some(access))]).await?;
             }
         }
         let name = Name::new(&format!("{} (removed)", home.node.name)).or_else(|_| Name::new("removed"))?;
@@ -306,7 +306,7 @@ impl AccountService {
     }
 
     /// Gives a new link the password that it was created to have.
-    pub async fn set_link_password(&self, link: Id, password: &str) -> Result<()> {
+    pub async fn set_link_password(&self, link: EntryId, password: &str) -> Result<()> {
         let hash = hash(login::password(password)?).await?;
         self.secrets.add_secret(hash, |password| RosterChange::SetLinkPassword { link, password }).await
     }

@@ -7,9 +7,9 @@ use crate::accounts::fingerprint;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
-use pinfold_state::public::{Followed, NameKey, PublicChange};
+use pinfold_state::public::{FollowedNames, NameKey, PublicChange};
 use pinfold_state::roster::{Fingerprint, Rights, Roster, RosterChange};
-use pinfold_state::tree::{Id, Lookup as _, StoredCid};
+use pinfold_state::tree::{EntryId, Lookup as _, StoredCid};
 use pinfold_state::{version, AddressChange, ClusterName, Command, SharedAddress};
 use serde::{Deserialize, Serialize};
 
@@ -98,7 +98,7 @@ impl BackupService {
     }
 
     /// The entry itself, or one of its name and content. Anything else of that name must not become public.
-    fn restored_entry(&self, entry: &PublicEntry) -> Result<Option<Id>> {
+    fn restored_entry(&self, entry: &PublicEntry) -> Result<Option<EntryId>> {
         let tree = self.local.tree();
         if tree.node(entry.id)?.is_some() {
             return Ok(Some(entry.id));
@@ -110,7 +110,7 @@ impl BackupService {
     }
 
     async fn restore_followed(&self, saved: &[(String, u64)], report: &mut AccountsReport) -> Result<()> {
-        let known = Followed::read(&*self.local.state)?;
+        let known = FollowedNames::read(&*self.local.state)?;
         for (name, sequence) in saved.iter().cloned() {
             if known.highest(&name) < sequence
                 && report.lacks(&format!("the sequence number of /ipns/{name}"))

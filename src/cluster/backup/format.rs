@@ -4,10 +4,10 @@
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_state::public::NameKey;
-use pinfold_state::roster::addresses::Proof;
+use pinfold_state::roster::addresses::LinkProof;
 use pinfold_state::roster::Roster;
-use pinfold_state::tree::transfer::Record;
-use pinfold_state::tree::{Entry, Id, LinkTerms, StoredCid};
+use pinfold_state::tree::transfer::EntryRecord;
+use pinfold_state::tree::{Entry, EntryId, LinkTerms, StoredCid};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -87,7 +87,7 @@ pub struct SavedLink {
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 pub struct PublicEntry {
-    pub id: Id,
+    pub id: EntryId,
     pub path: String,
     pub cid: Option<StoredCid>,
 }
@@ -100,7 +100,7 @@ pub struct Secrets {
     /// What the fingerprints in both refer to.
     pub vault: Vec<String>,
     /// By the id of the link. The cluster's own secret is never in a backup.
-    pub addresses: BTreeMap<u64, Proof>,
+    pub addresses: BTreeMap<u64, LinkProof>,
 }
 
 impl Secrets {
@@ -120,10 +120,10 @@ impl Secrets {
 #[serde(rename_all = "snake_case")]
 pub enum Extra {
     /// Records of a tree without any pin, as `POST /tree` takes them.
-    Tree(Vec<Record>),
+    Tree(Vec<EntryRecord>),
     /// An entry of a share link, after that of its folder.
     Linked {
-        folder: Id,
+        folder: EntryId,
         entry: Box<Entry>,
         #[serde(default, skip_serializing_if = "Option::is_none")]
         terms: Option<Box<LinkTerms>>,

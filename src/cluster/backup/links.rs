@@ -8,16 +8,16 @@ use futures::{Stream, TryStreamExt as _};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::input::path::TreePath;
-use pinfold_state::roster::addresses::{masks, xor, Proof};
+use pinfold_state::roster::addresses::{masks, xor, LinkProof};
 use pinfold_state::roster::RosterChange;
 use pinfold_state::tree::{
-    Batch, Entry, Id, Lookup as _, Node, Op, Setting, StoredCid, Trail, Tree, TreeChange, LINKED, REMOVED,
-    ROOT,
+    Entry, EntryId, EntrySetting, Lookup as _, Node, NodePath, Op, OpBatch, StoredCid, Tree, TreeChange,
+    LINKED, REMOVED, ROOT,
 };
-use pinfold_state::{links, Command, LinkChange, Pins, ShareLink};
+use pinfold_state::{links, Command, LinkChange, PinReader, ShareLink};
 use std::collections::{BTreeMap, HashSet};
 
-pub(super) fn is_in_export(trail: &Trail) -> bool {
+pub(super) fn is_in_export(trail: &NodePath) -> bool {
     [ROOT, REMOVED].contains(&trail.area())
 }
 
@@ -54,7 +54,7 @@ pub(super) fn entries(tree: &Tree) -> impl Iterator<Item = Result<Extra>> + Send
 
 fn extras(tree: &Tree, mut node: Node, judged: &mut Option<StoredCid>) -> Result<Vec<Extra>> {
     *node.entry = tree.with_present_keeper(*node.entry)?;
-    let pins = Pins::new(tree.0.clone());
+    let pins = PinReader::new(tree.0.clone());
     let mut extras = Vec::new();
     let mut owns = Vec::new();
     for cid in node.pins().map(StoredCid) {
@@ -81,7 +81,7 @@ impl BackupService {
     /// Adds the entries of links to files that the tree lacks. Returns how many were skipped for lack of their pin.
     pub async fn restore_linked(&self, mut extras: impl Stream<Item = Result<Extra>> + Unpin) -> Result<u64> {
         let tree = self.local.tree();
-        let mut batch = Batch::default();
+        let mut batch = OpBatch::default();
         let mut folders = HashSet::from([LINKED]);
         let mut skipped = 0;
         while let Some(extra) = extras.try_next().await? {
@@ -100,7 +100,7 @@ impl BackupService {
                 find_origin(&tree, &mut entry)?;
                 let id = entry.id;
                 ops.push(Op::put(folder, *entry, true)?);
-                ops.extend(terms.map(|terms| Op::Set(id, Setting::Link(terms))));
+                ops.extend(terms.map(|terms| Op::Set(id, EntrySetting::Link(terms))));
             }
             for cid in owns.into_iter().take(2) {
                 // Importing makes no plain pin beside entries.
@@ -127,11 +127,11 @@ impl BackupService {
     pub(super) async fn restore_links(
         &self,
         wanted: &[SavedLink],
-        addresses: &BTreeMap<u64, Proof>,
+        addresses: &BTreeMap<u64, LinkProof>,
         report: &mut AccountsReport,
     ) -> Result<()> {
         let now = Timestamp::now();
-        let mut existing: HashSet<Id> = saved(&self.local.tree())?.iter().map(|link| link.id).collect();
+        let mut existing: HashSet<EntryId> = saved(&self.local.tree())?.iter().map(|link| link.id).collect();
         let proofs = self.files.link_proofs(&*self.local.state, wanted.iter().map(|link| link.id))?;
         let before = masks(&*self.local.state)?;
         let mut masks = before.clone();

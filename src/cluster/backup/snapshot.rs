@@ -10,9 +10,9 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::types::json;
-use pinfold_state::public::{Followed, Publicity};
+use pinfold_state::public::{FollowedNames, PublicSettings};
 use pinfold_state::roster::{Fingerprint, Roster};
-use pinfold_state::store::frozen::Frozen;
+use pinfold_state::store::frozen::FrozenState;
 use pinfold_state::tree::LINKED;
 use pinfold_state::tree::{Lookup as _, StoredCid, Tree, Viewer};
 use pinfold_state::{ClusterName, SharedAddress};
@@ -46,7 +46,7 @@ impl BackupService {
         let is_current = runtime::timeout(CATCH_UP, "a majority", self.local.catch_up()).await.is_ok();
         let service = self.clone();
         let lines = runtime::unblock(move || {
-            let tree = Tree(Arc::new(Frozen::of(&*service.local.state)?));
+            let tree = Tree(Arc::new(FrozenState::of(&*service.local.state)?));
             let mut head = service.backup_head(&tree, &viewer, with_secrets)?;
             if !is_current {
                 let text = "any changes that this board has missed: it cannot reach a majority";
@@ -82,7 +82,7 @@ impl BackupService {
         }
         let mut secrets = Secrets {
             roster: Roster::decode(Roster::row(&*tree.0)?.as_deref())?,
-            keys: Publicity::read(&*tree.0)?.keys,
+            keys: PublicSettings::read(&*tree.0)?.keys,
             vault: Vec::new(),
             addresses: self.files.link_proofs(&*tree.0, snapshot.sharing.links.iter().map(|link| link.id))?,
         };
@@ -115,13 +115,13 @@ fn has_limits(tree: &Tree) -> Result<bool> {
 }
 
 fn sharing(tree: &Tree) -> Result<Sharing> {
-    let publicity = Publicity::read(&*tree.0)?;
+    let publicity = PublicSettings::read(&*tree.0)?;
     let mut public = Vec::new();
     for id in publicity.entries {
         let Some(trail) = tree.trail(id)?.filter(links::is_in_export) else { continue };
         public.push(PublicEntry { id, path: trail.path(), cid: trail.node.cid().map(StoredCid) });
     }
-    let followed = Followed::read(&*tree.0)?.into_names();
+    let followed = FollowedNames::read(&*tree.0)?.into_names();
     let name = ClusterName::read(&*tree.0)?.filter(|name| name.is_chosen).map(|name| name.label);
     let floating = SharedAddress::read(&*tree.0)?.floating;
     Ok(Sharing {

@@ -11,7 +11,8 @@ use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::runtime;
 use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::{
-    Body, Entry, Folder, Id, Lookup as _, Node, Setting, Trail, Viewer, DERIVED_IDS, REMOVED, ROOT,
+    Entry, EntryId, EntryKind, EntrySetting, Folder, Lookup as _, Node, NodePath, Viewer, DERIVED_IDS,
+    REMOVED, ROOT,
 };
 use pinfold_state::Pin;
 use ring::digest::{digest, SHA256};
@@ -20,16 +21,16 @@ use ring::digest::{digest, SHA256};
 const SHORTEST_CID: usize = 40;
 
 /// An id that every board derives alike. Those that boards count up stay below these.
-pub(super) fn derived_id(purpose: &str, name: &str) -> Id {
+pub(super) fn derived_id(purpose: &str, name: &str) -> EntryId {
     let hash = digest(&SHA256, format!("{purpose}/{name}").as_bytes());
-    hash.as_ref().iter().take(8).fold(0, |id, byte| id << 8 | Id::from(*byte)) | DERIVED_IDS
+    hash.as_ref().iter().take(8).fold(0, |id, byte| id << 8 | EntryId::from(*byte)) | DERIVED_IDS
 }
 
 /// How often a user's name can have been given out while the private folders of its earlier holders still exist.
 const MAX_HOMES: usize = 64;
 
 /// The ids that a user's private folder can have.
-fn home_ids(user: &str) -> impl Iterator<Item = Id> + '_ {
+fn home_ids(user: &str) -> impl Iterator<Item = EntryId> + '_ {
     (0..MAX_HOMES)
         .map(move |n| if n == 0 { derived_id("home", user) } else { derived_id(&format!("home {n}"), user) })
 }
@@ -70,7 +71,7 @@ impl Files {
                     Arrival::created(Entry::new(
                         id,
                         "",
-                        Body::Folder(Folder { access, ..Folder::default() }),
+                        EntryKind::Folder(Folder { access, ..Folder::default() }),
                         now(),
                     ))
                 }
@@ -108,7 +109,7 @@ impl Files {
         };
         let (size, files) = self.list(&node).try_fold((0, 0), add).await?;
         node.entry.size = size;
-        if let Body::Folder(folder) = &mut node.entry.body {
+        if let EntryKind::Folder(folder) = &mut node.entry.body {
             folder.files = files;
         }
         Ok(node)
@@ -119,7 +120,7 @@ impl Files {
         self.principal.check_admin("set quotas")?;
         let anywhere = Principal { viewer: Viewer::Board, ..(*self.principal).clone() };
         let files = if path.0.len() == 1 { self.service.view(anywhere) } else { self.clone() };
-        files.set(&files.get(path)?, vec![Setting::Quota(quota)]).await.map(drop)
+        files.set(&files.get(path)?, vec![EntrySetting::Quota(quota)]).await.map(drop)
     }
 
     /// Refuses an upload that would do more than add files, unless it is an admin's.
@@ -136,7 +137,7 @@ impl Files {
         Ok(())
     }
 
-    pub(super) fn check_owner(&self, what: &Trail) -> Result<()> {
+    pub(super) fn check_owner(&self, what: &NodePath) -> Result<()> {
         self.check_write(what)?;
         if what.above.is_empty() {
             return Err(Error::forbidden(
@@ -153,7 +154,7 @@ impl Files {
         }
     }
 
-    pub(super) fn check_removable(&self, what: &Trail) -> Result<()> {
+    pub(super) fn check_removable(&self, what: &NodePath) -> Result<()> {
         self.check_owner(what)?;
         if what.node.as_folder().is_some_and(|folder| folder.quota.is_some()) {
             self.principal.check_admin("move, replace or remove a folder that has a quota")?;
@@ -171,7 +172,7 @@ impl Files {
     /// Permissions as they are stored: for existing users, and with an owner who does not lock themselves out.
     pub(super) fn checked_access(
         &self,
-        folder: &Trail,
+        folder: &NodePath,
         wanted: Option<FolderAccess>,
     ) -> Result<Option<FolderAccess>> {
         self.check_owner(folder)?;

@@ -4,11 +4,11 @@
 use super::Files;
 use pinfold_base::error::Result;
 use pinfold_base::types::FileAction;
-use pinfold_state::tree::{Id, Lookup as _};
+use pinfold_state::tree::{EntryId, Lookup as _};
 
 impl Files {
     /// For an entry that the caller has found, in the tree or in Removed.
-    pub fn actions(&self, id: Id) -> Result<Vec<FileAction>> {
+    pub fn actions(&self, id: EntryId) -> Result<Vec<FileAction>> {
         let Some(trail) = self.tree.trail(id)? else { return Ok(Vec::new()) };
         if !self.may_write(&trail)? {
             return Ok(Vec::new());

@@ -17,7 +17,7 @@ use pinfold_base::input::raw;
 use pinfold_base::runtime;
 use pinfold_base::types::{AddedOutput, Shortfall};
 use pinfold_ipfs::unixfs::{self, Attributes, Entries, FileImporter, ImportOptions, ImportWish, Imported};
-use pinfold_state::tree::Body;
+use pinfold_state::tree::EntryKind;
 use pinfold_state::{Pin, PinMode, RequestId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -320,7 +320,12 @@ impl Import {
                             let link =
                                 unixfs::build_symlink(&self.import, &target, mtime, self.storing.sink())
                                     .await?;
-                            self.note(path.as_ref(), Body::Symlink(raw::text(&target)), &link, attributes)?;
+                            self.note(
+                                path.as_ref(),
+                                EntryKind::Symlink(raw::text(&target)),
+                                &link,
+                                attributes,
+                            )?;
                             self.place(&mut root, path.as_ref(), link).await?;
                         }
                     }
@@ -352,11 +357,11 @@ impl Import {
             self.tell(line).await?;
         }
         let done = file.importer.finish(self.storing.sink()).await?;
-        self.note(file.path.as_ref(), Body::File, &done, file.attributes)?;
+        self.note(file.path.as_ref(), EntryKind::File, &done, file.attributes)?;
         self.place(root, file.path.as_ref(), done).await
     }
 
-    fn note(&mut self, path: &BStr, body: Body, done: &Imported, about: Attributes) -> Result<()> {
+    fn note(&mut self, path: &BStr, body: EntryKind, done: &Imported, about: Attributes) -> Result<()> {
         self.filing.as_mut().map_or(Ok(()), |filing| filing.note(path, self.options.wrap, body, done, about))
     }
 

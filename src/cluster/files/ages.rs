@@ -8,7 +8,7 @@ use super::Files;
 use parking_lot::Mutex;
 use pinfold_base::error::{Kind, Result};
 use pinfold_state::store::record;
-use pinfold_state::tree::{Lookup as _, Note, Op, REMOVED};
+use pinfold_state::tree::{LeaderNote, Lookup as _, Op, REMOVED};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -73,7 +73,7 @@ struct Measured {
 impl Files {
     /// The marks as of now. Saves them when that is due.
     pub(super) async fn ages(&self, ages: &Ages, longest: Duration) -> Result<Marks> {
-        let from = self.tree.note(Note::Ages)?;
+        let from = self.tree.note(LeaderNote::Ages)?;
         let applied = self.tree.0.applied().index;
         let (marks, is_due) = {
             let mut measured = ages.0.lock();
@@ -101,7 +101,7 @@ impl Files {
             && (!self.tree.is_empty(REMOVED)? || self.tree.has_moves()?)
         {
             let to = Some(record::encode(FORMAT, &marks.0));
-            self.commit(vec![Op::Note { note: Note::Ages, from, to }]).await?;
+            self.commit(vec![Op::Note { note: LeaderNote::Ages, from, to }]).await?;
         }
         Ok(marks)
     }

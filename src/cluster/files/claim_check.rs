@@ -13,7 +13,8 @@ use pinfold_base::input::raw;
 use pinfold_base::runtime;
 use pinfold_ipfs::unixfs;
 use pinfold_state::tree::{
-    Batch, Entry, Factors, Id, Lookup as _, Node, Note, Op, StoredCid, Trail, LINKED, REMOVED, ROOT,
+    Entry, EntryId, LeaderNote, Lookup as _, Node, NodePath, Op, OpBatch, ReplicationFactors, StoredCid,
+    LINKED, REMOVED, ROOT,
 };
 use pinfold_state::{Pin, PinMode};
 use std::collections::BTreeSet;
@@ -21,8 +22,8 @@ use std::collections::BTreeSet;
 impl Files {
     /// Checks all entries, if that has been asked for.
     pub(super) async fn check_claims(&self) -> Result<()> {
-        let Some(asked) = self.tree.note(Note::Check)? else { return Ok(()) };
-        let mut batch = Batch::default();
+        let Some(asked) = self.tree.note(LeaderNote::Check)? else { return Ok(()) };
+        let mut batch = OpBatch::default();
         let mut folder_pins = BTreeSet::new();
         for area in [ROOT, REMOVED, LINKED] {
             let files = self.clone();
@@ -44,7 +45,7 @@ impl Files {
         for pin in folder_pins {
             Box::pin(self.check_folder_pin(pin)).await?;
         }
-        self.commit(vec![Op::Note { note: Note::Check, from: Some(asked), to: None }]).await
+        self.commit(vec![Op::Note { note: LeaderNote::Check, from: Some(asked), to: None }]).await
     }
 
     /// The pin that keeps an entry, if that exists and keeps more than its root block.
@@ -70,7 +71,7 @@ impl Files {
             let files = self.clone();
             let ids = runtime::unblock(move || {
                 let mut ids = Vec::new();
-                let note = |trail: Trail| {
+                let note = |trail: NodePath| {
                     let is_absent = trail.node.cid().is_some_and(|cid| absent.contains(&cid));
                     if is_absent && trail.is_promised() && files.kept_by(&trail.node)? == Some(pin) {
                         ids.push(trail.node.id);
@@ -83,7 +84,7 @@ impl Files {
             if ids.is_empty() || ids == last {
                 return Ok(());
             }
-            let mut batch = Batch::default();
+            let mut batch = OpBatch::default();
             for id in &ids {
                 self.mend(&mut batch, *id, Some(pin)).await?;
             }
@@ -92,8 +93,8 @@ impl Files {
         }
     }
 
-    async fn mend(&self, batch: &mut Batch, id: Id, kept_by: Option<Cid>) -> Result<()> {
-        let Some(trail) = self.tree.trail(id)?.filter(Trail::is_promised) else { return Ok(()) };
+    async fn mend(&self, batch: &mut OpBatch, id: EntryId, kept_by: Option<Cid>) -> Result<()> {
+        let Some(trail) = self.tree.trail(id)?.filter(NodePath::is_promised) else { return Ok(()) };
         let record = match self.own_pin(&trail)? {
             Some(pin) => {
                 // With too few boards at hand, all are named; the leader trims them later.
@@ -113,11 +114,11 @@ impl Files {
     }
 
     /// A pin of nothing but a file, without holders.
-    pub(super) fn own_pin(&self, file: &Trail) -> Result<Option<Pin>> {
+    pub(super) fn own_pin(&self, file: &NodePath) -> Result<Option<Pin>> {
         let Some(cid) = file.node.cid().filter(|_| !file.node.is_folder() && needs_pin(&file.node)) else {
             return Ok(None);
         };
-        let Factors(replication_min, replication_max) = self.copies(file);
+        let ReplicationFactors(replication_min, replication_max) = self.copies(file);
         // The pins of private files have no names.
         let name =
             if self.tree.access(file)?.is_some() { String::new() } else { raw::shown(&file.node.name) };

@@ -10,7 +10,7 @@ use libp2p::PeerId;
 use pinfold_allocator::repin::Held;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::TrackerStatus;
-use pinfold_state::tree::{Entry, Factors, Lookup as _, Node, Trail};
+use pinfold_state::tree::{Entry, Lookup as _, Node, NodePath, ReplicationFactors};
 use pinfold_state::Pin;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -18,18 +18,18 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 const SAMPLE: usize = 200;
 
 impl Files {
-    pub(super) fn default_copies(&self) -> Factors {
+    pub(super) fn default_copies(&self) -> ReplicationFactors {
         let (min, max) = self.service.pins.factors_or_defaults(&PinOptions::default());
-        Factors(min, max)
+        ReplicationFactors(min, max)
     }
 
     /// How many copies something should have.
-    pub fn copies(&self, trail: &Trail) -> Factors {
+    pub fn copies(&self, trail: &NodePath) -> ReplicationFactors {
         trail.copies().unwrap_or(self.default_copies())
     }
 
     /// About how many bytes still fit into a folder, by its quota and the boards' free space.
-    pub fn free_space(&self, folder: &Trail) -> Option<u64> {
+    pub fn free_space(&self, folder: &NodePath) -> Option<u64> {
         let mut free: Vec<u64> = self
             .service
             .metrics
@@ -47,15 +47,20 @@ impl Files {
         (0..copies).map(without).chain(folder.room()).min()
     }
 
-    pub(super) fn check_copies(&self, copies: Option<Factors>) -> Result<()> {
+    pub(super) fn check_copies(&self, copies: Option<ReplicationFactors>) -> Result<()> {
         let boards = self.service.local.holder_ids().len();
-        match copies.and_then(|Factors(min, _)| usize::try_from(min).ok()).filter(|min| *min > boards) {
+        match copies.and_then(|ReplicationFactors(min, _)| usize::try_from(min).ok()).filter(|min| *min > boards) {
             Some(min) => Err(Error::invalid(format!("{min} copies need {min} boards that hold files, but the cluster has {boards}: add a board first"))),
             None => Ok(()),
         }
     }
 
-    pub(super) fn check_min_boards(&self, what: &Trail, min: Option<u16>, copies: Factors) -> Result<()> {
+    pub(super) fn check_min_boards(
+        &self,
+        what: &NodePath,
+        min: Option<u16>,
+        copies: ReplicationFactors,
+    ) -> Result<()> {
         let Some(min) = min.map(i32::from) else { return Ok(()) };
         if min == 0 || (0..min).contains(&copies.1) {
             return Err(Error::invalid(format!(
@@ -63,7 +68,7 @@ impl Files {
                 what.path()
             )));
         }
-        self.check_copies(Some(Factors(min, min)))
+        self.check_copies(Some(ReplicationFactors(min, min)))
     }
 
     /// Allocates a pin of content that the cluster has already. It begins with every board that has it, since the claim

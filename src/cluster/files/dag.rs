@@ -15,7 +15,7 @@ use pinfold_ipfs::unixfs::hash::{inline_content, DAG_PB};
 use pinfold_ipfs::unixfs::node::PbNode;
 use pinfold_ipfs::unixfs::{self, Attributes, BlockGetter, BlockSink, Entries, ImportOptions, Imported};
 use pinfold_ipfs::{Block, DirEntry, Ipfs, NodeKind};
-use pinfold_state::tree::{Body, Content, Entry, Folder, FolderForm, Node, StoredCid};
+use pinfold_state::tree::{ContentRef, Entry, EntryKind, Folder, FolderForm, Node, StoredCid};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,10 +26,10 @@ const AT_ONCE: usize = 16;
 /// Blocks of folders that are stored together.
 const TOGETHER: usize = 64;
 
-pub(crate) fn entry_of(name: &str, body: Body, done: &Imported, about: Attributes) -> Result<Entry> {
+pub(crate) fn entry_of(name: &str, body: EntryKind, done: &Imported, about: Attributes) -> Result<Entry> {
     let new = new_entry(name, body)?;
     Ok(Entry {
-        content: Some(Content { cid: StoredCid(done.cid), dag_size: done.dag_size }),
+        content: Some(ContentRef { cid: StoredCid(done.cid), dag_size: done.dag_size }),
         size: done.file_size,
         modified: about.nanos().unwrap_or(new.modified),
         mode: about.mode,
@@ -38,8 +38,8 @@ pub(crate) fn entry_of(name: &str, body: Body, done: &Imported, about: Attribute
 }
 
 /// The body of a folder with this CID and these attributes in its block.
-pub(crate) fn folder_body(cid: &Cid, Attributes { mode, mtime }: Attributes) -> Body {
-    Body::Folder(Folder {
+pub(crate) fn folder_body(cid: &Cid, Attributes { mode, mtime }: Attributes) -> EntryKind {
+    EntryKind::Folder(Folder {
         form: FolderForm { cid_v1: cid.version() == Version::V1, mode, mtime },
         ..Folder::default()
     })
@@ -48,9 +48,9 @@ pub(crate) fn folder_body(cid: &Cid, Attributes { mode, mtime }: Attributes) -> 
 /// An entry that has been in the tree since `since`.
 fn listed(found: DirEntry, dag_size: u64, since: i64) -> Result<Entry> {
     let body = match found.kind {
-        NodeKind::File => Body::File,
+        NodeKind::File => EntryKind::File,
         NodeKind::Directory => folder_body(&found.cid, found.attributes),
-        NodeKind::Symlink => Body::Symlink(raw::text(&found.target.unwrap_or_default())),
+        NodeKind::Symlink => EntryKind::Symlink(raw::text(&found.target.unwrap_or_default())),
     };
     let done = Imported { cid: found.cid, dag_size, file_size: found.size };
     let entry = entry_of(&raw::text(&found.name), body, &done, found.attributes)?;
@@ -72,7 +72,7 @@ impl Files {
 
     fn build<'a>(&'a self, node: &'a Node, sink: &'a mut Local) -> BoxFuture<'a, Result<Imported>> {
         Box::pin(async move {
-            if let Some(Content { cid, dag_size }) = node.content {
+            if let Some(ContentRef { cid, dag_size }) = node.content {
                 return Ok(Imported { cid: cid.0, dag_size, file_size: node.size });
             }
             let mut entries = Entries::default();

@@ -4,14 +4,14 @@ use super::place::Arrival;
 use super::{new_entry, new_id, Files, Placed, Taken, Target};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
-use pinfold_state::tree::{Body, Folder, FolderForm, Id, Lookup as _, Op, Trail, Viewer, ROOT};
+use pinfold_state::tree::{EntryId, EntryKind, Folder, FolderForm, Lookup as _, NodePath, Op, Viewer, ROOT};
 
 /// How often a copy starts over because a pin of its source has gone.
 const COPY_ATTEMPTS: usize = 3;
 
 impl Files {
     pub async fn make_folder(&self, target: &Target, folder: Folder) -> Result<Placed> {
-        self.place(&[], &Arrival::created(new_entry("", Body::Folder(folder))?), target).await
+        self.place(&[], &Arrival::created(new_entry("", EntryKind::Folder(folder))?), target).await
     }
 
     /// Creates whichever folders of a path are missing.
@@ -37,13 +37,13 @@ impl Files {
         Ok(())
     }
 
-    pub async fn rename(&self, from: Trail, to: &Target) -> Result<Placed> {
+    pub async fn rename(&self, from: NodePath, to: &Target) -> Result<Placed> {
         self.check_movable(&from, to.folder)?;
         let first = self.check_way(&from, to)?;
         self.place(&first, &Arrival::moved(from.node), to).await
     }
 
-    pub(super) fn check_movable(&self, from: &Trail, folder: Id) -> Result<()> {
+    pub(super) fn check_movable(&self, from: &NodePath, folder: EntryId) -> Result<()> {
         if from.node.folder == folder {
             self.check_owner(from)
         } else {
@@ -52,7 +52,7 @@ impl Files {
     }
 
     /// Copies records; the content is shared. Unless `deep`, a folder's copy is empty.
-    pub async fn copy(&self, from: &Trail, to: &Target, deep: bool) -> Result<Placed> {
+    pub async fn copy(&self, from: &NodePath, to: &Target, deep: bool) -> Result<Placed> {
         let mut from = from.clone();
         let mut attempts = 1;
         loop {
@@ -67,7 +67,7 @@ impl Files {
         }
     }
 
-    async fn copy_once(&self, from: &Trail, to: &Target, deep: bool) -> Result<Placed> {
+    async fn copy_once(&self, from: &NodePath, to: &Target, deep: bool) -> Result<Placed> {
         let first = self.check_way(from, to)?;
         let user = if let Viewer::User(user) = &self.principal.viewer { Some(user) } else { None };
         // A member's shares the quota of their private folder.
@@ -76,7 +76,7 @@ impl Files {
         let id = member.map_or_else(new_id, |user| self.id_for_copy(user))?;
         let mut outline = self.outline_of(&from.node, id, deep).await?;
         // The copy of a restricted folder is as restricted, and belongs to whoever made it.
-        if let (Body::Folder(Folder { access: Some(access), quota, .. }), Some(user)) =
+        if let (EntryKind::Folder(Folder { access: Some(access), quota, .. }), Some(user)) =
             (&mut outline.top.body, user)
         {
             access.owner = Some(user.clone());
@@ -86,7 +86,7 @@ impl Files {
     }
 
     /// Refuses a move or copy into itself or over a folder above it; returns what else the change needs.
-    fn check_way(&self, from: &Trail, to: &Target) -> Result<Vec<Op>> {
+    fn check_way(&self, from: &NodePath, to: &Target) -> Result<Vec<Op>> {
         let folder = self.folder_of(to)?;
         let key = to.name.as_ref().map_or(&from.node.key, |name| &name.key);
         let is_above = from.above.iter().any(|above| above.folder == to.folder && above.key == *key);
@@ -103,13 +103,13 @@ impl Files {
     }
 
     /// Moves something to Removed.
-    pub async fn trash(&self, what: &Trail) -> Result<()> {
+    pub async fn trash(&self, what: &NodePath) -> Result<()> {
         self.check_removable(what)?;
-        self.commit(vec![Op::Remove { what: what.node.seen(), replaced: false }]).await
+        self.commit(vec![Op::Remove { what: what.node.expected(), replaced: false }]).await
     }
 
     /// The same for a network drive, where a Mac deletes the files that it wrote for its own use: those go for good.
-    pub async fn remove(&self, what: &Trail) -> Result<()> {
+    pub async fn remove(&self, what: &NodePath) -> Result<()> {
         self.check_removable(what)?;
         if Box::pin(self.remove_as_version(what)).await? {
             return Ok(());

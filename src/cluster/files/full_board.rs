@@ -12,7 +12,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_state::tree::{
-    unsettled, Batch, Factors, Lookup as _, Node, Note, Op, StoredCid, DISCARDED, REMOVED,
+    unsettled, LeaderNote, Lookup as _, Node, Op, OpBatch, ReplicationFactors, StoredCid, DISCARDED, REMOVED,
 };
 use pinfold_state::Pin;
 use std::collections::{BTreeSet, HashMap};
@@ -49,8 +49,12 @@ struct Plan {
 impl FileService {
     /// Whether removed files were recently deleted early to make room.
     pub(crate) fn was_squeezed(&self) -> Result<bool> {
-        let at =
-            self.local.tree().note(Note::Squeezed)?.and_then(|at| at.try_into().ok()).map(i64::from_be_bytes);
+        let at = self
+            .local
+            .tree()
+            .note(LeaderNote::Squeezed)?
+            .and_then(|at| at.try_into().ok())
+            .map(i64::from_be_bytes);
         Ok(at.is_some_and(|at| Timestamp::now().secs.saturating_sub(at) < TOLD))
     }
 }
@@ -70,7 +74,7 @@ impl Files {
         }
         // What was given up the last time may not have been released yet.
         let is_releasing = !self.tree.is_empty(DISCARDED)?
-            || self.tree.note(Note::Review)?.is_some()
+            || self.tree.note(LeaderNote::Review)?.is_some()
             || !unsettled(&self.tree)?.is_empty();
         let board = pressure.iter().find(|(_, looks)| **looks >= LOOKS).map(|(board, _)| *board);
         let Some(board) = board.filter(|_| !is_releasing) else { return Ok(()) };
@@ -119,12 +123,12 @@ impl Files {
         }
         log::warn!(target: "cluster", "a board is nearly full: deleting the oldest removed files early ({})", ops.len());
         let to = Some(Timestamp::now().secs.to_be_bytes().to_vec());
-        ops.push(Op::Note { note: Note::Squeezed, from: self.tree.note(Note::Squeezed)?, to });
+        ops.push(Op::Note { note: LeaderNote::Squeezed, from: self.tree.note(LeaderNote::Squeezed)?, to });
         self.commit_all(ops).await
     }
 
     async fn commit_all(&self, ops: Vec<Op>) -> Result<()> {
-        let mut batch = Batch::default();
+        let mut batch = OpBatch::default();
         for op in ops {
             self.push(&mut batch, vec![op]).await?;
         }
@@ -172,7 +176,7 @@ impl Files {
                 match remedy {
                     Remedy::DropCopy => drop(plan.copies.insert(pin.cid)),
                     Remedy::DropPart => self.plan_own_pin(&mut plan, &file, &pin)?,
-                    Remedy::Delete => plan.ops.push(Op::Discard(file.seen())),
+                    Remedy::Delete => plan.ops.push(Op::Discard(file.expected())),
                     Remedy::Nothing => {}
                 }
             }
@@ -186,7 +190,7 @@ impl Files {
         else {
             return Ok(());
         };
-        Factors(own.replication_min, own.replication_max) = folder.factors();
+        ReplicationFactors(own.replication_min, own.replication_max) = folder.factors();
         own.allocations.clone_from(&folder.allocations);
         plan.copies.insert(own.cid);
         plan.ops.push(Op::PinOwn {

@@ -6,7 +6,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types;
 use pinfold_net::Key;
-use pinfold_state::roster::addresses::{masks, xor, Proof};
+use pinfold_state::roster::addresses::{masks, xor, LinkProof};
 use pinfold_state::store::StateStore;
 use pinfold_state::tree::{Lookup as _, LINKED};
 use pinfold_state::{links, Command, LinkChange, ShareLink};
@@ -93,7 +93,7 @@ impl FileService {
 
 impl FileService {
     /// The secret part of a link's address.
-    fn link_proof(&self, id: u64) -> Result<Proof> {
+    fn link_proof(&self, id: u64) -> Result<LinkProof> {
         let mask = masks(&*self.local.state)?.remove(&id).unwrap_or_default();
         Ok(xor(&derived_proof(id, &self.local.secret()?), &mask))
     }
@@ -103,7 +103,7 @@ impl FileService {
         &self,
         state: &dyn StateStore,
         ids: impl Iterator<Item = u64>,
-    ) -> Result<BTreeMap<u64, Proof>> {
+    ) -> Result<BTreeMap<u64, LinkProof>> {
         let Ok(secret) = self.local.secret() else { return Ok(BTreeMap::new()) };
         let masks = masks(state)?;
         let proof = |id| xor(&derived_proof(id, &secret), &masks.get(&id).copied().unwrap_or_default());
@@ -111,7 +111,7 @@ impl FileService {
     }
 }
 
-pub(crate) fn derived_proof(id: u64, secret: &Key) -> Proof {
+pub(crate) fn derived_proof(id: u64, secret: &Key) -> LinkProof {
     let key = ShareLink::key(id, secret);
     std::array::from_fn(|at| key[at])
 }

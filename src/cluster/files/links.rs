@@ -11,8 +11,8 @@ use pinfold_base::input::path::Name;
 use pinfold_base::types::{AccessLevel, FolderAccess, LinkInfo, Role};
 use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
-    Batch, Body, Entry, Id, LinkTarget, LinkTerms, Lookup as _, Node, Op, Origin, Setting, Trail, Viewer,
-    FIRST_ID, LINKED, ROOT,
+    Entry, EntryId, EntryKind, EntrySetting, LinkTarget, LinkTerms, Lookup as _, Node, NodePath, Op, OpBatch,
+    RemovalOrigin, Viewer, FIRST_ID, LINKED, ROOT,
 };
 use pinfold_state::{version, MAX_LINKS};
 use std::collections::HashMap;
@@ -46,7 +46,7 @@ impl FileService {
     }
 
     /// The hash of a link's password, if it has one.
-    pub fn link_password(&self, id: Id) -> Result<Option<String>> {
+    pub fn link_password(&self, id: EntryId) -> Result<Option<String>> {
         let Some(link) = self.local.tree().node(id)?.filter(|node| node.folder == LINKED) else {
             return Ok(None);
         };
@@ -81,7 +81,7 @@ impl Files {
         self.service.local.has_roles().then(|| Box::new(LinkTerms { author, has_password, upload, follows }))
     }
 
-    pub async fn share(&self, what: &Trail, options: LinkOptions) -> Result<LinkInfo> {
+    pub async fn share(&self, what: &NodePath, options: LinkOptions) -> Result<LinkInfo> {
         self.check_link(&options)?;
         self.check_write(what)?;
         if what.above.is_empty() {
@@ -100,7 +100,7 @@ impl Files {
         let mut outline = Outline::default();
         if follow {
             *outline.top =
-                Entry::new(id, &what.node.name, Body::Pointer(self.principal.viewer.clone()), now())
+                Entry::new(id, &what.node.name, EntryKind::Pointer(self.principal.viewer.clone()), now())
         } else {
             outline = self.outline_of(&what.node, id, true).await?
         }
@@ -109,8 +109,8 @@ impl Files {
         let mut link = outline.kept_top();
         let target = LinkTarget { line: what.node.line, id: what.node.id };
         link.terms.link = self.link_terms(&options, follow.then_some(target));
-        let terms = link.terms.link.clone().map(|terms| Op::Set(id, Setting::Link(terms)));
-        let mut batch = Batch::default();
+        let terms = link.terms.link.clone().map(|terms| Op::Set(id, EntrySetting::Link(terms)));
+        let mut batch = OpBatch::default();
         self.stage(&mut batch, outline).await?;
         batch.push([Op::moving(&link, LINKED, Name::new(&link.name)?)].into_iter().chain(terms));
         self.commit(batch.take()).await?;
@@ -133,8 +133,8 @@ impl Files {
             return Ok(LinkInfo { by: author.shown(), password, ..self.service.shown_link(&link)? });
         }
         let target = self.linked(link.id)?;
-        let follows = matches!(link.body, Body::Pointer(_));
-        let path = target.as_ref().filter(|_| follows).map(Trail::path);
+        let follows = matches!(link.body, EntryKind::Pointer(_));
+        let path = target.as_ref().filter(|_| follows).map(NodePath::path);
         Ok(LinkInfo {
             id: format!("{:016x}", link.id),
             path: self.service.link_address(link.id)?,
@@ -153,13 +153,13 @@ impl Files {
 
     /// Whether the caller may see the address of a link that is in a folder where they may write, and revoke it. A member has
     /// only their own links, and those in their own folders.
-    fn manages_link(&self, origin: &Origin, link: &Entry) -> Result<bool> {
+    fn manages_link(&self, origin: &RemovalOrigin, link: &Entry) -> Result<bool> {
         let author = link.terms.link.as_ref().and_then(|terms| terms.author.user.as_ref());
         if author.is_some() && author == self.principal.author.user.as_ref() {
             return Ok(self.principal.scope.is_none());
         }
         let target = self.linked(link.id)?.filter(|target| target.area() == ROOT);
-        Ok(self.principal.manages(target.as_ref().map_or(origin.access.as_ref(), Trail::access)))
+        Ok(self.principal.manages(target.as_ref().map_or(origin.access.as_ref(), NodePath::access)))
     }
 
     /// A link that the caller manages, as they may see it: an admin sees of any other only who made it, and until when.
@@ -206,12 +206,12 @@ impl Files {
     }
 
     /// Revokes a link of either kind.
-    pub async fn unshare(&self, id: Id) -> Result<()> {
+    pub async fn unshare(&self, id: EntryId) -> Result<()> {
         self.service.local.consensus().majority().await?;
         let link = self.tree.node(id)?.filter(|node| node.folder == LINKED);
         match link {
             Some(link) if self.managed(link.clone())?.is_some() => {
-                self.commit(vec![Op::Discard(link.seen())]).await?
+                self.commit(vec![Op::Discard(link.expected())]).await?
             }
             None if self.principal.is_admin() => self.service.take_back_link(id).await?,
             _ => return Err(Error::not_found(format!("no such link: {id:016x}"))),
@@ -221,14 +221,15 @@ impl Files {
     }
 
     /// The file or folder of an open link.
-    pub(super) fn linked(&self, id: Id) -> Result<Option<Trail>> {
+    pub(super) fn linked(&self, id: EntryId) -> Result<Option<NodePath>> {
         let Some(link) = self.tree.trail(id)?.filter(|link| link.node.folder == LINKED) else {
             return Ok(None);
         };
-        if matches!(link.node.body, Body::Pinned { .. }) || !self.service.is_open(&link.node)? {
+        if matches!(link.node.body, EntryKind::Pinned { .. }) || !self.service.is_open(&link.node)? {
             return Ok(None);
         }
-        let Entry { body: Body::Pointer(creator), origin: Some(origin), name, terms, .. } = &*link.node.entry
+        let Entry { body: EntryKind::Pointer(creator), origin: Some(origin), name, terms, .. } =
+            &*link.node.entry
         else {
             return Ok(Some(link));
         };

@@ -8,7 +8,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime;
 use pinfold_ipfs::unixfs::ImportWish;
-use pinfold_state::tree::{Batch, Body, Claim, Entry, Node, Op, Setting, Trail};
+use pinfold_state::tree::{Claim, Entry, EntryKind, EntrySetting, Node, NodePath, Op, OpBatch};
 use pinfold_state::Command;
 use serde::{Deserialize, Serialize};
 use std::collections::{HashMap, HashSet};
@@ -54,7 +54,7 @@ fn listed((path, node): (String, Node)) -> ManifestEntry {
     ManifestEntry {
         path,
         cid: content.map(|content| content.cid.0.to_string()).unwrap_or_default(),
-        size: (node.body == Body::File).then_some(node.size),
+        size: (node.body == EntryKind::File).then_some(node.size),
         dag_size: content.map_or(0, |content| content.dag_size),
         modified: node.modified,
         mode: node.mode,
@@ -65,7 +65,7 @@ impl Files {
     /// Leaves out what has to be sent even if it is unchanged: files without a copy, and added entries, which that makes ordinary.
     pub async fn manifest(
         &self,
-        folder: &Trail,
+        folder: &NodePath,
     ) -> Result<(ManifestHead, BoxStream<'static, Result<Vec<ManifestEntry>>>)> {
         self.check_write(folder)?;
         if !folder.node.is_folder() {
@@ -137,7 +137,7 @@ impl Files {
 
     /// Sets the times and modes of files below a folder, which must still have these CIDs.
     pub async fn touch(&self, folder: &TreePath, entries: Vec<ManifestEntry>) -> Result<()> {
-        let mut batch = Batch::default();
+        let mut batch = OpBatch::default();
         for entry in entries {
             let file = self.get(&TreePath::parse(&format!("{folder}/{}", entry.path))?)?;
             self.check_write(&file)?;
@@ -147,9 +147,9 @@ impl Files {
                     file.path()
                 )));
             }
-            let settings = [Setting::Modified(entry.modified)]
+            let settings = [EntrySetting::Modified(entry.modified)]
                 .into_iter()
-                .chain(entry.mode.map(|mode| Setting::Mode(mode & 0o7777)));
+                .chain(entry.mode.map(|mode| EntrySetting::Mode(mode & 0o7777)));
             self.push(&mut batch, settings.map(|setting| Op::Set(file.node.id, setting)).collect()).await?;
         }
         self.commit(batch.take()).await

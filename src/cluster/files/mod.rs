@@ -34,7 +34,7 @@
 //! | `full_board` | making room on a board that is nearly full |
 //!
 //! Reads are local. A write first catches up with a majority, then proposes operations that name the versions it saw. It must
-//! never: return a [`Trail`] that its viewer may not see, or replace something without being asked to.
+//! never: return a [`NodePath`] that its viewer may not see, or replace something without being asked to.
 
 mod access;
 mod actions;
@@ -105,8 +105,8 @@ use pinfold_base::input::path::TreePath;
 use pinfold_base::types::AccessLevel;
 use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
-    Batch, Body, Entry, Id, Lookup as _, MoveHistory, Node, Op, Trail, Tree, TreeChange, Viewer, Walk,
-    FIRST_ID,
+    Entry, EntryId, EntryKind, Lookup as _, MoveHistory, Node, NodePath, Op, OpBatch, Tree, TreeChange,
+    TreeWalk, Viewer, FIRST_ID,
 };
 use pinfold_state::{version, Command};
 use smol::Task;
@@ -198,7 +198,7 @@ fn joined(folder: &str, name: &str) -> String {
     }
 }
 
-fn new_entry(name: &str, body: Body) -> Result<Entry> {
+fn new_entry(name: &str, body: EntryKind) -> Result<Entry> {
     Ok(Entry::new(new_id()?, name, body, now()))
 }
 
@@ -212,17 +212,17 @@ impl Files {
     }
 
     /// What the viewer may not see does not exist.
-    pub fn find(&self, path: &TreePath) -> Result<Option<Trail>> {
+    pub fn find(&self, path: &TreePath) -> Result<Option<NodePath>> {
         self.service.local.consensus().check_version(version::FILES)?;
         let found = self.tree.descend(self.tree.root()?, path)?;
         let window = self.window();
         let found = found.filter(|trail| {
             self.principal.sees(trail.access()) && trail.nodes().all(|node| window.shows(node))
         });
-        Ok(found.map(|trail| Trail { node: window.masked(trail.node), ..trail }))
+        Ok(found.map(|trail| NodePath { node: window.masked(trail.node), ..trail }))
     }
 
-    pub fn get(&self, path: &TreePath) -> Result<Trail> {
+    pub fn get(&self, path: &TreePath) -> Result<NodePath> {
         self.find(path)?
             .ok_or_else(|| Error::not_found(format!("there is no file or folder {:?}", path.to_string())))
     }
@@ -237,19 +237,19 @@ impl Files {
         self.visible(self.tree.walk(folder.id))
     }
 
-    fn visible(&self, walk: Walk) -> BoxStream<'static, Result<(String, Node)>> {
+    fn visible(&self, walk: TreeWalk) -> BoxStream<'static, Result<(String, Node)>> {
         let (principal, window) = (self.principal.clone(), self.window());
         let mask = window.clone();
         let shown = walk.only(move |node| principal.sees(node.access()) && window.shows(node));
         runtime::unblocked(shown.map(move |found| found.map(|(path, node)| (path, mask.masked(node)))))
     }
 
-    pub fn may_write(&self, trail: &Trail) -> Result<bool> {
+    pub fn may_write(&self, trail: &NodePath) -> Result<bool> {
         Ok(self.right(trail)? == AccessLevel::Write)
     }
 
     /// What the caller may do with something in any area.
-    fn right(&self, trail: &Trail) -> Result<AccessLevel> {
+    fn right(&self, trail: &NodePath) -> Result<AccessLevel> {
         match trail.top().and_then(|top| Some((top, top.origin.as_ref()?))) {
             Some((top, origin)) => self.right_to_set_aside(top, origin),
             None if self.is_in_scope(trail.node.id)? => {
@@ -260,12 +260,12 @@ impl Files {
     }
 
     /// A folder and those that were above it at a time, from the inside out.
-    fn ancestors_at(&self, folder: Id, time: i64) -> Result<Vec<Node>> {
+    fn ancestors_at(&self, folder: EntryId, time: i64) -> Result<Vec<Node>> {
         let history = self.moves.get_or_init(|| self.tree.move_history()).as_ref().map_err(Error::clone)?;
         history.ancestors_at(&self.tree, folder, time)
     }
 
-    pub fn check_write(&self, trail: &Trail) -> Result<()> {
+    pub fn check_write(&self, trail: &NodePath) -> Result<()> {
         if self.may_write(trail)? {
             return Ok(());
         }
@@ -336,7 +336,7 @@ impl Files {
     }
 
     /// Adds to a batch, and commits that if it is full.
-    async fn push(&self, batch: &mut Batch, item: Vec<Op>) -> Result<()> {
+    async fn push(&self, batch: &mut OpBatch, item: Vec<Op>) -> Result<()> {
         batch.push(item);
         if batch.is_full() {
             self.commit(batch.take()).await

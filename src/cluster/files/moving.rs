@@ -11,7 +11,8 @@ use pinfold_base::input::path::Name;
 use pinfold_base::types::FolderAccess;
 use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
-    opens_wider, Batch, Entry, Id, Op, Remnant, Setting, Stay, Trail, DERIVED_IDS, REMOVED, ROOT, STAGED,
+    opens_wider, Entry, EntryId, EntrySetting, NodePath, Op, OpBatch, Remnant, Retention, DERIVED_IDS,
+    REMOVED, ROOT, STAGED,
 };
 
 /// What an entry would have at a place.
@@ -28,19 +29,19 @@ fn owner(access: Option<&FolderAccess>) -> Option<&String> {
 }
 
 /// Who could read an entry where it is, or where it was removed.
-pub(super) fn readers(trail: &Trail) -> Option<&FolderAccess> {
+pub(super) fn readers(trail: &NodePath) -> Option<&FolderAccess> {
     trail.top().and_then(|top| top.origin.as_ref()).map_or(trail.access(), |origin| origin.access.as_ref())
 }
 
 /// Its time in Removed, as it is set or was recorded.
-fn keep(trail: &Trail) -> Option<u64> {
-    trail.keep().or(trail.top().and_then(|top| top.terms.stay.keep))
+fn keep(trail: &NodePath) -> Option<u64> {
+    trail.keep().or(trail.top().and_then(|top| top.terms.retention.keep))
 }
 
 impl Files {
     /// Refuses what would open a restricted folder, or let an append-only token shorten a time. Otherwise returns whether the
     /// entry must leave a remnant.
-    pub(super) fn judge_move(&self, from: &Trail, to: &Conditions<'_>) -> Result<bool> {
+    pub(super) fn judge_move(&self, from: &NodePath, to: &Conditions<'_>) -> Result<bool> {
         if ![ROOT, REMOVED].contains(&from.area()) {
             return Ok(false);
         }
@@ -76,16 +77,16 @@ impl Files {
 
     /// Copies an entry aside. Returns the operations that put the copy into Removed, and its id. Unless they are committed,
     /// the leader cleans up.
-    pub(super) async fn stage_remnant(&self, from: &Trail) -> Result<(Vec<Op>, Id)> {
+    pub(super) async fn stage_remnant(&self, from: &NodePath) -> Result<(Vec<Op>, EntryId)> {
         // Ids keep their highest bits, which tell a private folder.
         let mask = random::id()? & !DERIVED_IDS;
-        let copy = |folder: Id, entry: &Entry| -> Result<(Entry, Vec<Op>)> {
+        let copy = |folder: EntryId, entry: &Entry| -> Result<(Entry, Vec<Op>)> {
             let copy = Entry { id: entry.id ^ mask, version: 0, copies: own_copies(entry), ..entry.clone() };
             let terms = &entry.terms;
             let settings = [
-                terms.keep.map(|keep| Setting::Keep(Some(keep))),
-                terms.min_boards.map(|count| Setting::MinBoards(Some(count))),
-                terms.dormant.clone().map(Setting::Dormant),
+                terms.keep.map(|keep| EntrySetting::Keep(Some(keep))),
+                terms.min_boards.map(|count| EntrySetting::MinBoards(Some(count))),
+                terms.dormant.clone().map(EntrySetting::Dormant),
             ];
             let settings = settings.into_iter().flatten().map(|setting| Op::Set(copy.id, setting));
             let ops = [Op::put(folder, copy.clone(), true)?].into_iter().chain(settings).collect();
@@ -95,7 +96,7 @@ impl Files {
         let top = Entry { origin: Some(origin), ..(*from.node.entry).clone() };
         let (top, mut ops) = copy(if top.is_folder() { STAGED } else { REMOVED }, &top)?;
         if top.is_folder() {
-            let mut batch = Batch::default();
+            let mut batch = OpBatch::default();
             batch.push(ops);
             let mut below = runtime::unblocked(self.tree.walk(from.node.id));
             while let Some((_, node)) = below.try_next().await? {
@@ -104,10 +105,13 @@ impl Files {
             self.commit(batch.take()).await?;
             ops = vec![Op::moving(&top, REMOVED, Name::new(&top.name)?)];
         }
-        let is_protected = from.top().is_some_and(|top| top.terms.stay.is_protected);
+        let is_protected = from.top().is_some_and(|top| top.terms.retention.is_protected);
         let remnant = Remnant { of: from.node.id, mover: self.principal.author.clone() };
-        ops.push(Op::Set(top.id, Setting::Stay(Stay { keep: keep(from), is_protected, charge: None })));
-        ops.push(Op::Set(top.id, Setting::Remnant(Box::new(remnant))));
+        ops.push(Op::Set(
+            top.id,
+            EntrySetting::Stay(Retention { keep: keep(from), is_protected, charge: None }),
+        ));
+        ops.push(Op::Set(top.id, EntrySetting::Remnant(Box::new(remnant))));
         Ok((ops, top.id))
     }
 }

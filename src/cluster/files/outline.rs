@@ -9,7 +9,9 @@ use futures::TryStreamExt as _;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::types::RenamedPath;
-use pinfold_state::tree::{Batch, Entry, Factors, Id, Lookup as _, Node, Op, StoredCid, Terms, STAGED};
+use pinfold_state::tree::{
+    Entry, EntryId, EntryTerms, Lookup as _, Node, Op, OpBatch, ReplicationFactors, StoredCid, STAGED,
+};
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -23,14 +25,14 @@ pub(crate) struct Outline {
     /// What got a number, by its paths from the top.
     pub(crate) renamed: Vec<RenamedPath>,
     /// What is below the top: id, folder and record. A folder's id is lower than those of its contents.
-    below: Vec<(Id, Id, Box<[u8]>)>,
+    below: Vec<(EntryId, EntryId, Box<[u8]>)>,
     names: HashSet<u64>,
     hasher: RandomState,
 }
 
 impl Outline {
     /// Adds an entry, and returns its name. Names that differ only in their Unicode form are numbered.
-    pub(crate) fn add(&mut self, folder: Id, mut entry: Entry) -> Result<String> {
+    pub(crate) fn add(&mut self, folder: EntryId, mut entry: Entry) -> Result<String> {
         if self.below.len() >= MAX_ENTRIES {
             return Err(Error::too_large(format!(
                 "the folder has more than {MAX_ENTRIES} entries: take it in parts"
@@ -52,18 +54,18 @@ impl Outline {
 }
 
 /// The number of copies for a copy of an entry, which is an ordinary file even if that is an added one.
-pub(super) fn own_copies(entry: &Entry) -> Option<Factors> {
+pub(super) fn own_copies(entry: &Entry) -> Option<ReplicationFactors> {
     let pinned = entry.terms.claim.added().and_then(|added| added.copies);
-    entry.copies.into_iter().chain(pinned).reduce(Factors::highest)
+    entry.copies.into_iter().chain(pinned).reduce(ReplicationFactors::highest)
 }
 
 impl Files {
     /// A copy of something under the id `top`, with new ids below it.
-    pub(super) async fn outline_of(&self, node: &Node, top: Id, deep: bool) -> Result<Outline> {
+    pub(super) async fn outline_of(&self, node: &Node, top: EntryId, deep: bool) -> Result<Outline> {
         let copy = |entry: &Entry| {
             let id = new_id()?;
             let copies = own_copies(entry);
-            let terms = Terms::default();
+            let terms = EntryTerms::default();
             Ok::<_, Error>(Entry {
                 id,
                 line: id,
@@ -92,7 +94,7 @@ impl Files {
     }
 
     /// Builds an outline in [`STAGED`]. The last operations stay in the batch.
-    pub(super) async fn stage(&self, batch: &mut Batch, mut outline: Outline) -> Result<()> {
+    pub(super) async fn stage(&self, batch: &mut OpBatch, mut outline: Outline) -> Result<()> {
         self.push(batch, vec![Op::put(STAGED, *outline.kept_top(), true)?]).await?;
         outline.below.sort_unstable_by_key(|(id, ..)| *id);
         for (_, folder, record) in outline.below {
@@ -130,7 +132,7 @@ impl Files {
         }
         let (last, first): (Vec<Op>, Vec<Op>) = first.into_iter().partition(|op| *op == Op::Review);
         let placing = async {
-            let mut batch = Batch::default();
+            let mut batch = OpBatch::default();
             batch.push(first);
             self.stage(&mut batch, outline).await?;
             self.commit(batch.take()).await?;
@@ -154,7 +156,7 @@ impl Files {
         };
         let placed = Box::pin(placing).await;
         if let Some(rest) = self.tree.node(arrival.entry.id)?.filter(|node| node.folder == STAGED) {
-            if let Err(error) = self.commit(vec![Op::Discard(rest.seen()), Op::Purge]).await {
+            if let Err(error) = self.commit(vec![Op::Discard(rest.expected()), Op::Purge]).await {
                 log::debug!(target: "cluster", "the leader will clean up after an upload: {error}");
             }
         }

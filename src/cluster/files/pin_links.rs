@@ -9,13 +9,14 @@ use pinfold_base::input::raw;
 use pinfold_base::types::{FolderAccess, LinkInfo};
 use pinfold_base::{random, runtime};
 use pinfold_state::tree::{
-    Body, Content, Entry, Lookup as _, Op, Origin, Setting, StoredCid, Viewer, LINKED, ROOT,
+    ContentRef, Entry, EntryKind, EntrySetting, Lookup as _, Op, RemovalOrigin, StoredCid, Viewer, LINKED,
+    ROOT,
 };
-use pinfold_state::{links, Command, LinkChange, Pin, PinMode, Share, ShareLink};
+use pinfold_state::{links, ClaimShare, Command, LinkChange, Pin, PinMode, ShareLink};
 
 /// The link that an entry stands for, if it is one to a CID.
 pub(crate) fn link_to_pin(entry: &Entry) -> Option<ShareLink> {
-    let Body::Pinned { path, name } = &entry.body else { return None };
+    let EntryKind::Pinned { path, name } = &entry.body else { return None };
     Some(ShareLink {
         id: entry.id,
         cid: entry.cid()?,
@@ -31,12 +32,12 @@ fn entry_of(link: &ShareLink, access: Option<FolderAccess>) -> Entry {
     let made = link.made.unix_nanos();
     let name = Name::new(&link.name).map_or_else(|_| "shared".to_owned(), |name| name.text);
     let path = if link.name.is_empty() { link.cid.to_string() } else { link.name.clone() };
-    let body = Body::Pinned { path: link.path.clone(), name: link.name.clone() };
+    let body = EntryKind::Pinned { path: link.path.clone(), name: link.name.clone() };
     Entry {
-        content: Some(Content { cid, dag_size: 0 }),
+        content: Some(ContentRef { cid, dag_size: 0 }),
         keeper: Some(cid),
         expires: Some(link.until.unix_nanos()),
-        origin: Some(Box::new(Origin { folder: ROOT, path, access, at: made, replaced: false })),
+        origin: Some(Box::new(RemovalOrigin { folder: ROOT, path, access, at: made, replaced: false })),
         ..Entry::new(link.id, &name, body, made)
     }
 }
@@ -73,7 +74,9 @@ impl Files {
         if self.service.local.has_claims() {
             self.check_room_for_link()?;
             let mut ops = self.claiming(&link, pin).await?;
-            ops.extend(self.link_terms(&options, None).map(|terms| Op::Set(link.id, Setting::Link(terms))));
+            ops.extend(
+                self.link_terms(&options, None).map(|terms| Op::Set(link.id, EntrySetting::Link(terms))),
+            );
             self.commit(ops).await?;
         } else {
             self.service.local.consensus().propose(Command::Link(LinkChange::Give(link.clone()))).await?;
@@ -111,7 +114,8 @@ impl Files {
         let files = self.clone();
         let record = pin.clone();
         let access = runtime::unblock(move || files.access_to(&record)).await?;
-        Share { copies: pin.factors(), public: pin.mark().filter(|is_public| !is_public) }.describe(&mut pin);
+        ClaimShare { copies: pin.factors(), public: pin.mark().filter(|is_public| !is_public) }
+            .describe(&mut pin);
         let mut ops = self.keeping(&Pin { mode: PinMode::Recursive, ..pin })?;
         ops.push(Op::put(LINKED, entry_of(link, access), true)?);
         Ok(ops)

@@ -8,8 +8,10 @@ use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::runtime;
-use pinfold_state::tree::{Added, Batch, Claim, Factors, Lookup as _, Op, Trail, Viewer, DISCARDED, ROOT};
-use pinfold_state::{mark_in, Pin, PinMode, PinRequest, RequestId, Share, Shares};
+use pinfold_state::tree::{
+    AddedClaim, Claim, Lookup as _, NodePath, Op, OpBatch, ReplicationFactors, Viewer, DISCARDED, ROOT,
+};
+use pinfold_state::{mark_in, ClaimShare, ClaimShares, Pin, PinMode, PinRequest, RequestId};
 
 /// How often a change of claims starts over because an entry has changed meanwhile.
 pub(super) const ATTEMPTS: usize = 10;
@@ -126,15 +128,16 @@ impl Files {
             Some(source) => self.service.pins.updated(cid, source, options).await?,
             None => self.service.pins.left_open(cid, options)?,
         };
-        let files = Shares::of(&self.tree, &record)?.files.map_or(record.factors(), |files| files.copies);
+        let files =
+            ClaimShares::of(&self.tree, &record)?.files.map_or(record.factors(), |files| files.copies);
         let is_given =
             options.pin_update.is_some() || (options.replication_min, options.replication_max) != (0, 0);
         let is_kept = options.keep.replication_min && options.keep.replication_max;
-        let mut batch = Batch::default();
+        let mut batch = OpBatch::default();
         for (trail, from) in entries {
             let mut old = record.clone();
             self.as_pin(&trail, &from)?.describe(&mut old);
-            Factors(old.replication_min, old.replication_max) = trail.copies().unwrap_or(files);
+            ReplicationFactors(old.replication_min, old.replication_max) = trail.copies().unwrap_or(files);
             let mut new = asked.clone();
             keep_open(&mut new, &old, options.keep);
             if uploaded_to.is_some() {
@@ -143,8 +146,10 @@ impl Files {
             pinfold_allocator::check_factors(new.replication_min, new.replication_max)?;
             // An entry that was never given a number goes on following its folder.
             let is_set = is_given || !is_kept && (from.copies.is_some() || new.factors() != old.factors());
-            let to =
-                Added { copies: if is_set { Some(new.factors()) } else { from.copies }, ..Added::of(&new) };
+            let to = AddedClaim {
+                copies: if is_set { Some(new.factors()) } else { from.copies },
+                ..AddedClaim::of(&new)
+            };
             let preferred = uploaded_to.unwrap_or(&options.user_allocations);
             let new = self.service.pins.placed(new, Some(&record), preferred).await?;
             let mut ops = self.keeping(&unmarked(new))?;
@@ -157,7 +162,7 @@ impl Files {
     }
 
     /// The added entries of a CID that the viewer may change, also those in Removed.
-    pub(super) async fn added(&self, cid: Cid) -> Result<Vec<(Trail, Added)>> {
+    pub(super) async fn added(&self, cid: Cid) -> Result<Vec<(NodePath, AddedClaim)>> {
         let files = self.clone();
         runtime::unblock(move || {
             let mut found = Vec::new();
@@ -173,10 +178,10 @@ impl Files {
     }
 
     /// What an added entry has as a pin. One of unknown origin has that in its pin's record.
-    pub(super) fn as_pin(&self, trail: &Trail, added: &Added) -> Result<Added> {
+    pub(super) fn as_pin(&self, trail: &NodePath, added: &AddedClaim) -> Result<AddedClaim> {
         let record = self.keeper_of(&trail.node)?.filter(Pin::is_only_filed);
         Ok(match record.filter(|_| trail.node.terms.claim == Claim::Unrecorded) {
-            Some(record) => Added { is_presumed: true, ..Added::of(&record) },
+            Some(record) => AddedClaim { is_presumed: true, ..AddedClaim::of(&record) },
             None => added.clone(),
         })
     }
@@ -215,7 +220,7 @@ impl Files {
 
     /// Whether a pin is there only for files, and one of them is an added entry that does not expire.
     pub(crate) fn keeps_for_good(&self, pin: &Pin) -> bool {
-        let lasts = |trail: Trail, added: Added| Ok(trail.area() == ROOT && added.expires.is_none());
+        let lasts = |trail: NodePath, added: AddedClaim| Ok(trail.area() == ROOT && added.expires.is_none());
         pin.is_only_filed() && self.tree.any_added(&pin.cid, lasts).unwrap_or(false)
     }
 
@@ -227,6 +232,6 @@ impl Files {
 
 /// A pin whose public mark belongs to an added entry, and so not to all files with its content.
 pub(crate) fn unmarked(mut pin: Pin) -> Pin {
-    Share { copies: pin.factors(), public: None }.describe(&mut pin);
+    ClaimShare { copies: pin.factors(), public: None }.describe(&mut pin);
     Pin { mode: PinMode::Recursive, ..pin }
 }

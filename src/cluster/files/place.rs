@@ -8,7 +8,8 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::{is_clutter, Name, TreePath};
 use pinfold_base::types::{RenamedPath, Shortfall};
 use pinfold_state::tree::{
-    Added, Batch, Claim, Entry, Factors, Id, Lookup, Node, Op, Seen, Setting, Trail, ROOT,
+    AddedClaim, Claim, Entry, EntryId, EntrySetting, ExpectedEntry, Lookup, Node, NodePath, Op, OpBatch,
+    ReplicationFactors, ROOT,
 };
 use std::collections::HashMap;
 
@@ -23,13 +24,13 @@ pub enum Taken {
     KeepBoth,
     Replace,
     /// Replace exactly this, and refuse anything else.
-    Expect(Option<Seen>),
+    Expect(Option<ExpectedEntry>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
     /// By id, so that an upload follows a folder that is moved meanwhile.
-    pub folder: Id,
+    pub folder: EntryId,
     /// `None` keeps the name that it has.
     pub name: Option<Name>,
     pub taken: Taken,
@@ -48,9 +49,9 @@ pub struct Placed {
     /// What got a number in a merge.
     pub(crate) renamed: Vec<RenamedPath>,
     /// The copy that a move has left in Removed.
-    pub remnant: Option<Id>,
+    pub remnant: Option<EntryId>,
     /// Where it comes from, if it has to leave one.
-    pub(super) leaves: Option<Box<Trail>>,
+    pub(super) leaves: Option<Box<NodePath>>,
 }
 
 pub(super) struct Arrival {
@@ -73,7 +74,7 @@ impl Arrival {
     }
 
     /// What an upload is to have as an added entry.
-    fn added(&self) -> Option<&Added> {
+    fn added(&self) -> Option<&AddedClaim> {
         self.entry.terms.claim.added().filter(|_| self.is_upload)
     }
 
@@ -88,9 +89,9 @@ impl Files {
     pub(super) fn removal(&self, node: &Node, replaced: bool) -> Op {
         let is_trusted = self.principal.is_admin() || node.version == 0 && !self.principal.is_append_only();
         if is_trusted && !node.is_folder() && is_clutter(&node.name) {
-            return Op::Discard(node.seen());
+            return Op::Discard(node.expected());
         }
-        Op::Remove { what: node.seen(), replaced }
+        Op::Remove { what: node.expected(), replaced }
     }
 
     /// A place in an existing folder that the viewer may write to.
@@ -108,7 +109,7 @@ impl Files {
     }
 
     /// The folder of a target as it is now.
-    pub(super) fn folder_of(&self, target: &Target) -> Result<Trail> {
+    pub(super) fn folder_of(&self, target: &Target) -> Result<NodePath> {
         let gone = || Error::not_found("the folder has just been removed: restore it, or choose another one");
         let folder =
             self.tree.trail(target.folder)?.filter(|folder| folder.area() == ROOT).ok_or_else(gone)?;
@@ -166,18 +167,20 @@ impl Files {
     }
 
     /// What uploading the same content again changes about the claim of an entry.
-    fn renewal(&self, old: &Trail, arrival: &Arrival) -> Result<Option<Op>> {
+    fn renewal(&self, old: &NodePath, arrival: &Arrival) -> Result<Option<Op>> {
         let id = old.node.id;
         let known = self.tree.claim_of(old)?.filter(|_| self.service.local.has_claims());
         let (from, new) = match (known, arrival.added()) {
             (Some(known), Some(new)) => (known, new),
             (Some(_), None) => return Ok(Some(Op::Claim(id, Claim::Ordinary))),
             (None, new) => {
-                return Ok(new.and_then(|new| new.copies).map(|own| Op::Set(id, Setting::Copies(Some(own)))))
+                return Ok(new
+                    .and_then(|new| new.copies)
+                    .map(|own| Op::Set(id, EntrySetting::Copies(Some(own)))))
             }
         };
         let before = self.as_pin(old, &from)?;
-        let mut to = Added { expires: None, copies: new.copies.or(before.copies), ..before.clone() };
+        let mut to = AddedClaim { expires: None, copies: new.copies.or(before.copies), ..before.clone() };
         to.metadata.extend(new.metadata.clone());
         if arrival.is_named {
             to.name.clone_from(&new.name);
@@ -187,10 +190,10 @@ impl Files {
 
     /// What makes a folder and the folders above it ordinary, if one is an added entry. A write that changes nothing needs
     /// this: whoever has just saved a file must not lose it to an unpin.
-    pub(super) fn making_ordinary(folder: &Trail) -> Option<Op> {
+    pub(super) fn making_ordinary(folder: &NodePath) -> Option<Op> {
         let is_added = |node: &Node| node.own_pin().is_some() && node.terms.claim != Claim::Ordinary;
         let form = folder.node.as_folder().filter(|_| folder.nodes().any(is_added)).map(|own| own.form);
-        form.map(|form| Op::Set(folder.node.id, Setting::Form(form)))
+        form.map(|form| Op::Set(folder.node.id, EntrySetting::Form(form)))
     }
 
     /// The operations that place an arrival now. It gets no number that a name in the folder `beside` has.
@@ -198,7 +201,7 @@ impl Files {
         &self,
         arrival: &Arrival,
         target: &Target,
-        beside: Option<Id>,
+        beside: Option<EntryId>,
     ) -> Result<(Vec<Op>, Placed)> {
         let folder = self.folder_of(target)?;
         let mut entry = arrival.entry.clone();
@@ -212,7 +215,7 @@ impl Files {
                     "{path:?} already exists: choose another name, or replace it"
                 )));
             }
-            Taken::Expect(seen) if seen != old.as_ref().map(Node::seen) => {
+            Taken::Expect(seen) if seen != old.as_ref().map(Node::expected) => {
                 return Err(Error::conflict(format!(
                     "{path:?} has been replaced by someone else in the meantime: check its present content, and repeat \
                      the command to replace that"
@@ -229,12 +232,12 @@ impl Files {
             if repeats(&old.node) {
                 self.check_write(&old)?;
                 let given = [
-                    Some(Setting::Modified(entry.modified)),
-                    entry.mode.map(Setting::Mode),
-                    entry.copies.map(|own| Setting::Copies(Some(own))),
+                    Some(EntrySetting::Modified(entry.modified)),
+                    entry.mode.map(EntrySetting::Mode),
+                    entry.copies.map(|own| EntrySetting::Copies(Some(own))),
                 ];
                 let properties =
-                    entry.properties.into_iter().map(|(name, xml)| Setting::Property(name, Some(xml)));
+                    entry.properties.into_iter().map(|(name, xml)| EntrySetting::Property(name, Some(xml)));
                 let settings = given
                     .into_iter()
                     .flatten()
@@ -280,11 +283,16 @@ impl Files {
     }
 
     /// Moves the contents of a staged folder into an existing one. Returns what got a number.
-    pub(super) async fn merge(&self, staged: Id, into: Id, taken: Taken) -> Result<Vec<RenamedPath>> {
+    pub(super) async fn merge(
+        &self,
+        staged: EntryId,
+        into: EntryId,
+        taken: Taken,
+    ) -> Result<Vec<RenamedPath>> {
         let mut renamed = Vec::new();
         let taken = if matches!(taken, Taken::Expect(_)) { Taken::Replace } else { taken };
         let mut pairs = vec![(staged, into)];
-        let mut batch = Batch::default();
+        let mut batch = OpBatch::default();
         let mut copies = HashMap::new();
         let is_added = |node: &Node| node.terms.claim.added().is_some();
         let (new, old) = (self.tree.node(staged)?, self.tree.node(into)?);
@@ -327,14 +335,14 @@ impl Files {
 }
 
 /// What an entry would have in a folder, with the settings that it takes over.
-fn conditions<'a>(entry: &'a Entry, folder: &'a Trail, inherited: &'a [Setting]) -> Conditions<'a> {
+fn conditions<'a>(entry: &'a Entry, folder: &'a NodePath, inherited: &'a [EntrySetting]) -> Conditions<'a> {
     let access = if folder.node.id == ROOT { entry.own_access() } else { folder.access() };
     let mut conditions =
         Conditions { access, keep: entry.terms.keep.or(folder.keep()), folder_keep: folder.keep() };
     for setting in inherited {
         match setting {
-            Setting::Access(access) => conditions.access = access.as_ref(),
-            Setting::Keep(keep) => conditions.keep = *keep,
+            EntrySetting::Access(access) => conditions.access = access.as_ref(),
+            EntrySetting::Keep(keep) => conditions.keep = *keep,
             _ => {}
         }
     }
@@ -350,7 +358,7 @@ fn choose_name(
     entry: &Entry,
     wanted: &Name,
     target: &Target,
-    beside: Option<Id>,
+    beside: Option<EntryId>,
     repeats: impl Fn(&Node) -> bool,
 ) -> Result<(Name, Option<Node>)> {
     let mut holder = None;
@@ -367,7 +375,7 @@ fn choose_name(
 }
 
 /// Passes on to an entry what belongs to the name that it takes over; returns what has to be set once it is there.
-pub(super) fn inherit(entry: &mut Entry, old: &Node, arrival: &Arrival) -> Vec<Setting> {
+pub(super) fn inherit(entry: &mut Entry, old: &Node, arrival: &Arrival) -> Vec<EntrySetting> {
     entry.line = old.line;
     if arrival.is_upload && arrival.is_new && entry.body == old.body {
         entry.mode = entry.mode.or(old.mode);
@@ -378,15 +386,15 @@ pub(super) fn inherit(entry: &mut Entry, old: &Node, arrival: &Arrival) -> Vec<S
     let pinned = old.terms.claim.added().and_then(|added| added.copies);
     match &mut entry.terms.claim {
         Claim::Added(added) if arrival.is_upload => added.copies = added.copies.or(pinned),
-        _ => copies = copies.into_iter().chain(pinned).reduce(Factors::highest),
+        _ => copies = copies.into_iter().chain(pinned).reduce(ReplicationFactors::highest),
     }
     let mut settings =
-        Vec::from_iter(copies.filter(|_| entry.copies.is_none()).map(|own| Setting::Copies(Some(own))));
-    settings.extend(old.terms.min_boards.map(|count| Setting::MinBoards(Some(count))));
+        Vec::from_iter(copies.filter(|_| entry.copies.is_none()).map(|own| EntrySetting::Copies(Some(own))));
+    settings.extend(old.terms.min_boards.map(|count| EntrySetting::MinBoards(Some(count))));
     if let Some(folder) = old.as_folder().filter(|_| entry.is_folder()) {
-        settings.extend(old.terms.keep.map(|keep| Setting::Keep(Some(keep))));
-        settings.extend(folder.access.clone().map(|access| Setting::Access(Some(access))));
-        settings.extend(folder.quota.map(|quota| Setting::Quota(Some(quota))));
+        settings.extend(old.terms.keep.map(|keep| EntrySetting::Keep(Some(keep))));
+        settings.extend(folder.access.clone().map(|access| EntrySetting::Access(Some(access))));
+        settings.extend(folder.quota.map(|quota| EntrySetting::Quota(Some(quota))));
     }
     settings
 }
@@ -394,11 +402,11 @@ pub(super) fn inherit(entry: &mut Entry, old: &Node, arrival: &Arrival) -> Vec<S
 #[cfg(test)]
 mod tests {
     use super::*;
-    use pinfold_state::tree::{Body, Folder};
+    use pinfold_state::tree::{EntryKind, Folder};
     use std::cell::Cell;
 
-    fn entry(id: Id) -> Entry {
-        Entry::new(id, "photos", Body::Folder(Folder::default()), 0)
+    fn entry(id: EntryId) -> Entry {
+        Entry::new(id, "photos", EntryKind::Folder(Folder::default()), 0)
     }
 
     /// A tree in which somebody else takes the name `photos` after so many lookups.

@@ -10,7 +10,7 @@ use pinfold_base::runtime;
 use pinfold_base::types::PUBLIC_KEY;
 use pinfold_state::mark_in;
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{Batch, Claim, Lookup as _, Node, Op, StoredCid, Trail, Viewer, ROOT};
+use pinfold_state::tree::{Claim, Lookup as _, Node, NodePath, Op, OpBatch, StoredCid, Viewer, ROOT};
 
 fn marking(what: &str, public: bool) -> String {
     format!("marked {what} as {}", if public { "public" } else { "private" })
@@ -18,12 +18,12 @@ fn marking(what: &str, public: bool) -> String {
 
 impl Files {
     /// Whether it is marked, or in a marked folder.
-    pub fn is_marked(&self, what: &Trail) -> Result<bool> {
+    pub fn is_marked(&self, what: &NodePath) -> Result<bool> {
         Ok(self.marked(what)?.is_some())
     }
 
     /// The name of the outermost marked entry on the way, and whether that is the last one.
-    fn marked(&self, what: &Trail) -> Result<Option<(String, bool)>> {
+    fn marked(&self, what: &NodePath) -> Result<Option<(String, bool)>> {
         let entries = self.service.local.publicity()?.entries;
         for node in what.nodes() {
             if entries.contains(&node.id) || self.marked_pin(node.cid())?.is_some() {
@@ -38,13 +38,13 @@ impl Files {
         Ok(cid.filter(|_| pin.is_some_and(|pin| pin.mark() == Some(true))))
     }
 
-    pub async fn mark(&self, what: &Trail, public: bool) -> Result<()> {
+    pub async fn mark(&self, what: &NodePath, public: bool) -> Result<()> {
         self.set_mark(what, public).await?;
         self.audit(&marking(&audited(&what.path(), what.access()), public)).await;
         Ok(())
     }
 
-    async fn set_mark(&self, what: &Trail, public: bool) -> Result<()> {
+    async fn set_mark(&self, what: &NodePath, public: bool) -> Result<()> {
         self.principal.check_admin("publish")?;
         self.check_owner(what)?;
         if !public {
@@ -57,7 +57,7 @@ impl Files {
     }
 
     /// Refuses if removing its own mark would leave it public.
-    fn check_private(&self, what: &Trail) -> Result<()> {
+    fn check_private(&self, what: &NodePath) -> Result<()> {
         if let Some((folder, false)) = self.marked(what)? {
             return Err(Error::conflict(format!(
                 "{:?} is in the public folder {folder:?}: move it out of there",
@@ -84,7 +84,7 @@ impl Files {
     /// were any.
     pub(super) async fn unmark_added(&self, top: &Node) -> Result<bool> {
         let mut nodes = stream::iter([Ok(top.clone())]).chain(self.walk(top).map_ok(|(_, node)| node));
-        let mut batch = Batch::default();
+        let mut batch = OpBatch::default();
         let mut has_any = false;
         while let Some(node) = nodes.try_next().await? {
             let Some(added) = node.terms.claim.added().filter(|added| mark_in(&added.metadata) == Some(true))
@@ -101,7 +101,7 @@ impl Files {
 
     /// Ends the marks in a top-level folder that is about to be hidden; whether there were any. The state ends those that
     /// are set meanwhile.
-    pub(super) async fn end_marks(&self, folder: &Trail) -> Result<bool> {
+    pub(super) async fn end_marks(&self, folder: &NodePath) -> Result<bool> {
         let mut has_any = self.unmark_added(&folder.node).await?;
         for id in self.service.local.publicity()?.entries {
             if self

@@ -8,13 +8,13 @@ use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime;
-use pinfold_state::tree::{Id, Lookup as _, Node, Trail, DERIVED_IDS, LINKED, REMOVED, ROOT};
+use pinfold_state::tree::{EntryId, Lookup as _, Node, NodePath, DERIVED_IDS, LINKED, REMOVED, ROOT};
 
 /// Most top-level copies of restricted folders that a member can have, also in Removed.
 const MAX_COPIES: usize = 16;
 
 /// The ids of those copies, by which they are found without reading the top folder.
-fn copy_ids(user: &str) -> impl Iterator<Item = Id> + '_ {
+fn copy_ids(user: &str) -> impl Iterator<Item = EntryId> + '_ {
     (0..MAX_COPIES).map(move |n| derived_id(&format!("copy {n}"), user))
 }
 
@@ -44,7 +44,7 @@ impl Pool {
         self.0.first()?.as_folder()?.quota
     }
 
-    fn has(&self, trail: &Trail) -> bool {
+    fn has(&self, trail: &NodePath) -> bool {
         trail.area() == ROOT && trail.top().is_some_and(|top| self.0.iter().any(|folder| folder.id == top.id))
     }
 
@@ -64,7 +64,7 @@ impl Files {
     }
 
     /// The id for a top-level copy of a restricted folder by a member.
-    pub(super) fn id_for_copy(&self, user: &str) -> Result<Id> {
+    pub(super) fn id_for_copy(&self, user: &str) -> Result<EntryId> {
         copy_ids(user).find(|id| self.tree.node(*id) == Ok(None)).ok_or_else(|| {
             Error::too_large(format!(
                 "a member can have {MAX_COPIES} copies of restricted folders at the top level: copy it into your private folder"
@@ -178,7 +178,7 @@ impl Files {
     }
 
     /// The same for so many more bytes at a place.
-    pub(super) async fn check_shared_quota(&self, place: &Trail, bytes: u64) -> Result<()> {
+    pub(super) async fn check_shared_quota(&self, place: &NodePath, bytes: u64) -> Result<()> {
         let Some(top) = place.top().filter(|_| bytes > 0) else { return Ok(()) };
         let pool = self.pool(top)?;
         let Some(quota) = pool.quota() else { return Ok(()) };
@@ -211,7 +211,7 @@ impl Files {
     fn over_quota(&self, top: &Node) -> Error {
         let charged = self.tree.list(REMOVED).take_while(|_| top.terms.history > 0).flatten();
         let charged = charged.filter(|(_, item)| {
-            item.terms.stay.charge.is_some_and(|(folder, bytes)| folder == top.id && bytes > 0)
+            item.terms.retention.charge.is_some_and(|(folder, bytes)| folder == top.id && bytes > 0)
         });
         let first_end =
             charged.filter_map(|(_, item)| self.kept_until(item.origin.as_ref()?, &item).ok()).min();

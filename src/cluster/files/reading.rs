@@ -9,7 +9,7 @@ use pinfold_base::runtime;
 use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::Ipfs;
 use pinfold_raft::journal::{Behind, Place, KEPT};
-use pinfold_state::tree::{Id, Lookup as _, Node, Viewer, REMOVED, ROOT};
+use pinfold_state::tree::{EntryId, Lookup as _, Node, Viewer, REMOVED, ROOT};
 use pinfold_state::{Command, Event};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
@@ -21,10 +21,10 @@ pub(super) struct BundledFiles {
     /// The position in the log at which it was last found current.
     checked: Option<Place>,
     /// The folders that it was built from, with their bytes and files.
-    folders: Vec<(Id, u64, u64)>,
+    folders: Vec<(EntryId, u64, u64)>,
     hasher: RandomState,
     /// By the hash of their content, sorted.
-    entries: Vec<(u64, Id)>,
+    entries: Vec<(u64, EntryId)>,
 }
 
 fn has_content(node: &Node, cid: &Cid) -> bool {
@@ -110,7 +110,7 @@ impl Files {
     }
 
     /// The [`BundledFiles`] that may have this content. Blocks.
-    fn bundled_with(&self, cid: &Cid) -> Result<Vec<Id>> {
+    fn bundled_with(&self, cid: &Cid) -> Result<Vec<EntryId>> {
         let mut index = self.service.bundled.lock();
         let journal = self.service.local.consensus().journal();
         let now = Place::end_of(self.tree.0.applied().index);

@@ -11,7 +11,7 @@ use pinfold_base::runtime;
 use pinfold_base::types::AccessLevel;
 use pinfold_state::roster::Author;
 use pinfold_state::tree::{
-    Batch, Id, Lookup as _, Node, Op, Origin, Remnant, Trail, DISCARDED, REMOVED, ROOT,
+    EntryId, Lookup as _, Node, NodePath, Op, OpBatch, Remnant, RemovalOrigin, DISCARDED, REMOVED, ROOT,
 };
 use pinfold_state::{Pin, PinRequest};
 use std::collections::BTreeMap;
@@ -25,7 +25,7 @@ pub(super) const EMPTIED: i64 = i64::MIN;
 /// Something that can be restored.
 pub struct RemovedItem {
     /// With its own path, also if it was removed inside a folder.
-    pub origin: Origin,
+    pub origin: RemovalOrigin,
     pub node: Node,
     /// When it is deleted for good.
     pub until: Timestamp,
@@ -35,7 +35,7 @@ pub struct RemovedItem {
 
 /// What only a rewind has a use for: the empty file that Explorer and Finder create before they send its content, and a folder
 /// whose contents were restored into another.
-pub(super) fn is_placeholder(origin: &Origin, node: &Node) -> bool {
+pub(super) fn is_placeholder(origin: &RemovalOrigin, node: &Node) -> bool {
     if node.is_folder() {
         return node.files() == 0 && node.modified == EMPTIED;
     }
@@ -46,9 +46,9 @@ impl Files {
     /// What is directly in [`REMOVED`] or `LINKED`, as far as the viewer has this right where it came from.
     pub(super) fn set_aside(
         &self,
-        area: Id,
+        area: EntryId,
         right: AccessLevel,
-    ) -> BoxStream<'static, Result<(Origin, Node)>> {
+    ) -> BoxStream<'static, Result<(RemovalOrigin, Node)>> {
         let files = self.clone();
         let allowed = move |found: Result<(String, Node)>| {
             found.and_then(|(_, node)| files.allowed(node, right)).transpose()
@@ -56,14 +56,14 @@ impl Files {
         runtime::unblocked(self.tree.list(area).filter_map(allowed))
     }
 
-    pub(super) fn allowed(&self, node: Node, right: AccessLevel) -> Result<Option<(Origin, Node)>> {
+    pub(super) fn allowed(&self, node: Node, right: AccessLevel) -> Result<Option<(RemovalOrigin, Node)>> {
         let Some(origin) = node.origin.as_deref().cloned() else { return Ok(None) };
         Ok((self.right_to_set_aside(&node, &origin)? >= right).then_some((origin, node)))
     }
 
     /// What the caller may do with something that is directly in [`REMOVED`] or `LINKED`: as much as they could then and may do
     /// in its folder now, or everything if they managed it then. A remnant is only for those, and for its mover.
-    pub(super) fn right_to_set_aside(&self, node: &Node, origin: &Origin) -> Result<AccessLevel> {
+    pub(super) fn right_to_set_aside(&self, node: &Node, origin: &RemovalOrigin) -> Result<AccessLevel> {
         let (principal, then) = (&self.principal, origin.access.as_ref());
         if principal.manages(then) {
             return Ok(AccessLevel::Write);
@@ -81,7 +81,7 @@ impl Files {
     }
 
     /// Everything that can be restored, oldest first.
-    pub fn removed(&self) -> BoxStream<'static, Result<(Origin, Node)>> {
+    pub fn removed(&self) -> BoxStream<'static, Result<(RemovalOrigin, Node)>> {
         let all = self.set_aside(REMOVED, AccessLevel::Read);
         all.try_filter(|(origin, node)| std::future::ready(!is_placeholder(origin, node))).boxed()
     }
@@ -89,7 +89,7 @@ impl Files {
     /// The same with what is in those folders, as far as its path matches and that of its folder does not.
     pub fn search_removed(&self, search: NameSearch) -> BoxStream<'static, Result<RemovedItem>> {
         let files = self.clone();
-        let found = move |(origin, top): (Origin, Node)| {
+        let found = move |(origin, top): (RemovalOrigin, Node)| {
             let item = files.item(origin, &top)?;
             if search.matches(&item.origin.path) {
                 return Ok(stream::iter([Ok(item)]).boxed());
@@ -115,7 +115,7 @@ impl Files {
     }
 
     /// What is directly in a folder that is in Removed.
-    pub fn removed_in(&self, folder: Id) -> Result<BoxStream<'static, Result<RemovedItem>>> {
+    pub fn removed_in(&self, folder: EntryId) -> Result<BoxStream<'static, Result<RemovedItem>>> {
         let trail = self.one_removed(folder, AccessLevel::Read)?;
         let top = trail.top().unwrap_or(&trail.node);
         let item = self.item(trail.removed_from().unwrap_or_default(), top)?;
@@ -124,7 +124,7 @@ impl Files {
         ))
     }
 
-    fn item(&self, origin: Origin, top: &Node) -> Result<RemovedItem> {
+    fn item(&self, origin: RemovalOrigin, top: &Node) -> Result<RemovedItem> {
         let (is_unpinned, remnant) = (top.terms.claim.is_unpinned(), top.terms.remnant.clone());
         Ok(RemovedItem {
             until: self.kept_until(&origin, top)?,
@@ -136,7 +136,7 @@ impl Files {
     }
 
     /// Something in Removed, at any depth.
-    pub(super) fn one_removed(&self, id: Id, right: AccessLevel) -> Result<Trail> {
+    pub(super) fn one_removed(&self, id: EntryId, right: AccessLevel) -> Result<NodePath> {
         match self.tree.trail(id)?.filter(|trail| trail.area() == REMOVED && id != REMOVED) {
             Some(trail)
                 if self.right(&trail)? >= right && (trail.node.folder == REMOVED || trail.is_promised()) =>
@@ -150,7 +150,7 @@ impl Files {
     }
 
     /// Deletes one removed thing for good, or all that the caller may: a member only what was in their own folders.
-    pub async fn forget(&self, id: Option<Id>) -> Result<()> {
+    pub async fn forget(&self, id: Option<EntryId>) -> Result<()> {
         self.principal.check_unscoped("delete anything for good")?;
         let mut all = match id {
             Some(id) => {
@@ -159,13 +159,13 @@ impl Files {
             }
             None => self.set_aside(REMOVED, AccessLevel::Write),
         };
-        let mut batch = Batch::default();
+        let mut batch = OpBatch::default();
         let (mut count, mut last) = (0_u64, String::new());
         while let Some((origin, node)) = all.try_next().await? {
             let access = origin.access;
             if self.principal.manages(access.as_ref()) {
                 (count, last) = (count + 1, audited(&origin.path, access.as_ref()));
-                self.push(&mut batch, vec![Op::Discard(node.seen())]).await?;
+                self.push(&mut batch, vec![Op::Discard(node.expected())]).await?;
             } else if id.is_some() {
                 self.principal.check_admin("delete something for good that was not in your own folder")?;
             }
@@ -199,7 +199,7 @@ impl Files {
             }
         }
         let mut all = Vec::from_iter(current);
-        let is_version = |(origin, node): &(Origin, Node)| {
+        let is_version = |(origin, node): &(RemovalOrigin, Node)| {
             !is_placeholder(origin, node) && !node.terms.claim.is_unpinned() && node.terms.remnant.is_none()
         };
         for node in line.map(|line| self.tree.versions(line)).transpose()?.unwrap_or_default() {
@@ -235,7 +235,7 @@ impl Files {
 impl RemovedItem {
     /// An entry at a path below this folder.
     fn inner(&self, path: &str, node: Node) -> RemovedItem {
-        let origin = Origin { path: format!("{}/{path}", self.origin.path), ..self.origin.clone() };
+        let origin = RemovalOrigin { path: format!("{}/{path}", self.origin.path), ..self.origin.clone() };
         RemovedItem { origin, node, remnant: self.remnant.clone(), ..*self }
     }
 }

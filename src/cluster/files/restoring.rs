@@ -8,23 +8,25 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::types::AccessLevel;
 use pinfold_state::tree::{
-    Body, Claim, Entry, Folder, Id, Lookup as _, Node, Op, Origin, OwnSettings, Setting, Trail, REMOVED, ROOT,
+    Claim, Entry, EntryId, EntryKind, EntrySetting, Folder, Lookup as _, Node, NodePath, Op, OwnSettings,
+    RemovalOrigin, REMOVED, ROOT,
 };
 
 /// The operations that give a folder those of some settings of which it has none. Rights and quotas come with its record.
 fn inheriting(folder: &Entry, old: &Entry) -> Vec<Op> {
     let (own, old) = (OwnSettings::of(folder), OwnSettings::of(old));
     let settings = [
-        (own.copies.is_none() && old.copies.is_some()).then_some(Setting::Copies(old.copies)),
-        (own.min_boards.is_none() && old.min_boards.is_some()).then_some(Setting::MinBoards(old.min_boards)),
-        (own.keep.is_none() && old.keep.is_some()).then_some(Setting::Keep(old.keep)),
+        (own.copies.is_none() && old.copies.is_some()).then_some(EntrySetting::Copies(old.copies)),
+        (own.min_boards.is_none() && old.min_boards.is_some())
+            .then_some(EntrySetting::MinBoards(old.min_boards)),
+        (own.keep.is_none() && old.keep.is_some()).then_some(EntrySetting::Keep(old.keep)),
     ];
     settings.into_iter().flatten().map(|setting| Op::Set(folder.id, setting)).collect()
 }
 
 impl Files {
     /// Puts something back where it was. A folder merges with one of its name; anything else gets a number if that is taken.
-    pub async fn restore(&self, id: Id) -> Result<Placed> {
+    pub async fn restore(&self, id: EntryId) -> Result<Placed> {
         let trail = self.one_removed(id, AccessLevel::Write)?;
         let folder = Box::pin(self.folder_for(&trail)).await?;
         let node = trail.node;
@@ -43,13 +45,13 @@ impl Files {
     }
 
     /// Gives a path back to one of its [versions](Files::versions).
-    pub async fn revert(&self, path: &TreePath, version: Id) -> Result<()> {
+    pub async fn revert(&self, path: &TreePath, version: EntryId) -> Result<()> {
         let node = self.one_removed(version, AccessLevel::Write)?.node;
         self.place(&[Op::Review], &Arrival::moved(node), &self.target(path, Taken::Replace)?).await.map(drop)
     }
 
     /// The folder that a removed one is merged into. An earlier version is not, nor one that is still a pin or a token's folder.
-    fn merges_with(&self, removed: &Node, folder: Id) -> Result<Option<Node>> {
+    fn merges_with(&self, removed: &Node, folder: EntryId) -> Result<Option<Node>> {
         let roster = self.service.local.accounts().roster()?;
         let mut scopes = roster.rights.grants.values().filter_map(|grant| grant.scope);
         let stays_apart = !removed.is_folder()
@@ -81,14 +83,14 @@ impl Files {
         }
         // It stays for a rewind.
         let is_marked = removed.folder == REMOVED && self.service.local.checks_claims();
-        let emptied = is_marked.then_some(Op::Set(removed.id, Setting::Emptied(EMPTIED)));
+        let emptied = is_marked.then_some(Op::Set(removed.id, EntrySetting::Emptied(EMPTIED)));
         self.commit(emptied.into_iter().chain([Op::Review]).collect()).await?;
         Ok(Placed { path, entry: there.entry, existed: true, ..Placed::default() })
     }
 
     /// The folder that something returns to: the one that it came from, unless that is gone or has moved to other readers.
     /// What is missing on the way is created with the rights and settings that it had.
-    async fn folder_for(&self, removed: &Trail) -> Result<Id> {
+    async fn folder_for(&self, removed: &NodePath) -> Result<EntryId> {
         let origin = removed.removed_from().unwrap_or_default();
         let path = TreePath::parse(&origin.path)?.split()?.0;
         // From the inside out; the outer ones are missing if they were deleted for good.
@@ -98,7 +100,7 @@ impl Files {
         let mut missing = path.0.len();
         let mut folder = None;
         for (above, ancestor) in old.iter().enumerate().take(missing) {
-            let has_same_readers = |now: &Trail| {
+            let has_same_readers = |now: &NodePath| {
                 now.access() == origin.access.as_ref() || now.top().map(|top| top.id) == old_top
             };
             if let Some(now) =
@@ -116,7 +118,13 @@ impl Files {
     }
 
     /// Finds or creates one folder on the way, never with other permissions than it had.
-    async fn recreate(&self, above: Id, name: &Name, old: Option<&Node>, origin: &Origin) -> Result<Id> {
+    async fn recreate(
+        &self,
+        above: EntryId,
+        name: &Name,
+        old: Option<&Node>,
+        origin: &RemovalOrigin,
+    ) -> Result<EntryId> {
         let removed_top = old.filter(|old| old.origin.as_ref().is_some_and(|origin| origin.folder == ROOT));
         let access = removed_top.map_or(origin.access.as_ref(), |top| top.access()).filter(|_| above == ROOT);
         // One look at each name: a folder that appears after it may have other permissions.
@@ -135,7 +143,7 @@ impl Files {
             )));
         }
         let quota = old.and_then(|old| old.as_folder()?.quota.or(old.terms.dormant.as_ref()?.quota));
-        let body = Body::Folder(Folder { access: access.cloned(), quota, ..Folder::default() });
+        let body = EntryKind::Folder(Folder { access: access.cloned(), quota, ..Folder::default() });
         let folder = Entry::new(new_id()?, &name.text, body, now());
         let target = Target { folder: above, name: Some(name), taken: Taken::Refuse, merge: false };
         let (mut ops, _) = self.plan(&Arrival::created(folder.clone()), &target, None)?;

@@ -10,7 +10,9 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::runtime;
 use pinfold_base::types::AccessLevel;
-use pinfold_state::tree::{Batch, Id, Lookup as _, Node, Op, Origin, Trail, LINKED, REMOVED, ROOT};
+use pinfold_state::tree::{
+    EntryId, Lookup as _, Node, NodePath, Op, OpBatch, RemovalOrigin, LINKED, REMOVED, ROOT,
+};
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -32,15 +34,16 @@ pub(super) struct Now {
 impl Now {
     /// Whether a full board may take something in Removed.
     pub(super) fn may_squeeze(&self, node: &Node) -> bool {
-        !node.terms.stay.is_protected && self.has_passed(node, SAFE_FOR)
+        !node.terms.retention.is_protected && self.has_passed(node, SAFE_FOR)
     }
 
     /// Whether something has certainly been in Removed for this long.
     fn has_passed(&self, node: &Node, time: Duration) -> bool {
         let index = node.terms.removed_in;
         // Earlier releases recorded only the date.
-        let is_due =
-            |origin: &Origin| index > 0 || Timestamp::from_unix_nanos(origin.at).plus(time) <= self.wall;
+        let is_due = |origin: &RemovalOrigin| {
+            index > 0 || Timestamp::from_unix_nanos(origin.at).plus(time) <= self.wall
+        };
         self.marks.age(index) >= time && node.origin.as_deref().is_some_and(is_due)
     }
 }
@@ -51,11 +54,11 @@ impl Files {
     }
 
     /// For how long what is removed at a place can be restored.
-    pub fn keep(&self, place: &Trail) -> Duration {
+    pub fn keep(&self, place: &NodePath) -> Duration {
         self.or_default(place.keep())
     }
 
-    pub(super) fn check_keep(&self, what: &Trail, seconds: Option<u64>) -> Result<()> {
+    pub(super) fn check_keep(&self, what: &NodePath, seconds: Option<u64>) -> Result<()> {
         if !self.principal.manages(what.access()) {
             self.principal
                 .check_admin("set for how long files stay in Removed, except in a folder of one's own")?;
@@ -67,13 +70,13 @@ impl Files {
     }
 
     /// The time of something in Removed: what it had when it was removed, unless its folder has been given more since.
-    fn kept_for(&self, origin: &Origin, node: &Node) -> Result<Duration> {
+    fn kept_for(&self, origin: &RemovalOrigin, node: &Node) -> Result<Duration> {
         let folder = self.tree.trail(origin.folder)?.filter(|_| node.terms.keep.is_none());
         let more = folder.and_then(|folder| folder.keep()).max(node.terms.longest_keep);
-        Ok(self.or_default(node.terms.stay.keep).max(Duration::from_secs(more.unwrap_or(0))))
+        Ok(self.or_default(node.terms.retention.keep).max(Duration::from_secs(more.unwrap_or(0))))
     }
 
-    pub fn kept_until(&self, origin: &Origin, node: &Node) -> Result<Timestamp> {
+    pub fn kept_until(&self, origin: &RemovalOrigin, node: &Node) -> Result<Timestamp> {
         Ok(Timestamp::from_unix_nanos(origin.at).plus(self.kept_for(origin, node)?))
     }
 
@@ -84,7 +87,7 @@ impl Files {
     }
 
     /// Forgets the moves that no rewind could make use of any more.
-    async fn expire_moves(&self, now: &Now, batch: &mut Batch) -> Result<()> {
+    async fn expire_moves(&self, now: &Now, batch: &mut OpBatch) -> Result<()> {
         let mut moves = runtime::unblocked(self.tree.moves());
         while let Some(moved) = moves.try_next().await? {
             // A remnant may stand in for an entry that is gone.
@@ -96,9 +99,9 @@ impl Files {
     }
 
     /// The folder with a quota that something was removed from, and that quota.
-    fn quota_at(&self, origin: &Origin) -> Result<Option<(Id, u64)>> {
+    fn quota_at(&self, origin: &RemovalOrigin) -> Result<Option<(EntryId, u64)>> {
         let folder = self.tree.trail(origin.folder)?.filter(|folder| folder.area() == ROOT);
-        Ok(folder.as_ref().and_then(Trail::top).and_then(|top| Some((top.id, top.as_folder()?.quota?))))
+        Ok(folder.as_ref().and_then(NodePath::top).and_then(|top| Some((top.id, top.as_folder()?.quota?))))
     }
 
     /// Discards links that have ended, and removed things that are too old or too many.
@@ -108,28 +111,29 @@ impl Files {
         }
         let settings = &self.service.local.settings;
         let now = Now { marks: self.marks(ages).await?, wall: self.service.local.confirmed_time().await? };
-        let mut batch = Batch::default();
+        let mut batch = OpBatch::default();
         let mut links = self.visible(self.tree.list(LINKED));
         while let Some((_, link)) = links.try_next().await? {
             if link.expires.is_none_or(|end| end <= now.wall.unix_nanos()) {
-                self.push(&mut batch, vec![Op::Discard(link.seen())]).await?;
+                self.push(&mut batch, vec![Op::Discard(link.expected())]).await?;
             }
         }
         self.expire_moves(&now, &mut batch).await?;
-        let is_version = |origin: &Origin, node: &Node| {
+        let is_version = |origin: &RemovalOrigin, node: &Node| {
             origin.replaced
-                && !node.terms.stay.is_protected
+                && !node.terms.retention.is_protected
                 && !node.terms.claim.is_unpinned()
                 && !is_placeholder(origin, node)
         };
         // The versions of each file in the order of the log, which no clock can change.
-        let mut versions = HashMap::<Id, Vec<(u64, i64, Id)>>::new();
+        let mut versions = HashMap::<EntryId, Vec<(u64, i64, EntryId)>>::new();
         // A folder with a quota may have as much again in Removed.
-        let mut used = HashMap::<Id, u64>::new();
-        let is_live =
-            |id: Id| self.tree.trail(id).is_ok_and(|trail| trail.is_some_and(|trail| trail.area() == ROOT));
+        let mut used = HashMap::<EntryId, u64>::new();
+        let is_live = |id: EntryId| {
+            self.tree.trail(id).is_ok_and(|trail| trail.is_some_and(|trail| trail.area() == ROOT))
+        };
         let is_counted = |node: &Node| {
-            !node.terms.stay.is_protected
+            !node.terms.retention.is_protected
                 && !node.terms.claim.is_unpinned()
                 && !node.terms.remnant.as_ref().is_some_and(|remnant| is_live(remnant.of))
         };
@@ -153,13 +157,13 @@ impl Files {
                 versions.get(&node.line).is_some_and(|surplus| surplus.binary_search(&place).is_ok())
                     || settings.versions_kept == 0
                         && is_placeholder(&origin, &node)
-                        && !node.terms.stay.is_protected;
+                        && !node.terms.retention.is_protected;
             let quota = if used.is_empty() || !is_counted(&node) { None } else { self.quota_at(&origin)? };
             let is_over_quota = quota.is_some_and(|(folder, quota)| used.get(&folder) > Some(&quota))
                 && now.has_passed(&node, SAFE_FOR);
             // A board whose clock was not set removed it. Its date is today's.
             if origin.at < PLAUSIBLE && super::now() >= PLAUSIBLE {
-                self.push(&mut batch, vec![Op::Remove { what: node.seen(), replaced: origin.replaced }])
+                self.push(&mut batch, vec![Op::Remove { what: node.expected(), replaced: origin.replaced }])
                     .await?;
             } else if (is_surplus || is_over_quota || now.has_passed(&node, self.kept_for(&origin, &node)?))
                 && self.is_dispensable(&origin, &node).await?
@@ -167,14 +171,14 @@ impl Files {
                 if let Some(used) = quota.and_then(|(folder, _)| used.get_mut(&folder)) {
                     *used = used.saturating_sub(node.size);
                 }
-                self.push(&mut batch, vec![Op::Discard(node.seen())]).await?;
+                self.push(&mut batch, vec![Op::Discard(node.expected())]).await?;
             }
         }
         self.commit(batch.take()).await
     }
 
     /// An older version stays until what replaced it has its copies.
-    pub(super) async fn is_dispensable(&self, origin: &Origin, node: &Node) -> Result<bool> {
+    pub(super) async fn is_dispensable(&self, origin: &RemovalOrigin, node: &Node) -> Result<bool> {
         match self.tree.child(origin.folder, &Name::new(&node.name)?.key)?.filter(|_| origin.replaced) {
             Some(current) => Ok(self.replica_summary(&current).await?.standing == RequestStatus::Pinned),
             None => Ok(true),

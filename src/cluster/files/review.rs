@@ -7,16 +7,17 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::types::FolderAccess;
 use pinfold_state::tree::{
-    Batch, Claim, Factors, Id, Lookup as _, Note, Op, StoredCid, DISCARDED, REMOVED, ROOT, STAGED,
+    Claim, EntryId, LeaderNote, Lookup as _, Op, OpBatch, ReplicationFactors, StoredCid, DISCARDED, REMOVED,
+    ROOT, STAGED,
 };
-use pinfold_state::{links, Pin, Pins, ShareLink, Shares};
+use pinfold_state::{links, ClaimShares, Pin, PinReader, ShareLink};
 use std::collections::HashMap;
 
 /// What the entries of a pin need.
 struct Finding {
     pin: Box<Pin>,
     /// Another number of copies than they have.
-    factors: Option<Factors>,
+    factors: Option<ReplicationFactors>,
     /// It is a folder's pin, and keeps files that want different numbers of copies, or that have left a restricted folder.
     is_mixed: bool,
     /// It is the pin of a folder that has changed, and may keep files that are gone.
@@ -33,7 +34,7 @@ struct Users {
     is_explicit: bool,
     /// One of them was made as a claim of its own.
     is_recorded: bool,
-    wishes: Vec<Factors>,
+    wishes: Vec<ReplicationFactors>,
     /// The different permissions that they have.
     permissions: Vec<Option<FolderAccess>>,
     /// One of them is in the tree, but not in a folder that has all of the content.
@@ -41,17 +42,17 @@ struct Users {
     /// One of its files is in Removed.
     has_removed: bool,
     /// The folders that have all of the pin's content, each with its number of copies unless that differs within it.
-    whole_folders: HashMap<Id, Option<Factors>>,
+    whole_folders: HashMap<EntryId, Option<ReplicationFactors>>,
 }
 
 impl Files {
     /// Goes through all pins, if a change has asked for that.
     pub(super) async fn review(&self) -> Result<()> {
-        let Some(asked) = self.tree.note(Note::Review)? else { return Ok(()) };
+        let Some(asked) = self.tree.note(LeaderNote::Review)? else { return Ok(()) };
         let files = self.clone();
         let judge = move |pin: Result<Pin>| pin.and_then(|pin| files.judge(pin)).transpose();
-        let mut findings = runtime::unblocked(Pins::new(self.tree.0.clone()).iter().filter_map(judge));
-        let mut batch = Batch::default();
+        let mut findings = runtime::unblocked(PinReader::new(self.tree.0.clone()).iter().filter_map(judge));
+        let mut batch = OpBatch::default();
         let mut unfit = Vec::new();
         while let Some(Finding { pin, factors, is_mixed, is_outdated }) = findings.try_next().await? {
             if let Some(factors) = factors {
@@ -71,14 +72,14 @@ impl Files {
                 self.begin_split(&pin.cid).await?;
             }
         }
-        self.commit(vec![Op::Note { note: Note::Review, from: Some(asked), to: None }]).await?;
+        self.commit(vec![Op::Note { note: LeaderNote::Review, from: Some(asked), to: None }]).await?;
         self.service.placement.request_pass();
         Ok(())
     }
 
     /// Does for one pin what the review that was just asked for would do to its number of copies.
     pub(super) async fn review_now(&self, cid: Cid) -> Result<()> {
-        let Some(asked) = self.tree.note(Note::Review)? else { return Ok(()) };
+        let Some(asked) = self.tree.note(LeaderNote::Review)? else { return Ok(()) };
         let Some(pin) = self.service.local.find(&cid)? else { return Ok(()) };
         let files = self.clone();
         match runtime::unblock(move || files.judge(pin)).await? {
@@ -128,12 +129,12 @@ impl Files {
     }
 
     fn judge(&self, pin: Pin) -> Result<Option<Finding>> {
-        let Some(files) = Shares::of(&self.tree, &pin)?.files else { return Ok(None) };
+        let Some(files) = ClaimShares::of(&self.tree, &pin)?.files else { return Ok(None) };
         let users = self.users_of(pin.cid)?;
         let is_own = pin.is_only_filed();
         let is_open = |link: &ShareLink| link.cid == pin.cid && link.until.unix_nanos() > super::now();
         let may_change = users.has_parts && is_own && !links(&*self.tree.0)?.iter().any(is_open);
-        let wish = users.wishes.iter().copied().reduce(Factors::highest).unwrap_or(files.copies);
+        let wish = users.wishes.iter().copied().reduce(ReplicationFactors::highest).unwrap_or(files.copies);
         // Splitting frees nothing while one folder needs all of the content with the highest number.
         let is_all_needed = users.whole_folders.values().any(|own| *own == Some(wish));
         // Those who see only the files that were taken out do not see its pin, and their backups would lack them.
@@ -163,7 +164,7 @@ impl Files {
 
     /// Everyone who holds it stays for now; a copy is dropped only when the others are verified. It lowers the number only if the
     /// note of the review is still `review`.
-    pub(super) fn recount(&self, pin: &Pin, factors: Factors, review: Option<Vec<u8>>) -> Op {
+    pub(super) fn recount(&self, pin: &Pin, factors: ReplicationFactors, review: Option<Vec<u8>>) -> Op {
         let wanted = Pin { replication_min: factors.0, replication_max: factors.1, ..pin.clone() };
         let holders = if pin.is_everywhere() {
             self.service.local.holder_ids()

@@ -7,7 +7,9 @@ use super::{now, Files};
 use pinfold_base::error::Result;
 use pinfold_base::input::path::{is_clutter, Name};
 use pinfold_base::runtime;
-use pinfold_state::tree::{Body, Id, Lookup as _, Moved, Node, Op, Trail, Tree, REMOVED, ROOT};
+use pinfold_state::tree::{
+    EntryId, EntryKind, Lookup as _, MoveRecord, Node, NodePath, Op, Tree, REMOVED, ROOT,
+};
 use std::time::Duration;
 
 /// Between renaming the old file and deleting it, the new one may be uploaded.
@@ -44,7 +46,7 @@ fn recent_removals(tree: &Tree, span: Duration) -> Result<Vec<Node>> {
 }
 
 fn has_versions(node: &Node) -> bool {
-    node.body == Body::File && !is_clutter(&node.name)
+    node.body == EntryKind::File && !is_clutter(&node.name)
 }
 
 /// Moves `new` to where it is, as the next version of `old`.
@@ -57,7 +59,7 @@ fn succeeding(old: &Node, new: Node) -> Result<Vec<Op>> {
 
 impl Files {
     /// Removes a file as replaced, if it was just renamed and another one has its name. Returns whether it did.
-    pub(super) async fn remove_as_version(&self, old: &Trail) -> Result<bool> {
+    pub(super) async fn remove_as_version(&self, old: &NodePath) -> Result<bool> {
         if old.node.version == 0 || !has_versions(&old.node) {
             return Ok(false);
         }
@@ -80,7 +82,7 @@ impl Files {
     }
 
     /// Lets a file under a new name continue the one that was deleted there just before. Its upload took `upload`.
-    pub async fn continue_deleted(&self, new: Id, upload: Duration) -> Result<()> {
+    pub async fn continue_deleted(&self, new: EntryId, upload: Duration) -> Result<()> {
         let removed = recent_removals(&self.tree, DELETED_WITHIN + upload)?;
         if removed.is_empty() {
             return Ok(());
@@ -98,7 +100,7 @@ impl Files {
         // A file that has had the name since then is the one that continues it.
         let (tree, since, folder, name) =
             (self.tree.clone(), old.terms.removed_in, new.node.folder, old.name.clone());
-        let left_it = move |moved: Moved| moved.former.folder == folder && moved.former.name == name;
+        let left_it = move |moved: MoveRecord| moved.former.folder == folder && moved.former.name == name;
         if runtime::unblock(move || tree.moves_from(since + 1).any(|moved| moved.ok().is_none_or(&left_it)))
             .await
         {
@@ -107,7 +109,7 @@ impl Files {
         self.commit_unless_changed(succeeding(old, new.node)?).await.map(drop)
     }
 
-    fn writable_file(&self, id: Id) -> Result<Option<Trail>> {
+    fn writable_file(&self, id: EntryId) -> Result<Option<NodePath>> {
         match self.tree.trail(id)? {
             Some(file) if file.area() == ROOT && has_versions(&file.node) && self.may_write(&file)? => {
                 Ok(Some(file))

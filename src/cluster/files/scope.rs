@@ -3,13 +3,13 @@
 use super::Files;
 use pinfold_base::error::Result;
 use pinfold_base::input::path::{TreePath, MAX_DEPTH};
-use pinfold_state::tree::{Body, FileEvent, Id, Lookup as _, Node, Origin, Trail, ROOT};
+use pinfold_state::tree::{EntryId, EntryKind, FileEvent, Lookup as _, Node, NodePath, RemovalOrigin, ROOT};
 
 /// The way from the top folder to a token's own. The default hides nothing.
 #[derive(Clone, Default)]
 pub(super) struct Window {
-    above: Vec<Id>,
-    folder: Option<Id>,
+    above: Vec<EntryId>,
+    folder: Option<EntryId>,
     size: u64,
     files: u64,
 }
@@ -26,7 +26,7 @@ impl Window {
             let entry = &mut *node.entry;
             (entry.content, entry.keeper, entry.size) = (None, None, self.size);
             entry.properties.clear();
-            if let Body::Folder(folder) = &mut entry.body {
+            if let EntryKind::Folder(folder) = &mut entry.body {
                 folder.files = self.files;
             }
         }
@@ -36,13 +36,13 @@ impl Window {
 
 impl Files {
     /// The folder of a token, unless it is removed or cannot be read.
-    fn scope_folder(&self) -> Option<Trail> {
+    fn scope_folder(&self) -> Option<NodePath> {
         self.tree.trail(self.principal.scope?.folder).ok()?.filter(|trail| trail.area() == ROOT)
     }
 
     pub(super) fn window(&self) -> Window {
         match self.scope_folder() {
-            Some(Trail { above, node }) => Window {
+            Some(NodePath { above, node }) => Window {
                 above: above.iter().map(|folder| folder.id).collect(),
                 folder: Some(node.id),
                 size: node.size,
@@ -54,7 +54,7 @@ impl Files {
     }
 
     /// Whether an entry is the token's folder, is in it, or was removed from it.
-    pub(super) fn is_in_scope(&self, mut id: Id) -> Result<bool> {
+    pub(super) fn is_in_scope(&self, mut id: EntryId) -> Result<bool> {
         let Some(scope) = self.principal.scope else { return Ok(true) };
         for _ in 0..MAX_DEPTH {
             let Some(trail) = self.tree.trail(id)? else { break };
@@ -68,7 +68,7 @@ impl Files {
     }
 
     /// Whether something was removed from a token's folder, and from one that is still there.
-    pub(super) fn was_in_scope(&self, origin: &Origin) -> Result<bool> {
+    pub(super) fn was_in_scope(&self, origin: &RemovalOrigin) -> Result<bool> {
         let Some(scope) = self.principal.scope else { return Ok(true) };
         Ok(self.is_in_scope(origin.folder)?
             && self.ancestors_at(origin.folder, origin.at)?.iter().any(|folder| folder.id == scope.folder))
@@ -76,7 +76,7 @@ impl Files {
 
     /// Whether the caller may hear of a change.
     pub fn hears(&self, event: &FileEvent) -> bool {
-        let is_within = |folder: Trail| {
+        let is_within = |folder: NodePath| {
             Some(TreePath::parse(&event.path).ok()?.is_within(&TreePath::parse(&folder.path()).ok()?))
         };
         self.principal.sees(event.access.as_ref())

@@ -9,28 +9,32 @@ use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime;
 use pinfold_base::types::{AccessLevel, FolderAccess};
 use pinfold_state::tree::{
-    opens_wider, Factors, FolderForm, Id, Lookup as _, Op, Setting, Trail, Viewer, DERIVED_IDS, ROOT,
+    opens_wider, EntryId, EntrySetting, FolderForm, Lookup as _, NodePath, Op, ReplicationFactors, Viewer,
+    DERIVED_IDS, ROOT,
 };
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// What the audit log says of a setting; `None` for those that it does not record.
-fn described(setting: &Setting) -> Option<(&'static str, String)> {
+fn described(setting: &EntrySetting) -> Option<(&'static str, String)> {
     let or_inherit = |value: Option<String>| value.unwrap_or_else(|| "inherit".to_owned());
     Some(match setting {
-        Setting::Copies(copies) => {
-            let count =
-                copies.map(|Factors(count, _)| if count < 0 { "all".to_owned() } else { count.to_string() });
+        EntrySetting::Copies(copies) => {
+            let count = copies.map(
+                |ReplicationFactors(count, _)| if count < 0 { "all".to_owned() } else { count.to_string() },
+            );
             ("number of copies", or_inherit(count))
         }
-        Setting::MinBoards(count) => ("minimum of boards", or_inherit(count.map(|count| count.to_string()))),
-        Setting::Keep(keep) => {
+        EntrySetting::MinBoards(count) => {
+            ("minimum of boards", or_inherit(count.map(|count| count.to_string())))
+        }
+        EntrySetting::Keep(keep) => {
             ("time in Removed", or_inherit(keep.map(|keep| format_duration(Duration::from_secs(keep)))))
         }
-        Setting::Quota(quota) => {
+        EntrySetting::Quota(quota) => {
             ("quota", quota.map_or_else(|| "none".to_owned(), |bytes| format!("{bytes} bytes")))
         }
-        Setting::Access(access) => {
+        EntrySetting::Access(access) => {
             ("permissions", if access.is_some() { "restricted" } else { "everyone" }.to_owned())
         }
         _ => return None,
@@ -39,7 +43,7 @@ fn described(setting: &Setting) -> Option<(&'static str, String)> {
 
 impl Files {
     /// Returns sentences on what else that has done.
-    pub async fn set(&self, what: &Trail, settings: Vec<Setting>) -> Result<Vec<String>> {
+    pub async fn set(&self, what: &NodePath, settings: Vec<EntrySetting>) -> Result<Vec<String>> {
         self.check_write(what)?;
         let mut ops = Vec::new();
         let mut notes = Vec::new();
@@ -49,29 +53,32 @@ impl Files {
         let mut is_hidden = false;
         for mut setting in settings {
             match &mut setting {
-                Setting::Copies(wanted) => {
+                EntrySetting::Copies(wanted) => {
                     self.principal.check_admin("set the number of copies")?;
                     self.check_copies(*wanted)?;
                     copies = wanted.unwrap_or(copies);
                     ops.push(Op::Review);
                 }
-                Setting::MinBoards(count) => {
+                EntrySetting::MinBoards(count) => {
                     self.principal.check_admin("set the number of copies")?;
                     self.check_min_boards(what, *count, copies)?;
                 }
-                Setting::Quota(_) => {
+                EntrySetting::Quota(_) => {
                     self.principal.check_admin("set quotas")?;
                     self.check_owner(what)?;
                 }
-                Setting::Keep(keep) => self.check_keep(what, *keep)?,
-                Setting::Access(access) => {
+                EntrySetting::Keep(keep) => self.check_keep(what, *keep)?,
+                EntrySetting::Access(access) => {
                     *access = self.checked_access(what, access.take())?;
                     notes.extend(self.keep_tokens(what, access)?);
                     is_hidden = Viewer::Other.sees(what.access()) && !Viewer::Other.sees(access.as_ref());
                 }
                 _ => {}
             }
-            is_written |= matches!(setting, Setting::Modified(_) | Setting::Mode(_) | Setting::Property(..));
+            is_written |= matches!(
+                setting,
+                EntrySetting::Modified(_) | EntrySetting::Mode(_) | EntrySetting::Property(..)
+            );
             records.extend(described(&setting));
             notes.extend(Box::pin(self.reach_of(what, &setting)).await?);
             ops.push(Op::Set(what.node.id, setting));
@@ -95,9 +102,14 @@ impl Files {
 
     /// Finds or creates the folder of a new token, which permissions know by `name`. With `is_private`, it is for that and the
     /// caller alone.
-    pub(crate) async fn folder_for_token(&self, path: &TreePath, name: &str, is_private: bool) -> Result<Id> {
+    pub(crate) async fn folder_for_token(
+        &self,
+        path: &TreePath,
+        name: &str,
+        is_private: bool,
+    ) -> Result<EntryId> {
         let top = self.find(&TreePath(path.0[..1].to_vec()))?;
-        let old = top.as_ref().and_then(Trail::access);
+        let old = top.as_ref().and_then(NodePath::access);
         let maker = if let Viewer::User(user) = &self.principal.viewer { Some(user.clone()) } else { None };
         let mut users = BTreeMap::from([(name.to_owned(), AccessLevel::Write)]);
         users.retain(|user, _| maker.as_ref() != Some(user));
@@ -129,7 +141,7 @@ impl Files {
                 access.users.insert(name.to_owned(), AccessLevel::Write);
             }
             Box::pin(self.end_marks(&folder)).await?;
-            self.commit(vec![Op::Set(folder.node.id, Setting::Access(access))]).await?;
+            self.commit(vec![Op::Set(folder.node.id, EntrySetting::Access(access))]).await?;
             self.audit(&format!("made {} private for a token", audited(&folder.path(), old))).await;
         }
         Ok(folder.node.id)
@@ -137,7 +149,7 @@ impl Files {
 
     /// Names in new permissions the folder's tokens that act for no user, so that they keep working. Returns a sentence on the
     /// others, if their users lose rights.
-    fn keep_tokens(&self, folder: &Trail, access: &mut Option<FolderAccess>) -> Result<Option<String>> {
+    fn keep_tokens(&self, folder: &NodePath, access: &mut Option<FolderAccess>) -> Result<Option<String>> {
         let Some(access) = access else { return Ok(None) };
         access.users.retain(|name, _| !name.starts_with(FolderAccess::TOKEN));
         let roster = self.service.local.accounts().roster()?;
@@ -163,15 +175,15 @@ impl Files {
     }
 
     /// A sentence on how many private folders follow a setting of the top folder.
-    async fn reach_of(&self, what: &Trail, setting: &Setting) -> Result<Option<String>> {
+    async fn reach_of(&self, what: &NodePath, setting: &EntrySetting) -> Result<Option<String>> {
         let Some((name, _)) = described(setting).filter(|_| what.node.id == ROOT) else { return Ok(None) };
         let (tree, setting) = (self.tree.clone(), setting.clone());
         let count = runtime::unblock(move || -> Result<u64> {
             tree.list(ROOT).try_fold(0, |count, top| {
                 let top = top?.1;
                 let has_own = match setting {
-                    Setting::Copies(_) => top.copies.is_some(),
-                    Setting::MinBoards(_) => top.terms.min_boards.is_some(),
+                    EntrySetting::Copies(_) => top.copies.is_some(),
+                    EntrySetting::MinBoards(_) => top.terms.min_boards.is_some(),
                     _ => top.terms.keep.is_some(),
                 };
                 Result::Ok(count + u64::from(top.id >= DERIVED_IDS && top.access().is_some() && !has_own))

@@ -12,7 +12,9 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_ipfs::unixfs::{self, Needed, Pruned};
 use pinfold_ipfs::Block;
-use pinfold_state::tree::{unsettled, Bundle, Factors, Lookup as _, Node, Op, StoredCid, Trail};
+use pinfold_state::tree::{
+    unsettled, Bundle, Lookup as _, Node, NodePath, Op, ReplicationFactors, StoredCid,
+};
 use pinfold_state::{Command, Pin};
 
 fn rebundling(keeper: StoredCid, from: Bundle, to: Bundle) -> Op {
@@ -62,7 +64,7 @@ impl Files {
         let tree = self.tree.clone();
         runtime::unblock(move || {
             let mut needed = Needed::default();
-            let note = |trail: Trail| {
+            let note = |trail: NodePath| {
                 let is_whole = |folder: &Node| folder.content.is_some() && folder.keeper == trail.node.keeper;
                 if let Some(cid) = trail.node.cid() {
                     needed.add(&cid, trail.above.last().is_some_and(is_whole));
@@ -84,7 +86,7 @@ impl Files {
             allocations: old.allocations.clone(),
             ..Pin::new(root, Timestamp::now())
         };
-        Factors(new.replication_min, new.replication_max) = old.factors();
+        ReplicationFactors(new.replication_min, new.replication_max) = old.factors();
         let mut storing = Storing::beside(&self.service, &new)?;
         for block in blocks {
             storing.sink().put(block).await?;

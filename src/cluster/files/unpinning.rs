@@ -11,8 +11,8 @@ use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime;
 use pinfold_base::types::{AccessLevel, UnpinOutcome};
 use pinfold_state::tree::{
-    expiries, split_folders, Added, Batch, Claim, Ending, Factors, Id, Lookup as _, Node, Op, StoredCid,
-    Trail, LINKED, REMOVED, ROOT,
+    expiries, split_folders, AddedClaim, Claim, ClaimEnd, EntryId, Lookup as _, Node, NodePath, Op, OpBatch,
+    ReplicationFactors, StoredCid, LINKED, REMOVED, ROOT,
 };
 use pinfold_state::{Pin, RequestId};
 
@@ -44,7 +44,7 @@ impl Files {
             ..UnpinOutcome::default()
         };
         if !pin {
-            let found = self.end_added(cid, name, Ending::Unpin, &mut went).await?;
+            let found = self.end_added(cid, name, ClaimEnd::Unpin, &mut went).await?;
             if !found && ended.is_none() {
                 self.check_no_file_has(cid).await?;
             }
@@ -92,7 +92,7 @@ impl Files {
             let Some(folder) = self.tree.trail(folder)? else { continue };
             if self.principal.viewer.sees(self.tree.access(&folder)?.as_ref()) {
                 let mut pin = Pin::new(cid, Timestamp::from_unix_nanos(folder.node.created).trunc());
-                Factors(pin.replication_min, pin.replication_max) = self.copies(&folder);
+                ReplicationFactors(pin.replication_min, pin.replication_max) = self.copies(&folder);
                 return Ok((pin, went));
             }
         }
@@ -160,13 +160,13 @@ impl Files {
         &self,
         cid: Cid,
         name: Option<&str>,
-        ending: Ending,
+        ending: ClaimEnd,
         went: &mut UnpinOutcome,
     ) -> Result<bool> {
         let mut attempts = 1;
         loop {
             let mut entries = self.added(cid).await?;
-            entries.retain(|(trail, _)| ending != Ending::Removal || trail.area() == ROOT);
+            entries.retain(|(trail, _)| ending != ClaimEnd::Removal || trail.area() == ROOT);
             if let Some(name) = name {
                 self.retain_named(&mut entries, name)?;
             }
@@ -179,7 +179,7 @@ impl Files {
     }
 
     /// Keeps the entry at this path and its earlier versions, or else the entries with this pin name.
-    fn retain_named(&self, entries: &mut Vec<(Trail, Added)>, name: &str) -> Result<()> {
+    fn retain_named(&self, entries: &mut Vec<(NodePath, AddedClaim)>, name: &str) -> Result<()> {
         match TreePath::parse(name).ok().map(|path| self.find(&path)).transpose()?.flatten() {
             Some(named) => entries.retain(|(trail, _)| {
                 trail.node.id == named.node.id
@@ -192,15 +192,15 @@ impl Files {
 
     async fn end_entries(
         &self,
-        entries: &[(Trail, Added)],
-        ending: Ending,
+        entries: &[(NodePath, AddedClaim)],
+        ending: ClaimEnd,
         went: &mut UnpinOutcome,
     ) -> Result<()> {
         for (trail, added) in entries {
             if self.service.local.has_claims() {
                 self.end_entry(trail.node.id, ending).await?;
             } else if trail.area() == ROOT {
-                self.commit(vec![Op::Remove { what: trail.node.seen(), replaced: false }]).await?;
+                self.commit(vec![Op::Remove { what: trail.node.expected(), replaced: false }]).await?;
             }
             let list = if added.is_presumed { &mut went.removed } else { &mut went.files };
             let path = trail.node.origin.as_ref().map_or_else(|| trail.path(), |origin| origin.path.clone());
@@ -211,7 +211,7 @@ impl Files {
         Ok(())
     }
 
-    async fn end_entry(&self, id: Id, ending: Ending) -> Result<()> {
+    async fn end_entry(&self, id: EntryId, ending: ClaimEnd) -> Result<()> {
         self.commit(vec![Op::End(id, ending)]).await?;
         match self.tree.node(id)? {
             Some(node) if node.terms.claim.is_unpinned() => self.rekeep_below(&node, None).await,
@@ -224,7 +224,7 @@ impl Files {
         if !folder.is_folder() {
             return Ok(());
         }
-        let mut batch = Batch::default();
+        let mut batch = OpBatch::default();
         let mut below = self.walk(folder);
         while let Some((_, node)) = below.try_next().await? {
             self.push(&mut batch, vec![Op::Rekeep(node.id, keeper)]).await?;
@@ -247,7 +247,7 @@ impl Files {
 
     /// Moves the added entries of a CID to Removed.
     pub(super) async fn remove_added(&self, cid: Cid) -> Result<()> {
-        self.end_added(cid, None, Ending::Removal, &mut UnpinOutcome::default()).await.map(drop)
+        self.end_added(cid, None, ClaimEnd::Removal, &mut UnpinOutcome::default()).await.map(drop)
     }
 
     /// Ends the claims of the added entries that have expired; the next expiry.
@@ -264,7 +264,7 @@ impl Files {
                     next = next.into_iter().chain([expiry]).min();
                     continue;
                 }
-                self.end_entry(id, Ending::Expiry(at)).await?;
+                self.end_entry(id, ClaimEnd::Expiry(at)).await?;
                 log::info!(target: "cluster", "unpinned the file {id:016x}: it expired on {} UTC", expiry.plain());
             }
         }
@@ -272,7 +272,12 @@ impl Files {
     }
 
     /// Pins the content of an unpinned entry again, if it has not been collected. Returns what makes the entry an added one.
-    pub(super) async fn pin_again(&self, node: &Node, added: &Added, copies: Factors) -> Result<Op> {
+    pub(super) async fn pin_again(
+        &self,
+        node: &Node,
+        added: &AddedClaim,
+        copies: ReplicationFactors,
+    ) -> Result<Op> {
         let gone = || {
             Error::not_found(format!(
                 "{:?} was unpinned, and no board that answers still has its content: add it again",
@@ -283,7 +288,7 @@ impl Files {
         self.blocks()?.get(&cid).await.map_err(|_| gone())?;
         let mut pin = Pin::new(cid, Timestamp::now());
         added.describe(&mut pin);
-        Factors(pin.replication_min, pin.replication_max) = copies;
+        ReplicationFactors(pin.replication_min, pin.replication_max) = copies;
         let pin = Box::pin(self.placed_with_content(pin)).await?;
         let mut ops = self.keeping(&unmarked(pin))?;
         ops.push(Op::Rekeep(node.id, Some(StoredCid(cid))));
@@ -294,11 +299,11 @@ impl Files {
 
     /// Takes the unpinned entries off the list of Removed, because their content is about to be collected.
     pub(crate) async fn forget_unpinned(&self) -> Result<()> {
-        let mut batch = Batch::default();
+        let mut batch = OpBatch::default();
         let mut removed = self.removed();
         while let Some((_, node)) = removed.try_next().await? {
             if node.terms.claim.is_unpinned() {
-                self.push(&mut batch, vec![Op::Discard(node.seen())]).await?;
+                self.push(&mut batch, vec![Op::Discard(node.expected())]).await?;
             }
         }
         self.commit(batch.take()).await?;

@@ -13,9 +13,10 @@ use pinfold_base::error::{Kind, Result};
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::runtime;
 use pinfold_state::tree::{
-    Added, Batch, Claim, FolderForm, Id, Lookup as _, Node, Note, Op, Origin, StoredCid, Trail, REMOVED, ROOT,
+    AddedClaim, Claim, EntryId, FolderForm, LeaderNote, Lookup as _, Node, NodePath, Op, OpBatch,
+    RemovalOrigin, StoredCid, REMOVED, ROOT,
 };
-use pinfold_state::{holder, Command, Pin, PinMode, PinRequest, PinType, Pins, RequestId};
+use pinfold_state::{holder, Command, Pin, PinMode, PinReader, PinRequest, PinType, RequestId};
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 
@@ -57,7 +58,7 @@ struct Names {
 }
 
 impl Names {
-    fn hash(&self, folder: Id, name: &Name) -> u64 {
+    fn hash(&self, folder: EntryId, name: &Name) -> u64 {
         self.hasher.hash_one((folder, &name.key))
     }
 
@@ -88,7 +89,9 @@ impl Files {
     /// Converts all pins, if the cluster has only just got its tree.
     pub(super) async fn upgrade(&self, failures: &mut u32) -> Result<()> {
         let mut known = None;
-        while let Some(cursor) = self.tree.note(Note::Upgrade)?.filter(|_| self.service.local.has_claims()) {
+        while let Some(cursor) =
+            self.tree.note(LeaderNote::Upgrade)?.filter(|_| self.service.local.has_claims())
+        {
             if self.is_board_away() {
                 return Ok(());
             }
@@ -97,9 +100,9 @@ impl Files {
                 None => known.insert(self.all_names().await?),
             };
             let after = Cid::try_from(cursor.as_slice()).ok();
-            let pins = Pins::new(self.tree.0.clone()).page(after.as_ref(), Command::MAX_BATCH)?;
+            let pins = PinReader::new(self.tree.0.clone()).page(after.as_ref(), Command::MAX_BATCH)?;
             *failures += 1;
-            let mut batch = Batch::default();
+            let mut batch = OpBatch::default();
             for (pin, stand) in pins.iter().zip(self.stands(&pins).await) {
                 for label in self.labels(pin, names)?.into_iter().filter(|_| stand.copies > 0) {
                     self.convert_at_path(&mut batch, names, label, *failures > ATTEMPTS).await?;
@@ -107,17 +110,17 @@ impl Files {
             }
             let to = pins.get(Command::MAX_BATCH - 1).map(|last| last.cid.to_bytes());
             let is_done = to.is_none();
-            batch.push([Op::Note { note: Note::Upgrade, from: Some(cursor), to }]);
+            batch.push([Op::Note { note: LeaderNote::Upgrade, from: Some(cursor), to }]);
             self.commit(batch.take()).await?;
             *failures = 0;
             if is_done {
                 log::info!(target: "cluster", "the named pins are now in the file tree");
             }
         }
-        if let Some(asked) = self.tree.note(Note::Paths)?.filter(|_| !self.is_board_away()) {
+        if let Some(asked) = self.tree.note(LeaderNote::Paths)?.filter(|_| !self.is_board_away()) {
             *failures += 1;
             self.convert_paths(*failures > ATTEMPTS).await?;
-            self.commit(vec![Op::Note { note: Note::Paths, from: Some(asked), to: None }]).await?;
+            self.commit(vec![Op::Note { note: LeaderNote::Paths, from: Some(asked), to: None }]).await?;
         }
         Ok(())
     }
@@ -136,7 +139,7 @@ impl Files {
             pins.retain(|pin| pin.requests.iter().any(|request| request.name.contains('/')));
             pins
         });
-        let mut batch = Batch::default();
+        let mut batch = OpBatch::default();
         let mut made = 0;
         while let Some(pins) = pages.try_next().await? {
             let absent = self.service.placement.on_no_board(pins.iter().map(|pin| pin.cid).collect()).await;
@@ -158,7 +161,7 @@ impl Files {
             let mut names = Names::default();
             // The first pass finds the names with older versions, by which the second knows their present ones.
             for _ in 0..2 {
-                for pin in &Pins::new(files.tree.0.clone()) {
+                for pin in &PinReader::new(files.tree.0.clone()) {
                     files.labels(&pin?, &names)?.iter().for_each(|label| names.note(label));
                 }
             }
@@ -203,7 +206,7 @@ impl Files {
                 labels.push(label);
             }
         }
-        let mut batch = Batch::default();
+        let mut batch = OpBatch::default();
         let mut made = 0;
         for label in labels {
             made += u64::from(self.convert_at_path(&mut batch, &mut names, label, true).await?);
@@ -235,13 +238,13 @@ impl Files {
     }
 
     /// Converts the pin that has a name, and its older versions, into the entry `name` of a folder.
-    pub async fn convert_name(&self, pin_name: &str, folder: &Trail, name: &Name) -> Result<()> {
+    pub async fn convert_name(&self, pin_name: &str, folder: &NodePath, name: &Name) -> Result<()> {
         if self.service.pins.holder_of(pin_name).await?.is_none() {
             return Ok(());
         }
         let mut names = Names::default();
         for (cid, request) in self.service.pins.all_of(pin_name).await? {
-            let mut batch = Batch::default();
+            let mut batch = OpBatch::default();
             self.convert(&mut batch, &mut names, Label::of(cid, request), (folder, name.clone()), true)
                 .await?;
             match self.commit(batch.take()).await {
@@ -255,7 +258,7 @@ impl Files {
 
     async fn convert_at_path(
         &self,
-        batch: &mut Batch,
+        batch: &mut OpBatch,
         names: &mut Names,
         label: Label,
         gives_up: bool,
@@ -285,10 +288,10 @@ impl Files {
     /// Whether it made an entry. With `gives_up`, a pin whose content cannot be read now stays a pin.
     async fn convert(
         &self,
-        batch: &mut Batch,
+        batch: &mut OpBatch,
         names: &mut Names,
         label: Label,
-        place: (&Trail, Name),
+        place: (&NodePath, Name),
         gives_up: bool,
     ) -> Result<bool> {
         let Some(pin) = self.service.local.find_plain(&label.cid)?.filter(is_convertible) else {
@@ -300,7 +303,7 @@ impl Files {
                 let copies =
                     Some(pin.factors()).filter(|own| *own != self.default_copies() && own.check().is_ok());
                 outline.top.terms.claim =
-                    Claim::Added(Box::new(Added { name, metadata, copies, ..Added::default() }));
+                    Claim::Added(Box::new(AddedClaim { name, metadata, copies, ..AddedClaim::default() }));
                 Box::pin(self.enter(batch, names, outline, label, place)).await
             }
             Err(error) if gives_up || is_final(error.kind()) => {
@@ -313,11 +316,11 @@ impl Files {
 
     async fn enter(
         &self,
-        batch: &mut Batch,
+        batch: &mut OpBatch,
         names: &mut Names,
         mut outline: Outline,
         label: Label,
-        (folder, wanted): (&Trail, Name),
+        (folder, wanted): (&NodePath, Name),
     ) -> Result<bool> {
         let top = &mut outline.top;
         top.name.clone_from(&wanted.text);
@@ -327,7 +330,8 @@ impl Files {
             let path = joined(&folder.path(), &wanted.text);
             let at = label.request.replaced.unix_nanos();
             let access = folder.access().cloned();
-            top.origin = Some(Box::new(Origin { folder: folder.node.id, path, access, at, replaced: true }));
+            top.origin =
+                Some(Box::new(RemovalOrigin { folder: folder.node.id, path, access, at, replaced: true }));
             (REMOVED, wanted.clone(), self.tree.versions(line)?.iter().any(is_same))
         } else {
             let name = self.free_name(names, &label, (folder.node.id, &wanted), top.is_folder(), is_same)?;
@@ -359,7 +363,7 @@ impl Files {
         &self,
         names: &mut Names,
         label: &Label,
-        (folder, wanted): (Id, &Name),
+        (folder, wanted): (EntryId, &Name),
         is_folder: bool,
         is_same: impl Fn(&Node) -> bool,
     ) -> Result<Name> {

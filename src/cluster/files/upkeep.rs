@@ -126,8 +126,11 @@ impl Files {
     /// Discards the staged folders that are as they were at the last look.
     async fn drop_abandoned(&self, before: &mut Vec<Node>) -> Result<()> {
         let staged = self.tree.children(STAGED, b"", pinfold_state::Command::MAX_BATCH)?;
-        let ops =
-            staged.iter().filter(|node| before.contains(node)).map(|node| Op::Discard(node.seen())).collect();
+        let ops = staged
+            .iter()
+            .filter(|node| before.contains(node))
+            .map(|node| Op::Discard(node.expected()))
+            .collect();
         *before = staged;
         self.commit(ops).await
     }

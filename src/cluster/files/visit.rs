@@ -9,7 +9,7 @@ use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::types::Role;
 use pinfold_ipfs::unixfs::{Attributes, BlockGetter, ImportWish};
 use pinfold_state::roster::TokenScope;
-use pinfold_state::tree::{Body, Id, Lookup as _, Node, Op, Trail};
+use pinfold_state::tree::{EntryId, EntryKind, Lookup as _, Node, NodePath, Op};
 use pinfold_state::ShareLink;
 use std::sync::Arc;
 
@@ -29,14 +29,14 @@ pub enum Visit {
 pub struct Shown {
     /// For listing what is below `top`.
     pub files: Files,
-    top: Trail,
+    top: NodePath,
 }
 
 /// The folder behind an upload link. Its visitors learn nothing of what is in it.
 pub struct DropBox {
     files: Files,
-    link: Id,
-    folder: Id,
+    link: EntryId,
+    folder: EntryId,
     pub name: String,
     /// Bytes that it still accepts.
     pub left: u64,
@@ -44,13 +44,13 @@ pub struct DropBox {
 
 impl FileService {
     /// `None` unless the link is open.
-    pub fn visit(self: &Arc<Self>, link: Id) -> Result<Option<Visit>> {
+    pub fn visit(self: &Arc<Self>, link: EntryId) -> Result<Option<Visit>> {
         if let Some(pinned) = self.linked(link)? {
             return Ok(Some(Visit::Pinned(pinned, self.local.ipfs().block_reader(true)?)));
         }
         let files = self.view(Principal::stranger());
         let (Some(top), Some(node)) = (files.linked(link)?, files.tree.node(link)?) else { return Ok(None) };
-        let (Some(left), Body::Pointer(author)) =
+        let (Some(left), EntryKind::Pointer(author)) =
             (node.terms.link.as_ref().and_then(|terms| terms.upload), &node.body)
         else {
             return Ok(Some(Visit::Look(Shown { files, top })));

@@ -11,7 +11,9 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
 use pinfold_ipfs::unixfs::{self, Attributes, FileImporter, ImportOptions, ImportWish};
-use pinfold_state::tree::{Body, Entry, Factors, FolderForm, Lookup as _, Op, Setting, StoredCid, Trail};
+use pinfold_state::tree::{
+    Entry, EntryKind, EntrySetting, FolderForm, Lookup as _, NodePath, Op, ReplicationFactors, StoredCid,
+};
 use pinfold_state::Pin;
 use std::sync::OnceLock;
 
@@ -90,7 +92,8 @@ impl Files {
     ) -> Result<Placed> {
         let (pin, stored) = storing.finish(done.cid).await?;
         let mut outline = Outline::default();
-        (*outline.top, outline.keeper) = (entry_of("", Body::File, done, about)?, Some(StoredCid(done.cid)));
+        (*outline.top, outline.keeper) =
+            (entry_of("", EntryKind::File, done, about)?, Some(StoredCid(done.cid)));
         outline.top.properties.extend(checksums.map(|sums| sums.property(&done.cid)));
         let first = condition.into_iter().chain(self.keeping(&pin)?).collect();
         let placed = Box::pin(self.graft(first, outline, target, true)).await?;
@@ -100,7 +103,7 @@ impl Files {
     }
 
     /// Attaches a small picture to a file.
-    pub async fn set_preview(&self, file: &Trail, picture: &[u8]) -> Result<()> {
+    pub async fn set_preview(&self, file: &NodePath, picture: &[u8]) -> Result<()> {
         self.check_write(file)?;
         let mut storing = Storing::begin(&self.service, copies_options(file.copies())).await?;
         let mut importer = Box::new(FileImporter::new(ImportOptions::v1(), Attributes::default()));
@@ -108,28 +111,28 @@ impl Files {
         let cid = Box::pin(importer.finish(storing.sink())).await?.cid;
         let (pin, stored) = storing.finish(cid).await?;
         let mut ops = self.keeping(&pin)?;
-        ops.push(Op::Set(file.node.id, Setting::Preview(StoredCid(cid))));
+        ops.push(Op::Set(file.node.id, EntrySetting::Preview(StoredCid(cid))));
         self.commit(ops).await.map(|()| stored.done())
     }
 
     /// Sets a mode or time in the UnixFS node as well as in the entry, which changes the CID as it does in Kubo.
-    pub async fn stamp(&self, what: &Trail, about: Attributes) -> Result<()> {
+    pub async fn stamp(&self, what: &NodePath, about: Attributes) -> Result<()> {
         if let Some(FolderForm { cid_v1, mode, mtime }) = what.node.as_folder().map(|folder| folder.form) {
             let form = FolderForm { cid_v1, mode: about.mode.or(mode), mtime: about.mtime.or(mtime) };
             let settings = [
-                Some(Setting::Form(form)),
-                about.mode.map(Setting::Mode),
-                about.nanos().map(Setting::Modified),
+                Some(EntrySetting::Form(form)),
+                about.mode.map(EntrySetting::Mode),
+                about.nanos().map(EntrySetting::Modified),
             ];
             return self.set(what, settings.into_iter().flatten().collect()).await.map(drop);
         }
-        let cid = what.node.cid().filter(|_| what.node.body == Body::File);
+        let cid = what.node.cid().filter(|_| what.node.body == EntryKind::File);
         let cid = cid.ok_or_else(|| Error::invalid("a symbolic link has no mode or time of its own"))?;
         let name = Some(Name::new(&what.node.name)?);
         let target = Target {
             folder: what.node.folder,
             name,
-            taken: Taken::Expect(Some(what.node.seen())),
+            taken: Taken::Expect(Some(what.node.expected())),
             merge: false,
         };
         let mut options = self.pin_options(&target)?;
@@ -154,16 +157,16 @@ impl Files {
     }
 
     /// The copies that something gets at this place.
-    pub(crate) fn copies_at(&self, target: &Target) -> Result<Option<Factors>> {
+    pub(crate) fn copies_at(&self, target: &Target) -> Result<Option<ReplicationFactors>> {
         Ok(self.reached(target)?.copies())
     }
 
     /// What a write would replace or merge with, or else its folder.
-    pub(super) fn reached(&self, target: &Target) -> Result<Trail> {
+    pub(super) fn reached(&self, target: &Target) -> Result<NodePath> {
         let folder = self.folder_of(target)?;
         let name = target.name.as_ref().filter(|_| target.merge || target.taken != Taken::KeepBoth);
         let old = name.map(|name| self.tree.child(target.folder, &name.key)).transpose()?.flatten();
-        Ok(old.into_iter().fold(folder, Trail::down))
+        Ok(old.into_iter().fold(folder, NodePath::down))
     }
 
     /// The operations that keep content which the holders of `pin` have just stored.
@@ -183,7 +186,7 @@ impl Files {
     }
 }
 
-fn copies_options(copies: Option<Factors>) -> PinOptions {
-    let Factors(replication_min, replication_max) = copies.unwrap_or(Factors(0, 0));
+fn copies_options(copies: Option<ReplicationFactors>) -> PinOptions {
+    let ReplicationFactors(replication_min, replication_max) = copies.unwrap_or(ReplicationFactors(0, 0));
     PinOptions { replication_min, replication_max, ..PinOptions::default() }
 }

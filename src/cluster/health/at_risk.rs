@@ -15,7 +15,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime;
 use pinfold_net::rpc::Method;
-use pinfold_state::tree::{Id, Lookup as _, Trail, Viewer, REMOVED, ROOT};
+use pinfold_state::tree::{EntryId, Lookup as _, NodePath, Viewer, REMOVED, ROOT};
 use pinfold_state::{Pin, PinMode};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -65,7 +65,7 @@ pub struct RiskFilter {
 struct Search {
     service: Arc<HealthService>,
     viewer: Viewer,
-    below: Option<Id>,
+    below: Option<EntryId>,
 }
 
 impl HealthService {
@@ -125,7 +125,7 @@ impl Search {
     /// The visible files of a pin with their copies, or the pin itself if it keeps no file.
     fn files_of(self, cid: Cid, copies: Copies) -> BoxStream<'static, Result<FileAtRisk>> {
         // The state is where the next page of entries begins; `None` after the last.
-        let pages = stream::try_unfold(Some(None), move |next: Option<Option<Id>>| {
+        let pages = stream::try_unfold(Some(None), move |next: Option<Option<EntryId>>| {
             let search = self.clone();
             async move {
                 let Some(after) = next else { return Ok(None) };
@@ -140,8 +140,8 @@ impl Search {
         &self,
         cid: Cid,
         copies: Copies,
-        after: Option<Id>,
-    ) -> Result<(Vec<FileAtRisk>, Option<Id>)> {
+        after: Option<EntryId>,
+    ) -> Result<(Vec<FileAtRisk>, Option<EntryId>)> {
         let Some(pin) = self.service.local.find(&cid)? else { return Ok((Vec::new(), None)) };
         let search = self.clone();
         let (ids, found) = runtime::unblock(move || {
@@ -177,7 +177,7 @@ impl Search {
     }
 
     /// An entry, if it is a file that this pin keeps and that is to be listed.
-    fn file(&self, id: Id, pin: &Cid) -> Result<Option<(Cid, FileAtRisk)>> {
+    fn file(&self, id: EntryId, pin: &Cid) -> Result<Option<(Cid, FileAtRisk)>> {
         let tree = self.service.local.tree();
         let Some(trail) = tree.trail(id)? else { return Ok(None) };
         let bundle = trail.node.keeper.map(|keeper| tree.bundle(&keeper.0)).transpose()?;
@@ -212,7 +212,7 @@ impl Search {
 }
 
 /// Where a file is, or was before it was removed. `None` for entries that users do not see.
-fn path_of(trail: &Trail) -> Option<String> {
+fn path_of(trail: &NodePath) -> Option<String> {
     match trail.area() {
         ROOT => Some(trail.path()),
         REMOVED => {

@@ -11,7 +11,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::{ConnectGraph, ConsensusHealth, IdResponse, IpfsIdJson, MemberHealth};
 use pinfold_net::rpc::Method;
-use pinfold_state::{content_key, Member, Role};
+use pinfold_state::{content_key, Member, RaftRole};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -135,7 +135,7 @@ impl HealthService {
             verifying: self.placement.verifying(&m.peer_id),
             peer: m.peer_id.to_string(),
             role: role_name(&m).into(),
-            votes: m.role == Role::Voter,
+            votes: m.role == RaftRole::Voter,
             peername: m.name,
             raft_id: format!("{:016x}", m.raft_id),
             version: m.version,
@@ -206,8 +206,8 @@ impl HealthService {
 fn role_name(member: &Member) -> &'static str {
     match (member.witness, member.role) {
         (true, _) => "witness",
-        (false, Role::Voter) => "voter",
-        (false, Role::Learner) => "learner",
+        (false, RaftRole::Voter) => "voter",
+        (false, RaftRole::Learner) => "learner",
     }
 }
 

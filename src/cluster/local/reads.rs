@@ -8,9 +8,9 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_ipfs::unixfs;
-use pinfold_state::public::Publicity;
+use pinfold_state::public::PublicSettings;
 use pinfold_state::tree::{Lookup as _, Tree, REMOVED, ROOT};
-use pinfold_state::{Pin, Pins, Share, Shares};
+use pinfold_state::{ClaimShare, ClaimShares, Pin, PinReader};
 use std::time::{Duration, Instant};
 
 /// How long first blocks are waited for, all together, when only sizes are wanted.
@@ -63,8 +63,8 @@ impl LocalPeer {
         Ok(TreeTotals { files: all.files(), bytes: all.size, removed_bytes: removed.size })
     }
 
-    pub(crate) fn pins(&self) -> Pins {
-        Pins::new(self.state.clone())
+    pub(crate) fn pins(&self) -> PinReader {
+        PinReader::new(self.state.clone())
     }
 
     /// One pin. Read on the executor: it is in the overlay or a few hot pages away.
@@ -75,8 +75,8 @@ impl LocalPeer {
     /// What a plain pin of a CID starts from: the one that exists, or else the record without what would outlast other claims.
     pub(crate) fn find_plain(&self, cid: &Cid) -> Result<Option<Pin>> {
         let Some(mut pin) = self.find(cid)? else { return Ok(None) };
-        let own = Shares::of(&self.tree(), &pin)?.pin;
-        own.unwrap_or(Share { copies: pin.factors(), public: None }).describe(&mut pin);
+        let own = ClaimShares::of(&self.tree(), &pin)?.pin;
+        own.unwrap_or(ClaimShare { copies: pin.factors(), public: None }).describe(&mut pin);
         if own.is_none() {
             pin.expire_at = Timestamp::ZERO;
         }
@@ -116,7 +116,7 @@ impl LocalPeer {
         self.pins().count()
     }
 
-    pub fn publicity(&self) -> Result<Publicity> {
-        Publicity::read(&*self.state)
+    pub fn publicity(&self) -> Result<PublicSettings> {
+        PublicSettings::read(&*self.state)
     }
 }

@@ -9,7 +9,7 @@ use super::clocks::ClockOf;
 use super::LocalPeer;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
-use pinfold_state::Role;
+use pinfold_state::RaftRole;
 
 /// A clock that is off by more than this does not set expiries: beyond what drifts between two synchronisations.
 const TOLERANCE: i64 = 600;
@@ -44,7 +44,7 @@ impl LocalPeer {
             .consensus
             .members()
             .iter()
-            .any(|member| member.role == Role::Voter && member.peer_id != self.me);
+            .any(|member| member.role == RaftRole::Voter && member.peer_id != self.me);
         check_confirmed(&clocks, is_alone)?;
         Ok(self.time_by(clocks))
     }

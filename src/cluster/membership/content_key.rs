@@ -12,7 +12,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::{random, runtime};
 use pinfold_net::rpc::{Method, Rpc};
 use pinfold_net::Key;
-use pinfold_state::{content_key, content_mark, version, Command, Member, Trust};
+use pinfold_state::{content_key, content_mark, version, Command, Member, TrustChange};
 use std::time::Duration;
 
 /// A member has the key at hand or not.
@@ -67,7 +67,7 @@ impl MembershipService {
         // Kept before anybody counts on it.
         let keys = self.local.content_keys();
         runtime::unblock(move || keys.keep(key)).await?;
-        self.local.consensus.propose(Command::Trust(Trust::ContentKey(content_mark(&key)))).await?;
+        self.local.consensus.propose(Command::Trust(TrustChange::ContentKey(content_mark(&key)))).await?;
         log::info!(target: "cluster", "the cluster's content now has its own key");
         Ok(())
     }

@@ -6,7 +6,7 @@ use libp2p::{Multiaddr, PeerId};
 use pinfold_base::error::{Error, Result};
 use pinfold_net::rpc::{Method, Rpc};
 use pinfold_state::codec::cut;
-use pinfold_state::{came_as_witness, invitations, Member, RaftId, Role};
+use pinfold_state::{came_as_witness, invitations, Member, RaftId, RaftRole};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
@@ -71,7 +71,7 @@ pub(crate) async fn let_in(
         peer_id: caller,
         name,
         addresses,
-        role: Role::Learner,
+        role: RaftRole::Learner,
         version,
         witness,
     };

@@ -20,7 +20,9 @@ use pinfold_raft::{Consensus, WeakConsensus};
 use pinfold_state::codec::cut;
 use pinfold_state::roster::{Author, RosterChange};
 use pinfold_state::store::StateStore;
-use pinfold_state::{invitations, membership_key, version, Command, Guest, Invitation, Member, Trust};
+use pinfold_state::{
+    invitations, membership_key, version, AdmittedGuest, Command, Invitation, Member, TrustChange,
+};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -70,8 +72,8 @@ impl JoinHandler {
             return Err(Error::forbidden("the invitation is for a witness: join with --witness"));
         }
         let name = cut(&asks.name, Member::MAX_NAME);
-        let came = Guest { peer: guest, name: name.to_owned(), at: Timestamp::now().trunc() };
-        consensus.propose(Command::Trust(Trust::Admit(invitation, came))).await?;
+        let came = AdmittedGuest { peer: guest, name: name.to_owned(), at: Timestamp::now().trunc() };
+        consensus.propose(Command::Trust(TrustChange::Admit(invitation, came))).await?;
         log::info!(target: "cluster", "{name} ({guest}) joins with invitation {invitation:016x}");
         Ok(Welcome { cluster_id: consensus.status().cluster_id, secret })
     }
@@ -101,7 +103,7 @@ impl MembershipService {
             return Ok(());
         }
         let key: Key = random::bytes()?;
-        self.local.consensus.propose(Command::Trust(Trust::MembershipKey(key))).await.map(drop)
+        self.local.consensus.propose(Command::Trust(TrustChange::MembershipKey(key))).await.map(drop)
     }
 
     /// Lets so many boards come, for so long.
@@ -129,7 +131,7 @@ impl MembershipService {
             witness,
             guests: Vec::new(),
         };
-        self.local.consensus.propose(Command::Trust(Trust::Invite(new.clone()))).await?;
+        self.local.consensus.propose(Command::Trust(TrustChange::Invite(new.clone()))).await?;
         log::info!(target: "cluster", "invitation {:016x} is open for {boards} board(s)", new.id);
         if self.local.has_roles() {
             self.note_inviter(by, new.id).await?;
@@ -196,7 +198,7 @@ impl MembershipService {
 
     /// Lets nobody else come with this invitation.
     pub async fn end_invitation(&self, id: u64) -> Result<()> {
-        self.local.consensus.propose(Command::Trust(Trust::Withdraw(id))).await.map(drop)
+        self.local.consensus.propose(Command::Trust(TrustChange::Withdraw(id))).await.map(drop)
     }
 
     /// Gives the cluster another secret, which its members learn from each other, and nobody else; its content another
@@ -208,7 +210,7 @@ impl MembershipService {
         let from = self.local.secret()?;
         let to: Key = random::bytes()?;
         let renewed = self.renew_content_key().await;
-        self.local.consensus.propose(Command::Trust(Trust::ChangeSecret { from, to })).await?;
+        self.local.consensus.propose(Command::Trust(TrustChange::ChangeSecret { from, to })).await?;
         log::info!(target: "cluster", "the cluster secret was changed");
         // Whoever had the old secret from a board's folder has the authority's key too.
         let replaced = self.accounts.replace_authority().await;

@@ -12,7 +12,7 @@ use futures::StreamExt;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_ipfs::Wanted;
-use pinfold_state::{PinMode, Pins};
+use pinfold_state::{PinMode, PinReader};
 use pinfold_tracker::StatusFilter;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -66,7 +66,7 @@ impl Wanted for WantedHere {
         };
         let policy = service.network.policy();
         let folders = service.network.public_folders();
-        let here = Pins::new(local.state.clone()).stream().filter_map(move |pin| {
+        let here = PinReader::new(local.state.clone()).stream().filter_map(move |pin| {
             let wanted = match pin {
                 Ok(pin) if me.is_to_hold(&pin) || policy.stands_in_for(&pin) => Some(Ok((pin.cid, pin.mode))),
                 Ok(_) => None,

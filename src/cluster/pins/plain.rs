@@ -4,7 +4,7 @@ use super::PinService;
 use crate::rpc::cid_of;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
-use pinfold_state::{Pin, Pins};
+use pinfold_state::{Pin, PinReader};
 use std::sync::Arc;
 
 const MAX_REMEMBERED: usize = 5_000;
@@ -17,7 +17,7 @@ impl PinService {
     pub(crate) async fn plain_pins(self: &Arc<Self>) -> Result<Option<Vec<Pin>>> {
         let service = self.clone();
         runtime::unblock(move || {
-            let (pins, mut known) = (Pins::new(service.local.state.clone()), service.plain.lock());
+            let (pins, mut known) = (PinReader::new(service.local.state.clone()), service.plain.lock());
             let changes = service.local.consensus.journal().plain_changes();
             let keys = match known.take().filter(|(at, _)| *at == changes) {
                 Some((_, keys)) => keys,

@@ -23,7 +23,7 @@ use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::embedded::Pace;
 use pinfold_net::rpc::Method;
 use pinfold_state::store::Table;
-use pinfold_state::tree::{Lookup as _, Note, Op, TreeChange, LINKED, REMOVED, ROOT};
+use pinfold_state::tree::{LeaderNote, Lookup as _, Op, TreeChange, LINKED, REMOVED, ROOT};
 use pinfold_state::Command;
 use serde::{Deserialize, Serialize};
 use std::path::PathBuf;
@@ -355,7 +355,7 @@ impl PlacementService {
         let deadline = Instant::now() + REPAIR_PATIENCE;
         while Instant::now() < deadline {
             let lost_blocks = node.as_ref().map_or(0, |node| node.lost_blocks());
-            let is_checked = !is_checking || self.local.tree().note(Note::Check)?.is_none();
+            let is_checked = !is_checking || self.local.tree().note(LeaderNote::Check)?.is_none();
             if is_checked && lost_blocks == 0 && self.local.tracker().damaged_copies().await? == 0 {
                 break;
             }

@@ -11,8 +11,8 @@ use pinfold_base::input::content::ContentPath;
 use pinfold_base::runtime;
 use pinfold_base::types::FOLLOW_KEY;
 use pinfold_base::worker::{Round, Worker};
-use pinfold_state::public::{Followed, PublicChange};
-use pinfold_state::{version, Pin, Pins, RequestId};
+use pinfold_state::public::{FollowedNames, PublicChange};
+use pinfold_state::{version, Pin, PinReader, RequestId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,7 +34,7 @@ impl PublicNetwork {
     }
 
     async fn has_follower(&self, name: &str) -> Result<bool> {
-        let pins = Pins::new(self.local.state.clone());
+        let pins = PinReader::new(self.local.state.clone());
         let name = name.to_owned();
         runtime::unblock(move || {
             for pin in &pins {
@@ -48,7 +48,7 @@ impl PublicNetwork {
     }
 
     fn refuse_stale(&self, target: &Target) -> Result<()> {
-        let known = Followed::read(&*self.local.state)?;
+        let known = FollowedNames::read(&*self.local.state)?;
         match target.sequences.iter().find(|(name, sequence)| *sequence < known.highest(name)) {
             None => Ok(()),
             Some((name, sequence)) => Err(Error::unavailable(format!(
@@ -67,7 +67,7 @@ impl PublicNetwork {
         if !reset {
             self.refuse_stale(target)?;
         }
-        let known = Followed::read(&*self.local.state)?;
+        let known = FollowedNames::read(&*self.local.state)?;
         for (name, sequence) in target.sequences.iter().cloned() {
             if sequence != known.highest(&name) {
                 self.change_publicity(PublicChange::Seen { name, sequence, reset }).await?;

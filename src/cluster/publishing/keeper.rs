@@ -14,8 +14,8 @@ use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::public::{Offer, PublicNode};
 use pinfold_ipfs::PinTask;
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{Id, Lookup as _, Viewer, ROOT};
-use pinfold_state::{Event, PinMode, Pins};
+use pinfold_state::tree::{EntryId, Lookup as _, Viewer, ROOT};
+use pinfold_state::{Event, PinMode, PinReader};
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ const REST: (u32, Duration, Duration) = (10, Duration::from_millis(200), Duratio
 const LOOK: Duration = Duration::from_secs(5);
 
 /// The marked files and folders.
-pub(super) type Folders = Mutex<BTreeMap<Id, Marked>>;
+pub(super) type Folders = Mutex<BTreeMap<EntryId, Marked>>;
 
 #[derive(Default)]
 pub(super) struct Marked {
@@ -173,7 +173,7 @@ impl Keeper {
         done
     }
 
-    async fn build(&self, id: Id) -> Result<()> {
+    async fn build(&self, id: EntryId) -> Result<()> {
         let folders = &self.service.network.folders;
         let node = {
             let mut folders = folders.lock();
@@ -196,7 +196,7 @@ impl Keeper {
     }
 
     fn review(&self, policy: &Policy) -> Result<()> {
-        let pins = Pins::new(self.service.local.state.clone());
+        let pins = PinReader::new(self.service.local.state.clone());
         let tree = self.service.local.tree();
         let alarms = *self.alarms.lock();
         let mut everything =

@@ -17,7 +17,7 @@ use pinfold_base::worker::{Round, Worker};
 use pinfold_ipfs::public::ipns::{self, Record};
 use pinfold_ipfs::public::names::{canonical, Pointer};
 use pinfold_net::rpc::Method;
-use pinfold_state::public::{NameKey, PublicChange, Published, OWN_KEY};
+use pinfold_state::public::{NameKey, PublicChange, PublishedName, OWN_KEY};
 use pinfold_state::{version, Command};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -103,7 +103,7 @@ impl PublishingService {
     }
 
     /// Points the name of a key to a path; the name. With `offline`, it need not reach the public network now.
-    pub async fn publish(&self, key: &str, mut new: Published, offline: bool) -> Result<String> {
+    pub async fn publish(&self, key: &str, mut new: PublishedName, offline: bool) -> Result<String> {
         if !LIFETIMES.contains(&new.lifetime) {
             return Err(Error::invalid("the lifetime of a record must be between one minute and 200 years"));
         }
@@ -177,7 +177,7 @@ impl PublicNetwork {
     }
 
     fn signed(&self, key: &NameKey) -> Result<Option<Pointer>> {
-        let Some(Published { value, sequence, lifetime, ttl }) = key.published.clone() else {
+        let Some(PublishedName { value, sequence, lifetime, ttl }) = key.published.clone() else {
             return Ok(None);
         };
         let record = Record { sequence, expires: Timestamp::now().plus(lifetime).trunc(), value, ttl };
@@ -220,7 +220,7 @@ impl Worker for Republisher {
         let before = std::mem::take(&mut self.plan);
         let mut outcome = Ok(());
         for key in self.service.local.publicity().unwrap_or_default().keys.into_values() {
-            let Some(Published { sequence, lifetime, .. }) = key.published else { continue };
+            let Some(PublishedName { sequence, lifetime, .. }) = key.published else { continue };
             let due = match before.get(&key.id) {
                 Some(&(sent, due)) if sent == sequence && due > Instant::now() => due,
                 _ => match self.service.send_record(&key).await {

@@ -8,7 +8,7 @@ use pinfold_base::types::PublicScope;
 use pinfold_ipfs::public::Offer;
 use pinfold_ipfs::PinTask;
 use pinfold_state::tree::{Lookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT};
-use pinfold_state::{mark_in, Pin, PinType, Share, Shares};
+use pinfold_state::{mark_in, ClaimShare, ClaimShares, Pin, PinType};
 
 /// The rules as they are at one moment.
 #[derive(Clone, PartialEq, Eq)]
@@ -65,8 +65,8 @@ fn is_shared_with_all(pin: &Pin, tree: &Tree) -> Result<bool> {
 
 /// The mark of a file ends with its removal, and that of an added entry also when it becomes an ordinary file.
 fn has_public_claim(pin: &Pin, tree: &Tree) -> Result<bool> {
-    let shares = Shares::of(tree, pin)?;
-    let is_marked = |share: Option<Share>| share.is_some_and(|share| share.public == Some(true));
+    let shares = ClaimShares::of(tree, pin)?;
+    let is_marked = |share: Option<ClaimShare>| share.is_some_and(|share| share.public == Some(true));
     let is_requested = pin.requests.iter().any(|request| mark_in(&request.metadata) == Some(true));
     if is_marked(shares.pin) || is_marked(shares.requests) || is_requested {
         return Ok(true);

@@ -4,7 +4,7 @@ use super::Findings;
 use pinfold_base::error::Kind;
 use pinfold_raft::membership;
 use pinfold_state::store::lmdb::inspect::{log_row, LogRow};
-use pinfold_state::store::pages::Pages;
+use pinfold_state::store::pages::PageFile;
 use pinfold_state::store::Incarnation;
 use pinfold_state::{Applied, Command};
 use raft::eraftpb::{EntryType, HardState};
@@ -28,7 +28,7 @@ pub(super) struct Look {
     first: Option<u64>,
 }
 
-pub(super) fn look(pages: &Pages, findings: &mut Findings) -> Look {
+pub(super) fn look(pages: &PageFile, findings: &mut Findings) -> Look {
     let mut look = Look::default();
     let mut format = None;
     let found = pages.walk(&["meta", "entries"], &mut |table, key, value| match log_row(table, key, value) {

@@ -4,10 +4,10 @@ use super::Findings;
 use libp2p::PeerId;
 use pinfold_state::store::lmdb::inspect::{mark_row, MarkRow};
 use pinfold_state::store::memory::MemoryState;
-use pinfold_state::store::pages::Pages;
+use pinfold_state::store::pages::PageFile;
 use pinfold_state::store::{StateStore, Table, WriteBatch};
-use pinfold_state::tree::Audit;
-use pinfold_state::{digest, Applied, Command, Machine, Member, Pin, Role};
+use pinfold_state::tree::TreeAudit;
+use pinfold_state::{digest, Applied, Command, Member, Pin, RaftRole, StateMachine};
 use pinfold_tracker::plan::Record;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
@@ -26,26 +26,26 @@ pub(super) struct Look {
 }
 
 struct Gathered {
-    sum: digest::Sum,
+    sum: digest::DigestBuilder,
     /// Members and small records, for a machine over them.
     small: Vec<(Table, Vec<u8>, Option<Vec<u8>>)>,
     keys: RandomState,
     pins: HashSet<u64>,
     holders: BTreeMap<PeerId, u64>,
-    tree: Audit,
+    tree: TreeAudit,
     strays: u64,
     applied: Option<Applied>,
     format: bool,
 }
 
-pub(super) fn look(pages: &Pages, findings: &mut Findings) -> Look {
+pub(super) fn look(pages: &PageFile, findings: &mut Findings) -> Look {
     let mut g = Gathered {
-        sum: digest::Sum::default(),
+        sum: digest::DigestBuilder::default(),
         small: Vec::new(),
         keys: RandomState::new(),
         pins: HashSet::new(),
         holders: BTreeMap::new(),
-        tree: Audit::default(),
+        tree: TreeAudit::default(),
         strays: 0,
         applied: None,
         format: false,
@@ -166,7 +166,7 @@ fn machine(g: Gathered, look: &mut Look, findings: &mut Findings) {
     if let Err(error) = store.write(WriteBatch::new(g.small, applied)) {
         return findings.damage(PART, "rows", error.message());
     }
-    let machine = match Machine::open(Arc::new(store)) {
+    let machine = match StateMachine::open(Arc::new(store)) {
         Ok(machine) => machine,
         Err(error) => return findings.damage(PART, "records", error.message()),
     };
@@ -182,8 +182,8 @@ fn machine(g: Gathered, look: &mut Look, findings: &mut Findings) {
     let ids = |role| -> BTreeSet<u64> {
         look.members.iter().filter(|m| m.role == role).map(|m| m.raft_id).collect()
     };
-    let agree = conf.voters.iter().copied().collect::<BTreeSet<_>>() == ids(Role::Voter)
-        && conf.learners.iter().copied().collect::<BTreeSet<_>>() == ids(Role::Learner);
+    let agree = conf.voters.iter().copied().collect::<BTreeSet<_>>() == ids(RaftRole::Voter)
+        && conf.learners.iter().copied().collect::<BTreeSet<_>>() == ids(RaftRole::Learner);
     if !agree {
         let what = format!(
             "Raft's configuration ({} voters, {} learners) does not match the {} members",

@@ -40,7 +40,7 @@ use pinfold_base::durable::{write_private, write_private_with};
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_cluster::backup::{LeftOut, Secrets};
 use pinfold_config::{PeerFolder, ProgramName};
-use pinfold_state::transfer::Shelf;
+use pinfold_state::transfer::BackupRotation;
 use serde_json::json;
 use snapshot::{Fetched, WithSecrets};
 use std::fs::{self, File};
@@ -115,7 +115,7 @@ pub fn run(client: &Client, config: Option<&str>, args: &commands::Backup, encod
         }
         arriving => arriving?,
     };
-    let shelf = Shelf::of(&dir)?;
+    let shelf = BackupRotation::of(&dir)?;
     let fetched = arriving.fetch(&dir)?;
     into_folder(client, &dir, store(shelf, &dir, fetched, args)?, args.content, encoding)
 }
@@ -131,9 +131,9 @@ struct Stored {
     not_saved: Option<&'static str>,
 }
 
-fn store(shelf: Shelf, dir: &Path, fetched: Fetched, args: &commands::Backup) -> Result<Stored> {
+fn store(shelf: BackupRotation, dir: &Path, fetched: Fetched, args: &commands::Backup) -> Result<Stored> {
     let pins = fetched.manifest.pins;
-    let newest = shelf.newest().and_then(|list| Shelf::number_of(list.file_name()?.to_str()?));
+    let newest = shelf.newest().and_then(|list| BackupRotation::number_of(list.file_name()?.to_str()?));
     if let Some(number) = newest {
         let open = |part: Part| File::open(dir.join(part.name(number))).ok();
         let manifest = open(Part::Manifest).and_then(|file| Manifest::read(&file).ok());

@@ -7,7 +7,7 @@ use crate::daemon::{self, Done, Look, Offer};
 use pinfold_base::advice::{elsewhere, here};
 use pinfold_base::error::Error;
 use pinfold_config::PeerFolder;
-use pinfold_state::Role;
+use pinfold_state::RaftRole;
 use serde_json::{json, Value};
 use std::fmt::Write as _;
 use std::io::{IsTerminal as _, Write};
@@ -93,7 +93,7 @@ fn as_json(look: &Look) -> Value {
         .members
         .iter()
         .map(|m| {
-            let role = if m.role == Role::Voter { "voter" } else { "learner" };
+            let role = if m.role == RaftRole::Voter { "voter" } else { "learner" };
             json!({ "peer_id": m.peer_id.to_string(), "peername": m.name, "role": role })
         })
         .collect();
@@ -128,7 +128,7 @@ fn described(look: &Look) -> String {
     line("on disk", format!("{} pins, as of entry {}", look.pins, s.applied.index));
     line("last written", look.written.map_or_else(|| "unknown".into(), rfc3339));
     for member in look.others() {
-        let role = if member.role == Role::Voter { "voter" } else { "learner" };
+        let role = if member.role == RaftRole::Voter { "voter" } else { "learner" };
         line("other member", format!("{} ({}), {role}", member.peer_id, member.name));
     }
     text

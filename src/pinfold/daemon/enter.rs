@@ -29,7 +29,7 @@ use pinfold_raft::founding::{
 };
 use pinfold_raft::{membership, Start};
 use pinfold_state::store::{Incarnation, StateStore};
-use pinfold_state::Machine;
+use pinfold_state::StateMachine;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -275,7 +275,7 @@ impl Entry<'_> {
             witness::may_hold_content(&self.state, self.identity.peer_id()).await?;
         }
         let (us, state) = (self.identity.peer_id().to_string(), self.state.clone());
-        let members = runtime::unblock(move || Machine::open(state).map(|m| m.members())).await?;
+        let members = runtime::unblock(move || StateMachine::open(state).map(|m| m.members())).await?;
         let mut members: Vec<String> = members.iter().map(|m| m.peer_id.to_string()).collect();
         members.sort_unstable();
         let own = Membership {

@@ -13,8 +13,8 @@ use pinfold_config::{Config, Env, Identity, PeerFolder};
 use pinfold_net::split_p2p;
 use pinfold_raft::{bootstrap, Start};
 use pinfold_state::store::{self, rotate, LogBatch, LogStore, StateStore};
-use pinfold_state::tree::{Load, Note, Op, Tree, TreeChange};
-use pinfold_state::{seed, transfer, Applied, Command, Machine, Pin, PinRequest, Pins};
+use pinfold_state::tree::{LeaderNote, Op, Tree, TreeChange, TreeLoader};
+use pinfold_state::{seed, transfer, Applied, Command, Pin, PinReader, PinRequest, StateMachine};
 use raft::eraftpb::HardState;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufReader, Read, Seek as _};
@@ -42,7 +42,7 @@ pub struct ImportOverrides {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Imported {
-    pub report: transfer::Report,
+    pub report: transfer::ImportReport,
     /// Whether it became the state. Not, when something was bad and was not to be skipped; then nothing has changed.
     pub done: bool,
     /// Pins in the state now: of two of the same CID in the file the later one stays.
@@ -124,7 +124,7 @@ pub fn state_import(
 }
 
 /// Why a file without pins replaces nothing.
-fn nothing_in(report: &transfer::Report) -> Error {
+fn nothing_in(report: &transfer::ImportReport) -> Error {
     Error::invalid(match report.faults.first() {
         Some(first) => format!("there is no pin in the input, so nothing was imported; {first}"),
         None => "the input is empty, as a failed export leaves it, so nothing was imported; to import a pinset without \
@@ -134,10 +134,10 @@ fn nothing_in(report: &transfer::Report) -> Error {
 }
 
 /// Drops the expiries that may be copies, if that is wanted.
-fn judge_expiries(data: &Path, leaks: &transfer::Leaks, judge: &mut Judge<'_>) -> Result<()> {
+fn judge_expiries(data: &Path, leaks: &transfer::LeakDetector, judge: &mut Judge<'_>) -> Result<()> {
     let (_, state) = store::open(data)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
-    let pins = Pins::new(state.clone());
+    let pins = PinReader::new(state.clone());
     let mut doubtful = pins.iter().filter(|pin| pin.as_ref().map_or(true, |pin| leaks.is_copied_expiry(pin)));
     if !judge(&mut doubtful)? {
         return Ok(());
@@ -147,7 +147,7 @@ fn judge_expiries(data: &Path, leaks: &transfer::Leaks, judge: &mut Judge<'_>) -
         let expire_at = if leaks.is_copied_expiry(&pin) { Timestamp::ZERO } else { pin.expire_at };
         Ok(Pin { expire_at, ..pin })
     });
-    let machine = Machine::open(state.clone())?;
+    let machine = StateMachine::open(state.clone())?;
     let (members, conf_state, at) = (machine.members(), machine.conf_state(), machine.applied());
     seed(&*state, for_good, &members, &conf_state, machine.cluster_version(), at).map(drop)
 }
@@ -162,7 +162,7 @@ fn restore_tree(data: &Path, mut records: tempfile::SpooledTempFile, has_version
     records.rewind().context(SPOOLING)?;
     let (mut log, state) = store::open(data)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
-    let (mut machine, mut load) = (Machine::open(state.clone())?, Load::new(Tree(state.clone())));
+    let (mut machine, mut load) = (StateMachine::open(state.clone())?, TreeLoader::new(Tree(state.clone())));
     let mut apply = |ops| {
         let (command, last) =
             (Command::Tree(TreeChange { at: Timestamp::now().unix_nanos(), ops }), machine.applied());
@@ -176,7 +176,8 @@ fn restore_tree(data: &Path, mut records: tempfile::SpooledTempFile, has_version
     for ops in load.finish() {
         apply(ops)?;
     }
-    let upgrade = (!has_tree).then_some(Op::Note { note: Note::Upgrade, from: None, to: Some(Vec::new()) });
+    let upgrade =
+        (!has_tree).then_some(Op::Note { note: LeaderNote::Upgrade, from: None, to: Some(Vec::new()) });
     begin_after(&mut log, apply(Vec::from_iter(upgrade))?)
 }
 
@@ -219,7 +220,7 @@ fn found_with(
         &mut log,
         &state,
     )?;
-    let machine = Machine::open(state.clone())?;
+    let machine = StateMachine::open(state.clone())?;
     let mut at = machine.applied();
     at.index += 1;
     seed(&*state, pins, &machine.members(), &machine.conf_state(), machine.cluster_version(), at)?;

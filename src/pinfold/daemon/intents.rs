@@ -3,9 +3,9 @@
 use libp2p::PeerId;
 use pinfold_base::error::Result;
 use pinfold_raft::recover;
-use pinfold_state::store::scratch::Scratch;
+use pinfold_state::store::scratch::ScratchState;
 use pinfold_state::store::{LogStore, StateStore, WriteBatch};
-use pinfold_state::{Applied, Machine};
+use pinfold_state::{Applied, StateMachine};
 use std::sync::Arc;
 
 /// Returns the log's last entry. The end of the log may be uncommitted, so it is applied to a scratch state. Blocks.
@@ -13,7 +13,7 @@ pub(super) fn restore(log: &dyn LogStore, state: &Arc<dyn StateStore>, me: PeerI
     let (end, store) = (recover::last_entry(log, state.applied())?, state.clone());
     if end != state.applied() {
         let on_write = move |entry: &WriteBatch| pinfold_tracker::restore_intents(&*store, &me, entry);
-        let mut machine = Machine::open(Arc::new(Scratch::new(state.clone(), on_write)))?;
+        let mut machine = StateMachine::open(Arc::new(ScratchState::new(state.clone(), on_write)))?;
         // Whether the peer can run with such a log is for consensus to say.
         if let Err(error) = recover::replay(log, &mut machine, log.incarnation().raft_id) {
             log::warn!(target: "pintracker", "pins made just before the crash may stay in IPFS after their removal: {error}");

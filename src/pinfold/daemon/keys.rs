@@ -224,11 +224,11 @@ mod tests {
     use super::*;
     use pinfold_config::init::{self, InitOptions};
     use pinfold_state::store::memory::MemoryState;
-    use pinfold_state::{Applied, Command, Machine, Trust};
+    use pinfold_state::{Applied, Command, StateMachine, TrustChange};
 
-    fn state_after(changes: Vec<Trust>) -> Arc<dyn StateStore> {
+    fn state_after(changes: Vec<TrustChange>) -> Arc<dyn StateStore> {
         let state: Arc<dyn StateStore> = Arc::new(MemoryState::new());
-        let mut machine = Machine::open(state.clone()).expect("machine");
+        let mut machine = StateMachine::open(state.clone()).expect("machine");
         for (n, change) in changes.into_iter().enumerate() {
             let at = Applied { index: n as u64 + 1, term: 1 };
             machine.apply(at, Some(Command::Trust(change))).expect("the disk works").0.expect("applied");
@@ -238,7 +238,7 @@ mod tests {
 
     #[test]
     fn the_cluster_s_secret_replaces_the_one_that_it_was_and_no_other() {
-        let change = |from: u8, to: u8| Trust::ChangeSecret { from: [from; 32], to: [to; 32] };
+        let change = |from: u8, to: u8| TrustChange::ChangeSecret { from: [from; 32], to: [to; 32] };
         let state = state_after(vec![change(1, 2), change(2, 3)]);
         let dir = tempfile::tempdir().expect("folder");
         let own_keys = ContentKeys::of(&PeerFolder::new(dir.path()));
@@ -254,7 +254,7 @@ mod tests {
 
     #[test]
     fn content_goes_by_the_key_that_the_cluster_agreed_on_once_it_is_here() {
-        let state = state_after(vec![Trust::ContentKey(content_mark(&[5; 32]))]);
+        let state = state_after(vec![TrustChange::ContentKey(content_mark(&[5; 32]))]);
         let dir = tempfile::tempdir().expect("folder");
         let own = ContentKeys::of(&PeerFolder::new(dir.path()));
         let (secret, follows) =

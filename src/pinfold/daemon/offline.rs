@@ -6,7 +6,7 @@ use pinfold_base::error::Result;
 use pinfold_config::{self as config, reach, Config, Env, PeerFolder};
 use pinfold_raft::recover;
 use pinfold_state::store::{self, LogStore as _, StateStore};
-use pinfold_state::{transfer, Machine, Pins};
+use pinfold_state::{transfer, PinReader, StateMachine};
 use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ pub fn state_export(folder: &PeerFolder, out: &mut dyn Write) -> Result<u64> {
         return Ok(0);
     }
     let state = replayed(&data).map_err(|error| upgrade::explain(error, folder, &data))?;
-    transfer::export(&Pins::new(state), out)
+    transfer::export(&PinReader::new(state), out)
 }
 
 /// The state with every committed entry applied: after a kill the state environment lags the log. Nothing is
@@ -50,7 +50,7 @@ pub(super) fn replayed(data: &Path) -> Result<Arc<dyn StateStore>> {
     let (log, state) = store::open(data)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
     let own = log.incarnation().raft_id;
-    recover::replay(&log, &mut Machine::open(state.clone())?, own)?;
+    recover::replay(&log, &mut StateMachine::open(state.clone())?, own)?;
     Ok(state)
 }
 

@@ -15,9 +15,9 @@ use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_cluster::founding;
 use pinfold_config::{Config, Env, FolderLock, Identity, PeerFolder};
 use pinfold_raft::recover::{self, Recovered, Survivor};
-use pinfold_state::store::recover::{settle, size, Draft};
-use pinfold_state::store::{self, Options, StateStore, Table};
-use pinfold_state::{Member, Role};
+use pinfold_state::store::recover::{settle, size, StagedData};
+use pinfold_state::store::{self, StateStore, StoreOptions, Table};
+use pinfold_state::{Member, RaftRole};
 use std::net::{IpAddr, SocketAddr, TcpStream, ToSocketAddrs as _};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -96,7 +96,7 @@ fn look_at(held: &Held) -> Result<Look> {
     let data = &held.data;
     settle(data)?;
     let explain = |error| upgrade::explain(error, &held.folder, data);
-    if size(data, &Options::default()).map_err(explain)?.is_none() {
+    if size(data, &StoreOptions::default()).map_err(explain)?.is_none() {
         return Err(Error::not_found(format!(
             "{} contains no data of a cluster: nothing to recover",
             data.display()
@@ -159,10 +159,10 @@ fn run(held: &Held, look: &Look) -> Result<Done> {
         .map_err(|e| Error::io(format!("cannot get random bytes for a cluster id: {e}")))?;
     let into = u64::from_le_bytes(random).max(1);
     let given_up = || format!("the recovery was cancelled, and {} is unchanged", data.display());
-    let (draft, mut fresh, state) = Draft::begin(data, &Options::default()).context(given_up())?;
+    let (draft, mut fresh, state) = StagedData::begin(data, &StoreOptions::default()).context(given_up())?;
     let state: Arc<dyn StateStore> = Arc::new(state);
     let name = &held.config.cluster.peername;
-    let log = store::open_log(&data.join("log"), &Options::default()).context(given_up())?;
+    let log = store::open_log(&data.join("log"), &StoreOptions::default()).context(given_up())?;
     if !held.config.consensus.witness {
         super::intents::restore(&log, &state, us).context(given_up())?;
     }
@@ -238,6 +238,6 @@ fn sockets(address: &Multiaddr) -> Vec<SocketAddr> {
 
 /// How many voters must agree in the cluster that a survivor is of, and how many it has.
 pub fn majority_of(survivor: &Survivor) -> (usize, usize) {
-    let voters = survivor.members.iter().filter(|m| m.role == Role::Voter).count();
+    let voters = survivor.members.iter().filter(|m| m.role == RaftRole::Voter).count();
     (voters / 2 + 1, voters)
 }

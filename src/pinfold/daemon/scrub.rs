@@ -13,7 +13,7 @@ use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
 use pinfold_state::store::{StateStore, Table};
-use pinfold_state::{digest, Machine};
+use pinfold_state::{digest, StateMachine};
 use smol::lock::OnceCell;
 use std::sync::Arc;
 use std::time::Duration;
@@ -53,7 +53,7 @@ pub(super) fn before_start(state: &Arc<dyn StateStore>) -> Result<()> {
     if state.count(Table::Pins) > SMALL {
         return Ok(());
     }
-    Machine::open(state.clone())?.verify()
+    StateMachine::open(state.clone())?.verify()
 }
 
 /// Reads the state now and then, and ends the peer if it is damaged.
@@ -88,7 +88,7 @@ impl Worker for StateCheck {
 async fn read(state: &Arc<dyn StateStore>) -> Result<()> {
     let store = state.clone();
     let mut source = runtime::unblock(move || store.snapshot()).await?;
-    let mut sum = digest::Sum::default();
+    let mut sum = digest::DigestBuilder::default();
     loop {
         let (back, rows) = runtime::unblock(move || {
             let rows = source.next(BYTES);

@@ -17,7 +17,7 @@ use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_config::init::{self, SWARM_KEY};
 use pinfold_config::{reach, Config, Env, IpfsSection, PeerFolder, Secret};
 use pinfold_state::store::rotate;
-use pinfold_state::{Machine, Pins};
+use pinfold_state::{PinReader, StateMachine};
 use std::path::{Path, PathBuf};
 
 /// The cluster of a token.
@@ -125,10 +125,10 @@ fn own(folder: &PeerFolder, data: &Path) -> Result<Own> {
         return Ok(Own::Nothing);
     }
     let state = offline::replayed(data).map_err(|error| error.context("checking this peer's own cluster"))?;
-    let members = Machine::open(state.clone())?.members().len();
+    let members = StateMachine::open(state.clone())?.members().len();
     Ok(match members {
         0 => Own::Nothing,
-        members => Own::Cluster { members, pins: Pins::new(state).count() },
+        members => Own::Cluster { members, pins: PinReader::new(state).count() },
     })
 }
 

@@ -5,9 +5,9 @@ use pinfold_base::advice::of;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_config::{Config, Env, PeerFolder};
 use pinfold_raft::bootstrap::goes_on;
-use pinfold_state::store::upgrade::{plan, Plan, Upgrade};
-use pinfold_state::store::{self, Options, StateStore};
-use pinfold_state::Machine;
+use pinfold_state::store::upgrade::{plan, UpgradeNeed, UpgradePlan};
+use pinfold_state::store::{self, StateStore, StoreOptions};
+use pinfold_state::StateMachine;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -20,14 +20,17 @@ pub enum Upgraded {
     Current(u32, Option<PathBuf>),
     /// The person did not agree.
     Declined,
-    Done(Plan),
+    Done(UpgradePlan),
 }
 
 /// Brings the data of a stopped peer to the present format, asking `agree` before anything is changed.
 ///
 /// # Errors
 /// The folder is in use, the data is ipfs-cluster's, damaged or of a newer pinfold, the disk is full; the data is then what it was.
-pub fn state_upgrade(folder: &PeerFolder, agree: &mut dyn FnMut(&Plan) -> Result<bool>) -> Result<Upgraded> {
+pub fn state_upgrade(
+    folder: &PeerFolder,
+    agree: &mut dyn FnMut(&UpgradePlan) -> Result<bool>,
+) -> Result<Upgraded> {
     let _lock = folder.lock("state upgrade")?;
     let (config, _) = Config::load(folder, &Env::process())?;
     let data = config.resolve(folder, &config.consensus.data_folder);
@@ -39,12 +42,12 @@ pub fn state_upgrade(folder: &PeerFolder, agree: &mut dyn FnMut(&Plan) -> Result
 }
 
 /// The same for the data of a folder whose lock is held.
-pub(super) fn upgrade(data: &Path, agree: &mut dyn FnMut(&Plan) -> Result<bool>) -> Result<Upgraded> {
-    let options = Options::default();
+pub(super) fn upgrade(data: &Path, agree: &mut dyn FnMut(&UpgradePlan) -> Result<bool>) -> Result<Upgraded> {
+    let options = StoreOptions::default();
     let plan = match plan(data, &options)? {
-        Upgrade::NoData => return Ok(Upgraded::NoData),
-        Upgrade::Current { format, finished } => return Ok(Upgraded::Current(format, finished)),
-        Upgrade::Needed(plan) => plan,
+        UpgradeNeed::NoData => return Ok(Upgraded::NoData),
+        UpgradeNeed::Current { format, finished } => return Ok(Upgraded::Current(format, finished)),
+        UpgradeNeed::Needed(plan) => plan,
     };
     if !agree(&plan)? {
         return Ok(Upgraded::Declined);
@@ -57,7 +60,7 @@ pub(super) fn upgrade(data: &Path, agree: &mut dyn FnMut(&Plan) -> Result<bool>)
 fn verify(copy: &Path) -> Result<()> {
     let (log, state) = store::open(copy)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
-    Machine::open(state.clone())?.verify()?;
+    StateMachine::open(state.clone())?.verify()?;
     goes_on(&log, state.applied()).map(|_| ())
 }
 
@@ -66,8 +69,8 @@ pub(super) fn explain(error: Error, folder: &PeerFolder, data: &Path) -> Error {
     if error.kind() != Kind::Version {
         return error;
     }
-    match plan(data, &Options::default()) {
-        Ok(Upgrade::Needed(Plan { from, to, .. })) => Error::version(of(
+    match plan(data, &StoreOptions::default()) {
+        Ok(UpgradeNeed::Needed(UpgradePlan { from, to, .. })) => Error::version(of(
             folder.path(),
             format!(
                 "the data in {} has the older format {from}, but pinfold {} needs format {to}: run `pinfold state \

@@ -13,7 +13,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_config::{Config, PeerFolder};
 use pinfold_state::store::StateStore;
-use pinfold_state::{came_as_witness, invitations, version, Machine, Pins};
+use pinfold_state::{came_as_witness, invitations, version, PinReader, StateMachine};
 use std::sync::Arc;
 
 /// Whether a folder that is there already is a witness's, when the command line says that it is to be one.
@@ -34,7 +34,7 @@ pub(super) fn agrees(folder: &PeerFolder, config: &Config) -> Result<()> {
 /// It holds copies; the cluster does not know witnesses yet; or what the disk says.
 pub(super) async fn may_go_on(state: &Arc<dyn StateStore>, me: PeerId) -> Result<()> {
     let store = state.clone();
-    let machine = runtime::unblock(move || Machine::open(store)).await?;
+    let machine = runtime::unblock(move || StateMachine::open(store)).await?;
     let members = machine.members();
     let known = members.iter().find(|m| m.peer_id == me);
     if known.is_some_and(|m| m.witness) {
@@ -49,7 +49,7 @@ pub(super) async fn may_go_on(state: &Arc<dyn StateStore>, me: PeerId) -> Result
             version::first_release(version::WITNESS)
         ))));
     }
-    let mut pins = Pins::new(state.clone()).stream();
+    let mut pins = PinReader::new(state.clone()).stream();
     let (mut named, mut everywhere) = (0u64, 0u64);
     while let Some(pin) = pins.next().await {
         let pin = pin?;
@@ -80,7 +80,9 @@ pub(super) async fn may_hold_content(state: &Arc<dyn StateStore>, me: PeerId) ->
     let store = state.clone();
     let is_bound = runtime::unblock(move || {
         let came = came_as_witness(&invitations(&*store)?, &me);
-        Ok::<_, Error>(came && Machine::open(store)?.members().iter().any(|m| m.peer_id == me && m.witness))
+        Ok::<_, Error>(
+            came && StateMachine::open(store)?.members().iter().any(|m| m.peer_id == me && m.witness),
+        )
     });
     if is_bound.await? {
         return Err(Error::conflict(here(format!(

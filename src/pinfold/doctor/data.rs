@@ -8,7 +8,7 @@ use crate::daemon::check_old_data;
 use pinfold_base::advice::{command, of};
 use pinfold_config::{Config, PeerFolder};
 use pinfold_state::store::lmdb::inspect;
-use pinfold_state::store::pages::Pages;
+use pinfold_state::store::pages::PageFile;
 use std::time::Duration;
 
 /// Looks at a database that contradicts itself before it is called damaged.
@@ -30,7 +30,7 @@ pub(super) fn look(folder: &PeerFolder, config: &Config, findings: &mut Vec<Find
             if look > 0 {
                 std::thread::sleep(PAUSE);
             }
-            fault = Pages::open(&file, None).err();
+            fault = PageFile::open(&file, None).err();
             if fault.is_none() {
                 whole += 1;
                 break;

@@ -15,7 +15,7 @@
 use super::Driver;
 use crate::LOG;
 use libp2p::PeerId;
-use pinfold_state::{RaftId, Role};
+use pinfold_state::{RaftId, RaftRole};
 use raft::StateRole;
 
 /// Ticks before the first candidate stands: the others need a moment to see that their connections are gone, too.
@@ -47,7 +47,8 @@ impl Driver {
         log::info!(target: LOG, "lost the connection to the leader, peer {peer}: the remaining voters elect another \
             one");
         self.node.raft.become_follower(term, raft::INVALID_ID);
-        let voters = self.members.iter().filter(|(id, member)| **id != leader && member.role == Role::Voter);
+        let voters =
+            self.members.iter().filter(|(id, member)| **id != leader && member.role == RaftRole::Voter);
         // Whoever holds content leads before a witness.
         let mut order: Vec<(bool, RaftId)> = voters.map(|(id, member)| (member.witness, *id)).collect();
         order.sort_unstable();

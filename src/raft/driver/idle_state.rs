@@ -3,7 +3,7 @@
 use super::{Driver, Outlet};
 use crate::message::{Body, Frame};
 use libp2p::PeerId;
-use pinfold_state::{version, RaftId, Role};
+use pinfold_state::{version, RaftId, RaftRole};
 use raft::StateRole;
 use std::time::Duration;
 
@@ -31,7 +31,7 @@ impl Driver {
         let answers =
             |id: &RaftId| leader_state.has_heard(*id, self.now, self.settings.heartbeat_ticks as u64 + 1);
         let answering: Vec<RaftId> = self.members.keys().copied().filter(answers).collect();
-        let voters = || self.members.values().filter(|member| member.role == Role::Voter);
+        let voters = || self.members.values().filter(|member| member.role == RaftRole::Voter);
         let present = voters().filter(|voter| voter.raft_id == us || answering.contains(&voter.raft_id));
         let is_idle = present.count() > voters().count() / 2
             && answering.iter().all(|id| raft.prs().get(*id).is_some_and(|peer| peer.matched == last))

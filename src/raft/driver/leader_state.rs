@@ -15,7 +15,7 @@ use crate::snapshot::Outgoing;
 use crate::waiter::Waiter;
 use crate::LOG;
 use pinfold_base::error::Error;
-use pinfold_state::{RaftId, Role};
+use pinfold_state::{RaftId, RaftRole};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -91,7 +91,7 @@ impl Driver {
     /// Steps down when no majority was heard for the lease.
     pub(super) fn keep_leading(&mut self) {
         let (us, now, lease) = (self.settings.raft_id, self.now, self.settings.lease_ticks);
-        let voters = || self.members.iter().filter(|(_, member)| member.role == Role::Voter);
+        let voters = || self.members.iter().filter(|(_, member)| member.role == RaftRole::Voter);
         let Some(leader_state) = &self.leader_state else { return };
         let with_us = voters().filter(|(id, _)| **id == us || now - leader_state.last(**id) < lease).count();
         if with_us > voters().count() / 2 || voters().next().is_none() {

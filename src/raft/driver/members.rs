@@ -8,7 +8,7 @@ use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::planted::{self, Bug};
 use pinfold_state::store::LogBatch;
-use pinfold_state::{Member, MemberChange, Role};
+use pinfold_state::{Member, MemberChange, RaftRole};
 use raft::eraftpb::{Entry, EntryType};
 use raft::ProgressState;
 
@@ -169,7 +169,7 @@ impl Driver {
             .iter()
             .map(|(id, p)| Reach {
                 raft_id: *id,
-                voter: self.members.get(id).is_some_and(|m| m.role == Role::Voter),
+                voter: self.members.get(id).is_some_and(|m| m.role == RaftRole::Voter),
                 witness: self.members.get(id).is_some_and(|m| m.witness),
                 matched: p.matched,
                 active: *id == us || answers(*id),
@@ -194,7 +194,7 @@ impl Driver {
         if let Some(id) = membership::next_promotion(&self.reach(), last, limit) {
             let waiter = Waiter::nobody(self.now + self.settings.commit_ticks);
             if let Some(leader_state) = &mut self.leader_state {
-                leader_state.queue.push(Step { change: MemberChange::SetRole(id, Role::Voter), waiter });
+                leader_state.queue.push(Step { change: MemberChange::SetRole(id, RaftRole::Voter), waiter });
             }
         }
     }

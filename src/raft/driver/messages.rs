@@ -9,7 +9,7 @@ use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::planted::{self, Bug};
-use pinfold_state::{Applied, Event, Member, RaftId, Role};
+use pinfold_state::{Applied, Event, Member, RaftId, RaftRole};
 use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use raft::SnapshotStatus;
 
@@ -70,7 +70,7 @@ impl Driver {
         if self.machine.is_removed(from) {
             // Never an answer to an answer: two removed peers would tell each other for ever. And only from who votes: what
             // a learner knows elects nobody, so the caller may still be needed by those who do.
-            let votes = self.members.get(&self.settings.raft_id).is_some_and(|us| us.role == Role::Voter);
+            let votes = self.members.get(&self.settings.raft_id).is_some_and(|us| us.role == RaftRole::Voter);
             if frame.body != Body::Removed && votes {
                 self.notice(&stranger(from, sender), from, &Body::Removed, out);
             }

@@ -12,7 +12,7 @@ use super::{Driver, Outlet};
 use crate::message::Body;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
-use pinfold_state::{is_membership_proof, membership_key, membership_proof, Member, RaftId, Role};
+use pinfold_state::{is_membership_proof, membership_key, membership_proof, Member, RaftId, RaftRole};
 use std::collections::BTreeMap;
 
 const MAX_STRANGERS: usize = 64;
@@ -33,7 +33,7 @@ pub(super) fn stranger(raft_id: RaftId, peer_id: PeerId) -> Member {
         peer_id,
         name: String::new(),
         addresses: Vec::new(),
-        role: Role::Learner,
+        role: RaftRole::Learner,
         version: String::new(),
         witness: false,
     }

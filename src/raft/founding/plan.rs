@@ -6,7 +6,7 @@
 
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
-use pinfold_state::{version, Member, Role};
+use pinfold_state::{version, Member, RaftRole};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -45,7 +45,7 @@ impl Founder {
             return Err(Error::invalid(format!("peer {peer_id} announces the invalid Raft id 0")));
         }
         let addresses = self.addresses.iter().filter_map(|a| a.parse().ok()).take(Member::MAX_ADDRESSES);
-        let role = if self.voter { Role::Voter } else { Role::Learner };
+        let role = if self.voter { RaftRole::Voter } else { RaftRole::Learner };
         let member = Member {
             raft_id: self.raft_id,
             peer_id,
@@ -134,7 +134,7 @@ impl Plan {
         if ids.len() < members.len() {
             return fail("with one Raft id for two peers: a data folder was copied".into());
         }
-        if !members.iter().any(|m| m.role == Role::Voter) {
+        if !members.iter().any(|m| m.role == RaftRole::Voter) {
             return fail("without a voter".into());
         }
         Ok(())

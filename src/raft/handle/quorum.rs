@@ -5,7 +5,7 @@ use super::Consensus;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_state::{Member, Role};
+use pinfold_state::{Member, RaftRole};
 use std::fmt;
 use std::time::Duration;
 
@@ -73,7 +73,7 @@ impl Consensus {
     /// The voters of this moment.
     pub fn quorum(&self) -> Quorum {
         let members = self.inner.shared.members();
-        let voters: Vec<&Member> = members.iter().filter(|m| m.role == Role::Voter).collect();
+        let voters: Vec<&Member> = members.iter().filter(|m| m.role == RaftRole::Voter).collect();
         let called = |m: &Member| if m.name.is_empty() { m.peer_id.to_string() } else { m.name.clone() };
         let silent = voters.iter().filter(|m| !self.answers(m)).map(|m| (called(m), self.silent_since(m)));
         Quorum { voters: voters.len(), silent: silent.collect() }

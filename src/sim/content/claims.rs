@@ -6,7 +6,8 @@ use pinfold_allocator::{allocate, Request};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_state::tree::{
-    self, Body, Entry, Factors, Id, Lookup as _, Note, Op, StoredCid, TreeChange, FIRST_ID, ROOT,
+    self, Entry, EntryId, EntryKind, LeaderNote, Lookup as _, Op, ReplicationFactors, StoredCid, TreeChange,
+    FIRST_ID, ROOT,
 };
 use pinfold_state::{Command, Pin, PinChange};
 
@@ -16,8 +17,8 @@ pub(super) enum Claim {
     File,
 }
 
-fn file_of(content: Content) -> Id {
-    FIRST_ID + content as Id
+fn file_of(content: Content) -> EntryId {
+    FIRST_ID + content as EntryId
 }
 
 fn tree_change(ops: Vec<Op>) -> Command {
@@ -26,8 +27,8 @@ fn tree_change(ops: Vec<Op>) -> Command {
 
 impl World {
     /// Makes a claim, or changes its number of copies. New content mostly comes with an upload.
-    pub(super) fn claim(&mut self, content: Content, claim: Claim, factors: Factors) -> Checked {
-        let Factors(min, max) = factors;
+    pub(super) fn claim(&mut self, content: Content, claim: Claim, factors: ReplicationFactors) -> Checked {
+        let ReplicationFactors(min, max) = factors;
         let old = self.records.get(&content);
         let current = old.map_or(&[][..], |old| &old.allocations);
         let request = Request { min, max, current, preferred: &[], candidates: &self.candidates() };
@@ -49,7 +50,7 @@ impl World {
         let command = match claim {
             Claim::Pin => Ok(Command::Pin(PinChange::Claim(vec![pin]))),
             Claim::File if is_new => put_file(content, &pin),
-            Claim::File => self.pins.tree().note(Note::Review).map(|review| {
+            Claim::File => self.pins.tree().note(LeaderNote::Review).map(|review| {
                 tree_change(vec![Op::Recount {
                     cid: StoredCid(pin.cid),
                     factors,
@@ -69,7 +70,7 @@ impl World {
             Claim::Pin => Ok(Command::Pin(PinChange::Remove(cid_of(content)))),
             Claim::File => self.pins.tree().node(file_of(content)).map(|node| {
                 tree_change(
-                    node.map(|node| Op::Discard(node.seen())).into_iter().chain([Op::Purge]).collect(),
+                    node.map(|node| Op::Discard(node.expected())).into_iter().chain([Op::Purge]).collect(),
                 )
             }),
         };
@@ -81,7 +82,7 @@ impl World {
         let before = self.records.get(&content).cloned();
         self.commit(command.map_err(|error| error.to_string())?)?;
         let claims = self.claims.iter().filter(|((claimed, _), _)| *claimed == content);
-        let wanted = claims.map(|(_, factors)| *factors).reduce(Factors::highest);
+        let wanted = claims.map(|(_, factors)| *factors).reduce(ReplicationFactors::highest);
         let record = self.records.get(&content);
         let found = record.map(Pin::factors);
         if found != wanted {
@@ -98,9 +99,9 @@ impl World {
 fn put_file(content: Content, pin: &Pin) -> Result<Command> {
     let cid = StoredCid(pin.cid);
     let entry = Entry {
-        content: Some(tree::Content { cid, dag_size: 1 }),
+        content: Some(tree::ContentRef { cid, dag_size: 1 }),
         keeper: Some(cid),
-        ..Entry::new(file_of(content), &content.to_string(), Body::File, 1)
+        ..Entry::new(file_of(content), &content.to_string(), EntryKind::File, 1)
     };
     Ok(tree_change(vec![Op::Keep(pin.encode()), Op::put(ROOT, entry, false)?]))
 }

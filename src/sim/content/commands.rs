@@ -8,12 +8,18 @@ use libp2p::PeerId;
 use pinfold_allocator::rebalance::{Planner, Slot};
 use pinfold_allocator::repin::HolderState;
 use pinfold_allocator::verification::Verifications;
-use pinfold_state::tree::Factors;
-use pinfold_state::{Member, MemberChange, Role};
+use pinfold_state::tree::ReplicationFactors;
+use pinfold_state::{Member, MemberChange, RaftRole};
 use std::collections::BTreeMap;
 
-const FACTORS: [Factors; 6] =
-    [Factors(-1, -1), Factors(1, 1), Factors(1, 1), Factors(1, 2), Factors(2, 2), Factors(3, 3)];
+const FACTORS: [ReplicationFactors; 6] = [
+    ReplicationFactors(-1, -1),
+    ReplicationFactors(1, 1),
+    ReplicationFactors(1, 1),
+    ReplicationFactors(1, 2),
+    ReplicationFactors(2, 2),
+    ReplicationFactors(3, 3),
+];
 const MAX_MEMBERS: usize = 5;
 const MACHINES: u64 = 4;
 
@@ -56,7 +62,7 @@ impl World {
             peer_id: peer,
             name: String::new(),
             addresses: Vec::new(),
-            role: Role::Voter,
+            role: RaftRole::Voter,
             version: String::new(),
             witness: false,
         }))?;

@@ -7,7 +7,7 @@ use pinfold_allocator::guard::{judge, Evidence, Release, Verdict};
 use pinfold_allocator::repin::{self, HolderState, Pool, Subject};
 use pinfold_allocator::verification::Verifications;
 use pinfold_allocator::Candidate;
-use pinfold_state::{Command, Move, PinChange};
+use pinfold_state::{Command, PinChange, Reallocation};
 use std::collections::BTreeSet;
 
 /// Seconds after which a removal or a split gives up.
@@ -154,7 +154,7 @@ impl World {
     }
 
     pub(super) fn move_to(&mut self, pin: &HeldPin, to: Vec<PeerId>) -> Checked {
-        let moves = vec![Move { cid: cid_of(pin.content), from: pin.holders.clone(), to }];
+        let moves = vec![Reallocation { cid: cid_of(pin.content), from: pin.holders.clone(), to }];
         self.giving_up("a move", self.asked_at[&pin.content], |world| {
             world.commit(Command::Pin(PinChange::Move(moves)))
         })

@@ -22,8 +22,8 @@ use leader::{Read, Removal, Split};
 use libp2p::PeerId;
 use pinfold_allocator::verification::Verifications;
 use pinfold_state::store::memory::MemoryState;
-use pinfold_state::tree::Factors;
-use pinfold_state::{version, Applied, Command, Machine, MemberChange, Pin, Pins, RaiseVersion};
+use pinfold_state::tree::ReplicationFactors;
+use pinfold_state::{version, Applied, Command, MemberChange, Pin, PinReader, RaiseVersion, StateMachine};
 use raft::eraftpb::ConfState;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -83,13 +83,13 @@ struct World {
     rng: Rng,
     /// Seconds.
     now: u64,
-    machine: Machine,
-    pins: Pins,
+    machine: StateMachine,
+    pins: PinReader,
     index: u64,
     /// The state's pins, read again after each command.
     records: BTreeMap<Content, Pin>,
     /// What has been asked for.
-    claims: BTreeMap<(Content, Claim), Factors>,
+    claims: BTreeMap<(Content, Claim), ReplicationFactors>,
     boards: Vec<Board>,
     /// The leader's, for its passes and its rebalance.
     verifications: Verifications,
@@ -119,8 +119,8 @@ impl World {
         let store = Arc::new(MemoryState::new());
         let mut world = World {
             now: 0,
-            machine: Machine::open(store.clone()).map_err(|error| error.to_string())?,
-            pins: Pins::new(store),
+            machine: StateMachine::open(store.clone()).map_err(|error| error.to_string())?,
+            pins: PinReader::new(store),
             index: 0,
             records: BTreeMap::new(),
             claims: BTreeMap::new(),

@@ -4,7 +4,7 @@
 //! can tell an old one that comes back where its cluster went ([`recoveries`]). All other members are removed with
 //! their Raft ids remembered, so that none of them ever means anything again.
 
-use super::{conf_state_row, member_key, Machine, CONF_STATE_KEY, FORMAT, MAX_REMOVED, REMOVED_KEY};
+use super::{conf_state_row, member_key, StateMachine, CONF_STATE_KEY, FORMAT, MAX_REMOVED, REMOVED_KEY};
 use crate::store::{record, StateStore, Table};
 use crate::{Applied, Member};
 use pinfold_base::error::{Kind, Result};
@@ -31,7 +31,7 @@ pub fn recoveries(store: &dyn StateStore) -> Result<Vec<Recovery>> {
     record::decode(FORMAT, &bytes).map_err(|f| f.into_error("the list of recoveries", Kind::Corrupt))
 }
 
-impl Machine {
+impl StateMachine {
     /// Makes `us` the only member and voter, remembers every other Raft id as removed, and writes down what this state
     /// was recovered from.
     ///
@@ -70,7 +70,7 @@ impl Machine {
 mod tests {
     use super::*;
     use crate::store::memory::MemoryState;
-    use crate::Role;
+    use crate::RaftRole;
     use libp2p::PeerId;
     use std::sync::Arc;
 
@@ -80,7 +80,7 @@ mod tests {
             peer_id: PeerId::random(),
             name: format!("m{raft_id}"),
             addresses: Vec::new(),
-            role: Role::Voter,
+            role: RaftRole::Voter,
             version: String::new(),
             witness: false,
         }
@@ -89,7 +89,7 @@ mod tests {
     #[test]
     fn one_voter_remains_and_no_old_raft_id_ever_means_anything_again() {
         let store: Arc<dyn StateStore> = Arc::new(MemoryState::new());
-        let mut machine = Machine::open(store.clone()).expect("machine");
+        let mut machine = StateMachine::open(store.clone()).expect("machine");
         let members = [member(1), member(2), member(3)];
         let conf = ConfState { voters: vec![1, 2, 3], ..ConfState::default() };
         machine.found(Applied { index: 1, term: 1 }, &members, &conf, 1).expect("founded");

@@ -1,7 +1,7 @@
 //! The highest sequence number seen for each followed IPNS name, so that an old record cannot turn a pin back.
 
 use crate::codec::FORMAT_8;
-use crate::draft::{Draft, Step};
+use crate::draft::{ApplyResult, Transaction};
 use crate::store::{record, StateStore, Table};
 use pinfold_base::error::{Kind, Result};
 use serde::{Deserialize, Serialize};
@@ -12,15 +12,15 @@ const MAX_NAMES: usize = 4_096;
 
 /// Names and their sequence numbers, the most recently changed last. This type is its own encoding.
 #[derive(Debug, Default, Serialize, Deserialize)]
-pub struct Followed(Vec<(String, u64)>);
+pub struct FollowedNames(Vec<(String, u64)>);
 
-impl Followed {
-    pub fn read(store: &dyn StateStore) -> Result<Followed> {
-        Followed::decode(store.get(Table::Meta, ROW)?)
+impl FollowedNames {
+    pub fn read(store: &dyn StateStore) -> Result<FollowedNames> {
+        FollowedNames::decode(store.get(Table::Meta, ROW)?)
     }
 
-    fn decode(row: Option<Vec<u8>>) -> Result<Followed> {
-        let Some(row) = row else { return Ok(Followed::default()) };
+    fn decode(row: Option<Vec<u8>>) -> Result<FollowedNames> {
+        let Some(row) = row else { return Ok(FollowedNames::default()) };
         record::decode(FORMAT_8, &row)
             .map_err(|fault| fault.into_error("the list of followed names", Kind::Corrupt))
     }
@@ -36,8 +36,8 @@ impl Followed {
 }
 
 /// Raises the sequence number of a name; only a `reset` lowers it.
-pub(super) fn note(draft: &mut Draft, name: String, sequence: u64, reset: bool) -> Step<()> {
-    let mut row = Followed::decode(draft.get(Table::Meta, ROW)?)?;
+pub(super) fn note(draft: &mut Transaction, name: String, sequence: u64, reset: bool) -> ApplyResult<()> {
+    let mut row = FollowedNames::decode(draft.get(Table::Meta, ROW)?)?;
     if sequence <= row.highest(&name) && !reset {
         return Ok(());
     }

@@ -5,7 +5,7 @@
 //! changing the secret still ends every address.
 
 use crate::codec::FORMAT;
-use crate::draft::Draft;
+use crate::draft::Transaction;
 use crate::store::{record, StateStore, Table};
 use pinfold_base::error::{Kind, Result};
 use std::collections::BTreeMap;
@@ -13,19 +13,19 @@ use std::collections::BTreeMap;
 const ROW: &[u8] = b"link_masks";
 
 /// The part of a link's address that only the cluster can derive.
-pub type Proof = [u8; 16];
+pub type LinkProof = [u8; 16];
 /// By the id of the link.
-pub type Masks = BTreeMap<u64, Proof>;
+pub type LinkMasks = BTreeMap<u64, LinkProof>;
 
-pub fn masks(store: &dyn StateStore) -> Result<Masks> {
-    let Some(row) = store.get(Table::Meta, ROW)? else { return Ok(Masks::new()) };
+pub fn masks(store: &dyn StateStore) -> Result<LinkMasks> {
+    let Some(row) = store.get(Table::Meta, ROW)? else { return Ok(LinkMasks::new()) };
     record::decode(FORMAT, &row).map_err(|fault| fault.into_error("the addresses of links", Kind::Corrupt))
 }
 
-pub(super) fn set(draft: &mut Draft, masks: &Masks) -> Result<()> {
+pub(super) fn set(draft: &mut Transaction, masks: &LinkMasks) -> Result<()> {
     draft.put(Table::Meta, ROW.to_vec(), (!masks.is_empty()).then(|| record::encode(FORMAT, masks)))
 }
 
-pub fn xor(a: &Proof, b: &Proof) -> Proof {
+pub fn xor(a: &LinkProof, b: &LinkProof) -> LinkProof {
     std::array::from_fn(|at| a[at] ^ b[at])
 }

@@ -2,7 +2,7 @@
 //! the passwords of links.
 
 use super::{unknown, Fingerprint, Roster};
-use crate::tree::Id;
+use crate::tree::EntryId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::Role;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ pub struct Rights {
     /// By the id of their invitation.
     pub inviters: BTreeMap<u64, Author>,
     /// Of salted hashes, by the id of their link.
-    pub link_passwords: BTreeMap<Id, Fingerprint>,
+    pub link_passwords: BTreeMap<EntryId, Fingerprint>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +29,7 @@ pub struct Grant {
 /// The folder that a token is limited to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TokenScope {
-    pub folder: Id,
+    pub folder: EntryId,
     pub is_append_only: bool,
 }
 

@@ -5,16 +5,16 @@ use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 
 /// The replicated tables as they were at one moment. It holds a read transaction, so keep it no longer than necessary.
-pub struct Frozen {
+pub struct FrozenState {
     source: Mutex<Box<dyn SnapshotSource>>,
     counts: [u64; Table::ALL.len()],
 }
 
-impl Frozen {
+impl FrozenState {
     /// Blocks while `store` is flushed.
-    pub fn of(store: &dyn StateStore) -> Result<Frozen> {
+    pub fn of(store: &dyn StateStore) -> Result<FrozenState> {
         let source = Mutex::new(store.snapshot()?);
-        Ok(Frozen { source, counts: Table::ALL.map(|table| store.count(table)) })
+        Ok(FrozenState { source, counts: Table::ALL.map(|table| store.count(table)) })
     }
 }
 
@@ -22,7 +22,7 @@ fn read_only() -> Error {
     Error::internal("a snapshot can only be read")
 }
 
-impl StateStore for Frozen {
+impl StateStore for FrozenState {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>> {
         let found = self.source.lock().rows_from(table, key, 1)?.pop();
         Ok(found.filter(|(first, _)| first == key).map(|(_, value)| value))

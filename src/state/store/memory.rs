@@ -2,7 +2,7 @@
 //!
 //! For the simulator and for tests. Both stores are handles: clones share the same "disk", so that a test
 //! can crash a peer, throw its driver away, and start a new one on what would have survived. The disk can
-//! also be told to be full, or to fail ([`Trouble`]).
+//! also be told to be full, or to fail ([`DiskFaults`]).
 //!
 //! A commit takes time on a real disk, and the power may go meanwhile. LMDB's commits are atomic: such a one is there
 //! afterwards or it is not. So what the simulator calls *under way* can still be undone: a flush of the state is
@@ -31,7 +31,7 @@ type Tables = [BTreeMap<Vec<u8>, Vec<u8>>; Table::ALL.len()];
 
 /// What is wrong with a disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Trouble {
+pub enum DiskFaults {
     #[default]
     None,
     /// Writes and flushes fail, and leave nothing.
@@ -42,26 +42,26 @@ pub enum Trouble {
     Full,
 }
 
-impl Trouble {
+impl DiskFaults {
     /// The error of a write, if it fails.
     fn error(self) -> Result<()> {
         match self {
-            Trouble::None => Ok(()),
-            Trouble::Fails | Trouble::FailsLate => Err(failed()),
-            Trouble::Full => Err(Error::full("the simulated disk is full")),
+            DiskFaults::None => Ok(()),
+            DiskFaults::Fails | DiskFaults::FailsLate => Err(failed()),
+            DiskFaults::Full => Err(Error::full("the simulated disk is full")),
         }
     }
 
     /// Whether a write leaves anything.
     fn writes(self) -> bool {
-        matches!(self, Trouble::None | Trouble::FailsLate)
+        matches!(self, DiskFaults::None | DiskFaults::FailsLate)
     }
 
     fn of(failing: bool) -> Self {
         if failing {
-            Trouble::Fails
+            DiskFaults::Fails
         } else {
-            Trouble::None
+            DiskFaults::None
         }
     }
 }
@@ -80,7 +80,7 @@ struct StateDisk {
     before: Option<(Tables, Applied)>,
     installed: Applied,
     full: Option<String>,
-    trouble: Trouble,
+    trouble: DiskFaults,
 }
 
 fn counts(tables: &Tables) -> [u64; Table::ALL.len()] {
@@ -187,11 +187,11 @@ impl MemoryState {
 
     /// Lets every write and flush fail from now on, or succeed again.
     pub fn set_failing(&self, failing: bool) {
-        self.set_trouble(Trouble::of(failing));
+        self.set_trouble(DiskFaults::of(failing));
     }
 
     /// Lets every write and flush meet this trouble from now on.
-    pub fn set_trouble(&self, trouble: Trouble) {
+    pub fn set_trouble(&self, trouble: DiskFaults) {
         self.shared.lock().trouble = trouble;
     }
 }
@@ -257,17 +257,17 @@ impl StateStore for MemoryState {
             let durable = &disk.durable[slot(table)];
             rows.extend(durable.iter().map(|(key, value)| (table, key.clone(), value.clone())));
         }
-        Ok(Box::new(Source { rows, applied }))
+        Ok(Box::new(MemorySnapshotSource { rows, applied }))
     }
 
     fn begin_install(&self) -> Result<Box<dyn SnapshotSink>> {
-        Ok(Box::new(Sink::default()))
+        Ok(Box::new(MemorySnapshotSink::default()))
     }
 
     fn install(&self, sink: Box<dyn SnapshotSink>, applied: Applied) -> Result<()> {
         let sink = sink
             .into_any()
-            .downcast::<Sink>()
+            .downcast::<MemorySnapshotSink>()
             .map_err(|_| Error::internal("a snapshot was built for another store"))?;
         let mut disk = self.shared.lock();
         disk.end_flush()?;
@@ -294,12 +294,12 @@ impl StateStore for MemoryState {
     }
 }
 
-struct Source {
+struct MemorySnapshotSource {
     rows: VecDeque<(Table, Vec<u8>, Vec<u8>)>,
     applied: Applied,
 }
 
-impl SnapshotSource for Source {
+impl SnapshotSource for MemorySnapshotSource {
     fn applied(&self) -> Applied {
         self.applied
     }
@@ -324,11 +324,11 @@ impl SnapshotSource for Source {
 }
 
 #[derive(Default)]
-struct Sink {
+struct MemorySnapshotSink {
     tables: Tables,
 }
 
-impl SnapshotSink for Sink {
+impl SnapshotSink for MemorySnapshotSink {
     fn put(&mut self, rows: Vec<(Table, Vec<u8>, Vec<u8>)>) -> Result<()> {
         for (table, key, value) in rows {
             if !Table::REPLICATED.contains(&table) {
@@ -362,7 +362,7 @@ struct LogDisk {
     under_way: Option<VecDeque<Undo>>,
     /// Entries of which the disk gives back other bytes than were written, by index and term.
     damaged: BTreeSet<(u64, u64)>,
-    trouble: Trouble,
+    trouble: DiskFaults,
 }
 
 /// What one append replaced.
@@ -408,7 +408,7 @@ impl MemoryLog {
             durable_mark: Applied::default(),
             under_way: None,
             damaged: BTreeSet::new(),
-            trouble: Trouble::None,
+            trouble: DiskFaults::None,
         };
         MemoryLog { shared: Arc::new(Mutex::new(disk)) }
     }
@@ -485,11 +485,11 @@ impl MemoryLog {
 
     /// Lets every append fail from now on, or succeed again.
     pub fn set_failing(&self, failing: bool) {
-        self.set_trouble(Trouble::of(failing));
+        self.set_trouble(DiskFaults::of(failing));
     }
 
     /// Lets every append meet this trouble from now on.
-    pub fn set_trouble(&self, trouble: Trouble) {
+    pub fn set_trouble(&self, trouble: DiskFaults) {
         self.shared.lock().trouble = trouble;
     }
 }

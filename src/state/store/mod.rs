@@ -25,7 +25,7 @@ mod tests;
 pub mod upgrade;
 
 pub use crc::crc32c;
-pub use lmdb::{open_log, open_state, LmdbLog, LmdbState, Options};
+pub use lmdb::{open_log, open_state, LmdbLog, LmdbState, StoreOptions};
 
 use pinfold_base::error::Result;
 use raft::eraftpb::{Entry, HardState};
@@ -194,6 +194,6 @@ pub trait LogStore: Send + 'static {
 pub fn open(dir: &std::path::Path) -> Result<(lmdb::LmdbLog, lmdb::LmdbState)> {
     upgrade::refuse_cut_off(dir)?;
     recover::settle(dir)?;
-    let options = lmdb::Options::default();
+    let options = lmdb::StoreOptions::default();
     Ok((lmdb::open_log(&dir.join("log"), &options)?, lmdb::open_state(&dir.join("state"), &options)?))
 }

@@ -85,7 +85,7 @@ impl PageReport {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Tree {
+struct TreeHeader {
     flags: u16,
     depth: u16,
     branches: u64,
@@ -96,9 +96,9 @@ struct Tree {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Meta {
-    free: Tree,
-    main: Tree,
+struct MetaPage {
+    free: TreeHeader,
+    main: TreeHeader,
     last: u64,
     txn: u64,
 }
@@ -115,9 +115,9 @@ fn word_at(bytes: &[u8], at: usize) -> Option<u64> {
     bytes.get(at..at + WORD)?.try_into().ok().map(|word| usize::from_ne_bytes(word) as u64)
 }
 
-fn tree_at(bytes: &[u8], at: usize) -> Option<(u32, Tree)> {
+fn tree_at(bytes: &[u8], at: usize) -> Option<(u32, TreeHeader)> {
     let word = |n: usize| word_at(bytes, at + 8 + n * WORD);
-    let tree = Tree {
+    let tree = TreeHeader {
         flags: u16_at(bytes, at + 4)?,
         depth: u16_at(bytes, at + 6)?,
         branches: word(0)?,
@@ -139,13 +139,13 @@ fn other_words(bytes: &[u8]) -> Option<usize> {
 }
 
 /// One meta page, and the page size that it tells.
-fn meta_at(bytes: &[u8], number: u64) -> Result<(Meta, usize), String> {
+fn meta_at(bytes: &[u8], number: u64) -> Result<(MetaPage, usize), String> {
     let read = || {
         let trees = HEADER + 8 + 2 * WORD;
         let (page, free) = tree_at(bytes, trees)?;
         let (pad, main) = tree_at(bytes, trees + TREE)?;
         let rest = trees + 2 * TREE;
-        let meta = Meta { free, main, last: word_at(bytes, rest)?, txn: word_at(bytes, rest + WORD)? };
+        let meta = MetaPage { free, main, last: word_at(bytes, rest)?, txn: word_at(bytes, rest + WORD)? };
         let right = word_at(bytes, 0)? == number
             && u16_at(bytes, WORD + 2)? == META_PAGE
             && u32_at(bytes, HEADER)? == MAGIC
@@ -189,7 +189,7 @@ pub fn verify(file: &Path) -> Result<()> {
         return Ok(());
     }
     refuse_other_words(file)?;
-    let found = Pages::open(file, None).map(|pages| match size <= VERIFIED {
+    let found = PageFile::open(file, None).map(|pages| match size <= VERIFIED {
         true => pages.walk(&[], &mut |_, _, _| ()),
         false => PageReport::default(),
     });
@@ -219,19 +219,19 @@ pub fn refuse_other_words(file: &Path) -> Result<()> {
 }
 
 /// A file, at one transaction.
-pub struct Pages {
+pub struct PageFile {
     file: File,
     path: PathBuf,
     page: usize,
-    meta: Meta,
+    meta: MetaPage,
 }
 
 /// Pages by number.
-struct Marks(Vec<u64>);
+struct PageSet(Vec<u64>);
 
-impl Marks {
+impl PageSet {
     fn new(pages: u64) -> Self {
-        Marks(vec![0; usize::try_from(pages / 64 + 1).unwrap_or(0)])
+        PageSet(vec![0; usize::try_from(pages / 64 + 1).unwrap_or(0)])
     }
 
     /// Marks one; whether it was new.
@@ -252,9 +252,9 @@ impl Marks {
 }
 
 /// What is gathered while a file is walked.
-struct Walk {
-    used: Marks,
-    free: Marks,
+struct PageWalk {
+    used: PageSet,
+    free: PageSet,
     found: PageReport,
     /// Counted in the tree being walked.
     branches: u64,
@@ -264,16 +264,16 @@ struct Walk {
 }
 
 /// The bounds of the keys on a page: from the first, up to and without the second.
-type Bounds<'k> = (Option<&'k [u8]>, Option<&'k [u8]>);
+type KeyBounds<'k> = (Option<&'k [u8]>, Option<&'k [u8]>);
 /// Takes the rows of a tree: key, node flags, value.
-type Sink<'s> = &'s mut dyn FnMut(&mut Walk, &[u8], u16, &[u8]);
+type RowSink<'s> = &'s mut dyn FnMut(&mut PageWalk, &[u8], u16, &[u8]);
 
-impl Pages {
+impl PageFile {
     /// Opens a file at its last transaction, or at `txn` if a reader holds that one.
     ///
     /// # Errors
     /// A clause that says what is wrong with the file or its meta pages.
-    pub fn open(path: &Path, txn: Option<u64>) -> Result<Pages, String> {
+    pub fn open(path: &Path, txn: Option<u64>) -> Result<PageFile, String> {
         let file = File::open(path).map_err(|e| format!("it cannot be opened: {e}"))?;
         let size = file.metadata().map_err(|e| format!("its size cannot be told: {e}"))?.len();
         let mut bytes = [0; META];
@@ -309,7 +309,7 @@ impl Pages {
                 return Err(format!("the last page should be {}, far beyond the end of the file", meta.last));
             }
         }
-        Ok(Pages { file, path: path.to_path_buf(), page, meta })
+        Ok(PageFile { file, path: path.to_path_buf(), page, meta })
     }
 
     pub fn txn(&self) -> u64 {
@@ -323,9 +323,9 @@ impl Pages {
     /// Verifies everything and hands out the rows: table, key, value. `first` are the tables that come first, in this
     /// order; others follow by name.
     pub fn walk(&self, first: &[&str], rows: &mut dyn FnMut(&str, &[u8], &[u8])) -> PageReport {
-        let mut walk = Walk {
-            used: Marks::new(self.meta.last + 1),
-            free: Marks::new(self.meta.last + 1),
+        let mut walk = PageWalk {
+            used: PageSet::new(self.meta.last + 1),
+            free: PageSet::new(self.meta.last + 1),
             found: PageReport::default(),
             branches: 0,
             leaves: 0,
@@ -345,7 +345,7 @@ impl Pages {
                 free_pages(walk, value, last);
             },
         );
-        let mut tables: Vec<(String, Tree)> = Vec::new();
+        let mut tables: Vec<(String, TreeHeader)> = Vec::new();
         self.tree(&mut walk, "the list of tables", &self.meta.main, false, &mut |walk, key, flags, value| {
             let name = String::from_utf8_lossy(key).into_owned();
             match tree_at(value, 0)
@@ -372,8 +372,8 @@ impl Pages {
     }
 
     /// Every page is used once, or free once.
-    fn account(&self, walk: Walk) -> PageReport {
-        let Walk { used, free, mut found, .. } = walk;
+    fn account(&self, walk: PageWalk) -> PageReport {
+        let PageWalk { used, free, mut found, .. } = walk;
         found.used = 2;
         for page in 2..=self.meta.last {
             match (used.has(page), free.has(page)) {
@@ -386,7 +386,7 @@ impl Pages {
         found
     }
 
-    fn tree(&self, walk: &mut Walk, name: &str, tree: &Tree, integers: bool, sink: Sink<'_>) {
+    fn tree(&self, walk: &mut PageWalk, name: &str, tree: &TreeHeader, integers: bool, sink: RowSink<'_>) {
         (walk.branches, walk.leaves, walk.overflow, walk.entries) = (0, 0, 0, 0);
         if tree.root != NO_PAGE {
             if usize::from(tree.depth) > MAX_DEPTH || tree.depth == 0 {
@@ -410,7 +410,7 @@ impl Pages {
     }
 
     /// Takes a page for this use; its number must be one that is free for it.
-    fn take(&self, walk: &mut Walk, page: u64) -> Result<(), String> {
+    fn take(&self, walk: &mut PageWalk, page: u64) -> Result<(), String> {
         if page < 2 || page > self.meta.last {
             return Err(format!("page {page} does not exist"));
         }
@@ -428,17 +428,17 @@ impl Pages {
     /// One page and everything below it. `depth` counts down to 1, the leaves.
     fn branch_or_leaf(
         &self,
-        walk: &mut Walk,
+        walk: &mut PageWalk,
         page: u64,
         depth: u16,
-        bounds: Bounds<'_>,
+        bounds: KeyBounds<'_>,
         integers: bool,
-        sink: Sink<'_>,
+        sink: RowSink<'_>,
     ) -> Result<(), String> {
         self.take(walk, page)?;
         let mut bytes = vec![0; self.page];
         self.read(&mut bytes, page)?;
-        let nodes = Nodes::of(&bytes, page, depth == 1)?;
+        let nodes = PageNodes::of(&bytes, page, depth == 1)?;
         if depth == 1 {
             walk.leaves += 1;
             return self.leaf(walk, &nodes, bounds, integers, sink);
@@ -466,11 +466,11 @@ impl Pages {
 
     fn leaf(
         &self,
-        walk: &mut Walk,
-        nodes: &Nodes<'_>,
-        bounds: Bounds<'_>,
+        walk: &mut PageWalk,
+        nodes: &PageNodes<'_>,
+        bounds: KeyBounds<'_>,
         integers: bool,
-        sink: Sink<'_>,
+        sink: RowSink<'_>,
     ) -> Result<(), String> {
         let mut before: Option<&[u8]> = None;
         for n in 0..nodes.len() {
@@ -500,7 +500,7 @@ impl Pages {
     }
 
     /// A value on pages of its own.
-    fn long(&self, walk: &mut Walk, page: u64, size: usize) -> Result<Vec<u8>, String> {
+    fn long(&self, walk: &mut PageWalk, page: u64, size: usize) -> Result<Vec<u8>, String> {
         if size > MAX_LONG {
             return Err(format!("has a value of {size} bytes"));
         }
@@ -523,7 +523,7 @@ impl Pages {
     }
 }
 
-fn free_pages(walk: &mut Walk, value: &[u8], last: u64) {
+fn free_pages(walk: &mut PageWalk, value: &[u8], last: u64) {
     let count = word_at(value, 0).and_then(|n| usize::try_from(n).ok());
     let Some(list) = count.and_then(|n| value.get(WORD..WORD.checked_add(n.checked_mul(WORD)?)?)) else {
         return walk.found.fault("a list of free pages is longer than its row");
@@ -549,19 +549,19 @@ fn less(a: &[u8], b: &[u8], integers: bool) -> bool {
     a < b
 }
 
-fn within(key: &[u8], (from, to): Bounds<'_>, integers: bool) -> bool {
+fn within(key: &[u8], (from, to): KeyBounds<'_>, integers: bool) -> bool {
     from.is_none_or(|from| !less(key, from, integers)) && to.is_none_or(|to| less(key, to, integers))
 }
 
 /// The nodes of a page, of which each was found to lie on it, beside the others.
-struct Nodes<'p> {
+struct PageNodes<'p> {
     page: u64,
     bytes: &'p [u8],
     offsets: Vec<usize>,
 }
 
-impl<'p> Nodes<'p> {
-    fn of(bytes: &'p [u8], page: u64, leaf: bool) -> Result<Nodes<'p>, String> {
+impl<'p> PageNodes<'p> {
+    fn of(bytes: &'p [u8], page: u64, leaf: bool) -> Result<PageNodes<'p>, String> {
         let bad = |what: &str| format!("page {page} {what}");
         let field = |at: usize| u16_at(bytes, at).unwrap_or(0);
         if word_at(bytes, 0) != Some(page) {
@@ -581,7 +581,7 @@ impl<'p> Nodes<'p> {
             return Err(bad("has too few rows"));
         }
         let offsets: Vec<usize> = (0..count).map(|n| usize::from(field(HEADER + 2 * n))).collect();
-        let nodes = Nodes { page, bytes, offsets };
+        let nodes = PageNodes { page, bytes, offsets };
         // Packed from the end of the page, without a gap.
         let mut places = Vec::with_capacity(count);
         for (n, at) in nodes.offsets.iter().enumerate() {

@@ -13,22 +13,22 @@ use std::fmt;
 /// Why bytes are not a record. The caller knows whether the bytes came from this disk (corrupt) or
 /// from somebody else (invalid).
 #[derive(Debug, PartialEq, Eq)]
-pub enum Fault {
+pub enum DecodeError {
     /// A format version that this program does not know.
     Newer { found: u8, known: u8 },
     /// Not a record at all, with what is wrong about it.
     Malformed(String),
 }
 
-impl Fault {
+impl DecodeError {
     /// The error of kind [`Kind::Version`] for a newer record, of `otherwise` for a malformed one.
     pub fn into_error(self, what: &str, otherwise: Kind) -> Error {
         match self {
-            Fault::Newer { found, known } => Error::version(format!(
+            DecodeError::Newer { found, known } => Error::version(format!(
                 "{what} was written by a newer pinfold (record format {found}, this program knows up to {known}): \
                  install that version or a newer one on this peer"
             )),
-            Fault::Malformed(why) => Error::new(otherwise, format!("{what} is malformed: {why}")),
+            DecodeError::Malformed(why) => Error::new(otherwise, format!("{what} is malformed: {why}")),
         }
     }
 }
@@ -66,18 +66,18 @@ pub fn decode_summed<'a, T: Deserialize<'a>>(
     summed: u8,
     about: &[u8],
     bytes: &'a [u8],
-) -> Result<T, Fault> {
+) -> Result<T, DecodeError> {
     if bytes.first() != Some(&summed) {
         return match decode(plain, bytes) {
-            Err(Fault::Newer { found, .. }) => Err(Fault::Newer { found, known: summed }),
+            Err(DecodeError::Newer { found, .. }) => Err(DecodeError::Newer { found, known: summed }),
             other => other,
         };
     }
     let Some((record, found)) = bytes.len().checked_sub(SUM).and_then(|at| bytes.split_at_checked(at)) else {
-        return Err(Fault::Malformed("it is cut off".into()));
+        return Err(DecodeError::Malformed("it is cut off".into()));
     };
     if sum(record, about) != *found {
-        return Err(Fault::Malformed(
+        return Err(DecodeError::Malformed(
             "its checksum is wrong: the disk returned different data than was written".into(),
         ));
     }
@@ -85,18 +85,18 @@ pub fn decode_summed<'a, T: Deserialize<'a>>(
 }
 
 /// The value of a record of format `known`, the only one there is so far.
-pub fn decode<'a, T: Deserialize<'a>>(known: u8, bytes: &'a [u8]) -> Result<T, Fault> {
-    let (&found, rest) = bytes.split_first().ok_or_else(|| Fault::Malformed("it is empty".into()))?;
+pub fn decode<'a, T: Deserialize<'a>>(known: u8, bytes: &'a [u8]) -> Result<T, DecodeError> {
+    let (&found, rest) = bytes.split_first().ok_or_else(|| DecodeError::Malformed("it is empty".into()))?;
     if found > known {
-        return Err(Fault::Newer { found, known });
+        return Err(DecodeError::Newer { found, known });
     }
     if found != known {
-        return Err(Fault::Malformed(format!("record format {found} never existed")));
+        return Err(DecodeError::Malformed(format!("record format {found} never existed")));
     }
     match postcard::take_from_bytes(rest) {
         Ok((value, [])) => Ok(value),
-        Ok((_, rest)) => Err(Fault::Malformed(format!("{} bytes too many", rest.len()))),
-        Err(error) => Err(Fault::Malformed(error.to_string())),
+        Ok((_, rest)) => Err(DecodeError::Malformed(format!("{} bytes too many", rest.len()))),
+        Err(error) => Err(DecodeError::Malformed(error.to_string())),
     }
 }
 
@@ -165,11 +165,14 @@ mod tests {
 
         type T<'a> = (u64, &'a str, Blob<'a>);
         for cut in 0..bytes.len() {
-            assert!(matches!(decode::<T<'_>>(1, &bytes[..cut]), Err(Fault::Malformed(_))), "cut at {cut}");
+            assert!(
+                matches!(decode::<T<'_>>(1, &bytes[..cut]), Err(DecodeError::Malformed(_))),
+                "cut at {cut}"
+            );
         }
         let mut longer = bytes.clone();
         longer.push(0);
-        assert!(matches!(decode::<T<'_>>(1, &longer), Err(Fault::Malformed(_))));
+        assert!(matches!(decode::<T<'_>>(1, &longer), Err(DecodeError::Malformed(_))));
         let mut newer = bytes;
         newer[0] = 9;
         // With a checksum: every flipped bit is noticed, also one that makes it look like a record without.

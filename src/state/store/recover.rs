@@ -15,7 +15,7 @@
 //! What the new data is made of (which entries, which members) is `consensus::recover`'s matter. Nobody else may have the
 //! folder open: the caller holds its lock.
 
-use super::lmdb::{self, LmdbLog, LmdbState, Options};
+use super::lmdb::{self, LmdbLog, LmdbState, StoreOptions};
 use super::swap::{self, beside, rename};
 use super::{files, LogStore};
 use pinfold_base::durable;
@@ -34,7 +34,7 @@ const BACKUP: &str = "before-recover";
 
 /// What lies in the new data about its making.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Note {
+struct RecoveryNote {
     format: u32,
     /// The cluster that was given up.
     from: u64,
@@ -46,7 +46,7 @@ struct Note {
 
 /// What a recovery that was cut off had left, and what became of it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Settled {
+pub enum InterruptedRecovery {
     /// The new data was in place; the survivor's data is here now.
     Finished(PathBuf),
     /// It had changed nothing yet; the half-made new data was removed.
@@ -61,7 +61,7 @@ fn finished(data: &Path) -> PathBuf {
     beside(data, ".recovered")
 }
 
-fn read_note(data: &Path) -> Result<Option<Note>> {
+fn read_note(data: &Path) -> Result<Option<RecoveryNote>> {
     let path = data.join(NOTE);
     let doing = || format!("reading {}", path.display());
     match path.metadata() {
@@ -71,7 +71,7 @@ fn read_note(data: &Path) -> Result<Option<Note>> {
         Err(error) => return Err(Error::from_io(doing(), &error)),
     }
     let text = std::fs::read(&path).context(doing())?;
-    let note: Note = serde_json::from_slice(&text)
+    let note: RecoveryNote = serde_json::from_slice(&text)
         .map_err(|e| Error::corrupt(format!("{} is damaged ({e}): move it away", path.display())))?;
     // A name and nothing else: it is joined to the folder above.
     if note.format > FORMAT || note.backup.is_empty() || note.backup.contains('/') || note.backup == ".." {
@@ -90,12 +90,12 @@ pub fn cluster_of(data: &Path) -> u64 {
     if !log.join("data.mdb").exists() {
         return 0;
     }
-    lmdb::open_log(&log, &Options::default()).map_or(0, |log| log.incarnation().cluster_id)
+    lmdb::open_log(&log, &StoreOptions::default()).map_or(0, |log| log.incarnation().cluster_id)
 }
 
 /// Clears up after a recovery that was cut off, saying so in the log; does nothing in any other folder. The daemon does
 /// this at its start, and so does the next recovery.
-pub fn settle(data: &Path) -> Result<Option<Settled>> {
+pub fn settle(data: &Path) -> Result<Option<InterruptedRecovery>> {
     let (draft, copy) = (draft(data), finished(data));
     if !draft.exists() && !copy.exists() {
         return Ok(None);
@@ -110,7 +110,7 @@ pub fn settle(data: &Path) -> Result<Option<Settled>> {
                 "store: finished an interrupted recovery; the previous data is in {}",
                 backup.display()
             );
-            return Ok(Some(Settled::Finished(backup)));
+            return Ok(Some(InterruptedRecovery::Finished(backup)));
         }
     }
     if !data.exists() {
@@ -133,14 +133,14 @@ pub fn settle(data: &Path) -> Result<Option<Settled>> {
                 "store: finished an interrupted recovery; the previous data is in {}",
                 backup.display()
             );
-            Settled::Finished(backup)
+            InterruptedRecovery::Finished(backup)
         }
         None => {
             log::warn!(
                 "store: a recovery was interrupted before it changed anything: {} is unchanged",
                 data.display()
             );
-            Settled::Undone
+            InterruptedRecovery::Undone
         }
     };
     files::remove_dir(&draft)?;
@@ -150,12 +150,12 @@ pub fn settle(data: &Path) -> Result<Option<Settled>> {
 }
 
 /// Whether there is data of a member under `data`, and how large it is. Nothing is made or changed.
-pub fn size(data: &Path, options: &Options) -> Result<Option<u64>> {
+pub fn size(data: &Path, options: &StoreOptions) -> Result<Option<u64>> {
     Ok(lmdb::look(data, options)?.map(|present| present.bytes))
 }
 
 /// New data being made beside the old.
-pub struct Draft {
+pub struct StagedData {
     data: PathBuf,
     draft: PathBuf,
     backup: PathBuf,
@@ -163,20 +163,20 @@ pub struct Draft {
     done: bool,
 }
 
-impl Draft {
+impl StagedData {
     /// Begins: a copy of the state, and an empty log with a new Raft id. What an earlier recovery left must have been
     /// [settled](settle).
     ///
     /// # Errors
     /// The disk refuses or is full, or the data is damaged; it is then what it was.
-    pub fn begin(data: &Path, options: &Options) -> Result<(Draft, LmdbLog, LmdbState)> {
+    pub fn begin(data: &Path, options: &StoreOptions) -> Result<(StagedData, LmdbLog, LmdbState)> {
         let bytes = size(data, options)?
             .ok_or_else(|| Error::not_found(format!("{} contains no data", data.display())))?;
         swap::check_space(data, bytes, "the recovery")?;
         let path = draft(data);
         files::remove_dir(&path)?;
         let backup = swap::backup_name(data, BACKUP)?;
-        let new = Draft { data: data.to_path_buf(), draft: path.clone(), backup, done: false };
+        let new = StagedData { data: data.to_path_buf(), draft: path.clone(), backup, done: false };
         lmdb::copy_state(data, &path, options)?;
         swap::copy_files(data, &path)?;
         let state = lmdb::open_state(&path.join("state"), options)?;
@@ -196,7 +196,7 @@ impl Draft {
     pub fn finish(mut self, from: u64, into: u64) -> Result<PathBuf> {
         let backup = self.backup.file_name().map(|name| name.to_string_lossy().into_owned());
         let backup = backup.ok_or_else(|| Error::invalid(format!("{} has no name", self.data.display())))?;
-        let note = Note { format: FORMAT, from, into, backup };
+        let note = RecoveryNote { format: FORMAT, from, into, backup };
         let mut text = serde_json::to_vec_pretty(&note).map_err(|e| Error::internal(e.to_string()))?;
         text.push(b'\n');
         pinfold_base::durable::write_private_with(&self.draft.join(NOTE), |file| {
@@ -212,7 +212,7 @@ impl Draft {
     }
 }
 
-impl Drop for Draft {
+impl Drop for StagedData {
     fn drop(&mut self) {
         if !self.done {
             // What is left is removed by the next start.
@@ -237,8 +237,8 @@ mod tests {
         data
     }
 
-    fn begin(data: &Path) -> Draft {
-        let (draft, mut log, _state) = Draft::begin(data, &TINY).expect("begins");
+    fn begin(data: &Path) -> StagedData {
+        let (draft, mut log, _state) = StagedData::begin(data, &TINY).expect("begins");
         log.set_cluster_id(NEW).expect("new cluster");
         draft
     }
@@ -263,7 +263,7 @@ mod tests {
         assert_eq!(start(&data), NEW);
         assert_ne!(store::open(&data).expect("open").0.incarnation().raft_id, old_id, "a new Raft id");
         // And once more, for the next disaster.
-        let (draft, mut log, state) = Draft::begin(&data, &TINY).expect("begins");
+        let (draft, mut log, state) = StagedData::begin(&data, &TINY).expect("begins");
         log.set_cluster_id(9).expect("new cluster");
         drop((log, state));
         draft.finish(NEW, 9).expect("finished");
@@ -282,7 +282,7 @@ mod tests {
     /// Every state of the folder that a power cut can leave ends as the old data whole, or the new, and no rest.
     #[test]
     fn one_that_was_cut_off_is_settled_at_the_next_start() {
-        let forget = |mut draft: Draft| draft.done = true;
+        let forget = |mut draft: StagedData| draft.done = true;
         let half = |data: &Path| {
             std::fs::create_dir_all(draft(data).join("state")).expect("folder");
             std::fs::write(draft(data).join("state/data.mdb"), b"half a page").expect("file");

@@ -6,17 +6,17 @@ use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use std::sync::Arc;
 
-pub struct Scratch<F> {
+pub struct ScratchState<F> {
     base: Arc<dyn StateStore>,
     overlay: Mutex<Overlay>,
     on_write: F,
 }
 
-impl<F: Fn(&WriteBatch) -> Result<()>> Scratch<F> {
+impl<F: Fn(&WriteBatch) -> Result<()>> ScratchState<F> {
     /// The replicated tables of `base` must not change meanwhile.
     pub fn new(base: Arc<dyn StateStore>, on_write: F) -> Self {
         let overlay = Overlay::new(Table::ALL.map(|table| base.count(table)), base.applied());
-        Scratch { base, overlay: Mutex::new(overlay), on_write }
+        ScratchState { base, overlay: Mutex::new(overlay), on_write }
     }
 }
 
@@ -24,7 +24,7 @@ fn volatile<T>() -> Result<T> {
     Err(Error::internal("a scratch state cannot be stored"))
 }
 
-impl<F: Fn(&WriteBatch) -> Result<()> + Send + Sync + 'static> StateStore for Scratch<F> {
+impl<F: Fn(&WriteBatch) -> Result<()> + Send + Sync + 'static> StateStore for ScratchState<F> {
     fn get(&self, table: Table, key: &[u8]) -> Result<Option<Vec<u8>>> {
         match self.overlay.lock().get(table, key) {
             Some(value) => Ok(value.map(<[u8]>::to_vec)),
@@ -104,7 +104,7 @@ mod tests {
         };
         let base = Arc::new(MemoryState::new());
         base.write(rows(0..20, true)).unwrap();
-        let scratch = Scratch::new(base.clone(), |_: &WriteBatch| Ok(()));
+        let scratch = ScratchState::new(base.clone(), |_: &WriteBatch| Ok(()));
         scratch.write(rows(0..18, false)).unwrap();
         scratch.write(rows(30..40, true)).unwrap();
         let keys = scratch.scan(Table::Meta, None, 3).unwrap().into_iter().flat_map(|(key, _)| key);

@@ -129,11 +129,11 @@ pub(super) fn same_owner(data: &Path, copy: &Path) -> Result<()> {
 pub(super) mod fixture {
     use super::durable;
     use crate::store::Applied;
-    use crate::store::{self, LogStore as _, Options, StateStore as _, Table, WriteBatch};
+    use crate::store::{self, LogStore as _, StateStore as _, StoreOptions, Table, WriteBatch};
     use std::path::{Path, PathBuf};
 
-    pub(in crate::store) const TINY: Options =
-        Options { map_size: 1 << 20, map_limit: 1 << 30, reserve: 0, compact_from: u64::MAX };
+    pub(in crate::store) const TINY: StoreOptions =
+        StoreOptions { map_size: 1 << 20, map_limit: 1 << 30, reserve: 0, compact_from: u64::MAX };
 
     /// Data of a member of this cluster, with a hundred rows.
     pub(in crate::store) fn data(dir: &tempfile::TempDir, cluster: u64) -> PathBuf {

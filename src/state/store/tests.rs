@@ -4,7 +4,8 @@ use super::memory::{MemoryLog, MemoryState};
 use super::*;
 use raft::eraftpb::{Entry, HardState};
 
-const OPTIONS: Options = Options { map_size: 256 << 10, map_limit: 1 << 30, reserve: 0, compact_from: 0 };
+const OPTIONS: StoreOptions =
+    StoreOptions { map_size: 256 << 10, map_limit: 1 << 30, reserve: 0, compact_from: 0 };
 
 /// A small generator of our own: a failure must come back with its seed.
 struct Random(u64);

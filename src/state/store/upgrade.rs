@@ -15,7 +15,7 @@
 //! Nobody else may have the folder open: the caller holds its lock.
 
 use super::files;
-use super::lmdb::{self, Options};
+use super::lmdb::{self, StoreOptions};
 use super::swap::{self, beside, rename, same_owner};
 use crate::store::Applied;
 use pinfold_base::advice::here;
@@ -24,7 +24,7 @@ use pinfold_base::error::{Context as _, Error, Result};
 use std::path::{Path, PathBuf};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Plan {
+pub struct UpgradePlan {
     data: PathBuf,
     /// The format now.
     pub from: u32,
@@ -41,7 +41,7 @@ pub struct Plan {
     pub backup: PathBuf,
 }
 
-impl std::fmt::Display for Plan {
+impl std::fmt::Display for UpgradePlan {
     /// What was done, as one sentence.
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(
@@ -59,7 +59,7 @@ impl std::fmt::Display for Plan {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Upgrade {
+pub enum UpgradeNeed {
     NoData,
     /// The data has the present format.
     Current {
@@ -67,7 +67,7 @@ pub enum Upgrade {
         /// Where the old data is kept, after an upgrade that had been cut off was finished now.
         finished: Option<PathBuf>,
     },
-    Needed(Plan),
+    Needed(UpgradePlan),
 }
 
 fn draft(data: &Path) -> PathBuf {
@@ -95,13 +95,13 @@ pub(super) fn refuse_cut_off(data: &Path) -> Result<()> {
 }
 
 /// Finds out what is to be done, finishing or clearing away what an upgrade that was cut off has left.
-pub fn plan(data: &Path, options: &Options) -> Result<Upgrade> {
+pub fn plan(data: &Path, options: &StoreOptions) -> Result<UpgradeNeed> {
     let finished = settle(data, options)?;
-    let Some(now) = lmdb::look(data, options)? else { return Ok(Upgrade::NoData) };
+    let Some(now) = lmdb::look(data, options)? else { return Ok(UpgradeNeed::NoData) };
     if now.format == lmdb::FORMAT {
-        return Ok(Upgrade::Current { format: now.format, finished });
+        return Ok(UpgradeNeed::Current { format: now.format, finished });
     }
-    Ok(Upgrade::Needed(Plan {
+    Ok(UpgradeNeed::Needed(UpgradePlan {
         backup: backup_name(data, now.format)?,
         data: data.to_path_buf(),
         from: now.format,
@@ -116,7 +116,7 @@ pub fn plan(data: &Path, options: &Options) -> Result<Upgrade> {
 
 /// After a cut: a finished copy whose place is free takes it; a draft beside data of the present format is the old
 /// data, and becomes the backup; any other draft is half a copy, and goes.
-fn settle(data: &Path, options: &Options) -> Result<Option<PathBuf>> {
+fn settle(data: &Path, options: &StoreOptions) -> Result<Option<PathBuf>> {
     let (draft, copy) = (draft(data), finished(data));
     if !draft.exists() && !copy.exists() {
         return Ok(None);
@@ -144,12 +144,12 @@ fn settle(data: &Path, options: &Options) -> Result<Option<PathBuf>> {
     Ok(backup)
 }
 
-impl Plan {
+impl UpgradePlan {
     /// Does it. `verify` is given the finished copy before it takes the data's place, and may refuse it.
     ///
     /// # Errors
     /// The disk's, or `verify`'s: then the data is what it was.
-    pub fn run(&self, options: &Options, verify: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
+    pub fn run(&self, options: &StoreOptions, verify: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
         swap::check_space(&self.data, self.bytes, "the upgrade")?;
         let draft = draft(&self.data);
         let made = lmdb::copy(&self.data, &draft, options)
@@ -169,7 +169,7 @@ impl Plan {
     }
 
     /// Whether the copy holds what the data does.
-    fn compare(&self, draft: &Path, options: &Options) -> Result<()> {
+    fn compare(&self, draft: &Path, options: &StoreOptions) -> Result<()> {
         let copy = lmdb::look(draft, options)?;
         let same = copy.as_ref().is_some_and(|copy| {
             (copy.format, copy.pins, copy.members, copy.local, copy.applied)
@@ -196,9 +196,9 @@ mod tests {
         data
     }
 
-    fn needed(data: &Path) -> Plan {
+    fn needed(data: &Path) -> UpgradePlan {
         match plan(data, &TINY).expect("plan") {
-            Upgrade::Needed(plan) => plan,
+            UpgradeNeed::Needed(plan) => plan,
             other => panic!("{other:?}"),
         }
     }
@@ -223,7 +223,7 @@ mod tests {
         assert_eq!(names(&data), ["raft", "raft.format1.0"]);
         assert_eq!(lmdb::look(&plan.backup, &TINY).expect("look").expect("data").format, 1);
         let again = super::plan(&data, &TINY).expect("plan");
-        assert_eq!(again, Upgrade::Current { format: lmdb::FORMAT, finished: None });
+        assert_eq!(again, UpgradeNeed::Current { format: lmdb::FORMAT, finished: None });
     }
 
     #[test]
@@ -292,13 +292,13 @@ mod tests {
                 assert!(!data.exists(), "{when}");
             }
             match plan(&data, &TINY).expect(when) {
-                Upgrade::Current { .. } => assert!(done, "{when}"),
-                Upgrade::Needed(plan) => {
+                UpgradeNeed::Current { .. } => assert!(done, "{when}"),
+                UpgradeNeed::Needed(plan) => {
                     assert!(!done, "{when}");
                     assert_eq!(names(&data), ["raft"], "{when}");
                     plan.run(&TINY, |_| Ok(())).expect(when);
                 }
-                Upgrade::NoData => panic!("{when}: the data is gone"),
+                UpgradeNeed::NoData => panic!("{when}: the data is gone"),
             }
             is_new(&data);
             assert_eq!(names(&data), ["raft", "raft.format1.0"], "{when}");
@@ -308,7 +308,7 @@ mod tests {
     #[test]
     fn a_folder_without_data_and_newer_data_are_left_alone() {
         let dir = tempfile::tempdir().expect("folder");
-        assert_eq!(plan(&dir.path().join("raft"), &TINY).expect("plan"), Upgrade::NoData);
+        assert_eq!(plan(&dir.path().join("raft"), &TINY).expect("plan"), UpgradeNeed::NoData);
         assert!(names(&dir.path().join("raft")).is_empty());
         let data = old(&dir);
         lmdb::stamp(&data, &TINY, lmdb::FORMAT + 1);

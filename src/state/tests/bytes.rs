@@ -8,8 +8,8 @@ const KNOWN: &str = include_str!("bytes.txt");
 
 /// One of each kind of record.
 fn members() -> [Member; 3] {
-    let told = Member { version: "0.2.0".into(), ..member(7, "m", Role::Voter) };
-    [member(7, "m", Role::Voter), told.clone(), Member { witness: true, ..told }]
+    let told = Member { version: "0.2.0".into(), ..member(7, "m", RaftRole::Voter) };
+    [member(7, "m", RaftRole::Voter), told.clone(), Member { witness: true, ..told }]
 }
 
 /// One of each kind that [`commands`] lacks, and all of those.
@@ -19,8 +19,8 @@ fn every_command() -> Vec<Command> {
         Command::Member(UpdateMember(told)),
         Command::Member(UpdateMember(witness)),
         Command::Version(RaiseVersion(300)),
-        Command::Trust(Trust::MembershipKey([3; 32])),
-        Command::Trust(Trust::ContentKey([4; 32])),
+        Command::Trust(TrustChange::MembershipKey([3; 32])),
+        Command::Trust(TrustChange::ContentKey([4; 32])),
     ];
     commands()
         .into_iter()
@@ -32,7 +32,7 @@ fn every_command() -> Vec<Command> {
 }
 
 fn public_changes() -> impl Iterator<Item = Command> {
-    use crate::public::{PublicChange::*, Published};
+    use crate::public::{PublicChange::*, PublishedName};
     let [lifetime, ttl] = [600, 5].map(std::time::Duration::from_secs);
     let changes = [
         Everything { on: true, unless_decided: false },
@@ -41,7 +41,7 @@ fn public_changes() -> impl Iterator<Item = Command> {
         AddKey { name: "b".into(), id: "k2".into(), secret: [2; 32] },
         RemoveKey("b".into()),
         RenameKey { from: "a".into(), to: "b".into(), replace: true },
-        Publish("b".into(), Published { value: "/ipfs/bafkqaaa".into(), sequence: 7, lifetime, ttl }),
+        Publish("b".into(), PublishedName { value: "/ipfs/bafkqaaa".into(), sequence: 7, lifetime, ttl }),
         MarkEntry(300, true),
     ];
     changes.into_iter().map(Command::Public)
@@ -58,11 +58,11 @@ fn roster_changes() -> impl Iterator<Item = Command> {
 /// A state that has a row of every kind.
 fn every_row() -> Vec<(Table, Vec<u8>, Vec<u8>)> {
     let store = Arc::new(MemoryState::new());
-    let mut machine = Machine::open(store.clone()).expect("open");
+    let mut machine = StateMachine::open(store.clone()).expect("open");
     let at = |index| Applied { index, term: 1 };
-    let told = Member { version: "0.2.0".into(), ..member(2, "told", Role::Voter) };
-    let witness = Member { witness: true, ..member(3, "witness", Role::Learner) };
-    let founders = [member(1, "m", Role::Voter), told, witness, member(4, "gone", Role::Voter)];
+    let told = Member { version: "0.2.0".into(), ..member(2, "told", RaftRole::Voter) };
+    let witness = Member { witness: true, ..member(3, "witness", RaftRole::Learner) };
+    let founders = [member(1, "m", RaftRole::Voter), told, witness, member(4, "gone", RaftRole::Voter)];
     let voters = ConfState { voters: vec![1, 2, 4], learners: vec![3], ..ConfState::default() };
     machine.found(at(1), &founders, &voters, version::TRUST).expect("founded");
     let left = ConfState { voters: vec![1, 2], learners: vec![3], ..ConfState::default() };
@@ -72,17 +72,17 @@ fn every_row() -> Vec<(Table, Vec<u8>, Vec<u8>)> {
         Command::Pin(PinChange::Put(Box::new(full_pin("a")))),
         replace("b", request(7, "n", 0), None),
         replace("c", request(8, "n", 1), Some(RequestId { cid: cid("b"), id: 7 })),
-        Command::Trust(Trust::ChangeSecret { from: [1; 32], to: [2; 32] }),
-        Command::Trust(Trust::Invite(invitation())),
-        Command::Trust(Trust::Admit(7, guest())),
-        Command::Trust(Trust::MembershipKey([3; 32])),
-        Command::Trust(Trust::ContentKey([4; 32])),
+        Command::Trust(TrustChange::ChangeSecret { from: [1; 32], to: [2; 32] }),
+        Command::Trust(TrustChange::Invite(invitation())),
+        Command::Trust(TrustChange::Admit(7, guest())),
+        Command::Trust(TrustChange::MembershipKey([3; 32])),
+        Command::Trust(TrustChange::ContentKey([4; 32])),
         Command::Link(LinkChange::Give(link(7, 1))),
     ];
     for (index, change) in (3..).zip(changes) {
         machine.apply_entry(at(index), &change.encode()).expect("the disk works").0.expect("applied");
     }
-    let us = member(9, "m", Role::Voter);
+    let us = member(9, "m", RaftRole::Voter);
     machine.recover(at(20), &us, Recovery { from: 77, upto: at(19) }).expect("recovered");
     let rows =
         |table| store.scan(table, None, 100).expect("memory").into_iter().map(move |(k, v)| (table, k, v));
@@ -130,12 +130,12 @@ fn roles() -> [Command; 3] {
 /// A merge as version 10 wrote it, a time in Removed, and a record of the audit log.
 fn merge_and_audit() -> [Command; 3] {
     use crate::roster::{Roster, RosterChange};
-    use crate::tree::{Op, Setting, TreeChange, ROOT};
+    use crate::tree::{EntrySetting, Op, TreeChange, ROOT};
     let (user, address, action) = ("ann".into(), "::1".into(), "did".into());
     [
         Command::Roster(RosterChange::merge(Roster { authority: Some([4; 32]), ..Roster::default() })),
-        Command::Tree(TreeChange { at: 7, ops: vec![Op::Set(ROOT, Setting::Keep(Some(60)))] }),
-        Command::Audit(crate::audit_log::Append(pinfold_base::types::AuditRecord {
+        Command::Tree(TreeChange { at: 7, ops: vec![Op::Set(ROOT, EntrySetting::Keep(Some(60)))] }),
+        Command::Audit(crate::audit_log::AuditAppend(pinfold_base::types::AuditRecord {
             time: 8,
             user,
             address,
@@ -147,7 +147,7 @@ fn merge_and_audit() -> [Command; 3] {
 /// Some commands, and the rows that they leave.
 fn lines_of(commands: [Command; 3]) -> Vec<String> {
     let store = Arc::new(MemoryState::new());
-    let mut machine = Machine::open(store.clone()).expect("open");
+    let mut machine = StateMachine::open(store.clone()).expect("open");
     let mut lines = Vec::new();
     for (index, command) in (1..).zip(commands) {
         let bytes = command.encode();

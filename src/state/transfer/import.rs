@@ -3,10 +3,10 @@
 //! Tolerant where files of older versions differ: CIDs as links, numeric types, fields that are missing, spelled as Go
 //! spelled them before they had names, or unknown (told once each); lists, maps and tables instead of lines
 //! ([`pinfold_base::input::pins`]).
-//! Strict about everything else: what is not a pin is told with its number and line. [`Import`] only reads;
-//! nothing is changed until the caller has seen the end of the file and its [`Report`]. One pin is held at a time.
+//! Strict about everything else: what is not a pin is told with its number and line. [`PinImport`] only reads;
+//! nothing is changed until the caller has seen the end of the file and its [`ImportReport`]. One pin is held at a time.
 
-use super::leaks::Leaks;
+use super::leaks::LeakDetector;
 use crate::tree::transfer::records_in;
 use crate::Pin;
 use bytes::Bytes;
@@ -69,7 +69,7 @@ impl Default for ImportOptions {
 
 /// What was found while reading.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Report {
+pub struct ImportReport {
     pub pins: u64,
     /// The first [`MAX_FAULTS`] things that are no pins, a sentence with number and line each.
     pub faults: Vec<String>,
@@ -83,21 +83,21 @@ pub struct Report {
     pub holders: BTreeMap<PeerId, u64>,
     /// Pins that lost holders to [`ImportOptions::keep_holders`].
     pub reallocated: u64,
-    pub leaks: Leaks,
+    pub leaks: LeakDetector,
     /// Whether the file says by itself that it is a list without pins: `[]`. What a failed export leaves does not.
     pub is_empty_list: bool,
 }
 
 /// Reads pins from an export, one by one. Ends after the first error.
-pub fn import<R: Read>(reader: R, options: ImportOptions) -> Import<R> {
-    Import {
+pub fn import<R: Read>(reader: R, options: ImportOptions) -> PinImport<R> {
+    PinImport {
         reader,
         list: PinListReader::default(),
         ended: false,
         options,
         number: 0,
         done: false,
-        report: Report::default(),
+        report: ImportReport::default(),
         tree: None,
     }
 }
@@ -107,7 +107,7 @@ pub fn import_all(reader: impl Read, options: ImportOptions) -> Result<Vec<Pin>>
     import(reader, options).collect()
 }
 
-pub struct Import<R: Read> {
+pub struct PinImport<R: Read> {
     reader: R,
     list: PinListReader,
     /// The reader has no more.
@@ -115,12 +115,12 @@ pub struct Import<R: Read> {
     options: ImportOptions,
     number: u64,
     done: bool,
-    report: Report,
+    report: ImportReport,
     /// Gets the records of the file tree, a line each.
     pub tree: Option<SpooledTempFile>,
 }
 
-impl<R: Read> Iterator for Import<R> {
+impl<R: Read> Iterator for PinImport<R> {
     type Item = Result<Pin>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -165,10 +165,10 @@ impl<R: Read> Iterator for Import<R> {
     }
 }
 
-impl<R: Read> Import<R> {
+impl<R: Read> PinImport<R> {
     /// What was found; complete once the iterator has ended.
-    pub fn into_report(self) -> Report {
-        Report { is_empty_list: self.number == 0 && self.list.is_wrapped(), ..self.report }
+    pub fn into_report(self) -> ImportReport {
+        ImportReport { is_empty_list: self.number == 0 && self.list.is_wrapped(), ..self.report }
     }
 
     fn entry(&mut self) -> Result<Option<ListEntry>> {
@@ -332,7 +332,7 @@ enum TimeText {
     Seconds(i64),
 }
 
-/// The fields of [`Fields`], folded.
+/// The fields of [`PinFields`], folded.
 const FIELDS: [&str; 20] = [
     "cid",
     "type",
@@ -360,7 +360,7 @@ const IGNORED: [&str; 2] = ["userallocations", "tree"];
 
 /// The fields of every version; all but the CID may be missing or `null`.
 #[derive(Deserialize)]
-struct Fields {
+struct PinFields {
     cid: CidText,
     #[serde(rename = "type")]
     kind: Option<TypeText>,
@@ -405,7 +405,8 @@ fn time(what: &str, text: Option<TimeText>) -> Result<Timestamp> {
 impl ImportOptions {
     /// A pin in today's form; `None` for what `ipfs pin ls` shows of other pins' content.
     fn json(&self, object: Map<String, Value>) -> Result<Option<PinJson>> {
-        let fields = Fields::deserialize(Value::Object(object)).map_err(|e| Error::invalid(e.to_string()))?;
+        let fields =
+            PinFields::deserialize(Value::Object(object)).map_err(|e| Error::invalid(e.to_string()))?;
         let mut mode = fields.mode;
         let kind = match fields.kind {
             None => String::new(),

@@ -19,7 +19,7 @@ const MAX_COMPARED: usize = 250_000;
 
 /// The pins that have one value of a field.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct Sharing {
+struct SharedValue {
     /// When one of them was made, in seconds.
     made: i64,
     /// Whether all were made in that second, as one command does it.
@@ -29,14 +29,14 @@ struct Sharing {
 
 /// The values of one field.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Field(HashMap<u64, Sharing>);
+struct FieldValues(HashMap<u64, SharedValue>);
 
-impl Field {
+impl FieldValues {
     fn look(&mut self, value: u64, made: i64) {
         if self.0.len() >= MAX_COMPARED && !self.0.contains_key(&value) {
             return;
         }
-        let sharing = self.0.entry(value).or_insert(Sharing { made, together: true, pins: 0 });
+        let sharing = self.0.entry(value).or_insert(SharedValue { made, together: true, pins: 0 });
         sharing.together &= made == sharing.made;
         sharing.pins += 1;
     }
@@ -49,14 +49,14 @@ impl Field {
 
 /// Looks at pins as they come, in any order.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Leaks {
-    expiry: Field,
-    metadata: Field,
-    origins: Field,
-    update: Field,
+pub struct LeakDetector {
+    expiry: FieldValues,
+    metadata: FieldValues,
+    origins: FieldValues,
+    update: FieldValues,
 }
 
-impl Leaks {
+impl LeakDetector {
     pub(super) fn look(&mut self, pin: &Pin) {
         let made = pin.timestamp.secs;
         if !pin.expire_at.is_zero() {
@@ -122,7 +122,7 @@ mod tests {
     fn an_expiry_is_compared_whatever_else_the_pins_have() {
         let pins =
             [pin("b", 20, 900), pin("a", 10, 900), pin("c", 30, 900), pin("own", 40, 901), pin("", 50, 0)];
-        let mut leaks = Leaks::default();
+        let mut leaks = LeakDetector::default();
         pins.iter().for_each(|pin| leaks.look(pin));
         assert!(leaks.has_expiries());
         let copied: Vec<&str> =
@@ -133,7 +133,7 @@ mod tests {
 
     #[test]
     fn what_one_command_pins_may_end_together() {
-        let mut leaks = Leaks::default();
+        let mut leaks = LeakDetector::default();
         [pin("a", 10, 900), pin("b", 10, 900)].iter().for_each(|pin| leaks.look(pin));
         assert!(!leaks.has_expiries());
     }
@@ -145,7 +145,7 @@ mod tests {
             pin.metadata.insert("k".into(), "v".into());
             pin
         };
-        let mut leaks = Leaks::default();
+        let mut leaks = LeakDetector::default();
         [tagged(1, 0), tagged(2, 0)].iter().for_each(|pin| leaks.look(pin));
         assert!(leaks.others().is_empty());
         [tagged(3, 900), tagged(4, 900)].iter().for_each(|pin| leaks.look(pin));

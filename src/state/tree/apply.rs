@@ -2,12 +2,13 @@
 //! folders above in step.
 
 use super::{
-    is_area, rows, Body, Claim, FileEvent, Id, Lookup, Node, Note, Op, Seen, Setting, Stay, Terms, Trail,
+    is_area, rows, Claim, EntryId, EntryKind, EntrySetting, EntryTerms, ExpectedEntry, FileEvent, LeaderNote,
+    Lookup, Node, NodePath, Op, Retention,
 };
 use super::{DERIVED_IDS, DISCARDED, LINKED, REMOVED, ROOT};
 use crate::codec::to_peer;
-use crate::draft::{Draft, Failure, Step};
-use crate::family::Family as _;
+use crate::draft::{ApplyError, ApplyResult, Transaction};
+use crate::family::CommandFamily as _;
 use crate::store::Table;
 use crate::{Event, LinkChange};
 use cid::Cid;
@@ -17,8 +18,8 @@ use pinfold_base::planted::{self, Bug};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-pub(super) struct Editor<'d> {
-    pub(super) draft: &'d mut Draft,
+pub(super) struct TreeEditor<'d> {
+    pub(super) draft: &'d mut Transaction,
     /// `None` where the command has no time.
     pub(super) at: Option<i64>,
     /// Whether the cluster version has claims.
@@ -33,24 +34,24 @@ pub(super) struct Editor<'d> {
     /// The ones whose added entry has expired.
     pub(super) expired: BTreeSet<Cid>,
     /// What folders with a quota had used of it before this command.
-    pub(super) sizes: BTreeMap<Id, u64>,
+    pub(super) sizes: BTreeMap<EntryId, u64>,
     /// The lines whose marked version this command has replaced.
-    pub(super) marked_lines: BTreeSet<Id>,
+    pub(super) marked_lines: BTreeSet<EntryId>,
     /// Whether the command comes from an append-only token.
     protects: bool,
 }
 
-pub(super) fn refuse<T>(error: Error) -> Step<T> {
-    Err(Failure::Answer(error))
+pub(super) fn refuse<T>(error: Error) -> ApplyResult<T> {
+    Err(ApplyError::Answer(error))
 }
 
 pub(super) fn changed() -> Error {
     Error::conflict("someone else has just replaced, moved or removed it: look again, and repeat the change")
 }
 
-impl<'d> Editor<'d> {
-    pub(super) fn new(draft: &'d mut Draft, at: Option<i64>) -> Result<Self> {
-        Ok(Editor {
+impl<'d> TreeEditor<'d> {
+    pub(super) fn new(draft: &'d mut Transaction, at: Option<i64>) -> Result<Self> {
+        Ok(TreeEditor {
             has_claims: draft.has_claims()?,
             draft,
             at,
@@ -65,7 +66,7 @@ impl<'d> Editor<'d> {
         })
     }
 
-    pub(super) fn apply(&mut self, op: Op) -> Step<()> {
+    pub(super) fn apply(&mut self, op: Op) -> ApplyResult<()> {
         match op {
             Op::Put { folder, key, entry, rebuilds } => self.put(Node { folder, key, entry }, rebuilds),
             Op::Move { what, folder, key, name, line } => {
@@ -116,7 +117,7 @@ impl<'d> Editor<'d> {
             Op::Rekeep(id, keeper) => self.rekeep(id, keeper),
             Op::Rebundle { keeper, from, to, review } => self.rebundle(&keeper.0, &from, &to, review),
             Op::Recount { cid, factors, holders, review } => {
-                let may_lower = self.draft.note(Note::Review)? == review;
+                let may_lower = self.draft.note(LeaderNote::Review)? == review;
                 self.recount(&cid.0, factors, &holders, may_lower)
             }
             Op::Adopt { cid, request, is_replaced } => {
@@ -147,7 +148,7 @@ impl<'d> Editor<'d> {
         }
     }
 
-    pub(super) fn remove(&mut self, trail: Trail, replaced: bool) -> Step<()> {
+    pub(super) fn remove(&mut self, trail: NodePath, replaced: bool) -> ApplyResult<()> {
         let at = self.at.unwrap_or_default();
         let mut origin = match &trail.node.origin {
             _ if trail.area() == ROOT => trail.origin(at, replaced),
@@ -158,15 +159,19 @@ impl<'d> Editor<'d> {
         if self.unmark(&trail.node)? && replaced {
             self.marked_lines.insert(trail.node.line);
         }
-        let stay = if trail.area() == ROOT { Stay::of(&trail, self.protects) } else { trail.node.terms.stay };
+        let stay = if trail.area() == ROOT {
+            Retention::of(&trail, self.protects)
+        } else {
+            trail.node.terms.retention
+        };
         let mut node = self.detach(trail)?;
-        node.entry.terms.stay = stay;
+        node.entry.terms.retention = stay;
         node.entry.origin = Some(origin);
         self.attach(Node { folder: REMOVED, ..node }, false)
     }
 
     /// Checks quotas and releases content. Both go by the end result, so a file can be replaced in a full folder.
-    pub(super) fn finish(mut self) -> Step<Vec<Event>> {
+    pub(super) fn finish(mut self) -> ApplyResult<Vec<Event>> {
         for (id, before) in &self.sizes {
             let Some(node) = self.draft.node(*id)?.filter(|node| node.used() > *before) else { continue };
             if let Some(quota) =
@@ -187,16 +192,16 @@ impl<'d> Editor<'d> {
         rows::ask_for_review(self.draft)
     }
 
-    fn seen(&self, what: Seen) -> Step<Trail> {
+    fn seen(&self, what: ExpectedEntry) -> ApplyResult<NodePath> {
         let is_same =
-            |trail: &Trail| trail.node.version == what.version || planted::is(Bug::EntryWithoutCompare);
+            |trail: &NodePath| trail.node.version == what.version || planted::is(Bug::EntryWithoutCompare);
         match self.draft.trail(what.id)?.filter(is_same) {
             Some(trail) if !is_area(what.id) && trail.area() != DISCARDED => Ok(trail),
             _ => refuse(changed()),
         }
     }
 
-    fn put(&mut self, mut node: Node, rebuilds: bool) -> Step<()> {
+    fn put(&mut self, mut node: Node, rebuilds: bool) -> ApplyResult<()> {
         if self.draft.node(node.id)?.is_some() {
             return refuse(changed());
         }
@@ -206,89 +211,95 @@ impl<'d> Editor<'d> {
             self.disturb_review()?;
         }
         let claim = if self.has_claims { Claim::Ordinary } else { Claim::Unrecorded };
-        node.entry.terms = Terms { claim, ..Terms::default() };
-        if let Body::Folder(folder) = &mut node.entry.body {
+        node.entry.terms = EntryTerms { claim, ..EntryTerms::default() };
+        if let EntryKind::Folder(folder) = &mut node.entry.body {
             (folder.files, folder.height, node.entry.size) = (0, 0, 0);
         }
         self.attach(node, rebuilds)
     }
 
-    fn set(&mut self, id: Id, setting: Setting) -> Step<()> {
-        let is_open = |trail: &Trail| match setting {
+    fn set(&mut self, id: EntryId, setting: EntrySetting) -> ApplyResult<()> {
+        let is_open = |trail: &NodePath| match setting {
             // A restore brings these back to what is in Removed too.
-            Setting::MinBoards(_) | Setting::Keep(_) | Setting::Dormant(_) => true,
-            Setting::Remnant(_) | Setting::Emptied(_) => trail.node.folder == REMOVED,
-            Setting::Stay(_) => trail.node.folder == REMOVED && trail.node.terms.stay.charge.is_none(),
-            Setting::Link(_) => trail.node.folder == LINKED,
+            EntrySetting::MinBoards(_) | EntrySetting::Keep(_) | EntrySetting::Dormant(_) => true,
+            EntrySetting::Remnant(_) | EntrySetting::Emptied(_) => trail.node.folder == REMOVED,
+            EntrySetting::Stay(_) => {
+                trail.node.folder == REMOVED && trail.node.terms.retention.charge.is_none()
+            }
+            EntrySetting::Link(_) => trail.node.folder == LINKED,
             _ => trail.area() == ROOT,
         };
         let Some(mut trail) = self.draft.trail(id)?.filter(is_open) else {
             return refuse(changed());
         };
-        let is_restricted = matches!(setting, Setting::Access(Some(_)));
-        if let Setting::Access(access) = &setting {
+        let is_restricted = matches!(setting, EntrySetting::Access(Some(_)));
+        if let EntrySetting::Access(access) = &setting {
             self.unmark_if_restricted(&trail.node, access.as_ref())?;
         }
         if is_restricted && trail.node.id < DERIVED_IDS && self.draft.checks_claims()? {
             self.unmark_added(&mut trail.node)?;
-        } else if is_restricted || matches!(setting, Setting::Form(_)) {
+        } else if is_restricted || matches!(setting, EntrySetting::Form(_)) {
             self.demote(&mut trail)?;
             self.demote_above(&mut trail)?;
         }
-        if let Setting::Keep(keep) | Setting::Stay(Stay { keep, .. }) = setting {
+        if let EntrySetting::Keep(keep) | EntrySetting::Stay(Retention { keep, .. }) = setting {
             self.note_keep(&mut trail, keep)?;
         }
         let charge = match setting {
-            Setting::Stay(stay) if self.draft.checks_claims()? => self.charge_restored(stay)?,
+            EntrySetting::Stay(stay) if self.draft.checks_claims()? => self.charge_restored(stay)?,
             _ => None,
         };
         let old = trail.node.clone();
         let entry = &mut *trail.node.entry;
         match (setting, &mut entry.body) {
-            (Setting::Modified(at) | Setting::Emptied(at), _) => entry.modified = at,
-            (Setting::Mode(mode), _) => entry.mode = Some(mode),
-            (Setting::Copies(copies), _) => {
+            (EntrySetting::Modified(at) | EntrySetting::Emptied(at), _) => entry.modified = at,
+            (EntrySetting::Mode(mode), _) => entry.mode = Some(mode),
+            (EntrySetting::Copies(copies), _) => {
                 entry.copies = copies;
                 if let Claim::Added(added) = &mut entry.terms.claim {
                     added.copies = None;
                 }
             }
-            (Setting::MinBoards(count), _) => entry.terms.min_boards = count,
-            (Setting::Keep(keep), _) => entry.terms.keep = keep,
-            (Setting::Stay(stay), _) => entry.terms.stay = Stay { charge, ..stay },
-            (Setting::Link(terms), _) => entry.terms.link = Some(terms),
-            (Setting::Remnant(remnant), _) => entry.terms.remnant = Some(remnant),
-            (Setting::Dormant(dormant), _) => entry.terms.dormant = Some(dormant),
-            (Setting::Property(name, Some(xml)), _) => drop(entry.properties.insert(name, xml)),
-            (Setting::Property(name, None), _) => drop(entry.properties.remove(&name)),
-            (Setting::Preview(cid), Body::File) => entry.preview = Some(cid),
-            (Setting::Quota(quota), Body::Folder(folder)) if old.folder == ROOT => folder.quota = quota,
-            (Setting::Access(access), Body::Folder(folder)) if old.folder == ROOT => folder.access = access,
-            (Setting::Form(form), Body::Folder(folder)) => {
+            (EntrySetting::MinBoards(count), _) => entry.terms.min_boards = count,
+            (EntrySetting::Keep(keep), _) => entry.terms.keep = keep,
+            (EntrySetting::Stay(stay), _) => entry.terms.retention = Retention { charge, ..stay },
+            (EntrySetting::Link(terms), _) => entry.terms.link = Some(terms),
+            (EntrySetting::Remnant(remnant), _) => entry.terms.remnant = Some(remnant),
+            (EntrySetting::Dormant(dormant), _) => entry.terms.dormant = Some(dormant),
+            (EntrySetting::Property(name, Some(xml)), _) => drop(entry.properties.insert(name, xml)),
+            (EntrySetting::Property(name, None), _) => drop(entry.properties.remove(&name)),
+            (EntrySetting::Preview(cid), EntryKind::File) => entry.preview = Some(cid),
+            (EntrySetting::Quota(quota), EntryKind::Folder(folder)) if old.folder == ROOT => {
+                folder.quota = quota
+            }
+            (EntrySetting::Access(access), EntryKind::Folder(folder)) if old.folder == ROOT => {
+                folder.access = access
+            }
+            (EntrySetting::Form(form), EntryKind::Folder(folder)) => {
                 (folder.form, entry.content) = (form, None);
                 for above in &mut trail.above {
                     above.entry.content = None;
                     self.write(above)?;
                 }
             }
-            (Setting::Quota(_) | Setting::Access(_), _) => {
+            (EntrySetting::Quota(_) | EntrySetting::Access(_), _) => {
                 return refuse(Error::invalid(
                     "only top-level folders have quotas and permissions: name one of those",
                 ))
             }
-            (Setting::Preview(_) | Setting::Form(_), _) => {
+            (EntrySetting::Preview(_) | EntrySetting::Form(_), _) => {
                 return refuse(Error::invalid(format!("{:?} cannot have this setting", old.name)))
             }
         }
-        trail.node.check().map_err(Failure::Answer)?;
+        trail.node.check().map_err(ApplyError::Answer)?;
         self.check_pins(&trail.node)?;
         self.loosened.extend(old.preview.map(|cid| (cid.0, false)));
         self.tell("changed", &trail);
         Ok(self.rewrite(&old, &trail.node)?)
     }
 
-    pub(super) fn attach(&mut self, mut node: Node, rebuilds: bool) -> Step<()> {
-        let is_open = |to: &Trail| {
+    pub(super) fn attach(&mut self, mut node: Node, rebuilds: bool) -> ApplyResult<()> {
+        let is_open = |to: &NodePath| {
             let is_in_use = to.area() == ROOT || planted::is(Bug::PutIntoRemovedFolder);
             to.node.is_folder() && (is_in_use || to.above.is_empty() || rebuilds && to.area() != DISCARDED)
         };
@@ -307,12 +318,12 @@ impl<'d> Editor<'d> {
             node.entry.origin = None;
         }
         if node.folder != REMOVED {
-            node.entry.terms.stay = Stay::default();
+            node.entry.terms.retention = Retention::default();
             node.entry.terms.remnant = None;
         }
         let is_dated = self.has_claims && node.folder == REMOVED;
         node.entry.terms.removed_in = self.draft.batch.applied.filter(|_| is_dated).unwrap_or_default().index;
-        if let (Body::Folder(folder), false) = (&mut node.entry.body, is_area(node.folder)) {
+        if let (EntryKind::Folder(folder), false) = (&mut node.entry.body, is_area(node.folder)) {
             (folder.access, folder.quota) = (None, None);
         }
         if self.draft.child(node.folder, &node.key)?.is_some() {
@@ -334,32 +345,32 @@ impl<'d> Editor<'d> {
             self.inherit_mark(&trail.node)?;
         }
         self.count(&mut trail, true, rebuilds)?;
-        self.charge(trail.node.terms.stay, true)
+        self.charge(trail.node.terms.retention, true)
     }
 
     /// Takes a node out of its folder. Its contents stay under its id.
-    pub(super) fn detach(&mut self, mut trail: Trail) -> Step<Node> {
+    pub(super) fn detach(&mut self, mut trail: NodePath) -> ApplyResult<Node> {
         self.index(&trail.node, false)?;
         self.draft.put(Table::Meta, rows::entry(trail.node.folder, &trail.node.key), None)?;
         self.tell("removed", &trail);
         self.count(&mut trail, false, false)?;
-        self.charge(trail.node.terms.stay, false)?;
+        self.charge(trail.node.terms.retention, false)?;
         trail.node.entry.version = trail.node.version.wrapping_add(1);
         Ok(trail.node)
     }
 
     /// Updates the folders above a node that has come or gone.
-    fn count(&mut self, trail: &mut Trail, has_come: bool, rebuilds: bool) -> Step<()> {
+    fn count(&mut self, trail: &mut NodePath, has_come: bool, rebuilds: bool) -> ApplyResult<()> {
         if !rebuilds {
             self.demote_above(trail)?;
         }
-        let Trail { above, node } = trail;
+        let NodePath { above, node } = trail;
         let apply = if has_come { u64::wrapping_add } else { u64::wrapping_sub };
         let mut height = node.as_folder().map_or(0, |folder| folder.height);
         for folder in above.iter_mut().rev() {
             let used = folder.used();
             let entry = &mut *folder.entry;
-            let Body::Folder(totals) = &mut entry.body else { continue };
+            let EntryKind::Folder(totals) = &mut entry.body else { continue };
             if totals.quota.is_some() && !rebuilds {
                 self.sizes.entry(entry.id).or_insert(used);
             }
@@ -399,7 +410,7 @@ impl<'d> Editor<'d> {
         rows.try_for_each(|(key, value)| self.draft.put(Table::Meta, key, is_there.then_some(value)))
     }
 
-    fn tell(&mut self, change: &'static str, trail: &Trail) {
+    fn tell(&mut self, change: &'static str, trail: &NodePath) {
         if trail.area() == ROOT {
             let event = FileEvent { change, path: trail.path(), access: trail.access().cloned() };
             self.events.push(Event::File(Arc::new(event)));

@@ -9,14 +9,14 @@ use pinfold_base::error::{Error, Result};
 use std::collections::HashMap;
 
 #[derive(Default)]
-pub struct Audit {
+pub struct TreeAudit {
     indexes: u128,
     totals: u128,
     /// The pins that have taken over from those of added folders. Their rows come before the entries.
     successors: HashMap<Cid, Cid>,
 }
 
-impl Audit {
+impl TreeAudit {
     /// Takes any row of [`Table::Meta`], and returns the node if it is one, naming the pin that keeps it now.
     pub fn take(&mut self, key: &[u8], value: &[u8]) -> Result<Option<Node>> {
         let hash = |key: &[u8], value: &[u8]| digest::row(Table::Meta, key, value);

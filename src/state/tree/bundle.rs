@@ -3,10 +3,10 @@
 //! The entries of an added folder name the CID that it was added with. When some of its files are deleted for good, a pin of
 //! what is left takes over, and one row leads from the old CID to it.
 
-use super::apply::{changed, refuse, Editor};
-use super::{rows, Id, Lookup, Note, StoredCid};
+use super::apply::{changed, refuse, TreeEditor};
+use super::{rows, EntryId, LeaderNote, Lookup, StoredCid};
 use crate::codec::{check_cid, FORMAT_9};
-use crate::draft::Step;
+use crate::draft::ApplyResult;
 use crate::store::record;
 use cid::Cid;
 use pinfold_base::error::{Kind, Result};
@@ -36,7 +36,7 @@ pub fn unsettled(state: &impl Lookup) -> Result<Vec<(Cid, Bundle)>> {
 }
 
 /// The folders that were added with a CID, and whose files have since got pins of their own.
-pub fn split_folders(state: &impl Lookup, cid: &Cid) -> Result<Vec<Id>> {
+pub fn split_folders(state: &impl Lookup, cid: &Cid) -> Result<Vec<EntryId>> {
     let rows = state.rows(rows::SPLIT, b"", usize::MAX)?;
     let wanted = cid.to_bytes();
     rows.iter().filter(|(_, row)| *row == wanted).map(|(key, _)| Ok(rows::split_id(key)?.0)).collect()
@@ -73,15 +73,15 @@ impl Bundle {
     }
 }
 
-impl Editor<'_> {
+impl TreeEditor<'_> {
     pub(super) fn rebundle(
         &mut self,
         keeper: &Cid,
         from: &Bundle,
         to: &Bundle,
         review: Option<Vec<u8>>,
-    ) -> Step<()> {
-        let is_outdated = review.is_some() && self.draft.note(Note::Review)? != review;
+    ) -> ApplyResult<()> {
+        let is_outdated = review.is_some() && self.draft.note(LeaderNote::Review)? != review;
         if is_outdated || self.draft.bundle(keeper)? != *from || self.draft.pin(&to.pin.0)?.is_none() {
             return refuse(changed());
         }

@@ -2,15 +2,15 @@
 //!
 //! These types are their own encoding: new variants go to the end.
 
-use super::apply::Editor;
-use super::model::Model;
+use super::apply::TreeEditor;
+use super::model::TreeModel;
 use super::{
-    rows, Added, Body, Bundle, Claim, Dormant, Ending, Entry, Factors, FolderForm, Former, Id, LinkTerms,
-    Note, Remnant, Stay, StoredCid,
+    rows, AddedClaim, Bundle, Claim, ClaimEnd, DormantSettings, Entry, EntryId, EntryKind, FolderForm,
+    FormerPlace, LeaderNote, LinkTerms, Remnant, ReplicationFactors, Retention, StoredCid,
 };
 use crate::codec::{check_cid, to_peer, FORMAT_7};
-use crate::draft::{Draft, Step};
-use crate::family::{self, Encoded, Family, Form};
+use crate::draft::{ApplyResult, Transaction};
+use crate::family::{self, CommandFamily, CommandTag, EncodedCommand};
 use crate::store::record;
 use crate::{version, Command, Event, Outcome, Pin};
 use pinfold_base::error::{Error, Result};
@@ -18,13 +18,13 @@ use pinfold_base::input::path::{Name, MAX_KEY};
 use pinfold_base::types::FolderAccess;
 use serde::{Deserialize, Serialize};
 
-/// Most operations in one command: a few for each item of a [`Batch`].
+/// Most operations in one command: a few for each item of a [`OpBatch`].
 const MAX_OPS: usize = 4 * Command::MAX_BATCH;
-/// Most operations in one item of a [`Batch`].
+/// Most operations in one item of a [`OpBatch`].
 const MAX_ITEM: usize = 16;
 /// Longest name in bytes: 255 that are not text take four each.
 const MAX_TEXT: usize = 1_020;
-const CHANGE: Form = (FORMAT_7, 0);
+const CHANGE: CommandTag = (FORMAT_7, 0);
 
 /// From [`version::FILES`] on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,8 +36,8 @@ pub struct TreeChange {
 
 /// An entry as the proposer saw it. An operation on one that has changed since is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Seen {
-    pub id: Id,
+pub struct ExpectedEntry {
+    pub id: EntryId,
     pub version: u64,
 }
 
@@ -45,27 +45,27 @@ pub struct Seen {
 pub enum Op {
     /// Adds an entry under a free name. `rebuilds` means that its folder is being reassembled, and keeps its CID and time.
     Put {
-        folder: Id,
+        folder: EntryId,
         key: Vec<u8>,
         entry: Box<Entry>,
         rebuilds: bool,
     },
     /// Moves an entry to a free name, where it continues `line`.
     Move {
-        what: Seen,
-        folder: Id,
+        what: ExpectedEntry,
+        folder: EntryId,
         key: Vec<u8>,
         name: String,
-        line: Id,
+        line: EntryId,
     },
     /// Moves an entry to [`REMOVED`](super::REMOVED), or restarts its time there.
     Remove {
-        what: Seen,
+        what: ExpectedEntry,
         replaced: bool,
     },
     /// Moves an entry to [`DISCARDED`](super::DISCARDED).
-    Discard(Seen),
-    Set(Id, Setting),
+    Discard(ExpectedEntry),
+    Set(EntryId, EntrySetting),
     /// Deletes a batch of what was discarded, and the pins that nothing else needs.
     Purge,
     /// Creates the pin of this record for the entries that follow, unless it exists.
@@ -77,32 +77,32 @@ pub enum Op {
     /// Before [`version::CLAIMS`]: changes the number of copies of a pin, and adds holders.
     Copies {
         cid: StoredCid,
-        factors: Factors,
+        factors: ReplicationFactors,
         holders: Vec<Vec<u8>>,
     },
     /// Ends a request for a pin that entries need; 0 is whoever pinned it without one.
     TakeOver(StoredCid, u64),
-    /// Sets [`Note::Review`].
+    /// Sets [`LeaderNote::Review`].
     Review,
     /// Changes a note if it is still `from`.
     Note {
-        note: Note,
+        note: LeaderNote,
         from: Option<Vec<u8>>,
         to: Option<Vec<u8>>,
     },
     /// Sets what an entry is. This and the following need [`version::CLAIMS`], from which on a `Put` makes an ordinary file.
-    Claim(Id, Claim),
+    Claim(EntryId, Claim),
     /// Changes what an added entry has as a pin, if that is still `from`, and shows it in the pin's record.
     Repin {
-        id: Id,
-        from: Box<Added>,
-        to: Box<Added>,
+        id: EntryId,
+        from: Box<AddedClaim>,
+        to: Box<AddedClaim>,
     },
     /// Ends the claim of an added entry.
-    End(Id, Ending),
+    End(EntryId, ClaimEnd),
     /// Gives an entry another pin, or none.
-    Rekeep(Id, Option<StoredCid>),
-    /// Changes the pins behind a keeper, if they are still `from`, and if [`Note::Review`] is still `review` where that is given.
+    Rekeep(EntryId, Option<StoredCid>),
+    /// Changes the pins behind a keeper, if they are still `from`, and if [`LeaderNote::Review`] is still `review` where that is given.
     Rebundle {
         keeper: StoredCid,
         from: Box<Bundle>,
@@ -110,10 +110,10 @@ pub enum Op {
         review: Option<Vec<u8>>,
     },
     /// Sets the number of copies that the entries of a pin need, and adds holders. It lowers the number only if
-    /// [`Note::Review`] is still `review`.
+    /// [`LeaderNote::Review`] is still `review`.
     Recount {
         cid: StoredCid,
-        factors: Factors,
+        factors: ReplicationFactors,
         holders: Vec<Vec<u8>>,
         review: Option<Vec<u8>>,
     },
@@ -124,23 +124,23 @@ pub enum Op {
         is_replaced: bool,
     },
     /// Takes a link off the list of [`links`](crate::links()) for the entry that replaces it. Refused if it was revoked.
-    AdoptLink(Id),
-    /// What the rest of this command removes is [protected](Stay::is_protected). This and the following need
+    AdoptLink(EntryId),
+    /// What the rest of this command removes is [protected](Retention::is_protected). This and the following need
     /// [`version::ROLES`].
     Protect,
     /// Takes bytes off the allowance of an upload link.
-    Spend(Id, u64),
+    Spend(EntryId, u64),
     /// Drops the record of a move.
     ForgetMove {
         index: u64,
-        id: Id,
+        id: EntryId,
     },
-    /// Sets [`Note::Check`]. This and the following need [`version::CLAIM_CHECKS`].
+    /// Sets [`LeaderNote::Check`]. This and the following need [`version::CLAIM_CHECKS`].
     Check,
     /// Has the pin of this record keep a file, or without a record, no pin a folder. Does nothing unless the entry is
-    /// [promised](super::Trail::is_promised), and `kept_by` is still the recursive pin that keeps it.
+    /// [promised](super::NodePath::is_promised), and `kept_by` is still the recursive pin that keeps it.
     PinOwn {
-        id: Id,
+        id: EntryId,
         kept_by: Option<StoredCid>,
         record: Option<Vec<u8>>,
     },
@@ -151,14 +151,14 @@ pub enum Op {
         verified: Vec<Vec<u8>>,
     },
     /// Records a place that a restored entry has had.
-    NoteMove(Id, Box<Former>),
+    NoteMove(EntryId, Box<FormerPlace>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Setting {
+pub enum EntrySetting {
     Modified(i64),
     Mode(u32),
-    Copies(Option<Factors>),
+    Copies(Option<ReplicationFactors>),
     Quota(Option<u64>),
     Access(Option<FolderAccess>),
     Form(FolderForm),
@@ -169,11 +169,11 @@ pub enum Setting {
     /// Seconds in Removed. This and the following need [`version::ROLES`].
     Keep(Option<u64>),
     /// For what a restore has put into Removed; before [`version::CLAIM_CHECKS`] it is charged to no folder.
-    Stay(Stay),
+    Stay(Retention),
     Link(Box<LinkTerms>),
     /// This and the following need [`version::CLAIM_CHECKS`].
     Remnant(Box<Remnant>),
-    Dormant(Box<Dormant>),
+    Dormant(Box<DormantSettings>),
     /// When a folder in Removed was emptied by restoring what it had.
     Emptied(i64),
 }
@@ -190,12 +190,12 @@ pub struct FileEvent {
 
 impl Op {
     /// Puts an entry under its own name.
-    pub fn put(folder: Id, entry: Entry, rebuilds: bool) -> Result<Op> {
+    pub fn put(folder: EntryId, entry: Entry, rebuilds: bool) -> Result<Op> {
         Ok(Op::Put { folder, key: Name::new(&entry.name)?.key, entry: Box::new(entry), rebuilds })
     }
 
-    pub fn moving(entry: &Entry, folder: Id, name: Name) -> Op {
-        let what = Seen { id: entry.id, version: entry.version };
+    pub fn moving(entry: &Entry, folder: EntryId, name: Name) -> Op {
+        let what = ExpectedEntry { id: entry.id, version: entry.version };
         Op::Move { what, folder, key: name.key, name: name.text, line: entry.line }
     }
 
@@ -253,19 +253,21 @@ impl Op {
             | Op::Recount { .. }
             | Op::Adopt { .. }
             | Op::AdoptLink(_)
-            | Op::Set(_, Setting::MinBoards(_))
-            | Op::Note { note: Note::Ages, .. } => version::CLAIMS,
-            Op::Put { entry, .. } if matches!(entry.body, Body::Pinned { .. }) => version::CLAIMS,
+            | Op::Set(_, EntrySetting::MinBoards(_))
+            | Op::Note { note: LeaderNote::Ages, .. } => version::CLAIMS,
+            Op::Put { entry, .. } if matches!(entry.body, EntryKind::Pinned { .. }) => version::CLAIMS,
             Op::Protect
             | Op::Spend(..)
             | Op::ForgetMove { .. }
-            | Op::Set(_, Setting::Keep(_) | Setting::Stay(_) | Setting::Link(_)) => version::ROLES,
+            | Op::Set(_, EntrySetting::Keep(_) | EntrySetting::Stay(_) | EntrySetting::Link(_)) => {
+                version::ROLES
+            }
             Op::Check
             | Op::PinOwn { .. }
             | Op::DropCopy { .. }
             | Op::NoteMove(..)
-            | Op::Set(_, Setting::Remnant(_) | Setting::Dormant(_) | Setting::Emptied(_))
-            | Op::Note { note: Note::Check | Note::Paths, .. } => version::CLAIM_CHECKS,
+            | Op::Set(_, EntrySetting::Remnant(_) | EntrySetting::Dormant(_) | EntrySetting::Emptied(_))
+            | Op::Note { note: LeaderNote::Check | LeaderNote::Paths, .. } => version::CLAIM_CHECKS,
             _ => version::FILES,
         }
     }
@@ -273,13 +275,13 @@ impl Op {
 
 /// Collects operations until they fill a log entry.
 #[derive(Default)]
-pub struct Batch {
+pub struct OpBatch {
     ops: Vec<Op>,
     items: usize,
     bytes: usize,
 }
 
-impl Batch {
+impl OpBatch {
     /// Adds a few operations that belong together.
     pub fn push(&mut self, item: impl IntoIterator<Item = Op>) {
         for op in item {
@@ -300,8 +302,8 @@ impl Batch {
     }
 }
 
-impl Family for TreeChange {
-    type Model = Model;
+impl CommandFamily for TreeChange {
+    type Model = TreeModel;
 
     const FORMAT: u8 = FORMAT_7;
 
@@ -309,7 +311,7 @@ impl Family for TreeChange {
         family::encode(CHANGE, self)
     }
 
-    fn decode(encoded: &Encoded<'_>) -> Result<Option<Self>> {
+    fn decode(encoded: &EncodedCommand<'_>) -> Result<Option<Self>> {
         (encoded.form == CHANGE).then(|| encoded.fields()).transpose()
     }
 
@@ -329,11 +331,11 @@ impl Family for TreeChange {
     fn takes_room(&self) -> bool {
         self.ops
             .iter()
-            .any(|op| matches!(op, Op::Put { .. } | Op::Keep(_) | Op::Set(_, Setting::Property(..))))
+            .any(|op| matches!(op, Op::Put { .. } | Op::Keep(_) | Op::Set(_, EntrySetting::Property(..))))
     }
 
-    fn apply(self, draft: &mut Draft) -> Step<(Outcome, Vec<Event>)> {
-        let mut editor = Editor::new(draft, Some(self.at))?;
+    fn apply(self, draft: &mut Transaction) -> ApplyResult<(Outcome, Vec<Event>)> {
+        let mut editor = TreeEditor::new(draft, Some(self.at))?;
         self.ops.into_iter().try_for_each(|op| editor.apply(op))?;
         Ok((Outcome::Done, editor.finish()?))
     }

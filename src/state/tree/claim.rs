@@ -3,11 +3,13 @@
 //! An *added* entry is a pin and a file in one: pinning its CID changes it, and unpinning ends it. Every other entry is an
 //! *ordinary* file, which no pin, unpin or expiry affects. These types are their own encoding: new variants go to the end.
 
-use super::apply::{changed, refuse, Editor};
-use super::{rows, Factors, Id, Lookup, Node, Origin, StoredCid, Trail, REMOVED, ROOT};
-use crate::claims::{mark_in, Claims, Share};
+use super::apply::{changed, refuse, TreeEditor};
+use super::{
+    rows, EntryId, Lookup, Node, NodePath, RemovalOrigin, ReplicationFactors, StoredCid, REMOVED, ROOT,
+};
+use crate::claims::{mark_in, ClaimShare, Claims};
 use crate::codec::FORMAT_9;
-use crate::draft::{Draft, Failure, Step};
+use crate::draft::{ApplyError, ApplyResult, Transaction};
 use crate::store::record;
 use crate::{Command, Pin};
 use cid::Cid;
@@ -25,25 +27,25 @@ pub enum Claim {
     #[default]
     Unrecorded,
     Ordinary,
-    Added(Box<Added>),
+    Added(Box<AddedClaim>),
     /// An added entry in Removed that no longer keeps its content.
-    Unpinned(Box<Added>),
+    Unpinned(Box<AddedClaim>),
 }
 
 /// What an added entry has as a pin.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Added {
+pub struct AddedClaim {
     pub name: String,
     pub metadata: BTreeMap<String, String>,
     /// Seconds since 1970.
     pub expires: Option<i64>,
     /// Never lowers a number that is set on the entry or above it.
-    pub copies: Option<Factors>,
+    pub copies: Option<ReplicationFactors>,
     /// It may have been meant as an ordinary file, so its end moves it to Removed with its content.
     pub is_presumed: bool,
 }
 
-/// The part of [`Added`] that its index row repeats.
+/// The part of [`AddedClaim`] that its index row repeats.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddedRow {
     pub expires: Option<i64>,
@@ -52,7 +54,7 @@ pub struct AddedRow {
 
 /// Why the claim of an added entry ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Ending {
+pub enum ClaimEnd {
     Unpin,
     /// As an unpin, if it still has this expiry.
     Expiry(i64),
@@ -61,7 +63,7 @@ pub enum Ending {
 }
 
 impl Claim {
-    pub fn added(&self) -> Option<&Added> {
+    pub fn added(&self) -> Option<&AddedClaim> {
         match self {
             Claim::Added(added) => Some(added),
             _ => None,
@@ -80,14 +82,14 @@ impl Claim {
     }
 }
 
-impl Added {
+impl AddedClaim {
     /// The name, metadata and expiry of a pin.
-    pub fn of(pin: &Pin) -> Added {
-        Added {
+    pub fn of(pin: &Pin) -> AddedClaim {
+        AddedClaim {
             name: pin.name.clone(),
             metadata: pin.metadata.clone(),
             expires: (!pin.expire_at.is_zero()).then_some(pin.expire_at.secs),
-            ..Added::default()
+            ..AddedClaim::default()
         }
     }
 
@@ -102,7 +104,7 @@ impl Added {
         let mut pin = Pin::new(Cid::default(), Timestamp::ZERO);
         self.describe(&mut pin);
         pin.check()?;
-        self.copies.map_or(Ok(()), Factors::check)
+        self.copies.map_or(Ok(()), ReplicationFactors::check)
     }
 
     pub(super) fn row(&self) -> Vec<u8> {
@@ -116,9 +118,9 @@ impl AddedRow {
     }
 }
 
-impl Draft {
+impl Transaction {
     /// The newest added entry of a CID.
-    pub(crate) fn first_added(&self, cid: &Cid) -> Result<Option<Added>> {
+    pub(crate) fn first_added(&self, cid: &Cid) -> Result<Option<AddedClaim>> {
         let Some((id, _)) = self.added_index(cid)?.into_iter().next() else { return Ok(None) };
         Ok(self.node(id)?.and_then(|node| node.terms.claim.added().cloned()))
     }
@@ -135,8 +137,8 @@ impl Draft {
 }
 
 /// Changes the public marks of the added entries of a CID; whether it has any.
-pub(crate) fn mark_added(draft: &mut Draft, cid: &Cid, on: bool) -> Step<bool> {
-    let mut editor = Editor::new(draft, None)?;
+pub(crate) fn mark_added(draft: &mut Transaction, cid: &Cid, on: bool) -> ApplyResult<bool> {
+    let mut editor = TreeEditor::new(draft, None)?;
     let mut ids = editor.draft.added_rows(cid, usize::MAX)?;
     ids.truncate(if on { Command::MAX_BATCH } else { usize::MAX });
     let spares_restricted = on && editor.draft.checks_claims()?;
@@ -157,8 +159,8 @@ pub(crate) fn mark_added(draft: &mut Draft, cid: &Cid, on: bool) -> Step<bool> {
     Ok(has_any)
 }
 
-impl Editor<'_> {
-    pub(super) fn claim(&mut self, id: Id, claim: Claim) -> Step<()> {
+impl TreeEditor<'_> {
+    pub(super) fn claim(&mut self, id: EntryId, claim: Claim) -> ApplyResult<()> {
         let Some(mut trail) = self.draft.trail(id)? else { return refuse(changed()) };
         match claim {
             Claim::Ordinary if trail.node.terms.claim.added().is_some() => self.keep_mark(&trail.node)?,
@@ -176,7 +178,7 @@ impl Editor<'_> {
     }
 
     /// In a restricted folder an added entry has no public mark, and in a private one it becomes an ordinary file.
-    pub(super) fn restrict(&mut self, trail: &mut Trail) -> Step<()> {
+    pub(super) fn restrict(&mut self, trail: &mut NodePath) -> ApplyResult<()> {
         if trail.area() != ROOT || trail.access().is_none() || trail.node.terms.claim.added().is_none() {
             return Ok(());
         }
@@ -186,7 +188,7 @@ impl Editor<'_> {
         self.unmark_added(&mut trail.node)
     }
 
-    pub(super) fn unmark_added(&mut self, node: &mut Node) -> Step<()> {
+    pub(super) fn unmark_added(&mut self, node: &mut Node) -> ApplyResult<()> {
         let Some(added) = node.terms.claim.added().filter(|added| mark_in(&added.metadata) == Some(true))
         else {
             return Ok(());
@@ -197,15 +199,15 @@ impl Editor<'_> {
     }
 
     /// Writing the same bytes over a public file does not take it off the network.
-    fn keep_mark(&mut self, node: &Node) -> Step<()> {
+    fn keep_mark(&mut self, node: &Node) -> ApplyResult<()> {
         let public = node.terms.claim.added().and_then(|added| mark_in(&added.metadata));
         let Some(cid) = node.own_pin().filter(|_| public.is_some()) else { return Ok(()) };
         let Some(mut claims) = Claims::load(self.draft, &cid)? else { return Ok(()) };
-        claims.shares.files = claims.shares.files.map(|files| Share { public, ..files });
+        claims.shares.files = claims.shares.files.map(|files| ClaimShare { public, ..files });
         claims.store(self.draft).map(drop)
     }
 
-    pub(super) fn repin(&mut self, id: Id, from: &Added, added: Added) -> Step<()> {
+    pub(super) fn repin(&mut self, id: EntryId, from: &AddedClaim, added: AddedClaim) -> ApplyResult<()> {
         let Some((mut trail, old)) =
             self.added(id)?.filter(|(trail, old)| trail.area() == ROOT && old == from)
         else {
@@ -221,18 +223,18 @@ impl Editor<'_> {
         }
         // The mark that an entry of unknown origin had on its pin is now in `added`, or is to end.
         if trail.node.terms.claim == Claim::Unrecorded {
-            claims.shares.files = claims.shares.files.map(|files| Share { public: None, ..files });
+            claims.shares.files = claims.shares.files.map(|files| ClaimShare { public: None, ..files });
         }
-        let claim = Claim::Added(Box::new(Added { is_presumed: old.is_presumed, ..added }));
+        let claim = Claim::Added(Box::new(AddedClaim { is_presumed: old.is_presumed, ..added }));
         self.set_claim(&mut trail.node, claim)?;
         self.restrict(&mut trail)?;
         self.announced.insert(cid);
         claims.store(self.draft).map(drop)
     }
 
-    pub(super) fn end_claim(&mut self, id: Id, ending: Ending) -> Step<()> {
+    pub(super) fn end_claim(&mut self, id: EntryId, ending: ClaimEnd) -> ApplyResult<()> {
         let found = self.added(id)?;
-        if let Ending::Expiry(at) = ending {
+        if let ClaimEnd::Expiry(at) = ending {
             if found.as_ref().is_none_or(|(_, added)| added.expires != Some(at)) {
                 // A folder around it may have become private, and so must not look due again.
                 let trail = self.draft.trail(id)?.filter(|_| found.is_none());
@@ -241,8 +243,8 @@ impl Editor<'_> {
             self.expired.extend(found.as_ref().and_then(|(trail, _)| trail.node.own_pin()));
         }
         let Some((mut trail, added)) = found else { return refuse(changed()) };
-        let added = Box::new(Added { expires: None, ..added });
-        if added.is_presumed || ending == Ending::Removal {
+        let added = Box::new(AddedClaim { expires: None, ..added });
+        if added.is_presumed || ending == ClaimEnd::Removal {
             if trail.node.terms.claim != Claim::Unrecorded {
                 self.set_claim(&mut trail.node, Claim::Added(added))?;
             }
@@ -260,7 +262,7 @@ impl Editor<'_> {
     }
 
     /// Where an entry is, or where it was if it is in Removed.
-    fn origin_of(&self, trail: &Trail) -> Box<Origin> {
+    fn origin_of(&self, trail: &NodePath) -> Box<RemovalOrigin> {
         let mut origin = trail.origin(self.at.unwrap_or_default(), false);
         match trail.top().and_then(|top| top.origin.as_ref()) {
             Some(earlier) if trail.node.folder == REMOVED => origin = earlier.clone(),
@@ -274,7 +276,7 @@ impl Editor<'_> {
     }
 
     /// Gives an entry another pin. Only what is in an unpinned folder can be left without one.
-    pub(super) fn rekeep(&mut self, id: Id, keeper: Option<StoredCid>) -> Step<()> {
+    pub(super) fn rekeep(&mut self, id: EntryId, keeper: Option<StoredCid>) -> ApplyResult<()> {
         let Some(trail) = self.draft.trail(id)? else { return refuse(changed()) };
         let is_released =
             trail.top().is_some_and(|top| top.terms.claim.is_unpinned() && top.keeper.is_none());
@@ -293,7 +295,7 @@ impl Editor<'_> {
     }
 
     /// Makes an added entry an ordinary file with as many copies.
-    pub(super) fn demote(&mut self, trail: &mut Trail) -> Step<()> {
+    pub(super) fn demote(&mut self, trail: &mut NodePath) -> ApplyResult<()> {
         let Some(added) = trail.node.terms.claim.added() else { return Ok(()) };
         let copies = if added.copies.is_some() { trail.copies() } else { trail.node.copies };
         let old = trail.node.clone();
@@ -304,11 +306,11 @@ impl Editor<'_> {
     }
 
     /// Makes the added folders above an entry ordinary, because something in them changes.
-    pub(super) fn demote_above(&mut self, trail: &mut Trail) -> Step<()> {
+    pub(super) fn demote_above(&mut self, trail: &mut NodePath) -> ApplyResult<()> {
         for depth in 0..trail.above.len() {
             if trail.above[depth].terms.claim.added().is_some() {
                 let mut folder =
-                    Trail { above: trail.above[..depth].to_vec(), node: trail.above[depth].clone() };
+                    NodePath { above: trail.above[..depth].to_vec(), node: trail.above[depth].clone() };
                 self.demote(&mut folder)?;
                 trail.above[depth] = folder.node;
             }
@@ -316,26 +318,26 @@ impl Editor<'_> {
         Ok(())
     }
 
-    fn added(&self, id: Id) -> Result<Option<(Trail, Added)>> {
+    fn added(&self, id: EntryId) -> Result<Option<(NodePath, AddedClaim)>> {
         let Some(trail) = self.draft.trail(id)? else { return Ok(None) };
         Ok(self.draft.claim_of(&trail)?.map(|added| (trail, added)))
     }
 
-    fn set_claim(&mut self, node: &mut Node, claim: Claim) -> Step<()> {
+    fn set_claim(&mut self, node: &mut Node, claim: Claim) -> ApplyResult<()> {
         let old = node.clone();
         node.entry.terms.claim = claim;
-        node.check().map_err(Failure::Answer)?;
+        node.check().map_err(ApplyError::Answer)?;
         self.loosen(&old, false);
         Ok(self.rewrite(&old, node)?)
     }
 }
 
 /// The added entries of all CIDs that have an expiry, in one page of the index; the key to go on after, if there is more.
-pub fn expiries(state: &impl Lookup, after: &[u8]) -> Result<(Vec<(Id, i64)>, Option<Vec<u8>>)> {
+pub fn expiries(state: &impl Lookup, after: &[u8]) -> Result<(Vec<(EntryId, i64)>, Option<Vec<u8>>)> {
     let page = state.rows(rows::ADDED, after, Command::MAX_BATCH)?;
     let mut found = Vec::new();
     for (key, row) in &page {
-        let id = rows::split_id(&key[key.len().saturating_sub(size_of::<Id>())..])?.0;
+        let id = rows::split_id(&key[key.len().saturating_sub(size_of::<EntryId>())..])?.0;
         found.extend(AddedRow::decode(row)?.expires.map(|at| (!id, at)));
     }
     Ok((found, page.get(Command::MAX_BATCH - 1).map(|(key, _)| key.clone())))

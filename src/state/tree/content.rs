@@ -1,13 +1,15 @@
 //! The tree as a reason to keep a pin.
 //!
 //! A pin that only the tree needs is an ordinary record with `only_requested` set and no requests, so allocation, failover and
-//! status treat it like any other. From cluster version 10 on, the entries of a pin are one of its [claims](crate::Shares).
+//! status treat it like any other. From cluster version 10 on, the entries of a pin are one of its [claims](crate::ClaimShares).
 
-use super::apply::{refuse, Editor};
-use super::{rows, Bundle, Claim, Factors, Lookup, Node, Note, StoredCid, Trail, DISCARDED};
-use crate::claims::{mark_in, Claims, Share};
+use super::apply::{refuse, TreeEditor};
+use super::{
+    rows, Bundle, Claim, LeaderNote, Lookup, Node, NodePath, ReplicationFactors, StoredCid, DISCARDED,
+};
+use crate::claims::{mark_in, ClaimShare, Claims};
 use crate::codec::{check_cid, to_peer};
-use crate::draft::{Draft, Failure, Step};
+use crate::draft::{ApplyError, ApplyResult, Transaction};
 use crate::store::Table;
 use crate::{names, requests, Command, Event, Pin, PinMode, RequestId};
 use cid::Cid;
@@ -17,8 +19,8 @@ use pinfold_base::input::raw;
 use std::sync::Arc;
 
 /// Before cluster version 10: deletes the entries of a pin that is being removed.
-pub(crate) fn erase(draft: &mut Draft, cid: &Cid) -> Step<Vec<Event>> {
-    let mut editor = Editor::new(draft, None)?;
+pub(crate) fn erase(draft: &mut Transaction, cid: &Cid) -> ApplyResult<Vec<Event>> {
+    let mut editor = TreeEditor::new(draft, None)?;
     while editor.draft.needs(cid)? {
         editor.erase(cid)?;
     }
@@ -37,8 +39,8 @@ pub fn pin_of_part(whole: &Pin, file: Cid, name: &str) -> Pin {
     }
 }
 
-impl Editor<'_> {
-    pub(super) fn check_pins(&mut self, node: &Node) -> Step<()> {
+impl TreeEditor<'_> {
+    pub(super) fn check_pins(&mut self, node: &Node) -> ApplyResult<()> {
         for cid in node.pins() {
             let pin = self.draft.bundle(&cid)?.pin.0;
             if self.draft.get(Table::Pins, &pin.to_bytes())?.is_none() {
@@ -52,15 +54,15 @@ impl Editor<'_> {
     }
 
     /// A review that is under way has not seen this command, so it must not lower or release anything.
-    pub(super) fn disturb_review(&mut self) -> Step<()> {
-        if self.has_claims && self.draft.note(Note::Review)?.is_some() {
+    pub(super) fn disturb_review(&mut self) -> ApplyResult<()> {
+        if self.has_claims && self.draft.note(LeaderNote::Review)?.is_some() {
             self.ask_for_review()?;
         }
         Ok(())
     }
 
     /// Asks for a review if an entry has arrived where another number of copies is set than its pin has for files.
-    pub(super) fn check_copies(&mut self, trail: &Trail) -> Step<()> {
+    pub(super) fn check_copies(&mut self, trail: &NodePath) -> ApplyResult<()> {
         let (Some(wanted), Some(keeper)) = (trail.copies(), trail.node.keeper) else { return Ok(()) };
         let pin = self.draft.bundle(&keeper.0)?.pin.0;
         let files = Claims::load(self.draft, &pin)?.and_then(|claims| claims.shares.files);
@@ -70,7 +72,7 @@ impl Editor<'_> {
         Ok(())
     }
 
-    pub(super) fn keep(&mut self, new: Pin) -> Step<()> {
+    pub(super) fn keep(&mut self, new: Pin) -> ApplyResult<()> {
         self.loosened.entry(new.cid).or_default();
         if self.has_claims {
             return self.claim_for_files(new);
@@ -87,7 +89,7 @@ impl Editor<'_> {
     }
 
     /// The holders of `new` have the content, so they join the earlier ones, which may be gone.
-    fn claim_for_files(&mut self, new: Pin) -> Step<()> {
+    fn claim_for_files(&mut self, new: Pin) -> ApplyResult<()> {
         self.announced.insert(new.cid);
         self.unbundle(&new.cid)?;
         let Some(mut claims) = Claims::load(self.draft, &new.cid)? else {
@@ -98,7 +100,7 @@ impl Editor<'_> {
             self.ask_for_review()?;
         }
         self.disturb_review()?;
-        claims.shares.files = Some(Share::joined(claims.shares.files, Share::of(&new)));
+        claims.shares.files = Some(ClaimShare::joined(claims.shares.files, ClaimShare::of(&new)));
         claims.add_holders(&new.allocations);
         claims.record.mode = PinMode::Recursive;
         if !new.origins.is_empty() {
@@ -107,7 +109,7 @@ impl Editor<'_> {
         claims.store(self.draft).map(drop)
     }
 
-    pub(super) fn purge(&mut self) -> Step<()> {
+    pub(super) fn purge(&mut self) -> ApplyResult<()> {
         // Each folder with the key up to which it is done: reading from its start would pass all deleted rows again.
         let mut open = vec![(DISCARDED, Vec::new())];
         for _ in 0..Command::MAX_BATCH {
@@ -128,7 +130,7 @@ impl Editor<'_> {
         Ok(())
     }
 
-    pub(super) fn erase(&mut self, cid: &Cid) -> Step<()> {
+    pub(super) fn erase(&mut self, cid: &Cid) -> ApplyResult<()> {
         for id in self.draft.users(cid, None, Command::MAX_BATCH)? {
             let trail = self.indexed(id)?;
             let is_kept = trail.node.keeper == Some(StoredCid(*cid));
@@ -147,7 +149,7 @@ impl Editor<'_> {
         Ok(())
     }
 
-    pub(super) fn split(&mut self, cid: &Cid) -> Step<()> {
+    pub(super) fn split(&mut self, cid: &Cid) -> ApplyResult<()> {
         let Some(whole) = self.draft.pin(cid)? else { return Ok(()) };
         for id in self.draft.users(cid, None, Command::MAX_BATCH)? {
             let mut trail = self.indexed(id)?;
@@ -180,13 +182,18 @@ impl Editor<'_> {
         Ok(self.ask_for_review()?)
     }
 
-    pub(super) fn copies(&mut self, cid: &Cid, factors: Factors, holders: &[Vec<u8>]) -> Step<()> {
+    pub(super) fn copies(
+        &mut self,
+        cid: &Cid,
+        factors: ReplicationFactors,
+        holders: &[Vec<u8>],
+    ) -> ApplyResult<()> {
         let Some(mut pin) = self.draft.pin(cid)? else { return Ok(()) };
         let factors = match pin.is_only_filed() {
             true => factors,
             false => factors.highest(pin.factors()),
         };
-        Factors(pin.replication_min, pin.replication_max) = factors;
+        ReplicationFactors(pin.replication_min, pin.replication_max) = factors;
         for holder in holders {
             let holder = to_peer(holder)?;
             if !pin.allocations.contains(&holder) {
@@ -198,7 +205,7 @@ impl Editor<'_> {
         } else if pin.allocations.is_empty() {
             return Ok(());
         }
-        pin.check().map_err(Failure::Answer)?;
+        pin.check().map_err(ApplyError::Answer)?;
         self.draft.put_pin(&pin)?;
         self.events.push(Event::Moved(Arc::new(pin)));
         Ok(())
@@ -207,10 +214,10 @@ impl Editor<'_> {
     pub(super) fn recount(
         &mut self,
         cid: &Cid,
-        copies: Factors,
+        copies: ReplicationFactors,
         holders: &[Vec<u8>],
         may_lower: bool,
-    ) -> Step<()> {
+    ) -> ApplyResult<()> {
         let Some(mut claims) = Claims::load(self.draft, cid)? else { return Ok(()) };
         let Some(files) = &mut claims.shares.files else { return Ok(()) };
         files.copies = if may_lower { copies } else { copies.highest(files.copies) };
@@ -220,12 +227,12 @@ impl Editor<'_> {
     }
 
     /// Hands a request, with its number of copies and its mark, to the entries; whether there was one.
-    pub(super) fn take_over(&mut self, cid: &Cid, id: u64) -> Step<bool> {
+    pub(super) fn take_over(&mut self, cid: &Cid, id: u64) -> ApplyResult<bool> {
         let Some(mut claims) = Claims::load(self.draft, cid)? else { return Ok(false) };
         let request = claims.record.requests.iter().find(|known| known.id == id).cloned();
         let share = match &request {
             Some(request) => {
-                claims.shares.requests.map(|all| Share { public: mark_in(&request.metadata), ..all })
+                claims.shares.requests.map(|all| ClaimShare { public: mark_in(&request.metadata), ..all })
             }
             None => claims.shares.pin.take_if(|_| id == 0),
         };
@@ -243,13 +250,13 @@ impl Editor<'_> {
         }
         let added = self.draft.added_index(cid)?;
         share.public.take_if(|mark| added.iter().any(|(_, row)| row.public == Some(*mark)));
-        claims.shares.files = Some(Share::joined(claims.shares.files, share));
+        claims.shares.files = Some(ClaimShare::joined(claims.shares.files, share));
         self.events.push(claims.store(self.draft)?);
         Ok(true)
     }
 
     /// Derives the records of the pins whose entries have changed, and removes those without a claim.
-    fn settle(&mut self) -> Step<()> {
+    fn settle(&mut self) -> ApplyResult<()> {
         let mut has_lost_parts = false;
         for (keeper, was_part) in self.loosened.clone() {
             let is_named = !self.draft.naming(&keeper, None, 1)?.is_empty();
@@ -282,7 +289,7 @@ impl Editor<'_> {
     }
 
     /// Removes the pins whose last reason has gone.
-    pub(super) fn release(&mut self) -> Step<()> {
+    pub(super) fn release(&mut self) -> ApplyResult<()> {
         if self.has_claims {
             return self.settle();
         }
@@ -300,14 +307,14 @@ impl Editor<'_> {
         Ok(())
     }
 
-    pub(super) fn indexed(&self, id: super::Id) -> Step<Trail> {
+    pub(super) fn indexed(&self, id: super::EntryId) -> ApplyResult<NodePath> {
         Ok(self
             .draft
             .trail(id)?
             .ok_or_else(|| Error::corrupt(format!("entry {id} of the file tree is missing")))?)
     }
 
-    fn delete(&mut self, trail: Trail) -> Step<()> {
+    fn delete(&mut self, trail: NodePath) -> ApplyResult<()> {
         let node = self.detach(trail)?;
         self.loosen(&node, true);
         if node.is_folder() {

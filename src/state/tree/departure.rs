@@ -1,15 +1,15 @@
 //! What the removal of a user does to the tree. It happens in the same log entry, so that the next user of that name inherits
 //! nothing. Adding a user does the same, since a restore or an earlier release may have left the name behind.
 
-use super::{rows, Body, Entry, Lookup as _, Viewer, LINKED, REMOVED, ROOT};
-use crate::draft::Draft;
+use super::{rows, Entry, EntryKind, Lookup as _, Viewer, LINKED, REMOVED, ROOT};
+use crate::draft::Transaction;
 use crate::store::Table;
 use crate::Command;
 use pinfold_base::error::Result;
 use pinfold_base::types::FolderAccess;
 
 /// Ends a user's links and rights, and leaves their folders to the admins.
-pub(crate) fn forget_user(draft: &mut Draft, user: &str) -> Result<()> {
+pub(crate) fn forget_user(draft: &mut Transaction, user: &str) -> Result<()> {
     for area in [ROOT, REMOVED, LINKED] {
         let mut after = Vec::new();
         loop {
@@ -41,7 +41,7 @@ impl Entry {
         if let Some(remnant) = &mut self.terms.remnant {
             remnant.mover.user.take_if(|mover| mover == user);
         }
-        let own = if let Body::Folder(folder) = &mut self.body { folder.access.as_mut() } else { None };
+        let own = if let EntryKind::Folder(folder) = &mut self.body { folder.access.as_mut() } else { None };
         for access in own.into_iter().chain(self.origin.as_mut().and_then(|origin| origin.access.as_mut())) {
             access.users.remove(user);
             if access.owner.as_deref() == Some(user) {
@@ -56,7 +56,7 @@ fn is_link_of(user: &str, link: &Entry) -> bool {
     let owner = link.origin.as_ref().and_then(|origin| origin.access.as_ref()?.owner.as_deref());
     match (&link.terms.link, &link.body) {
         (Some(terms), _) => terms.author.is_user(user),
-        (None, Body::Pointer(Viewer::User(author))) => author == user,
+        (None, EntryKind::Pointer(Viewer::User(author))) => author == user,
         (None, _) => owner == Some(user),
     }
 }

@@ -1,8 +1,8 @@
 //! Only top-level folders have rights and a quota. From cluster version 12 on, one that is moved into another keeps them for its
 //! return.
 
-use super::apply::Editor;
-use super::{is_area, Body, Entry, Id, Lookup as _, ROOT};
+use super::apply::TreeEditor;
+use super::{is_area, Entry, EntryId, EntryKind, Lookup as _, ROOT};
 use crate::roster::Roster;
 use pinfold_base::error::Result;
 use pinfold_base::types::FolderAccess;
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 /// This type is its own encoding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Dormant {
+pub struct DormantSettings {
     pub access: Option<FolderAccess>,
     pub quota: Option<u64>,
     /// When it left the top level, in nanoseconds since 1970.
@@ -24,17 +24,20 @@ impl Entry {
     }
 }
 
-impl Editor<'_> {
+impl TreeEditor<'_> {
     /// Sets the rights of an entry aside, or brings them back, as it is moved to a folder.
-    pub(super) fn carry_rights(&mut self, entry: &mut Entry, to: Id) -> Result<()> {
-        let Body::Folder(folder) = &mut entry.body else { return Ok(()) };
+    pub(super) fn carry_rights(&mut self, entry: &mut Entry, to: EntryId) -> Result<()> {
+        let EntryKind::Folder(folder) = &mut entry.body else { return Ok(()) };
         if !is_area(to)
             && (folder.access.is_some() || folder.quota.is_some())
             && self.draft.checks_claims()?
         {
             let since = self.at.unwrap_or_default();
-            entry.terms.dormant =
-                Some(Box::new(Dormant { access: folder.access.take(), quota: folder.quota.take(), since }));
+            entry.terms.dormant = Some(Box::new(DormantSettings {
+                access: folder.access.take(),
+                quota: folder.quota.take(),
+                since,
+            }));
             return Ok(());
         }
         let Some(dormant) = entry.terms.dormant.take_if(|_| to == ROOT) else { return Ok(()) };

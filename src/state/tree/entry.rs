@@ -3,7 +3,7 @@
 //! These types are their own encoding, in rows, in the log and in exports: a new field means a new format, and new variants go
 //! to the end. Times are nanoseconds since 1970, by the proposer's clock.
 
-use super::{Claim, Dormant, Id, LinkTerms, Remnant, Stay, FIRST_ID};
+use super::{Claim, DormantSettings, EntryId, LinkTerms, Remnant, Retention, FIRST_ID};
 use crate::codec::{check_cid, FORMAT_10, FORMAT_11, FORMAT_7, FORMAT_9};
 use crate::store::record::{self, Blob};
 use cid::Cid;
@@ -44,15 +44,15 @@ impl<'de> Deserialize<'de> for StoredCid {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    pub id: Id,
+    pub id: EntryId,
     /// Counts its moves. New content is a new entry.
     pub version: u64,
     /// Shared by entries that replaced each other: the versions of one file.
-    pub line: Id,
+    pub line: EntryId,
     pub name: String,
-    pub body: Body,
+    pub body: EntryKind,
     /// A folder has it only while it is exactly as it was added.
-    pub content: Option<Content>,
+    pub content: Option<ContentRef>,
     /// The pin that keeps the content: its own, or that of the folder it was added with. [`Lookup::bundle`](super::Lookup::bundle)
     /// tells whether another pin has taken over.
     pub keeper: Option<StoredCid>,
@@ -64,21 +64,21 @@ pub struct Entry {
     pub modified: i64,
     pub mode: Option<u32>,
     /// `None` inherits the folder's.
-    pub copies: Option<Factors>,
+    pub copies: Option<ReplicationFactors>,
     /// Only share links expire so far.
     pub expires: Option<i64>,
     /// What WebDAV clients have stored with it, as XML by `{namespace}name`.
     pub properties: BTreeMap<String, String>,
     /// Set on what is directly in [`REMOVED`](super::REMOVED) or [`LINKED`](super::LINKED).
-    pub origin: Option<Box<Origin>>,
+    pub origin: Option<Box<RemovalOrigin>>,
     /// Only rows have them beside the rest. In the log they are operations of their own.
     #[serde(skip)]
-    pub terms: Terms,
+    pub terms: EntryTerms,
 }
 
 /// What an entry has from cluster version 10 on, and beginning with `keep`, from version 11 on.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Terms {
+pub struct EntryTerms {
     pub claim: Claim,
     /// How many boards an upload waits for; `None` inherits the folder's.
     pub min_boards: Option<u16>,
@@ -91,7 +91,7 @@ pub struct Terms {
     /// Bytes in Removed that count towards its quota.
     pub history: u64,
     #[serde(rename = "stay")]
-    pub stay: Stay,
+    pub retention: Retention,
     /// Set on what is directly in [`LINKED`](super::LINKED), unless an earlier release made it.
     pub link: Option<Box<LinkTerms>>,
     /// Set on what a move has left directly in [`REMOVED`](super::REMOVED). This and the following are from cluster version 12,
@@ -99,12 +99,12 @@ pub struct Terms {
     #[serde(skip)]
     pub remnant: Option<Box<Remnant>>,
     #[serde(skip)]
-    pub dormant: Option<Box<Dormant>>,
+    pub dormant: Option<Box<DormantSettings>>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Body {
+pub enum EntryKind {
     #[default]
     File,
     Symlink(String),
@@ -140,7 +140,7 @@ pub struct FolderForm {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Content {
+pub struct ContentRef {
     pub cid: StoredCid,
     /// Bytes of all its blocks, which its folder's block has to state.
     pub dag_size: u64,
@@ -148,18 +148,18 @@ pub struct Content {
 
 /// Fewest and most copies; both -1 for one on every board.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Factors(pub i32, pub i32);
+pub struct ReplicationFactors(pub i32, pub i32);
 
-impl Factors {
+impl ReplicationFactors {
     /// Enough for both.
     #[must_use]
-    pub fn highest(self, other: Factors) -> Factors {
+    pub fn highest(self, other: ReplicationFactors) -> ReplicationFactors {
         let higher = |a: i32, b: i32| if a < 0 || b < 0 { -1 } else { a.max(b) };
-        Factors(higher(self.0, other.0), higher(self.1, other.1))
+        ReplicationFactors(higher(self.0, other.0), higher(self.1, other.1))
     }
 
     pub fn check(self) -> Result<()> {
-        match self == Factors(-1, -1) || (1..=self.1).contains(&self.0) {
+        match self == ReplicationFactors(-1, -1) || (1..=self.1).contains(&self.0) {
             true => Ok(()),
             false => {
                 Err(Error::invalid("the number of copies must be at least 1, or -1 for one on every board"))
@@ -170,8 +170,8 @@ impl Factors {
 
 /// Where an entry came from.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Origin {
-    pub folder: Id,
+pub struct RemovalOrigin {
+    pub folder: EntryId,
     /// Its path and permissions at that time, since the folder may be deleted first.
     pub path: String,
     pub access: Option<FolderAccess>,
@@ -213,13 +213,13 @@ impl Viewer {
 }
 
 impl Entry {
-    pub fn new(id: Id, name: &str, body: Body, at: i64) -> Entry {
+    pub fn new(id: EntryId, name: &str, body: EntryKind, at: i64) -> Entry {
         Entry { id, line: id, name: name.to_owned(), body, created: at, modified: at, ..Entry::default() }
     }
 
     pub fn as_folder(&self) -> Option<&Folder> {
         match &self.body {
-            Body::Folder(folder) => Some(folder),
+            EntryKind::Folder(folder) => Some(folder),
             _ => None,
         }
     }
@@ -264,7 +264,7 @@ impl Entry {
 
     pub fn check(&self) -> Result<()> {
         self.pins().try_for_each(|cid| check_cid(&cid))?;
-        self.copies.map_or(Ok(()), Factors::check)?;
+        self.copies.map_or(Ok(()), ReplicationFactors::check)?;
         if self.properties.iter().map(|(name, xml)| name.len() + xml.len()).sum::<usize>() > MAX_PROPERTIES {
             return Err(Error::too_large(format!(
                 "the properties of {:?} exceed {MAX_PROPERTIES} bytes: remove some",
@@ -289,17 +289,17 @@ impl Entry {
     }
 
     pub fn encode(&self) -> Vec<u8> {
-        if self.terms == Terms::default() {
+        if self.terms == EntryTerms::default() {
             return record::encode(FORMAT_7, self);
         }
-        let Terms {
+        let EntryTerms {
             claim,
             min_boards,
             removed_in,
             keep,
             longest_keep,
             history,
-            stay,
+            retention: stay,
             link,
             remnant,
             dormant,
@@ -316,12 +316,15 @@ impl Entry {
     pub fn decode(row: &[u8]) -> Result<Entry> {
         let entry = match row.first() {
             Some(&FORMAT_7) => record::decode(FORMAT_7, row),
-            Some(&FORMAT_9) => record::decode(FORMAT_9, row).map(|(entry, claim, min_boards, removed_in)| {
-                Entry { terms: Terms { claim, min_boards, removed_in, ..Terms::default() }, ..entry }
-            }),
+            Some(&FORMAT_9) => {
+                record::decode(FORMAT_9, row).map(|(entry, claim, min_boards, removed_in)| Entry {
+                    terms: EntryTerms { claim, min_boards, removed_in, ..EntryTerms::default() },
+                    ..entry
+                })
+            }
             Some(&FORMAT_10) => record::decode(FORMAT_10, row).map(|(entry, terms)| Entry { terms, ..entry }),
             _ => record::decode(FORMAT_11, row).map(|(entry, terms, remnant, dormant)| Entry {
-                terms: Terms { remnant, dormant, ..terms },
+                terms: EntryTerms { remnant, dormant, ..terms },
                 ..entry
             }),
         };

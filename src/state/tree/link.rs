@@ -2,9 +2,9 @@
 //!
 //! These types are their own encoding.
 
-use super::apply::{refuse, Editor};
-use super::{rows, Id, Lookup as _, Node, LINKED, ROOT};
-use crate::draft::Step;
+use super::apply::{refuse, TreeEditor};
+use super::{rows, EntryId, Lookup as _, Node, LINKED, ROOT};
+use crate::draft::ApplyResult;
 use crate::roster::Author;
 use pinfold_base::error::Error;
 use serde::{Deserialize, Serialize};
@@ -22,13 +22,13 @@ pub struct LinkTerms {
 /// An entry wherever it is moved, and then the version that replaces it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LinkTarget {
-    pub line: Id,
-    pub id: Id,
+    pub line: EntryId,
+    pub id: EntryId,
 }
 
-impl Editor<'_> {
+impl TreeEditor<'_> {
     /// Points the links that have lost their entry to the version that has arrived.
-    pub(super) fn relink(&mut self, arrived: &Node) -> Step<()> {
+    pub(super) fn relink(&mut self, arrived: &Node) -> ApplyResult<()> {
         // The first version of a new file has no links.
         if arrived.line == arrived.id && arrived.version == 0 {
             return Ok(());
@@ -47,7 +47,7 @@ impl Editor<'_> {
     }
 
     /// Takes bytes off the allowance of an upload link.
-    pub(super) fn spend(&mut self, id: Id, bytes: u64) -> Step<()> {
+    pub(super) fn spend(&mut self, id: EntryId, bytes: u64) -> ApplyResult<()> {
         let Some(mut link) = self.draft.node(id)?.filter(|link| link.folder == LINKED) else {
             return refuse(Error::not_found("the link has just been revoked: ask for a new one"));
         };

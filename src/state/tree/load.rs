@@ -1,32 +1,32 @@
 //! Builds the tree of an export in a state that has its pins and no tree yet, for `state import`.
 
-use super::transfer::Record;
-use super::{Batch, Former, Id, Lookup as _, Op, Setting, Tree, REMOVED, ROOT};
+use super::transfer::EntryRecord;
+use super::{EntryId, EntrySetting, FormerPlace, Lookup as _, Op, OpBatch, Tree, REMOVED, ROOT};
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use std::collections::HashSet;
 
-pub struct Load {
+pub struct TreeLoader {
     tree: Tree,
-    batch: Batch,
-    folders: HashSet<Id>,
+    batch: OpBatch,
+    folders: HashSet<EntryId>,
     /// What the batch uses, which the tree does not show yet.
-    ids: HashSet<Id>,
-    names: HashSet<(Id, Vec<u8>)>,
-    moves: Vec<(Id, Vec<Former>)>,
+    ids: HashSet<EntryId>,
+    names: HashSet<(EntryId, Vec<u8>)>,
+    moves: Vec<(EntryId, Vec<FormerPlace>)>,
 }
 
-impl Load {
-    pub fn new(tree: Tree) -> Load {
+impl TreeLoader {
+    pub fn new(tree: Tree) -> TreeLoader {
         let (batch, ids, names, moves) = Default::default();
-        Load { tree, batch, folders: [ROOT, REMOVED].into(), ids, names, moves }
+        TreeLoader { tree, batch, folders: [ROOT, REMOVED].into(), ids, names, moves }
     }
 
     /// Plans one record. What is returned must be applied before the next.
-    pub fn take(&mut self, mut record: Record) -> Result<Option<Vec<Op>>> {
+    pub fn take(&mut self, mut record: EntryRecord) -> Result<Option<Vec<Op>>> {
         let (id, folder) = (record.entry.id, record.folder);
         let first = if id == ROOT {
-            Op::Set(ROOT, Setting::Copies(record.entry.copies))
+            Op::Set(ROOT, EntrySetting::Copies(record.entry.copies))
         } else if self.folders.contains(&folder)
             && record.drop_missing_pins(&self.tree)?
             && self.reserve(&record)?
@@ -47,7 +47,7 @@ impl Load {
     }
 
     /// Whether a record's id and name are free. The export of a running peer has twice what was moved meanwhile.
-    fn reserve(&mut self, Record { folder, entry, .. }: &Record) -> Result<bool> {
+    fn reserve(&mut self, EntryRecord { folder, entry, .. }: &EntryRecord) -> Result<bool> {
         let key = Name::new(&entry.name)?.key;
         Ok(self.tree.node(entry.id)?.is_none()
             && self.ids.insert(entry.id)

@@ -1,16 +1,16 @@
 //! What changes of the tree do to the public marks of entries, from cluster version 11 on.
 
-use super::apply::Editor;
-use super::{Id, Lookup as _, Node, Trail, Viewer, ROOT};
-use crate::public::Publicity;
+use super::apply::TreeEditor;
+use super::{EntryId, Lookup as _, Node, NodePath, Viewer, ROOT};
+use crate::public::PublicSettings;
 use crate::Event;
 use pinfold_base::error::Result;
 use pinfold_base::types::FolderAccess;
 
-impl Editor<'_> {
+impl TreeEditor<'_> {
     /// Ends the marks on an entry and below it. Returns whether it had one itself.
     pub(super) fn unmark(&mut self, node: &Node) -> Result<bool> {
-        let mut publicity = Publicity::load(self.draft)?;
+        let mut publicity = PublicSettings::load(self.draft)?;
         if publicity.entries.is_empty() || !self.draft.has_roles()? {
             return Ok(false);
         }
@@ -34,9 +34,9 @@ impl Editor<'_> {
     }
 
     /// Ends the marks of an entry that is about to be moved into a private folder from outside.
-    pub(super) fn unmark_if_hidden(&mut self, moved: &Trail, folder: Id) -> Result<()> {
+    pub(super) fn unmark_if_hidden(&mut self, moved: &NodePath, folder: EntryId) -> Result<()> {
         let to = self.draft.trail(folder)?.filter(|to| to.area() == ROOT && !Viewer::Other.sees(to.access()));
-        let top = |trail: &Trail| trail.top().map(|top| top.id);
+        let top = |trail: &NodePath| trail.top().map(|top| top.id);
         if to.is_some_and(|to| top(&to) != top(moved)) {
             self.unmark(&moved.node)?;
         }
@@ -60,12 +60,12 @@ impl Editor<'_> {
         if !self.marked_lines.remove(&arrived.line) {
             return Ok(());
         }
-        let mut publicity = Publicity::load(self.draft)?;
+        let mut publicity = PublicSettings::load(self.draft)?;
         publicity.entries.insert(arrived.id);
         self.store_marks(&publicity)
     }
 
-    fn store_marks(&mut self, publicity: &Publicity) -> Result<()> {
+    fn store_marks(&mut self, publicity: &PublicSettings) -> Result<()> {
         self.events.push(Event::TrustChanged);
         publicity.store(self.draft)
     }

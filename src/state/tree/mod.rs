@@ -11,7 +11,7 @@
 //! | `claim` | added entries and ordinary files |
 //! | `bundle` | the pin that takes over from that of an added folder |
 //! | `release` | giving an entry a pin of its own, and taking a full board's copy away |
-//! | `stay` | how long something stays in Removed |
+//! | `retention` | how long something stays in Removed |
 //! | `readers` | who may read it there |
 //! | `dormant` | the rights of a top-level folder while it is inside another |
 //! | `moves` | where entries were before they were moved |
@@ -45,51 +45,52 @@ mod moves;
 mod read;
 mod readers;
 mod release;
+mod retention;
 mod rows;
-mod stay;
 #[cfg(test)]
 pub(super) mod tests;
 pub mod transfer;
 
-pub use audit::Audit;
+pub use audit::TreeAudit;
 pub use bundle::{split_folders, unsettled, Bundle};
-pub use change::{Batch, FileEvent, Op, Seen, Setting, TreeChange};
+pub use change::{EntrySetting, ExpectedEntry, FileEvent, Op, OpBatch, TreeChange};
 pub(super) use claim::mark_added;
-pub use claim::{expiries, Added, AddedRow, Claim, Ending};
+pub use claim::{expiries, AddedClaim, AddedRow, Claim, ClaimEnd};
 pub(super) use content::erase;
 pub use content::pin_of_part;
 pub(super) use departure::forget_user;
-pub use dormant::Dormant;
+pub use dormant::DormantSettings;
 pub use entry::{
-    Body, Content, Entry, Factors, Folder, FolderForm, Origin, StoredCid, Terms, Viewer, MAX_SIZE,
+    ContentRef, Entry, EntryKind, EntryTerms, Folder, FolderForm, RemovalOrigin, ReplicationFactors,
+    StoredCid, Viewer, MAX_SIZE,
 };
 pub use link::{LinkTarget, LinkTerms};
-pub use load::Load;
-pub use moves::{noting_moves, Former, MoveHistory, Moved, OwnSettings};
-pub use read::{Lookup, Node, Trail, Tree, Walk};
+pub use load::TreeLoader;
+pub use moves::{noting_moves, FormerPlace, MoveHistory, MoveRecord, OwnSettings};
+pub use read::{Lookup, Node, NodePath, Tree, TreeWalk};
 pub use readers::opens_wider;
-pub use rows::Note;
+pub use retention::{Remnant, Retention};
+pub use rows::LeaderNote;
 pub(super) use rows::{ask_for_check, ask_for_paths, ask_for_review, begin_upgrade};
-pub use stay::{Remnant, Stay};
 
 /// Identifies an entry wherever it is moved. The proposer chooses it.
-pub type Id = u64;
+pub type EntryId = u64;
 
 /// What people see.
-pub const ROOT: Id = 1;
+pub const ROOT: EntryId = 1;
 /// What was removed or replaced, oldest first.
-pub const REMOVED: Id = 2;
+pub const REMOVED: EntryId = 2;
 /// What share links show.
-pub const LINKED: Id = 3;
+pub const LINKED: EntryId = 3;
 /// Folders that take several log entries to build, until they are complete.
-pub const STAGED: Id = 4;
+pub const STAGED: EntryId = 4;
 /// What waits for the leader to delete it.
-pub const DISCARDED: Id = 5;
+pub const DISCARDED: EntryId = 5;
 /// Lower ids are reserved for areas.
-pub const FIRST_ID: Id = 16;
+pub const FIRST_ID: EntryId = 16;
 /// Ids from here on are derived from a name, as those of users' private folders are.
-pub const DERIVED_IDS: Id = 3 << 62;
+pub const DERIVED_IDS: EntryId = 3 << 62;
 
-fn is_area(id: Id) -> bool {
+fn is_area(id: EntryId) -> bool {
     (ROOT..=DISCARDED).contains(&id)
 }

@@ -1,42 +1,42 @@
 //! The shape of the tree as one plain map, against which the simulator checks every peer. It covers where entries are, and
-//! which changes are refused; [`Audit`] covers totals and indexes.
+//! which changes are refused; [`TreeAudit`] covers totals and indexes.
 
-use super::{is_area, Audit, Id, Op, Seen, TreeChange, DISCARDED, REMOVED, ROOT};
+use super::{is_area, EntryId, ExpectedEntry, Op, TreeAudit, TreeChange, DISCARDED, REMOVED, ROOT};
 use crate::store::{StateStore, Table};
-use crate::Meaning;
+use crate::ReferenceModel;
 use pinfold_base::error::{Kind, Result};
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct Model(BTreeMap<Id, Item>);
+pub struct TreeModel(BTreeMap<EntryId, ModelEntry>);
 
 #[derive(Clone, Debug, PartialEq)]
-struct Item {
-    folder: Id,
+struct ModelEntry {
+    folder: EntryId,
     name: String,
     version: u64,
     is_folder: bool,
 }
 
-impl Model {
+impl TreeModel {
     /// An id and all above it.
-    fn upwards(&self, id: Id) -> impl Iterator<Item = Id> + '_ {
+    fn upwards(&self, id: EntryId) -> impl Iterator<Item = EntryId> + '_ {
         std::iter::successors(Some(id), |id| self.0.get(id).map(|item| item.folder))
     }
 
-    fn is_in(&self, id: Id, folder: Id) -> bool {
+    fn is_in(&self, id: EntryId, folder: EntryId) -> bool {
         self.upwards(id).any(|above| above == folder)
     }
 
-    fn seen(&self, what: Seen) -> Result<Item, Kind> {
+    fn seen(&self, what: ExpectedEntry) -> Result<ModelEntry, Kind> {
         let item = self
             .0
             .get(&what.id)
             .filter(|item| item.version == what.version && !self.is_in(what.id, DISCARDED));
-        item.map(|item| Item { version: item.version + 1, ..item.clone() }).ok_or(Kind::Conflict)
+        item.map(|item| ModelEntry { version: item.version + 1, ..item.clone() }).ok_or(Kind::Conflict)
     }
 
-    fn place(&mut self, id: Id, item: Item) -> Result<(), Kind> {
+    fn place(&mut self, id: EntryId, item: ModelEntry) -> Result<(), Kind> {
         self.0.remove(&id);
         let is_in_use = self.is_in(item.folder, ROOT);
         if !(is_area(item.folder) || is_in_use && self.0[&item.folder].is_folder) {
@@ -54,17 +54,17 @@ impl Model {
             Op::Put { entry, .. } if self.0.contains_key(&entry.id) => Err(Kind::Conflict),
             Op::Put { folder, entry, .. } => {
                 let (name, version, is_folder) = (entry.name.clone(), entry.version, entry.is_folder());
-                self.place(entry.id, Item { folder: *folder, name, version, is_folder })
+                self.place(entry.id, ModelEntry { folder: *folder, name, version, is_folder })
             }
             Op::Move { what, folder, name, .. } => match self.seen(*what)? {
                 _ if self.is_in(*folder, what.id) => Err(Kind::Invalid),
-                item => self.place(what.id, Item { folder: *folder, name: name.clone(), ..item }),
+                item => self.place(what.id, ModelEntry { folder: *folder, name: name.clone(), ..item }),
             },
             Op::Remove { what, .. } => match self.seen(*what)? {
                 item if item.folder != REMOVED && !self.is_in(what.id, ROOT) => Err(Kind::Conflict),
-                item => self.place(what.id, Item { folder: REMOVED, ..item }),
+                item => self.place(what.id, ModelEntry { folder: REMOVED, ..item }),
             },
-            Op::Discard(what) => self.place(what.id, Item { folder: DISCARDED, ..self.seen(*what)? }),
+            Op::Discard(what) => self.place(what.id, ModelEntry { folder: DISCARDED, ..self.seen(*what)? }),
             Op::Purge => {
                 let before = self.clone();
                 self.0.retain(|id, _| !before.is_in(*id, DISCARDED));
@@ -75,7 +75,7 @@ impl Model {
     }
 }
 
-impl Meaning<TreeChange> for Model {
+impl ReferenceModel<TreeChange> for TreeModel {
     fn take(&mut self, change: &TreeChange) -> Result<(), Kind> {
         let mut next = self.clone();
         change.ops.iter().try_for_each(|op| next.step(op))?;
@@ -83,12 +83,12 @@ impl Meaning<TreeChange> for Model {
         Ok(())
     }
 
-    fn shown(state: &dyn StateStore) -> Result<Model> {
-        let (mut model, mut audit) = (Model::default(), Audit::default());
+    fn shown(state: &dyn StateStore) -> Result<TreeModel> {
+        let (mut model, mut audit) = (TreeModel::default(), TreeAudit::default());
         for (key, value) in state.scan(Table::Meta, Some(super::rows::ALL), usize::MAX)? {
             if let Some(node) = audit.take(&key, &value)?.filter(|node| !is_area(node.id)) {
                 let (name, version, is_folder) = (node.name.clone(), node.version, node.is_folder());
-                model.0.insert(node.id, Item { folder: node.folder, name, version, is_folder });
+                model.0.insert(node.id, ModelEntry { folder: node.folder, name, version, is_folder });
             }
         }
         audit.finish().map(|()| model)

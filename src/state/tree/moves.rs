@@ -1,7 +1,10 @@
 //! Where entries were before they were moved, renamed or restored. A rewind takes them back there.
 
-use super::apply::Editor;
-use super::{is_area, rows, Batch, Entry, Factors, Id, Lookup as _, Node, Op, Trail, Tree, REMOVED, ROOT};
+use super::apply::TreeEditor;
+use super::{
+    is_area, rows, Entry, EntryId, Lookup as _, Node, NodePath, Op, OpBatch, ReplicationFactors, Tree,
+    REMOVED, ROOT,
+};
 use crate::codec::{FORMAT_10, FORMAT_11};
 use crate::store::{record, Table};
 use crate::Command;
@@ -15,13 +18,13 @@ const MAX_EXPORTED: usize = 100;
 
 /// A place that an entry has left. This type is its own encoding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Former {
+pub struct FormerPlace {
     /// When it left, in nanoseconds since 1970.
     pub until: i64,
-    pub folder: Id,
+    pub folder: EntryId,
     pub name: String,
-    pub line: Id,
-    /// As in [`Stay`](super::Stay).
+    pub line: EntryId,
+    /// As in [`Retention`](super::Retention).
     pub keep: Option<u64>,
     /// If it left for Removed, when it came back. This and the following are recorded from cluster version 12 on.
     #[serde(default)]
@@ -31,13 +34,13 @@ pub struct Former {
     pub settings: Option<Box<OwnSettings>>,
     /// If it was restored from a [`Remnant`](super::Remnant), the entry of which it is a copy.
     #[serde(default)]
-    pub copy_of: Option<Id>,
+    pub copy_of: Option<EntryId>,
 }
 
 /// This type is its own encoding.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnSettings {
-    pub copies: Option<Factors>,
+    pub copies: Option<ReplicationFactors>,
     pub min_boards: Option<u16>,
     pub keep: Option<u64>,
     pub quota: Option<u64>,
@@ -57,20 +60,20 @@ impl OwnSettings {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Moved {
+pub struct MoveRecord {
     /// Of the log entry that moved it.
     pub index: u64,
-    pub id: Id,
-    pub former: Former,
+    pub id: EntryId,
+    pub former: FormerPlace,
 }
 
-impl Editor<'_> {
+impl TreeEditor<'_> {
     /// Records the place of an entry that is about to be moved, and will continue `line`.
-    pub(super) fn note_move(&mut self, trail: &Trail, line: Id) -> Result<()> {
+    pub(super) fn note_move(&mut self, trail: &NodePath, line: EntryId) -> Result<()> {
         let node = &trail.node;
         let (until, folder, keep) = match (trail.area(), &node.origin) {
             _ if !self.draft.has_roles()? => return Ok(()),
-            (REMOVED, Some(origin)) => (origin.at, origin.folder, node.terms.stay.keep),
+            (REMOVED, Some(origin)) => (origin.at, origin.folder, node.terms.retention.keep),
             (ROOT | REMOVED, _) => (self.at.unwrap_or_default(), node.folder, trail.keep()),
             _ => return Ok(()),
         };
@@ -80,12 +83,12 @@ impl Editor<'_> {
         let (name, copy_of) = (node.name.clone(), node.terms.remnant.as_ref().map(|remnant| remnant.of));
         self.note_former(
             node.id,
-            &Former { until, folder, name, line: node.line, keep, restored, settings, copy_of },
+            &FormerPlace { until, folder, name, line: node.line, keep, restored, settings, copy_of },
         )
     }
 
     /// Records the first place that an entry leaves in this command.
-    pub(super) fn note_former(&mut self, id: Id, former: &Former) -> Result<()> {
+    pub(super) fn note_former(&mut self, id: EntryId, former: &FormerPlace) -> Result<()> {
         let key = rows::moved(self.draft.batch.applied.unwrap_or_default().index, id);
         if self.draft.row(&key)?.is_some() {
             return Ok(());
@@ -96,9 +99,9 @@ impl Editor<'_> {
 
 /// The operations of the commands that record earlier places of entries, each given oldest first. A command has one place
 /// of an entry at most.
-pub fn noting_moves(mut moves: Vec<(Id, Vec<Former>)>) -> impl Iterator<Item = Vec<Op>> {
+pub fn noting_moves(mut moves: Vec<(EntryId, Vec<FormerPlace>)>) -> impl Iterator<Item = Vec<Op>> {
     std::iter::from_fn(move || {
-        let mut batch = Batch::default();
+        let mut batch = OpBatch::default();
         let mut unfinished = Vec::new();
         while let Some((id, mut places)) = moves.pop_if(|_| !batch.is_full()) {
             batch.push(places.drain(..places.len().min(1)).map(|place| Op::NoteMove(id, Box::new(place))));
@@ -110,11 +113,11 @@ pub fn noting_moves(mut moves: Vec<(Id, Vec<Former>)>) -> impl Iterator<Item = V
 }
 
 /// The ids and log indexes of all recorded moves, sorted.
-pub struct MoveHistory(Vec<(Id, u64)>);
+pub struct MoveHistory(Vec<(EntryId, u64)>);
 
 impl MoveHistory {
     /// A folder and the folders that were above it at a time, from the inside out and as far as they still exist.
-    pub fn ancestors_at(&self, tree: &Tree, mut id: Id, time: i64) -> Result<Vec<Node>> {
+    pub fn ancestors_at(&self, tree: &Tree, mut id: EntryId, time: i64) -> Result<Vec<Node>> {
         let mut ancestors = Vec::new();
         while let Some(node) = tree.node(id)?.filter(|_| !is_area(id) && ancestors.len() <= MAX_DEPTH) {
             let then = self.of(tree, id)?.into_iter().find(|former| former.until >= time);
@@ -128,29 +131,36 @@ impl MoveHistory {
     }
 
     /// The places that an entry has left, oldest first.
-    pub(super) fn of(&self, tree: &Tree, id: Id) -> Result<Vec<Former>> {
+    pub(super) fn of(&self, tree: &Tree, id: EntryId) -> Result<Vec<FormerPlace>> {
         let end = self.0.partition_point(|(moved, _)| *moved <= id);
         let start = self.0.partition_point(|(moved, _)| *moved < id).max(end.saturating_sub(MAX_EXPORTED));
         let rows =
             self.0[start..end].iter().filter_map(|(_, index)| tree.row(&rows::moved(*index, id)).transpose());
-        rows.map(|row| Former::decode(&row?)).collect()
+        rows.map(|row| FormerPlace::decode(&row?)).collect()
     }
 }
 
-impl Former {
+impl FormerPlace {
     fn encode(&self) -> Vec<u8> {
         match self {
-            Former { until, folder, name, line, keep, restored: None, settings: None, copy_of: None } => {
-                record::encode(FORMAT_10, &(until, folder, name, line, keep))
-            }
+            FormerPlace {
+                until,
+                folder,
+                name,
+                line,
+                keep,
+                restored: None,
+                settings: None,
+                copy_of: None,
+            } => record::encode(FORMAT_10, &(until, folder, name, line, keep)),
             _ => record::encode(FORMAT_11, self),
         }
     }
 
-    fn decode(row: &[u8]) -> Result<Former> {
+    fn decode(row: &[u8]) -> Result<FormerPlace> {
         let former = match row.first() {
             Some(&FORMAT_10) => record::decode(FORMAT_10, row).map(|(until, folder, name, line, keep)| {
-                Former { until, folder, name, line, keep, restored: None, settings: None, copy_of: None }
+                FormerPlace { until, folder, name, line, keep, restored: None, settings: None, copy_of: None }
             }),
             _ => record::decode(FORMAT_11, row),
         };
@@ -167,12 +177,12 @@ impl Tree {
     }
 
     /// The last place that an entry has left, among at most `limit` moves from this log index on.
-    pub fn last_place(&self, id: Id, from: u64, limit: usize) -> Result<Option<Former>> {
+    pub fn last_place(&self, id: EntryId, from: u64, limit: usize) -> Result<Option<FormerPlace>> {
         let moves = self.rows(rows::MOVED, &from.to_be_bytes(), limit)?;
         moves
             .iter()
             .rfind(|(key, _)| key.ends_with(&id.to_be_bytes()))
-            .map(|(_, row)| Former::decode(row))
+            .map(|(_, row)| FormerPlace::decode(row))
             .transpose()
     }
 
@@ -181,12 +191,12 @@ impl Tree {
     }
 
     /// The recorded moves in the order of the log. Blocks, and ends after an error.
-    pub fn moves(&self) -> impl Iterator<Item = Result<Moved>> + Send {
+    pub fn moves(&self) -> impl Iterator<Item = Result<MoveRecord>> + Send {
         self.moves_from(0)
     }
 
     /// The same, from this log index on.
-    pub fn moves_from(&self, index: u64) -> impl Iterator<Item = Result<Moved>> + Send {
+    pub fn moves_from(&self, index: u64) -> impl Iterator<Item = Result<MoveRecord>> + Send {
         let tree = self.clone();
         let mut after = Some(index.to_be_bytes().to_vec());
         let pages = std::iter::from_fn(move || {
@@ -201,7 +211,7 @@ impl Tree {
     }
 }
 
-fn decode(key: &[u8], row: &[u8]) -> Result<Moved> {
+fn decode(key: &[u8], row: &[u8]) -> Result<MoveRecord> {
     let (index, rest) = rows::split_id(key)?;
-    Ok(Moved { index, id: rows::split_id(rest)?.0, former: Former::decode(row)? })
+    Ok(MoveRecord { index, id: rows::split_id(rest)?.0, former: FormerPlace::decode(row)? })
 }

@@ -1,9 +1,12 @@
 //! Reading the tree, from the store or from a log entry's draft. Every call blocks briefly, and none holds a transaction.
 
 use super::rows::{self, Row};
-use super::{is_area, Added, AddedRow, Body, Bundle, Claim, Entry, Factors, Folder, Id, Note, Origin, Seen};
+use super::{
+    is_area, AddedClaim, AddedRow, Bundle, Claim, Entry, EntryId, EntryKind, ExpectedEntry, Folder,
+    LeaderNote, RemovalOrigin, ReplicationFactors,
+};
 use super::{readers, DERIVED_IDS, REMOVED, ROOT};
-use crate::draft::Draft;
+use crate::draft::Transaction;
 use crate::store::{StateStore, Table};
 use crate::{version, Command, Pin};
 use cid::Cid;
@@ -14,7 +17,7 @@ use pinfold_base::types::FolderAccess;
 use std::ops::Deref;
 use std::sync::Arc;
 
-/// Entries that a [`Walk`] holds for each level.
+/// Entries that a [`TreeWalk`] holds for each level.
 const PAGE: usize = 128;
 /// Rows of the first read under a prefix. The store reads on beyond the prefix, and most have few rows.
 const FIRST_ROWS: usize = 4;
@@ -22,7 +25,7 @@ const FIRST_ROWS: usize = 4;
 /// An entry, and where it is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Node {
-    pub folder: Id,
+    pub folder: EntryId,
     pub key: Vec<u8>,
     pub entry: Box<Entry>,
 }
@@ -36,24 +39,24 @@ impl Deref for Node {
 }
 
 impl Node {
-    pub fn seen(&self) -> Seen {
-        Seen { id: self.id, version: self.version }
+    pub fn expected(&self) -> ExpectedEntry {
+        ExpectedEntry { id: self.id, version: self.version }
     }
 }
 
 /// A node, and the folders above it from its area down.
 #[derive(Clone, Debug)]
-pub struct Trail {
+pub struct NodePath {
     pub above: Vec<Node>,
     pub node: Node,
 }
 
-impl Trail {
+impl NodePath {
     pub fn nodes(&self) -> impl DoubleEndedIterator<Item = &Node> {
         self.above.iter().chain([&self.node])
     }
 
-    pub fn area(&self) -> Id {
+    pub fn area(&self) -> EntryId {
         self.above.first().unwrap_or(&self.node).id
     }
 
@@ -72,10 +75,10 @@ impl Trail {
     }
 
     /// The innermost number that is set, or more if an added entry on the way asks for more as a pin.
-    pub fn copies(&self) -> Option<Factors> {
+    pub fn copies(&self) -> Option<ReplicationFactors> {
         self.nodes().fold(None, |above, node| {
             let pinned = node.terms.claim.added().and_then(|added| added.copies);
-            node.copies.or(above).into_iter().chain(pinned).reduce(Factors::highest)
+            node.copies.or(above).into_iter().chain(pinned).reduce(ReplicationFactors::highest)
         })
     }
 
@@ -93,8 +96,8 @@ impl Trail {
         self.nodes().filter_map(|node| Some(node.as_folder()?.quota?.saturating_sub(node.used()))).min()
     }
 
-    pub fn origin(&self, at: i64, replaced: bool) -> Box<Origin> {
-        Box::new(Origin {
+    pub fn origin(&self, at: i64, replaced: bool) -> Box<RemovalOrigin> {
+        Box::new(RemovalOrigin {
             folder: self.node.folder,
             path: self.path(),
             access: self.access().cloned(),
@@ -104,7 +107,7 @@ impl Trail {
     }
 
     /// Where something in [`REMOVED`] came from, also if it went there inside a folder.
-    pub fn removed_from(&self) -> Option<Origin> {
+    pub fn removed_from(&self) -> Option<RemovalOrigin> {
         let mut origin = self.top()?.origin.as_deref()?.clone();
         for node in self.nodes().skip(2) {
             origin.path = format!("{}/{}", origin.path, node.name);
@@ -113,7 +116,7 @@ impl Trail {
     }
 
     #[must_use]
-    pub fn down(mut self, node: Node) -> Trail {
+    pub fn down(mut self, node: Node) -> NodePath {
         self.above.push(std::mem::replace(&mut self.node, node));
         self
     }
@@ -139,28 +142,28 @@ pub trait Lookup {
         Ok(found)
     }
 
-    fn child(&self, folder: Id, key: &[u8]) -> Result<Option<Node>> {
+    fn child(&self, folder: EntryId, key: &[u8]) -> Result<Option<Node>> {
         let Some(row) = self.row(&rows::entry(folder, key))? else { return Ok(None) };
         Ok(Some(Node { folder, key: key.to_vec(), entry: Box::new(Entry::decode(&row)?) }))
     }
 
-    fn children(&self, folder: Id, after: &[u8], limit: usize) -> Result<Vec<Node>> {
+    fn children(&self, folder: EntryId, after: &[u8], limit: usize) -> Result<Vec<Node>> {
         let rows = self.rows(&rows::entry(folder, b""), after, limit)?.into_iter();
         rows.map(|(key, row)| Ok(Node { folder, key, entry: Box::new(Entry::decode(&row)?) })).collect()
     }
 
-    fn is_empty(&self, folder: Id) -> Result<bool> {
+    fn is_empty(&self, folder: EntryId) -> Result<bool> {
         Ok(self.rows(&rows::entry(folder, b""), b"", 1)?.is_empty())
     }
 
     /// An area, which has no row until it is first used.
-    fn area(&self, id: Id) -> Result<Node> {
+    fn area(&self, id: EntryId) -> Result<Node> {
         let key = id.to_be_bytes().to_vec();
-        let unused = || Box::new(Entry::new(id, "", Body::Folder(Folder::default()), 0));
+        let unused = || Box::new(Entry::new(id, "", EntryKind::Folder(Folder::default()), 0));
         Ok(self.child(0, &key)?.unwrap_or_else(|| Node { folder: 0, key, entry: unused() }))
     }
 
-    fn node(&self, id: Id) -> Result<Option<Node>> {
+    fn node(&self, id: EntryId) -> Result<Option<Node>> {
         if is_area(id) {
             return self.area(id).map(Some);
         }
@@ -176,7 +179,7 @@ pub trait Lookup {
         Ok(None)
     }
 
-    fn trail(&self, id: Id) -> Result<Option<Trail>> {
+    fn trail(&self, id: EntryId) -> Result<Option<NodePath>> {
         let Some(node) = self.node(id)? else { return Ok(None) };
         let (mut above, mut next) = (Vec::new(), node.folder);
         while next != 0 {
@@ -188,10 +191,10 @@ pub trait Lookup {
             above.push(folder);
         }
         above.reverse();
-        Ok(Some(Trail { above, node }))
+        Ok(Some(NodePath { above, node }))
     }
 
-    fn descend(&self, mut trail: Trail, path: &TreePath) -> Result<Option<Trail>> {
+    fn descend(&self, mut trail: NodePath, path: &TreePath) -> Result<Option<NodePath>> {
         for name in &path.0 {
             let Some(node) = self.child(trail.node.id, &name.key)? else { return Ok(None) };
             trail = trail.down(node);
@@ -199,12 +202,12 @@ pub trait Lookup {
         Ok(Some(trail))
     }
 
-    fn root(&self) -> Result<Trail> {
-        Ok(Trail { above: Vec::new(), node: self.area(ROOT)? })
+    fn root(&self) -> Result<NodePath> {
+        Ok(NodePath { above: Vec::new(), node: self.area(ROOT)? })
     }
 
     /// Who may use something. A remnant opens to nobody by its content.
-    fn access(&self, trail: &Trail) -> Result<Option<FolderAccess>> {
+    fn access(&self, trail: &NodePath) -> Result<Option<FolderAccess>> {
         match trail.top().and_then(|top| top.origin.as_ref()) {
             _ if trail.remnant().is_some() => Ok(Some(FolderAccess::default())),
             Some(origin) => self.access_at(origin),
@@ -215,7 +218,7 @@ pub trait Lookup {
 
     /// Whether applying the log takes something to be restricted. Before cluster version 12, what was removed goes by its folder
     /// alone.
-    fn is_restricted(&self, trail: &Trail) -> Result<bool> {
+    fn is_restricted(&self, trail: &NodePath) -> Result<bool> {
         match trail.top().and_then(|top| top.origin.as_ref()) {
             Some(origin) if !self.checks_claims()? => Ok(self.folder_access(origin)?.is_some()),
             _ => Ok(self.access(trail)?.is_some()),
@@ -223,12 +226,12 @@ pub trait Lookup {
     }
 
     /// Who may use what was removed or linked: those who could then and may use its folder now, and its owner then.
-    fn access_at(&self, origin: &Origin) -> Result<Option<FolderAccess>> {
+    fn access_at(&self, origin: &RemovalOrigin) -> Result<Option<FolderAccess>> {
         Ok(readers::narrowed(origin.access.clone(), self.folder_access(origin)?.as_ref()))
     }
 
     /// The permissions of the folder that something came from, or the last ones that it had.
-    fn folder_access(&self, origin: &Origin) -> Result<Option<FolderAccess>> {
+    fn folder_access(&self, origin: &RemovalOrigin) -> Result<Option<FolderAccess>> {
         let folder = self.trail(origin.folder)?.filter(|folder| !folder.above.is_empty());
         Ok(match folder.as_ref().and_then(|folder| Some((folder, folder.top()?.origin.as_ref()))) {
             Some((folder, None)) if folder.area() == ROOT => folder.access().cloned(),
@@ -250,7 +253,7 @@ pub trait Lookup {
     }
 
     /// The entries that need a pin, in descending order.
-    fn users(&self, cid: &Cid, after: Option<Id>, limit: usize) -> Result<Vec<Id>> {
+    fn users(&self, cid: &Cid, after: Option<EntryId>, limit: usize) -> Result<Vec<EntryId>> {
         let mut ids = Vec::new();
         for keeper in self.keepers(cid)? {
             ids.extend(self.naming(&keeper, after, limit)?);
@@ -262,7 +265,7 @@ pub trait Lookup {
     }
 
     /// The entries that name a CID as their keeper or preview, in descending order.
-    fn naming(&self, cid: &Cid, after: Option<Id>, limit: usize) -> Result<Vec<Id>> {
+    fn naming(&self, cid: &Cid, after: Option<EntryId>, limit: usize) -> Result<Vec<EntryId>> {
         let after = after.map(|id| (!id).to_be_bytes().to_vec()).unwrap_or_default();
         self.rows(&rows::users(cid), &after, limit)?
             .iter()
@@ -275,14 +278,14 @@ pub trait Lookup {
     }
 
     /// What an entry has as a pin; `None` for an ordinary file.
-    fn claim_of(&self, trail: &Trail) -> Result<Option<Added>> {
+    fn claim_of(&self, trail: &NodePath) -> Result<Option<AddedClaim>> {
         let node = &trail.node;
         let added = match &node.terms.claim {
             _ if node.own_pin().is_none() || ![ROOT, REMOVED].contains(&trail.area()) => return Ok(None),
             Claim::Ordinary | Claim::Unpinned(_) => return Ok(None),
             Claim::Added(added) => (**added).clone(),
             Claim::Unrecorded => {
-                Added { name: raw::shown(&node.name), is_presumed: true, ..Added::default() }
+                AddedClaim { name: raw::shown(&node.name), is_presumed: true, ..AddedClaim::default() }
             }
         };
         Ok((!self.is_private(trail)?).then_some(added))
@@ -290,7 +293,7 @@ pub trait Lookup {
 
     /// Whether something is in a user's private folder, or may have come from one. Before cluster version 12, every
     /// restricted folder counts as that.
-    fn is_private(&self, trail: &Trail) -> Result<bool> {
+    fn is_private(&self, trail: &NodePath) -> Result<bool> {
         if !self.is_restricted(trail)? {
             return Ok(false);
         }
@@ -305,18 +308,18 @@ pub trait Lookup {
     }
 
     /// The entries of a CID that are recorded as added, newest first.
-    fn added_rows(&self, cid: &Cid, limit: usize) -> Result<Vec<(Id, AddedRow)>> {
+    fn added_rows(&self, cid: &Cid, limit: usize) -> Result<Vec<(EntryId, AddedRow)>> {
         let rows = self.rows(&rows::added(cid), b"", limit)?;
         rows.iter().map(|(key, row)| Ok((!rows::split_id(key)?.0, AddedRow::decode(row)?))).collect()
     }
 
     /// As many of those as count for the pin's record.
-    fn added_index(&self, cid: &Cid) -> Result<Vec<(Id, AddedRow)>> {
+    fn added_index(&self, cid: &Cid) -> Result<Vec<(EntryId, AddedRow)>> {
         self.added_rows(cid, Command::MAX_BATCH)
     }
 
     /// The removed versions of a file, newest first.
-    fn versions(&self, line: Id) -> Result<Vec<Node>> {
+    fn versions(&self, line: EntryId) -> Result<Vec<Node>> {
         let mut all = Vec::new();
         for (key, _) in self.rows(&rows::versions(line), b"", usize::MAX)? {
             all.extend(self.node(rows::split_id(&key)?.0)?);
@@ -340,12 +343,12 @@ pub trait Lookup {
         Ok(version::version_of(self.row(version::VERSION_KEY)?)? >= version::CLAIM_CHECKS)
     }
 
-    fn note(&self, note: Note) -> Result<Option<Vec<u8>>> {
+    fn note(&self, note: LeaderNote) -> Result<Option<Vec<u8>>> {
         self.row(&rows::note(note))
     }
 }
 
-impl Lookup for Draft {
+impl Lookup for Transaction {
     fn row(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
         self.peek(Table::Meta, key)
     }
@@ -371,13 +374,13 @@ impl Lookup for Tree {
 
 impl Tree {
     /// What is directly in a folder.
-    pub fn list(&self, folder: Id) -> Walk {
-        Walk { tree: self.clone(), levels: vec![Level::of(folder, String::new())], is_deep: false }
+    pub fn list(&self, folder: EntryId) -> TreeWalk {
+        TreeWalk { tree: self.clone(), levels: vec![WalkLevel::of(folder, String::new())], is_deep: false }
     }
 
     /// Everything below a folder, each folder before its contents.
-    pub fn walk(&self, folder: Id) -> Walk {
-        Walk { is_deep: true, ..self.list(folder) }
+    pub fn walk(&self, folder: EntryId) -> TreeWalk {
+        TreeWalk { is_deep: true, ..self.list(folder) }
     }
 
     /// Whether a pin is there only for files, and one of them is an added entry that has not been removed.
@@ -386,8 +389,12 @@ impl Tree {
     }
 
     /// Calls `visit` with the added entries of a CID until it returns true; whether it did.
-    pub fn any_added(&self, cid: &Cid, mut visit: impl FnMut(Trail, Added) -> Result<bool>) -> Result<bool> {
-        let mut visit = |id: Id| {
+    pub fn any_added(
+        &self,
+        cid: &Cid,
+        mut visit: impl FnMut(NodePath, AddedClaim) -> Result<bool>,
+    ) -> Result<bool> {
+        let mut visit = |id: EntryId| {
             let Some(trail) = self.trail(id)? else { return Ok(false) };
             self.claim_of(&trail)?.map_or(Ok(false), |added| visit(trail, added))
         };
@@ -403,16 +410,16 @@ impl Tree {
     }
 
     /// Calls `visit` with the entries that need a pin until it returns true; whether it did.
-    pub fn any_user(&self, cid: &Cid, mut visit: impl FnMut(Trail) -> Result<bool>) -> Result<bool> {
+    pub fn any_user(&self, cid: &Cid, mut visit: impl FnMut(NodePath) -> Result<bool>) -> Result<bool> {
         self.any_id(cid, |id| self.trail(id)?.map_or(Ok(false), &mut visit))
     }
 
     /// Whether a pin keeps files or folders, and not just links to it.
     pub fn has_files(&self, cid: &Cid) -> Result<bool> {
-        self.any_user(cid, |trail| Ok(!matches!(trail.node.body, Body::Pinned { .. })))
+        self.any_user(cid, |trail| Ok(!matches!(trail.node.body, EntryKind::Pinned { .. })))
     }
 
-    fn any_id(&self, cid: &Cid, mut visit: impl FnMut(Id) -> Result<bool>) -> Result<bool> {
+    fn any_id(&self, cid: &Cid, mut visit: impl FnMut(EntryId) -> Result<bool>) -> Result<bool> {
         let mut after = None;
         loop {
             let ids = self.users(cid, after, PAGE)?;
@@ -430,27 +437,27 @@ impl Tree {
 }
 
 /// Yields nodes in key order, each with its path from where the walk began. Ends after an error.
-pub struct Walk {
+pub struct TreeWalk {
     tree: Tree,
-    levels: Vec<Level>,
+    levels: Vec<WalkLevel>,
     is_deep: bool,
 }
 
-struct Level {
-    folder: Id,
+struct WalkLevel {
+    folder: EntryId,
     prefix: String,
     page: std::vec::IntoIter<Node>,
     /// Where the next page begins; `None` after the last.
     after: Option<Vec<u8>>,
 }
 
-impl Level {
-    fn of(folder: Id, prefix: String) -> Level {
-        Level { folder, prefix, page: Vec::new().into_iter(), after: Some(Vec::new()) }
+impl WalkLevel {
+    fn of(folder: EntryId, prefix: String) -> WalkLevel {
+        WalkLevel { folder, prefix, page: Vec::new().into_iter(), after: Some(Vec::new()) }
     }
 }
 
-impl Walk {
+impl TreeWalk {
     /// Leaves out what `wanted` rejects, and everything in it.
     pub fn only(
         mut self,
@@ -465,7 +472,7 @@ impl Walk {
     }
 }
 
-impl Iterator for Walk {
+impl Iterator for TreeWalk {
     type Item = Result<(String, Node)>;
 
     fn next(&mut self) -> Option<Self::Item> {
@@ -474,7 +481,7 @@ impl Iterator for Walk {
             if let Some(node) = level.page.next() {
                 let path = format!("{}{}", level.prefix, node.name);
                 if self.is_deep && node.is_folder() {
-                    self.levels.push(Level::of(node.id, format!("{path}/")));
+                    self.levels.push(WalkLevel::of(node.id, format!("{path}/")));
                 }
                 return Some(Ok((path, node)));
             }

@@ -1,15 +1,15 @@
 //! Changing what keeps an entry, on the leader's word: giving it a pin of its own, and taking one board's copy away. Each
 //! checks again what the leader saw, and does nothing if that has changed.
 
-use super::apply::Editor;
-use super::{Claim, Factors, Id, Lookup, Node, StoredCid, Trail, LINKED, REMOVED, ROOT};
+use super::apply::TreeEditor;
+use super::{Claim, EntryId, Lookup, Node, NodePath, ReplicationFactors, StoredCid, LINKED, REMOVED, ROOT};
 use crate::claims::Claims;
-use crate::draft::Step;
+use crate::draft::ApplyResult;
 use crate::{Pin, PinMode};
 use cid::Cid;
 use libp2p::PeerId;
 
-impl Trail {
+impl NodePath {
     /// Whether its content must be kept: it is in the tree, in a link, or in Removed without having been unpinned.
     pub fn is_promised(&self) -> bool {
         [ROOT, REMOVED, LINKED].contains(&self.area())
@@ -17,16 +17,21 @@ impl Trail {
     }
 }
 
-impl Editor<'_> {
+impl TreeEditor<'_> {
     /// The pin that keeps an entry, if that exists and keeps more than its root block.
-    fn kept_by(&mut self, node: &Node) -> Step<Option<StoredCid>> {
+    fn kept_by(&mut self, node: &Node) -> ApplyResult<Option<StoredCid>> {
         let Some(keeper) = node.keeper else { return Ok(None) };
         let pin = self.draft.bundle(&keeper.0)?.pin;
         Ok(self.draft.pin(&pin.0)?.filter(|record| record.mode == PinMode::Recursive).map(|_| pin))
     }
 
-    pub(super) fn pin_own(&mut self, id: Id, kept_by: Option<StoredCid>, pin: Option<Pin>) -> Step<()> {
-        let Some(mut trail) = self.draft.trail(id)?.filter(Trail::is_promised) else { return Ok(()) };
+    pub(super) fn pin_own(
+        &mut self,
+        id: EntryId,
+        kept_by: Option<StoredCid>,
+        pin: Option<Pin>,
+    ) -> ApplyResult<()> {
+        let Some(mut trail) = self.draft.trail(id)?.filter(NodePath::is_promised) else { return Ok(()) };
         let fits = match &pin {
             Some(pin) => !trail.node.is_folder() && trail.node.cid() == Some(pin.cid),
             None => trail.node.is_folder() && !trail.above.is_empty(),
@@ -58,7 +63,7 @@ impl Editor<'_> {
         Ok(self.rewrite(&trail.node, &new)?)
     }
 
-    pub(super) fn drop_copy(&mut self, cid: &Cid, board: PeerId, verified: &[PeerId]) -> Step<()> {
+    pub(super) fn drop_copy(&mut self, cid: &Cid, board: PeerId, verified: &[PeerId]) -> ApplyResult<()> {
         let Some(mut claims) = Claims::load(self.draft, cid)? else { return Ok(()) };
         let pin = &mut claims.record;
         let mut holders = if pin.is_everywhere() { self.draft.holders()? } else { pin.allocations.clone() };
@@ -70,7 +75,7 @@ impl Editor<'_> {
             return Ok(());
         };
         let copies = i32::try_from(holders.len()).unwrap_or(i32::MAX);
-        files.copies = Factors(copies, copies);
+        files.copies = ReplicationFactors(copies, copies);
         (pin.replication_min, pin.replication_max, pin.allocations) = (copies, copies, holders);
         self.events.push(claims.store(self.draft)?);
         // A file may have been restored meanwhile.

@@ -11,11 +11,11 @@
 //! | `t/k`, CID, CID | nothing: the first is in the bundle of the second |
 //! | `t/s`, id | the CID that this folder was added with, once its pin has been split |
 //! | `t/l`, line, id | nothing: this link follows a version of that file |
-//! | `t/m`, log index, id | the [`Former`](super::Former) place of an entry that was moved |
-//! | `t/n`, number | a [`Note`] |
+//! | `t/m`, log index, id | the [`FormerPlace`](super::FormerPlace) place of an entry that was moved |
+//! | `t/n`, number | a [`LeaderNote`] |
 
-use super::{Id, Node, REMOVED};
-use crate::draft::Draft;
+use super::{EntryId, Node, REMOVED};
+use crate::draft::Transaction;
 use crate::store::Table;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
@@ -37,7 +37,7 @@ pub(super) type Row = (Vec<u8>, Vec<u8>);
 
 /// What one leader leaves for the next.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Note {
+pub enum LeaderNote {
     /// Named pins are still to be turned into entries: those after this CID.
     Upgrade,
     /// Pins may not match what their entries need, since this log index.
@@ -52,27 +52,27 @@ pub enum Note {
     Paths,
 }
 
-pub(super) fn note(note: Note) -> Vec<u8> {
+pub(super) fn note(note: LeaderNote) -> Vec<u8> {
     [b"t/n", &[note as u8][..]].concat()
 }
 
-pub(crate) fn begin_upgrade(draft: &mut Draft) -> Result<()> {
-    draft.put(Table::Meta, note(Note::Upgrade), Some(Vec::new()))
+pub(crate) fn begin_upgrade(draft: &mut Transaction) -> Result<()> {
+    draft.put(Table::Meta, note(LeaderNote::Upgrade), Some(Vec::new()))
 }
 
-pub(crate) fn ask_for_review(draft: &mut Draft) -> Result<()> {
-    ask_for(Note::Review, draft)
+pub(crate) fn ask_for_review(draft: &mut Transaction) -> Result<()> {
+    ask_for(LeaderNote::Review, draft)
 }
 
-pub(crate) fn ask_for_check(draft: &mut Draft) -> Result<()> {
-    ask_for(Note::Check, draft)
+pub(crate) fn ask_for_check(draft: &mut Transaction) -> Result<()> {
+    ask_for(LeaderNote::Check, draft)
 }
 
-pub(crate) fn ask_for_paths(draft: &mut Draft) -> Result<()> {
-    ask_for(Note::Paths, draft)
+pub(crate) fn ask_for_paths(draft: &mut Transaction) -> Result<()> {
+    ask_for(LeaderNote::Paths, draft)
 }
 
-fn ask_for(work: Note, draft: &mut Draft) -> Result<()> {
+fn ask_for(work: LeaderNote, draft: &mut Transaction) -> Result<()> {
     let index = draft.batch.applied.unwrap_or_default().index;
     draft.put(Table::Meta, note(work), Some(index.to_be_bytes().to_vec()))
 }
@@ -93,7 +93,7 @@ pub(super) fn keeper(pin: &Cid, keeper: &Cid) -> Vec<u8> {
     [keepers(pin), keeper.to_bytes()].concat()
 }
 
-pub(super) fn split_folder(id: Id) -> Vec<u8> {
+pub(super) fn split_folder(id: EntryId) -> Vec<u8> {
     [SPLIT, &id.to_be_bytes()].concat()
 }
 
@@ -101,11 +101,11 @@ pub(super) fn split_cid(bytes: &[u8]) -> Result<Cid> {
     Cid::try_from(bytes).map_err(|_| Error::corrupt("an index of the file tree is damaged"))
 }
 
-pub(super) fn entry(folder: Id, key: &[u8]) -> Vec<u8> {
+pub(super) fn entry(folder: EntryId, key: &[u8]) -> Vec<u8> {
     [ENTRY, &folder.to_be_bytes(), key].concat()
 }
 
-pub(super) fn place(id: Id) -> Vec<u8> {
+pub(super) fn place(id: EntryId) -> Vec<u8> {
     [PLACE, &id.to_be_bytes()].concat()
 }
 
@@ -113,21 +113,21 @@ pub(super) fn users(cid: &Cid) -> Vec<u8> {
     [USER, &cid.to_bytes()].concat()
 }
 
-pub(super) fn versions(line: Id) -> Vec<u8> {
+pub(super) fn versions(line: EntryId) -> Vec<u8> {
     [VERSION, &line.to_be_bytes()].concat()
 }
 
-pub(super) fn links(line: Id) -> Vec<u8> {
+pub(super) fn links(line: EntryId) -> Vec<u8> {
     [LINK, &line.to_be_bytes()].concat()
 }
 
-pub(super) fn moved(index: u64, id: Id) -> Vec<u8> {
+pub(super) fn moved(index: u64, id: EntryId) -> Vec<u8> {
     [MOVED, &index.to_be_bytes(), &id.to_be_bytes()].concat()
 }
 
 /// The id at the start of a key or value, and the rest.
-pub(super) fn split_id(bytes: &[u8]) -> Result<(Id, &[u8])> {
-    let split = bytes.split_first_chunk().map(|(id, rest)| (Id::from_be_bytes(*id), rest));
+pub(super) fn split_id(bytes: &[u8]) -> Result<(EntryId, &[u8])> {
+    let split = bytes.split_first_chunk().map(|(id, rest)| (EntryId::from_be_bytes(*id), rest));
     split.ok_or_else(|| Error::corrupt("an index of the file tree is damaged"))
 }
 

@@ -4,7 +4,7 @@ use super::transfer::records_in;
 use super::*;
 use crate::store::memory::MemoryState;
 use crate::tests::cid;
-use crate::{Applied, Command, Machine, Meaning as _, Pin, PinChange, Pins};
+use crate::{Applied, Command, Pin, PinChange, PinReader, ReferenceModel as _, StateMachine};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Kind;
 use pinfold_base::input::path::{Name, MAX_DEPTH};
@@ -12,21 +12,21 @@ use pinfold_base::types::{AccessLevel, FolderAccess};
 use std::sync::Arc;
 
 struct World {
-    machine: Machine,
+    machine: StateMachine,
     tree: Tree,
 }
 
 impl World {
     fn new() -> World {
         let store = Arc::new(MemoryState::new());
-        World { machine: Machine::open(store.clone()).expect("open"), tree: Tree(store) }
+        World { machine: StateMachine::open(store.clone()).expect("open"), tree: Tree(store) }
     }
 
     /// Applies a command from its bytes, and audits the rows.
     fn command(&mut self, command: Command) -> Result<(), Kind> {
         let at = Applied { index: self.machine.applied().index + 1, term: 1 };
         let (answer, _) = self.machine.apply_entry(at, &command.encode()).expect("the peer goes on");
-        model::Model::shown(&*self.tree.0).expect("consistent rows");
+        model::TreeModel::shown(&*self.tree.0).expect("consistent rows");
         self.machine.verify().expect("the digest");
         answer.map(drop).map_err(|error| error.kind())
     }
@@ -43,20 +43,20 @@ impl World {
         self.command(Command::Pin(change)).expect("accepted");
     }
 
-    fn delete(&mut self, id: Id) {
-        self.apply([Op::Discard(self.node(id).seen()), Op::Purge]);
+    fn delete(&mut self, id: EntryId) {
+        self.apply([Op::Discard(self.node(id).expected()), Op::Purge]);
     }
 
-    fn node(&self, id: Id) -> Node {
+    fn node(&self, id: EntryId) -> Node {
         self.tree.node(id).expect("readable").expect("there")
     }
 
-    fn paths(&self, area: Id) -> Vec<String> {
+    fn paths(&self, area: EntryId) -> Vec<String> {
         self.tree.walk(area).map(|found| found.expect("readable").0).collect()
     }
 
     fn has(&self, content: &str) -> bool {
-        Pins::new(self.tree.0.clone()).get(&cid(content)).expect("readable").is_some()
+        PinReader::new(self.tree.0.clone()).get(&cid(content)).expect("readable").is_some()
     }
 }
 
@@ -69,19 +69,19 @@ fn keep(content: &str) -> Op {
 }
 
 /// Ten bytes of `content`, kept by the pin of `keeper`.
-fn file(id: Id, folder: Id, content: &str, keeper: &str) -> Op {
+fn file(id: EntryId, folder: EntryId, content: &str, keeper: &str) -> Op {
     let (content, keeper) =
-        (Some(Content { cid: StoredCid(cid(content)), dag_size: 18 }), Some(StoredCid(cid(keeper))));
+        (Some(ContentRef { cid: StoredCid(cid(content)), dag_size: 18 }), Some(StoredCid(cid(keeper))));
     Op::put(
         folder,
-        Entry { content, keeper, size: 10, ..Entry::new(id, &id.to_string(), Body::File, 3) },
+        Entry { content, keeper, size: 10, ..Entry::new(id, &id.to_string(), EntryKind::File, 3) },
         false,
     )
     .expect("a name")
 }
 
-fn folder(id: Id, above: Id) -> Op {
-    Op::put(above, Entry::new(id, &id.to_string(), Body::Folder(Folder::default()), 3), false)
+fn folder(id: EntryId, above: EntryId) -> Op {
+    Op::put(above, Entry::new(id, &id.to_string(), EntryKind::Folder(Folder::default()), 3), false)
         .expect("a name")
 }
 
@@ -89,12 +89,12 @@ fn name(text: &str) -> Name {
     Name::new(text).expect("a name")
 }
 
-fn first(id: Id) -> Seen {
-    Seen { id, version: 0 }
+fn first(id: EntryId) -> ExpectedEntry {
+    ExpectedEntry { id, version: 0 }
 }
 
-fn private() -> Setting {
-    Setting::Access(Some(FolderAccess {
+fn private() -> EntrySetting {
+    EntrySetting::Access(Some(FolderAccess {
         owner: Some("ann".into()),
         users: [("bob".into(), AccessLevel::Read)].into(),
         others: AccessLevel::None,
@@ -113,26 +113,26 @@ pub(crate) fn every_kind() -> TreeChange {
         folder(20, ROOT),
         file(21, 20, "t", "t"),
         folder(22, 20),
-        other(23, Body::Symlink("x".into())),
-        other(24, Body::Pointer(Viewer::User("ann".into()))),
+        other(23, EntryKind::Symlink("x".into())),
+        other(24, EntryKind::Pointer(Viewer::User("ann".into()))),
         Op::Set(20, private()),
-        Op::Set(20, Setting::Quota(Some(300))),
-        Op::Set(20, Setting::Form(FolderForm { cid_v1: true, mode: Some(0o700), mtime: Some((1, 2)) })),
-        Op::Set(21, Setting::Modified(4)),
-        Op::Set(21, Setting::Mode(0o755)),
-        Op::Set(21, Setting::Copies(Some(Factors(1, 2)))),
-        Op::Set(21, Setting::Preview(u)),
-        Op::Set(21, Setting::Property("{a}b".into(), Some("<b/>".into()))),
+        Op::Set(20, EntrySetting::Quota(Some(300))),
+        Op::Set(20, EntrySetting::Form(FolderForm { cid_v1: true, mode: Some(0o700), mtime: Some((1, 2)) })),
+        Op::Set(21, EntrySetting::Modified(4)),
+        Op::Set(21, EntrySetting::Mode(0o755)),
+        Op::Set(21, EntrySetting::Copies(Some(ReplicationFactors(1, 2)))),
+        Op::Set(21, EntrySetting::Preview(u)),
+        Op::Set(21, EntrySetting::Property("{a}b".into(), Some("<b/>".into()))),
         Op::Move { what: first(21), folder: 20, key: b"k".into(), name: "K".into(), line: 8 },
-        Op::Remove { what: Seen { id: 21, version: 1 }, replaced: true },
+        Op::Remove { what: ExpectedEntry { id: 21, version: 1 }, replaced: true },
         Op::Discard(first(22)),
         Op::Purge,
         Op::Erase(v),
         Op::Split(v),
-        Op::Copies { cid: t, factors: Factors(-1, -1), holders: Vec::new() },
+        Op::Copies { cid: t, factors: ReplicationFactors(-1, -1), holders: Vec::new() },
         Op::TakeOver(t, 0),
         Op::Review,
-        Op::Note { note: Note::Squeezed, from: None, to: Some(vec![1]) },
+        Op::Note { note: LeaderNote::Squeezed, from: None, to: Some(vec![1]) },
     ];
     TreeChange { at: 7, ops }
 }
@@ -178,7 +178,7 @@ fn an_unpin_takes_all_its_files_and_no_others() {
         keep("b"),
         folder(20, ROOT),
         file(21, 20, "b", "b"),
-        Op::Set(21, Setting::Preview(StoredCid(cid("all")))),
+        Op::Set(21, EntrySetting::Preview(StoredCid(cid("all")))),
     ]);
     world.apply((100..1_200).map(|id| file(id, 20, "a", "all")));
     world.apply([Op::Remove { what: first(100), replaced: false }]);
@@ -192,7 +192,7 @@ fn the_pin_of_a_folder_is_split_for_the_files_that_remain() {
     let mut world = World::new();
     world.apply([keep("all"), file(20, ROOT, "a", "all"), file(21, ROOT, "b", "all")]);
     world.delete(20);
-    assert!(world.has("all") && world.tree.note(Note::Review).expect("readable").is_some());
+    assert!(world.has("all") && world.tree.note(LeaderNote::Review).expect("readable").is_some());
     world.apply([Op::Split(StoredCid(cid("all")))]);
     assert_eq!(["all", "a", "b"].map(|content| world.has(content)), [false, false, true]);
 }
@@ -204,13 +204,13 @@ fn a_quota_counts_every_file_and_goes_by_the_result() {
         keep("a"),
         folder(20, ROOT),
         folder(21, 20),
-        Op::Set(20, Setting::Quota(Some(25))),
+        Op::Set(20, EntrySetting::Quota(Some(25))),
         file(22, 21, "a", "a"),
     ]);
     world.apply([file(23, 21, "a", "a"), file(24, ROOT, "a", "a")]);
     assert_eq!(world.try_to([file(25, 21, "a", "a")]), Err(Kind::TooLarge));
     assert_eq!(world.try_to([Op::moving(&world.node(24), 20, name("in"))]), Err(Kind::TooLarge));
-    world.apply([Op::Set(20, Setting::Quota(Some(5)))]);
+    world.apply([Op::Set(20, EntrySetting::Quota(Some(5)))]);
     world.apply([
         Op::Remove { what: first(22), replaced: true },
         file(25, 21, "a", "a"),
@@ -221,7 +221,7 @@ fn a_quota_counts_every_file_and_goes_by_the_result() {
 #[test]
 fn folders_are_never_inside_themselves_or_too_deep() {
     let mut world = World::new();
-    let last = 99 + MAX_DEPTH as Id;
+    let last = 99 + MAX_DEPTH as EntryId;
     world.apply(
         [folder(20, ROOT), folder(100, ROOT)].into_iter().chain((101..=last).map(|id| folder(id, id - 1))),
     );
@@ -243,7 +243,7 @@ fn the_audit_misses_no_row() {
     for (lost, _) in
         rows.iter().filter(|(key, _)| is_indexed(key) || *key == rows::entry(0, &REMOVED.to_be_bytes()))
     {
-        let mut audit = Audit::default();
+        let mut audit = TreeAudit::default();
         rows.iter().filter(|(key, _)| key != lost).for_each(|(key, value)| drop(audit.take(key, value)));
         assert!(audit.finish().is_err(), "{lost:?}");
     }
@@ -271,7 +271,7 @@ fn an_export_has_only_pins_for_lines_and_restores_the_tree_once() {
     );
     assert_eq!(world.tree.export(Viewer::Other).count(), 0);
     other.pin(PinChange::Put(Box::new(pin("a"))));
-    let mut load = super::Load::new(other.tree.clone());
+    let mut load = super::TreeLoader::new(other.tree.clone());
     // As if all had been moved while it was exported.
     for record in lines.iter().chain(&lines).flat_map(|line| records_in(line).expect("records")) {
         load.take(record).expect("planned").into_iter().for_each(|ops| other.apply(ops));

@@ -4,10 +4,10 @@
 //! extra field, `tree`, of the first lines, folders before their contents. If the pins run out first, the last one is repeated.
 
 use super::{
-    Claim, Dormant, Entry, Former, Id, Lookup, Op, Remnant, Setting, Stay, StoredCid, Terms, Tree, Viewer,
-    REMOVED, ROOT,
+    Claim, DormantSettings, Entry, EntryId, EntrySetting, EntryTerms, FormerPlace, Lookup, Op, Remnant,
+    Retention, StoredCid, Tree, Viewer, REMOVED, ROOT,
 };
-use crate::{Pin, Pins};
+use crate::{Pin, PinReader};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::{json, PinJson};
@@ -21,8 +21,8 @@ const FIELD: &[u8] = b",\"tree\":[";
 const MAX_LINE: u64 = 4 << 20;
 
 #[derive(Clone, Serialize, Deserialize)]
-pub struct Record {
-    pub folder: Id,
+pub struct EntryRecord {
+    pub folder: EntryId,
     pub entry: Entry,
     /// Its pins that have no plain pin.
     owns: Vec<StoredCid>,
@@ -36,17 +36,17 @@ pub struct Record {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub keep: Option<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub stay: Option<Stay>,
+    pub stay: Option<Retention>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub remnant: Option<Box<Remnant>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    dormant: Option<Box<Dormant>>,
+    dormant: Option<Box<DormantSettings>>,
     /// Where it was before it was moved, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub moves: Vec<Former>,
+    pub moves: Vec<FormerPlace>,
 }
 
-impl Record {
+impl EntryRecord {
     /// Removes the public mark that an added entry has as a pin.
     pub fn unmark(&mut self) {
         if let Claim::Added(added) = &mut self.claim {
@@ -56,7 +56,7 @@ impl Record {
 
     /// Takes the pins that a tree lacks off the entry. Returns false for a file that is left without its content.
     pub fn drop_missing_pins(&mut self, tree: &Tree) -> Result<bool> {
-        let (pins, entry) = (Pins::new(tree.0.clone()), &mut self.entry);
+        let (pins, entry) = (PinReader::new(tree.0.clone()), &mut self.entry);
         for cid in [&mut entry.preview, &mut entry.keeper] {
             if cid.map_or(Ok(false), |cid| pins.get(&cid.0).map(|pin| pin.is_none()))? {
                 *cid = None;
@@ -67,22 +67,24 @@ impl Record {
         Ok(entry.is_folder() || entry.content.is_some())
     }
 
-    /// The operations that give the entry its [`Terms`] once it has been put, as far as the cluster version has them.
+    /// The operations that give the entry its [`EntryTerms`] once it has been put, as far as the cluster version has them.
     pub fn terms(&self, tree: &Tree) -> Result<Vec<Op>> {
         let id = self.entry.id;
         let mut ops = Vec::new();
         if tree.has_roles()? {
-            ops.extend(self.keep.map(|keep| Op::Set(id, Setting::Keep(Some(keep)))));
+            ops.extend(self.keep.map(|keep| Op::Set(id, EntrySetting::Keep(Some(keep)))));
             ops.extend(
-                self.stay.filter(|_| self.folder == REMOVED).map(|stay| Op::Set(id, Setting::Stay(stay))),
+                self.stay
+                    .filter(|_| self.folder == REMOVED)
+                    .map(|stay| Op::Set(id, EntrySetting::Stay(stay))),
             );
         }
         if tree.checks_claims()? {
-            ops.extend(self.remnant.clone().map(|remnant| Op::Set(id, Setting::Remnant(remnant))));
-            ops.extend(self.dormant.clone().map(|dormant| Op::Set(id, Setting::Dormant(dormant))));
+            ops.extend(self.remnant.clone().map(|remnant| Op::Set(id, EntrySetting::Remnant(remnant))));
+            ops.extend(self.dormant.clone().map(|dormant| Op::Set(id, EntrySetting::Dormant(dormant))));
         }
         if tree.has_claims()? {
-            ops.extend(self.min_boards.map(|count| Op::Set(id, Setting::MinBoards(Some(count)))));
+            ops.extend(self.min_boards.map(|count| Op::Set(id, EntrySetting::MinBoards(Some(count)))));
             if matches!(self.claim, Claim::Added(_) | Claim::Unrecorded) && self.entry.own_pin().is_some() {
                 ops.push(Op::Claim(id, self.claim.clone()));
             }
@@ -92,7 +94,7 @@ impl Record {
 
     /// The operations that end the plain pins which importing the list has made for this entry alone.
     pub fn handovers(&self, tree: &Tree) -> Result<Vec<Op>> {
-        let pins = Pins::new(tree.0.clone());
+        let pins = PinReader::new(tree.0.clone());
         let mut ops = Vec::new();
         for (at, cid) in self.owns.iter().take(2).enumerate() {
             let is_imported = |pin: Pin| {
@@ -132,8 +134,8 @@ impl Tree {
         Ok(is_shown || sees_some && sees_all)
     }
 
-    pub fn records(&self, viewer: Viewer) -> impl Iterator<Item = Result<Record>> {
-        let (tree, pins) = (self.clone(), Pins::new(self.0.clone()));
+    pub fn records(&self, viewer: Viewer) -> impl Iterator<Item = Result<EntryRecord>> {
+        let (tree, pins) = (self.clone(), PinReader::new(self.0.clone()));
         let reader = viewer.clone();
         let is_seen = move |node: &super::Node| match &node.origin {
             _ if node.terms.claim.is_unpinned() => false,
@@ -160,8 +162,9 @@ impl Tree {
                     pinned.push(pin.timestamp.secs);
                 }
             }
-            let Terms { claim, min_boards, keep, stay, remnant, dormant, .. } = entry.terms.clone();
-            let stay = Some(stay).filter(|stay| *stay != Stay::default());
+            let EntryTerms { claim, min_boards, keep, retention: stay, remnant, dormant, .. } =
+                entry.terms.clone();
+            let stay = Some(stay).filter(|stay| *stay != Retention::default());
             let history = match &mut history {
                 Some(history) => history,
                 None => history.insert(tree.move_history()?),
@@ -172,7 +175,7 @@ impl Tree {
                 let folder = tree.trail(former.folder)?.map(|folder| tree.access(&folder)).transpose()?;
                 moves.extend(folder.is_some_and(|access| reader.sees(access.as_ref())).then_some(former));
             }
-            Ok(Record {
+            Ok(EntryRecord {
                 folder: node.folder,
                 entry,
                 owns,
@@ -211,7 +214,7 @@ impl Tree {
             pin.and_then(|pin| Ok((tree.shows(&pin, &viewer)? && !tree.is_spare(&pin)?).then_some(pin)))
                 .transpose()
         };
-        let (mut pins, mut last) = (Pins::new(self.0.clone()).iter().filter_map(shown), None);
+        let (mut pins, mut last) = (PinReader::new(self.0.clone()).iter().filter_map(shown), None);
         let mut next = move || {
             last = pins.next().transpose()?.or(last.take().filter(|_| records.peek().is_some()));
             let Some(pin) = &last else { return Ok(None) };
@@ -249,11 +252,11 @@ pub fn end_of_pins(mut export: impl BufRead) -> io::Result<Option<u64>> {
 }
 
 /// The records in one pin of an export.
-pub fn records_in(object: &[u8]) -> Result<Vec<Record>> {
+pub fn records_in(object: &[u8]) -> Result<Vec<EntryRecord>> {
     #[derive(Deserialize)]
     struct Line {
         #[serde(default)]
-        tree: Vec<Record>,
+        tree: Vec<EntryRecord>,
     }
     if memchr::memmem::find(object, b"\"tree\"").is_none() {
         return Ok(Vec::new());

@@ -1,22 +1,22 @@
 use super::*;
 use crate::store::memory::MemoryState;
-use crate::{Applied, Command, Machine};
+use crate::{Applied, Command, StateMachine};
 use libp2p::PeerId;
 use std::sync::Arc;
 
 struct Bench {
     store: Arc<dyn StateStore>,
-    machine: Machine,
+    machine: StateMachine,
     index: u64,
 }
 
 impl Bench {
     fn new() -> Bench {
         let store: Arc<dyn StateStore> = Arc::new(MemoryState::new());
-        Bench { machine: Machine::open(store.clone()).expect("machine"), store, index: 0 }
+        Bench { machine: StateMachine::open(store.clone()).expect("machine"), store, index: 0 }
     }
 
-    fn apply(&mut self, change: Trust) -> Result<Outcome> {
+    fn apply(&mut self, change: TrustChange) -> Result<Outcome> {
         self.index += 1;
         let command = Command::Trust(change);
         let command = Command::decode(&command.encode()).expect("as it comes out of the log");
@@ -27,7 +27,7 @@ impl Bench {
     fn invite(&mut self, id: u64, boards: u32) {
         let (made, until) = (Timestamp::from_secs(100), Timestamp::from_secs(200));
         let new = Invitation { id, made, until, boards, witness: false, guests: Vec::new() };
-        self.apply(Trust::Invite(new)).expect("invited");
+        self.apply(TrustChange::Invite(new)).expect("invited");
     }
 
     fn open(&self) -> Vec<u64> {
@@ -36,8 +36,8 @@ impl Bench {
     }
 }
 
-fn guest(peer: PeerId, at: i64) -> Guest {
-    Guest { peer, name: "attic".into(), at: Timestamp::from_secs(at) }
+fn guest(peer: PeerId, at: i64) -> AdmittedGuest {
+    AdmittedGuest { peer, name: "attic".into(), at: Timestamp::from_secs(at) }
 }
 
 #[test]
@@ -46,17 +46,23 @@ fn so_many_boards_come_as_were_invited_and_none_after_the_end() {
     let (ann, bob, eve) = (PeerId::random(), PeerId::random(), PeerId::random());
     bench.invite(1, 2);
     for (peer, at) in [(ann, 110), (bob, 120), (ann, 130)] {
-        bench.apply(Trust::Admit(1, guest(peer, at))).expect("invited, and once more the same");
+        bench.apply(TrustChange::Admit(1, guest(peer, at))).expect("invited, and once more the same");
     }
-    let asleep = bench.apply(Trust::Admit(1, guest(eve, -4_000))).expect_err("a clock that stands");
+    let asleep = bench.apply(TrustChange::Admit(1, guest(eve, -4_000))).expect_err("a clock that stands");
     assert!(asleep.message().contains("clock is wrong (1969-12-31"), "{asleep}");
     assert!(bench.open().is_empty());
-    let refused = bench.apply(Trust::Admit(1, guest(eve, 140))).expect_err("too many");
+    let refused = bench.apply(TrustChange::Admit(1, guest(eve, 140))).expect_err("too many");
     assert!(refused.kind() == Kind::Forbidden && refused.message().contains("by attic, attic"), "{refused}");
     bench.invite(2, 1);
     assert_eq!(bench.open(), [2]);
-    assert_eq!(bench.apply(Trust::Admit(2, guest(eve, 200))).expect_err("late").kind(), Kind::Forbidden);
-    assert_eq!(bench.apply(Trust::Admit(9, guest(eve, 140))).expect_err("unknown").kind(), Kind::NotFound);
+    assert_eq!(
+        bench.apply(TrustChange::Admit(2, guest(eve, 200))).expect_err("late").kind(),
+        Kind::Forbidden
+    );
+    assert_eq!(
+        bench.apply(TrustChange::Admit(9, guest(eve, 140))).expect_err("unknown").kind(),
+        Kind::NotFound
+    );
     let known = invitations(&*bench.store).expect("list");
     assert_eq!(known[0].guests, [guest(ann, 130), guest(bob, 120)], "who came with which stays known");
     bench.machine.verify().expect("the digest goes along");
@@ -68,11 +74,11 @@ fn an_invitation_ends_when_it_is_withdrawn_and_when_the_secret_changes() {
     bench.invite(1, 5);
     bench.invite(2, 5);
     bench.invite(3, 5);
-    bench.apply(Trust::Admit(2, guest(PeerId::random(), 110))).expect("came");
-    bench.apply(Trust::Withdraw(1)).expect("withdrawn");
-    assert_eq!(bench.apply(Trust::Withdraw(1)).expect_err("gone").kind(), Kind::NotFound);
+    bench.apply(TrustChange::Admit(2, guest(PeerId::random(), 110))).expect("came");
+    bench.apply(TrustChange::Withdraw(1)).expect("withdrawn");
+    assert_eq!(bench.apply(TrustChange::Withdraw(1)).expect_err("gone").kind(), Kind::NotFound);
     assert_eq!(bench.open(), [2, 3]);
-    bench.apply(Trust::ChangeSecret { from: [1; 32], to: [2; 32] }).expect("changed");
+    bench.apply(TrustChange::ChangeSecret { from: [1; 32], to: [2; 32] }).expect("changed");
     assert!(bench.open().is_empty());
     assert_eq!(invitations(&*bench.store).expect("list").len(), 1, "somebody came with it");
 }
@@ -82,8 +88,8 @@ fn the_first_membership_key_stays_and_the_last_key_to_the_content_counts() {
     let mut bench = Bench::new();
     assert_eq!((membership_key(&*bench.store), content_key(&*bench.store)), (Ok(None), Ok(None)));
     for n in 1..=2 {
-        bench.apply(Trust::MembershipKey([n; 32])).expect("agreed on");
-        bench.apply(Trust::ContentKey([n + 4; 32])).expect("agreed on");
+        bench.apply(TrustChange::MembershipKey([n; 32])).expect("agreed on");
+        bench.apply(TrustChange::ContentKey([n + 4; 32])).expect("agreed on");
     }
     assert_eq!(membership_key(&*bench.store), Ok(Some([1; 32])));
     assert_eq!(content_key(&*bench.store), Ok(Some([6; 32])));
@@ -95,13 +101,13 @@ fn former_secrets_are_remembered_in_their_order() {
     let mut bench = Bench::new();
     assert_eq!(secrets(&*bench.store).expect("none"), None);
     for n in 1..=30 {
-        bench.apply(Trust::ChangeSecret { from: [n; 32], to: [n + 1; 32] }).expect("changed");
+        bench.apply(TrustChange::ChangeSecret { from: [n; 32], to: [n + 1; 32] }).expect("changed");
         let now = secrets(&*bench.store).expect("read").expect("there");
         assert_eq!((now.present, now.former.last()), ([n + 1; 32], Some(&[n; 32])));
         assert_eq!(now.former.len(), usize::from(n).min(MAX_FORMER));
     }
     // Two boards had the same idea.
-    bench.apply(Trust::ChangeSecret { from: [30; 32], to: [99; 32] }).expect("changed");
+    bench.apply(TrustChange::ChangeSecret { from: [30; 32], to: [99; 32] }).expect("changed");
     let now = secrets(&*bench.store).expect("read").expect("there");
     assert!(now.former.contains(&[31; 32]) && now.former.contains(&[30; 32]) && now.present == [99; 32]);
     assert!(!format!("{now:?}").contains("99"), "a secret is never shown");
@@ -118,7 +124,7 @@ fn who_came_as_a_witness_only_is_one() {
         witness,
         guests: guests
             .iter()
-            .map(|peer| Guest { peer: *peer, name: String::new(), at: Timestamp::ZERO })
+            .map(|peer| AdmittedGuest { peer: *peer, name: String::new(), at: Timestamp::ZERO })
             .collect(),
     };
     let all = [invitation(true, &[ann, bob]), invitation(false, &[bob])];

@@ -16,7 +16,8 @@ use pinfold_raft::{bootstrap, ConsensusConfig, Start};
 use pinfold_state::store::memory::{MemoryLog, MemoryState};
 use pinfold_state::store::StateStore;
 use pinfold_state::{
-    membership_key, version, Applied, Command, Member, MemberChange, Pin, PinChange, RaftId, Role, Trust,
+    membership_key, version, Applied, Command, Member, MemberChange, Pin, PinChange, RaftId, RaftRole,
+    TrustChange,
 };
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType};
 use std::collections::BTreeMap;
@@ -80,7 +81,7 @@ fn members() -> Vec<Member> {
         peer_id: *peer_id,
         name: format!("p{n}"),
         addresses: Vec::new(),
-        role: Role::Voter,
+        role: RaftRole::Voter,
         version: String::new(),
         witness: false,
     };
@@ -210,7 +211,7 @@ impl Cluster {
 
     /// All members get to know what nobody else does.
     fn know_each_other(&mut self) {
-        let data = Command::Trust(Trust::MembershipKey([5; 32])).encode();
+        let data = Command::Trust(TrustChange::MembershipKey([5; 32])).encode();
         for n in 0..PEERS {
             let (reply, _) = async_channel::bounded(1);
             self.drive(n, Event::Propose { id: 1, since: None, data: data.clone(), reply });
@@ -279,10 +280,12 @@ fn entry(input: &mut Input<'_>, index: u64, term: u64) -> Entry {
             let id = 1 + input.below(4) as u64;
             let change = match input.below(3) {
                 0 => MemberChange::Remove(id),
-                1 => MemberChange::SetRole(id, if input.flag() { Role::Voter } else { Role::Learner }),
+                1 => {
+                    MemberChange::SetRole(id, if input.flag() { RaftRole::Voter } else { RaftRole::Learner })
+                }
                 _ => MemberChange::Put(Member {
                     raft_id: id,
-                    role: Role::Learner,
+                    role: RaftRole::Learner,
                     ..members().swap_remove(input.below(PEERS))
                 }),
             };

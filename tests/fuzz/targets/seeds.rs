@@ -10,8 +10,8 @@ use pinfold_raft::founding::{Answer, Ask, AskKind, Ballot, Record};
 use pinfold_raft::message::{encode_messages, encode_notice, Body};
 use pinfold_raft::snapshot::{Chunk, SnapshotRequest};
 use pinfold_state::{
-    Applied, Command, Guest, Invitation, Member, Move, Outcome, Pin, PinChange, PinMode, RaiseVersion, Role,
-    Trust, UpdateMember,
+    AdmittedGuest, Applied, Command, Invitation, Member, Outcome, Pin, PinChange, PinMode, RaftRole,
+    RaiseVersion, Reallocation, TrustChange, UpdateMember,
 };
 use raft::eraftpb::{Entry, Message, MessageType};
 use std::path::Path;
@@ -221,7 +221,7 @@ fn member() -> Member {
         peer_id: peer(),
         name: "board".into(),
         addresses: vec!["/ip4/192.168.1.2/tcp/9096".parse().expect("an address")],
-        role: Role::Voter,
+        role: RaftRole::Voter,
         version: "0.2.0".into(),
         witness: false,
     }
@@ -243,7 +243,7 @@ fn pin() -> Pin {
 
 fn records() -> Vec<Vec<u8>> {
     let plain = Member { version: String::new(), ..member() };
-    let moved = Move { cid: pin().cid, from: vec![peer()], to: vec![peer()] };
+    let moved = Reallocation { cid: pin().cid, from: vec![peer()], to: vec![peer()] };
     vec![
         pin().encode(),
         member().encode(),
@@ -257,7 +257,7 @@ fn records() -> Vec<Vec<u8>> {
         Command::Member(UpdateMember(member())).encode(),
         Command::Version(RaiseVersion(2)).encode(),
         Command::Pin(PinChange::Move(vec![moved])).encode(),
-        Command::Trust(Trust::Invite(Invitation {
+        Command::Trust(TrustChange::Invite(Invitation {
             id: 7,
             made: Timestamp::from_secs(1),
             until: Timestamp::from_secs(86_401),
@@ -266,12 +266,12 @@ fn records() -> Vec<Vec<u8>> {
             guests: Vec::new(),
         }))
         .encode(),
-        Command::Trust(Trust::Admit(
+        Command::Trust(TrustChange::Admit(
             7,
-            Guest { peer: peer(), name: "attic".into(), at: Timestamp::from_secs(9) },
+            AdmittedGuest { peer: peer(), name: "attic".into(), at: Timestamp::from_secs(9) },
         ))
         .encode(),
-        Command::Trust(Trust::ChangeSecret { from: [1; 32], to: [2; 32] }).encode(),
+        Command::Trust(TrustChange::ChangeSecret { from: [1; 32], to: [2; 32] }).encode(),
         Outcome::Done.encode(),
         Outcome::Pin(Box::new(pin())).encode(),
         Outcome::Moved(3).encode(),

@@ -11,8 +11,8 @@ use pinfold_state::store::memory::MemoryState;
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::transfer::{import as read_pins, import_all, ImportOptions, MAX_FAULTS};
 use pinfold_state::{
-    version, Applied, Command, Guest, Invitation, Machine, Member, Outcome, Pin, PinChange, PinMode, PinType,
-    RaiseVersion, Role, Trust, UpdateMember,
+    version, AdmittedGuest, Applied, Command, Invitation, Member, Outcome, Pin, PinChange, PinMode, PinType,
+    RaftRole, RaiseVersion, StateMachine, TrustChange, UpdateMember,
 };
 use raft::eraftpb::ConfState;
 use std::sync::Arc;
@@ -88,17 +88,17 @@ fn member(input: &mut Input<'_>) -> Member {
         peer_id: peer(input),
         name: text(input),
         addresses: (0..input.below(4)).filter_map(|_| address(input)).collect(),
-        role: if input.flag() { Role::Voter } else { Role::Learner },
+        role: if input.flag() { RaftRole::Voter } else { RaftRole::Learner },
         version: if input.flag() { text(input) } else { String::new() },
         witness: input.below(4) == 1,
     }
 }
 
-fn trust(input: &mut Input<'_>) -> Trust {
+fn trust(input: &mut Input<'_>) -> TrustChange {
     let id = input.below(4) as u64;
     let secret = |input: &mut Input<'_>| [input.below(4) as u8; 32];
     match input.below(4) {
-        0 => Trust::Invite(Invitation {
+        0 => TrustChange::Invite(Invitation {
             id,
             made: time(input),
             until: time(input),
@@ -106,9 +106,9 @@ fn trust(input: &mut Input<'_>) -> Trust {
             witness: input.flag(),
             guests: Vec::new(),
         }),
-        1 => Trust::Withdraw(id),
-        2 => Trust::Admit(id, Guest { peer: peer(input), name: text(input), at: time(input) }),
-        _ => Trust::ChangeSecret { from: secret(input), to: secret(input) },
+        1 => TrustChange::Withdraw(id),
+        2 => TrustChange::Admit(id, AdmittedGuest { peer: peer(input), name: text(input), at: time(input) }),
+        _ => TrustChange::ChangeSecret { from: secret(input), to: secret(input) },
     }
 }
 
@@ -122,7 +122,7 @@ fn command(input: &mut Input<'_>) -> Command {
         5 => Command::Pin(PinChange::PutMany((0..input.below(6)).map(|_| pin(input)).collect())),
         6 => Command::Version(RaiseVersion(input.number() as u16)),
         _ => {
-            let one = |input: &mut Input<'_>| pinfold_state::Move {
+            let one = |input: &mut Input<'_>| pinfold_state::Reallocation {
                 cid: cid(input),
                 from: (0..input.below(4)).map(|_| peer(input)).collect(),
                 to: (0..input.below(4)).map(|_| peer(input)).collect(),
@@ -170,7 +170,7 @@ pub(super) fn commands(data: &[u8]) {
     let mut input = Input(data);
     let open = || {
         let store: Arc<dyn StateStore> = Arc::new(MemoryState::new());
-        (Machine::open(store.clone()).expect("an empty state"), store)
+        (StateMachine::open(store.clone()).expect("an empty state"), store)
     };
     let ((mut one, store), (mut two, _)) = (open(), open());
     for index in 1..=MAX_COMMANDS as u64 {
@@ -202,7 +202,7 @@ pub(super) fn commands(data: &[u8]) {
     }
     assert_eq!(one.digest(), two.digest());
     one.verify().expect("the digest is that of the rows");
-    let again = Machine::open(store).expect("what was applied can be read");
+    let again = StateMachine::open(store).expect("what was applied can be read");
     assert_eq!(again.digest(), one.digest());
     assert_eq!(again.members(), one.members());
 }
@@ -247,7 +247,7 @@ pub(super) fn snapshot(data: &[u8]) {
     if store.install(fetched.sink, fetched.applied).is_ok() {
         assert_eq!(store.applied(), fetched.applied);
         let store: Arc<dyn StateStore> = Arc::new(store);
-        if let Ok(machine) = Machine::open(store.clone()) {
+        if let Ok(machine) = StateMachine::open(store.clone()) {
             let _ = machine.verify();
         }
         for (_, value) in store.scan(Table::Pins, None, usize::MAX).expect("memory") {

@@ -11,7 +11,7 @@ use pinfold_cluster::Principal;
 use pinfold_config::init::{init, InitOptions, PortChoice};
 use pinfold_config::{Config, Env, PeerFolder};
 use pinfold_state::store::Table;
-use pinfold_state::tree::{Audit, Node, ROOT};
+use pinfold_state::tree::{Node, TreeAudit, ROOT};
 use pinfold_state::{Command, Pin, PinChange};
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
@@ -236,7 +236,7 @@ pub(crate) fn drive(data: &[u8]) {
             assert_eq!(entries(), before, "refused, and done all the same");
         }
     }
-    let mut audit = Audit::default();
+    let mut audit = TreeAudit::default();
     for (key, value) in whole.peer.state.scan(Table::Meta, None, usize::MAX).expect("the state") {
         audit.take(&key, &value).expect("a row");
     }

@@ -18,7 +18,7 @@ use pinfold_ipfs::embedded::blocks::{BlockStore, Durability, StoreConfig};
 use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
 use pinfold_raft::{bootstrap, Start};
 use pinfold_state::store::{self, LogBatch, LogStore as _, StateStore, Table, WriteBatch};
-use pinfold_state::{Applied, Command, Machine, Pin, PinChange, PinMode};
+use pinfold_state::{Applied, Command, Pin, PinChange, PinMode, StateMachine};
 use pinfold_tracker::plan::Record;
 use raft::eraftpb::{Entry, HardState};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -63,7 +63,7 @@ fn make_data(data: &Path) {
     let state: Arc<dyn StateStore> = Arc::new(state);
     let us = libp2p::PeerId::random();
     bootstrap::prepare(&Start::Found, us, "board", 77, &mut log, &state).expect("founded");
-    let mut machine = Machine::open(state.clone()).expect("machine");
+    let mut machine = StateMachine::open(state.clone()).expect("machine");
     for n in 0..PINS {
         let mut pin = Pin::new(cid(n), Timestamp::from_secs(1_700_000_000 + n as i64));
         pin.name = format!("photos of the year {n}");
@@ -103,12 +103,12 @@ fn make_data(data: &Path) {
 fn read_data(data: &Path) -> Result<Vec<String>, String> {
     let said = |e: pinfold_base::Error| e.to_string();
     // Setting room aside takes longer than everything else that a flip does.
-    let options = store::Options { reserve: 0, ..store::Options::default() };
+    let options = store::StoreOptions { reserve: 0, ..store::StoreOptions::default() };
     let log = store::open_log(&data.join("log"), &options).map_err(said)?;
     let state = store::open_state(&data.join("state"), &options).map_err(said)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
     // As the daemon does before it answers (`daemon::scrub`).
-    let machine = Machine::open(state.clone()).map_err(said)?;
+    let machine = StateMachine::open(state.clone()).map_err(said)?;
     machine.verify().map_err(said)?;
     let mut all = vec![
         format!("{:?} {:?} {:?}", log.incarnation(), log.hard_state().map_err(said)?, state.applied()),
@@ -141,7 +141,7 @@ fn read_data(data: &Path) -> Result<Vec<String>, String> {
         all.push(format!("{table:?} {} {:x}", state.count(table), rows.finish()));
     }
     // Every pin that was ever asked for is found or not, as before.
-    let pins = pinfold_state::Pins::new(state);
+    let pins = pinfold_state::PinReader::new(state);
     for n in 0..PINS {
         all.push(format!("{n} {}", pins.get(&cid(n)).map_err(said)?.is_some()));
     }

@@ -125,7 +125,7 @@ fn digests(arena: &mut Arena) -> Vec<(u64, u128)> {
     }
     let digest = |folder: &std::path::Path| {
         let (_log, state) = pinfold_state::store::open(&folder.join("raft")).expect("stores");
-        let machine = pinfold_state::Machine::open(Arc::new(state)).expect("machine");
+        let machine = pinfold_state::StateMachine::open(Arc::new(state)).expect("machine");
         machine.verify().expect("the rows are what the digest says");
         (machine.applied().index, machine.digest())
     };

@@ -25,7 +25,7 @@
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_sim::{Faults, Life, Request, Sim};
-use pinfold_state::{Command, LinkChange, Role, ShareLink};
+use pinfold_state::{Command, LinkChange, RaftRole, ShareLink};
 use std::error::Error;
 use std::fmt::Write as _;
 
@@ -88,8 +88,8 @@ impl Runner {
         for member in driver.members().values() {
             let peer = self.sim.number(&member.peer_id).unwrap_or_default();
             let role = match member.role {
-                Role::Voter => "voter",
-                Role::Learner => "learner",
+                RaftRole::Voter => "voter",
+                RaftRole::Learner => "learner",
             };
             writeln!(out, "{peer} with Raft id {}: {role}", member.raft_id)?;
         }

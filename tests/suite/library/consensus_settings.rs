@@ -26,7 +26,7 @@ fn three(seed: u64, change: impl Fn(&mut ConsensusConfig)) -> Sim {
         );
     }
     let all_vote = |s: &Sim| {
-        s.driver(1).is_some_and(|d| d.members().values().all(|m| m.role == pinfold_state::Role::Voter))
+        s.driver(1).is_some_and(|d| d.members().values().all(|m| m.role == pinfold_state::RaftRole::Voter))
     };
     assert!(sim.run_until(400, |s| all_vote(s) && s.is_settled()).expect("sound"));
     sim

@@ -193,7 +193,7 @@ fn every_call(peer: &Peer, peers: usize, known: &str, file: &Path) {
 /// Applied index, digest and cluster version of a stopped peer's state.
 fn digest(peer: &Peer) -> (u64, u128, u16) {
     let (_log, state) = pinfold_state::store::open(&peer.folder.join("raft")).expect("stores");
-    let machine = pinfold_state::Machine::open(Arc::new(state)).expect("machine");
+    let machine = pinfold_state::StateMachine::open(Arc::new(state)).expect("machine");
     machine.verify().expect("the rows are what the digest says");
     (machine.applied().index, machine.digest(), machine.cluster_version())
 }

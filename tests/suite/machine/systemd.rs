@@ -5,7 +5,7 @@ use crate::support;
 
 use pinfold_raft::message::encode_conf_state;
 use pinfold_raft::snapshot::{Chunk, Receiver};
-use pinfold_state::store::{open_state, Options, StateStore as _, Table, WriteBatch};
+use pinfold_state::store::{open_state, StateStore as _, StoreOptions, Table, WriteBatch};
 use pinfold_state::Applied;
 use raft::eraftpb::ConfState;
 use serde_json::Value;
@@ -312,7 +312,7 @@ fn a_large_snapshot_on_a_slow_disk_is_installed_long_before_the_watchdog_bites()
 fn a_board_comes_back() {
     let Some(folder) = std::env::var_os(BOARD).map(PathBuf::from) else { return };
     let disk = SlowDisk::new(&folder, "board").expect("it is there");
-    let state = open_state(&folder.join("state"), &Options::default()).expect("state");
+    let state = open_state(&folder.join("state"), &StoreOptions::default()).expect("state");
     let row = |n: u32| (n.to_be_bytes().to_vec(), vec![7; 60]);
     let local = (0..PINS).map(row).map(|(key, value)| (Table::Local, key, Some(value))).collect();
     state.write(WriteBatch::new(local, Some(Applied { index: 5, term: 1 }))).expect("records");

@@ -12,9 +12,9 @@ use pinfold::daemon::{state_import, ImportOverrides};
 use pinfold_base::clock::Timestamp;
 use pinfold_config::{init, Config, Env, Identity, PeerFolder};
 use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
-use pinfold_state::store::upgrade::{plan, Upgrade};
-use pinfold_state::store::{self, Options, StateStore};
-use pinfold_state::{transfer, Machine, Pin, Pins};
+use pinfold_state::store::upgrade::{plan, UpgradeNeed};
+use pinfold_state::store::{self, StateStore, StoreOptions};
+use pinfold_state::{transfer, Pin, PinReader, StateMachine};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ fn pinset(n: u64) -> Vec<u8> {
     let at = pinfold_state::Applied { index: 1, term: 1 };
     pinfold_state::seed(&state, (0..n).map(pin), &[], &conf, 1, at).expect("memory");
     let mut out = Vec::new();
-    transfer::export(&Pins::new(Arc::new(state)), &mut out).expect("memory");
+    transfer::export(&PinReader::new(Arc::new(state)), &mut out).expect("memory");
     out
 }
 
@@ -79,7 +79,7 @@ pub fn child() {
         child.mark(&format!("i{imports}"));
         let (_, state) = store::open(&data(&child.root)).expect("stores");
         let backups = folder.path().join("backups");
-        transfer::backup(&Pins::new(Arc::new(state)), &backups).expect("backup");
+        transfer::backup(&PinReader::new(Arc::new(state)), &backups).expect("backup");
         child.mark(&format!("k{imports}"));
     }
 }
@@ -102,7 +102,7 @@ struct Files;
 fn pins_in(data: &Path) -> Result<u64, String> {
     let (_, state) = store::open(data).map_err(text)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
-    Machine::open(state.clone()).and_then(|machine| machine.verify()).map_err(text)?;
+    StateMachine::open(state.clone()).and_then(|machine| machine.verify()).map_err(text)?;
     Ok(state.count(store::Table::Pins))
 }
 
@@ -204,8 +204,8 @@ fn recorded<C: Contract>(
 
 // `state upgrade`.
 
-const OPTIONS: Options =
-    Options { map_size: 1 << 20, map_limit: 1 << 30, reserve: 0, compact_from: u64::MAX };
+const OPTIONS: StoreOptions =
+    StoreOptions { map_size: 1 << 20, map_limit: 1 << 30, reserve: 0, compact_from: u64::MAX };
 /// What the data that 0.1.0 wrote has.
 const PINS: u64 = 9;
 
@@ -213,7 +213,7 @@ const PINS: u64 = 9;
 pub fn child_upgrade() {
     let Some(child) = Child::here() else { return };
     let data = child.root.join("raft");
-    let Ok(Upgrade::Needed(plan)) = plan(&data, &OPTIONS) else { panic!("nothing to upgrade") };
+    let Ok(UpgradeNeed::Needed(plan)) = plan(&data, &OPTIONS) else { panic!("nothing to upgrade") };
     plan.run(&OPTIONS, |_| Ok(())).expect("the upgrade");
     child.mark("done");
 }
@@ -237,10 +237,10 @@ impl Contract for Upgraded {
             return Err("missing data was taken for a fresh start".into());
         }
         match plan(&data, &OPTIONS).map_err(text)? {
-            Upgrade::NoData => return Err("the data is gone".into()),
-            Upgrade::Needed(_) if *done => return Err("the upgrade was done, and is to be done".into()),
-            Upgrade::Needed(plan) => plan.run(&OPTIONS, |_| Ok(())).map_err(text)?,
-            Upgrade::Current { .. } => {}
+            UpgradeNeed::NoData => return Err("the data is gone".into()),
+            UpgradeNeed::Needed(_) if *done => return Err("the upgrade was done, and is to be done".into()),
+            UpgradeNeed::Needed(plan) => plan.run(&OPTIONS, |_| Ok(())).map_err(text)?,
+            UpgradeNeed::Current { .. } => {}
         }
         match pins_in(&data)? {
             PINS => {}

@@ -16,9 +16,9 @@ use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
 use pinfold_raft::{bootstrap, driver::Driver, settings::RaftSettings, ConsensusConfig, Start};
 use pinfold_state::store::memory::MemoryState;
 use pinfold_state::store::{
-    open_log, open_state, LmdbLog, LmdbState, LogBatch, LogStore, Options, StateStore, Table,
+    open_log, open_state, LmdbLog, LmdbState, LogBatch, LogStore, StateStore, StoreOptions, Table,
 };
-use pinfold_state::{version, Applied, Command, Machine, Member, Pin, PinChange, Pins, Role};
+use pinfold_state::{version, Applied, Command, Member, Pin, PinChange, PinReader, RaftRole, StateMachine};
 use raft::eraftpb::{ConfState, Entry, HardState};
 use sha2::{Digest as _, Sha256};
 use std::collections::BTreeMap;
@@ -27,7 +27,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Small maps, so that they grow; the disk is not looked at.
-pub const OPTIONS: Options = Options { map_size: 256 << 10, map_limit: 1 << 30, reserve: 0, compact_from: 0 };
+pub const OPTIONS: StoreOptions =
+    StoreOptions { map_size: 256 << 10, map_limit: 1 << 30, reserve: 0, compact_from: 0 };
 /// CIDs that the workload knows.
 const CIDS: u64 = 150;
 /// Steps of one workload.
@@ -130,7 +131,7 @@ fn member(raft_id: u64) -> Member {
         peer_id: peer(),
         name: "images".into(),
         addresses: Vec::new(),
-        role: Role::Voter,
+        role: RaftRole::Voter,
         version: pinfold_base::VERSION.into(),
         witness: false,
     }
@@ -210,7 +211,7 @@ struct Planner {
     pins: PinMap,
     local: Rows,
     dirty: bool,
-    machine: Machine,
+    machine: StateMachine,
     reference: Arc<MemoryState>,
 }
 
@@ -224,7 +225,7 @@ impl Plan {
     pub fn of(seed: u64, raft_id: u64, steps: usize) -> Plan {
         let cluster_id = seed | 1;
         let reference = Arc::new(MemoryState::new());
-        let mut machine = Machine::open(reference.clone()).expect("memory");
+        let mut machine = StateMachine::open(reference.clone()).expect("memory");
         let founded = Applied { index: 1, term: 1 };
         let conf = ConfState { voters: vec![raft_id], ..ConfState::default() };
         machine.found(founded, &[member(raft_id)], &conf, version::SPOKEN).expect("memory");
@@ -431,7 +432,7 @@ fn hand_over(from: &dyn StateStore, to: &dyn StateStore, applied: Applied) -> pi
 pub struct Live {
     log: LmdbLog,
     state: Arc<LmdbState>,
-    machine: Machine,
+    machine: StateMachine,
 }
 
 fn open_both(root: &Path) -> pinfold_base::Result<(LmdbLog, LmdbState)> {
@@ -448,7 +449,7 @@ impl Live {
         let shared: Arc<dyn StateStore> = state.clone();
         bootstrap::prepare(&Start::Found, peer(), "images", cluster_id, &mut log, &shared)?;
         say("founded".into());
-        Ok(Live { log, machine: Machine::open(shared)?, state })
+        Ok(Live { log, machine: StateMachine::open(shared)?, state })
     }
 
     fn again(root: &Path) -> pinfold_base::Result<Live> {
@@ -456,7 +457,7 @@ impl Live {
         let state = Arc::new(state);
         let shared: Arc<dyn StateStore> = state.clone();
         bootstrap::prepare(&Start::Restart, peer(), "images", 0, &mut log, &shared)?;
-        Ok(Live { log, machine: Machine::open(shared)?, state })
+        Ok(Live { log, machine: StateMachine::open(shared)?, state })
     }
 
     /// Our Raft id.
@@ -557,7 +558,7 @@ impl Live {
     /// Rows that do not belong together; damage, where the disk has only refused to write.
     pub fn reads_well(&self) -> Result<(), String> {
         let shared: Arc<dyn StateStore> = self.state.clone();
-        match Machine::open(shared).and_then(|machine| machine.verify()) {
+        match StateMachine::open(shared).and_then(|machine| machine.verify()) {
             Err(error) if error.kind() == Kind::Corrupt => return Err(error.to_string()),
             Ok(()) | Err(_) => {}
         }
@@ -728,7 +729,7 @@ impl Stores {
             return Ok(());
         }
         let mut live =
-            Live { log, machine: Machine::open(shared.clone()).map_err(|e| e.to_string())?, state };
+            Live { log, machine: StateMachine::open(shared.clone()).map_err(|e| e.to_string())?, state };
         live.machine.verify().map_err(|e| e.to_string())?;
         let committed = self.plan.logs[l].committed.max(live.machine.applied().index);
         live.apply(committed).map_err(|e| format!("replay: {e}"))?;
@@ -753,7 +754,7 @@ impl Stores {
 }
 
 fn all_pins(state: &Arc<dyn StateStore>) -> Result<BTreeMap<Vec<u8>, Pin>, String> {
-    let pins = Pins::new(state.clone());
+    let pins = PinReader::new(state.clone());
     pins.iter().map(|pin| pin.map(|p| (p.cid.to_bytes(), p)).map_err(|e| format!("a pin: {e}"))).collect()
 }
 

@@ -16,7 +16,7 @@ use pinfold_base::types::json;
 use pinfold_cluster::files::{Files, Taken};
 use pinfold_ipfs::unixfs::hash::{DAG_PB, RAW};
 use pinfold_ipfs::unixfs::{self, Attributes, BlockGetter, ImportWish, Layout};
-use pinfold_state::tree::{Folder, FolderForm, Trail};
+use pinfold_state::tree::{Folder, FolderForm, NodePath};
 use serde_json::json;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
@@ -52,7 +52,7 @@ fn parse(text: &str) -> Result<TreePath> {
     TreePath::of(names)
 }
 
-pub(super) fn find(files: &Files, text: &str) -> Result<Trail> {
+pub(super) fn find(files: &Files, text: &str) -> Result<NodePath> {
     files.find(&parse(text)?)?.ok_or_else(missing)
 }
 
@@ -221,7 +221,7 @@ impl Mfs<'_> {
         if there.as_ref().is_some_and(|there| there.is_folder() || !self.call.flag("force", false)) {
             return Err(unput(Error::conflict("directory already has entry by that name")));
         }
-        let target = self.files.target(&path, Taken::Expect(there.map(|there| there.seen())))?;
+        let target = self.files.target(&path, Taken::Expect(there.map(|there| there.expected())))?;
         match source {
             Some(source) => self.files.copy(&source, &target, true).await.map(drop),
             None => self.files.link(cid.unwrap_or_default(), &target).await.map(drop),
@@ -279,7 +279,7 @@ impl Mfs<'_> {
         let kept = old.filter(|_| !self.call.flag("truncate", false));
         let target = self
             .files
-            .target(path, kept.as_ref().map_or(Taken::Replace, |old| Taken::Expect(Some(old.seen()))))?;
+            .target(path, kept.as_ref().map_or(Taken::Replace, |old| Taken::Expect(Some(old.expected()))))?;
         let (mut parts, limit, written) =
             (upload::Files::open(form)?, self.count("count")?.unwrap_or(u64::MAX), AtomicU64::new(0));
         if !parts.next().await? {

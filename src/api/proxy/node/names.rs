@@ -14,7 +14,7 @@ use pinfold_base::input::value::duration;
 use pinfold_base::runtime;
 use pinfold_cluster::Cluster;
 use pinfold_ipfs::public::ipns;
-use pinfold_state::public::{PublicChange, Published, OWN_KEY};
+use pinfold_state::public::{PublicChange, PublishedName, OWN_KEY};
 use serde_json::{json, Value};
 use std::time::Duration;
 
@@ -191,7 +191,7 @@ impl Names<'_> {
         };
         let (value, sequence) =
             (path.to_string(), call.number("sequence").unwrap_or(0).max(0).unsigned_abs());
-        let new = Published {
+        let new = PublishedName {
             value: value.clone(),
             sequence,
             lifetime: span("lifetime", LIFETIME)?,

@@ -9,7 +9,7 @@ use pinfold_base::input::raw;
 use pinfold_base::types::RenamedPath;
 use pinfold_ipfs::unixfs::{Attributes, Imported};
 use pinfold_state::public::PublicChange;
-use pinfold_state::tree::{Added, Body, Claim, Id, Lookup as _, Op, StoredCid};
+use pinfold_state::tree::{AddedClaim, Claim, EntryId, EntryKind, Lookup as _, Op, StoredCid};
 use pinfold_state::{mark_in, Pin};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub(super) struct Filing {
     has_copies: bool,
     is_added: bool,
     /// Ids and attributes of the folders, by their paths in the upload.
-    folders: HashMap<BString, (Id, Attributes)>,
+    folders: HashMap<BString, (EntryId, Attributes)>,
     /// By the name of their root.
     growing: HashMap<BString, Outline>,
     /// In the order of the upload's roots.
@@ -50,7 +50,7 @@ impl Filing {
     }
 
     /// The id and attributes of a folder. Those above it get theirs first.
-    pub(super) fn folder(&mut self, path: &BStr) -> Result<&mut (Id, Attributes)> {
+    pub(super) fn folder(&mut self, path: &BStr) -> Result<&mut (EntryId, Attributes)> {
         if !self.folders.contains_key(path) {
             for end in [0].into_iter().chain(path.find_iter("/")).chain([path.len()]) {
                 let id = new_id()?;
@@ -65,14 +65,14 @@ impl Filing {
         &mut self,
         path: &BStr,
         wrap: bool,
-        body: Body,
+        body: EntryKind,
         done: &Imported,
         about: Attributes,
     ) -> Result<()> {
         let (above, name) = path.rsplit_once_str("/").unwrap_or((b"", path));
         let root: BString = path.split_str("/").next().filter(|_| !wrap).unwrap_or_default().into();
         let folder = self.folder(above.into())?.0;
-        let own = matches!(body, Body::Folder(_)).then(|| self.folder(path).copied()).transpose()?;
+        let own = matches!(body, EntryKind::Folder(_)).then(|| self.folder(path).copied()).transpose()?;
         let name = if name.is_empty() { done.cid.to_string() } else { raw::text(name) };
         let mut entry = entry_of(&name, body, done, own.map_or(about, |(_, about)| about))?;
         entry.id = own.map_or(entry.id, |(id, _)| id);
@@ -119,7 +119,7 @@ impl Filing {
             // A pin's number never lowers that of its folder, but the one who adds a file may.
             let above = self.files.copies_at(&self.target)?;
             outline.top.copies = copies.filter(|own| above.is_some_and(|above| own.highest(above) != *own));
-            outline.top.terms.claim = Claim::Added(Box::new(Added { copies, ..Added::of(&pin) }));
+            outline.top.terms.claim = Claim::Added(Box::new(AddedClaim { copies, ..AddedClaim::of(&pin) }));
             outline.is_named = is_named;
             pin = unmarked(pin);
         } else if !service.local.has_claims() {

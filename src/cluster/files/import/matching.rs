@@ -4,8 +4,8 @@ use super::{Destination, Merge, Place, TreeRules};
 use crate::files::Files;
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
-use pinfold_state::tree::transfer::Record;
-use pinfold_state::tree::{Entry, Lookup as _, Node, Trail, DERIVED_IDS, REMOVED, ROOT};
+use pinfold_state::tree::transfer::EntryRecord;
+use pinfold_state::tree::{Entry, Lookup as _, Node, NodePath, DERIVED_IDS, REMOVED, ROOT};
 
 pub(super) struct Match {
     /// Its own name, or one with a number if something else has that.
@@ -13,7 +13,7 @@ pub(super) struct Match {
     /// What stands for it already, and has that name.
     pub(super) twin: Option<Node>,
     /// The entry itself, wherever it is, if its content is still kept.
-    pub(super) known: Option<Trail>,
+    pub(super) known: Option<NodePath>,
 }
 
 fn owner(entry: &Entry) -> Option<&str> {
@@ -63,16 +63,16 @@ impl Files {
 
 impl Merge {
     /// Looks for a record of the folder at `depth`.
-    pub(super) fn find(&self, depth: usize, record: &Record) -> Result<Match> {
+    pub(super) fn find(&self, depth: usize, record: &EntryRecord) -> Result<Match> {
         let (tree, entry, level) = (&self.files.tree, &record.entry, &self.levels[depth]);
         let wanted = Name::new(&entry.name)?;
         // The ids of private folders are derived from names, which can be given out again.
-        let is_same = |known: &Trail| {
+        let is_same = |known: &NodePath| {
             known.is_promised() && (known.node.created == entry.created || is_same_home(entry, &known.node))
         };
         let known = tree.trail(entry.id)?.filter(is_same);
         // A private folder and what is in Removed have no path to return to.
-        let is_found_by_id = |known: &&Trail| match level.is_removed {
+        let is_found_by_id = |known: &&NodePath| match level.is_removed {
             true => known.area() == REMOVED,
             false => known.area() == ROOT && entry.id >= DERIVED_IDS,
         };
@@ -106,7 +106,12 @@ impl Merge {
 
     /// Whether an entry in Removed can be moved to a folder without opening to anybody. A file there has the saved content,
     /// but a folder may have got more since.
-    pub(super) fn keeps_rights(&self, known: &Trail, record: &Record, to: &Destination) -> Result<bool> {
+    pub(super) fn keeps_rights(
+        &self,
+        known: &NodePath,
+        record: &EntryRecord,
+        to: &Destination,
+    ) -> Result<bool> {
         if !known.node.is_folder() {
             return Ok(true);
         }

@@ -29,10 +29,10 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::types::FolderAccess;
-use pinfold_state::tree::transfer::Record;
+use pinfold_state::tree::transfer::EntryRecord;
 use pinfold_state::tree::{
-    noting_moves, Body, Claim, FolderForm, Former, Id, Lookup as _, Node, Op, Setting, Trail, DERIVED_IDS,
-    REMOVED, ROOT,
+    noting_moves, Claim, EntryId, EntryKind, EntrySetting, FolderForm, FormerPlace, Lookup as _, Node,
+    NodePath, Op, DERIVED_IDS, REMOVED, ROOT,
 };
 use queue::Queue;
 use serde::{Deserialize, Serialize};
@@ -71,7 +71,7 @@ pub enum SavedContent {
 
 #[derive(Serialize, Deserialize)]
 pub struct SavedEntry {
-    pub record: Record,
+    pub record: EntryRecord,
     #[serde(default)]
     pub content: SavedContent,
     /// It is not restored for its own sake, but only leads to what is.
@@ -81,7 +81,7 @@ pub struct SavedEntry {
 
 /// A folder of the backup whose records are being read.
 struct Level {
-    saved_id: Id,
+    saved_id: EntryId,
     /// Its path in the present tree; in Removed, the one that it had.
     path: String,
     is_removed: bool,
@@ -102,7 +102,7 @@ enum Place {
 /// The present folder that stands for a saved one.
 #[derive(Clone, Default)]
 struct Destination {
-    id: Id,
+    id: EntryId,
     access: Option<FolderAccess>,
     /// This restore has created it.
     is_new: bool,
@@ -121,12 +121,12 @@ struct Merge {
     levels: Vec<Level>,
     queue: Queue,
     /// The present ids of saved folders that have another one.
-    folders: HashMap<Id, Id>,
+    folders: HashMap<EntryId, EntryId>,
     /// Whether a pin has a whole copy.
     copies: HashMap<Cid, bool>,
     /// Quotas come last, so that they refuse nothing that had fitted.
     quotas: Vec<(Op, Change)>,
-    moves: Vec<(Id, Vec<Former>)>,
+    moves: Vec<(EntryId, Vec<FormerPlace>)>,
 }
 
 impl Files {
@@ -199,7 +199,7 @@ impl Merge {
     }
 
     /// Makes a record refer to present users and folders.
-    fn adapt(&self, record: &mut Record) {
+    fn adapt(&self, record: &mut EntryRecord) {
         if self.rules.unmark {
             record.unmark();
         }
@@ -214,13 +214,13 @@ impl Merge {
         }
     }
 
-    fn present_id(&self, folder: Id) -> Id {
+    fn present_id(&self, folder: EntryId) -> EntryId {
         self.folders.get(&folder).copied().unwrap_or(folder)
     }
 
     /// Restores one entry into the innermost level, and opens a level for a folder.
     async fn restore(&mut self, saved: SavedEntry, may_defer: bool) -> Result<()> {
-        let Record { entry, claim, .. } = &saved.record;
+        let EntryRecord { entry, claim, .. } = &saved.record;
         let parent = self.level();
         let path = match &entry.origin {
             Some(origin) if parent.saved_id == REMOVED => origin.path.clone(),
@@ -256,7 +256,7 @@ impl Merge {
         let Match { name, twin, known } = self.find(self.levels.len() - 1, &saved.record)?;
         let entry = &saved.record.entry;
         let elsewhere = known.as_ref().filter(|known| known.area() == ROOT || level.is_removed);
-        let has_moved = |known: &&Trail| {
+        let has_moved = |known: &&NodePath| {
             let is_in_place =
                 known.node.folder == self.present_id(saved.record.folder) && known.node.name == entry.name;
             let is_numbered = twin.as_ref().is_some_and(|twin| twin.id == entry.id);
@@ -411,7 +411,7 @@ impl Merge {
 
     /// Gives a present entry what it lacks of the saved one.
     async fn complete(&mut self, present: &Node, saved: &SavedEntry, level: &mut Level) -> Result<()> {
-        if let Body::Folder(folder) = &present.body {
+        if let EntryKind::Folder(folder) = &present.body {
             let above = match &self.level().place {
                 Place::At(above) if above.id != ROOT => above.access.clone(),
                 _ => None,
@@ -447,7 +447,7 @@ impl Merge {
             return Ok(());
         }
         to.is_new = false;
-        let changed = Op::Set(to.id, Setting::Form(to.form));
+        let changed = Op::Set(to.id, EntrySetting::Form(to.form));
         self.queue.push(vec![changed], None).await
     }
 
@@ -480,19 +480,19 @@ impl Level {
 }
 
 /// Whether an added entry would end as soon as it is back. One that may be an ordinary file loses its expiry instead.
-fn has_expired(record: &mut Record) -> bool {
+fn has_expired(record: &mut EntryRecord) -> bool {
     let Claim::Added(added) = &mut record.claim else { return false };
     let now = Timestamp::now().secs;
     added.expires.take_if(|end| *end <= now).is_some() && !added.is_presumed
 }
 
 /// The folder that takes the place of one that has moved, or of which only a part is restored.
-fn stand_in(mut saved: SavedEntry, known: Option<&Trail>) -> SavedEntry {
+fn stand_in(mut saved: SavedEntry, known: Option<&NodePath>) -> SavedEntry {
     let record = &mut saved.record;
     (record.entry.content, record.entry.keeper, record.claim) = (None, None, Claim::Ordinary);
     // Rights that were tightened since hold here too.
     let present = known.and_then(|known| known.node.access());
-    if let (Body::Folder(folder), Some(present)) = (&mut record.entry.body, present) {
+    if let (EntryKind::Folder(folder), Some(present)) = (&mut record.entry.body, present) {
         folder.access = Some(present.clone());
     }
     SavedEntry { is_ancestor: true, ..saved }

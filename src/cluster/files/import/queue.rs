@@ -4,16 +4,16 @@ use super::{Change, ChangeKind, TreeReport};
 use crate::files::Files;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
-use pinfold_state::tree::{Batch, Id, Op};
+use pinfold_state::tree::{EntryId, Op, OpBatch};
 use std::collections::HashSet;
 
 pub(super) struct Queue {
     files: Files,
-    batch: Batch,
+    batch: OpBatch,
     /// For each entry in the batch, how many operations it has and what they do.
     items: Vec<(usize, Option<Change>)>,
     /// Names that the batch uses, which the tree does not show yet.
-    names: HashSet<(Id, Vec<u8>)>,
+    names: HashSet<(EntryId, Vec<u8>)>,
     is_dry_run: bool,
     has_committed: bool,
     report: TreeReport,
@@ -25,11 +25,11 @@ impl Queue {
         Queue { files, batch, items, names, is_dry_run, has_committed: false, report }
     }
 
-    pub(super) fn reserve(&mut self, folder: Id, name: Name) {
+    pub(super) fn reserve(&mut self, folder: EntryId, name: Name) {
         self.names.insert((folder, name.key));
     }
 
-    pub(super) fn is_reserved(&self, folder: Id, name: &Name) -> bool {
+    pub(super) fn is_reserved(&self, folder: EntryId, name: &Name) -> bool {
         self.names.contains(&(folder, name.key.clone()))
     }
 

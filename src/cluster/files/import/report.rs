@@ -1,6 +1,6 @@
 //! What a merge has done, or would do.
 
-use pinfold_state::tree::Id;
+use pinfold_state::tree::EntryId;
 use serde::{Deserialize, Serialize};
 
 /// Most changes that are listed; more are counted.
@@ -19,7 +19,7 @@ pub struct TreeReport {
     pub changes: Vec<Change>,
     pub unlisted: u64,
     /// The saved and the present id of each folder that has another one now.
-    pub folders: Vec<(Id, Id)>,
+    pub folders: Vec<(EntryId, EntryId)>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

@@ -2,14 +2,14 @@
 
 use super::{Change, ChangeKind, Merge};
 use pinfold_base::error::Result;
-use pinfold_state::tree::transfer::Record;
-use pinfold_state::tree::{Entry, Factors, Lookup as _, Node, Op, Setting, ROOT};
+use pinfold_state::tree::transfer::EntryRecord;
+use pinfold_state::tree::{Entry, EntrySetting, Lookup as _, Node, Op, ReplicationFactors, ROOT};
 
 /// One setting of both entries.
 struct Comparison {
     name: &'static str,
     /// What would set the saved value, if there is one and it is not the present one.
-    saved: Option<Setting>,
+    saved: Option<EntrySetting>,
     is_set: bool,
 }
 
@@ -18,7 +18,7 @@ impl Comparison {
         name: &'static str,
         present: Option<T>,
         saved: Option<T>,
-        set: fn(Option<T>) -> Setting,
+        set: fn(Option<T>) -> EntrySetting,
     ) -> Self {
         let differs = saved.is_some() && saved != present;
         Comparison { name, saved: differs.then(|| set(saved)), is_set: present.is_some() }
@@ -33,11 +33,11 @@ impl Merge {
     pub(super) async fn restore_settings(
         &mut self,
         present: &Node,
-        record: &Record,
+        record: &EntryRecord,
         path: &str,
     ) -> Result<()> {
         let (tree, saved) = (self.files.tree.clone(), &record.entry);
-        let as_pin: Option<Factors> = present.terms.claim.added().and_then(|added| added.copies);
+        let as_pin: Option<ReplicationFactors> = present.terms.claim.added().and_then(|added| added.copies);
         let saved_as_pin = record.claim.added().and_then(|added| added.copies);
         let (has_claims, has_roles) = (tree.has_claims()?, tree.has_roles()?);
         let is_top = record.folder == ROOT;
@@ -46,28 +46,28 @@ impl Merge {
                 "number of copies",
                 present.copies.or(as_pin),
                 saved.copies.or(saved_as_pin),
-                Setting::Copies,
+                EntrySetting::Copies,
             ),
             Comparison::of(
                 "minimum of boards",
                 present.terms.min_boards,
                 record.min_boards.filter(|_| has_claims),
-                Setting::MinBoards,
+                EntrySetting::MinBoards,
             ),
             Comparison::of(
                 "time in Removed",
                 present.terms.keep,
                 record.keep.filter(|_| has_roles),
-                Setting::Keep,
+                EntrySetting::Keep,
             ),
-            Comparison::of("quota", quota(present), quota(saved).filter(|_| is_top), Setting::Quota),
+            Comparison::of("quota", quota(present), quota(saved).filter(|_| is_top), EntrySetting::Quota),
         ];
         for Comparison { name, saved, is_set } in settings {
             let change = |kind| Change::new(kind, path).with(name.to_owned());
             match saved {
                 None => {}
                 Some(_) if is_set => self.queue.tell(change(ChangeKind::KeptSetting)),
-                Some(quota @ Setting::Quota(_)) => {
+                Some(quota @ EntrySetting::Quota(_)) => {
                     self.quotas.push((Op::Set(present.id, quota), change(ChangeKind::Setting)))
                 }
                 Some(setting) => {

@@ -15,7 +15,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_base::types::{RewindReport, SkippedPath};
-use pinfold_state::tree::{Batch, Lookup as _, Op, Trail, REMOVED};
+use pinfold_state::tree::{Lookup as _, NodePath, Op, OpBatch, REMOVED};
 use plan::{Plan, Step};
 
 /// Most steps, and most things that were skipped, that an answer lists.
@@ -24,7 +24,7 @@ const MAX_LISTED: usize = 1_000;
 impl Files {
     /// What was removed, replaced or moved since a time returns, and what was added or restored since goes to Removed. What was
     /// moved in from elsewhere stays.
-    pub async fn rewind(&self, folder: &Trail, to: Timestamp, is_dry_run: bool) -> Result<RewindReport> {
+    pub async fn rewind(&self, folder: &NodePath, to: Timestamp, is_dry_run: bool) -> Result<RewindReport> {
         self.check_write(folder)?;
         if !folder.node.is_folder() {
             return Err(Error::invalid(format!(
@@ -65,7 +65,7 @@ impl Files {
         let (mut done, mut refused) = (Vec::new(), Vec::new());
         let mut steps = steps.into_iter().peekable();
         while steps.peek().is_some() {
-            let (mut batch, mut waiting) = (Batch::default(), Vec::new());
+            let (mut batch, mut waiting) = (OpBatch::default(), Vec::new());
             while let Some(mut step) = steps.next_if(|_| !batch.is_full()) {
                 Box::pin(self.prepare_step(&mut step)).await?;
                 batch.push(step.ops.clone());

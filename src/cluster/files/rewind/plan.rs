@@ -8,7 +8,7 @@ use crate::files::{joined, Files};
 use pinfold_base::error::Result;
 use pinfold_base::input::path::Name;
 use pinfold_base::types::{AccessLevel, RewindStep, SkippedPath};
-use pinfold_state::tree::{Entry, Id, Lookup as _, Node, Op, OwnSettings, Setting, Trail, ROOT};
+use pinfold_state::tree::{Entry, EntryId, EntrySetting, Lookup as _, Node, NodePath, Op, OwnSettings, ROOT};
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::rc::Rc;
 
@@ -26,13 +26,13 @@ pub(super) struct Step {
     /// It only frees a name, for an entry that has its own turn.
     is_interim: bool,
     /// The top-level folder that it changes, and by how many bytes that grows.
-    growth: (Id, i128),
+    growth: (EntryId, i128),
     /// The step that brings back the folder around it.
     after: Option<usize>,
 }
 
 pub(super) struct Returning {
-    pub(super) id: Id,
+    pub(super) id: EntryId,
     pub(super) leaves_remnant: bool,
     /// Its present path, unless it is in Removed.
     from: Option<String>,
@@ -53,10 +53,10 @@ impl Step {
 /// A folder whose contents are to be compared.
 #[derive(Clone)]
 struct Visit {
-    id: Id,
-    mask: Id,
+    id: EntryId,
+    mask: EntryId,
     path: String,
-    top: Id,
+    top: EntryId,
     /// It was in Removed then, or another folder stands for it. So what it has always had goes too.
     is_surplus: bool,
     after: Option<usize>,
@@ -75,19 +75,19 @@ struct Planner<'f> {
     files: &'f Files,
     timeline: Timeline<'f>,
     /// What is to return, by its folder and its key there.
-    wanted: HashMap<Id, BTreeMap<Vec<u8>, Rc<Spot>>>,
-    returning: HashSet<Id>,
+    wanted: HashMap<EntryId, BTreeMap<Vec<u8>, Rc<Spot>>>,
+    returning: HashSet<EntryId>,
     /// Those of them that have been given a step, and those that wait in Removed for it.
-    returned: HashSet<Id>,
-    parked: HashMap<Id, usize>,
+    returned: HashSet<EntryId>,
+    parked: HashMap<EntryId, usize>,
     /// The folders and keys of what cannot be taken back.
-    lost: HashSet<(Id, Vec<u8>)>,
+    lost: HashSet<(EntryId, Vec<u8>)>,
     first: Vec<Step>,
     steps: Vec<Step>,
     skipped: Vec<SkippedPath>,
 }
 
-pub(super) fn plan(files: &Files, top: Trail, time: i64) -> Result<Plan> {
+pub(super) fn plan(files: &Files, top: NodePath, time: i64) -> Result<Plan> {
     let (wanted, returning, returned, parked, lost, first, steps, skipped) = Default::default();
     let timeline = Timeline::read(files, &top, time)?;
     let mut planner =
@@ -113,11 +113,11 @@ fn resetting(entry: &Entry, then: &OwnSettings, is_top: bool) -> Vec<Op> {
     let now = OwnSettings::of(entry);
     let is_top = is_top && entry.is_folder();
     let settings = [
-        (now.copies != then.copies).then_some(Setting::Copies(then.copies)),
-        (now.min_boards != then.min_boards).then_some(Setting::MinBoards(then.min_boards)),
-        (now.keep != then.keep).then_some(Setting::Keep(then.keep)),
-        (is_top && now.quota != then.quota).then_some(Setting::Quota(then.quota)),
-        (is_top && now.access != then.access).then(|| Setting::Access(then.access.clone())),
+        (now.copies != then.copies).then_some(EntrySetting::Copies(then.copies)),
+        (now.min_boards != then.min_boards).then_some(EntrySetting::MinBoards(then.min_boards)),
+        (now.keep != then.keep).then_some(EntrySetting::Keep(then.keep)),
+        (is_top && now.quota != then.quota).then_some(EntrySetting::Quota(then.quota)),
+        (is_top && now.access != then.access).then(|| EntrySetting::Access(then.access.clone())),
     ];
     settings.into_iter().flatten().map(|setting| Op::Set(entry.id, setting)).collect()
 }
@@ -226,7 +226,7 @@ impl Planner<'_> {
                 Verdict::Goes => self.removal(&node, &inside, is_blocking)?,
                 Verdict::Returns if is_blocking && !self.returned.contains(&node.id) => {
                     self.parked.insert(node.id, self.steps.len());
-                    let ops = vec![Op::Remove { what: node.seen(), replaced: false }];
+                    let ops = vec![Op::Remove { what: node.expected(), replaced: false }];
                     self.steps.push(Step {
                         ops,
                         path: inside.path,
@@ -292,7 +292,7 @@ impl Planner<'_> {
         let count = if node.is_folder() { self.files_that_go(inside.clone())? } else { Some(1) };
         let freed = if files.principal.is_append_only() { 0 } else { node.size };
         Ok(count.map(|removed_files| Step {
-            ops: vec![Op::Remove { what: node.seen(), replaced }],
+            ops: vec![Op::Remove { what: node.expected(), replaced }],
             path: inside.path.clone(),
             removed_files,
             growth: (inside.top, -i128::from(freed)),
@@ -321,7 +321,7 @@ impl Planner<'_> {
         ));
         ops.extend(trip.former.settings.iter().flat_map(|then| resetting(node, then, folder.id == ROOT)));
         let charged =
-            node.terms.stay.charge.filter(|(top, _)| *top == spot.top).map_or(0, |(_, bytes)| bytes);
+            node.terms.retention.charge.filter(|(top, _)| *top == spot.top).map_or(0, |(_, bytes)| bytes);
         let is_there = trip.from.as_ref().is_some_and(|(_, top)| *top == spot.top);
         let growth =
             i128::from(if is_there { 0 } else { node.size }) - i128::from(charged) + replacing.growth.1;

@@ -7,7 +7,9 @@ use crate::files::{joined, Files};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::{is_clutter, too_deep, Name, TreePath, MAX_DEPTH};
 use pinfold_base::types::{AccessLevel, FolderAccess};
-use pinfold_state::tree::{opens_wider, Former, Id, Lookup as _, Node, Origin, Trail, REMOVED, ROOT};
+use pinfold_state::tree::{
+    opens_wider, EntryId, FormerPlace, Lookup as _, Node, NodePath, RemovalOrigin, REMOVED, ROOT,
+};
 use std::collections::hash_map::Entry;
 use std::collections::{HashMap, HashSet};
 use std::rc::Rc;
@@ -27,10 +29,10 @@ pub(super) enum Fate {
 pub(super) struct Spot {
     pub(super) node: Node,
     /// The bits in which the ids of `node` and its contents differ from those of the entries that they stand for.
-    pub(super) mask: Id,
+    pub(super) mask: EntryId,
     pub(super) path: String,
     /// The top-level folder that it is to be in, or that it is.
-    pub(super) top: Id,
+    pub(super) top: EntryId,
     pub(super) return_trip: Option<Box<ReturnTrip>>,
     access: Option<FolderAccess>,
     keep: Option<u64>,
@@ -39,9 +41,9 @@ pub(super) struct Spot {
 
 /// For an entry that is not in its place.
 pub(super) struct ReturnTrip {
-    pub(super) former: Former,
+    pub(super) former: FormerPlace,
     /// Its present path and top-level folder, unless it is in Removed.
-    pub(super) from: Option<(String, Id)>,
+    pub(super) from: Option<(String, EntryId)>,
     pub(super) leaves_remnant: bool,
 }
 
@@ -49,21 +51,21 @@ pub(super) struct Timeline<'f> {
     files: &'f Files,
     time: i64,
     /// The places of the entries that have moved since; `None` for those that were in Removed.
-    past: HashMap<Id, Option<Former>>,
+    past: HashMap<EntryId, Option<FormerPlace>>,
     /// The masks of the remnants that were left since, by the entry that was moved; and of those that are folders.
-    remnants: HashMap<Id, Vec<Id>>,
-    folder_remnants: Vec<Id>,
+    remnants: HashMap<EntryId, Vec<EntryId>>,
+    folder_remnants: Vec<EntryId>,
     /// Newer folders that count as old, because they hold older entries of which no earlier place is known.
-    adopted: HashSet<Id>,
+    adopted: HashSet<EntryId>,
     /// Whether the rewound folder has moved to another top-level folder since.
     has_changed_top: bool,
-    fates: HashMap<Id, Fate>,
+    fates: HashMap<EntryId, Fate>,
     /// What cannot be taken back: the folder that it was in, its name, its path, and why.
-    pub(super) lost: Vec<(Id, Name, String, Error)>,
+    pub(super) lost: Vec<(EntryId, Name, String, Error)>,
 }
 
-fn former_of(node: &Node, origin: Option<&Origin>, mask: Id) -> Former {
-    Former {
+fn former_of(node: &Node, origin: Option<&RemovalOrigin>, mask: EntryId) -> FormerPlace {
+    FormerPlace {
         until: origin.map_or(i64::MAX, |origin| origin.at),
         folder: origin.map_or(node.folder ^ mask, |origin| origin.folder),
         name: node.name.clone(),
@@ -76,7 +78,7 @@ fn former_of(node: &Node, origin: Option<&Origin>, mask: Id) -> Former {
 }
 
 impl<'f> Timeline<'f> {
-    pub(super) fn read(files: &'f Files, top: &Trail, time: i64) -> Result<Timeline<'f>> {
+    pub(super) fn read(files: &'f Files, top: &NodePath, time: i64) -> Result<Timeline<'f>> {
         let top_then = files.ancestors_at(top.node.id, time)?.pop().map(|folder| folder.id);
         let (past, remnants, folder_remnants, adopted, lost) = Default::default();
         let spot = Spot {
@@ -96,7 +98,7 @@ impl<'f> Timeline<'f> {
         let mut copies = Vec::new();
         for moved in files.tree.moves() {
             let moved = moved?;
-            let Former { copy_of, until, .. } = moved.former;
+            let FormerPlace { copy_of, until, .. } = moved.former;
             copies.extend(copy_of.filter(|_| until > time).map(|original| (until, original, moved.id)));
             if moved.former.restored.unwrap_or(moved.former.until) > time {
                 timeline.past.entry(moved.id).or_insert((moved.former.until > time).then_some(moved.former));
@@ -122,7 +124,7 @@ impl<'f> Timeline<'f> {
 
     /// Lets only one of an entry and its restored remnant have existed: the entry if it can return, unless it is the copy that
     /// is being rewound.
-    fn settle_twins(&mut self, original: Id, copy: Id, made: i64, is_rewound: bool) -> Result<()> {
+    fn settle_twins(&mut self, original: EntryId, copy: EntryId, made: i64, is_rewound: bool) -> Result<()> {
         // Nothing is recorded of an original that is deleted for good.
         let Some(past) = self.past.get(&original).cloned() else { return Ok(()) };
         let is_missing = match &past {
@@ -145,9 +147,9 @@ impl<'f> Timeline<'f> {
             .filter(|(id, _)| **id != copy)
             .filter_map(|(id, past)| Some((*id, past.clone()?)));
         for (id, former) in earlier.filter(|(_, former)| former.until <= made).collect::<Vec<_>>() {
-            let has_twin = |id: Id| self.files.tree.node(id ^ mask).map(|twin| twin.is_some());
+            let has_twin = |id: EntryId| self.files.tree.node(id ^ mask).map(|twin| twin.is_some());
             let inside =
-                has_twin(former.folder)?.then_some(Former { folder: former.folder ^ mask, ..former });
+                has_twin(former.folder)?.then_some(FormerPlace { folder: former.folder ^ mask, ..former });
             match (has_twin(id)?, inside) {
                 (true, Some(inside)) => self.past.extend([(id, None), (id ^ mask, Some(inside))]),
                 (true, None) => self.past.extend([(id ^ mask, None)]),
@@ -196,7 +198,7 @@ impl<'f> Timeline<'f> {
     }
 
     /// Lets a folder and those above it count as old.
-    fn adopt(&mut self, mut id: Id) -> Result<()> {
+    fn adopt(&mut self, mut id: EntryId) -> Result<()> {
         while let Some(folder) =
             self.files.tree.node(id)?.filter(|folder| folder.created > self.time && self.adopted.insert(id))
         {
@@ -209,13 +211,13 @@ impl<'f> Timeline<'f> {
     }
 
     /// The entries that have moved or were removed since, in an order that does not depend on chance.
-    pub(super) fn displaced(&self) -> Vec<Id> {
-        let mut ids: Vec<Id> = self.past.keys().copied().collect();
+    pub(super) fn displaced(&self) -> Vec<EntryId> {
+        let mut ids: Vec<EntryId> = self.past.keys().copied().collect();
         ids.sort_unstable();
         ids
     }
 
-    pub(super) fn has_moved(&self, id: Id) -> bool {
+    pub(super) fn has_moved(&self, id: EntryId) -> bool {
         self.past.contains_key(&id)
     }
 
@@ -243,7 +245,7 @@ impl<'f> Timeline<'f> {
         )
     }
 
-    pub(super) fn fate(&mut self, id: Id) -> Result<Fate> {
+    pub(super) fn fate(&mut self, id: EntryId) -> Result<Fate> {
         // Folders come first. The provisional fate ends a cycle, which records that have expired can leave.
         let mut open = Vec::new();
         let mut next = id;
@@ -270,12 +272,12 @@ impl<'f> Timeline<'f> {
     }
 
     /// The entry itself, then its copies from the oldest on; each with its mask.
-    fn candidates(&self, id: Id) -> Result<Vec<(Trail, Id)>> {
+    fn candidates(&self, id: EntryId) -> Result<Vec<(NodePath, EntryId)>> {
         let own = self.remnants.get(&id).into_iter().flatten();
         let mut found = Vec::new();
         for mask in [0].iter().chain(own).chain(&self.folder_remnants) {
             let is_there =
-                |trail: &Trail| trail.is_promised() && found.iter().all(|(_, known)| known != mask);
+                |trail: &NodePath| trail.is_promised() && found.iter().all(|(_, known)| known != mask);
             let trail = self.files.tree.trail(id ^ mask)?.filter(is_there);
             found.extend(trail.map(|trail| (trail, *mask)));
         }
@@ -283,7 +285,7 @@ impl<'f> Timeline<'f> {
     }
 
     /// Where an entry was; `None` if it was nowhere in the tree.
-    fn place(&self, id: Id, candidates: &[(Trail, Id)]) -> Result<Option<Former>> {
+    fn place(&self, id: EntryId, candidates: &[(NodePath, EntryId)]) -> Result<Option<FormerPlace>> {
         let first = candidates.first();
         let mut former = match (self.past.get(&id), first) {
             (_, Some((trail, _))) if self.is_newer(&trail.node) => None,
@@ -310,7 +312,12 @@ impl<'f> Timeline<'f> {
     }
 
     /// Picks what stands for an entry in a folder.
-    fn choose(&mut self, folder: &Spot, former: Former, candidates: Vec<(Trail, Id)>) -> Result<Fate> {
+    fn choose(
+        &mut self,
+        folder: &Spot,
+        former: FormerPlace,
+        candidates: Vec<(NodePath, EntryId)>,
+    ) -> Result<Fate> {
         let mut refusal = None;
         let is_displaced = former.until != i64::MAX;
         let has_remnant = candidates.iter().any(|(_, mask)| *mask != 0);
@@ -360,7 +367,7 @@ impl<'f> Timeline<'f> {
     }
 
     /// Refuses a return that the caller may not make; otherwise whether it leaves a remnant.
-    fn judge(&self, from: &Trail, to: &Spot, folder: &Spot, has_remnant: bool) -> Result<bool> {
+    fn judge(&self, from: &NodePath, to: &Spot, folder: &Spot, has_remnant: bool) -> Result<bool> {
         let files = self.files;
         if !files.may_write(from)? {
             return Err(Error::forbidden(
@@ -385,7 +392,7 @@ impl<'f> Timeline<'f> {
     }
 
     /// Whether an entry may return to more readers than it has: if they had all of it then, or have got their rights since.
-    fn may_open(&self, from: &Trail, to: &Spot, has_remnant: bool) -> Result<bool> {
+    fn may_open(&self, from: &NodePath, to: &Spot, has_remnant: bool) -> Result<bool> {
         let top = match from.removed_from() {
             Some(origin) if origin.folder != ROOT => self.files.ancestors_at(origin.folder, origin.at)?.pop(),
             _ => from.top().cloned(),

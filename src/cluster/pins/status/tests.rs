@@ -4,7 +4,7 @@ use super::*;
 use pinfold_base::runtime::block_on;
 use pinfold_state::store::memory::MemoryState;
 use pinfold_state::store::WriteBatch;
-use pinfold_state::Role;
+use pinfold_state::RaftRole;
 use std::collections::HashMap;
 
 /// Peers of the cluster in these tests.
@@ -21,7 +21,7 @@ fn members() -> Vec<Member> {
         peer_id: PeerId::random(),
         name: format!("p{n}"),
         addresses: Vec::new(),
-        role: Role::Voter,
+        role: RaftRole::Voter,
         version: String::new(),
         witness: false,
     };

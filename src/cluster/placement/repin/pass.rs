@@ -18,7 +18,7 @@ use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::runtime::{self, Backoff};
 use pinfold_net::rpc::Method;
 use pinfold_state::store::Table;
-use pinfold_state::{Command, Move, Outcome, Pin, PinChange, PinMode, PinType, MAX_MENTIONS};
+use pinfold_state::{Command, Outcome, Pin, PinChange, PinMode, PinType, Reallocation, MAX_MENTIONS};
 use pinfold_tracker::TableReader;
 use std::collections::{BTreeMap, HashMap};
 use std::time::{Duration, Instant};
@@ -221,8 +221,8 @@ impl MovablePin {
         Subject { min: self.min, max: self.max, holders: &self.holders }
     }
 
-    pub(super) fn to(&self, to: Vec<PeerId>) -> Move {
-        Move { cid: self.cid, from: self.holders.clone(), to }
+    pub(super) fn to(&self, to: Vec<PeerId>) -> Reallocation {
+        Reallocation { cid: self.cid, from: self.holders.clone(), to }
     }
 }
 
@@ -457,7 +457,7 @@ impl PlacementService {
     }
 
     /// Commits moves; how many of them found their pin as it was.
-    pub(super) async fn propose_moves(&self, moves: Vec<Move>) -> Result<u64> {
+    pub(super) async fn propose_moves(&self, moves: Vec<Reallocation>) -> Result<u64> {
         let mut moved = 0;
         for batch in batches(moves) {
             if let Outcome::Moved(count) =
@@ -563,8 +563,8 @@ impl Report {
 }
 
 /// Moves in commands of a size that is taken.
-fn batches(moves: Vec<Move>) -> Vec<Vec<Move>> {
-    let mut batches: Vec<Vec<Move>> = Vec::new();
+fn batches(moves: Vec<Reallocation>) -> Vec<Vec<Reallocation>> {
+    let mut batches: Vec<Vec<Reallocation>> = Vec::new();
     let mut mentions = 0;
     for one in moves {
         let more = one.from.len() + one.to.len();

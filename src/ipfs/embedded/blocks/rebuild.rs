@@ -9,7 +9,7 @@ use super::BlockStore;
 use crate::embedded::pins::mode_of;
 use cid::Cid;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
-use pinfold_state::store::pages::{self, Pages};
+use pinfold_state::store::pages::{self, PageFile};
 use rustix::fs::OFlags;
 use std::io::{Read as _, Write as _};
 use std::sync::Arc;
@@ -51,7 +51,7 @@ pub(super) fn open_index(folder: &Arc<Held>) -> Result<(Tables, Option<String>)>
     folder.file(FILE, OFlags::RDWR).context(format!("opening {}", path.display()))?;
     pages::refuse_other_words(&path)?;
     let mut pins = Vec::new();
-    let fault = match Pages::open(&path, None) {
+    let fault = match PageFile::open(&path, None) {
         Ok(_) if size > pages::VERIFIED && !has_crashed => None,
         Ok(pages) => {
             let (mut check, mut format) = (IndexCheck::default(), None);
@@ -84,7 +84,7 @@ pub(super) fn open_index(folder: &Arc<Held>) -> Result<(Tables, Option<String>)>
     Ok((tables, Some(fault)))
 }
 
-fn intact_pins(pages: &Pages) -> Vec<(Vec<u8>, Vec<u8>)> {
+fn intact_pins(pages: &PageFile) -> Vec<(Vec<u8>, Vec<u8>)> {
     let mut pins = Vec::new();
     pages.walk(&[], &mut |table, key, value| {
         if table == "pins" && Cid::try_from(key).is_ok() && mode_of(key, value).is_ok() {

@@ -16,7 +16,7 @@ use cid::Cid;
 use pinfold_base::durable::{make_folder, sync_folder, write_private, write_private_with};
 use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_ipfs::car::Completeness;
-use pinfold_state::transfer::Shelf;
+use pinfold_state::transfer::BackupRotation;
 use pinfold_state::PinMode;
 use std::collections::HashSet;
 use std::fs::{self, File, OpenOptions};
@@ -154,7 +154,7 @@ impl Disk<'_> {
         };
         let mut pack = read(&[])?;
         if pack.is_rescued {
-            let shelf = Shelf::of(self.folder)?;
+            let shelf = BackupRotation::of(self.folder)?;
             let lists = shelf.all().map(|list| List::read(open(&list)?));
             pack = read(&lists.collect::<Result<Vec<_>>>()?.iter().collect::<Vec<_>>())?;
         }
@@ -210,7 +210,7 @@ impl Disk<'_> {
         // Before the lists are read, so that the archives of a backup that begins meanwhile are not among them.
         let names = names_in(&self.place)?;
         let mut named = HashSet::new();
-        for list in Shelf::of(self.folder)?.all() {
+        for list in BackupRotation::of(self.folder)?.all() {
             for pin in pins(&open(&list)?) {
                 named.insert(key(&pin?.cid));
             }

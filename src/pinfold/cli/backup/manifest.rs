@@ -13,7 +13,7 @@
 use data_encoding::HEXLOWER;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_cluster::backup::{check_format, LeftOut, Snapshot};
-use pinfold_state::transfer::Shelf;
+use pinfold_state::transfer::BackupRotation;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -42,13 +42,13 @@ impl Part {
             Part::Manifest => format!("{PREFIX}{number:06}.json"),
             Part::Entries => format!("{PREFIX}{number:06}.entries.ndjson"),
             Part::Secrets => format!("{PREFIX}{number:06}.secrets.json"),
-            Part::List => Shelf::name_of(number),
+            Part::List => BackupRotation::name_of(number),
         }
     }
 
     /// The part and the number of the backup that a file's name stands for.
     pub fn of(name: &str) -> Option<(Part, u64)> {
-        if let Some(number) = Shelf::number_of(name) {
+        if let Some(number) = BackupRotation::number_of(name) {
             return Some((Part::List, number));
         }
         let number = name.strip_prefix(PREFIX)?.split_once('.')?.0.parse().ok()?;

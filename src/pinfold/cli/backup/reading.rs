@@ -11,7 +11,7 @@ use crate::cli::text::plain;
 use cid::Cid;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_cluster::backup::Secrets;
-use pinfold_state::transfer::Shelf;
+use pinfold_state::transfer::BackupRotation;
 use pinfold_state::PinMode;
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -75,12 +75,12 @@ pub fn locate(from: &Path) -> Result<(&Path, PathBuf)> {
             from.display()
         ))
     };
-    Ok((from, Shelf::of(from)?.newest().ok_or_else(none)?))
+    Ok((from, BackupRotation::of(from)?.newest().ok_or_else(none)?))
 }
 
 fn read_folder(from: &Path, visitor: &mut dyn Visitor) -> Outcome<Saved> {
     let (folder, list) = locate(from)?;
-    let number = list.file_name().and_then(|name| Shelf::number_of(name.to_str()?));
+    let number = list.file_name().and_then(|name| BackupRotation::number_of(name.to_str()?));
     let mut files = BTreeMap::from([(Part::List, File::open(&list).context(reading(&list))?)]);
     for (part, number) in
         [Part::Manifest, Part::Entries, Part::Secrets].into_iter().zip(number.iter().cycle())

@@ -2,12 +2,12 @@
 
 use super::list::lines;
 use pinfold_base::error::Result;
-use pinfold_state::tree::transfer::{records_in, Record};
-use pinfold_state::tree::{Id, REMOVED};
+use pinfold_state::tree::transfer::{records_in, EntryRecord};
+use pinfold_state::tree::{EntryId, REMOVED};
 use std::fs::File;
 
 pub struct Located {
-    pub record: Record,
+    pub record: EntryRecord,
     /// In Removed, the one that it had.
     pub path: String,
     pub is_removed: bool,
@@ -16,7 +16,7 @@ pub struct Located {
 /// Folders come before their contents.
 pub fn records(list: &File) -> impl Iterator<Item = Result<Located>> + '_ {
     // The folders above the last record: their ids, their paths, and whether they are in Removed.
-    let mut open: Vec<(Id, String, bool)> = Vec::new();
+    let mut open: Vec<(EntryId, String, bool)> = Vec::new();
     let records = lines(list).flat_map(|line| match line.and_then(|line| records_in(&line)) {
         Ok(records) => records.into_iter().map(Ok).collect(),
         Err(error) => vec![Err(error)],

@@ -9,7 +9,7 @@ use hyper::Method;
 use pinfold_base::error::Error;
 use pinfold_cluster::backup::{AccountsReport, SavedAccounts, Sharing, FORMAT_WITHOUT_LIMITS};
 use pinfold_cluster::files::TreeReport;
-use pinfold_state::tree::Id;
+use pinfold_state::tree::EntryId;
 
 const ROUTE: &str = "/restore/accounts";
 const ON_A_BOARD: &str = "run `restore` on a board, as the owner of its folder or with sudo";
@@ -76,7 +76,7 @@ impl Permission {
         client: &Client,
         saved: &Saved,
         unmarked: u64,
-        folders: &[(Id, Id)],
+        folders: &[(EntryId, EntryId)],
         report: &mut Report,
     ) -> Outcome {
         if self.is_declined {
@@ -114,7 +114,7 @@ impl Permission {
     }
 }
 
-fn accounts_of(saved: &Saved, folders: &[(Id, Id)]) -> SavedAccounts {
+fn accounts_of(saved: &Saved, folders: &[(EntryId, EntryId)]) -> SavedAccounts {
     let mut secrets = saved.secrets.clone().unwrap_or_default();
     for scope in secrets.roster.rights.grants.values_mut().filter_map(|grant| grant.scope.as_mut()) {
         scope.folder =

@@ -17,8 +17,8 @@
 
 mod compaction;
 
-use super::space::Space;
-use super::Options;
+use super::space::SpaceMonitor;
+use super::StoreOptions;
 use crate::store::pages;
 use heed::types::Bytes;
 use heed::{
@@ -64,15 +64,15 @@ pub(super) struct Environment<const N: usize> {
     dir: PathBuf,
     tables: [&'static str; N],
     limit: usize,
-    space: Space,
+    space: SpaceMonitor,
     /// `None` only when it was closed to grow or shrink, and could not be opened again.
-    live: RwLock<Option<Live<N>>>,
+    live: RwLock<Option<OpenEnv<N>>>,
     held: Mutex<Vec<Weak<HeldTxn>>>,
     /// A compaction that has failed is not tried again before a restart.
     cannot_compact: AtomicBool,
 }
 
-struct Live<const N: usize> {
+struct OpenEnv<const N: usize> {
     env: Env<WithoutTls>,
     tables: [Db; N],
     size: usize,
@@ -82,7 +82,7 @@ struct Live<const N: usize> {
     spare: Mutex<Option<(u64, RoTxn<'static, WithoutTls>)>>,
 }
 
-impl<const N: usize> Live<N> {
+impl<const N: usize> OpenEnv<N> {
     fn read<T>(
         &self,
         work: impl FnOnce(&[Db; N], &RoTxn<'_, WithoutTls>) -> heed::Result<T>,
@@ -118,14 +118,14 @@ impl<const N: usize> Live<N> {
 type HeldTxn = Mutex<Option<RoTxn<'static, WithoutTls>>>;
 
 /// A long read transaction, revoked when the environment has to grow.
-pub(super) struct Held<const N: usize> {
+pub(super) struct LongRead<const N: usize> {
     txn: Arc<HeldTxn>,
     tables: [Db; N],
 }
 
 impl<const N: usize> Environment<N> {
     /// Opens the environment in `dir`, making what is not there.
-    pub(super) fn open(dir: &Path, tables: [&'static str; N], options: &Options) -> Result<Self> {
+    pub(super) fn open(dir: &Path, tables: [&'static str; N], options: &StoreOptions) -> Result<Self> {
         durable::make_folder(dir)?;
         let file = dir.join("data.mdb");
         let used = std::fs::metadata(&file).map_or(0, |m| usize::try_from(m.len()).unwrap_or(usize::MAX));
@@ -142,7 +142,7 @@ impl<const N: usize> Environment<N> {
             dir: dir.to_path_buf(),
             tables,
             limit: round(options.map_limit),
-            space: Space::new(dir, options.reserve),
+            space: SpaceMonitor::new(dir, options.reserve),
             live: RwLock::new(Some(live)),
             held: Mutex::new(Vec::new()),
             cannot_compact: AtomicBool::new(false),
@@ -160,7 +160,7 @@ impl<const N: usize> Environment<N> {
     }
 
     /// The room on its disk.
-    pub(super) fn space(&self) -> &Space {
+    pub(super) fn space(&self) -> &SpaceMonitor {
         &self.space
     }
 
@@ -213,7 +213,7 @@ impl<const N: usize> Environment<N> {
     }
 
     /// A read transaction that may live long, for a snapshot.
-    pub(super) fn hold(&self) -> Result<Held<N>> {
+    pub(super) fn hold(&self) -> Result<LongRead<N>> {
         let crowded = {
             let live = self.live.read();
             let live = live.as_ref().ok_or_else(|| self.closed())?;
@@ -231,7 +231,7 @@ impl<const N: usize> Environment<N> {
         let mut held = self.held.lock();
         held.retain(|txn| txn.strong_count() > 0);
         held.push(Arc::downgrade(&txn));
-        Ok(Held { txn, tables: live.tables })
+        Ok(LongRead { txn, tables: live.tables })
     }
 
     /// Opens again with a larger map, unless somebody else has done so since `size` was seen to be full.
@@ -294,7 +294,7 @@ impl<const N: usize> Environment<N> {
     }
 }
 
-impl<const N: usize> Held<N> {
+impl<const N: usize> LongRead<N> {
     /// Reads in the transaction, if it has not been revoked.
     pub(super) fn read<T>(
         &self,
@@ -315,7 +315,7 @@ fn open_falling<const N: usize>(
     tables: &[&'static str; N],
     wanted: usize,
     least: usize,
-) -> Result<Live<N>> {
+) -> Result<OpenEnv<N>> {
     let mut size = wanted.max(GRAIN);
     loop {
         // A failed environment stays failed: each try makes its own.
@@ -378,7 +378,7 @@ fn with_tables<const N: usize>(
     env: Env<WithoutTls>,
     names: &[&'static str; N],
     size: usize,
-) -> heed::Result<Live<N>> {
+) -> heed::Result<OpenEnv<N>> {
     // Tables that exist are opened by a read transaction: opening must not write.
     let txn = env.read_txn()?;
     let opened = env.open_databases_and_commit(txn, |opener, txn| {
@@ -403,7 +403,7 @@ fn with_tables<const N: usize>(
         created.commit().unwrap_or([None; N])
     };
     let tables = tables.map(|t| t.expect("every table was opened or created just now"));
-    Ok(Live { env, tables, size, writes: AtomicU64::new(0), spare: Mutex::new(None) })
+    Ok(OpenEnv { env, tables, size, writes: AtomicU64::new(0), spare: Mutex::new(None) })
 }
 
 /// LMDB's error in pinfold's terms. Damage is only what LMDB has read and found wrong; a disk that refused something is an

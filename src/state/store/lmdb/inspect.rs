@@ -6,7 +6,7 @@
 
 use super::env::Reader;
 use super::{generation, log, number, state, FORMAT, FORMAT_KEY};
-use crate::store::pages::Pages;
+use crate::store::pages::PageFile;
 use crate::store::Applied;
 use crate::store::Incarnation;
 use pinfold_base::error::{Error, Result};
@@ -45,8 +45,8 @@ pub fn is_older(data: &Path) -> Result<bool> {
 }
 
 /// A file of pages that nobody changes while this lives.
-pub struct Held {
-    pub pages: Pages,
+pub struct LockedPages {
+    pub pages: PageFile,
     _reader: Option<Reader>,
 }
 
@@ -54,13 +54,13 @@ pub struct Held {
 ///
 /// # Errors
 /// [`pinfold_base::Kind::Corrupt`] with a clause on what is wrong with the file.
-pub fn hold(dir: &Path, beside: bool) -> Result<Held> {
+pub fn hold(dir: &Path, beside: bool) -> Result<LockedPages> {
     let file = dir.join("data.mdb");
     let mut last = String::new();
     for _ in 0..if beside { TRIES } else { 1 } {
         let reader = beside.then(|| Reader::hold(dir)).transpose()?;
-        match Pages::open(&file, reader.as_ref().map(Reader::txn)) {
-            Ok(pages) => return Ok(Held { pages, _reader: reader }),
+        match PageFile::open(&file, reader.as_ref().map(Reader::txn)) {
+            Ok(pages) => return Ok(LockedPages { pages, _reader: reader }),
             Err(fault) => last = fault,
         }
     }

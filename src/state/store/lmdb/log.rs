@@ -13,8 +13,8 @@
 pub mod fuzz;
 
 use super::env::Environment;
-use super::terms::Terms;
-use super::{check_format, Options};
+use super::terms::TermIndex;
+use super::{check_format, StoreOptions};
 use crate::store::record::{self, Blob};
 use crate::store::{Applied, RaftId};
 use crate::store::{Incarnation, LogBatch, LogStore};
@@ -134,7 +134,7 @@ pub struct LmdbLog {
     /// Whether the mark on disk is older, or forgotten entries are still there.
     mark_moved: bool,
     last: u64,
-    terms: Terms,
+    terms: TermIndex,
     /// The newest entries, without a gap.
     recent: VecDeque<Entry>,
     recent_bytes: usize,
@@ -142,7 +142,7 @@ pub struct LmdbLog {
 }
 
 impl LmdbLog {
-    pub(super) fn open(dir: &Path, options: &Options) -> Result<Self> {
+    pub(super) fn open(dir: &Path, options: &StoreOptions) -> Result<Self> {
         let env = Environment::open(dir, TABLES, options)?;
         check_format(&env, META, "log", dir)?;
         let read = |key: &[u8]| env.read(|tables, txn| Ok(tables[META].get(txn, key)?.map(<[u8]>::to_vec)));
@@ -180,7 +180,7 @@ impl LmdbLog {
             }
         }
         let last = last.unwrap_or(0).max(mark.index);
-        let terms = Terms::learn(mark, last, hard_state.term, &mut |index| {
+        let terms = TermIndex::learn(mark, last, hard_state.term, &mut |index| {
             let key = index.to_be_bytes();
             let entry = env.read(|tables, txn| {
                 Ok(tables[ENTRIES].get(txn, &key)?.map(|value| decode_entry(index, value)))

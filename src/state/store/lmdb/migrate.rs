@@ -12,7 +12,7 @@
 
 use super::env::Environment;
 use super::state::{read_applied, row_counts, StateEnv};
-use super::{generation, log, number, state, Options, FORMAT, FORMAT_KEY};
+use super::{generation, log, number, state, StoreOptions, FORMAT, FORMAT_KEY};
 use crate::store::overlay::slot;
 use crate::store::Applied;
 use crate::store::Table;
@@ -39,7 +39,7 @@ pub(in crate::store) struct Present {
 }
 
 /// The environments that are there: a first start that was cut off may have left only one.
-struct Opened {
+struct OpenedEnvs {
     log: Option<LogEnv>,
     state: Option<(u64, StateEnv)>,
     bytes: u64,
@@ -57,8 +57,8 @@ fn size(dir: &Path) -> u64 {
     std::fs::metadata(dir.join("data.mdb")).map_or(0, |m| m.len())
 }
 
-fn open(data: &Path, options: &Options) -> Result<Opened> {
-    let mut opened = Opened { log: None, state: None, bytes: 0 };
+fn open(data: &Path, options: &StoreOptions) -> Result<OpenedEnvs> {
+    let mut opened = OpenedEnvs { log: None, state: None, bytes: 0 };
     let dir = log_dir(data);
     // Opening would make what is not there.
     if dir.join("data.mdb").exists() {
@@ -88,7 +88,7 @@ fn format<const N: usize>(env: &Environment<N>, at: usize, what: &str, dir: &Pat
 }
 
 /// Looks at the environments under `data` without changing them; `None` where there are none.
-pub(in crate::store) fn look(data: &Path, options: &Options) -> Result<Option<Present>> {
+pub(in crate::store) fn look(data: &Path, options: &StoreOptions) -> Result<Option<Present>> {
     let opened = open(data, options)?;
     let mut present = Present {
         format: FORMAT,
@@ -120,7 +120,7 @@ pub(in crate::store) fn look(data: &Path, options: &Options) -> Result<Option<Pr
 ///
 /// # Errors
 /// When the disk refuses or is full, or a format is one that cannot be brought forward. `to` is then as far as it got.
-pub(in crate::store) fn copy(data: &Path, to: &Path, options: &Options) -> Result<()> {
+pub(in crate::store) fn copy(data: &Path, to: &Path, options: &StoreOptions) -> Result<()> {
     let opened = open(data, options)?;
     durable::make_folder(to)?;
     if let Some(env) = opened.log {
@@ -136,7 +136,7 @@ pub(in crate::store) fn copy(data: &Path, to: &Path, options: &Options) -> Resul
 }
 
 /// Copies the state alone, as [`copy`] does both; the log of the copy is the caller's to make.
-pub(in crate::store) fn copy_state(data: &Path, to: &Path, options: &Options) -> Result<()> {
+pub(in crate::store) fn copy_state(data: &Path, to: &Path, options: &StoreOptions) -> Result<()> {
     let state = open(data, options)?.state.ok_or_else(|| {
         Error::corrupt(here(format!(
             "{} has no state: restore a backup with `pinfold state import`",
@@ -148,7 +148,12 @@ pub(in crate::store) fn copy_state(data: &Path, to: &Path, options: &Options) ->
     durable::sync_folder(to)
 }
 
-fn copy_opened_state((live, env): (u64, StateEnv), data: &Path, to: &Path, options: &Options) -> Result<()> {
+fn copy_opened_state(
+    (live, env): (u64, StateEnv),
+    data: &Path,
+    to: &Path,
+    options: &StoreOptions,
+) -> Result<()> {
     let dir = state_dir(to);
     durable::make_folder(&dir)?;
     let inside = generation::path(&dir, live);
@@ -174,7 +179,7 @@ fn bring_forward<const N: usize>(env: &Environment<N>, at: usize, what: &str, fr
 }
 
 #[cfg(test)]
-pub(in crate::store) fn stamp(data: &Path, options: &Options, number: u32) {
+pub(in crate::store) fn stamp(data: &Path, options: &StoreOptions, number: u32) {
     let opened = open(data, options).expect("data");
     if let Some(env) = opened.log {
         env.write(|t, txn| t[log::META].put(txn, FORMAT_KEY, &number.to_be_bytes())).expect("log");

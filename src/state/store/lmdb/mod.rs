@@ -39,7 +39,7 @@ const FORMAT_KEY: &[u8] = b"format";
 
 /// How the environments use memory map and disk.
 #[derive(Clone, Copy, Debug)]
-pub struct Options {
+pub struct StoreOptions {
     /// Size of the map to start with, bytes. Address space, not memory.
     pub map_size: usize,
     /// Largest map, bytes.
@@ -50,11 +50,11 @@ pub struct Options {
     pub compact_from: u64,
 }
 
-impl Default for Options {
+impl Default for StoreOptions {
     /// 1 GiB to start with, 256 MiB where addresses have 32 bits; 64 MiB of the disk kept free.
     fn default() -> Self {
         let wide = usize::BITS >= 64;
-        Options {
+        StoreOptions {
             map_size: if wide { 1 << 30 } else { 256 << 20 },
             map_limit: if wide { usize::MAX >> 20 } else { 1 << 30 },
             reserve: 64 << 20,
@@ -64,14 +64,14 @@ impl Default for Options {
 }
 
 /// Opens the log environment in `dir`, making it (and a new Raft id) when there is none.
-pub fn open_log(dir: &Path, options: &Options) -> Result<LmdbLog> {
+pub fn open_log(dir: &Path, options: &StoreOptions) -> Result<LmdbLog> {
     drop_ballast(dir);
     LmdbLog::open(dir, options)
 }
 
 /// Opens the state environment in `dir`, making it when there is none, and finishing or undoing a
 /// snapshot install that was cut off.
-pub fn open_state(dir: &Path, options: &Options) -> Result<LmdbState> {
+pub fn open_state(dir: &Path, options: &StoreOptions) -> Result<LmdbState> {
     drop_ballast(dir);
     LmdbState::open(dir, options)
 }

@@ -1,7 +1,7 @@
 //! Free space on the disk: stop taking new work while there is still room to finish the old.
 //!
-//! Two marks. Below the *reserve* the store asks for new work to be refused ([`Space::full`]). When next to nothing of it
-//! is left, it refuses to write at all ([`Space::check`]): what lies between is for entries that are already agreed on
+//! Two marks. Below the *reserve* the store asks for new work to be refused ([`SpaceMonitor::full`]). When next to nothing of it
+//! is left, it refuses to write at all ([`SpaceMonitor::check`]): what lies between is for entries that are already agreed on
 //! and for the commits that make room. LMDB itself survives a full disk (the commit fails as a whole), so the marks are
 //! about being useful, not about being safe.
 //!
@@ -28,24 +28,24 @@ const SMALLEST_SPARE: u64 = 256 << 10;
 const LAST_PART: u64 = 16;
 
 /// Watches the file system of one environment.
-pub(super) struct Space {
+pub(super) struct SpaceMonitor {
     dir: PathBuf,
     reserve: u64,
     spare: Mutex<ReservedSpace>,
-    seen: Mutex<Option<(Instant, Measured)>>,
+    seen: Mutex<Option<(Instant, SpaceSample)>>,
 }
 
 #[derive(Clone, Copy)]
-struct Measured {
+struct SpaceSample {
     free: u64,
     reserve: u64,
 }
 
-impl Space {
+impl SpaceMonitor {
     /// Keeps `reserve` bytes free where the environment in `dir` is; 0 watches nothing.
     pub(super) fn new(dir: &Path, reserve: u64) -> Self {
         let spare = Mutex::new(ReservedSpace::of(&dir.join("data.mdb")));
-        let space = Space { dir: dir.to_path_buf(), reserve, spare, seen: Mutex::new(None) };
+        let space = SpaceMonitor { dir: dir.to_path_buf(), reserve, spare, seen: Mutex::new(None) };
         space.measure();
         space
     }
@@ -104,10 +104,10 @@ impl Space {
     pub(super) fn pretend(&self, free: u64) {
         // A moment that is never more than FRESH ago.
         let always = Instant::now() + Duration::from_secs(3_600);
-        *self.seen.lock() = Some((always, Measured { free, reserve: self.reserve }));
+        *self.seen.lock() = Some((always, SpaceSample { free, reserve: self.reserve }));
     }
 
-    fn sentence(&self, now: Measured) -> String {
+    fn sentence(&self, now: SpaceSample) -> String {
         format!(
             "the disk with {} is nearly full ({} KiB free, {} KiB reserved for the databases): free some space on it",
             self.dir.display(),
@@ -117,7 +117,7 @@ impl Space {
     }
 
     /// `None` when nothing is watched or the system does not say: then LMDB's own error must do.
-    fn measure(&self) -> Option<Measured> {
+    fn measure(&self) -> Option<SpaceSample> {
         if self.reserve == 0 {
             return None;
         }
@@ -127,7 +127,7 @@ impl Space {
             _ => {
                 let stat = rustix::fs::statvfs(&self.dir).ok()?;
                 let total = stat.f_blocks.saturating_mul(stat.f_frsize);
-                let measured = Measured {
+                let measured = SpaceSample {
                     free: stat.f_bavail.saturating_mul(stat.f_frsize),
                     reserve: self.reserve.min(total / LARGEST_PART),
                 };

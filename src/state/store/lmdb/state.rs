@@ -8,9 +8,9 @@
 //! then `shared` (overlay, marks, which environment), then the environment's own. No lock but `committing`
 //! is held during a commit, so readers and writers go on while the disk works.
 
-use super::env::{Environment, Held};
+use super::env::{Environment, LongRead};
 use super::generation;
-use super::{check_format, Options, FORMAT, FORMAT_KEY};
+use super::{check_format, StoreOptions, FORMAT, FORMAT_KEY};
 use crate::store::overlay::{check_row, slot, Layer, Overlay, Row};
 use crate::store::Applied;
 use crate::store::{files, record, RowState, SnapshotSink, SnapshotSource, StateStore, Table, WriteBatch};
@@ -49,7 +49,7 @@ pub(super) type StateEnv = Environment<5>;
 
 pub struct LmdbState {
     dir: PathBuf,
-    options: Options,
+    options: StoreOptions,
     shared: Arc<RwLock<Shared>>,
     committing: Mutex<()>,
     /// Number of the newest generation that was begun.
@@ -61,7 +61,7 @@ struct Shared {
     env: Arc<StateEnv>,
 }
 
-fn open_env(dir: &Path, options: &Options) -> Result<StateEnv> {
+fn open_env(dir: &Path, options: &StoreOptions) -> Result<StateEnv> {
     let env = Environment::open(dir, TABLES, options)?;
     check_format(&env, MARK, "state", dir)?;
     Ok(env)
@@ -88,7 +88,7 @@ pub(super) fn row_counts(env: &StateEnv) -> Result<[u64; 4]> {
 }
 
 impl LmdbState {
-    pub(super) fn open(dir: &Path, options: &Options) -> Result<Self> {
+    pub(super) fn open(dir: &Path, options: &StoreOptions) -> Result<Self> {
         durable::make_folder(dir)?;
         let found = generation::current(dir)?;
         let live = found.unwrap_or(1);
@@ -238,7 +238,7 @@ impl StateStore for LmdbState {
         let applied = self.commit()?;
         let env = self.shared.read().env.clone();
         let held = env.hold()?;
-        Ok(Box::new(Source { held, applied, table: 0, after: None }))
+        Ok(Box::new(LmdbSnapshotSource { held, applied, table: 0, after: None }))
     }
 
     fn begin_install(&self) -> Result<Box<dyn SnapshotSink>> {
@@ -248,7 +248,7 @@ impl StateStore for LmdbState {
         // What an earlier attempt left under this name would be mixed into the snapshot.
         files::remove_dir(&dir)?;
         let env = open_env(&dir, &self.options)?;
-        Ok(Box::new(Sink {
+        Ok(Box::new(LmdbSnapshotSink {
             live: self.shared.clone(),
             env: Some(env),
             dir,
@@ -263,7 +263,7 @@ impl StateStore for LmdbState {
     fn install(&self, sink: Box<dyn SnapshotSink>, applied: Applied) -> Result<()> {
         let mut sink = sink
             .into_any()
-            .downcast::<Sink>()
+            .downcast::<LmdbSnapshotSink>()
             .map_err(|_| Error::internal("a snapshot was built for another store"))?;
         if sink.dir.parent() != Some(&*self.dir) {
             return Err(Error::internal("a snapshot was built in another folder"));
@@ -373,15 +373,15 @@ fn keep_pins(from: &Shared, to: &StateEnv) -> Result<()> {
 }
 
 /// A snapshot being read, in one read transaction.
-struct Source {
-    held: Held<5>,
+struct LmdbSnapshotSource {
+    held: LongRead<5>,
     applied: Applied,
     /// Position in [`Table::REPLICATED`].
     table: usize,
     after: Option<Vec<u8>>,
 }
 
-impl SnapshotSource for Source {
+impl SnapshotSource for LmdbSnapshotSource {
     fn applied(&self) -> Applied {
         self.applied
     }
@@ -421,7 +421,7 @@ impl SnapshotSource for Source {
 }
 
 /// A snapshot being written into the next generation. Dropped without being installed, it leaves nothing.
-struct Sink {
+struct LmdbSnapshotSink {
     /// What it is to replace.
     live: Arc<RwLock<Shared>>,
     env: Option<StateEnv>,
@@ -433,7 +433,7 @@ struct Sink {
     installed: bool,
 }
 
-impl Sink {
+impl LmdbSnapshotSink {
     fn commit(&mut self) -> Result<()> {
         let Some(env) = self.env.as_ref().filter(|_| !self.waiting.is_empty()) else { return Ok(()) };
         let rows = std::mem::take(&mut self.waiting);
@@ -445,7 +445,7 @@ impl Sink {
     }
 }
 
-impl SnapshotSink for Sink {
+impl SnapshotSink for LmdbSnapshotSink {
     fn put(&mut self, rows: Vec<(Table, Vec<u8>, Vec<u8>)>) -> Result<()> {
         for (table, key, value) in &rows {
             if !Table::REPLICATED.contains(table) {
@@ -476,7 +476,7 @@ impl SnapshotSink for Sink {
     }
 }
 
-impl Drop for Sink {
+impl Drop for LmdbSnapshotSink {
     fn drop(&mut self) {
         if !self.installed {
             self.env = None;

@@ -11,20 +11,20 @@ use raft::eraftpb::Entry;
 use std::collections::VecDeque;
 
 #[derive(Debug, Default)]
-pub(super) struct Terms {
+pub(super) struct TermIndex {
     /// From which index on which term holds, in order; `None` where it cannot be told.
     starts: VecDeque<(u64, Option<u64>)>,
 }
 
-impl Terms {
+impl TermIndex {
     /// The terms from `mark` to `last`. `read` gives the term of an entry, `None` of a damaged one; none is above `highest`.
     pub(super) fn learn(
         mark: Applied,
         last: u64,
         highest: u64,
         read: &mut dyn FnMut(u64) -> Result<Option<u64>>,
-    ) -> Result<Terms> {
-        let mut terms = Terms::default();
+    ) -> Result<TermIndex> {
+        let mut terms = TermIndex::default();
         terms.reset(mark);
         let mut end = (mark.index, mark.term);
         for index in (mark.index + 1..=last).rev() {
@@ -101,17 +101,18 @@ mod tests {
     use super::*;
 
     /// The terms of entries from 1 on, 0 for a damaged one, learnt behind a mark at 0; and how many were read for that.
-    fn learn(log: &[u64], highest: u64) -> (Terms, usize) {
+    fn learn(log: &[u64], highest: u64) -> (TermIndex, usize) {
         let mut reads = 0;
         let mut read = |index: u64| {
             reads += 1;
             Ok(Some(log[index as usize - 1]).filter(|term| *term > 0))
         };
-        let terms = Terms::learn(Applied::default(), log.len() as u64, highest, &mut read).expect("learnt");
+        let terms =
+            TermIndex::learn(Applied::default(), log.len() as u64, highest, &mut read).expect("learnt");
         (terms, reads)
     }
 
-    fn all(terms: &Terms, last: usize) -> Vec<u64> {
+    fn all(terms: &TermIndex, last: usize) -> Vec<u64> {
         (1..=last as u64).map(|index| terms.at(index).unwrap_or(0)).collect()
     }
 

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::store::{LogBatch, LogStore, StateStore, Table, WriteBatch};
-use crate::{transfer, Applied, Command, Machine, Pin, PinChange, Pins};
+use crate::{transfer, Applied, Command, Pin, PinChange, PinReader, StateMachine};
 use cid::Cid;
 use multihash::Multihash;
 use pinfold_base::clock::Timestamp;
@@ -13,7 +13,8 @@ use sha2::{Digest as _, Sha256};
 use std::sync::Arc;
 
 /// A map that is full after a few hundred rows.
-const TINY: Options = Options { map_size: 256 << 10, map_limit: 1 << 30, reserve: 0, compact_from: u64::MAX };
+const TINY: StoreOptions =
+    StoreOptions { map_size: 256 << 10, map_limit: 1 << 30, reserve: 0, compact_from: u64::MAX };
 
 fn cid(n: u64) -> Cid {
     Cid::new_v1(0x55, Multihash::wrap(0x12, &Sha256::digest(n.to_be_bytes())).expect("32 bytes fit"))
@@ -155,7 +156,7 @@ fn a_full_map_grows_and_loses_nothing() {
 fn a_map_that_the_system_has_no_room_for_is_halved() {
     let dir = tempfile::tempdir().expect("tempdir");
     // More than the address space of a process.
-    let huge = Options { map_size: 1 << 52, map_limit: 1 << 52, reserve: 0, compact_from: u64::MAX };
+    let huge = StoreOptions { map_size: 1 << 52, map_limit: 1 << 52, reserve: 0, compact_from: u64::MAX };
     let store = open_state(dir.path(), &huge).expect("open");
     assert!((GROWN..1 << 52).contains(&store.map_size()), "{}", store.map_size());
     store.write(batch(1, &[(Table::Pins, "a", Some("1"))])).expect("write");
@@ -169,7 +170,7 @@ const GROWN: usize = 1 << 20;
 #[test]
 fn growth_ends_at_the_limit_with_a_sentence_and_nothing_half_done() {
     let dir = tempfile::tempdir().expect("tempdir");
-    let store = open_state(dir.path(), &Options { map_limit: 512 << 10, ..TINY }).expect("open");
+    let store = open_state(dir.path(), &StoreOptions { map_limit: 512 << 10, ..TINY }).expect("open");
     let value = "x".repeat(2_000);
     let mut last = 0;
     let error = loop {
@@ -194,7 +195,8 @@ fn growth_ends_at_the_limit_with_a_sentence_and_nothing_half_done() {
 #[test]
 fn the_overlay_flushes_itself_before_it_grows_without_bound() {
     let dir = tempfile::tempdir().expect("tempdir");
-    let store = open_state(dir.path(), &Options { reserve: 0, ..Options::default() }).expect("open");
+    let store =
+        open_state(dir.path(), &StoreOptions { reserve: 0, ..StoreOptions::default() }).expect("open");
     let rows = super::state::MAX_OVERLAY_ROWS as u64;
     for n in 0..rows {
         let writes = vec![(Table::Pins, n.to_be_bytes().to_vec(), Some(vec![1]))];
@@ -206,7 +208,7 @@ fn the_overlay_flushes_itself_before_it_grows_without_bound() {
 #[test]
 fn a_nearly_full_disk_refuses_new_work_first_and_writes_last() {
     let dir = tempfile::tempdir().expect("tempdir");
-    let store = open_state(dir.path(), &Options { reserve: 4_000, ..TINY }).expect("open");
+    let store = open_state(dir.path(), &StoreOptions { reserve: 4_000, ..TINY }).expect("open");
     assert_eq!(store.full(), None);
     store.pretend(3_000);
     assert!(store.full().expect("full").contains("free some space"));
@@ -216,7 +218,7 @@ fn a_nearly_full_disk_refuses_new_work_first_and_writes_last() {
     assert_eq!((store.applied(), store.count(Table::Pins)), (at(1), 1));
 
     let dir = tempfile::tempdir().expect("tempdir");
-    let mut log = open_log(dir.path(), &Options { reserve: 4_000, ..TINY }).expect("open");
+    let mut log = open_log(dir.path(), &StoreOptions { reserve: 4_000, ..TINY }).expect("open");
     append(&mut log, vec![entry(1, 1, "a")]);
     log.pretend(200);
     let more = LogBatch { entries: vec![entry(2, 1, "b")], ..LogBatch::default() };
@@ -230,7 +232,8 @@ fn a_nearly_full_disk_refuses_new_work_first_and_writes_last() {
 #[test]
 fn a_commit_that_runs_into_the_end_of_the_disk_gets_what_was_set_aside() {
     let dir = tempfile::tempdir().expect("tempdir");
-    let env = Environment::open(dir.path(), ["one"], &Options { reserve: 4 << 20, ..TINY }).expect("open");
+    let env =
+        Environment::open(dir.path(), ["one"], &StoreOptions { reserve: 4 << 20, ..TINY }).expect("open");
     let (left, mut tries) = (ReservedSpace::of(&dir.path().join("data.mdb")), 0);
     assert!(left.left() >= 1 << 20, "{}", left.left());
     let full = || heed::Error::Io(std::io::Error::from_raw_os_error(28));
@@ -332,11 +335,11 @@ fn garbage_instead_of_a_database_is_an_error_and_not_a_panic() {
 
 // ---- snapshots ----
 
-fn machine(store: &Arc<LmdbState>) -> Machine {
-    Machine::open(store.clone()).expect("machine")
+fn machine(store: &Arc<LmdbState>) -> StateMachine {
+    StateMachine::open(store.clone()).expect("machine")
 }
 
-fn fill(machine: &mut Machine, from: u64, to: u64) {
+fn fill(machine: &mut StateMachine, from: u64, to: u64) {
     for index in from..=to {
         let command = if index % 5 == 0 {
             Command::Pin(PinChange::Remove(cid(index - 1)))
@@ -384,7 +387,8 @@ fn an_installed_snapshot_equals_a_replayed_log() {
     assert_eq!((follower.digest(), follower.applied()), (leader.digest(), leader.applied()));
     follower.verify().expect("digest of the rows");
     assert_eq!(get(&to, Table::Local, "mine"), Some("kept".into()));
-    let pins = |s: &Arc<LmdbState>| Pins::new(s.clone()).iter().map(|p| p.expect("pin")).collect::<Vec<_>>();
+    let pins =
+        |s: &Arc<LmdbState>| PinReader::new(s.clone()).iter().map(|p| p.expect("pin")).collect::<Vec<_>>();
     assert_eq!(pins(&to), pins(&from));
     assert_eq!(to.durable(), at(500), "durable when it returns");
 
@@ -405,7 +409,7 @@ fn an_installed_snapshot_equals_a_replayed_log() {
 #[test]
 fn a_snapshot_shows_one_moment_while_writes_go_on() {
     let dir = tempfile::tempdir().expect("tempdir");
-    let store = Arc::new(open_state(dir.path(), &Options { map_size: 16 << 20, ..TINY }).expect("open"));
+    let store = Arc::new(open_state(dir.path(), &StoreOptions { map_size: 16 << 20, ..TINY }).expect("open"));
     let mut machine = machine(&store);
     fill(&mut machine, 1, 100);
     let pins = store.count(Table::Pins) as usize;
@@ -753,7 +757,7 @@ fn speed_of_the_stores() {
     let rate = |what: &str, count: u64, since: std::time::Instant| {
         println!("{what}: {:.0}/s", count as f64 / since.elapsed().as_secs_f64());
     };
-    let mut log = open_log(&dir.path().join("log"), &Options::default()).expect("open");
+    let mut log = open_log(&dir.path().join("log"), &StoreOptions::default()).expect("open");
     let (data, mut next) = ("x".repeat(150), 1);
     for size in [1, 64, 1_000] {
         let started = std::time::Instant::now();
@@ -764,7 +768,7 @@ fn speed_of_the_stores() {
         }
         rate(&format!("log entries, {size} per commit"), rounds * size, started);
     }
-    let store = Arc::new(open_state(&dir.path().join("state"), &Options::default()).expect("open"));
+    let store = Arc::new(open_state(&dir.path().join("state"), &StoreOptions::default()).expect("open"));
     let mut machine = machine(&store);
     let (singles, batches) = (100_000, 200);
     let commands: Vec<_> = (1..=singles).map(|n| Command::Pin(PinChange::Put(Box::new(pin(n))))).collect();
@@ -794,21 +798,21 @@ fn speed_of_the_stores() {
         started,
     );
     let started = std::time::Instant::now();
-    rate("pins listed", Pins::new(store.clone()).iter().filter(|p| p.is_ok()).count() as u64, started);
+    rate("pins listed", PinReader::new(store.clone()).iter().filter(|p| p.is_ok()).count() as u64, started);
     let mut text = Vec::new();
     let started = std::time::Instant::now();
-    let count = transfer::export(&Pins::new(store.clone()), &mut text).expect("export");
+    let count = transfer::export(&PinReader::new(store.clone()), &mut text).expect("export");
     rate("pins exported as JSON", count, started);
     let started = std::time::Instant::now();
     let read = transfer::import(&text[..], transfer::ImportOptions::default()).filter(|p| p.is_ok()).count();
     rate("pins read from JSON", read as u64, started);
     drop(text);
     let started = std::time::Instant::now();
-    let other = open_state(&dir.path().join("other"), &Options::default()).expect("open");
+    let other = open_state(&dir.path().join("other"), &StoreOptions::default()).expect("open");
     install(&store, &other, 1 << 20);
     rate("rows installed from a snapshot", store.count(Table::Pins), started);
     drop((machine, store));
     let started = std::time::Instant::now();
-    let store = open_state(&dir.path().join("state"), &Options::default()).expect("open");
+    let store = open_state(&dir.path().join("state"), &StoreOptions::default()).expect("open");
     println!("opened {} pins in {:?}", store.count(Table::Pins), started.elapsed());
 }

@@ -2,7 +2,7 @@
 //! unless everything still reads the same.
 
 use super::*;
-use crate::store::lmdb::{open_state, Options};
+use crate::store::lmdb::{open_state, StoreOptions};
 use crate::store::Applied;
 use crate::store::{StateStore, Table, WriteBatch};
 
@@ -23,12 +23,13 @@ impl Random {
     }
 }
 
-const TINY: Options = Options { map_size: 4 << 20, map_limit: 1 << 30, reserve: 0, compact_from: u64::MAX };
+const TINY: StoreOptions =
+    StoreOptions { map_size: 4 << 20, map_limit: 1 << 30, reserve: 0, compact_from: u64::MAX };
 
 type Row = (String, Vec<u8>, Vec<u8>);
 
 fn rows(path: &Path) -> (PageReport, Vec<Row>) {
-    let pages = Pages::open(path, None).expect("meta pages");
+    let pages = PageFile::open(path, None).expect("meta pages");
     let mut rows = Vec::new();
     let found = pages.walk(&["pins"], &mut |table, key, value| {
         rows.push((table.to_owned(), key.to_vec(), value.to_vec()));
@@ -88,7 +89,7 @@ fn a_file_of_a_system_with_other_words_is_told_from_a_damaged_one() {
     let error = verify(&file).expect_err("of another system");
     assert_eq!(error.kind(), pinfold_base::Kind::Version, "{error}");
     assert!(error.message().contains(&format!("by a {}-bit pinfold", 8 * other)), "{error}");
-    let clause = Pages::open(&file, None).map(drop).expect_err("of another system");
+    let clause = PageFile::open(&file, None).map(drop).expect_err("of another system");
     assert!(
         clause.starts_with(&format!("it was written by a {}-bit system, but this is", 8 * other)),
         "{clause}"
@@ -142,7 +143,7 @@ fn no_flipped_byte_of_a_page_in_use_is_read_as_something_else_but_in_a_value() {
         };
         bytes[at] ^= 1 + random.below(255) as u8;
         std::fs::write(&scratch, &bytes).expect("file");
-        let Ok(pages) = Pages::open(&scratch, None) else {
+        let Ok(pages) = PageFile::open(&scratch, None) else {
             noticed += 1;
             continue;
         };

@@ -26,23 +26,23 @@ fn held(content: &str, holders: &[u64]) -> Pin {
     }
 }
 
-fn added(id: Id) -> Op {
+fn added(id: EntryId) -> Op {
     Op::Claim(id, Claim::Added(Box::default()))
 }
 
 fn record(world: &World, content: &str) -> Option<Pin> {
-    Pins::new(world.tree.0.clone()).get(&cid(content)).expect("readable")
+    PinReader::new(world.tree.0.clone()).get(&cid(content)).expect("readable")
 }
 
 /// Every command and operation that came with claims, in an order in which all are accepted.
 pub(crate) fn every_kind() -> [Command; 3] {
     let [t, u, v] = ["claimed", "successor", "folder"].map(|content| StoredCid(cid(content)));
     let metadata = [(pinfold_base::types::PUBLIC_KEY.to_owned(), "true".to_owned())].into();
-    let full = Added {
+    let full = AddedClaim {
         name: "n".into(),
         metadata,
         expires: Some(9),
-        copies: Some(Factors(1, 2)),
+        copies: Some(ReplicationFactors(1, 2)),
         is_presumed: false,
     };
     let ops = vec![
@@ -55,10 +55,10 @@ pub(crate) fn every_kind() -> [Command; 3] {
         added(120),
         added(121),
         Op::Repin { id: 120, from: Box::default(), to: Box::new(full) },
-        Op::End(120, Ending::Expiry(8)),
-        Op::End(121, Ending::Unpin),
+        Op::End(120, ClaimEnd::Expiry(8)),
+        Op::End(121, ClaimEnd::Unpin),
         Op::Rekeep(122, Some(v)),
-        Op::Set(122, Setting::MinBoards(Some(2))),
+        Op::Set(122, EntrySetting::MinBoards(Some(2))),
         Op::Rebundle {
             keeper: v,
             from: Box::new(Bundle::only(v.0)),
@@ -67,12 +67,12 @@ pub(crate) fn every_kind() -> [Command; 3] {
         },
         Op::Recount {
             cid: t,
-            factors: Factors(2, 2),
+            factors: ReplicationFactors(2, 2),
             holders: vec![peer(3).to_bytes()],
             review: Some(vec![1]),
         },
         Op::Adopt { cid: u, request: 0, is_replaced: false },
-        Op::Note { note: Note::Ages, from: None, to: Some(vec![1]) },
+        Op::Note { note: LeaderNote::Ages, from: None, to: Some(vec![1]) },
     ];
     [
         Command::Version(RaiseVersion(version::CLAIMS)),
@@ -92,9 +92,9 @@ pub(crate) fn link_and_split() -> [Command; 3] {
         made: Timestamp::from_secs(1),
         until: Timestamp::from_secs(2),
     };
-    let linked = Entry::new(link.id, "l", Body::Pinned { path: "p".into(), name: "n".into() }, 1);
+    let linked = Entry::new(link.id, "l", EntryKind::Pinned { path: "p".into(), name: "n".into() }, 1);
     let whole = StoredCid(cid("whole"));
-    let added_folder = Entry::new(124, "whole", Body::Folder(Folder::default()), 1);
+    let added_folder = Entry::new(124, "whole", EntryKind::Folder(Folder::default()), 1);
     let ops = vec![
         Op::AdoptLink(link.id),
         keep("linked"),
@@ -144,7 +144,7 @@ fn checking_world() -> World {
 fn an_entry_gets_its_own_pin_only_if_it_is_as_the_leader_saw_it() {
     let mut world = checking_world();
     world.apply([keep("whole"), keep("gone"), file(20, ROOT, "a", "whole"), file(21, ROOT, "b", "whole")]);
-    world.apply([keep("c"), file(22, ROOT, "c", "c"), added(22), Op::End(22, Ending::Unpin)]);
+    world.apply([keep("c"), file(22, ROOT, "c", "c"), added(22), Op::End(22, ClaimEnd::Unpin)]);
     world.apply([Op::Discard(first(21))]);
     let own = |id, kept_by: Option<&str>, content| Op::PinOwn {
         id,
@@ -197,9 +197,10 @@ fn an_entry_is_a_claim_however_it_came_to_a_pin_with_other_claims() {
 fn a_review_that_has_not_seen_a_file_lowers_and_releases_nothing() {
     let mut world = world();
     world.apply([Op::Keep(held("a", &[1, 2, 3]).encode()), file(20, ROOT, "part", "a"), Op::Review]);
-    let review = world.tree.note(Note::Review).expect("readable");
+    let review = world.tree.note(LeaderNote::Review).expect("readable");
     let a = StoredCid(cid("a"));
-    let recount = |review| Op::Recount { cid: a, factors: Factors(1, 1), holders: Vec::new(), review };
+    let recount =
+        |review| Op::Recount { cid: a, factors: ReplicationFactors(1, 1), holders: Vec::new(), review };
     let from = Box::new(Bundle::only(a.0));
     let to = Box::new(Bundle { next: Some(StoredCid(cid("rest"))), ..Bundle::only(a.0) });
     let prune =
@@ -208,14 +209,14 @@ fn a_review_that_has_not_seen_a_file_lowers_and_releases_nothing() {
 
     world.apply(again(21));
     world.apply([recount(review.clone())]);
-    assert_eq!(record(&world, "a").map(|pin| pin.factors()), Some(Factors(3, 3)));
+    assert_eq!(record(&world, "a").map(|pin| pin.factors()), Some(ReplicationFactors(3, 3)));
     assert_eq!(world.try_to(prune(review)), Err(Kind::Conflict));
 
-    let review = world.tree.note(Note::Review).expect("readable");
+    let review = world.tree.note(LeaderNote::Review).expect("readable");
     world.apply([recount(review.clone())].into_iter().chain(prune(review)));
     assert_eq!(
         record(&world, "a").map(|pin| (pin.factors(), pin.allocations.len())),
-        Some((Factors(1, 1), 3))
+        Some((ReplicationFactors(1, 1), 3))
     );
     assert!(world.has("rest"));
     world.apply(again(22));
@@ -277,9 +278,13 @@ fn no_command_about_pins_removes_or_weakens_an_ordinary_file() {
                 6 => Command::Request(RequestChange::End(RequestId { cid: stored.0, id: below(3) })),
                 7 => tree(vec![Op::End(
                     any,
-                    [Ending::Unpin, Ending::Removal, Ending::Expiry(9)][below(3) as usize],
+                    [ClaimEnd::Unpin, ClaimEnd::Removal, ClaimEnd::Expiry(9)][below(3) as usize],
                 )]),
-                8 => tree(vec![Op::Repin { id: any, from: Box::default(), to: Box::new(Added::of(&pin)) }]),
+                8 => tree(vec![Op::Repin {
+                    id: any,
+                    from: Box::default(),
+                    to: Box::new(AddedClaim::of(&pin)),
+                }]),
                 9 => tree(vec![Op::Erase(stored)]),
                 _ => Command::Public(PublicChange::MarkPin(stored, below(2) == 0)),
             };

@@ -69,12 +69,12 @@ impl<const N: usize> Environment<N> {
 
 #[cfg(test)]
 mod tests {
-    use crate::store::{open_state, Applied, Options, StateStore as _, Table, WriteBatch};
+    use crate::store::{open_state, Applied, StateStore as _, StoreOptions, Table, WriteBatch};
 
     #[test]
     fn the_file_shrinks_once_its_rows_are_deleted_and_no_snapshot_reads_it() {
         let (folder, options) =
-            (tempfile::tempdir().unwrap(), Options { compact_from: 1 << 20, ..Options::default() });
+            (tempfile::tempdir().unwrap(), StoreOptions { compact_from: 1 << 20, ..StoreOptions::default() });
         let size = || folder.path().join("generation-1/data.mdb").metadata().unwrap().len();
         let state = open_state(folder.path(), &options).unwrap();
         let commit = |index, keys: std::ops::Range<u16>, exist: bool| {

@@ -12,24 +12,24 @@ const PREFIX: &str = "pinset-";
 const SUFFIX: &str = ".ndjson";
 
 /// The backups of one folder, as they were when it was looked at.
-pub struct Shelf {
+pub struct BackupRotation {
     dir: PathBuf,
     /// Sorted.
     numbers: Vec<u64>,
 }
 
-impl Shelf {
+impl BackupRotation {
     /// Looks into a folder, which is made if it is not there.
-    pub fn of(dir: &Path) -> Result<Shelf> {
+    pub fn of(dir: &Path) -> Result<BackupRotation> {
         let doing = || format!("the backup folder {}", dir.display());
         pinfold_base::durable::make_folder(dir)?;
         let mut numbers = Vec::new();
         for entry in std::fs::read_dir(dir).context(doing())? {
             let name = entry.context(doing())?.file_name();
-            numbers.extend(name.to_str().and_then(Shelf::number_of));
+            numbers.extend(name.to_str().and_then(BackupRotation::number_of));
         }
         numbers.sort_unstable();
-        Ok(Shelf { dir: dir.to_owned(), numbers })
+        Ok(BackupRotation { dir: dir.to_owned(), numbers })
     }
 
     pub fn newest(&self) -> Option<PathBuf> {
@@ -66,6 +66,6 @@ impl Shelf {
     }
 
     fn file(&self, number: u64) -> PathBuf {
-        self.dir.join(Shelf::name_of(number))
+        self.dir.join(BackupRotation::name_of(number))
     }
 }
