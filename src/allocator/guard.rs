@@ -1,16 +1,16 @@
 //! The guard: whether copies of a pin may be given up. Pure.
 //!
 //! Whatever wants to drop a copy (removal, drain, rebalance, failover, fewer copies, the split of a folder's pin)
-//! describes that as a [`Release`] and asks [`judge`]. What counts as verified since the action was asked for is tracked
+//! describes that as a [`CopyRelease`] and asks [`judge`]. What counts as verified since the action was asked for is tracked
 //! in [`super::verification`].
 
-use super::repin::Held;
+use super::repin::CopyState;
 use libp2p::PeerId;
 use pinfold_base::planted::{self, Bug};
 
 /// What is known about one holder's copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Evidence {
+pub enum CopyEvidence {
     /// Read and hashed since the action was asked for.
     Verified,
     /// Complete according to the holder's records.
@@ -25,27 +25,27 @@ pub enum Evidence {
     Unknown,
 }
 
-impl Evidence {
+impl CopyEvidence {
     /// Whether the copy is complete as far as anyone knows.
     pub fn is_complete(self) -> bool {
-        matches!(self, Evidence::Verified | Evidence::Unverified)
+        matches!(self, CopyEvidence::Verified | CopyEvidence::Unverified)
     }
 }
 
-impl From<Held> for Evidence {
-    fn from(held: Held) -> Self {
+impl From<CopyState> for CopyEvidence {
+    fn from(held: CopyState) -> Self {
         match held {
-            Held::Pinned => Evidence::Unverified,
-            Held::Coming => Evidence::Coming,
-            Held::Failed => Evidence::Failed,
-            Held::Unknown => Evidence::Unknown,
+            CopyState::Pinned => CopyEvidence::Unverified,
+            CopyState::Coming => CopyEvidence::Coming,
+            CopyState::Failed => CopyEvidence::Failed,
+            CopyState::Unknown => CopyEvidence::Unknown,
         }
     }
 }
 
 /// Copies that are to be given up, and those that are relied on instead.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Release {
+pub struct CopyRelease {
     /// Empty where a pin takes over content from another pin.
     pub giving_up: Vec<PeerId>,
     /// Every one of these must verify its copy.
@@ -54,7 +54,7 @@ pub struct Release {
     pub fewest: usize,
 }
 
-impl Release {
+impl CopyRelease {
     /// These holders without those that give up their copy.
     pub fn remaining(&self, holders: &[PeerId]) -> Vec<PeerId> {
         holders.iter().filter(|holder| !self.giving_up.contains(holder)).copied().collect()
@@ -62,7 +62,7 @@ impl Release {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum GuardVerdict {
     Agreed,
     /// The remaining copies are complete by their records, and have to be read.
     Verify,
@@ -71,26 +71,27 @@ pub enum Verdict {
 }
 
 /// Whether a release may go ahead.
-pub fn judge(release: &Release, evidence: &dyn Fn(&PeerId) -> Evidence) -> Verdict {
-    let Release { giving_up, keeping, fewest } = release;
+pub fn judge(release: &CopyRelease, evidence: &dyn Fn(&PeerId) -> CopyEvidence) -> GuardVerdict {
+    let CopyRelease { giving_up, keeping, fewest } = release;
     if giving_up.is_empty() && planted::is(Bug::SplitWithoutCopies) {
-        return Verdict::Agreed;
+        return GuardVerdict::Agreed;
     }
     // Content that nobody ever fetched must not block a board for good. A damaged copy is different: it may be nearly
     // all that is left.
     let is_empty = |peer: &PeerId| match evidence(peer) {
-        Evidence::Failed | Evidence::Coming => planted::is(Bug::DamagedCountsAsEmpty),
-        other => other == Evidence::Empty,
+        CopyEvidence::Failed | CopyEvidence::Coming => planted::is(Bug::DamagedCountsAsEmpty),
+        other => other == CopyEvidence::Empty,
     };
     if !giving_up.is_empty() && giving_up.iter().chain(keeping).all(is_empty) {
-        return Verdict::Agreed;
+        return GuardVerdict::Agreed;
     }
     if keeping.len() < (*fewest).max(1) || !keeping.iter().all(|peer| evidence(peer).is_complete()) {
-        return Verdict::Wait;
+        return GuardVerdict::Wait;
     }
-    if keeping.iter().all(|peer| evidence(peer) == Evidence::Verified) || planted::is(Bug::RecordsAsProof) {
-        Verdict::Agreed
+    if keeping.iter().all(|peer| evidence(peer) == CopyEvidence::Verified) || planted::is(Bug::RecordsAsProof)
+    {
+        GuardVerdict::Agreed
     } else {
-        Verdict::Verify
+        GuardVerdict::Verify
     }
 }

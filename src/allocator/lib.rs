@@ -24,7 +24,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// One metric of a candidate, in the order of `allocate_by`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Weighed {
+pub struct WeightedMetric {
     /// For ordering: more is better.
     pub weight: i64,
     /// For grouping, when `partitionable`.
@@ -40,11 +40,11 @@ pub struct Candidate {
     /// Equal for peers on one machine.
     pub machine: u64,
     /// Its metrics, one per `allocate_by` name.
-    pub metrics: Vec<Weighed>,
+    pub metrics: Vec<WeightedMetric>,
 }
 
 #[derive(Clone, Debug)]
-pub struct Request<'a> {
+pub struct AllocationRequest<'a> {
     /// Fewest copies (-1 with `max` -1: everywhere).
     pub min: i32,
     pub max: i32,
@@ -85,7 +85,7 @@ pub fn check_factors(min: i32, max: i32) -> Result<()> {
 ///
 /// # Errors
 /// [`pinfold_base::Kind::Unavailable`] `not enough peers to allocate CID…` with the counts.
-pub fn allocate(request: &Request<'_>) -> Result<Vec<PeerId>> {
+pub fn allocate(request: &AllocationRequest<'_>) -> Result<Vec<PeerId>> {
     check_factors(request.min, request.max)?;
     if request.min < 0 {
         return Ok(Vec::new());

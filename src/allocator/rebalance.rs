@@ -1,7 +1,7 @@
 //! Which copies move so that the peers are filled evenly. Pure.
 //!
 //! Allocation looks forward only: a board that joins later gets new pins and none of the old ones. The
-//! [`Planner`] walks over all pins once and says, one pin at a time, which copy should go from where to where, so
+//! [`RebalancePlanner`] walks over all pins once and says, one pin at a time, which copy should go from where to where, so
 //! that in the end allocation is about as if it had been made anew: copies of one pin lie in as many groups (machines, tags) as
 //! they can, and within that every peer holds copies in proportion to its capacity. It goes by the number of copies,
 //! which the replicated state tells exactly, and not by measured space, which lags behind (what was
@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 
 /// A peer that takes part.
 #[derive(Clone, Debug)]
-pub struct Slot {
+pub struct PeerCapacity {
     /// Who, with its tags among its metrics.
     pub candidate: Candidate,
     /// What it can hold, in any unit that all share; 0 counts as 1.
@@ -28,23 +28,23 @@ pub struct Slot {
 
 /// One copy on its way.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Swap {
+pub struct CopyMove {
     pub from: PeerId,
     pub to: PeerId,
 }
 
 #[derive(Clone, Debug)]
-pub struct Planner {
-    slots: Vec<Slot>,
+pub struct RebalancePlanner {
+    slots: Vec<PeerCapacity>,
     /// How many copies each slot should have; `None` in the second round.
     shares: Option<Vec<u64>>,
 }
 
-impl Planner {
+impl RebalancePlanner {
     /// Over these peers, and so many pins; holders that are not among the peers keep what they have.
-    pub fn new(slots: Vec<Slot>, pins: u64) -> Self {
+    pub fn new(slots: Vec<PeerCapacity>, pins: u64) -> Self {
         let shares = Some(shares(&slots, pins));
-        Planner { slots, shares }
+        RebalancePlanner { slots, shares }
     }
 
     /// To be called after all pins were considered: whether all of them shall be considered once more.
@@ -53,12 +53,12 @@ impl Planner {
     }
 
     /// The peers with the numbers of copies they will have.
-    pub fn slots(&self) -> &[Slot] {
+    pub fn slots(&self) -> &[PeerCapacity] {
         &self.slots
     }
 
     /// Which copy of a pin with these holders should move, if any; the copy counts as moved from then on.
-    pub fn consider(&mut self, holders: &[PeerId]) -> Option<Swap> {
+    pub fn consider(&mut self, holders: &[PeerId]) -> Option<CopyMove> {
         let givers: Vec<usize> = self.indices(|s| holders.contains(&s.candidate.peer));
         let takers: Vec<usize> = self.indices(|s| !holders.contains(&s.candidate.peer));
         let now = self.spread(givers.iter().copied());
@@ -86,10 +86,10 @@ impl Planner {
         let (_, giver, taker) = best?;
         self.slots[giver].copies -= 1;
         self.slots[taker].copies += 1;
-        Some(Swap { from: self.slots[giver].candidate.peer, to: self.slots[taker].candidate.peer })
+        Some(CopyMove { from: self.slots[giver].candidate.peer, to: self.slots[taker].candidate.peer })
     }
 
-    fn indices(&self, of: impl Fn(&Slot) -> bool) -> Vec<usize> {
+    fn indices(&self, of: impl Fn(&PeerCapacity) -> bool) -> Vec<usize> {
         let mut found: Vec<usize> = (0..self.slots.len()).filter(|i| of(&self.slots[*i])).collect();
         found.sort_by_key(|i| self.slots[*i].candidate.peer);
         found
@@ -133,7 +133,7 @@ impl Planner {
 
 /// What each slot should have of all copies: in proportion to its capacity, at most one of each pin, in whole copies.
 /// Where a copy could be counted here or there, it is counted where more are already.
-fn shares(slots: &[Slot], pins: u64) -> Vec<u64> {
+fn shares(slots: &[PeerCapacity], pins: u64) -> Vec<u64> {
     let mut left: u128 = slots.iter().map(|s| u128::from(s.copies)).sum();
     let mut shares = vec![0u64; slots.len()];
     let mut open: Vec<usize> = (0..slots.len()).collect();

@@ -11,7 +11,7 @@
 //! least its minimum is left alone. Neither function takes the last holder away, and when no one can be added
 //! nothing is taken away either.
 
-use super::guard::{judge, Evidence, Release, Verdict};
+use super::guard::{judge, CopyEvidence, CopyRelease, GuardVerdict};
 use super::{rank, Candidate};
 use libp2p::PeerId;
 use pinfold_base::planted::{self, Bug};
@@ -37,8 +37,8 @@ impl HolderState {
     }
 
     /// What a holder is for one pin. A full board that has failed to store its copy is replaced like a dead one.
-    pub fn for_copy(self, is_full: bool, copy: Evidence) -> HolderState {
-        let has_failed = is_full && copy == Evidence::Failed && !planted::is(Bug::FullBoardCounts);
+    pub fn for_copy(self, is_full: bool, copy: CopyEvidence) -> HolderState {
+        let has_failed = is_full && copy == CopyEvidence::Failed && !planted::is(Bug::FullBoardCounts);
         if self == HolderState::Live && has_failed {
             HolderState::Gone
         } else {
@@ -49,7 +49,7 @@ impl HolderState {
 
 /// What a holder says about its copy.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Held {
+pub enum CopyState {
     Pinned,
     Coming,
     Failed,
@@ -58,7 +58,7 @@ pub enum Held {
 
 /// A pin that some peers hold, as far as moving it needs to know.
 #[derive(Clone, Copy, Debug)]
-pub struct Subject<'a> {
+pub struct PinPlacement<'a> {
     /// Fewest copies.
     pub min: usize,
     pub max: usize,
@@ -66,16 +66,16 @@ pub struct Subject<'a> {
     pub holders: &'a [PeerId],
 }
 
-impl Subject<'_> {
+impl PinPlacement<'_> {
     /// Whether it has more or fewer holders than its factors allow.
     pub fn is_miscounted(&self) -> bool {
         !(self.min..=self.max).contains(&self.holders.len())
     }
 
     /// Whether [`grow`] or [`settle`] may have something to do.
-    pub fn needs_attention(&self, standing: &dyn Fn(&PeerId) -> HolderState, repin: bool) -> bool {
-        let is_going = |peer| matches!(standing(peer), HolderState::Leaving | HolderState::Expelled);
-        let staying = self.holders.iter().filter(|peer| standing(peer).is_staying()).count();
+    pub fn needs_attention(&self, state_of: &dyn Fn(&PeerId) -> HolderState, repin: bool) -> bool {
+        let is_going = |peer| matches!(state_of(peer), HolderState::Leaving | HolderState::Expelled);
+        let staying = self.holders.iter().filter(|peer| state_of(peer).is_staying()).count();
         self.is_miscounted() || self.holders.iter().any(is_going) || repin && staying < self.min
     }
 }
@@ -84,17 +84,17 @@ impl Subject<'_> {
 /// themselves are told anew only much later: ten thousand pins must not all go to the peer that was the
 /// emptiest when it was last asked.
 #[derive(Clone, Debug, Default)]
-pub struct Pool {
+pub struct CandidatePool {
     candidates: Vec<Candidate>,
     costs: Vec<i64>,
     /// How many copies each peer has been chosen to give up.
     released: BTreeMap<PeerId, i64>,
 }
 
-impl Pool {
+impl CandidatePool {
     /// `costs`: by how much one copy lowers each metric, in the order of the candidates' metrics.
     pub fn new(candidates: Vec<Candidate>, costs: Vec<i64>) -> Self {
-        Pool { candidates, costs, released: BTreeMap::new() }
+        CandidatePool { candidates, costs, released: BTreeMap::new() }
     }
 
     /// By how much one copy lowers each metric; empty while nobody has said.
@@ -153,7 +153,7 @@ impl Pool {
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Growth {
+pub struct GrownAllocation {
     /// The allocations as they should be; `None` when they are.
     pub to: Option<Vec<PeerId>>,
     /// Copies that are missing and that nobody can hold.
@@ -162,16 +162,16 @@ pub struct Growth {
     pub ask: bool,
 }
 
-struct Sorted {
+struct HolderGroups {
     staying: Vec<PeerId>,
     leaving: Vec<PeerId>,
     expelled: Vec<PeerId>,
 }
 
-fn sort(holders: &[PeerId], standing: &dyn Fn(&PeerId) -> HolderState) -> Sorted {
-    let mut sorted = Sorted { staying: Vec::new(), leaving: Vec::new(), expelled: Vec::new() };
+fn sort(holders: &[PeerId], state_of: &dyn Fn(&PeerId) -> HolderState) -> HolderGroups {
+    let mut sorted = HolderGroups { staying: Vec::new(), leaving: Vec::new(), expelled: Vec::new() };
     for holder in holders {
-        match standing(holder) {
+        match state_of(holder) {
             HolderState::Live | HolderState::Silent => sorted.staying.push(*holder),
             HolderState::Leaving => sorted.leaving.push(*holder),
             HolderState::Expelled => sorted.expelled.push(*holder),
@@ -184,12 +184,12 @@ fn sort(holders: &[PeerId], standing: &dyn Fn(&PeerId) -> HolderState) -> Sorted
 /// Adds holders where the minimum has risen, where live ones are fewer than the minimum (only with `repin`), or where
 /// some are to be emptied.
 pub fn grow(
-    pin: &Subject<'_>,
-    standing: &dyn Fn(&PeerId) -> HolderState,
-    pool: &mut Pool,
+    pin: &PinPlacement<'_>,
+    state_of: &dyn Fn(&PeerId) -> HolderState,
+    pool: &mut CandidatePool,
     repin: bool,
-) -> Growth {
-    let Sorted { staying, leaving, expelled } = sort(pin.holders, standing);
+) -> GrownAllocation {
+    let HolderGroups { staying, leaving, expelled } = sort(pin.holders, state_of);
     let wanted = if !leaving.is_empty() || !expelled.is_empty() {
         // One for one: whoever asked a peer to leave did not ask for fewer copies.
         let now = staying.len() + leaving.len() + expelled.len();
@@ -211,39 +211,39 @@ pub fn grow(
     let cares = repin || pin.holders.len() < pin.min || !leaving.is_empty() || !expelled.is_empty();
     let ask = added.is_empty() && have >= pin.min.max(1) && (to.len() > pin.max || !leaving.is_empty());
     let short = if cares { pin.min.saturating_sub(have) } else { 0 };
-    Growth { to: (to != pin.holders).then_some(to), short, ask }
+    GrownAllocation { to: (to != pin.holders).then_some(to), short, ask }
 }
 
 /// Chooses which copies to give up: those of the leaving, and those beyond the maximum. `None` while the guard would have
 /// every choice wait. Among equally good holders, the `preferred` stay.
 pub fn settle(
-    pin: &Subject<'_>,
-    standing: &dyn Fn(&PeerId) -> HolderState,
-    pool: &Pool,
-    evidence: &dyn Fn(&PeerId) -> Evidence,
+    pin: &PinPlacement<'_>,
+    state_of: &dyn Fn(&PeerId) -> HolderState,
+    pool: &CandidatePool,
+    evidence: &dyn Fn(&PeerId) -> CopyEvidence,
     preferred: &[PeerId],
-) -> Option<Release> {
-    let Sorted { staying, leaving, .. } = sort(pin.holders, standing);
+) -> Option<CopyRelease> {
+    let HolderGroups { staying, leaving, .. } = sort(pin.holders, state_of);
     let complete: Vec<PeerId> = staying.iter().filter(|peer| evidence(peer).is_complete()).copied().collect();
     let all_but = |keeping: Vec<PeerId>, of: &[PeerId]| {
         let giving_up = of.iter().filter(|peer| !keeping.contains(peer)).copied().collect();
-        Release { giving_up, keeping, fewest: pin.max }
+        CopyRelease { giving_up, keeping, fewest: pin.max }
     };
     if complete.len() >= pin.max {
         let release = all_but(pool.best(pin.max, &complete, preferred), pin.holders);
         return (!release.giving_up.is_empty()).then_some(release);
     }
     let surplus = pin.holders.len().saturating_sub(pin.max);
-    let gone = pin.holders.iter().rev().filter(|peer| standing(peer) == HolderState::Gone);
+    let gone = pin.holders.iter().rev().filter(|peer| state_of(peer) == HolderState::Gone);
     let choices = [
-        Release { giving_up: leaving, keeping: staying.clone(), fewest: pin.min },
-        Release { giving_up: gone.take(surplus).copied().collect(), keeping: complete, fewest: pin.min },
+        CopyRelease { giving_up: leaving, keeping: staying.clone(), fewest: pin.min },
+        CopyRelease { giving_up: gone.take(surplus).copied().collect(), keeping: complete, fewest: pin.min },
         // Only for content that nobody has.
         all_but(pool.best(pin.max, &staying, preferred), &staying),
     ];
     choices.into_iter().find(|release| {
         let is_possible = !release.giving_up.is_empty() && release.keeping.len() >= pin.min.max(1);
-        is_possible && judge(release, evidence) != Verdict::Wait
+        is_possible && judge(release, evidence) != GuardVerdict::Wait
     })
 }
 
@@ -253,24 +253,24 @@ pub fn is_held_by(peer: &PeerId, is_everywhere: bool, allocations: &[PeerId]) ->
 }
 
 /// The release by which a peer is removed although no other can take its place: one verified copy is the least.
-pub fn removal(peer: PeerId, holders: &[PeerId], standing: &dyn Fn(&PeerId) -> HolderState) -> Release {
-    let mut keeping = sort(holders, standing).staying;
+pub fn removal(peer: PeerId, holders: &[PeerId], state_of: &dyn Fn(&PeerId) -> HolderState) -> CopyRelease {
+    let mut keeping = sort(holders, state_of).staying;
     keeping.retain(|holder| *holder != peer);
-    Release { giving_up: vec![peer], keeping, fewest: 1 }
+    CopyRelease { giving_up: vec![peer], keeping, fewest: 1 }
 }
 
 /// The release that ends a move between two peers, both of which are among the `holders`.
-pub fn exchange(giver: PeerId, holders: &[PeerId], standing: &dyn Fn(&PeerId) -> HolderState) -> Release {
-    Release { fewest: holders.len() - 1, ..removal(giver, holders, standing) }
+pub fn exchange(giver: PeerId, holders: &[PeerId], state_of: &dyn Fn(&PeerId) -> HolderState) -> CopyRelease {
+    CopyRelease { fewest: holders.len() - 1, ..removal(giver, holders, state_of) }
 }
 
 /// The release by which a pin takes over content from another pin. It needs its minimum of copies, or one on each of the
 /// `members` that stay, if those are fewer.
 pub fn replacement(
-    pin: &Subject<'_>,
-    standing: &dyn Fn(&PeerId) -> HolderState,
+    pin: &PinPlacement<'_>,
+    state_of: &dyn Fn(&PeerId) -> HolderState,
     members: &[PeerId],
-) -> Release {
-    let fewest = pin.min.min(sort(members, standing).staying.len());
-    Release { giving_up: Vec::new(), keeping: sort(pin.holders, standing).staying, fewest }
+) -> CopyRelease {
+    let fewest = pin.min.min(sort(members, state_of).staying.len());
+    CopyRelease { giving_up: Vec::new(), keeping: sort(pin.holders, state_of).staying, fewest }
 }

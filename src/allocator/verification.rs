@@ -5,8 +5,8 @@
 //! read their copies. So no clocks are compared, and nothing read for an earlier action counts. Nothing is stored either:
 //! after a restart, or on another leader, the pins that were under way are read again.
 
-use super::guard::{Evidence, Release};
-use super::repin::Subject;
+use super::guard::{CopyEvidence, CopyRelease};
+use super::repin::PinPlacement;
 use cid::Cid;
 use libp2p::PeerId;
 use pinfold_base::planted::{self, Bug};
@@ -28,13 +28,13 @@ struct Verification {
     holders: Vec<PeerId>,
     keeping: Vec<PeerId>,
     verified: Vec<PeerId>,
-    failed: BTreeMap<PeerId, Failure>,
+    failed: BTreeMap<PeerId, FailedVerification>,
     pursued_at: u64,
     is_paused: bool,
 }
 
 #[derive(Debug)]
-struct Failure {
+struct FailedVerification {
     at: u64,
     pause: u64,
 }
@@ -55,7 +55,7 @@ impl Verifications {
     }
 
     /// Takes note of a pin as it is now.
-    pub fn observe(&mut self, cid: &Cid, pin: &Subject<'_>) {
+    pub fn observe(&mut self, cid: &Cid, pin: &PinPlacement<'_>) {
         if self.open.get(cid).is_some_and(|open| open.max != pin.max || open.holders != pin.holders) {
             self.close(cid);
         }
@@ -75,14 +75,14 @@ impl Verifications {
     }
 
     /// What a holder's report means together with the results of its verification.
-    pub fn evidence(&self, cid: &Cid, peer: &PeerId, reported: Evidence, now: u64) -> Evidence {
-        let Some(open) = self.open.get(cid).filter(|_| reported == Evidence::Unverified) else {
+    pub fn evidence(&self, cid: &Cid, peer: &PeerId, reported: CopyEvidence, now: u64) -> CopyEvidence {
+        let Some(open) = self.open.get(cid).filter(|_| reported == CopyEvidence::Unverified) else {
             return reported;
         };
         if open.verified.contains(peer) {
-            Evidence::Verified
+            CopyEvidence::Verified
         } else if open.failed.get(peer).is_some_and(|failure| now < failure.at + failure.pause) {
-            Evidence::Failed
+            CopyEvidence::Failed
         } else {
             reported
         }
@@ -93,8 +93,8 @@ impl Verifications {
     pub fn pursue(
         &mut self,
         cid: &Cid,
-        pin: &Subject<'_>,
-        release: &Release,
+        pin: &PinPlacement<'_>,
+        release: &CopyRelease,
         now: u64,
     ) -> Option<(u64, Vec<PeerId>)> {
         if !self.open.contains_key(cid) && !self.make_room() {
@@ -141,7 +141,7 @@ impl Verifications {
             open.verified.push(peer);
         } else {
             let pause = open.failed.get(&peer).map_or(FIRST_RETRY_MS, |last| last.pause * 2);
-            open.failed.insert(peer, Failure { at: now, pause: pause.min(LEASE_MS / 2) });
+            open.failed.insert(peer, FailedVerification { at: now, pause: pause.min(LEASE_MS / 2) });
         }
     }
 

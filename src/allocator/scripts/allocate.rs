@@ -2,7 +2,7 @@
 //! `UPDATE_GOLDENFILES=1 cargo test` writes them anew; the diff is the change of behaviour.
 
 use super::machine_id;
-use crate::{allocate, Candidate, Request, Weighed};
+use crate::{allocate, AllocationRequest, Candidate, WeightedMetric};
 use goldenscript::{Command, Runner};
 use libp2p::PeerId;
 use std::collections::BTreeMap;
@@ -50,9 +50,13 @@ impl Runner for Script {
                         None => (arg.value.as_str(), None),
                     };
                     let peer = self.id(&name);
-                    let free =
-                        Weighed { weight: weight.parse()?, value: weight.into(), partitionable: false };
-                    let group = group.map(|g| Weighed { weight: 0, value: g.into(), partitionable: true });
+                    let free = WeightedMetric {
+                        weight: weight.parse()?,
+                        value: weight.into(),
+                        partitionable: false,
+                    };
+                    let group =
+                        group.map(|g| WeightedMetric { weight: 0, value: g.into(), partitionable: true });
                     let metrics = group.into_iter().chain([free]).collect();
                     let machine = machine_id(name.as_bytes());
                     self.candidates.insert(name, Candidate { peer, machine, metrics });
@@ -79,8 +83,13 @@ impl Runner for Script {
                 let preferred = self.ids(&text(args.lookup("prefer")));
                 args.reject_rest()?;
                 let candidates: Vec<Candidate> = self.candidates.values().cloned().collect();
-                let request =
-                    Request { min, max, current: &current, preferred: &preferred, candidates: &candidates };
+                let request = AllocationRequest {
+                    min,
+                    max,
+                    current: &current,
+                    preferred: &preferred,
+                    candidates: &candidates,
+                };
                 return Ok(match allocate(&request) {
                     Ok(chosen) if chosen.is_empty() => "everywhere".into(),
                     Ok(chosen) => self.names(&chosen),

@@ -19,10 +19,10 @@
 //! ```
 
 use super::machine_id;
-use crate::guard::{judge, Evidence, Verdict};
-use crate::rebalance::{Planner, Slot};
-use crate::repin::{grow, settle, Growth, HolderState, Pool, Subject};
-use crate::{Candidate, Weighed};
+use crate::guard::{judge, CopyEvidence, GuardVerdict};
+use crate::rebalance::{PeerCapacity, RebalancePlanner};
+use crate::repin::{grow, settle, CandidatePool, GrownAllocation, HolderState, PinPlacement};
+use crate::{Candidate, WeightedMetric};
 use goldenscript::{ArgumentConsumer, Command, Runner};
 use libp2p::PeerId;
 use std::collections::BTreeMap;
@@ -35,7 +35,7 @@ struct Script {
     ids: BTreeMap<String, PeerId>,
     candidates: BTreeMap<String, Candidate>,
     cost: i64,
-    standing: BTreeMap<PeerId, HolderState>,
+    state: BTreeMap<PeerId, HolderState>,
     slots: Vec<(String, u64)>,
     pins: Vec<Vec<PeerId>>,
 }
@@ -66,9 +66,9 @@ impl Script {
             Some((weight, group)) => (weight, Some(group)),
             None => (value, None),
         };
-        let free = Weighed { weight: weight.parse()?, value: weight.into(), partitionable: false };
+        let free = WeightedMetric { weight: weight.parse()?, value: weight.into(), partitionable: false };
         let tags = group.into_iter().flat_map(|g| g.split('/'));
-        let tags = tags.map(|g| Weighed { weight: 0, value: g.into(), partitionable: true });
+        let tags = tags.map(|g| WeightedMetric { weight: 0, value: g.into(), partitionable: true });
         Ok(Candidate {
             peer: self.id(name),
             machine: machine_id(name.as_bytes()),
@@ -76,17 +76,16 @@ impl Script {
         })
     }
 
-    fn pool(&self) -> Pool {
-        let live =
-            self.candidates.values().filter(|c| self.standing.get(&c.peer) == Some(&HolderState::Live));
+    fn pool(&self) -> CandidatePool {
+        let live = self.candidates.values().filter(|c| self.state.get(&c.peer) == Some(&HolderState::Live));
         let candidates: Vec<Candidate> = live.cloned().collect();
         let costs = candidates.first().map_or(Vec::new(), |c| {
             c.metrics.iter().map(|m| if m.partitionable { 0 } else { self.cost }).collect()
         });
-        Pool::new(candidates, costs)
+        CandidatePool::new(candidates, costs)
     }
 
-    fn tell(&self, growth: &Growth) -> String {
+    fn tell(&self, growth: &GrownAllocation) -> String {
         let mut words = Vec::new();
         words.extend(growth.to.as_ref().map(|to| self.names(to)));
         if growth.short > 0 {
@@ -111,7 +110,7 @@ impl Runner for Script {
                 for arg in args.rest_key() {
                     let name = arg.key.clone().expect("a key");
                     let candidate = self.candidate(&name, &arg.value)?;
-                    self.standing.insert(candidate.peer, HolderState::Live);
+                    self.state.insert(candidate.peer, HolderState::Live);
                     self.candidates.insert(name, candidate);
                 }
                 Ok(String::new())
@@ -132,12 +131,12 @@ impl Runner for Script {
                 for arg in args.rest_pos() {
                     self.candidates.remove(&arg.value);
                     let id = self.id(&arg.value);
-                    self.standing.insert(id, HolderState::Live);
+                    self.state.insert(id, HolderState::Live);
                 }
                 Ok(String::new())
             }
             word @ ("live" | "silent" | "leaving" | "gone" | "expelled") => {
-                let standing = match word {
+                let state = match word {
                     "live" => HolderState::Live,
                     "silent" => HolderState::Silent,
                     "leaving" => HolderState::Leaving,
@@ -146,7 +145,7 @@ impl Runner for Script {
                 };
                 for arg in args.rest_pos() {
                     let id = self.id(&arg.value);
-                    self.standing.insert(id, standing);
+                    self.state.insert(id, state);
                 }
                 Ok(String::new())
             }
@@ -162,29 +161,29 @@ impl Runner for Script {
                 let empty = self.list(&mut args, "empty");
                 let preferred = self.list(&mut args, "prefer");
                 args.reject_rest()?;
-                let map = self.standing.clone();
-                let standing = move |p: &PeerId| map.get(p).copied().unwrap_or(HolderState::Expelled);
+                let map = self.state.clone();
+                let state = move |p: &PeerId| map.get(p).copied().unwrap_or(HolderState::Expelled);
                 let held = |pinned: &[PeerId], p: &PeerId| match () {
-                    () if pinned.contains(p) => Evidence::Verified,
-                    () if unread.contains(p) => Evidence::Unverified,
-                    () if empty.contains(p) => Evidence::Empty,
-                    () if coming.contains(p) => Evidence::Coming,
-                    () if failed.contains(p) => Evidence::Failed,
-                    () => Evidence::Unknown,
+                    () if pinned.contains(p) => CopyEvidence::Verified,
+                    () if unread.contains(p) => CopyEvidence::Unverified,
+                    () if empty.contains(p) => CopyEvidence::Empty,
+                    () if coming.contains(p) => CopyEvidence::Coming,
+                    () if failed.contains(p) => CopyEvidence::Failed,
+                    () => CopyEvidence::Unknown,
                 };
                 let mut pool = self.pool();
                 match verb {
                     "grow" => {
-                        let pin = Subject { min, max, holders: &holders };
-                        let text = self.tell(&grow(&pin, &standing, &mut pool, repin));
+                        let pin = PinPlacement { min, max, holders: &holders };
+                        let text = self.tell(&grow(&pin, &state, &mut pool, repin));
                         return Ok(text);
                     }
                     "settle" => {
-                        let pin = Subject { min, max, holders: &holders };
+                        let pin = PinPlacement { min, max, holders: &holders };
                         let evidence = |p: &PeerId| held(&pinned, p);
-                        return Ok(match settle(&pin, &standing, &pool, &evidence, &preferred) {
+                        return Ok(match settle(&pin, &state, &pool, &evidence, &preferred) {
                             None => "too early, or nothing to do".into(),
-                            Some(release) if judge(&release, &evidence) == Verdict::Agreed => {
+                            Some(release) if judge(&release, &evidence) == GuardVerdict::Agreed => {
                                 self.names(&release.remaining(&holders))
                             }
                             Some(release) => format!("verify {}", self.names(&release.keeping)),
@@ -193,8 +192,9 @@ impl Runner for Script {
                     "trim" => {
                         let mut kept: BTreeMap<PeerId, usize> = BTreeMap::new();
                         for _ in 0..times {
-                            let pin = Subject { min, max, holders: &holders };
-                            let release = settle(&pin, &standing, &pool, &|_| Evidence::Verified, &preferred);
+                            let pin = PinPlacement { min, max, holders: &holders };
+                            let release =
+                                settle(&pin, &state, &pool, &|_| CopyEvidence::Verified, &preferred);
                             let release = release.ok_or("nothing to trim")?;
                             pool.release(&release.giving_up);
                             release.keeping.iter().for_each(|peer| *kept.entry(*peer).or_default() += 1);
@@ -205,8 +205,8 @@ impl Runner for Script {
                     "many" => {
                         let mut got: BTreeMap<PeerId, usize> = BTreeMap::new();
                         for _ in 0..times {
-                            let pin = Subject { min, max, holders: &holders };
-                            let growth = grow(&pin, &standing, &mut pool, repin);
+                            let pin = PinPlacement { min, max, holders: &holders };
+                            let growth = grow(&pin, &state, &mut pool, repin);
                             for new in growth.to.iter().flatten().filter(|p| !holders.contains(p)) {
                                 *got.entry(*new).or_default() += 1;
                             }
@@ -218,14 +218,14 @@ impl Runner for Script {
                 }
                 let mut story = Vec::new();
                 for _ in 0..10 {
-                    let pin = Subject { min, max, holders: &holders };
-                    let growth = grow(&pin, &standing, &mut pool, repin);
+                    let pin = PinPlacement { min, max, holders: &holders };
+                    let growth = grow(&pin, &state, &mut pool, repin);
                     let next = match (&growth.to, growth.ask) {
                         (Some(to), _) => {
                             pinned.extend(to.iter().filter(|p| !holders.contains(p)));
                             Some(to.clone())
                         }
-                        (None, true) => settle(&pin, &standing, &pool, &|p| held(&pinned, p), &preferred)
+                        (None, true) => settle(&pin, &state, &pool, &|p| held(&pinned, p), &preferred)
                             .map(|release| release.remaining(&holders)),
                         (None, false) => None,
                     };
@@ -254,9 +254,9 @@ impl Runner for Script {
                 let count = |peer: &PeerId| self.pins.iter().filter(|p| p.contains(peer)).count() as u64;
                 let slots = self.slots.iter().map(|(name, capacity)| {
                     let candidate = self.candidates[name].clone();
-                    Slot { copies: count(&candidate.peer), candidate, capacity: *capacity }
+                    PeerCapacity { copies: count(&candidate.peer), candidate, capacity: *capacity }
                 });
-                let mut planner = Planner::new(slots.collect(), self.pins.len() as u64);
+                let mut planner = RebalancePlanner::new(slots.collect(), self.pins.len() as u64);
                 let mut moved = 0;
                 loop {
                     for pin in &mut self.pins {

@@ -5,7 +5,7 @@
 
 use super::BackupService;
 use libp2p::PeerId;
-use pinfold_allocator::{allocate, Candidate, Request};
+use pinfold_allocator::{allocate, AllocationRequest, Candidate};
 use pinfold_base::error::{Error, Result};
 use pinfold_state::Pin;
 use std::collections::HashMap;
@@ -61,7 +61,7 @@ impl Placement {
             Some(last) => last.clone(),
             None => {
                 let among = |candidates: &[Candidate]| {
-                    allocate(&Request { min, max, current: &[], preferred: &[], candidates })
+                    allocate(&AllocationRequest { min, max, current: &[], preferred: &[], candidates })
                 };
                 let all = self.candidates();
                 let roomy: Vec<Candidate> = all.iter().filter(|board| fits(&board.peer)).cloned().collect();

@@ -26,7 +26,7 @@ use crate::{Keep, PinOptions};
 use cid::Cid;
 use futures::{stream, Stream, StreamExt};
 use libp2p::PeerId;
-use pinfold_allocator::{self as allocator, Candidate, Request};
+use pinfold_allocator::{self as allocator, AllocationRequest, Candidate};
 use pinfold_base::advice::here;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
@@ -589,7 +589,7 @@ fn allocated(
 ) -> Result<()> {
     let min = pin.replication_min;
     let max = pin.replication_max;
-    pin.allocations = allocator::allocate(&Request { min, max, current, preferred, candidates })?;
+    pin.allocations = allocator::allocate(&AllocationRequest { min, max, current, preferred, candidates })?;
     Ok(())
 }
 

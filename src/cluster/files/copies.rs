@@ -7,7 +7,7 @@ use crate::placement::copies::{Copies, HolderStatus};
 use crate::{PinOptions, ReplicaSummary, RequestStatus};
 use cid::Cid;
 use libp2p::PeerId;
-use pinfold_allocator::repin::Held;
+use pinfold_allocator::repin::CopyState;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::types::TrackerStatus;
 use pinfold_state::tree::{Entry, Lookup as _, Node, NodePath, ReplicationFactors};
@@ -149,10 +149,10 @@ impl Files {
         let stand = |pin: &Pin| {
             let said = members.iter().filter(|member| member.is_to_hold(pin)).map(|member| {
                 match held.get(&(member.peer_id, pin.cid)) {
-                    Some(Held::Pinned) => TrackerStatus::Pinned,
-                    Some(Held::Coming) => TrackerStatus::Pinning,
-                    Some(Held::Failed) => TrackerStatus::PinError,
-                    Some(Held::Unknown) | None => TrackerStatus::ClusterError,
+                    Some(CopyState::Pinned) => TrackerStatus::Pinned,
+                    Some(CopyState::Coming) => TrackerStatus::Pinning,
+                    Some(CopyState::Failed) => TrackerStatus::PinError,
+                    Some(CopyState::Unknown) | None => TrackerStatus::ClusterError,
                 }
             });
             ReplicaSummary::of(Copies::of(

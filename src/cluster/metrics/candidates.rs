@@ -2,7 +2,7 @@
 
 use super::MetricsService;
 use libp2p::PeerId;
-use pinfold_allocator::{self as allocator, Candidate, Request, Weighed};
+use pinfold_allocator::{self as allocator, AllocationRequest, Candidate, WeightedMetric};
 use pinfold_base::error::Result;
 use pinfold_state::Pin;
 
@@ -17,7 +17,7 @@ impl MetricsService {
         let candidates = if pin.is_everywhere() { Vec::new() } else { self.candidates() };
         let min = pin.replication_min;
         let max = pin.replication_max;
-        allocator::allocate(&Request { min, max, current, preferred, candidates: &candidates })
+        allocator::allocate(&AllocationRequest { min, max, current, preferred, candidates: &candidates })
     }
 
     /// The members that may get a pin: alive, neither drained nor full, no witnesses, their content at hand, with every metric.
@@ -38,7 +38,7 @@ impl MetricsService {
                     .iter()
                     .map(|name| {
                         let r = monitor.reading(name, &peer, now)?;
-                        Some(Weighed {
+                        Some(WeightedMetric {
                             weight: r.weight,
                             value: r.value.clone(),
                             partitionable: r.partitionable,

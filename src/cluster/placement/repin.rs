@@ -50,7 +50,7 @@ use libp2p::PeerId;
 use parking_lot::Mutex;
 pub(crate) use pass::Walk;
 use pass::{MovablePin, Passes, Report};
-use pinfold_allocator::guard::Evidence;
+use pinfold_allocator::guard::CopyEvidence;
 use pinfold_allocator::repin::HolderState;
 use pinfold_allocator::verification::Verifications;
 use pinfold_allocator::Candidate;
@@ -219,7 +219,7 @@ impl View {
     }
 
     /// What a holder is for one pin, given what is known of its copy.
-    fn of_copy(&self, peer: &PeerId, copy: Evidence) -> HolderState {
+    fn of_copy(&self, peer: &PeerId, copy: CopyEvidence) -> HolderState {
         self.of(peer).for_copy(self.full.contains(peer), copy)
     }
 

@@ -2,9 +2,9 @@
 
 use super::{blocks, contents, BlockId, Content, World};
 use libp2p::PeerId;
-use pinfold_allocator::guard::Evidence;
+use pinfold_allocator::guard::CopyEvidence;
 use pinfold_allocator::repin::HolderState;
-use pinfold_allocator::{Candidate, Weighed};
+use pinfold_allocator::{Candidate, WeightedMetric};
 use pinfold_base::clock::Timestamp;
 use pinfold_state::{Pin, PinMode};
 use pinfold_tracker::plan::{self, Achieved, Action, Record};
@@ -48,8 +48,11 @@ impl Board {
     }
 
     pub(super) fn candidate(&self) -> Candidate {
-        let free =
-            Weighed { weight: 100 - self.blocks.len() as i64, value: String::new(), partitionable: false };
+        let free = WeightedMetric {
+            weight: 100 - self.blocks.len() as i64,
+            value: String::new(),
+            partitionable: false,
+        };
         Candidate { peer: self.peer, machine: self.machine, metrics: vec![free] }
     }
 
@@ -64,12 +67,12 @@ impl Board {
     }
 
     /// What its records say.
-    pub(super) fn report(&self, content: Content, pin: &Pin) -> Evidence {
+    pub(super) fn report(&self, content: Content, pin: &Pin) -> CopyEvidence {
         match plan::settled_status(Some(pin), &self.peer, self.records.get(&content)) {
-            _ if !self.is_live() => Evidence::Unknown,
-            TrackerStatus::Pinned => Evidence::Unverified,
-            TrackerStatus::PinError | TrackerStatus::UnexpectedlyUnpinned => Evidence::Failed,
-            _ => Evidence::Coming,
+            _ if !self.is_live() => CopyEvidence::Unknown,
+            TrackerStatus::Pinned => CopyEvidence::Unverified,
+            TrackerStatus::PinError | TrackerStatus::UnexpectedlyUnpinned => CopyEvidence::Failed,
+            _ => CopyEvidence::Coming,
         }
     }
 

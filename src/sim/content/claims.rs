@@ -2,7 +2,7 @@
 
 use super::board::Board;
 use super::{blocks, cid_of, Checked, Content, World};
-use pinfold_allocator::{allocate, Request};
+use pinfold_allocator::{allocate, AllocationRequest};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_state::tree::{
@@ -31,7 +31,7 @@ impl World {
         let ReplicationFactors(min, max) = factors;
         let old = self.records.get(&content);
         let current = old.map_or(&[][..], |old| &old.allocations);
-        let request = Request { min, max, current, preferred: &[], candidates: &self.candidates() };
+        let request = AllocationRequest { min, max, current, preferred: &[], candidates: &self.candidates() };
         let Ok(allocations) = allocate(&request) else { return Ok(()) };
         let pin = Pin {
             replication_min: min,

@@ -5,7 +5,7 @@ use super::claims::Claim;
 use super::leader::{Removal, Split};
 use super::{contents, raft_id, Checked, Content, World, FOLDER, IN_FOLDER};
 use libp2p::PeerId;
-use pinfold_allocator::rebalance::{Planner, Slot};
+use pinfold_allocator::rebalance::{PeerCapacity, RebalancePlanner};
 use pinfold_allocator::repin::HolderState;
 use pinfold_allocator::verification::Verifications;
 use pinfold_state::tree::ReplicationFactors;
@@ -116,10 +116,12 @@ impl World {
     fn rebalance(&mut self) -> Checked {
         let slot = |candidate: pinfold_allocator::Candidate| {
             let held = self.records.values().filter(|pin| pin.allocations.contains(&candidate.peer));
-            Slot { copies: held.count() as u64, capacity: 1, candidate }
+            PeerCapacity { copies: held.count() as u64, capacity: 1, candidate }
         };
-        let mut planner =
-            Planner::new(self.candidates().into_iter().map(slot).collect(), self.records.len() as u64);
+        let mut planner = RebalancePlanner::new(
+            self.candidates().into_iter().map(slot).collect(),
+            self.records.len() as u64,
+        );
         for content in contents() {
             let Some(pin) = self.counted(content) else { continue };
             let is_live = |peer: &PeerId| self.standing(peer) == HolderState::Live;

@@ -3,8 +3,8 @@
 use super::claims::Claim;
 use super::{blocks, cid_of, contents, Checked, Content, World, FOLDER};
 use libp2p::PeerId;
-use pinfold_allocator::guard::{judge, Evidence, Release, Verdict};
-use pinfold_allocator::repin::{self, HolderState, Pool, Subject};
+use pinfold_allocator::guard::{judge, CopyEvidence, CopyRelease, GuardVerdict};
+use pinfold_allocator::repin::{self, CandidatePool, HolderState, PinPlacement};
 use pinfold_allocator::verification::Verifications;
 use pinfold_allocator::Candidate;
 use pinfold_state::{Command, PinChange, Reallocation};
@@ -44,8 +44,8 @@ pub(super) struct HeldPin {
 }
 
 impl HeldPin {
-    pub(super) fn subject(&self) -> Subject<'_> {
-        Subject { min: self.min, max: self.max, holders: &self.holders }
+    pub(super) fn subject(&self) -> PinPlacement<'_> {
+        PinPlacement { min: self.min, max: self.max, holders: &self.holders }
     }
 }
 
@@ -60,7 +60,7 @@ impl World {
         self.board(peer).map_or(HolderState::Expelled, |board| board.standing(self.now))
     }
 
-    fn standing_for(&self, peer: &PeerId, copy: Evidence) -> HolderState {
+    fn standing_for(&self, peer: &PeerId, copy: CopyEvidence) -> HolderState {
         self.standing(peer).for_copy(self.board(peer).is_some_and(|board| board.is_full), copy)
     }
 
@@ -82,8 +82,8 @@ impl World {
         self.held(content).filter(|_| !self.records[&content].is_everywhere())
     }
 
-    fn report_of(&self, peer: &PeerId, content: Content) -> Evidence {
-        self.board(peer).map_or(Evidence::Unknown, |board| board.report(content, &self.records[&content]))
+    fn report_of(&self, peer: &PeerId, content: Content) -> CopyEvidence {
+        self.board(peer).map_or(CopyEvidence::Unknown, |board| board.report(content, &self.records[&content]))
     }
 
     /// A pin has changed.
@@ -115,13 +115,13 @@ impl World {
         &mut self,
         open: &mut Verifications,
         pin: &HeldPin,
-        choose: impl FnOnce(Standing<'_>, &dyn Fn(&PeerId) -> Evidence, &[PeerId]) -> Option<Release>,
-    ) -> Option<Release> {
+        choose: impl FnOnce(Standing<'_>, &dyn Fn(&PeerId) -> CopyEvidence, &[PeerId]) -> Option<CopyRelease>,
+    ) -> Option<CopyRelease> {
         let cid = cid_of(pin.content);
         let now = self.now_ms();
         let has_complete = pin.holders.iter().any(|peer| self.report_of(peer, pin.content).is_complete());
         let reported = |peer: &PeerId| match self.board(peer).filter(|board| board.is_live()) {
-            Some(board) if !has_complete && board.lacks(pin.content) => Evidence::Empty,
+            Some(board) if !has_complete && board.lacks(pin.content) => CopyEvidence::Empty,
             _ => self.report_of(peer, pin.content),
         };
         open.expire(now);
@@ -130,11 +130,11 @@ impl World {
         let evidence = |peer: &PeerId| open.evidence(&cid, peer, reported(peer), now);
         let release = choose(&|peer| self.standing_for(peer, evidence(peer)), &evidence, open.keeping(&cid));
         match release.map(|release| (judge(&release, &evidence), release)) {
-            Some((Verdict::Agreed, release)) => {
+            Some((GuardVerdict::Agreed, release)) => {
                 open.close(&cid);
                 return Some(release);
             }
-            Some((Verdict::Verify, release)) => {
+            Some((GuardVerdict::Verify, release)) => {
                 let (id, peers) = open.pursue(&cid, &pin.subject(), &release, now)?;
                 for peer in peers {
                     let Some(at) = self.reads.iter().position(|read| read.id == id && read.peer == peer)
@@ -148,7 +148,7 @@ impl World {
                     }
                 }
             }
-            Some((Verdict::Wait, _)) | None => open.pause(&cid),
+            Some((GuardVerdict::Wait, _)) | None => open.pause(&cid),
         }
         None
     }
@@ -161,7 +161,7 @@ impl World {
     }
 
     pub(super) fn pass(&mut self) -> Checked {
-        let mut pool = Pool::new(self.candidates(), vec![1]);
+        let mut pool = CandidatePool::new(self.candidates(), vec![1]);
         self.verifications.observe_leaving(self.leaving());
         for content in contents() {
             let Some(pin) = self.counted(content) else { continue };

@@ -11,8 +11,8 @@ use cid::Cid;
 use futures::future::join_all;
 use libp2p::PeerId;
 use parking_lot::Mutex;
-use pinfold_allocator::guard::{judge, Evidence, Release, Verdict};
-use pinfold_allocator::repin::{self, Held, HolderState};
+use pinfold_allocator::guard::{judge, CopyEvidence, CopyRelease, GuardVerdict};
+use pinfold_allocator::repin::{self, CopyState, HolderState};
 use pinfold_allocator::verification::Verifications;
 use pinfold_base::error::{Kind, Result};
 use pinfold_base::random;
@@ -28,13 +28,13 @@ const SOON: Duration = Duration::from_millis(100);
 const LATE: Duration = Duration::from_secs(2);
 
 /// What the holders report, by holder and pin.
-type Reports = HashMap<(PeerId, Cid), Evidence>;
-type HeldBy = HashMap<(PeerId, Cid), Held>;
+type Reports = HashMap<(PeerId, Cid), CopyEvidence>;
+type HeldBy = HashMap<(PeerId, Cid), CopyState>;
 
 /// How far a pin is.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Decision {
-    Agreed(Release),
+    Agreed(CopyRelease),
     Verifying,
     /// A holder is fetching or repairing its copy, or is expected back soon.
     Copying,
@@ -45,7 +45,7 @@ pub(super) enum Decision {
 /// What is known about the holders of one pin.
 pub(super) struct Known<'a> {
     pub standing: &'a dyn Fn(&PeerId) -> HolderState,
-    pub evidence: &'a dyn Fn(&PeerId) -> Evidence,
+    pub evidence: &'a dyn Fn(&PeerId) -> CopyEvidence,
     /// Those that were chosen to stay the last time.
     pub keeping: &'a [PeerId],
 }
@@ -64,8 +64,8 @@ pub(super) fn verifications() -> Mutex<Verifications> {
     Mutex::new(Verifications::new(random::id().unwrap_or_else(|_| now())))
 }
 
-fn reported(reports: &Reports, peer: &PeerId, cid: &Cid) -> Evidence {
-    reports.get(&(*peer, *cid)).copied().unwrap_or(Evidence::Unknown)
+fn reported(reports: &Reports, peer: &PeerId, cid: &Cid) -> CopyEvidence {
+    reports.get(&(*peer, *cid)).copied().unwrap_or(CopyEvidence::Unknown)
 }
 
 impl PlacementService {
@@ -124,7 +124,7 @@ impl PlacementService {
         &self,
         mut cids: Vec<Cid>,
         matters: impl Fn(&Pin) -> bool,
-        choose: impl Fn(&MovablePin, &Known<'_>) -> Release,
+        choose: impl Fn(&MovablePin, &Known<'_>) -> CopyRelease,
         mut report: impl FnMut(Waiting),
     ) -> Result<Vec<Cid>> {
         let verifications = verifications();
@@ -172,7 +172,7 @@ impl PlacementService {
         verifications: &Mutex<Verifications>,
         pins: &[&MovablePin],
         view: &View,
-        mut choose: impl FnMut(&MovablePin, &Known<'_>) -> Option<Release>,
+        mut choose: impl FnMut(&MovablePin, &Known<'_>) -> Option<CopyRelease>,
     ) -> Vec<Decision> {
         let held = self.ask_held(pins, |peer| self.is_in_reach(view, peer)).await;
         let reports = self.reports(pins, &held).await;
@@ -191,7 +191,7 @@ impl PlacementService {
                 let known =
                     Known { standing: &standing, evidence: &evidence, keeping: open.keeping(&pin.cid) };
                 let release = choose(pin, &known);
-                match release.as_ref().filter(|release| judge(release, &evidence) == Verdict::Verify) {
+                match release.as_ref().filter(|release| judge(release, &evidence) == GuardVerdict::Verify) {
                     Some(release) => {
                         let (id, peers) =
                             open.pursue(&pin.cid, &pin.subject(), release, now).unwrap_or_default();
@@ -209,18 +209,18 @@ impl PlacementService {
         join_all(orders.into_iter().map(|(peer, orders)| self.order(verifications, peer, orders))).await;
         let now = self.metrics.readings.now_ms();
         let mut open = verifications.lock();
-        let decide = |(pin, release): (&&MovablePin, Option<Release>)| {
+        let decide = |(pin, release): (&&MovablePin, Option<CopyRelease>)| {
             let evidence =
                 |peer: &PeerId| open.evidence(&pin.cid, peer, reported(&reports, peer, &pin.cid), now);
             // A pin that takes over content gets it from the pin that it replaces.
             let has_source = release.as_ref().is_some_and(|release| release.giving_up.is_empty())
                 || pin.holders.iter().any(|peer| evidence(peer).is_complete());
             match release.map(|release| (judge(&release, &evidence), release)) {
-                Some((Verdict::Agreed, release)) => {
+                Some((GuardVerdict::Agreed, release)) => {
                     open.close(&pin.cid);
                     Decision::Agreed(release)
                 }
-                Some((Verdict::Verify, _)) => Decision::Verifying,
+                Some((GuardVerdict::Verify, _)) => Decision::Verifying,
                 _ if is_copying(pin, view, &held, has_source) => Decision::Copying,
                 _ => Decision::Stuck,
             }
@@ -236,7 +236,7 @@ impl PlacementService {
         for pin in pins {
             let report = |peer: &PeerId| reported(&reports, peer, &pin.cid);
             if !pin.holders.iter().any(|peer| report(peer).is_complete()) {
-                for peer in pin.holders.iter().filter(|peer| report(peer) != Evidence::Unknown) {
+                for peer in pin.holders.iter().filter(|peer| report(peer) != CopyEvidence::Unknown) {
                     asked.entry(*peer).or_default().push(pin.cid);
                 }
             }
@@ -251,7 +251,7 @@ impl PlacementService {
             };
             cids.into_iter().zip(lacks).filter(|(_, lacks)| *lacks).map(move |(cid, _)| (peer, cid))
         });
-        reports.extend(join_all(answers).await.into_iter().flatten().map(|key| (key, Evidence::Empty)));
+        reports.extend(join_all(answers).await.into_iter().flatten().map(|key| (key, CopyEvidence::Empty)));
         reports
     }
 
@@ -298,7 +298,7 @@ impl PlacementService {
 /// Whether a pin that has to wait can be expected to get further by itself.
 fn is_copying(pin: &MovablePin, view: &View, held: &HeldBy, has_source: bool) -> bool {
     pin.holders.iter().any(|peer| match view.of(peer) {
-        HolderState::Live => has_source && held.get(&(*peer, pin.cid)) == Some(&Held::Coming),
+        HolderState::Live => has_source && held.get(&(*peer, pin.cid)) == Some(&CopyState::Coming),
         state => state == HolderState::Silent,
     })
 }

@@ -5,7 +5,7 @@ use crate::placement::PlacementService;
 use cid::Cid;
 use futures::TryStreamExt as _;
 use libp2p::PeerId;
-use pinfold_allocator::repin::Held;
+use pinfold_allocator::repin::CopyState;
 use pinfold_base::advice::here;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
@@ -55,7 +55,8 @@ impl PlacementService {
                 |other: &PeerId| *other != peer && (*other == self.local.me || host.is_connected(other));
             let held = self.ask_held(&pins, in_reach).await;
             for pin in pins {
-                if pin.holders.iter().any(|holder| held.get(&(*holder, pin.cid)) == Some(&Held::Pinned)) {
+                if pin.holders.iter().any(|holder| held.get(&(*holder, pin.cid)) == Some(&CopyState::Pinned))
+                {
                     continue;
                 }
                 lost.count += 1;

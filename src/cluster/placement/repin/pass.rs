@@ -12,8 +12,8 @@ use crate::placement::PlacementService;
 use crate::rpc::Calls;
 use cid::Cid;
 use libp2p::PeerId;
-use pinfold_allocator::guard::Evidence;
-use pinfold_allocator::repin::{grow, settle, Held, HolderState, Pool, Subject};
+use pinfold_allocator::guard::CopyEvidence;
+use pinfold_allocator::repin::{grow, settle, CandidatePool, CopyState, HolderState, PinPlacement};
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_base::runtime::{self, Backoff};
 use pinfold_net::rpc::Method;
@@ -217,8 +217,8 @@ impl MovablePin {
         MovablePin::counted(&Pin { replication_min: 1, replication_max: i32::MAX, allocations, ..pin })
     }
 
-    pub(super) fn subject(&self) -> Subject<'_> {
-        Subject { min: self.min, max: self.max, holders: &self.holders }
+    pub(super) fn subject(&self) -> PinPlacement<'_> {
+        PinPlacement { min: self.min, max: self.max, holders: &self.holders }
     }
 
     pub(super) fn to(&self, to: Vec<PeerId>) -> Reallocation {
@@ -345,7 +345,7 @@ impl PlacementService {
                 report.left.insert(*peer, Left::default());
             }
         }
-        let mut pool = Pool::new(first.candidates.clone(), Vec::new());
+        let mut pool = CandidatePool::new(first.candidates.clone(), Vec::new());
         let mut walk = Walk::new(self);
         let mut view = first.clone();
         loop {
@@ -360,7 +360,7 @@ impl PlacementService {
                 if !page.is_empty() {
                     if pool.costs().is_empty() {
                         let costs = self.costs(passes).await;
-                        pool = Pool::new(first.candidates.clone(), costs);
+                        pool = CandidatePool::new(first.candidates.clone(), costs);
                     }
                     let busy = self.repin.busy.lock().clone();
                     page.retain(|pin| !busy.contains(&pin.cid));
@@ -388,7 +388,7 @@ impl PlacementService {
         &self,
         page: &[MovablePin],
         view: &View,
-        pool: &mut Pool,
+        pool: &mut CandidatePool,
         report: &mut Report,
     ) -> Result<()> {
         let on_full = self.ask_held(&page.iter().collect::<Vec<_>>(), |peer| view.full.contains(peer)).await;
@@ -396,10 +396,10 @@ impl PlacementService {
         let mut asked = Vec::new();
         for pin in page {
             let copy = |peer: &PeerId| {
-                on_full.get(&(*peer, pin.cid)).map_or(Evidence::Unknown, |held| (*held).into())
+                on_full.get(&(*peer, pin.cid)).map_or(CopyEvidence::Unknown, |held| (*held).into())
             };
             // It is about to fail, and is replaced then.
-            report.unsettled += u64::from(pin.holders.iter().any(|peer| copy(peer) == Evidence::Coming));
+            report.unsettled += u64::from(pin.holders.iter().any(|peer| copy(peer) == CopyEvidence::Coming));
             let standing = |peer: &PeerId| view.of_copy(peer, copy(peer));
             let growth = grow(&pin.subject(), &standing, pool, view.repin);
             if growth.short > 0 {
@@ -495,7 +495,7 @@ impl PlacementService {
         &self,
         pins: &[&MovablePin],
         asked: impl Fn(&PeerId) -> bool,
-    ) -> HashMap<(PeerId, Cid), Held> {
+    ) -> HashMap<(PeerId, Cid), CopyState> {
         let mut by_peer: BTreeMap<PeerId, Vec<Cid>> = BTreeMap::new();
         for pin in pins {
             for holder in &pin.holders {
@@ -508,7 +508,10 @@ impl PlacementService {
     }
 
     /// What these peers have of these pins, at most [`PAGE`] each.
-    pub(crate) async fn held_by(&self, asked: BTreeMap<PeerId, Vec<Cid>>) -> HashMap<(PeerId, Cid), Held> {
+    pub(crate) async fn held_by(
+        &self,
+        asked: BTreeMap<PeerId, Vec<Cid>>,
+    ) -> HashMap<(PeerId, Cid), CopyState> {
         let asked = asked.into_iter().map(|(peer, cids)| async move {
             let keys: Vec<Vec<u8>> = cids.iter().map(Cid::to_bytes).collect();
             let answer = self.local.rpc.ask(peer, &HELD, &keys).await;
@@ -591,12 +594,12 @@ fn said(held: Option<bool>) -> u8 {
     }
 }
 
-fn decode(code: u8) -> Held {
+fn decode(code: u8) -> CopyState {
     match code {
-        1 => Held::Pinned,
-        2 => Held::Coming,
-        3 => Held::Failed,
-        _ => Held::Unknown,
+        1 => CopyState::Pinned,
+        2 => CopyState::Coming,
+        3 => CopyState::Failed,
+        _ => CopyState::Unknown,
     }
 }
 

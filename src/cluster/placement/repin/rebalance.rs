@@ -1,4 +1,4 @@
-//! Rebalancing, the leader's side: executes what [`Planner`] says, a bounded number of pins at a time.
+//! Rebalancing, the leader's side: executes what [`RebalancePlanner`] says, a bounded number of pins at a time.
 //!
 //! Each copy moves in two steps, like everything here: the taker is added, and the giver dropped when the guard
 //! agrees; so there are never fewer copies than before. While it runs, the passes leave the pins
@@ -17,8 +17,8 @@ use cid::Cid;
 use futures::stream::BoxStream;
 use libp2p::PeerId;
 use parking_lot::Mutex;
-use pinfold_allocator::guard::Release;
-use pinfold_allocator::rebalance::{Planner, Slot, Swap};
+use pinfold_allocator::guard::CopyRelease;
+use pinfold_allocator::rebalance::{CopyMove, PeerCapacity, RebalancePlanner};
 use pinfold_allocator::repin::{exchange, HolderState};
 use pinfold_allocator::verification::Verifications;
 use pinfold_base::error::{Error, Result};
@@ -44,7 +44,7 @@ const ASK_IPFS: Duration = Duration::from_secs(5);
 
 /// One pin on its way.
 struct Flight {
-    swap: Swap,
+    swap: CopyMove,
     /// The holders with the taker.
     with: Vec<PeerId>,
     /// Since when nothing has advanced.
@@ -54,7 +54,7 @@ struct Flight {
 }
 
 impl Flight {
-    fn release(&self, known: &Known<'_>) -> Release {
+    fn release(&self, known: &Known<'_>) -> CopyRelease {
         let giver = if self.is_returning { self.swap.to } else { self.swap.from };
         exchange(giver, &self.with, known.standing)
     }
@@ -144,7 +144,7 @@ impl PlacementService {
     }
 
     /// Who takes part, with capacity and copies.
-    async fn planner(&self, view: &View) -> Result<Planner> {
+    async fn planner(&self, view: &View) -> Result<RebalancePlanner> {
         let mut copies: BTreeMap<PeerId, u64> = BTreeMap::new();
         let mut pins = 0;
         let mut walk = Walk::new(self);
@@ -165,15 +165,19 @@ impl PlacementService {
                 let what = |e: Error| {
                     e.context(format!("asking {} for its capacity", self.local.describe(&candidate.peer)))
                 };
-                Ok(Slot { candidate: candidate.clone(), capacity: capacity.map_err(what)?, copies: held })
+                Ok(PeerCapacity {
+                    candidate: candidate.clone(),
+                    capacity: capacity.map_err(what)?,
+                    copies: held,
+                })
             }
         });
         let slots = futures::future::join_all(slots).await.into_iter().collect::<Result<_>>()?;
-        Ok(Planner::new(slots, pins))
+        Ok(RebalancePlanner::new(slots, pins))
     }
 
     /// Plans without doing; how many pins would move.
-    async fn plan(&self, view: &View, planner: &mut Planner) -> Result<u64> {
+    async fn plan(&self, view: &View, planner: &mut RebalancePlanner) -> Result<u64> {
         let mut moves = 0;
         loop {
             let mut walk = Walk::new(self);
@@ -189,7 +193,7 @@ impl PlacementService {
     async fn execute(
         &self,
         view: &View,
-        planner: &mut Planner,
+        planner: &mut RebalancePlanner,
         progress: &mut MoveProgress,
         tell: &Sender<MoveProgress>,
     ) -> Result<()> {
@@ -236,7 +240,7 @@ impl PlacementService {
     async fn take_off(
         &self,
         page: Vec<MovablePin>,
-        planner: &mut Planner,
+        planner: &mut RebalancePlanner,
         flights: &mut BTreeMap<Cid, Flight>,
     ) -> Result<()> {
         let mut moves = Vec::new();
@@ -321,7 +325,7 @@ impl PlacementService {
         }
     }
 
-    fn shares(&self, before: &[Slot], after: &[Slot]) -> Vec<PeerShare> {
+    fn shares(&self, before: &[PeerCapacity], after: &[PeerCapacity]) -> Vec<PeerShare> {
         let rows = before.iter().zip(after).map(|(before, after)| PeerShare {
             peer: before.candidate.peer.to_string(),
             peername: self.local.peer_name(&before.candidate.peer),
