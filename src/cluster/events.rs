@@ -8,8 +8,8 @@ use event_listener::Event as Wakeup;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-pub use pinfold_raft::journal::Place;
-use pinfold_raft::journal::{Behind, Expired};
+pub use pinfold_raft::journal::LogPosition;
+use pinfold_raft::journal::{ExpiredPins, MissedChanges};
 use pinfold_state::Event as StateEvent;
 use serde_json::Value;
 use std::collections::{BTreeMap, VecDeque};
@@ -30,7 +30,7 @@ const CATCH_UP: Duration = Duration::from_secs(5);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {
     Now,
-    Behind(Place),
+    Behind(LogPosition),
     /// It heard something that this cluster knows nothing of.
     Unknown,
 }
@@ -39,11 +39,11 @@ pub enum Start {
 #[derive(Clone, Debug, PartialEq)]
 pub enum Event {
     /// A pin was put, moved or removed.
-    Change(Place, StateEvent),
+    Change(LogPosition, StateEvent),
     /// People are told this.
     Notice(Value),
     /// There was more than is known by now; it goes on behind this place.
-    Missed(Place),
+    Missed(LogPosition),
 }
 
 #[derive(Default)]
@@ -75,7 +75,7 @@ impl Shared {
 /// A subscriber; it has its seat until it is dropped.
 pub struct Subscription {
     service: Arc<EventService>,
-    place: Place,
+    place: LogPosition,
     notices: u64,
     missed: bool,
 }
@@ -134,7 +134,7 @@ impl EventService {
     }
 
     /// Whether the log has come to a place, here or as far as the others know.
-    async fn has_reached(&self, place: Place) -> bool {
+    async fn has_reached(&self, place: LogPosition) -> bool {
         let consensus = &self.local.consensus;
         if consensus.status().applied < place.index {
             let asked = runtime::timeout(CATCH_UP, "catching up", consensus.read_index()).await;
@@ -184,13 +184,13 @@ impl EventService {
     }
 
     /// Pins that have expired since this peer started.
-    pub fn expired(&self) -> Expired {
+    pub fn expired(&self) -> ExpiredPins {
         self.local.consensus.journal().expired()
     }
 }
 
 impl Subscription {
-    pub fn place(&self) -> Place {
+    pub fn place(&self) -> LogPosition {
         self.place
     }
 
@@ -207,15 +207,15 @@ impl Subscription {
             let service = self.service.clone();
             let journal = service.local.consensus.journal();
             let changes = if std::mem::take(&mut self.missed) {
-                Behind::Unknown(journal.end())
+                MissedChanges::Unknown(journal.end())
             } else {
                 journal.behind(self.place, PAGE)
             };
             match changes {
-                Behind::Changes(changes) => {
+                MissedChanges::Changes(changes) => {
                     heard.extend(changes.into_iter().map(|(place, event)| Event::Change(place, event)));
                 }
-                Behind::Unknown(end) => heard.push(Event::Missed(end)),
+                MissedChanges::Unknown(end) => heard.push(Event::Missed(end)),
             }
             if let Some(Event::Change(place, _) | Event::Missed(place)) = heard.last() {
                 self.place = *place;

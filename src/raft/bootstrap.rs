@@ -5,7 +5,7 @@
 //! nothing, and whoever joins gets a snapshot. A joiner only notes the cluster's id and
 //! waits to be called. Every step can be cut by a power failure and done again.
 
-use super::Start;
+use super::StartMode;
 use libp2p::PeerId;
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
@@ -20,7 +20,7 @@ const FOUNDED: Applied = Applied { index: 1, term: 1 };
 /// Makes the stores ready for [`super::driver::Driver::open`]; returns the cluster id. `random` is the id of a
 /// cluster that is founded.
 pub fn prepare(
-    start: &Start,
+    start: &StartMode,
     peer_id: PeerId,
     name: &str,
     random: u64,
@@ -34,7 +34,7 @@ pub fn prepare(
         )));
     }
     match start {
-        Start::Found if incarnation.cluster_id == 0 => {
+        StartMode::Found if incarnation.cluster_id == 0 => {
             let us = Member {
                 raft_id: incarnation.raft_id,
                 peer_id,
@@ -48,7 +48,7 @@ pub fn prepare(
             found(&[us], version::SPOKEN, log, state)?;
             log.set_cluster_id(random.max(1))?;
         }
-        Start::FoundTogether { cluster_id, members, version } if incarnation.cluster_id == 0 => {
+        StartMode::FoundTogether { cluster_id, members, version } if incarnation.cluster_id == 0 => {
             let us = members.iter().any(|m| m.raft_id == incarnation.raft_id && m.peer_id == peer_id);
             if *cluster_id == 0 || !us {
                 return Err(Error::internal("the agreed members of the new cluster do not include this peer"));
@@ -56,19 +56,19 @@ pub fn prepare(
             found(members, *version, log, state)?;
             log.set_cluster_id(*cluster_id)?;
         }
-        Start::Join { cluster_id } if incarnation.cluster_id == 0 => {
+        StartMode::Join { cluster_id } if incarnation.cluster_id == 0 => {
             fresh(log, state)?;
             if *cluster_id == 0 {
                 return Err(Error::invalid("the cluster to join has the invalid id 0"));
             }
             log.set_cluster_id(*cluster_id)?;
         }
-        Start::Join { cluster_id } if incarnation.cluster_id == *cluster_id => (),
-        Start::Restart if incarnation.cluster_id != 0 => (),
-        Start::Restart => {
+        StartMode::Join { cluster_id } if incarnation.cluster_id == *cluster_id => (),
+        StartMode::Restart if incarnation.cluster_id != 0 => (),
+        StartMode::Restart => {
             return Err(Error::conflict("this data directory was never part of a cluster: found one or join one"))
         }
-        Start::Found | Start::FoundTogether { .. } | Start::Join { .. } => {
+        StartMode::Found | StartMode::FoundTogether { .. } | StartMode::Join { .. } => {
             return Err(Error::conflict(here(format!(
                 "this data directory belongs to the cluster {:016x}: run `pinfold state cleanup` before founding or joining another",
                 incarnation.cluster_id

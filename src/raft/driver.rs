@@ -2,7 +2,7 @@
 //!
 //! A [`Driver`] has no clock, no thread, no socket and no randomness but its seed. It is fed [`Input`]s (a tick, a
 //! frame, a proposal …), then [`Driver::turn`] does everything that follows from them and hands what must leave
-//! to the [`Outlet`]. `raft_loop.rs` drives it in the daemon, `pinfold_sim` in the simulator: the same code.
+//! to the [`DriverOutput`]. `raft_loop.rs` drives it in the daemon, `pinfold_sim` in the simulator: the same code.
 //!
 //! The order of a turn is the heart of the matter (see [`Driver::turn`]): a leader's messages leave before its
 //! own disk is asked, because the followers' disks may work at the same time; a follower's answers leave only
@@ -10,7 +10,7 @@
 //! flushed rarely, by somebody else, because the log can rebuild it. That this peer is there promises nothing, and is
 //! said for the driver while it waits for the disk (see [`super::presence`]).
 //!
-//! Its parts: this file turns and ticks; `messages` hears and speaks, `strangers` says whom it hears, `commands` proposes
+//! Its parts: this file turns and ticks; `messages` hears and speaks, `unknown_peers` says whom it hears, `commands` proposes
 //! and applies, `members` plans changes of membership, `leader_state` is what a leader owes the others, `candidacy` what follows
 //! from its death, `idle_state` whether it may quiesce.
 //!
@@ -24,22 +24,22 @@ mod idle_state;
 mod leader_state;
 mod members;
 mod messages;
-mod strangers;
 mod superseded;
+mod unknown_peers;
 
 pub use idle_state::IdleState;
 pub use leader_state::NEWS_WAIT;
-pub use superseded::Superseded;
+pub use superseded::RecoveryNotice;
 
 use super::journal::Journal;
-use super::message::{Body, Frame};
-use super::presence::{Presence, Whom};
+use super::message::{Frame, FrameBody};
+use super::presence::{Presence, Recipients};
 use super::proposals::{id_of, Admission, Committed, ProposalId, Proposals, Reply};
-use super::reads::Reads;
-use super::snapshot::{ConfHistory, Fetched, Incoming, SnapshotRequest};
-use super::storage::{Disk, Failure};
+use super::reads::ReadIndexQueue;
+use super::snapshot::{ConfHistory, FetchedSnapshot, IncomingSnapshot, SnapshotRequest};
+use super::storage::{FirstError, LogStorage};
 use super::waiter::Waiter;
-use super::{settings::RaftSettings, Status};
+use super::{settings::RaftSettings, RaftStatus};
 use candidacy::Candidacy;
 use leader_state::LeaderState;
 use libp2p::PeerId;
@@ -52,7 +52,7 @@ use raft::eraftpb::{ConfState, Entry, EntryType};
 use raft::{ProgressState, RawNode, StateRole};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use strangers::Strangers;
+use unknown_peers::UnknownPeers;
 
 /// Entries applied since the last flush of the state that ask for the next one.
 pub const FLUSH_ENTRIES: u64 = 10_000;
@@ -96,7 +96,7 @@ pub enum Input {
     RemoveMember(PeerId, Reply<u64>),
     /// Let another voter lead.
     HandOver(Reply<()>),
-    SnapshotFetched(Box<Fetched>),
+    SnapshotFetched(Box<FetchedSnapshot>),
     /// The content of a snapshot could not be had.
     SnapshotFailed(Error),
     /// A peer began to fetch a snapshot from us.
@@ -108,7 +108,7 @@ pub enum Input {
 }
 
 /// Where the driver's work goes. None of these may block.
-pub trait Outlet {
+pub trait DriverOutput {
     /// Sends a frame; it may be lost.
     fn send(&mut self, to: &Member, raft_id: RaftId, frame: Vec<u8>);
     /// Fetches a snapshot's content; [`Input::SnapshotFetched`] or [`Input::SnapshotFailed`] must follow.
@@ -129,26 +129,26 @@ pub trait Outlet {
 
 pub struct Driver {
     settings: RaftSettings,
-    node: RawNode<Disk>,
+    node: RawNode<LogStorage>,
     state: Arc<dyn StateStore>,
     machine: StateMachine,
     history: Arc<Mutex<ConfHistory>>,
     journal: Arc<Journal>,
     members: BTreeMap<RaftId, Member>,
-    strangers: Strangers,
+    unknown_peers: UnknownPeers,
     now: u64,
     batch: Vec<(u64, Vec<u8>)>,
     proposals: Proposals,
-    reads: Reads,
+    reads: ReadIndexQueue,
     applied_waiters: BTreeMap<u64, Vec<Reply<()>>>,
-    incoming: Option<Incoming>,
-    fetched: Option<Box<Fetched>>,
+    incoming: Option<IncomingSnapshot>,
+    fetched: Option<Box<FetchedSnapshot>>,
     role: (u64, StateRole),
     rolls: u64,
     own_ids: u64,
     removed: bool,
     /// What this peer was told of a recovery of its cluster without it.
-    superseded: Option<Superseded>,
+    superseded: Option<RecoveryNotice>,
     heard: u64,
     /// There while this peer leads.
     leader_state: Option<LeaderState>,
@@ -171,19 +171,19 @@ impl Driver {
         settings: RaftSettings,
         log: Box<dyn pinfold_state::store::LogStore>,
         state: Arc<dyn StateStore>,
-        failure: Failure,
+        failure: FirstError,
     ) -> Result<Driver> {
         let machine = StateMachine::open(state.clone())?;
         let applied = state.applied();
         let conf = sorted(&machine.conf_state());
         let mut proposals = Proposals::default();
         remember_tail(&*log, applied.index, &mut proposals)?;
-        let disk = Disk::new(log, applied, conf.clone(), failure);
+        let disk = LogStorage::new(log, applied, conf.clone(), failure);
         let node = RawNode::new(&settings.raft(applied.index), disk, &super::settings::logger())
             .map_err(|e| Error::corrupt(format!("Raft cannot start on this data directory: {e}")))?;
         let history = Arc::new(Mutex::new(ConfHistory::default()));
         let mut driver = Driver {
-            reads: Reads::new(settings.raft_id, settings.mix(1), settings.read_ticks),
+            reads: ReadIndexQueue::new(settings.raft_id, settings.mix(1), settings.read_ticks),
             own_ids: settings.mix(2),
             role: (node.raft.term, node.raft.state),
             durable: state.durable(),
@@ -194,7 +194,7 @@ impl Driver {
             history,
             journal: Arc::new(Journal::new(applied.index)),
             members: BTreeMap::new(),
-            strangers: Strangers::default(),
+            unknown_peers: UnknownPeers::default(),
             now: 0,
             batch: Vec::new(),
             proposals,
@@ -233,7 +233,7 @@ impl Driver {
     ///
     /// # Errors
     /// This peer's consensus is over.
-    pub fn turn(&mut self, out: &mut dyn Outlet) -> Result<bool> {
+    pub fn turn(&mut self, out: &mut dyn DriverOutput) -> Result<bool> {
         self.begin_leading();
         self.propose_commands();
         self.propose_membership();
@@ -290,9 +290,9 @@ impl Driver {
     fn presence(&self) -> Presence {
         let raft = &self.node.raft;
         let whom = match raft.state {
-            StateRole::Leader => Whom::Everybody,
-            StateRole::Follower if raft.leader_id != raft::INVALID_ID => Whom::Leader(raft.leader_id),
-            _ => Whom::Nobody,
+            StateRole::Leader => Recipients::Everybody,
+            StateRole::Follower if raft.leader_id != raft::INVALID_ID => Recipients::Leader(raft.leader_id),
+            _ => Recipients::Nobody,
         };
         let commit = if planted::is(Bug::PresenceTellsCommit) { raft.raft_log.committed } else { 0 };
         Presence { term: raft.term, whom, commit }
@@ -308,7 +308,7 @@ impl Driver {
     ///
     /// # Errors
     /// This peer's consensus is over.
-    pub fn input(&mut self, input: Input, out: &mut dyn Outlet) -> Result<()> {
+    pub fn input(&mut self, input: Input, out: &mut dyn DriverOutput) -> Result<()> {
         self.begin_leading();
         match input {
             Input::Tick => return self.tick(out),
@@ -404,9 +404,9 @@ impl Driver {
     }
 
     /// What Raft thinks now.
-    pub fn status(&self) -> Status {
+    pub fn status(&self) -> RaftStatus {
         let leader = self.node.raft.leader_id;
-        Status {
+        RaftStatus {
             raft_id: self.settings.raft_id,
             cluster_id: self.settings.cluster_id,
             term: self.node.raft.term,
@@ -481,12 +481,12 @@ impl Driver {
 
     // --- time -------------------------------------------------------------------------------------------------
 
-    fn tick(&mut self, out: &mut dyn Outlet) -> Result<()> {
+    fn tick(&mut self, out: &mut dyn DriverOutput) -> Result<()> {
         self.now += 1;
         let removed = self.is_removed();
         if !removed {
             self.node.tick();
-            self.stand();
+            self.campaign_if_due();
         }
         self.proposals.expire(self.now);
         self.reads.expire(self.now);
@@ -529,7 +529,7 @@ impl Driver {
             self.heard = now;
             for (id, member) in &self.members {
                 if *id != self.settings.raft_id {
-                    self.notice(member, *id, &Body::AmIRemoved, out);
+                    self.notice(member, *id, &FrameBody::AmIRemoved, out);
                 }
             }
         }
@@ -563,7 +563,7 @@ impl Driver {
     }
 
     /// What is due after the messages and the disk.
-    fn settle(&mut self, out: &mut dyn Outlet) {
+    fn settle(&mut self, out: &mut dyn DriverOutput) {
         let led = self.role.1 == StateRole::Leader;
         self.roll();
         if !self.leads() {

@@ -24,49 +24,49 @@ const MAX_BATCH_BYTES: usize = 1 << 20;
 /// Commands that wait for a call to one leader; more are refused.
 const MAX_WAITING: usize = 8_192;
 
-pub(super) trait Carried: Serialize + Send + Sync + 'static {
+pub(super) trait Forwardable: Serialize + Send + Sync + 'static {
     /// The command's size in bytes.
     fn size(&self) -> usize;
 }
 
-impl Carried for ProposeRequest {
+impl Forwardable for ProposeRequest {
     fn size(&self) -> usize {
         self.command.len()
     }
 }
 
-impl Carried for ProposeSince {
+impl Forwardable for ProposeSince {
     fn size(&self) -> usize {
         self.request.size()
     }
 }
 
-struct Waiting<R> {
+struct PendingRequest<R> {
     request: R,
     reply: async_channel::Sender<Result<ProposeAnswer>>,
 }
 
-struct Lane<R> {
-    waiting: VecDeque<Waiting<R>>,
+struct ForwardQueue<R> {
+    waiting: VecDeque<PendingRequest<R>>,
     calls: usize,
 }
 
 /// The commands of this peer that wait for a call of one method, by leader.
-pub(super) struct Forward<R> {
+pub(super) struct Forwarder<R> {
     method: Method<Vec<R>, Vec<Result<ProposeAnswer>>>,
-    lanes: Arc<Mutex<HashMap<PeerId, Lane<R>>>>,
+    lanes: Arc<Mutex<HashMap<PeerId, ForwardQueue<R>>>>,
 }
 
-impl<R> Clone for Forward<R> {
+impl<R> Clone for Forwarder<R> {
     fn clone(&self) -> Self {
-        Forward { method: self.method, lanes: self.lanes.clone() }
+        Forwarder { method: self.method, lanes: self.lanes.clone() }
     }
 }
 
-impl<R: Carried> Forward<R> {
+impl<R: Forwardable> Forwarder<R> {
     /// Nothing waits for calls of this method.
     pub(super) fn new(method: Method<Vec<R>, Vec<Result<ProposeAnswer>>>) -> Self {
-        Forward { method, lanes: Arc::default() }
+        Forwarder { method, lanes: Arc::default() }
     }
 
     /// Sends a command to the leader and waits for its answer.
@@ -80,13 +80,14 @@ impl<R: Carried> Forward<R> {
         let (reply, answer) = async_channel::bounded(1);
         let start = {
             let mut lanes = self.lanes.lock();
-            let lane = lanes.entry(leader).or_insert_with(|| Lane { waiting: VecDeque::new(), calls: 0 });
+            let lane =
+                lanes.entry(leader).or_insert_with(|| ForwardQueue { waiting: VecDeque::new(), calls: 0 });
             if lane.waiting.len() >= MAX_WAITING {
                 return Err(Error::unavailable(format!(
                     "{MAX_WAITING} changes already wait to be sent to the leader {leader}: try again later"
                 )));
             }
-            lane.waiting.push_back(Waiting { request, reply });
+            lane.waiting.push_back(PendingRequest { request, reply });
             let start = lane.calls < CALLS;
             lane.calls += usize::from(start);
             start
@@ -121,7 +122,7 @@ impl<R: Carried> Forward<R> {
     }
 
     /// The next batch; when there is none, this call's place in the lane is given back under the same lock.
-    fn next(&self, leader: PeerId) -> Option<Vec<Waiting<R>>> {
+    fn next(&self, leader: PeerId) -> Option<Vec<PendingRequest<R>>> {
         let mut lanes = self.lanes.lock();
         let lane = lanes.get_mut(&leader)?;
         let (mut batch, mut bytes) = (Vec::new(), 0);

@@ -10,15 +10,15 @@ pub(super) mod incoming;
 mod quorum;
 
 use super::driver::{Driver, Input};
-use super::inbox::{self, Inbox, Mail, Refusal};
+use super::inbox::{self, Inbox, InboxError, InboxItem};
 use super::journal::Journal;
-use super::presence::Watch;
+use super::presence::PresenceMonitor;
 use super::proposals::{Committed, Reply};
 use super::raft_loop::{self, RaftLoop};
 use super::settings::RaftSettings;
 use super::shared::Shared;
-use super::wire::{MemberRequest, MemberRequestKind, ProposeRequest, Wire};
-use super::{bootstrap, ConsensusConfig, Start, Status};
+use super::wire::{MemberRequest, MemberRequestKind, ProposeRequest, RaftTransport};
+use super::{bootstrap, ConsensusConfig, RaftStatus, StartMode};
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Kind, Result};
@@ -44,7 +44,7 @@ pub(super) struct Inner {
     pub(super) cluster_id: u64,
     pub(super) inbox: Arc<Inbox>,
     pub(super) shared: Arc<Shared>,
-    pub(super) wire: Arc<dyn Wire>,
+    pub(super) wire: Arc<dyn RaftTransport>,
     pub(super) state: Arc<dyn StateStore>,
     next_id: AtomicU64,
     streams: AtomicUsize,
@@ -53,7 +53,7 @@ pub(super) struct Inner {
 impl Inner {
     /// Gives the driver a result that must not get lost.
     pub(super) fn deliver(&self, result: Input) {
-        self.inbox.deliver(Mail::Input(result));
+        self.inbox.deliver(InboxItem::Input(result));
     }
 }
 
@@ -92,16 +92,16 @@ impl Consensus {
     /// Starts consensus on these stores: prepares them, then starts the Raft loop. Blocks on the disk.
     pub fn start(
         config: ConsensusConfig,
-        start: Start,
+        start: StartMode,
         mut log: Box<dyn LogStore>,
         state: Arc<dyn StateStore>,
-        wire: Arc<dyn Wire>,
+        wire: Arc<dyn RaftTransport>,
     ) -> Result<Consensus> {
         let (seed, random) = (random()?, random()?);
         let cluster_id = bootstrap::prepare(&start, config.peer_id, &config.name, random, &mut *log, &state)?;
         let raft_id = log.incarnation().raft_id;
         let settings = RaftSettings::new(&config, raft_id, cluster_id, seed);
-        let failure = super::storage::Failure::default();
+        let failure = super::storage::FirstError::default();
         let driver = Driver::open(settings.clone(), log, state.clone(), failure.clone())?;
         let shared = Arc::new(Shared::new(&driver));
         let inner = Arc::new(Inner {
@@ -115,7 +115,7 @@ impl Consensus {
             next_id: AtomicU64::new(settings.mix(3)),
             streams: AtomicUsize::new(0),
         });
-        let watch = Watch::new(settings.heartbeat_ticks, settings.heartbeat());
+        let watch = PresenceMonitor::new(settings.heartbeat_ticks, settings.heartbeat());
         runtime::spawn(raft_loop::speak(Arc::downgrade(&inner), shared, settings.heartbeat(), watch))
             .detach();
         runtime::spawn(RaftLoop::new(driver, &settings, &inner).run(failure)).detach();
@@ -228,14 +228,14 @@ impl Consensus {
         shared.beats.fetch_add(idle, Ordering::Relaxed) + idle
     }
 
-    /// Returns after the next change of the [`Status`] other than progress of the log, counting from this call.
+    /// Returns after the next change of the [`RaftStatus`] other than progress of the log, counting from this call.
     pub fn next_change(&self) -> impl Future<Output = ()> {
         let watch = self.inner.shared.watch();
         async move { _ = watch.recv().await }
     }
 
     /// What Raft thinks now.
-    pub fn status(&self) -> Status {
+    pub fn status(&self) -> RaftStatus {
         self.inner.shared.status()
     }
 
@@ -464,7 +464,7 @@ impl Consensus {
     /// Flushes the state and stops the driver.
     pub async fn stop(&self) {
         let (done, wait) = async_channel::bounded(1);
-        self.inner.inbox.deliver(Mail::Stop(done));
+        self.inner.inbox.deliver(InboxItem::Stop(done));
         either(wait, STOP).await;
     }
 
@@ -541,11 +541,11 @@ impl Consensus {
     async fn ask<T>(&self, limit: Duration, what: &str, input: impl FnOnce(Reply<T>) -> Input) -> Result<T> {
         let (reply, answer) = async_channel::bounded(1);
         self.inner.inbox.offer(input(reply)).map_err(|refusal| match refusal {
-            Refusal::Full => Error::unavailable(format!(
+            InboxError::Full => Error::unavailable(format!(
                 "{} requests are already waiting for consensus: try again later",
                 inbox::CAPACITY
             )),
-            Refusal::Closed => self.ended(),
+            InboxError::Closed => self.ended(),
         })?;
         let wait = async { answer.recv().await.unwrap_or_else(|_| Err(self.ended())) };
         runtime::timeout(limit + GRACE, what, wait).await

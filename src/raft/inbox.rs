@@ -8,7 +8,7 @@ use std::task::{Poll, Waker};
 /// Letters that may wait; beyond that, proposals are refused and frames are dropped.
 pub const CAPACITY: usize = 4_096;
 
-pub(super) enum Mail {
+pub(super) enum InboxItem {
     Input(Input),
     /// A peer has connected.
     Connected,
@@ -17,48 +17,48 @@ pub(super) enum Mail {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Refusal {
+pub(super) enum InboxError {
     Full,
     Closed,
 }
 
 #[derive(Default)]
-pub(super) struct Inbox(Mutex<Letters>);
+pub(super) struct Inbox(Mutex<InboxState>);
 
 #[derive(Default)]
-struct Letters {
-    waiting: Vec<Mail>,
+struct InboxState {
+    waiting: Vec<InboxItem>,
     closed: bool,
     raft_loop: Option<Waker>,
 }
 
 impl Inbox {
-    pub(super) fn offer(&self, input: Input) -> Result<(), Refusal> {
-        self.put(Mail::Input(input), CAPACITY)
+    pub(super) fn offer(&self, input: Input) -> Result<(), InboxError> {
+        self.put(InboxItem::Input(input), CAPACITY)
     }
 
     /// For what must not get lost, such as the result of a flush: nobody would ask for it again. There are few of these.
-    pub(super) fn deliver(&self, mail: Mail) {
+    pub(super) fn deliver(&self, mail: InboxItem) {
         // A loop that has stopped needs nothing.
         let _ = self.put(mail, usize::MAX);
     }
 
     /// A hint that is dropped when the Raft loop is busy anyway.
-    pub(super) fn hint(&self, mail: Mail) {
+    pub(super) fn hint(&self, mail: InboxItem) {
         let _ = self.put(mail, CAPACITY);
     }
 
-    fn put(&self, mail: Mail, capacity: usize) -> Result<(), Refusal> {
-        let mut letters = self.0.lock();
-        if letters.closed {
-            return Err(Refusal::Closed);
+    fn put(&self, mail: InboxItem, capacity: usize) -> Result<(), InboxError> {
+        let mut state = self.0.lock();
+        if state.closed {
+            return Err(InboxError::Closed);
         }
-        if letters.waiting.len() >= capacity {
-            return Err(Refusal::Full);
+        if state.waiting.len() >= capacity {
+            return Err(InboxError::Full);
         }
-        letters.waiting.push(mail);
-        let raft_loop = letters.raft_loop.take();
-        drop(letters);
+        state.waiting.push(mail);
+        let raft_loop = state.raft_loop.take();
+        drop(state);
         raft_loop.into_iter().for_each(Waker::wake);
         Ok(())
     }
@@ -66,26 +66,27 @@ impl Inbox {
     /// Waits until there is mail, or the inbox is closed.
     pub(super) async fn filled(&self) {
         poll_fn(|cx| {
-            let mut letters = self.0.lock();
-            if letters.closed || !letters.waiting.is_empty() {
+            let mut state = self.0.lock();
+            if state.closed || !state.waiting.is_empty() {
                 return Poll::Ready(());
             }
-            letters.raft_loop = Some(cx.waker().clone());
+            state.raft_loop = Some(cx.waker().clone());
             Poll::Pending
         })
         .await;
     }
 
     /// All that waits; `None` once the inbox is closed.
-    pub(super) fn take(&self) -> Option<Vec<Mail>> {
-        let mut letters = self.0.lock();
-        (!letters.closed).then(|| std::mem::take(&mut letters.waiting))
+    pub(super) fn take(&self) -> Option<Vec<InboxItem>> {
+        let mut state = self.0.lock();
+        (!state.closed).then(|| std::mem::take(&mut state.waiting))
     }
 
     /// Drops what waits, which closes the channels that its senders listen on.
     pub(super) fn close(&self) {
-        let letters = std::mem::replace(&mut *self.0.lock(), Letters { closed: true, ..Letters::default() });
-        letters.raft_loop.into_iter().for_each(Waker::wake);
+        let state =
+            std::mem::replace(&mut *self.0.lock(), InboxState { closed: true, ..InboxState::default() });
+        state.raft_loop.into_iter().for_each(Waker::wake);
     }
 }
 
@@ -99,11 +100,11 @@ mod tests {
     fn a_result_gets_into_an_inbox_that_is_full() {
         let inbox = Inbox::default();
         while inbox.offer(Input::Unreachable(1)).is_ok() {}
-        assert_eq!(inbox.offer(Input::Unreachable(1)), Err(Refusal::Full));
-        inbox.deliver(Mail::Input(Input::SnapshotStarted(7)));
+        assert_eq!(inbox.offer(Input::Unreachable(1)), Err(InboxError::Full));
+        inbox.deliver(InboxItem::Input(Input::SnapshotStarted(7)));
         let all = inbox.take().expect("open");
         assert_eq!(all.len(), CAPACITY + 1);
-        assert!(matches!(all.last(), Some(Mail::Input(Input::SnapshotStarted(7)))));
+        assert!(matches!(all.last(), Some(InboxItem::Input(Input::SnapshotStarted(7)))));
     }
 
     #[test]
@@ -117,11 +118,11 @@ mod tests {
             })
         };
         let waiting = raft_loop();
-        inbox.hint(Mail::Connected);
+        inbox.hint(InboxItem::Connected);
         assert_eq!(block_on(waiting), Some(1));
         let waiting = raft_loop();
         inbox.close();
         assert_eq!(block_on(waiting), None);
-        assert_eq!(inbox.offer(Input::Tick), Err(Refusal::Closed));
+        assert_eq!(inbox.offer(Input::Tick), Err(InboxError::Closed));
     }
 }

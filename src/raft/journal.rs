@@ -1,6 +1,6 @@
 //! The last changes of pins and files, for who follows them from outside and comes back after a break.
 //!
-//! A change is known by its [`Place`]: the index of its log entry and its number in there, both the same on every peer, so that
+//! A change is known by its [`LogPosition`]: the index of its log entry and its number in there, both the same on every peer, so that
 //! a reader may go on at another one. Applying waits for nobody: it leaves a change here and goes on, each reader takes what is
 //! behind its own place, and who comes too late is told so.
 
@@ -21,63 +21,63 @@ const NAMED: usize = 8;
 
 /// Where a change stands in the log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Place {
+pub struct LogPosition {
     pub index: u64,
     /// The change in this entry, from 0.
     pub step: u32,
 }
 
-impl Place {
+impl LogPosition {
     /// The step behind all changes of an entry.
     pub const LAST: u32 = u32::MAX;
 
     /// Behind everything in this entry.
     #[must_use]
-    pub fn end_of(index: u64) -> Place {
-        Place { index, step: Place::LAST }
+    pub fn end_of(index: u64) -> LogPosition {
+        LogPosition { index, step: LogPosition::LAST }
     }
 }
 
 #[derive(Debug, PartialEq)]
-pub enum Behind {
+pub enum MissedChanges {
     /// These, in order; none when nothing has happened since.
-    Changes(Vec<(Place, Event)>),
+    Changes(Vec<(LogPosition, Event)>),
     /// It is no longer known: one can go on from here.
-    Unknown(Place),
+    Unknown(LogPosition),
 }
 
 /// Pins that have expired since this peer started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Expired {
+pub struct ExpiredPins {
     pub count: u64,
     /// What the last of them are called, latest last.
     pub names: VecDeque<String>,
 }
 
 pub struct Journal {
-    kept: Mutex<Kept>,
+    kept: Mutex<RecentChanges>,
     news: Notify,
 }
 
-struct Kept {
-    changes: VecDeque<(Place, Event)>,
+struct RecentChanges {
+    changes: VecDeque<(LogPosition, Event)>,
     /// All changes behind this place are here.
-    since: Place,
+    since: LogPosition,
     bytes: usize,
     most: usize,
-    expired: Expired,
+    expired: ExpiredPins,
     plain_changes: u64,
 }
 
 impl Journal {
     /// One that begins behind this log entry.
     pub(super) fn new(applied: u64) -> Journal {
-        let kept = Kept {
+        let kept = RecentChanges {
             changes: VecDeque::new(),
-            since: Place::end_of(applied),
+            since: LogPosition::end_of(applied),
             bytes: 0,
             most: KEPT_UNREAD,
-            expired: Expired::default(),
+            expired: ExpiredPins::default(),
             plain_changes: 0,
         };
         Journal { kept: Mutex::new(kept), news: Notify::new() }
@@ -89,7 +89,7 @@ impl Journal {
         let mut kept = None;
         for (step, event) in (0..).zip(changes) {
             let kept = kept.get_or_insert_with(|| self.kept.lock());
-            kept.take(Place { index, step }, event);
+            kept.take(LogPosition { index, step }, event);
         }
         if kept.is_some() {
             drop(kept);
@@ -100,7 +100,7 @@ impl Journal {
     /// The whole state was replaced by the one of this log entry.
     pub(super) fn replaced(&self, index: u64) {
         let mut kept = self.kept.lock();
-        (kept.changes, kept.since, kept.bytes) = (VecDeque::new(), Place::end_of(index), 0);
+        (kept.changes, kept.since, kept.bytes) = (VecDeque::new(), LogPosition::end_of(index), 0);
         kept.plain_changes += 1;
         drop(kept);
         self.news.notify(usize::MAX);
@@ -111,21 +111,21 @@ impl Journal {
         self.kept.lock().most = KEPT;
     }
 
-    pub fn end(&self) -> Place {
+    pub fn end(&self) -> LogPosition {
         self.kept.lock().end()
     }
 
-    pub fn behind(&self, place: Place, most: usize) -> Behind {
+    pub fn behind(&self, place: LogPosition, most: usize) -> MissedChanges {
         let kept = self.kept.lock();
         if place < kept.since {
-            return Behind::Unknown(kept.end());
+            return MissedChanges::Unknown(kept.end());
         }
         let first = kept.changes.partition_point(|(at, _)| *at <= place);
-        Behind::Changes(kept.changes.iter().skip(first).take(most).cloned().collect())
+        MissedChanges::Changes(kept.changes.iter().skip(first).take(most).cloned().collect())
     }
 
     /// Returns when there is something behind a place.
-    pub async fn wait(&self, place: Place) {
+    pub async fn wait(&self, place: LogPosition) {
         loop {
             let news = self.news.listen();
             if self.end() > place {
@@ -140,17 +140,17 @@ impl Journal {
         self.kept.lock().plain_changes
     }
 
-    pub fn expired(&self) -> Expired {
+    pub fn expired(&self) -> ExpiredPins {
         self.kept.lock().expired.clone()
     }
 }
 
-impl Kept {
-    fn end(&self) -> Place {
+impl RecentChanges {
+    fn end(&self) -> LogPosition {
         self.changes.back().map_or(self.since, |(place, _)| *place)
     }
 
-    fn take(&mut self, place: Place, event: &Event) {
+    fn take(&mut self, place: LogPosition, event: &Event) {
         self.plain_changes += u64::from(event.pin().is_some_and(|pin| !pin.is_only_filed()));
         if let Event::Expired(pin) = event {
             self.expired.count += 1;
@@ -205,19 +205,22 @@ mod tests {
     }
 
     fn names(journal: &Journal, index: u64, step: u32) -> Vec<String> {
-        match journal.behind(Place { index, step }, 10) {
-            Behind::Changes(found) => {
+        match journal.behind(LogPosition { index, step }, 10) {
+            MissedChanges::Changes(found) => {
                 found.iter().map(|(_, e)| e.pin().expect("a pin").name.clone()).collect()
             }
-            Behind::Unknown(_) => panic!("it is known"),
+            MissedChanges::Unknown(_) => panic!("it is known"),
         }
     }
 
     #[test]
     fn a_reader_goes_on_in_the_midst_of_an_entry() {
         let journal = Journal::new(7);
-        assert_eq!(journal.behind(Place::end_of(7), 10), Behind::Changes(Vec::new()));
-        assert_eq!(journal.behind(Place { index: 7, step: 0 }, 10), Behind::Unknown(Place::end_of(7)));
+        assert_eq!(journal.behind(LogPosition::end_of(7), 10), MissedChanges::Changes(Vec::new()));
+        assert_eq!(
+            journal.behind(LogPosition { index: 7, step: 0 }, 10),
+            MissedChanges::Unknown(LogPosition::end_of(7))
+        );
         journal.note(8, &[Event::Pinned(pin("a")), Event::MembersChanged, Event::Moved(pin("b"))]);
         journal.note(9, &[Event::MembersChanged]);
         journal.note(10, &[Event::Expired(pin("c"))]);
@@ -225,9 +228,12 @@ mod tests {
         assert_eq!(names(&journal, 8, 0), ["b", "c"]);
         assert_eq!(names(&journal, 8, u32::MAX), ["c"]);
         assert!(names(&journal, 10, 0).is_empty());
-        assert_eq!(journal.expired(), Expired { count: 1, names: ["c".to_owned()].into() });
+        assert_eq!(journal.expired(), ExpiredPins { count: 1, names: ["c".to_owned()].into() });
         journal.replaced(20);
-        assert_eq!(journal.behind(Place { index: 10, step: 0 }, 10), Behind::Unknown(Place::end_of(20)));
+        assert_eq!(
+            journal.behind(LogPosition { index: 10, step: 0 }, 10),
+            MissedChanges::Unknown(LogPosition::end_of(20))
+        );
     }
 
     #[test]
@@ -242,7 +248,10 @@ mod tests {
         (0..9).for_each(|n| journal.note(first + n, &[Event::Pinned(long.clone())]));
         assert_eq!(count(&journal), 2, "three are more than the limit");
         assert_eq!(names(&journal, first + 6, 0).len(), 2);
-        assert!(matches!(journal.behind(Place { index: first + 5, step: 0 }, 1), Behind::Unknown(_)));
+        assert!(matches!(
+            journal.behind(LogPosition { index: first + 5, step: 0 }, 1),
+            MissedChanges::Unknown(_)
+        ));
         (0..9).for_each(|n| journal.note(first + 9 + n, &[Event::Unpinned(pin("a"))]));
         assert!(journal.kept.lock().bytes < KEPT_BYTES);
     }

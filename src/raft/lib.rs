@@ -12,7 +12,7 @@
 //! The way of one write, function by function:
 //!
 //! 1. [`Consensus::propose`] checks and encodes the command, and puts [`driver::Input::Propose`] into the leader's inbox, its
-//!    own or, by [`Wire::propose`] and `handle_propose`, another peer's.
+//!    own or, by [`RaftTransport::propose`] and `handle_propose`, another peer's.
 //! 2. The Raft loop hands what the inbox has to [`driver::Driver::input`], where the proposal waits in a batch with others.
 //! 3. [`driver::Driver::turn`] proposes the batch to raft-rs, sends the entries to the followers, and appends them to the
 //!    log, which flushes. A follower does the same in its own `turn` and acknowledges.
@@ -60,7 +60,7 @@ mod tests;
 use handle::Inner;
 pub use handle::{Consensus, WeakConsensus};
 use shared::Shared;
-pub use wire::Wire;
+pub use wire::RaftTransport;
 
 use libp2p::PeerId;
 use pinfold_state::{Member, RaftId};
@@ -102,7 +102,7 @@ pub struct ConsensusConfig {
 
 /// How this peer enters the cluster.
 #[derive(Clone, Debug)]
-pub enum Start {
+pub enum StartMode {
     /// Found a cluster of one (fresh directory).
     Found,
     /// Found a cluster with others (fresh directory, or one in which just this was begun): all of them start with
@@ -122,7 +122,7 @@ pub enum Start {
 
 /// What Raft thinks, at one moment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Status {
+pub struct RaftStatus {
     pub raft_id: RaftId,
     pub cluster_id: u64,
     pub term: u64,
@@ -134,7 +134,7 @@ pub struct Status {
     /// Whether we were removed from the cluster, and somebody who votes knows.
     pub removed: bool,
     /// What we were told of a recovery of our cluster without us.
-    pub superseded: Option<driver::Superseded>,
+    pub superseded: Option<driver::RecoveryNotice>,
     /// Why consensus stopped, if it did (a disk error): the daemon must end.
     pub failed: Option<pinfold_base::error::Error>,
 }

@@ -21,7 +21,7 @@
 //! is written for its sake and never read by us: every peer derives the configuration change from the
 //! context.
 
-use super::message::{put_bytes, put_u64, Reader, MAX_CONTEXT_BYTES};
+use super::message::{put_bytes, put_u64, FrameReader, MAX_CONTEXT_BYTES};
 use super::proposals::ProposalId;
 use super::waiter::Waiter;
 use libp2p::PeerId;
@@ -65,7 +65,7 @@ pub fn encode_change(id: ProposalId, change: &MemberChange) -> Vec<u8> {
 /// # Errors
 /// [`pinfold_base::Kind::Corrupt`] when it is malformed or of a kind this version does not know: the peer cannot go on.
 pub fn decode_change(context: &[u8]) -> Result<(ProposalId, MemberChange)> {
-    let mut r = Reader { rest: context };
+    let mut r = FrameReader { rest: context };
     let id = r.fixed_u64()?;
     let change = match r.u8()? {
         0 => MemberChange::Put(Member::decode(&r.bytes(MAX_CONTEXT_BYTES, "member record")?)?),
@@ -162,7 +162,7 @@ pub fn names_of_founders(founders: &[Member]) -> Vec<String> {
 }
 
 #[derive(Debug, PartialEq)]
-pub enum Removal {
+pub enum RemovalStep {
     Change(MemberChange),
     /// The leader is to go: another voter must lead first.
     HandOverFirst,
@@ -174,7 +174,7 @@ pub enum Removal {
 ///
 /// # Errors
 /// [`pinfold_base::Kind::NotFound`] when it is no member, [`pinfold_base::Kind::Conflict`] when it is the last one.
-pub fn plan_remove(members: &[Member], leader: RaftId, peer: &PeerId) -> Result<Removal> {
+pub fn plan_remove(members: &[Member], leader: RaftId, peer: &PeerId) -> Result<RemovalStep> {
     let member = members
         .iter()
         .find(|m| m.peer_id == *peer)
@@ -185,18 +185,18 @@ pub fn plan_remove(members: &[Member], leader: RaftId, peer: &PeerId) -> Result<
         )));
     }
     if member.raft_id != leader {
-        return Ok(Removal::Change(MemberChange::Remove(member.raft_id)));
+        return Ok(RemovalStep::Change(MemberChange::Remove(member.raft_id)));
     }
     if members.iter().any(|m| m.raft_id != leader && m.role == RaftRole::Voter) {
-        Ok(Removal::HandOverFirst)
+        Ok(RemovalStep::HandOverFirst)
     } else {
-        Ok(Removal::PromoteFirst)
+        Ok(RemovalStep::PromoteFirst)
     }
 }
 
 /// How far a member is, as its leader sees it.
 #[derive(Clone, Copy, Debug)]
-pub struct Reach {
+pub struct MemberProgress {
     pub raft_id: RaftId,
     pub voter: bool,
     pub witness: bool,
@@ -209,7 +209,7 @@ pub struct Reach {
 }
 
 /// The learner to promote now, if any: caught up, heard of, witnesses before others, the furthest first.
-pub fn next_promotion(reach: &[Reach], last_index: u64, max_voters: usize) -> Option<RaftId> {
+pub fn next_promotion(reach: &[MemberProgress], last_index: u64, max_voters: usize) -> Option<RaftId> {
     if reach.iter().filter(|r| r.voter).count() >= max_voters {
         return None;
     }
@@ -228,12 +228,12 @@ pub fn next_promotion(reach: &[Reach], last_index: u64, max_voters: usize) -> Op
 
 /// Whether it ever acknowledged anything: raft-rs takes a new member for active before it was heard. In a young cluster
 /// nothing is few entries less than all, and a joiner that died meanwhile would vote, that is, be waited for.
-fn has_answered(reach: &Reach) -> bool {
+fn has_answered(reach: &MemberProgress) -> bool {
     reach.matched > 0
 }
 
 /// The voter that should lead next, if any is within reach: one that is no witness before one that is.
-pub fn best_successor(reach: &[Reach], leader: RaftId) -> Option<RaftId> {
+pub fn best_successor(reach: &[MemberProgress], leader: RaftId) -> Option<RaftId> {
     reach
         .iter()
         .filter(|r| r.voter && r.active && r.raft_id != leader)
@@ -243,7 +243,7 @@ pub fn best_successor(reach: &[Reach], leader: RaftId) -> Option<RaftId> {
 
 /// To whom a leader that is a witness transfers leadership, if it should: a voter that holds content, is heard of and has
 /// caught up, so that the cluster is without a leader for one message only.
-pub fn instead_of_witness(reach: &[Reach], leader: RaftId, last_index: u64) -> Option<RaftId> {
+pub fn instead_of_witness(reach: &[MemberProgress], leader: RaftId, last_index: u64) -> Option<RaftId> {
     if !reach.iter().any(|r| r.raft_id == leader && r.witness) {
         return None;
     }
@@ -256,7 +256,7 @@ pub fn instead_of_witness(reach: &[Reach], leader: RaftId, last_index: u64) -> O
 }
 
 /// One step that waits for its turn or for its commit.
-pub struct Step {
+pub struct MembershipStep {
     pub change: MemberChange,
     /// Who wants to know, if anybody.
     pub waiter: Waiter<u64>,
@@ -264,12 +264,12 @@ pub struct Step {
 
 /// The leader's queue of steps.
 #[derive(Default)]
-pub struct Queue {
-    waiting: VecDeque<Step>,
-    under_way: Option<(ProposalId, Step)>,
+pub struct MembershipQueue {
+    waiting: VecDeque<MembershipStep>,
+    under_way: Option<(ProposalId, MembershipStep)>,
 }
 
-impl Queue {
+impl MembershipQueue {
     /// Whether a step is waiting or under way.
     pub fn is_busy(&self) -> bool {
         self.under_way.is_some() || !self.waiting.is_empty()
@@ -285,29 +285,29 @@ impl Queue {
         self.waiting.iter().chain(self.under_way.as_ref().map(|(_, s)| s)).any(|s| s.change == *change)
     }
 
-    pub fn push(&mut self, step: Step) {
+    pub fn push(&mut self, step: MembershipStep) {
         self.waiting.push_back(step);
     }
 
     /// Puts a step back where it was: it is the next one.
-    pub fn put_back(&mut self, step: Step) {
+    pub fn put_back(&mut self, step: MembershipStep) {
         self.waiting.push_front(step);
     }
 
     /// The next step, when none is under way.
-    pub fn pop(&mut self) -> Option<Step> {
+    pub fn pop(&mut self) -> Option<MembershipStep> {
         if self.under_way.is_some() {
             return None;
         }
         self.waiting.pop_front()
     }
 
-    pub fn started(&mut self, id: ProposalId, step: Step) {
+    pub fn started(&mut self, id: ProposalId, step: MembershipStep) {
         self.under_way = Some((id, step));
     }
 
     /// A configuration entry was applied: the step it was, if it was ours.
-    pub fn applied(&mut self, id: ProposalId) -> Option<Step> {
+    pub fn applied(&mut self, id: ProposalId) -> Option<MembershipStep> {
         if self.under_way.as_ref().is_some_and(|(ours, _)| *ours == id) {
             return self.under_way.take().map(|(_, step)| step);
         }
@@ -388,15 +388,15 @@ mod tests {
         assert_eq!(plan_remove(&members, 1, &a).unwrap_err().kind(), Kind::Conflict);
         assert_eq!(plan_remove(&members, 1, &c).unwrap_err().kind(), Kind::NotFound);
         members.push(member(2, b, RaftRole::Learner));
-        assert_eq!(plan_remove(&members, 1, &a).unwrap(), Removal::PromoteFirst);
+        assert_eq!(plan_remove(&members, 1, &a).unwrap(), RemovalStep::PromoteFirst);
         members[1].role = RaftRole::Voter;
-        assert_eq!(plan_remove(&members, 1, &a).unwrap(), Removal::HandOverFirst);
-        assert_eq!(plan_remove(&members, 1, &b).unwrap(), Removal::Change(MemberChange::Remove(2)));
+        assert_eq!(plan_remove(&members, 1, &a).unwrap(), RemovalStep::HandOverFirst);
+        assert_eq!(plan_remove(&members, 1, &b).unwrap(), RemovalStep::Change(MemberChange::Remove(2)));
     }
 
     #[test]
     fn only_a_learner_that_has_caught_up_is_promoted() {
-        let reach = |raft_id, voter, matched, active| Reach {
+        let reach = |raft_id, voter, matched, active| MemberProgress {
             raft_id,
             voter,
             witness: false,
@@ -419,7 +419,7 @@ mod tests {
 
     #[test]
     fn a_witness_votes_first_and_leads_last() {
-        let reach = |raft_id, voter, witness, matched| Reach {
+        let reach = |raft_id, voter, witness, matched| MemberProgress {
             raft_id,
             voter,
             witness,

@@ -36,7 +36,7 @@ const PROOF_BYTES: usize = 32;
 pub const MAX_SNAPSHOT_NAME: usize = 64;
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum Body {
+pub enum FrameBody {
     Messages(Vec<Message>),
     /// The receiver was removed from the cluster; nobody will ever answer it otherwise.
     Removed,
@@ -70,7 +70,7 @@ pub struct Frame {
     pub cluster_id: u64,
     pub from: RaftId,
     pub to: RaftId,
-    pub body: Body,
+    pub body: FrameBody,
 }
 
 /// Whether a message of this type may come from another process.
@@ -115,30 +115,30 @@ pub fn encode_messages(cluster_id: u64, from: RaftId, to: RaftId, messages: &[Me
 }
 
 /// Writes a frame without messages.
-pub fn encode_notice(cluster_id: u64, from: RaftId, to: RaftId, body: &Body) -> Vec<u8> {
+pub fn encode_notice(cluster_id: u64, from: RaftId, to: RaftId, body: &FrameBody) -> Vec<u8> {
     let kind = match body {
-        Body::Messages(_) => 0,
-        Body::Removed => 1,
-        Body::AmIRemoved => 2,
-        Body::Recovered { .. } => 3,
-        Body::Prove => 4,
-        Body::Proof(_) => 5,
-        Body::Quiesce { .. } => 6,
+        FrameBody::Messages(_) => 0,
+        FrameBody::Removed => 1,
+        FrameBody::AmIRemoved => 2,
+        FrameBody::Recovered { .. } => 3,
+        FrameBody::Prove => 4,
+        FrameBody::Proof(_) => 5,
+        FrameBody::Quiesce { .. } => 6,
     };
     let mut out = finish(cluster_id, from, to, kind, 0, &[]);
     match body {
-        Body::Recovered { into, upto } => {
+        FrameBody::Recovered { into, upto } => {
             for n in [*into, upto.index, upto.term] {
                 out.extend_from_slice(&n.to_be_bytes());
             }
         }
-        Body::Proof(proof) => out.extend_from_slice(proof),
-        Body::Quiesce { term, length } => {
+        FrameBody::Proof(proof) => out.extend_from_slice(proof),
+        FrameBody::Quiesce { term, length } => {
             for n in [*term, u64::try_from(length.as_millis()).unwrap_or(u64::MAX)] {
                 out.extend_from_slice(&n.to_be_bytes());
             }
         }
-        Body::Messages(_) | Body::Removed | Body::AmIRemoved | Body::Prove => (),
+        FrameBody::Messages(_) | FrameBody::Removed | FrameBody::AmIRemoved | FrameBody::Prove => (),
     }
     out
 }
@@ -171,7 +171,7 @@ pub fn decode(bytes: &[u8]) -> Result<Frame> {
             bytes.len()
         )));
     }
-    let mut r = Reader { rest: bytes };
+    let mut r = FrameReader { rest: bytes };
     let version = r.u8()?;
     if version != VERSION {
         return Err(Error::version(format!(
@@ -191,21 +191,21 @@ pub fn decode(bytes: &[u8]) -> Result<Frame> {
             for _ in 0..count {
                 messages.push(get_message(&mut r, from, to)?);
             }
-            Body::Messages(messages)
+            FrameBody::Messages(messages)
         }
-        1 => Body::Removed,
-        2 => Body::AmIRemoved,
+        1 => FrameBody::Removed,
+        2 => FrameBody::AmIRemoved,
         3 => {
             let (into, index, term) = (r.fixed_u64()?, r.fixed_u64()?, r.fixed_u64()?);
-            Body::Recovered { into, upto: Applied { index, term } }
+            FrameBody::Recovered { into, upto: Applied { index, term } }
         }
-        4 => Body::Prove,
+        4 => FrameBody::Prove,
         5 => {
             let mut proof = [0; PROOF_BYTES];
             proof.copy_from_slice(r.take(PROOF_BYTES)?);
-            Body::Proof(proof)
+            FrameBody::Proof(proof)
         }
-        6 => Body::Quiesce { term: r.fixed_u64()?, length: Duration::from_millis(r.fixed_u64()?) },
+        6 => FrameBody::Quiesce { term: r.fixed_u64()?, length: Duration::from_millis(r.fixed_u64()?) },
         _ => return Err(bad("an unknown kind of frame")),
     };
     r.end()?;
@@ -221,7 +221,7 @@ pub fn encode_conf_state(conf: &ConfState) -> Vec<u8> {
 
 /// Reads what [`encode_conf_state`] wrote.
 pub fn decode_conf_state(bytes: &[u8]) -> Result<ConfState> {
-    let mut r = Reader { rest: bytes };
+    let mut r = FrameReader { rest: bytes };
     let conf = get_conf_state(&mut r)?;
     r.end()?;
     Ok(conf)
@@ -248,7 +248,7 @@ fn put_message(out: &mut Vec<u8>, m: &Message) {
     }
 }
 
-fn get_message(r: &mut Reader<'_>, from: RaftId, to: RaftId) -> Result<Message> {
+fn get_message(r: &mut FrameReader<'_>, from: RaftId, to: RaftId) -> Result<Message> {
     let kind = message_type(r.u8()?)
         .filter(|k| is_remote(*k))
         .ok_or_else(|| bad("a message type that peers do not send"))?;
@@ -345,7 +345,7 @@ fn put_entry(out: &mut Vec<u8>, e: &Entry) {
     put_bytes(out, &e.context);
 }
 
-fn get_entry(r: &mut Reader<'_>) -> Result<Entry> {
+fn get_entry(r: &mut FrameReader<'_>) -> Result<Entry> {
     let mut e = Entry::default();
     e.set_entry_type(match r.u8()? {
         0 => EntryType::EntryNormal,
@@ -372,7 +372,7 @@ fn put_conf_state(out: &mut Vec<u8>, c: &ConfState) {
     out.push(u8::from(c.auto_leave));
 }
 
-fn get_conf_state(r: &mut Reader<'_>) -> Result<ConfState> {
+fn get_conf_state(r: &mut FrameReader<'_>) -> Result<ConfState> {
     let mut lists: [Vec<u64>; 4] = Default::default();
     for list in &mut lists {
         let count = r.count(MAX_CONF_IDS, "configuration ids")?;
@@ -433,11 +433,11 @@ pub(crate) fn put_bytes(out: &mut Vec<u8>, bytes: &[u8]) {
 }
 
 /// Reads what the `put_…` functions wrote, never past the end.
-pub(crate) struct Reader<'a> {
+pub(crate) struct FrameReader<'a> {
     pub(crate) rest: &'a [u8],
 }
 
-impl<'a> Reader<'a> {
+impl<'a> FrameReader<'a> {
     fn take(&mut self, n: usize) -> Result<&'a [u8]> {
         if n > self.rest.len() {
             return Err(bad("less than it announces"));
@@ -531,10 +531,17 @@ mod tests {
         let frames = encode_messages(7, 1, 2, &samples());
         assert_eq!(frames.len(), 1);
         let frame = decode(&frames[0]).unwrap();
-        assert_eq!(frame, Frame { cluster_id: 7, from: 1, to: 2, body: Body::Messages(samples()) });
-        let recovered = Body::Recovered { into: 5, upto: Applied { index: 6, term: 7 } };
-        let rest = Body::Quiesce { term: 3, length: Duration::from_millis(900) };
-        for body in [Body::Removed, Body::AmIRemoved, recovered, Body::Prove, Body::Proof([7; 32]), rest] {
+        assert_eq!(frame, Frame { cluster_id: 7, from: 1, to: 2, body: FrameBody::Messages(samples()) });
+        let recovered = FrameBody::Recovered { into: 5, upto: Applied { index: 6, term: 7 } };
+        let rest = FrameBody::Quiesce { term: 3, length: Duration::from_millis(900) };
+        for body in [
+            FrameBody::Removed,
+            FrameBody::AmIRemoved,
+            recovered,
+            FrameBody::Prove,
+            FrameBody::Proof([7; 32]),
+            rest,
+        ] {
             assert_eq!(decode(&encode_notice(7, 1, 2, &body)).unwrap().body, body);
         }
     }
@@ -548,7 +555,7 @@ mod tests {
         let total: usize = frames
             .iter()
             .map(|f| match decode(f).unwrap().body {
-                Body::Messages(m) => m.len(),
+                FrameBody::Messages(m) => m.len(),
                 _ => 0,
             })
             .sum();

@@ -3,7 +3,7 @@
 //! The driver waits for the log's flushes: a worn card takes a second and longer now and
 //! then. A leader's heartbeats would wait with it, and so would a follower's answers, and the others would elect somebody
 //! for nothing. So the driver says what it is before it sets to work ([`Presence`]), and while it has no time for its ticks
-//! somebody else repeats that, once in a heartbeat interval ([`Watch`]).
+//! somebody else repeats that, once in a heartbeat interval ([`PresenceMonitor`]).
 //!
 //! Nothing that is said here promises anything: a heartbeat that tells of no commit, an answer that confirms no read and
 //! no entry. The network may repeat and delay those as it likes, so that they may leave at any time; what depends on the
@@ -20,7 +20,7 @@ pub const PATIENCE: Duration = Duration::from_secs(10);
 
 /// Whom a peer tells that it is there.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Whom {
+pub enum Recipients {
     /// Nobody expects it to.
     #[default]
     Nobody,
@@ -33,7 +33,7 @@ pub enum Whom {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Presence {
     pub term: u64,
-    pub whom: Whom,
+    pub whom: Recipients,
     /// What followers are told to be committed. 0 tells nothing: which of them has what, only the driver knows.
     pub commit: u64,
 }
@@ -47,11 +47,13 @@ impl Presence {
         mut send: impl FnMut(&Member, Vec<u8>),
     ) {
         let kind = match self.whom {
-            Whom::Nobody => return,
-            Whom::Everybody => MessageType::MsgHeartbeat,
-            Whom::Leader(_) => MessageType::MsgHeartbeatResponse,
+            Recipients::Nobody => return,
+            Recipients::Everybody => MessageType::MsgHeartbeat,
+            Recipients::Leader(_) => MessageType::MsgHeartbeatResponse,
         };
-        let hears = |id: RaftId| id != us && (self.whom == Whom::Everybody || self.whom == Whom::Leader(id));
+        let hears = |id: RaftId| {
+            id != us && (self.whom == Recipients::Everybody || self.whom == Recipients::Leader(id))
+        };
         for member in members.into_iter().filter(|member| hears(member.raft_id)) {
             let mut message = Message::default();
             message.set_msg_type(kind);
@@ -66,7 +68,7 @@ impl Presence {
 
 /// Looks at a driver once in a heartbeat interval.
 #[derive(Debug)]
-pub struct Watch {
+pub struct PresenceMonitor {
     /// Ticks in an interval.
     due: u64,
     /// Intervals without a tick after which it is taken for dead.
@@ -75,11 +77,11 @@ pub struct Watch {
     silent: u32,
 }
 
-impl Watch {
+impl PresenceMonitor {
     /// For a driver that gets so many ticks in a heartbeat interval of this length.
     pub fn new(heartbeat_ticks: usize, heartbeat: Duration) -> Self {
         let most = PATIENCE.as_nanos() / heartbeat.as_nanos().max(1);
-        Watch {
+        PresenceMonitor {
             due: heartbeat_ticks as u64,
             most: u32::try_from(most).unwrap_or(u32::MAX),
             ticks: 0,
@@ -100,7 +102,7 @@ impl Watch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::message::{decode, Body};
+    use crate::message::{decode, FrameBody};
     use pinfold_state::RaftRole;
 
     fn member(raft_id: RaftId) -> Member {
@@ -117,7 +119,7 @@ mod tests {
 
     #[test]
     fn a_late_driver_is_spoken_for_until_it_is_taken_for_dead() {
-        let mut watch = Watch::new(4, Duration::from_secs(2));
+        let mut watch = PresenceMonitor::new(4, Duration::from_secs(2));
         assert!(!watch.look(4) && !watch.look(7), "in time, or nearly");
         assert!(watch.look(8), "late");
         // For ten seconds; then it is dead.
@@ -129,27 +131,27 @@ mod tests {
     #[test]
     fn a_leader_tells_everybody_and_a_follower_its_leader_and_neither_promises_anything() {
         let members = [member(1), member(2), member(3)];
-        let said = |whom| {
-            let mut said = Vec::new();
+        let sent = |whom| {
+            let mut sent = Vec::new();
             Presence { term: 7, whom, commit: 0 }.say((9, 2), &members, |to, frame| {
                 let frame = decode(&frame).expect("a frame");
                 assert_eq!((frame.cluster_id, frame.from, frame.to), (9, 2, to.raft_id));
-                let Body::Messages(messages) = frame.body else { panic!("no messages") };
-                said.extend(messages);
+                let FrameBody::Messages(messages) = frame.body else { panic!("no messages") };
+                sent.extend(messages);
             });
-            said
+            sent
         };
-        assert_eq!(said(Whom::Nobody), []);
-        let beats = said(Whom::Everybody);
+        assert_eq!(sent(Recipients::Nobody), []);
+        let beats = sent(Recipients::Everybody);
         assert_eq!(beats.iter().map(|m| m.to).collect::<Vec<_>>(), [1, 3]);
-        let answers = said(Whom::Leader(3));
+        let answers = sent(Recipients::Leader(3));
         assert_eq!(answers.iter().map(|m| m.to).collect::<Vec<_>>(), [3]);
         let kinds: Vec<_> = beats.iter().chain(&answers).map(Message::get_msg_type).collect();
         use MessageType::{MsgHeartbeat, MsgHeartbeatResponse};
         assert_eq!(kinds, [MsgHeartbeat, MsgHeartbeat, MsgHeartbeatResponse]);
-        for said in beats.iter().chain(&answers) {
-            assert_eq!((said.term, said.from, said.commit, said.index), (7, 2, 0, 0));
-            assert!(said.context.is_empty() && said.entries.is_empty());
+        for sent in beats.iter().chain(&answers) {
+            assert_eq!((sent.term, sent.from, sent.commit, sent.index), (7, 2, 0, 0));
+            assert!(sent.context.is_empty() && sent.entries.is_empty());
         }
     }
 }

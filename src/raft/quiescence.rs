@@ -2,7 +2,7 @@
 //!
 //! Quiescence is time in which the Raft loop gives the driver no ticks, so to Raft it is a paused process, and nothing that Raft
 //! guarantees depends on it. A leader whose view of the cluster has not changed for a while follows each heartbeat with
-//! [`Body::Quiesce`]. Both sides then withhold their ticks for that long, and so the follower does not count the longer pause
+//! [`FrameBody::Quiesce`]. Both sides then withhold their ticks for that long, and so the follower does not count the longer pause
 //! as silence.
 //!
 //! Any news ends the leader's quiescence at once. A follower's quiescence ends only with news from its leader, or with the loss of it:
@@ -11,7 +11,7 @@
 //! The price: a leader that loses power while quiescent is replaced up to one period later.
 
 use super::driver::{IdleState, Input};
-use super::message::Body;
+use super::message::FrameBody;
 use super::settings::RaftSettings;
 use pinfold_state::RaftId;
 use raft::eraftpb::{Message, MessageType};
@@ -23,7 +23,7 @@ pub const LONGEST: Duration = Duration::from_secs(2);
 const IDLE_ELECTIONS: usize = 3;
 
 /// Decides when a leader quiesces.
-pub(super) struct Idleness {
+pub(super) struct IdleDetector {
     length: Duration,
     /// Heartbeats without a change before quiescence begins.
     needed: usize,
@@ -31,10 +31,10 @@ pub(super) struct Idleness {
     seen: Option<(IdleState, usize)>,
 }
 
-impl Idleness {
-    pub(super) fn new(settings: &RaftSettings) -> Idleness {
+impl IdleDetector {
+    pub(super) fn new(settings: &RaftSettings) -> IdleDetector {
         let ticks = u32::try_from(settings.election_ticks - settings.heartbeat_ticks).unwrap_or(u32::MAX);
-        Idleness {
+        IdleDetector {
             length: settings.tick.saturating_mul(ticks).min(LONGEST),
             needed: IDLE_ELECTIONS * settings.election_ticks / settings.heartbeat_ticks,
             seen: None,
@@ -65,15 +65,15 @@ pub(super) fn ends_quiescence(input: &Input, us: RaftId, leader: Option<RaftId>)
     }
 }
 
-fn is_routine(body: &Body) -> bool {
+fn is_routine(body: &FrameBody) -> bool {
     // A heartbeat with a context confirms a read.
     let is_heartbeat = |message: &Message| {
         matches!(message.get_msg_type(), MessageType::MsgHeartbeat | MessageType::MsgHeartbeatResponse)
             && message.context.is_empty()
     };
     match body {
-        Body::Messages(messages) => messages.iter().all(is_heartbeat),
-        Body::Quiesce { .. } => true,
+        FrameBody::Messages(messages) => messages.iter().all(is_heartbeat),
+        FrameBody::Quiesce { .. } => true,
         _ => false,
     }
 }
@@ -85,17 +85,17 @@ mod tests {
     use crate::ConsensusConfig;
     use libp2p::PeerId;
 
-    fn idleness(heartbeat: u64, election: u64) -> Idleness {
+    fn idleness(heartbeat: u64, election: u64) -> IdleDetector {
         let config = ConsensusConfig {
             heartbeat: Duration::from_millis(heartbeat),
             election: Duration::from_millis(election),
             ..crate::tests::config(PeerId::random())
         };
-        Idleness::new(&RaftSettings::new(&config, 1, 2, 3))
+        IdleDetector::new(&RaftSettings::new(&config, 1, 2, 3))
     }
 
     /// Heartbeats that find the same before one is followed by quiescence.
-    fn until_quiescent(idleness: &mut Idleness, answering: &[RaftId]) -> usize {
+    fn until_quiescent(idleness: &mut IdleDetector, answering: &[RaftId]) -> usize {
         let idle_state = IdleState { term: 1, last: 7, answering: answering.to_vec() };
         (0..1_000).take_while(|_| idleness.heartbeat(Some(idle_state.clone())).is_none()).count()
     }
@@ -123,7 +123,7 @@ mod tests {
         let frame = |from, kind| {
             let mut message = Message::default();
             message.set_msg_type(kind);
-            let frame = Frame { cluster_id: 9, from, to: 2, body: Body::Messages(vec![message]) };
+            let frame = Frame { cluster_id: 9, from, to: 2, body: FrameBody::Messages(vec![message]) };
             Input::Frame(PeerId::random(), frame)
         };
         // As the leader, and as a follower of 1.

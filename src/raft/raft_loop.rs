@@ -9,13 +9,13 @@
 //! When the driver fails (an error, or one of raft-rs's panics in a build that unwinds) the task ends: the
 //! status says why, every waiter is answered, and the daemon is expected to end too.
 
-use super::driver::{Driver, Input, Outlet, NEWS_WAIT};
-use super::inbox::{Inbox, Mail};
-use super::presence::{Presence, Watch};
-use super::quiescence::{self, Idleness};
+use super::driver::{Driver, DriverOutput, Input, NEWS_WAIT};
+use super::inbox::{Inbox, InboxItem};
+use super::presence::{Presence, PresenceMonitor};
+use super::quiescence::{self, IdleDetector};
 use super::settings::RaftSettings;
 use super::snapshot::{self, SnapshotRequest};
-use super::storage::Failure;
+use super::storage::FirstError;
 use super::{Inner, Shared};
 use futures::FutureExt as _;
 use pinfold_base::error::{Error, Result};
@@ -31,19 +31,19 @@ use std::time::{Duration, Instant};
 pub(super) struct RaftLoop {
     driver: Driver,
     inbox: Arc<Inbox>,
-    pipes: Pipes,
+    pipes: ChannelOutput,
     tick: Duration,
     heartbeat: Duration,
     next_tick: Instant,
     /// Whether the driver has more to do without any input.
     more: bool,
-    idleness: Idleness,
+    idleness: IdleDetector,
     /// The quiescence that is under way: who announced it, and when the heartbeat after it is overdue.
     quiescence: Option<(RaftId, Instant)>,
 }
 
 /// Closed when the state is flushed, for whoever asked the Raft loop to stop.
-type Stopped = async_channel::Sender<()>;
+type StopSignal = async_channel::Sender<()>;
 
 impl RaftLoop {
     pub(super) fn new(driver: Driver, settings: &RaftSettings, inner: &Arc<Inner>) -> RaftLoop {
@@ -51,20 +51,20 @@ impl RaftLoop {
         RaftLoop {
             driver,
             inbox: inner.inbox.clone(),
-            pipes: Pipes { inner: Arc::downgrade(inner), shared, state },
+            pipes: ChannelOutput { inner: Arc::downgrade(inner), shared, state },
             tick: settings.tick,
             heartbeat: settings.heartbeat(),
             next_tick: Instant::now() + settings.tick,
             more: true,
-            idleness: Idleness::new(settings),
+            idleness: IdleDetector::new(settings),
             quiescence: None,
         }
     }
 
     /// Runs until it is stopped, fails, or nobody holds a handle any more.
-    pub(super) async fn run(mut self, failure: Failure) {
+    pub(super) async fn run(mut self, failure: FirstError) {
         let ended = AssertUnwindSafe(self.raft_loop()).catch_unwind().await;
-        let RaftLoop { mut driver, inbox, pipes: Pipes { shared, state, .. }, .. } = self;
+        let RaftLoop { mut driver, inbox, pipes: ChannelOutput { shared, state, .. }, .. } = self;
         let kept = failure.lock().take();
         let ended = match (ended, kept) {
             (Ok(Err(error)), _) | (Err(_), Some(error)) => Err(error),
@@ -97,7 +97,7 @@ impl RaftLoop {
         .await;
     }
 
-    async fn raft_loop(&mut self) -> Result<Option<Stopped>> {
+    async fn raft_loop(&mut self) -> Result<Option<StopSignal>> {
         // A lone voter commits its first entry in this turn. A read that came before it would be dropped by raft-rs, and
         // repeated only some ticks later.
         runtime::in_place(|| self.work(1, Vec::new()))?;
@@ -108,7 +108,7 @@ impl RaftLoop {
             self.wait(ticks, owes_news).await;
             let Some(mut mail) = self.inbox.take() else { return Ok(None) };
             if owes_news && mail.is_empty() {
-                mail.push(Mail::Input(Input::TellCommits));
+                mail.push(InboxItem::Input(Input::TellCommits));
             }
             if let Some(stopped) = runtime::in_place(|| self.work(ticks, mail))? {
                 return Ok(Some(stopped));
@@ -137,7 +137,7 @@ impl RaftLoop {
     }
 
     /// Feeds the driver, with at most so many ticks, and turns it.
-    fn work(&mut self, ticks: u32, mail: Vec<Mail>) -> Result<Option<Stopped>> {
+    fn work(&mut self, ticks: u32, mail: Vec<InboxItem>) -> Result<Option<StopSignal>> {
         let first_tick = self.next_tick;
         // The time that it slept through was before whatever woke it.
         for _ in 1..ticks {
@@ -146,9 +146,9 @@ impl RaftLoop {
             }
         }
         let (status, mut announced) = (self.driver.status(), None);
-        for letter in mail {
-            match letter {
-                Mail::Input(input) => {
+        for outgoing in mail {
+            match outgoing {
+                InboxItem::Input(input) => {
                     if quiescence::ends_quiescence(&input, status.raft_id, status.leader) {
                         announced = None;
                         self.end_rest();
@@ -158,9 +158,9 @@ impl RaftLoop {
                     self.driver.input(input, &mut self.pipes)?;
                 }
                 // A member that is back should not have to wait for its first heartbeat.
-                Mail::Connected if self.driver.leads() => self.end_rest(),
-                Mail::Connected => (),
-                Mail::Stop(stopped) => return self.driver.turn(&mut self.pipes).map(|_| Some(stopped)),
+                InboxItem::Connected if self.driver.leads() => self.end_rest(),
+                InboxItem::Connected => (),
+                InboxItem::Stop(stopped) => return self.driver.turn(&mut self.pipes).map(|_| Some(stopped)),
             }
         }
         let now = Instant::now();
@@ -231,7 +231,12 @@ fn words(panic: &(dyn std::any::Any + Send)) -> String {
 }
 
 /// Speaks for the driver while it has no time for its ticks; see [`super::presence`].
-pub(super) async fn speak(inner: Weak<Inner>, shared: Arc<Shared>, heartbeat: Duration, mut watch: Watch) {
+pub(super) async fn speak(
+    inner: Weak<Inner>,
+    shared: Arc<Shared>,
+    heartbeat: Duration,
+    mut watch: PresenceMonitor,
+) {
     loop {
         shared.until_rest_is_over().await;
         runtime::sleep(heartbeat).await;
@@ -247,13 +252,13 @@ pub(super) async fn speak(inner: Weak<Inner>, shared: Arc<Shared>, heartbeat: Du
 }
 
 /// The driver's outlet in the daemon.
-struct Pipes {
+struct ChannelOutput {
     inner: Weak<Inner>,
     shared: Arc<Shared>,
     state: Arc<dyn StateStore>,
 }
 
-impl Outlet for Pipes {
+impl DriverOutput for ChannelOutput {
     fn send(&mut self, to: &Member, raft_id: RaftId, frame: Vec<u8>) {
         if let Some(inner) = self.inner.upgrade() {
             inner.wire.send(to, raft_id, frame);

@@ -17,26 +17,33 @@ use pinfold_state::RaftId;
 
 pub const MAX_READERS: usize = 8_192;
 
-struct Asked {
+struct PendingRead {
     name: Vec<u8>,
     readers: Vec<Waiter<()>>,
     again_at: u64,
 }
 
-pub struct Reads {
+pub struct ReadIndexQueue {
     raft_id: RaftId,
     counter: u64,
     patience: u64,
     arrived: Vec<Waiter<()>>,
-    asked: Option<Asked>,
+    asked: Option<PendingRead>,
     confirmed: Vec<(u64, Vec<Waiter<()>>)>,
 }
 
-impl Reads {
+impl ReadIndexQueue {
     /// No readers. `salt` keeps the names of two lives of one peer apart; a request is repeated after
     /// `patience` ticks.
     pub fn new(raft_id: RaftId, salt: u64, patience: u64) -> Self {
-        Reads { raft_id, counter: salt, patience, arrived: Vec::new(), asked: None, confirmed: Vec::new() }
+        ReadIndexQueue {
+            raft_id,
+            counter: salt,
+            patience,
+            arrived: Vec::new(),
+            asked: None,
+            confirmed: Vec::new(),
+        }
     }
 
     pub fn add(&mut self, reply: Reply<()>, deadline: u64) {
@@ -70,7 +77,7 @@ impl Reads {
         }
         self.counter = self.counter.wrapping_add(1);
         let name = [self.raft_id.to_be_bytes(), self.counter.to_be_bytes()].concat();
-        self.asked = Some(Asked { name: name.clone(), readers, again_at: now + self.patience });
+        self.asked = Some(PendingRead { name: name.clone(), readers, again_at: now + self.patience });
         Some(name)
     }
 
@@ -120,7 +127,7 @@ mod tests {
 
     #[test]
     fn a_late_reader_is_not_served_by_an_earlier_request() {
-        let mut reads = Reads::new(1, 0, 5);
+        let mut reads = ReadIndexQueue::new(1, 0, 5);
         let (tx1, rx1) = async_channel::bounded(1);
         let (tx2, rx2) = async_channel::bounded(1);
         reads.add(tx1, 100);
@@ -142,7 +149,7 @@ mod tests {
 
     #[test]
     fn a_lost_request_is_asked_again_under_a_new_name() {
-        let mut reads = Reads::new(1, 0, 5);
+        let mut reads = ReadIndexQueue::new(1, 0, 5);
         let (tx, rx) = async_channel::bounded(1);
         reads.add(tx, 100);
         let first = reads.ask(0).unwrap();
@@ -158,7 +165,7 @@ mod tests {
 
     #[test]
     fn readers_do_not_wait_for_ever() {
-        let mut reads = Reads::new(1, 0, 5);
+        let mut reads = ReadIndexQueue::new(1, 0, 5);
         let (tx, rx) = async_channel::bounded(1);
         reads.add(tx, 10);
         reads.ask(0);

@@ -12,7 +12,7 @@
 //! **A new cluster.** The cluster's id, the Raft id and the term are new, the log is empty behind a mark, as after a
 //! snapshot: no frame of the old cluster is heard by the new one or the other way round, so old members that come back,
 //! even a majority of them together, can elect nobody *here*. The new state remembers the old id and how far it took
-//! its log over ([`Recovery`]); whoever still calls under the old id is answered with that ([`super::driver::Superseded`]).
+//! its log over ([`Recovery`]); whoever still calls under the old id is answered with that ([`super::driver::RecoveryNotice`]).
 //!
 //! It must never write to the survivor's own data: it reads that, and writes into a copy.
 

@@ -7,7 +7,7 @@ use super::driver::Driver;
 use super::journal::Journal;
 use super::presence::Presence;
 use super::snapshot::ConfHistory;
-use super::Status;
+use super::RaftStatus;
 use parking_lot::Mutex;
 use pinfold_base::error::Error;
 use pinfold_base::runtime::Notify;
@@ -49,7 +49,7 @@ impl Subscriber {
 }
 
 pub(super) struct Shared {
-    status: Mutex<Status>,
+    status: Mutex<RaftStatus>,
     members: Mutex<Arc<Vec<Member>>>,
     watchers: Mutex<Vec<async_channel::Sender<()>>>,
     subscribers: Mutex<Vec<Subscriber>>,
@@ -87,7 +87,7 @@ impl Shared {
         }
     }
 
-    pub(super) fn status(&self) -> Status {
+    pub(super) fn status(&self) -> RaftStatus {
         self.status.lock().clone()
     }
 
@@ -120,7 +120,7 @@ impl Shared {
         if *status == new {
             return;
         }
-        let news = |of: &Status| (of.leader, of.term, of.removed, of.superseded);
+        let news = |of: &RaftStatus| (of.leader, of.term, of.removed, of.superseded);
         let woken = news(&status) != news(&new);
         *status = new;
         drop(status);

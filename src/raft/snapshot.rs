@@ -7,7 +7,7 @@
 //! raft-rs agrees. So a snapshot is never older than it must be, nothing is kept for a peer that may never
 //! come, and the driver never waits for the stream.
 //!
-//! The sender watches each peer to which it sent the message ([`Outgoing`]): raft-rs feeds that peer nothing else
+//! The sender watches each peer to which it sent the message ([`OutgoingSnapshots`]): raft-rs feeds that peer nothing else
 //! until it is told how the transfer ended.
 //!
 //! It must never: install a part of a snapshot, believe a row that is not of a replicated table, or hold more
@@ -49,7 +49,7 @@ pub struct SnapshotRequest {
 
 /// One frame of a transfer: one header, then rows, then one end.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Chunk {
+pub enum SnapshotChunk {
     Header {
         /// The mark it was taken at.
         applied: Applied,
@@ -66,18 +66,18 @@ pub enum Chunk {
 #[async_trait]
 pub trait ChunkStream: Send {
     /// The next chunk; `None` after a good end.
-    async fn next(&mut self) -> Result<Option<Chunk>>;
+    async fn next(&mut self) -> Result<Option<SnapshotChunk>>;
 }
 
 /// A snapshot that arrived whole but is not installed.
-pub struct Fetched {
+pub struct FetchedSnapshot {
     pub applied: Applied,
     pub conf_state: ConfState,
     pub sink: Box<dyn SnapshotSink>,
 }
 
 /// Receives rows into a sink, checking everything. The same code serves the simulator.
-pub struct Receiver {
+pub struct SnapshotReceiver {
     sink: Option<Box<dyn SnapshotSink>>,
     head: Option<(Applied, ConfState)>,
     at_least: u64,
@@ -85,16 +85,22 @@ pub struct Receiver {
     ended: bool,
 }
 
-impl Receiver {
+impl SnapshotReceiver {
     /// Starts a replacement of the state in `store`.
     pub fn new(store: &dyn StateStore, at_least: u64) -> Result<Self> {
-        Ok(Receiver { sink: Some(store.begin_install()?), head: None, at_least, rows: 0, ended: false })
+        Ok(SnapshotReceiver {
+            sink: Some(store.begin_install()?),
+            head: None,
+            at_least,
+            rows: 0,
+            ended: false,
+        })
     }
 
     /// Takes the next chunk. Blocks on the disk.
-    pub fn take(&mut self, chunk: Chunk) -> Result<()> {
+    pub fn take(&mut self, chunk: SnapshotChunk) -> Result<()> {
         match chunk {
-            Chunk::Header { applied, conf_state } if self.head.is_none() => {
+            SnapshotChunk::Header { applied, conf_state } if self.head.is_none() => {
                 if applied.index > MAX_NUMBER || applied.term > MAX_NUMBER {
                     return Err(bad("is of an impossible entry"));
                 }
@@ -111,7 +117,7 @@ impl Receiver {
                 self.head = Some((applied, conf_state));
                 Ok(())
             }
-            Chunk::Rows(rows) if self.head.is_some() && !self.ended => {
+            SnapshotChunk::Rows(rows) if self.head.is_some() && !self.ended => {
                 if rows.len() > MAX_CHUNK_ROWS {
                     return Err(bad("has a chunk of too many rows"));
                 }
@@ -122,7 +128,7 @@ impl Receiver {
                     None => Err(bad("continues after its end")),
                 }
             }
-            Chunk::End { rows } if self.head.is_some() && !self.ended => {
+            SnapshotChunk::End { rows } if self.head.is_some() && !self.ended => {
                 if rows != self.rows {
                     return Err(bad(&format!("announces {rows} rows but has {}", self.rows)));
                 }
@@ -138,9 +144,11 @@ impl Receiver {
     ///
     /// # Errors
     /// [`pinfold_base::Kind::Corrupt`] when the end is missing.
-    pub fn finish(mut self) -> Result<Fetched> {
+    pub fn finish(mut self) -> Result<FetchedSnapshot> {
         match (self.ended, self.head.take(), self.sink.take()) {
-            (true, Some((applied, conf_state)), Some(sink)) => Ok(Fetched { applied, conf_state, sink }),
+            (true, Some((applied, conf_state)), Some(sink)) => {
+                Ok(FetchedSnapshot { applied, conf_state, sink })
+            }
             _ => Err(bad("ended before its end")),
         }
     }
@@ -169,7 +177,7 @@ fn check_row((table, key, value): (u8, Vec<u8>, Vec<u8>)) -> Result<(Table, Vec<
     Ok((*table, key, value))
 }
 
-/// Reads a whole stream into a [`Receiver`]; the disk work goes to the blocking pool.
+/// Reads a whole stream into a [`SnapshotReceiver`]; the disk work goes to the blocking pool.
 ///
 /// # Errors
 /// As the stream, the disk and the checks say; nothing was installed.
@@ -177,8 +185,9 @@ pub async fn receive(
     mut stream: Box<dyn ChunkStream>,
     store: Arc<dyn StateStore>,
     at_least: u64,
-) -> Result<Fetched> {
-    let mut receiver = pinfold_base::runtime::unblock(move || Receiver::new(&*store, at_least)).await?;
+) -> Result<FetchedSnapshot> {
+    let mut receiver =
+        pinfold_base::runtime::unblock(move || SnapshotReceiver::new(&*store, at_least)).await?;
     while let Some(chunk) =
         pinfold_base::runtime::timeout(IDLE, "the snapshot from the leader", stream.next()).await?
     {
@@ -202,12 +211,12 @@ impl SnapshotSender {
     }
 
     /// The next chunk; `None` after the end.
-    pub fn next_chunk(&mut self) -> Result<Option<Chunk>> {
+    pub fn next_chunk(&mut self) -> Result<Option<SnapshotChunk>> {
         if self.ended {
             return Ok(None);
         }
         if let Some(conf) = self.head.take() {
-            return Ok(Some(Chunk::Header {
+            return Ok(Some(SnapshotChunk::Header {
                 applied: self.source.applied(),
                 conf_state: encode_conf_state(&conf),
             }));
@@ -215,7 +224,7 @@ impl SnapshotSender {
         let rows = self.source.next(CHUNK_BYTES)?;
         if rows.is_empty() {
             self.ended = true;
-            return Ok(Some(Chunk::End { rows: self.rows }));
+            return Ok(Some(SnapshotChunk::End { rows: self.rows }));
         }
         self.rows += rows.len() as u64;
         let number = |table| Table::REPLICATED.iter().position(|t| *t == table);
@@ -226,7 +235,7 @@ impl SnapshotSender {
                 None => Err(Error::internal(format!("the snapshot source gave a row of {table:?}"))),
             })
             .collect::<Result<Vec<_>>>()?;
-        Ok(Some(Chunk::Rows(rows)))
+        Ok(Some(SnapshotChunk::Rows(rows)))
     }
 }
 
@@ -257,13 +266,13 @@ impl ConfHistory {
 }
 
 /// What the leader knows of one offered snapshot.
-struct Offer {
+struct SnapshotOffer {
     index: u64,
     since: u64,
-    stage: Stage,
+    stage: OfferStage,
 }
 
-enum Stage {
+enum OfferStage {
     Offered,
     Streaming,
     Streamed,
@@ -271,7 +280,7 @@ enum Stage {
 
 /// How a transfer ended, for raft-rs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
+pub enum TransferOutcome {
     /// All was sent; look for where the peer is now.
     Finish,
     /// Begin again.
@@ -280,36 +289,36 @@ pub enum Verdict {
 
 /// The snapshots that this leader has offered. Times are in ticks.
 #[derive(Default)]
-pub struct Outgoing {
-    offers: HashMap<RaftId, Offer>,
+pub struct OutgoingSnapshots {
+    offers: HashMap<RaftId, SnapshotOffer>,
 }
 
-impl Outgoing {
+impl OutgoingSnapshots {
     /// A snapshot message left for `to`.
     pub fn offered(&mut self, to: RaftId, index: u64, now: u64) {
-        self.offers.insert(to, Offer { index, since: now, stage: Stage::Offered });
+        self.offers.insert(to, SnapshotOffer { index, since: now, stage: OfferStage::Offered });
     }
 
     pub fn started(&mut self, to: RaftId, now: u64) {
         if let Some(offer) = self.offers.get_mut(&to) {
-            (offer.stage, offer.since) = (Stage::Streaming, now);
+            (offer.stage, offer.since) = (OfferStage::Streaming, now);
         }
     }
 
     /// The stream to `to` ended. A failure is for raft-rs at once; after a success its own answer is due.
-    pub fn ended(&mut self, to: RaftId, good: bool, now: u64) -> Option<Verdict> {
+    pub fn ended(&mut self, to: RaftId, good: bool, now: u64) -> Option<TransferOutcome> {
         let offer = self.offers.get_mut(&to)?;
         if good {
-            (offer.stage, offer.since) = (Stage::Streamed, now);
+            (offer.stage, offer.since) = (OfferStage::Streamed, now);
             return None;
         }
         self.offers.remove(&to);
-        Some(Verdict::Failure)
+        Some(TransferOutcome::Failure)
     }
 
-    pub fn unreachable(&mut self, to: RaftId) -> Option<Verdict> {
-        let offered = self.offers.get(&to).is_some_and(|o| matches!(o.stage, Stage::Offered));
-        (offered && self.offers.remove(&to).is_some()).then_some(Verdict::Failure)
+    pub fn unreachable(&mut self, to: RaftId) -> Option<TransferOutcome> {
+        let offered = self.offers.get(&to).is_some_and(|o| matches!(o.stage, OfferStage::Offered));
+        (offered && self.offers.remove(&to).is_some()).then_some(TransferOutcome::Failure)
     }
 
     /// Offers that are over, and what to say of them. `waits` tells up to where a peer says it has committed, as
@@ -320,15 +329,15 @@ impl Outgoing {
         start: u64,
         install: u64,
         waits: impl Fn(RaftId) -> Option<u64>,
-    ) -> Vec<(RaftId, Verdict)> {
+    ) -> Vec<(RaftId, TransferOutcome)> {
         let mut verdicts = Vec::new();
         self.offers.retain(|to, offer| {
             let age = now.saturating_sub(offer.since);
             let Some(committed) = waits(*to) else { return false };
             let verdict = match offer.stage {
-                _ if committed >= offer.index => Verdict::Finish,
-                Stage::Offered if age >= start => Verdict::Failure,
-                Stage::Streamed if age >= install => Verdict::Finish,
+                _ if committed >= offer.index => TransferOutcome::Finish,
+                OfferStage::Offered if age >= start => TransferOutcome::Failure,
+                OfferStage::Streamed if age >= install => TransferOutcome::Finish,
                 _ => return true,
             };
             verdicts.push((*to, verdict));
@@ -345,7 +354,7 @@ impl Outgoing {
 }
 
 /// The snapshot message that waits for its content.
-pub struct Incoming {
+pub struct IncomingSnapshot {
     pub message: Message,
     /// From whom the content comes.
     pub from: Member,
@@ -357,22 +366,22 @@ mod tests {
 
     #[test]
     fn a_silent_peer_is_offered_again_and_a_slow_one_is_not() {
-        let mut out = Outgoing::default();
+        let mut out = OutgoingSnapshots::default();
         out.offered(2, 10, 0);
         out.offered(3, 12, 0);
         assert_eq!(out.lowest(), Some(10));
         out.started(3, 1);
         assert_eq!(out.overdue(4, 5, 50, |_| Some(1)), []);
-        assert_eq!(out.overdue(5, 5, 50, |_| Some(1)), [(2, Verdict::Failure)]);
+        assert_eq!(out.overdue(5, 5, 50, |_| Some(1)), [(2, TransferOutcome::Failure)]);
         assert_eq!(out.overdue(500, 5, 50, |_| Some(1)), []);
         assert_eq!(out.ended(3, true, 500), None);
         assert_eq!(out.overdue(549, 5, 50, |_| Some(1)), []);
-        assert_eq!(out.overdue(550, 5, 50, |_| Some(1)), [(3, Verdict::Finish)]);
+        assert_eq!(out.overdue(550, 5, 50, |_| Some(1)), [(3, TransferOutcome::Finish)]);
         out.offered(4, 20, 550);
         out.started(4, 550);
-        assert_eq!(out.overdue(551, 5, 50, |_| Some(20)), [(4, Verdict::Finish)]);
+        assert_eq!(out.overdue(551, 5, 50, |_| Some(20)), [(4, TransferOutcome::Finish)]);
         out.offered(2, 20, 0);
-        assert_eq!(out.unreachable(2), Some(Verdict::Failure));
+        assert_eq!(out.unreachable(2), Some(TransferOutcome::Failure));
         assert_eq!(out.unreachable(2), None);
     }
 
@@ -391,8 +400,8 @@ mod tests {
     fn a_snapshot_with_a_configuration_that_raft_cannot_take_over_is_refused() {
         let store = pinfold_state::store::memory::MemoryState::new();
         let take = |applied, conf: &ConfState| {
-            let mut receiver = Receiver::new(&store, 1).unwrap();
-            receiver.take(Chunk::Header { applied, conf_state: encode_conf_state(conf) })
+            let mut receiver = SnapshotReceiver::new(&store, 1).unwrap();
+            receiver.take(SnapshotChunk::Header { applied, conf_state: encode_conf_state(conf) })
         };
         let conf = |voters: &[u64], learners: &[u64]| ConfState {
             voters: voters.to_vec(),

@@ -2,7 +2,7 @@
 //!
 //! raft-rs panics when its storage fails, and a panic ends the process without a word. So it never hears of a failure:
 //! the first one is kept, and raft-rs gets an answer that does no harm ("nothing to apply yet", "the membership may be about
-//! to change"), with which it can neither commit nor stand, until the driver asks [`Disk::sound`] and ends with the sentence.
+//! to change"), with which it can neither commit nor stand, until the driver asks [`LogStorage::sound`] and ends with the sentence.
 //!
 //! One failure is none: an old entry that the disk has damaged, and that only a peer far behind still needs. What it did is
 //! in the state, so that peer gets the state, as if the log had been truncated there.
@@ -25,21 +25,21 @@ pub const MAX_READ_BYTES: u64 = 8 << 20;
 const MAX_LOOKED_THROUGH: u64 = 1 << 16;
 
 /// Where the first storage error is kept, readable after the driver's thread has panicked.
-pub type Failure = Arc<Mutex<Option<Error>>>;
+pub type FirstError = Arc<Mutex<Option<Error>>>;
 
 /// The log store with what raft-rs wants to know beside it.
-pub struct Disk {
+pub struct LogStorage {
     log: Box<dyn LogStore>,
     conf: ConfState,
     applied: Applied,
-    failed: Failure,
+    failed: FirstError,
     /// The last damaged entry that was told of.
     told: Cell<u64>,
 }
 
-impl Disk {
-    pub fn new(log: Box<dyn LogStore>, applied: Applied, conf: ConfState, failed: Failure) -> Self {
-        Disk { log, conf, applied, failed, told: Cell::new(0) }
+impl LogStorage {
+    pub fn new(log: Box<dyn LogStore>, applied: Applied, conf: ConfState, failed: FirstError) -> Self {
+        LogStorage { log, conf, applied, failed, told: Cell::new(0) }
     }
 
     pub fn log(&self) -> &dyn LogStore {
@@ -122,7 +122,7 @@ impl Disk {
     }
 }
 
-impl Storage for Disk {
+impl Storage for LogStorage {
     fn initial_state(&self) -> raft::Result<RaftState> {
         let mut hard: HardState = self.log.hard_state().map_err(|error| {
             self.note(&error);
@@ -196,12 +196,12 @@ impl Storage for Disk {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::driver::{Driver, Outlet};
+    use crate::driver::{Driver, DriverOutput};
     use crate::membership::encode_change;
     use crate::presence::Presence;
     use crate::settings::RaftSettings;
     use crate::snapshot::SnapshotRequest;
-    use crate::{bootstrap, Start};
+    use crate::{bootstrap, StartMode};
     use libp2p::PeerId;
     use pinfold_state::store::memory::{MemoryLog, MemoryState};
     use pinfold_state::store::StateStore;
@@ -210,7 +210,7 @@ mod tests {
 
     struct Nowhere;
 
-    impl Outlet for Nowhere {
+    impl DriverOutput for Nowhere {
         fn send(&mut self, _: &Member, _: RaftId, _: Vec<u8>) {}
         fn fetch_snapshot(&mut self, _: Member, _: SnapshotRequest) {}
         fn flush(&mut self) {}
@@ -226,7 +226,7 @@ mod tests {
         let (mut log, state) = (MemoryLog::new(1), MemoryState::new());
         let shared: Arc<dyn StateStore> = Arc::new(state);
         let us = PeerId::random();
-        let cluster = bootstrap::prepare(&Start::Found, us, "a", 7, &mut log, &shared).unwrap();
+        let cluster = bootstrap::prepare(&StartMode::Found, us, "a", 7, &mut log, &shared).unwrap();
         // More than is read at once.
         let mut entries: Vec<Entry> =
             (2..12).map(|index| Entry { index, term: 1, ..Entry::default() }).collect();
@@ -243,7 +243,7 @@ mod tests {
         let hard_state = Some(HardState { term: 1, vote: 1, commit: 13, ..HardState::default() });
         log.append(LogBatch { entries, hard_state, reset_to: None }).unwrap();
         let settings = RaftSettings::new(&crate::tests::config(us), 1, cluster, 3);
-        let mut driver = Driver::open(settings, Box::new(log), shared, Failure::default()).unwrap();
+        let mut driver = Driver::open(settings, Box::new(log), shared, FirstError::default()).unwrap();
         driver.turn(&mut Nowhere).unwrap();
         assert_eq!(driver.machine().conf_state().voters, [1, 2, 3]);
         // Two and three may have elected one of them since.
@@ -260,9 +260,9 @@ mod tests {
         }
         let disk = || {
             let applied = Applied { index: 5, term: 1 };
-            Disk::new(Box::new(log.clone()), applied, ConfState::default(), Failure::default())
+            LogStorage::new(Box::new(log.clone()), applied, ConfState::default(), FirstError::default())
         };
-        let read = |disk: &Disk, low, limit: Option<u64>, follower| {
+        let read = |disk: &LogStorage, low, limit: Option<u64>, follower| {
             disk.entries(low, 10, limit, GetEntriesContext::empty(follower))
         };
         // What is applied is in the state: a follower gets that.

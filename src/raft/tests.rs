@@ -2,7 +2,7 @@
 
 mod quiescent;
 
-use super::snapshot::{Chunk, ChunkStream, SnapshotRequest};
+use super::snapshot::{ChunkStream, SnapshotChunk, SnapshotRequest};
 use super::wire::{MemberRequest, ProposeAnswer, ProposeRequest};
 use super::*;
 use async_trait::async_trait;
@@ -73,19 +73,19 @@ impl Port {
     }
 }
 
-struct Chunks(super::handle::incoming::Giving);
+struct Chunks(super::handle::incoming::SnapshotTransfer);
 
 #[async_trait]
 impl ChunkStream for Chunks {
-    async fn next(&mut self) -> Result<Option<Chunk>> {
+    async fn next(&mut self) -> Result<Option<SnapshotChunk>> {
         self.0.next().await
     }
 }
 
 #[async_trait]
-impl Wire for Port {
+impl RaftTransport for Port {
     fn send(&self, to: &Member, _raft_id: RaftId, frame: Vec<u8>) {
-        let is_quiesce = matches!(message::decode(&frame).unwrap().body, message::Body::Quiesce { .. });
+        let is_quiesce = matches!(message::decode(&frame).unwrap().body, message::FrameBody::Quiesce { .. });
         self.switch.frames.fetch_add(1, Ordering::Relaxed);
         self.switch.quiesces.fetch_add(usize::from(is_quiesce), Ordering::Relaxed);
         if let Ok(peer) = self.reach(&to.peer_id) {
@@ -125,7 +125,7 @@ struct Peer {
 }
 
 impl Peer {
-    fn start(switch: &Arc<Switch>, raft_id: RaftId, start: Start) -> Peer {
+    fn start(switch: &Arc<Switch>, raft_id: RaftId, start: StartMode) -> Peer {
         let id = PeerId::random();
         let (state, log) = (MemoryState::new(), MemoryLog::new(raft_id));
         Self::run(switch, id, raft_id, start, state, log)
@@ -135,7 +135,7 @@ impl Peer {
         switch: &Arc<Switch>,
         id: PeerId,
         raft_id: RaftId,
-        start: Start,
+        start: StartMode,
         state: MemoryState,
         log: MemoryLog,
     ) -> Peer {
@@ -146,7 +146,7 @@ impl Peer {
         switch: &Arc<Switch>,
         config: ConsensusConfig,
         raft_id: RaftId,
-        start: Start,
+        start: StartMode,
         state: MemoryState,
         log: MemoryLog,
     ) -> Peer {
@@ -182,10 +182,10 @@ fn cluster_with(switch: &Arc<Switch>, peers: u64, change: impl Fn(&mut Consensus
         change(&mut config);
         Peer::run_with(switch, config, raft_id, start, MemoryState::new(), MemoryLog::new(raft_id))
     };
-    let mut all = vec![start(1, Start::Found)];
+    let mut all = vec![start(1, StartMode::Found)];
     let cluster_id = all[0].consensus.status().cluster_id;
     for raft_id in 2..=peers {
-        let peer = start(raft_id, Start::Join { cluster_id });
+        let peer = start(raft_id, StartMode::Join { cluster_id });
         assert_eq!(block_on(all[0].consensus.add_member(peer.member())).unwrap(), cluster_id);
         block_on(peer.consensus.wait_ready(LIMIT)).unwrap();
         all.push(peer);
@@ -204,7 +204,7 @@ fn a_lone_peer_is_ready_without_waiting_for_a_tick() {
             ConsensusConfig { heartbeat: LIMIT * 10, election: LIMIT * 50, ..config(PeerId::random()) };
         let start = async move {
             let (state, log) = (MemoryState::new(), MemoryLog::new(1));
-            let peer = Peer::run_with(&Arc::default(), config, 1, Start::Found, state, log);
+            let peer = Peer::run_with(&Arc::default(), config, 1, StartMode::Found, state, log);
             peer.consensus.wait_ready(LIMIT).await
         };
         // In a task, the question is asked before the Raft loop has run.
@@ -319,7 +319,7 @@ fn the_dead_leader_is_replaced_and_a_minority_refuses() {
 #[test]
 fn a_stopped_peer_goes_on_where_it_was() {
     let switch = Arc::new(Switch::default());
-    let peer = Peer::start(&switch, 1, Start::Found);
+    let peer = Peer::start(&switch, 1, StartMode::Found);
     block_on(peer.consensus.wait_ready(LIMIT)).unwrap();
     for n in 0..20 {
         block_on(peer.consensus.propose(pin(n))).unwrap();
@@ -328,7 +328,7 @@ fn a_stopped_peer_goes_on_where_it_was() {
     let Peer { id, state, log, .. } = peer;
     state.crash();
     log.crash();
-    let again = Peer::run(&switch, id, 1, Start::Restart, state, log);
+    let again = Peer::run(&switch, id, 1, StartMode::Restart, state, log);
     block_on(again.consensus.wait_ready(LIMIT)).unwrap();
     assert_eq!(count(&again), 20);
     block_on(again.consensus.hand_over(LIMIT)).unwrap_err();
@@ -339,7 +339,7 @@ fn members_come_and_go_while_asked_at_a_follower() {
     let switch = Arc::new(Switch::default());
     let peers = cluster(&switch, 3);
     let cluster_id = peers[0].consensus.status().cluster_id;
-    let fourth = Peer::start(&switch, 4, Start::Join { cluster_id });
+    let fourth = Peer::start(&switch, 4, StartMode::Join { cluster_id });
     block_on(peers[2].consensus.add_member(fourth.member())).unwrap();
     block_on(peers[2].consensus.add_member(fourth.member())).unwrap();
     block_on(fourth.consensus.wait_ready(LIMIT)).unwrap();
@@ -358,7 +358,7 @@ fn members_come_and_go_while_asked_at_a_follower() {
 #[test]
 fn a_disk_error_stops_consensus_with_a_sentence() {
     let switch = Arc::new(Switch::default());
-    let peer = Peer::start(&switch, 1, Start::Found);
+    let peer = Peer::start(&switch, 1, StartMode::Found);
     block_on(peer.consensus.propose(pin(1))).unwrap();
     peer.log.set_failing(true);
     let error = block_on(peer.consensus.propose(pin(2))).unwrap_err();
@@ -377,7 +377,7 @@ fn a_disk_error_stops_consensus_with_a_sentence() {
 #[test]
 fn a_full_disk_refuses_pins_and_takes_unpins() {
     let switch = Arc::new(Switch::default());
-    let peer = Peer::start(&switch, 1, Start::Found);
+    let peer = Peer::start(&switch, 1, StartMode::Found);
     block_on(peer.consensus.propose(pin(1))).unwrap();
     peer.state.set_full(Some("the disk is nearly full".to_owned()));
     assert_eq!(block_on(peer.consensus.propose(pin(2))).unwrap_err().kind(), Kind::Full);
@@ -387,7 +387,7 @@ fn a_full_disk_refuses_pins_and_takes_unpins() {
 #[test]
 fn a_late_copy_of_a_pin_does_not_undo_its_removal() {
     let switch = Arc::new(Switch::default());
-    let peer = Peer::start(&switch, 1, Start::Found);
+    let peer = Peer::start(&switch, 1, StartMode::Found);
     block_on(peer.consensus.propose(pin(0))).unwrap();
     let status = peer.consensus.status();
     let request = ProposeRequest { cluster_id: status.cluster_id, id: 7, command: pin(1).encode() };
@@ -411,7 +411,7 @@ fn a_late_copy_of_a_pin_does_not_undo_its_removal() {
 #[test]
 fn an_idle_peer_flushes_once_and_then_writes_nothing() {
     let switch = Arc::new(Switch::default());
-    let peer = Peer::start(&switch, 1, Start::Found);
+    let peer = Peer::start(&switch, 1, StartMode::Found);
     block_on(peer.consensus.propose(pin(1))).unwrap();
     until("the state is flushed", || peer.state.durable() == peer.state.applied());
     // From here on, any write would be an error.
@@ -425,7 +425,7 @@ fn an_idle_peer_flushes_once_and_then_writes_nothing() {
 #[derive(Default)]
 struct Steps(usize, usize);
 
-impl driver::Outlet for Steps {
+impl driver::DriverOutput for Steps {
     fn send(&mut self, _: &Member, _: RaftId, _: Vec<u8>) {}
     fn fetch_snapshot(&mut self, _: Member, _: SnapshotRequest) {}
     fn flush(&mut self) {
@@ -442,7 +442,7 @@ impl driver::Outlet for Steps {
 fn a_state_that_finds_no_room_on_the_disk_is_flushed_later() {
     let (mut log, config) = (MemoryLog::new(1), config(PeerId::random()));
     let state: Arc<dyn StateStore> = Arc::new(MemoryState::new());
-    bootstrap::prepare(&Start::Found, config.peer_id, "one", 7, &mut log, &state).unwrap();
+    bootstrap::prepare(&StartMode::Found, config.peer_id, "one", 7, &mut log, &state).unwrap();
     let settings = settings::RaftSettings::new(&config, 1, 7, 1);
     let mut driver = driver::Driver::open(settings, Box::new(log), state.clone(), Arc::default()).unwrap();
     let mut steps = Steps::default();
@@ -471,7 +471,7 @@ fn a_long_log_is_replayed_in_several_turns_so_that_time_and_messages_go_on() {
     const ENTRIES: u64 = 24;
     let (mut log, config) = (MemoryLog::new(1), config(PeerId::random()));
     let state: Arc<dyn StateStore> = Arc::new(MemoryState::new());
-    bootstrap::prepare(&Start::Found, config.peer_id, "one", 7, &mut log, &state).unwrap();
+    bootstrap::prepare(&StartMode::Found, config.peer_id, "one", 7, &mut log, &state).unwrap();
     let entry = |index: u64| {
         let named = |n| match pin(1_000 * index + n) {
             Command::Pin(PinChange::Put(pin)) => Pin { name: "x".repeat(1_000), ..*pin },
@@ -496,12 +496,12 @@ fn a_long_log_is_replayed_in_several_turns_so_that_time_and_messages_go_on() {
 #[test]
 fn garbage_from_the_network_is_refused() {
     let switch = Arc::new(Switch::default());
-    let peer = Peer::start(&switch, 1, Start::Found);
+    let peer = Peer::start(&switch, 1, StartMode::Found);
     assert!(peer.consensus.handle_frame(PeerId::random(), b"garbage").is_err());
-    let foreign = super::message::encode_notice(1, 9, 1, &super::message::Body::Removed);
+    let foreign = super::message::encode_notice(1, 9, 1, &super::message::FrameBody::Removed);
     assert_eq!(peer.consensus.handle_frame(PeerId::random(), &foreign).unwrap_err().kind(), Kind::Conflict);
     let cluster = peer.consensus.status().cluster_id;
-    let lie = super::message::encode_notice(cluster, 9, 1, &super::message::Body::Removed);
+    let lie = super::message::encode_notice(cluster, 9, 1, &super::message::FrameBody::Removed);
     peer.consensus.handle_frame(PeerId::random(), &lie).unwrap();
     block_on(peer.consensus.propose(pin(1))).unwrap();
     assert!(!peer.consensus.status().removed);
@@ -512,9 +512,9 @@ fn garbage_from_the_network_is_refused() {
 
 #[test]
 fn who_does_not_prove_to_be_a_member_changes_nothing() {
-    use super::message::{encode_messages, encode_notice, Body};
+    use super::message::{encode_messages, encode_notice, FrameBody};
     let switch = Arc::new(Switch::default());
-    let peer = Peer::start(&switch, 1, Start::Found);
+    let peer = Peer::start(&switch, 1, StartMode::Found);
     block_on(peer.consensus.propose(Command::Trust(TrustChange::MembershipKey([7; 32])))).unwrap();
     let (before, stranger) = (peer.consensus.status(), PeerId::random());
     // As a new leader would speak, of whom a peer that was away has not heard; what it says of the log is a lie.
@@ -525,7 +525,7 @@ fn who_does_not_prove_to_be_a_member_changes_nothing() {
     let heartbeat = &encode_messages(before.cluster_id, 9, before.raft_id, &[words])[0];
     let proof = |key: [u8; 32]| {
         let us = peer.id;
-        let proof = Body::Proof(membership_proof(&key, (9, &stranger), &us));
+        let proof = FrameBody::Proof(membership_proof(&key, (9, &stranger), &us));
         encode_notice(before.cluster_id, 9, before.raft_id, &proof)
     };
     speak(heartbeat);

@@ -66,7 +66,7 @@ pub enum MemberRequestKind {
 
 /// The network, as consensus sees it.
 #[async_trait]
-pub trait Wire: Send + Sync + 'static {
+pub trait RaftTransport: Send + Sync + 'static {
     /// Sends a Raft frame towards a peer without waiting; it may get lost. `raft_id` is whom to name when it did.
     fn send(&self, to: &Member, raft_id: RaftId, frame: Vec<u8>);
     /// Asks the leader to commit a command that may be in a log `since` this index (`None` in a cluster whose version

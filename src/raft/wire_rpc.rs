@@ -9,9 +9,9 @@
 //! whom to hear: a joiner must hear a leader that it does not know yet, and a removed peer must be able to
 //! ask and be told. All other methods are for members.
 
-use super::forward::{self, Forward};
-use super::snapshot::{Chunk, ChunkStream, SnapshotRequest, IDLE, OPEN};
-use super::wire::{MemberRequest, ProposeAnswer, ProposeRequest, ProposeSince, Wire};
+use super::forward::{self, Forwarder};
+use super::snapshot::{ChunkStream, SnapshotChunk, SnapshotRequest, IDLE, OPEN};
+use super::wire::{MemberRequest, ProposeAnswer, ProposeRequest, ProposeSince, RaftTransport};
 use super::{Consensus, WeakConsensus};
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -55,32 +55,32 @@ const PROPOSE_SINCE: Method<Vec<ProposeSince>, Vec<Result<ProposeAnswer>>> =
 /// A member asks the leader for a membership change. Who asks says how long it may take.
 const MEMBER: Method<MemberRequest, u64> = Method::of_members("raft.member", LINK_IDLE);
 /// A member fetches the whole state.
-const SNAPSHOT: Method<SnapshotRequest, StreamOf<Chunk>> =
+const SNAPSHOT: Method<SnapshotRequest, StreamOf<SnapshotChunk>> =
     Method::of_members("raft.snapshot", OPEN).silent_for(IDLE);
 
-struct Letter {
+struct OutgoingFrame {
     raft_id: RaftId,
     frame: Vec<u8>,
 }
 
-type Links = Arc<Mutex<HashMap<PeerId, async_channel::Sender<Letter>>>>;
+type Links = Arc<Mutex<HashMap<PeerId, async_channel::Sender<OutgoingFrame>>>>;
 
-pub struct RpcWire {
+pub struct RpcTransport {
     rpc: Rpc,
     links: Links,
-    forward: Forward<ProposeRequest>,
-    forward_since: Forward<ProposeSince>,
+    forward: Forwarder<ProposeRequest>,
+    forward_since: Forwarder<ProposeSince>,
     consensus: Arc<OnceLock<WeakConsensus>>,
 }
 
-impl RpcWire {
-    /// A wire over these calls. Consensus is started with it, then [`RpcWire::serve`] lets frames in.
-    pub fn new(rpc: Rpc) -> Arc<RpcWire> {
-        Arc::new(RpcWire {
+impl RpcTransport {
+    /// A wire over these calls. Consensus is started with it, then [`RpcTransport::serve`] lets frames in.
+    pub fn new(rpc: Rpc) -> Arc<RpcTransport> {
+        Arc::new(RpcTransport {
             rpc,
             links: Links::default(),
-            forward: Forward::new(PROPOSE),
-            forward_since: Forward::new(PROPOSE_SINCE),
+            forward: Forwarder::new(PROPOSE),
+            forward_since: Forwarder::new(PROPOSE_SINCE),
             consensus: Arc::default(),
         })
     }
@@ -116,7 +116,7 @@ impl RpcWire {
     }
 
     /// The queue to a peer, with its task running.
-    fn link(&self, to: &Member) -> Option<async_channel::Sender<Letter>> {
+    fn link(&self, to: &Member) -> Option<async_channel::Sender<OutgoingFrame>> {
         let mut links = self.links.lock();
         if let Some(link) = links.get(&to.peer_id) {
             return Some(link.clone());
@@ -125,11 +125,11 @@ impl RpcWire {
             return None;
         }
         self.introduce(to);
-        let (sender, letters) = async_channel::bounded(QUEUE);
+        let (sender, queue) = async_channel::bounded(QUEUE);
         links.insert(to.peer_id, sender.clone());
         let link = Outbox {
             peer: to.peer_id,
-            letters,
+            queue,
             rpc: self.rpc.clone(),
             links: Arc::downgrade(&self.links),
             consensus: self.consensus.clone(),
@@ -140,9 +140,9 @@ impl RpcWire {
 }
 
 #[async_trait]
-impl Wire for RpcWire {
+impl RaftTransport for RpcTransport {
     fn send(&self, to: &Member, raft_id: RaftId, frame: Vec<u8>) {
-        let sent = self.link(to).is_some_and(|link| link.try_send(Letter { raft_id, frame }).is_ok());
+        let sent = self.link(to).is_some_and(|link| link.try_send(OutgoingFrame { raft_id, frame }).is_ok());
         if !sent {
             unreachable(&self.consensus, raft_id);
         }
@@ -205,9 +205,9 @@ fn unreachable(consensus: &OnceLock<WeakConsensus>, raft_id: RaftId) {
 /// The task behind one queue.
 struct Outbox {
     peer: PeerId,
-    letters: async_channel::Receiver<Letter>,
+    queue: async_channel::Receiver<OutgoingFrame>,
     rpc: Rpc,
-    links: Weak<Mutex<HashMap<PeerId, async_channel::Sender<Letter>>>>,
+    links: Weak<Mutex<HashMap<PeerId, async_channel::Sender<OutgoingFrame>>>>,
     consensus: Arc<OnceLock<WeakConsensus>>,
 }
 
@@ -217,14 +217,14 @@ impl Outbox {
         let mut backoff = Backoff::new(MIN_PAUSE, MAX_PAUSE);
         // Whether there was a connection when the last letter was lost.
         let mut connected = false;
-        while let Some(letter) = self.next().await {
+        while let Some(outgoing) = self.next().await {
             // A peer that has come back since is heard at once, whatever the pause has grown to.
             let back = || !connected && self.rpc.host().is_connected(&self.peer);
             if Instant::now() < deaf_until && !back() {
                 continue;
             }
-            let raft_id = letter.raft_id;
-            match self.deliver(&mut call, letter).await {
+            let raft_id = outgoing.raft_id;
+            match self.deliver(&mut call, outgoing).await {
                 Ok(()) => backoff.reset(),
                 Err(error) => {
                     log::debug!(target: super::LOG, "Raft messages to peer {} are lost: {error}", self.peer);
@@ -239,18 +239,18 @@ impl Outbox {
     }
 
     /// The next letter; `None` when there was none for long, and the link is closed.
-    async fn next(&self) -> Option<Letter> {
+    async fn next(&self) -> Option<OutgoingFrame> {
         loop {
-            let letter =
-                async { self.letters.recv().await.map_err(|_| Error::cancelled("the link was closed")) };
-            match runtime::timeout(LINK_IDLE, "the next Raft message", letter).await {
-                Ok(letter) => return Some(letter),
+            let outgoing =
+                async { self.queue.recv().await.map_err(|_| Error::cancelled("the link was closed")) };
+            match runtime::timeout(LINK_IDLE, "the next Raft message", outgoing).await {
+                Ok(outgoing) => return Some(outgoing),
                 Err(error) if error.kind() == Kind::Cancelled => return None,
                 Err(_) => {
                     let links = self.links.upgrade()?;
                     let mut links = links.lock();
                     // Under the lock nobody can be handed this queue any more; what is in it comes first.
-                    if self.letters.is_empty() {
+                    if self.queue.is_empty() {
                         links.remove(&self.peer);
                         return None;
                     }
@@ -261,15 +261,15 @@ impl Outbox {
 
     /// Writes a letter, on a new stream if the kept one has died with an earlier connection. Followers write to each other
     /// only in an election, so this letter is often a request for a vote.
-    async fn deliver(&self, call: &mut Option<Call>, letter: Letter) -> Result<()> {
-        let (was_kept, frame) = (call.is_some(), Bytes::from(letter.frame));
+    async fn deliver(&self, call: &mut Option<Call>, outgoing: OutgoingFrame) -> Result<()> {
+        let (was_kept, frame) = (call.is_some(), Bytes::from(outgoing.frame));
         match self.write(call, frame.clone()).await {
             Err(error)
                 if was_kept && error.kind() != Kind::Timeout && self.rpc.host().is_connected(&self.peer) =>
             {
                 *call = None;
                 // The letters behind it may be lost.
-                unreachable(&self.consensus, letter.raft_id);
+                unreachable(&self.consensus, outgoing.raft_id);
                 self.write(call, frame).await
             }
             result => result,
@@ -283,16 +283,16 @@ impl Outbox {
             None => call.insert(self.rpc.open(self.peer, &RAFT).await?),
         };
         open.send_bytes(first).await?;
-        while let Ok(letter) = self.letters.try_recv() {
-            open.send_bytes(Bytes::from(letter.frame)).await?;
+        while let Ok(outgoing) = self.queue.try_recv() {
+            open.send_bytes(Bytes::from(outgoing.frame)).await?;
         }
         open.flush().await
     }
 }
 
 #[async_trait]
-impl ChunkStream for ResponseStream<Chunk> {
-    async fn next(&mut self) -> Result<Option<Chunk>> {
+impl ChunkStream for ResponseStream<SnapshotChunk> {
+    async fn next(&mut self) -> Result<Option<SnapshotChunk>> {
         ResponseStream::next(self).await
     }
 }
@@ -335,7 +335,7 @@ async fn propose_all(
 async fn give_snapshot(
     consensus: &WeakConsensus,
     request: SnapshotRequest,
-    mut out: ResponseSink<'_, Chunk>,
+    mut out: ResponseSink<'_, SnapshotChunk>,
 ) -> Result<()> {
     out.set_idle(IDLE);
     let mut giving = running(consensus)?.handle_snapshot(out.peer(), request).await?;
@@ -349,7 +349,7 @@ async fn give_snapshot(
 mod tests {
     use super::*;
     use crate::tests::config;
-    use crate::Start;
+    use crate::StartMode;
     use pinfold_base::clock::Timestamp;
     use pinfold_base::runtime::block_on;
     use pinfold_net::rpc::Membership;
@@ -393,10 +393,10 @@ mod tests {
         .unwrap()
     }
 
-    async fn peer(raft_id: RaftId, start: Start) -> Peer {
+    async fn peer(raft_id: RaftId, start: StartMode) -> Peer {
         let host = host().await;
         let gate = Arc::new(Gate::default());
-        let wire = RpcWire::new(Rpc::start(host.clone(), gate.clone()).unwrap());
+        let wire = RpcTransport::new(Rpc::start(host.clone(), gate.clone()).unwrap());
         let state = MemoryState::new();
         let (log, store) = (Box::new(MemoryLog::new(raft_id)), Arc::new(state.clone()));
         let consensus = Consensus::start(config(host.peer_id()), start, log, store, wire.clone()).unwrap();
@@ -429,10 +429,10 @@ mod tests {
     fn the_leader_accepts_no_change_from_a_witness() {
         use pinfold_state::{AdmittedGuest, Invitation, TrustChange, UpdateMember};
         block_on(async {
-            let board = peer(1, Start::Found).await;
+            let board = peer(1, StartMode::Found).await;
             board.consensus.wait_ready(LIMIT).await.unwrap();
             board.consensus.update_self(board.host.addresses(), false).await.unwrap();
-            let witness = peer(2, Start::Join { cluster_id: board.consensus.status().cluster_id }).await;
+            let witness = peer(2, StartMode::Join { cluster_id: board.consensus.status().cluster_id }).await;
             let (made, until) = (Timestamp::from_secs(1), Timestamp::from_secs(9));
             let invitation = Invitation { id: 1, made, until, boards: 1, witness: true, guests: Vec::new() };
             let guest = AdmittedGuest { peer: witness.member.peer_id, name: "w".into(), at: made };
@@ -473,7 +473,7 @@ mod tests {
         block_on(async {
             let (ours, theirs) = (host().await, host().await);
             let rpc = |host: &Host| Rpc::start(host.clone(), Arc::new(Gate::default())).unwrap();
-            let (wire, receiver, to) = (RpcWire::new(rpc(&ours)), rpc(&theirs), member(&theirs, 2));
+            let (wire, receiver, to) = (RpcTransport::new(rpc(&ours)), rpc(&theirs), member(&theirs, 2));
             let (frames, arrived) = async_channel::unbounded::<Option<u8>>();
             receiver.answers(frames).bidirectional(&RAFT, |frames, call| {
                 Box::pin(async move {
@@ -504,15 +504,17 @@ mod tests {
     #[test]
     fn three_peers_agree_over_the_network() {
         block_on(async {
-            let first = peer(1, Start::Found).await;
+            let first = peer(1, StartMode::Found).await;
             first.consensus.wait_ready(LIMIT).await.unwrap();
             first.consensus.update_self(first.host.addresses(), false).await.unwrap();
             for n in 0..300 {
                 first.consensus.propose(pin(n)).await.unwrap();
             }
             let cluster_id = first.consensus.status().cluster_id;
-            let (second, third) =
-                (peer(2, Start::Join { cluster_id }).await, peer(3, Start::Join { cluster_id }).await);
+            let (second, third) = (
+                peer(2, StartMode::Join { cluster_id }).await,
+                peer(3, StartMode::Join { cluster_id }).await,
+            );
             for joiner in [&second, &third] {
                 assert_eq!(first.consensus.add_member(joiner.member.clone()).await.unwrap(), cluster_id);
                 joiner.consensus.wait_ready(LIMIT).await.unwrap();

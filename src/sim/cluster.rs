@@ -15,10 +15,10 @@ use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::planted::{self, Bug};
 use pinfold_raft::driver::{Driver, Input};
-use pinfold_raft::message::Body;
-use pinfold_raft::presence::{Presence, Watch};
+use pinfold_raft::message::FrameBody;
+use pinfold_raft::presence::{Presence, PresenceMonitor};
 use pinfold_raft::settings::{mix, RaftSettings};
-use pinfold_raft::{bootstrap, ConsensusConfig, Start};
+use pinfold_raft::{bootstrap, ConsensusConfig, StartMode};
 use pinfold_state::store::memory::{DiskFaults, MemoryLog, MemoryState};
 use pinfold_state::store::{LogStore, StateStore};
 use pinfold_state::{Member, RaftId, RaftRole};
@@ -85,7 +85,7 @@ pub(super) struct Node {
     pub(super) ticks: u64,
     /// What is said for it while it has no time for its ticks, and who looks at that.
     pub(super) presence: Presence,
-    pub(super) watch: Watch,
+    pub(super) watch: PresenceMonitor,
     /// Whether its last turn left something to be done at once.
     pub(super) more: bool,
     /// Whether a turn waits for the disk; what the disk has to do for it, oldest first.
@@ -204,7 +204,7 @@ impl Sim {
     /// Makes a peer with empty disks found the cluster.
     pub fn found(&mut self, peer: Peer) -> Result<()> {
         self.create(peer);
-        self.start(peer, &Start::Found)
+        self.start(peer, &StartMode::Found)
     }
 
     /// Makes several peers with empty disks found a cluster together, that speaks this version.
@@ -214,7 +214,7 @@ impl Sim {
             .iter()
             .filter_map(|peer| Some(Member { role: RaftRole::Voter, ..self.member(*peer)? }))
             .collect();
-        let start = Start::FoundTogether { cluster_id: CLUSTER, members, version };
+        let start = StartMode::FoundTogether { cluster_id: CLUSTER, members, version };
         peers.iter().try_for_each(|peer| self.start(*peer, &start))
     }
 
@@ -230,7 +230,7 @@ impl Sim {
     /// before loses its disks and comes under a new Raft id.
     pub fn join(&mut self, peer: Peer) -> Result<()> {
         self.create(peer);
-        self.start(peer, &Start::Join { cluster_id: CLUSTER })
+        self.start(peer, &StartMode::Join { cluster_id: CLUSTER })
     }
 
     fn create(&mut self, peer: Peer) {
@@ -254,7 +254,7 @@ impl Sim {
             came: 0,
             ticks: 0,
             presence: Presence::default(),
-            watch: Watch::new(0, Duration::ZERO),
+            watch: PresenceMonitor::new(0, Duration::ZERO),
             more: false,
             busy: false,
             work: VecDeque::new(),
@@ -275,10 +275,10 @@ impl Sim {
 
     /// Starts a peer on the disks it has.
     pub fn restart(&mut self, peer: Peer) -> Result<()> {
-        self.start(peer, &Start::Restart)
+        self.start(peer, &StartMode::Restart)
     }
 
-    fn start(&mut self, peer: Peer, start: &Start) -> Result<()> {
+    fn start(&mut self, peer: Peer, start: &StartMode) -> Result<()> {
         let seed = mix(self.seed, self.ms);
         let config =
             ConsensusConfig { peer_id: peer_id(peer), name: format!("peer{peer}"), ..self.config.clone() };
@@ -295,7 +295,7 @@ impl Sim {
         if self.flushes_promptly {
             settings.lazy_flush = settings.prompt_flush;
         }
-        node.watch = Watch::new(settings.heartbeat_ticks, config.heartbeat);
+        node.watch = PresenceMonitor::new(settings.heartbeat_ticks, config.heartbeat);
         (node.came, node.ticks) = (0, 0);
         node.driver = Some(Driver::open(settings, log, state, Arc::default())?);
         node.failed = None;
@@ -307,7 +307,7 @@ impl Sim {
         let (life, every) = (node.life, node.every);
         let first = self.ms / every * every + every;
         self.network.launch(first, Flight::Tick { peer, life });
-        if matches!(start, Start::Found | Start::FoundTogether { .. }) {
+        if matches!(start, StartMode::Found | StartMode::FoundTogether { .. }) {
             self.founded(peer);
         }
         self.note(|| format!("peer {peer} starts"));
@@ -545,7 +545,7 @@ impl Sim {
         let frame = pinfold_raft::message::decode(bytes)
             .map_err(|e| broken("garbled", format!("a frame from peer {from} cannot be read: {e}")))?;
         self.hash = super::hash(self.hash ^ self.ms, bytes);
-        if let Body::Messages(messages) = &frame.body {
+        if let FrameBody::Messages(messages) = &frame.body {
             let longest = messages.iter().map(|m| m.entries.len()).max().unwrap_or_default();
             self.longest_append = self.longest_append.max(longest);
             messages.iter().try_for_each(|m| self.promised(m).and_then(|()| self.checks.heard(m)))?;

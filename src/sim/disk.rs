@@ -14,7 +14,7 @@ use super::model::Stamp;
 use libp2p::PeerId;
 use parking_lot::{Mutex, MutexGuard};
 use pinfold_base::error::Result;
-use pinfold_raft::driver::Outlet;
+use pinfold_raft::driver::DriverOutput;
 use pinfold_raft::presence::Presence;
 use pinfold_raft::snapshot::SnapshotRequest;
 use pinfold_state::store::memory::{MemoryLog, MemoryState};
@@ -209,7 +209,7 @@ pub(super) struct Recorder {
     pub(super) shared: Shared,
 }
 
-impl Outlet for Recorder {
+impl DriverOutput for Recorder {
     fn send(&mut self, to: &Member, raft_id: RaftId, frame: Vec<u8>) {
         self.shared.tape().marks.push(Mark::Send { to: to.peer_id, raft_id, frame });
     }

@@ -4,14 +4,17 @@
 //! Two ways to make trouble, each a function of its seed: [`storm`] is a bad day, with crashes, losses and peers that
 //! come and go, after which everybody must know what was chosen; [`disorder`] lets ballots and their answers arrive
 //! in any order whatever, by whatever life of a peer they were sent. The peers are [`Founding`]s, the very code that
-//! ships; their disks are [`Record`]s. Whatever more than half have durably accepted is chosen, whether
+//! ships; their disks are [`FoundingRecord`]s. Whatever more than half have durably accepted is chosen, whether
 //! anybody knows it or not: two such plans, or one that breaks the rules, end the run with a sentence.
 
 #[cfg(test)]
 mod tests;
 
 use super::Rng;
-use pinfold_raft::founding::{majority, Answer, Ask, AskKind, Ballot, Founder, Founding, Mail, Plan, Record};
+use pinfold_raft::founding::{
+    majority, AskKind, Ballot, Founder, Founding, FoundingPlan, FoundingRecord, FoundingReply,
+    FoundingRequest, OutgoingRequests,
+};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 /// One step of virtual time, ms.
@@ -46,15 +49,15 @@ pub(crate) fn founder(peer: &str, raft_id: u64) -> Founder {
 }
 
 pub(crate) enum Packet {
-    Ask(Ask),
-    Answer(AskKind, Answer),
+    Ask(FoundingRequest),
+    Answer(AskKind, FoundingReply),
 }
 
 pub(crate) struct Node {
     pub(crate) peer: String,
     raft_id: u64,
     /// What survives a crash.
-    pub(crate) disk: Record,
+    pub(crate) disk: FoundingRecord,
     pub(crate) alive: Option<Founding>,
     /// Calls without an answer: to whom, what, since when.
     calls: VecDeque<(String, AskKind, u64)>,
@@ -71,7 +74,7 @@ pub(crate) struct World {
     blind: u64,
     broken: Option<String>,
     /// Who has durably accepted what, by ballot: whatever more than half have accepted is chosen, known or not.
-    accepts: BTreeMap<Ballot, (Plan, BTreeSet<usize>)>,
+    accepts: BTreeMap<Ballot, (FoundingPlan, BTreeSet<usize>)>,
 }
 
 impl World {
@@ -83,7 +86,7 @@ impl World {
             .map(|(i, peer)| Node {
                 peer: peer.clone(),
                 raft_id: 100 + i as u64,
-                disk: Record::new(100 + i as u64, list.clone()),
+                disk: FoundingRecord::new(100 + i as u64, list.clone()),
                 alive: None,
                 calls: VecDeque::new(),
             })
@@ -139,7 +142,8 @@ impl World {
     fn post(&mut self, from: usize, to: usize, packet: impl Fn() -> Packet) {
         let tells = matches!(
             packet(),
-            Packet::Ask(Ask { kind: AskKind::Chosen(_), .. }) | Packet::Answer(_, Answer::Chosen(_))
+            Packet::Ask(FoundingRequest { kind: AskKind::Chosen(_), .. })
+                | Packet::Answer(_, FoundingReply::Chosen(_))
         );
         if tells && self.rng.chance(self.blind) {
             return;
@@ -151,7 +155,7 @@ impl World {
         }
     }
 
-    fn send(&mut self, from: usize, mail: Mail) {
+    fn send(&mut self, from: usize, mail: OutgoingRequests) {
         for (to, ask) in mail {
             let to_index = self.nodes.iter().position(|n| n.peer == to).expect("a listed peer");
             self.nodes[from].calls.push_back((to, ask.kind.clone(), self.now));
@@ -217,13 +221,13 @@ impl World {
     }
 
     /// What is chosen, whether anybody knows it or not.
-    fn decided(&self) -> impl Iterator<Item = Plan> + '_ {
+    fn decided(&self) -> impl Iterator<Item = FoundingPlan> + '_ {
         let needed = majority(self.nodes.len());
         self.accepts.values().filter(move |(_, by)| by.len() >= needed).map(|(plan, _)| plan.clone())
     }
 
     /// What the peers know to be chosen, on disk or in memory.
-    pub(crate) fn chosen(&self) -> Vec<Plan> {
+    pub(crate) fn chosen(&self) -> Vec<FoundingPlan> {
         let on_disk = self.nodes.iter().filter_map(|n| n.disk.chosen.clone());
         let in_memory =
             self.nodes.iter().filter_map(|n| n.alive.as_ref().and_then(|f| f.record().chosen.clone()));
@@ -235,7 +239,7 @@ impl World {
         if let Some(broken) = &self.broken {
             return Err(format!("seed {seed}: {broken}"));
         }
-        let chosen: Vec<Plan> = self.chosen().into_iter().chain(self.decided()).collect();
+        let chosen: Vec<FoundingPlan> = self.chosen().into_iter().chain(self.decided()).collect();
         for plan in &chosen {
             if *plan != chosen[0] {
                 return Err(format!("seed {seed}: two initial configurations"));
@@ -249,13 +253,13 @@ impl World {
 impl World {
     /// Sends without time: questions about who is there are answered on the spot, so that everybody always proposes;
     /// ballots wait in the pool, in no order.
-    fn throw(&mut self, from: usize, mail: Mail) {
+    fn throw(&mut self, from: usize, mail: OutgoingRequests) {
         for (to, ask) in mail {
             let to = self.nodes.iter().position(|n| n.peer == to).expect("a listed peer");
             match ask.kind {
                 AskKind::Hello => {
-                    if let Some(Answer::Fresh) = self.ask_now(from, to, &ask) {
-                        self.hear_now(from, to, &ask.kind, Ok(Answer::Fresh));
+                    if let Some(FoundingReply::Fresh) = self.ask_now(from, to, &ask) {
+                        self.hear_now(from, to, &ask.kind, Ok(FoundingReply::Fresh));
                     }
                 }
                 AskKind::Chosen(_) => {}
@@ -264,13 +268,13 @@ impl World {
         }
     }
 
-    fn ask_now(&mut self, from: usize, to: usize, ask: &Ask) -> Option<Answer> {
+    fn ask_now(&mut self, from: usize, to: usize, ask: &FoundingRequest) -> Option<FoundingReply> {
         let (now, sender) = (self.now, self.nodes[from].peer.clone());
         let answer = self.nodes[to].alive.as_mut()?.answer(now, &sender, ask);
         self.save(to).then_some(answer)
     }
 
-    fn hear_now(&mut self, at: usize, from: usize, kind: &AskKind, answer: Result<Answer, String>) {
+    fn hear_now(&mut self, at: usize, from: usize, kind: &AskKind, answer: Result<FoundingReply, String>) {
         let (now, sender) = (self.now, self.nodes[from].peer.clone());
         let Some(founding) = self.nodes[at].alive.as_mut() else { return };
         let mail = founding.heard(now, &sender, kind, answer);
@@ -288,7 +292,7 @@ impl World {
             0..=54 => match self.wire.swap_remove(at) {
                 (_, from, to, Packet::Ask(ask)) => {
                     if let Some(answer) = self.ask_now(from, to, &ask) {
-                        if !matches!(answer, Answer::Chosen(_)) {
+                        if !matches!(answer, FoundingReply::Chosen(_)) {
                             self.wire.push((0, to, from, Packet::Answer(ask.kind, answer)));
                         }
                     }

@@ -7,7 +7,7 @@
 use super::client::{Request, Ticket, Told};
 use super::disk::Mark;
 use super::Rng;
-use pinfold_raft::snapshot::{Chunk, SnapshotRequest};
+use pinfold_raft::snapshot::{SnapshotChunk, SnapshotRequest};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -103,7 +103,7 @@ pub(super) enum Flight {
         to: Peer,
         life: u64,
         request: SnapshotRequest,
-        chunks: Vec<Chunk>,
+        chunks: Vec<SnapshotChunk>,
         breaks: bool,
     },
     /// A request arrives at the leader.

@@ -5,7 +5,7 @@ use super::network::{Peer, TICK};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
 use pinfold_raft::driver::Driver;
-use pinfold_raft::Status;
+use pinfold_raft::RaftStatus;
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::{Member, Pin, RaftId, RaftRole};
 
@@ -60,7 +60,7 @@ impl Sim {
     }
 
     /// A peer's status, while it runs.
-    pub fn status(&self, peer: Peer) -> Option<Status> {
+    pub fn status(&self, peer: Peer) -> Option<RaftStatus> {
         self.driver(peer).map(Driver::status)
     }
 

@@ -8,7 +8,7 @@ use super::cluster::Sim;
 use super::network::{Flight, Peer, TICK};
 use pinfold_base::error::{Error, Result};
 use pinfold_raft::driver::Input;
-use pinfold_raft::snapshot::{Chunk, Receiver, SnapshotRequest, SnapshotSender, MAX_STREAMS};
+use pinfold_raft::snapshot::{SnapshotChunk, SnapshotReceiver, SnapshotRequest, SnapshotSender, MAX_STREAMS};
 use pinfold_state::store::StateStore;
 
 impl Sim {
@@ -54,7 +54,7 @@ impl Sim {
         }
     }
 
-    fn read_state(&self, from: Peer, to: Peer, request: &SnapshotRequest) -> Result<Vec<Chunk>> {
+    fn read_state(&self, from: Peer, to: Peer, request: &SnapshotRequest) -> Result<Vec<SnapshotChunk>> {
         let snapshot_sender = self.nodes.get(&from).ok_or_else(|| Error::not_found("no such peer"))?;
         let driver = snapshot_sender.driver.as_ref().ok_or_else(|| Error::unavailable("the peer is down"))?;
         if !self.network.is_open(from, to) || !self.network.is_open(to, from) {
@@ -84,7 +84,7 @@ impl Sim {
         (from, from_life): (Peer, u64),
         (to, life): (Peer, u64),
         request: &SnapshotRequest,
-        chunks: Vec<Chunk>,
+        chunks: Vec<SnapshotChunk>,
         breaks: bool,
     ) -> Result<(), Broken> {
         let there = |sim: &Sim, peer, life| sim.lives(peer) == life && sim.is_up(peer);
@@ -123,9 +123,15 @@ impl Sim {
         self.drive(to, Some(input))
     }
 
-    fn receive(&self, to: Peer, request: &SnapshotRequest, chunks: Vec<Chunk>, whole: bool) -> Result<Input> {
+    fn receive(
+        &self,
+        to: Peer,
+        request: &SnapshotRequest,
+        chunks: Vec<SnapshotChunk>,
+        whole: bool,
+    ) -> Result<Input> {
         let taker = self.nodes.get(&to).ok_or_else(|| Error::not_found("no such peer"))?;
-        let mut receiver = Receiver::new(&taker.state, request.at_least)?;
+        let mut receiver = SnapshotReceiver::new(&taker.state, request.at_least)?;
         let part = if whole { chunks.len() } else { chunks.len() / 2 };
         for chunk in chunks.into_iter().take(part) {
             receiver.take(chunk)?;

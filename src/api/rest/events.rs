@@ -14,7 +14,7 @@ use hyper::header::{HeaderMap, HeaderName, HeaderValue, ACCEPT, CACHE_CONTROL, C
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_cluster::files::Files;
-use pinfold_cluster::{Cluster, Event, Place, Start, Subscription};
+use pinfold_cluster::{Cluster, Event, LogPosition, Start, Subscription};
 use pinfold_state::{Event as StateEvent, Member, Pin};
 use serde::Serialize;
 use serde_json::{json, Value};
@@ -154,9 +154,13 @@ fn read_id(id: &str, mark: &str) -> Option<Start> {
     let of = parts.next();
     let step = match parts.next() {
         Some(step) => u32::try_from(number(step)?).ok()?,
-        None => Place::LAST,
+        None => LogPosition::LAST,
     };
-    Some(if of.is_none_or(|of| of == mark) { Start::Behind(Place { index, step }) } else { Start::Unknown })
+    Some(if of.is_none_or(|of| of == mark) {
+        Start::Behind(LogPosition { index, step })
+    } else {
+        Start::Unknown
+    })
 }
 
 struct Teller {
@@ -169,9 +173,9 @@ struct Teller {
 }
 
 impl Teller {
-    fn id(&self, place: Place) -> String {
+    fn id(&self, place: LogPosition) -> String {
         match place.step {
-            Place::LAST => format!("{}.{}", place.index, self.mark),
+            LogPosition::LAST => format!("{}.{}", place.index, self.mark),
             step => format!("{}.{}.{step}", place.index, self.mark),
         }
     }
@@ -261,10 +265,10 @@ mod tests {
 
     #[test]
     fn an_id_is_read_as_far_as_it_goes() {
-        let behind = |index, step| Some(Start::Behind(Place { index, step }));
+        let behind = |index, step| Some(Start::Behind(LogPosition { index, step }));
         assert_eq!(read_id("1045.0badcafe.3", "0badcafe"), behind(1045, 3));
-        assert_eq!(read_id("1045.0badcafe", "0badcafe"), behind(1045, Place::LAST));
-        assert_eq!(read_id("1045", "0badcafe"), behind(1045, Place::LAST));
+        assert_eq!(read_id("1045.0badcafe", "0badcafe"), behind(1045, LogPosition::LAST));
+        assert_eq!(read_id("1045", "0badcafe"), behind(1045, LogPosition::LAST));
         assert_eq!(read_id("1045.00000000.3", "0badcafe"), Some(Start::Unknown), "another cluster's");
         for bad in ["", ".", "+1", "-1", "a", "1.0badcafe.", "1.0badcafe.2.3", "99999999999999999999"] {
             assert_eq!(read_id(bad, "0badcafe"), None, "{bad}");

@@ -8,7 +8,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_ipfs::unixfs::BlockGetter;
 use pinfold_ipfs::Ipfs;
-use pinfold_raft::journal::{Behind, Place, KEPT};
+use pinfold_raft::journal::{LogPosition, MissedChanges, KEPT};
 use pinfold_state::tree::{EntryId, Lookup as _, Node, Viewer, REMOVED, ROOT};
 use pinfold_state::{Command, Event};
 use std::hash::{BuildHasher as _, RandomState};
@@ -19,7 +19,7 @@ use std::sync::Arc;
 #[derive(Default)]
 pub(super) struct BundledFiles {
     /// The position in the log at which it was last found current.
-    checked: Option<Place>,
+    checked: Option<LogPosition>,
     /// The folders that it was built from, with their bytes and files.
     folders: Vec<(EntryId, u64, u64)>,
     hasher: RandomState,
@@ -113,12 +113,12 @@ impl Files {
     fn bundled_with(&self, cid: &Cid) -> Result<Vec<EntryId>> {
         let mut index = self.service.bundled.lock();
         let journal = self.service.local.consensus().journal();
-        let now = Place::end_of(self.tree.0.applied().index);
+        let now = LogPosition::end_of(self.tree.0.applied().index);
         let has_no_file =
-            |changes: Vec<(Place, Event)>| changes.iter().all(|(_, event)| event.pin().is_some());
+            |changes: Vec<(LogPosition, Event)>| changes.iter().all(|(_, event)| event.pin().is_some());
         let is_current = match index.checked.map(|place| journal.behind(place, KEPT)) {
-            Some(Behind::Changes(changes)) => has_no_file(changes),
-            Some(Behind::Unknown(_)) | None => false,
+            Some(MissedChanges::Changes(changes)) => has_no_file(changes),
+            Some(MissedChanges::Unknown(_)) | None => false,
         };
         if !is_current {
             self.refresh(&mut index)?;

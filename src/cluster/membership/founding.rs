@@ -14,7 +14,10 @@ use pinfold_base::durable::write_private;
 use pinfold_base::error::{Context, Error, Kind, Result};
 use pinfold_base::runtime::{self, Notify};
 use pinfold_net::rpc::{Method, Rpc};
-use pinfold_raft::founding::{self, Answer, Ask, AskKind, Founding, Mail, Membership, Outcome, Plan, Record};
+use pinfold_raft::founding::{
+    self, AskKind, Founding, FoundingOutcome, FoundingPlan, FoundingRecord, FoundingReply, FoundingRequest,
+    Membership, OutgoingRequests,
+};
 use pinfold_raft::{Consensus, WeakConsensus};
 use pinfold_state::RaftId;
 use smol::lock::Mutex;
@@ -22,7 +25,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub const FOUND: Method<Ask, Answer> = Method::open("cluster.found", ASK_LIMIT);
+pub const FOUND: Method<FoundingRequest, FoundingReply> = Method::open("cluster.found", ASK_LIMIT);
 /// The file, in the data folder: it goes where the Raft id goes.
 pub const FILE: &str = "founding.json";
 /// How long one answer may take.
@@ -49,7 +52,7 @@ enum Stage {
     Failed(Error),
     Founding(Box<Founding>),
     /// A member, or about to be one.
-    Member(WeakConsensus, Option<Plan>),
+    Member(WeakConsensus, Option<FoundingPlan>),
 }
 
 /// Answers, from start to stop. Clone is cheap.
@@ -68,7 +71,7 @@ struct Inner {
 }
 
 /// Reads the record of a data folder.
-pub fn read_record(data: &Path) -> Result<Option<Record>> {
+pub fn read_record(data: &Path) -> Result<Option<FoundingRecord>> {
     let path = data.join(FILE);
     let doing = || format!("reading {}", path.display());
     let meta = match path.metadata() {
@@ -86,7 +89,7 @@ pub fn read_record(data: &Path) -> Result<Option<Record>> {
         return Err(damaged(format!("{} bytes", meta.len())));
     }
     let text = std::fs::read(&path).context(doing())?;
-    let record: Record = serde_json::from_slice(&text).map_err(|e| damaged(e.to_string()))?;
+    let record: FoundingRecord = serde_json::from_slice(&text).map_err(|e| damaged(e.to_string()))?;
     if record.format > founding::FORMAT {
         return Err(Error::version(format!(
             "{} was written by a newer pinfold (format {}): start that version or a newer one",
@@ -100,12 +103,12 @@ pub fn read_record(data: &Path) -> Result<Option<Record>> {
 /// Makes the record in a data folder, if there is one, that of a new Raft id: what this peer was told stays, what it
 /// promised and founded under the old id goes.
 pub fn renew_record(data: &Path, raft_id: RaftId) -> Result<()> {
-    let Some(Record { list, bootstrap, .. }) = read_record(data)? else { return Ok(()) };
-    write_record(data, &Record { bootstrap, ..Record::new(raft_id, list) })
+    let Some(FoundingRecord { list, bootstrap, .. }) = read_record(data)? else { return Ok(()) };
+    write_record(data, &FoundingRecord { bootstrap, ..FoundingRecord::new(raft_id, list) })
 }
 
 /// Writes the record of a data folder, durably.
-fn write_record(data: &Path, record: &Record) -> Result<()> {
+fn write_record(data: &Path, record: &FoundingRecord) -> Result<()> {
     let mut text = serde_json::to_vec_pretty(record).map_err(|e| Error::internal(e.to_string()))?;
     text.push(b'\n');
     write_private(&data.join(FILE), &text)
@@ -128,7 +131,7 @@ impl BootstrapResponder {
     }
 
     /// From now on this peer is a member; `chosen` is what it was founded with, if it was.
-    pub async fn is_member(&self, consensus: &Consensus, chosen: Option<Plan>) {
+    pub async fn is_member(&self, consensus: &Consensus, chosen: Option<FoundingPlan>) {
         *self.inner.stage.lock().await = Stage::Member(consensus.downgrade(), chosen);
     }
 
@@ -148,18 +151,18 @@ impl BootstrapResponder {
             if record.is_none() && list.is_empty() && bootstrap.is_empty() {
                 return Ok(());
             }
-            let before = record.unwrap_or_else(|| Record::new(raft_id, Vec::new()));
+            let before = record.unwrap_or_else(|| FoundingRecord::new(raft_id, Vec::new()));
             if before.list == list && before.bootstrap == bootstrap {
                 return Ok(());
             }
-            write_record(&data, &Record { list, bootstrap, ..before })
+            write_record(&data, &FoundingRecord { list, bootstrap, ..before })
         })
         .await
     }
 
     /// Asks a peer to which cluster it belongs.
-    pub async fn ask(&self, peer: PeerId, list: &[String], raft_id: RaftId) -> Result<Answer> {
-        let ask = Ask { list: list.to_vec(), raft_id, kind: AskKind::Hello };
+    pub async fn ask(&self, peer: PeerId, list: &[String], raft_id: RaftId) -> Result<FoundingReply> {
+        let ask = FoundingRequest { list: list.to_vec(), raft_id, kind: AskKind::Hello };
         self.inner.rpc.ask(peer, &FOUND, &ask).await
     }
 
@@ -168,7 +171,7 @@ impl BootstrapResponder {
     /// # Errors
     /// [`Kind::Unavailable`] after `limit`, saying who is missing and why; [`Kind::Conflict`] when a person must
     /// decide; what the disk says.
-    pub async fn found(&self, founding: Founding, limit: Duration) -> Result<Outcome> {
+    pub async fn found(&self, founding: Founding, limit: Duration) -> Result<FoundingOutcome> {
         *self.inner.stage.lock().await = Stage::Founding(Box::new(founding));
         let deadline = Instant::now() + limit;
         let mut told = Instant::now();
@@ -185,10 +188,10 @@ impl BootstrapResponder {
                 (founding.outcome(now), mail, state, founding.is_unheard())
             };
             match outcome {
-                Outcome::Open => self.post(mail),
-                Outcome::Refuse(error) => return Err(error),
+                FoundingOutcome::Open => self.post(mail),
+                FoundingOutcome::Refuse(error) => return Err(error),
                 // Whoever has not answered yet may be of another cluster, and then it is not ours to choose.
-                Outcome::Join(_)
+                FoundingOutcome::Join(_)
                     if unheard && joining.get_or_insert_with(Instant::now).elapsed() < HEAR_ALL =>
                 {
                     self.post(mail)
@@ -251,7 +254,7 @@ impl BootstrapResponder {
     }
 
     /// Sends questions; each answer, or the reason why there is none, comes back to the founding.
-    fn post(&self, mail: Mail) {
+    fn post(&self, mail: OutgoingRequests) {
         for (to, ask) in mail {
             let responder = self.clone();
             runtime::spawn(async move {
@@ -276,7 +279,7 @@ impl BootstrapResponder {
         }
     }
 
-    async fn heard(&self, from: &str, asked: &AskKind, answer: Result<Answer, String>) {
+    async fn heard(&self, from: &str, asked: &AskKind, answer: Result<FoundingReply, String>) {
         let now = self.now();
         let mail = {
             let mut stage = self.inner.stage.lock().await;
@@ -287,7 +290,7 @@ impl BootstrapResponder {
         self.inner.news.notify();
     }
 
-    async fn answer(&self, from: PeerId, ask: Ask) -> Result<Answer> {
+    async fn answer(&self, from: PeerId, ask: FoundingRequest) -> Result<FoundingReply> {
         if ask.list.len() > founding::MAX_LISTED {
             return Err(Error::too_large(format!(
                 "peer {from} has {} peers in its list, more than {}",
@@ -298,8 +301,8 @@ impl BootstrapResponder {
         let from = from.to_string();
         let mut stage = self.inner.stage.lock().await;
         match &mut *stage {
-            Stage::Starting => Ok(Answer::Starting),
-            Stage::Fresh => Ok(Answer::OtherList(Vec::new())),
+            Stage::Starting => Ok(FoundingReply::Starting),
+            Stage::Fresh => Ok(FoundingReply::OtherList(Vec::new())),
             Stage::Founding(_) | Stage::Failed(_) => {
                 let now = self.now();
                 let answer = self.with(&mut stage, |founding| founding.answer(now, &from, &ask)).await;
@@ -309,17 +312,17 @@ impl BootstrapResponder {
             Stage::Member(consensus, chosen) => {
                 let founders = chosen.as_ref().filter(|plan| plan.has(&from, ask.raft_id));
                 if let Some(plan) = founders {
-                    return Ok(Answer::Chosen(plan.clone()));
+                    return Ok(FoundingReply::Chosen(plan.clone()));
                 }
-                let Some(consensus) = consensus.upgrade() else { return Ok(Answer::Starting) };
+                let Some(consensus) = consensus.upgrade() else { return Ok(FoundingReply::Starting) };
                 let status = consensus.status();
                 let mut members: Vec<String> =
                     consensus.members().iter().map(|m| m.peer_id.to_string()).collect();
                 members.sort_unstable();
                 if members.is_empty() || status.removed {
-                    return Ok(Answer::Starting);
+                    return Ok(FoundingReply::Starting);
                 }
-                Ok(Answer::Member(Membership {
+                Ok(FoundingReply::Member(Membership {
                     cluster_id: status.cluster_id,
                     members,
                     applied: status.applied,
@@ -337,10 +340,10 @@ mod tests {
     fn the_record_survives_and_damage_is_told() {
         let dir = tempfile::tempdir().expect("a folder");
         assert_eq!(read_record(dir.path()).expect("none"), None);
-        let record = Record::new(9, vec!["a".into(), "b".into()]);
+        let record = FoundingRecord::new(9, vec!["a".into(), "b".into()]);
         write_record(dir.path(), &record).expect("written");
         assert_eq!(read_record(dir.path()).expect("read"), Some(record.clone()));
-        write_record(dir.path(), &Record { format: 99, ..record }).expect("written");
+        write_record(dir.path(), &FoundingRecord { format: 99, ..record }).expect("written");
         assert_eq!(read_record(dir.path()).unwrap_err().kind(), Kind::Version);
         std::fs::write(dir.path().join(FILE), "{\"format\":").expect("half a file");
         let error = read_record(dir.path()).unwrap_err();

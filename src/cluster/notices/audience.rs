@@ -4,7 +4,7 @@ use super::ledger::{parts, trouble, Change, Ledger};
 use super::sending::State;
 use super::Notice;
 use crate::monitor::Told;
-use crate::{names, things, Attention, Concern, Expired, Overview};
+use crate::{names, things, Attention, Concern, ExpiredPins, Overview};
 use pinfold_base::advice::own;
 use pinfold_base::types::MemberHealth;
 use std::path::PathBuf;
@@ -31,7 +31,7 @@ impl Audience {
     }
 
     /// One that hears of what expires from here on.
-    pub(super) fn from_now(expired: &Expired) -> Audience {
+    pub(super) fn from_now(expired: &ExpiredPins) -> Audience {
         Audience { expired: expired.count, ..Audience::default() }
     }
 
@@ -41,7 +41,7 @@ impl Audience {
     }
 
     /// Takes over what another member has told them.
-    pub(super) fn hear(&mut self, told: &Told, expired: &Expired, now: Duration) {
+    pub(super) fn hear(&mut self, told: &Told, expired: &ExpiredPins, now: Duration) {
         let before = self.ledger.last_begun(EXPIRED);
         self.ledger.hear(told, now.as_secs());
         let last = self.ledger.last_begun(EXPIRED);
@@ -54,7 +54,7 @@ impl Audience {
     pub(super) fn news(
         &mut self,
         now: &Overview,
-        expired: &Expired,
+        expired: &ExpiredPins,
         at: Duration,
         delay: Duration,
     ) -> Vec<(Change, Option<Notice>)> {
@@ -75,7 +75,7 @@ impl Audience {
             .collect()
     }
 
-    pub(super) fn told_of(&mut self, change: &Change, expired: &Expired, now: Duration) {
+    pub(super) fn told_of(&mut self, change: &Change, expired: &ExpiredPins, now: Duration) {
         if let Some((Concern::Expired, _)) = parts(change.name()) {
             self.expired = expired.count;
         }
@@ -109,7 +109,7 @@ fn is_told(concern: Concern) -> bool {
 }
 
 /// What has expired since they knew of so many.
-fn gone(expired: &Expired, known: u64) -> Attention {
+fn gone(expired: &ExpiredPins, known: u64) -> Attention {
     /// Names in one sentence.
     const NAMED: usize = 3;
     let count = expired.count - known;
@@ -202,7 +202,7 @@ mod tests {
     /// What is told at this minute, when these have expired by then.
     fn hear(people: &mut Audience, expired: &[&str], minute: u64) -> Vec<String> {
         let names = expired.iter().map(|name| (*name).to_owned()).collect();
-        let expired = Expired { count: expired.len() as u64, names };
+        let expired = ExpiredPins { count: expired.len() as u64, names };
         let news = people.news(&overview(), &expired, minutes(minute), DELAY);
         news.iter().for_each(|(change, _)| people.told_of(change, &expired, minutes(minute)));
         news.into_iter().filter_map(|(_, notice)| Some(notice?.message)).collect()
@@ -230,10 +230,10 @@ mod tests {
         let (mut first, mut second) = (Audience::default(), Audience::default());
         hear(&mut first, &["a"], 0);
         assert_eq!(hear(&mut first, &["a"], 3).len(), 1);
-        let (told, one) = (first.told(minutes(3)), Expired { count: 1, names: ["a".to_owned()].into() });
+        let (told, one) = (first.told(minutes(3)), ExpiredPins { count: 1, names: ["a".to_owned()].into() });
         second.hear(&told, &one, minutes(3));
         // The same ping, heard again a moment later, says nothing new.
-        let two = Expired { count: 2, ..one };
+        let two = ExpiredPins { count: 2, ..one };
         second.hear(&told, &two, minutes(3) + Duration::from_secs(15));
         assert!(hear(&mut second, &["a", "b"], 10).is_empty());
         let told = hear(&mut second, &["a", "b"], 64);

@@ -16,7 +16,7 @@ mod webhook;
 pub use programs::deliver;
 use sending::{send, Notice};
 
-use crate::{Cluster, ContentHealth, Expired, Overview};
+use crate::{Cluster, ContentHealth, ExpiredPins, Overview};
 use async_trait::async_trait;
 use audience::Audience;
 use pinfold_base::advice::{command, of};
@@ -85,7 +85,7 @@ impl Notifier {
         }
     }
 
-    fn tell_subscribers(&mut self, now: &Overview, expired: &Expired) {
+    fn tell_subscribers(&mut self, now: &Overview, expired: &ExpiredPins) {
         let Some(subscribers) = &mut self.subscribers else { return };
         for (change, notice) in subscribers.news(now, expired, self.started.elapsed(), self.how.delay) {
             let notice = notice.and_then(|notice| serde_json::to_value(notice).ok());
@@ -95,7 +95,7 @@ impl Notifier {
     }
 
     /// Fails if an alert is left undelivered.
-    async fn tell_people(&mut self, now: &Overview, expired: &Expired) -> Result<()> {
+    async fn tell_people(&mut self, now: &Overview, expired: &ExpiredPins) -> Result<()> {
         let Some(people) = &mut self.people else { return Ok(()) };
         let mut outcome = Ok(());
         for (change, notice) in people.news(now, expired, self.started.elapsed(), self.how.delay) {

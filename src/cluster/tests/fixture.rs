@@ -8,8 +8,8 @@ use pinfold_config::{ClusterConfig, ContentKeys, DiskMetric, PeerFolder, PinTrac
 use pinfold_ipfs::scripted::Scripted;
 use pinfold_net::rpc::{Membership, Rpc};
 use pinfold_net::{Host, HostConfig};
-use pinfold_raft::wire_rpc::RpcWire;
-use pinfold_raft::{Consensus, ConsensusConfig, Start};
+use pinfold_raft::wire_rpc::RpcTransport;
+use pinfold_raft::{Consensus, ConsensusConfig, StartMode};
 use pinfold_state::store::memory::{MemoryLog, MemoryState};
 use pinfold_state::store::StateStore;
 use pinfold_tracker::{Feed, Tracker};
@@ -41,10 +41,10 @@ impl Fixture {
         let me = host.peer_id();
         let rpc = Rpc::start(host, Arc::new(Alone)).unwrap();
         let state: Arc<dyn StateStore> = Arc::new(MemoryState::new());
-        let wire = RpcWire::new(rpc.clone());
+        let wire = RpcTransport::new(rpc.clone());
         let log = Box::new(MemoryLog::new(1));
         let consensus =
-            Consensus::start(raft_config(me), Start::Found, log, state.clone(), wire.clone()).unwrap();
+            Consensus::start(raft_config(me), StartMode::Found, log, state.clone(), wire.clone()).unwrap();
         wire.serve(&consensus);
         let ipfs = Scripted::default();
         let workers = Workers::default();

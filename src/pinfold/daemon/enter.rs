@@ -25,9 +25,10 @@ use pinfold_config::{Config, Identity, PeerFolder};
 use pinfold_net::rpc::Rpc;
 use pinfold_net::split_p2p;
 use pinfold_raft::founding::{
-    Answer, Founder, Founding, Membership, Outcome, Plan, Record, Restart, MAX_LISTED,
+    Founder, Founding, FoundingOutcome, FoundingPlan, FoundingRecord, FoundingReply, Membership, Restart,
+    MAX_LISTED,
 };
-use pinfold_raft::{membership, Start};
+use pinfold_raft::{membership, StartMode};
 use pinfold_state::store::{Incarnation, StateStore};
 use pinfold_state::StateMachine;
 use std::path::Path;
@@ -66,14 +67,14 @@ pub(super) struct Entry<'a> {
 
 /// How the peer enters, and what its cluster was founded with, if that is known here.
 pub(super) struct Entered {
-    pub start: Start,
-    pub chosen: Option<Plan>,
+    pub start: StartMode,
+    pub chosen: Option<FoundingPlan>,
     /// What it is called there, where it is not alone.
     pub name: Option<String>,
 }
 
-impl From<Start> for Entered {
-    fn from(start: Start) -> Self {
+impl From<StartMode> for Entered {
+    fn from(start: StartMode) -> Self {
         Entered { start, chosen: None, name: None }
     }
 }
@@ -95,7 +96,7 @@ impl Entry<'_> {
         if self.incarnation.cluster_id != 0 {
             self.go_on(&list, record.as_ref()).await?;
             self.responder.remember(self.incarnation.raft_id, list, self.bootstrap()).await?;
-            return Ok(Entered { chosen: record.and_then(|r| r.chosen), ..Start::Restart.into() });
+            return Ok(Entered { chosen: record.and_then(|r| r.chosen), ..StartMode::Restart.into() });
         }
         let entered = self.enter_fresh(&list, record).await?;
         self.responder.remember(self.incarnation.raft_id, list, self.bootstrap()).await?;
@@ -114,7 +115,7 @@ impl Entry<'_> {
     }
 
     /// A peer that belongs to no cluster yet.
-    async fn enter_fresh(&self, list: &[String], record: Option<Record>) -> Result<Entered> {
+    async fn enter_fresh(&self, list: &[String], record: Option<FoundingRecord>) -> Result<Entered> {
         let us = self.identity.peer_id();
         let others = |all: &[Multiaddr]| -> Vec<Multiaddr> {
             all.iter().filter(|a| split_p2p(a).map_or(true, |(peer, _)| peer != us)).cloned().collect()
@@ -177,7 +178,7 @@ impl Entry<'_> {
         if let Some(around) = self.around {
             around.must_not_guess(self.incarnation.raft_id).await?;
         }
-        Ok(Start::Found.into())
+        Ok(StartMode::Found.into())
     }
 
     /// The founding set: peer ids, sorted, this peer among them; empty when there is none, or only ourselves.
@@ -208,7 +209,7 @@ impl Entry<'_> {
     }
 
     /// Founds a cluster with the listed peers, or joins theirs.
-    async fn found(&self, list: &[String], record: Option<Record>) -> Result<Entered> {
+    async fn found(&self, list: &[String], record: Option<FoundingRecord>) -> Result<Entered> {
         let us = Founder {
             peer: self.identity.peer_id().to_string(),
             raft_id: self.incarnation.raft_id,
@@ -220,9 +221,9 @@ impl Entry<'_> {
         let record = match record {
             Some(record) if record.list == list => record,
             // A promise binds whatever the list is by now.
-            other => Record {
+            other => FoundingRecord {
                 promised: other.map(|r| r.promised).unwrap_or_default(),
-                ..Record::new(self.incarnation.raft_id, list.to_vec())
+                ..FoundingRecord::new(self.incarnation.raft_id, list.to_vec())
             },
         };
         let mut seed = [0; 8];
@@ -233,7 +234,7 @@ impl Entry<'_> {
         let needed = founding.needed();
         log::info!(target: "cluster", "founding a cluster of {} listed peers, {needed} of which must be present", list.len());
         match self.responder.found(founding, raft.wait_for_leader_timeout).await? {
-            Outcome::Found(plan) => {
+            FoundingOutcome::Found(plan) => {
                 log::info!(
                     target: "cluster",
                     "{} peers founded the cluster {:016x} together",
@@ -242,7 +243,7 @@ impl Entry<'_> {
                 );
                 self.together(plan)
             }
-            Outcome::Join(through) => {
+            FoundingOutcome::Join(through) => {
                 let addresses: Vec<Multiaddr> = through
                     .iter()
                     .filter_map(|id| id.parse::<PeerId>().ok())
@@ -253,22 +254,22 @@ impl Entry<'_> {
                     .collect();
                 self.join(&addresses, JOIN_LIMIT, JOIN_LIMIT).await
             }
-            Outcome::Open | Outcome::Refuse(_) => {
+            FoundingOutcome::Open | FoundingOutcome::Refuse(_) => {
                 Err(Error::internal("founding the cluster ended without a result"))
             }
         }
     }
 
-    fn together(&self, plan: Plan) -> Result<Entered> {
+    fn together(&self, plan: FoundingPlan) -> Result<Entered> {
         let (cluster_id, version, members) = (plan.cluster_id, plan.version, plan.members()?);
         let us = members.iter().position(|member| member.peer_id == self.identity.peer_id());
         let name = us.map(|at| membership::names_of_founders(&members).swap_remove(at));
-        let start = Start::FoundTogether { cluster_id, members, version };
+        let start = StartMode::FoundTogether { cluster_id, members, version };
         Ok(Entered { chosen: Some(plan), name, ..start.into() })
     }
 
     /// Checks that a member may go on with what it was given.
-    async fn go_on(&self, list: &[String], record: Option<&Record>) -> Result<()> {
+    async fn go_on(&self, list: &[String], record: Option<&FoundingRecord>) -> Result<()> {
         if self.config.consensus.witness {
             witness::may_go_on(&self.state, self.identity.peer_id()).await?;
         } else {
@@ -304,7 +305,7 @@ impl Entry<'_> {
     }
 
     /// Asks peers to which cluster they belong; who does not answer is left out.
-    async fn ask_all(&self, mut peers: Vec<PeerId>) -> Vec<(String, Answer)> {
+    async fn ask_all(&self, mut peers: Vec<PeerId>) -> Vec<(String, FoundingReply)> {
         peers.sort_unstable();
         peers.dedup();
         peers.truncate(MAX_ASKED);
@@ -359,7 +360,7 @@ impl Entry<'_> {
         let others: Vec<&str> = others.iter().map(|member| member.name.as_str()).collect();
         // A leader of 0.7 lets boards in without a look at their names.
         let name = us.first().map(|us| membership::free_name(us.name.clone(), &others));
-        Ok(Entered { name, ..Start::Join { cluster_id: reply.cluster_id }.into() })
+        Ok(Entered { name, ..StartMode::Join { cluster_id: reply.cluster_id }.into() })
     }
 
     /// A peer that the others removed does not come back by itself, say by systemd's restart.

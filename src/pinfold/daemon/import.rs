@@ -11,7 +11,7 @@ use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Context, Error, Result};
 use pinfold_config::{Config, Env, Identity, PeerFolder};
 use pinfold_net::split_p2p;
-use pinfold_raft::{bootstrap, Start};
+use pinfold_raft::{bootstrap, StartMode};
 use pinfold_state::store::{self, rotate, LogBatch, LogStore, StateStore};
 use pinfold_state::tree::{LeaderNote, Op, Tree, TreeChange, TreeLoader};
 use pinfold_state::{seed, transfer, Applied, Command, Pin, PinReader, PinRequest, StateMachine};
@@ -213,7 +213,7 @@ fn found_with(
     let (mut log, state) = store::open(data)?;
     let state: Arc<dyn StateStore> = Arc::new(state);
     bootstrap::prepare(
-        &Start::Found,
+        &StartMode::Found,
         identity.peer_id(),
         name,
         pinfold_base::random::id()?,

@@ -18,7 +18,7 @@ use pinfold_base::worker::{next_event, Round, Worker};
 use pinfold_cluster::founding::BootstrapResponder;
 use pinfold_config::{Env, PeerFolder};
 use pinfold_net::{Host, HostEvent};
-use pinfold_raft::founding::{Answer, Membership};
+use pinfold_raft::founding::{FoundingReply, Membership};
 use pinfold_raft::Consensus;
 use pinfold_state::RaftId;
 use std::collections::{BTreeMap, BTreeSet};
@@ -83,7 +83,7 @@ impl Nearby {
             self.host.connect(peer, addresses).await.ok()?;
         }
         match self.responder.ask(peer, &[], raft_id).await {
-            Ok(Answer::Member(theirs)) => Some(theirs),
+            Ok(FoundingReply::Member(theirs)) => Some(theirs),
             _ => None,
         }
     }

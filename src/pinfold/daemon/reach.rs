@@ -17,7 +17,7 @@ use pinfold_base::worker::{next_event, Round, Worker};
 use pinfold_cluster::founding::BootstrapResponder;
 use pinfold_config::{Config, PeerFolder};
 use pinfold_net::{split_p2p, Host, HostEvent};
-use pinfold_raft::founding::Answer;
+use pinfold_raft::founding::FoundingReply;
 use pinfold_raft::Consensus;
 use pinfold_state::Event;
 use std::collections::{BTreeMap, BTreeSet};
@@ -107,7 +107,8 @@ impl Worker for MemberSearch {
                     continue;
                 }
             }
-            let Ok(Answer::Member(theirs)) = self.responder.ask(*peer, &[], status.raft_id).await else {
+            let Ok(FoundingReply::Member(theirs)) = self.responder.ask(*peer, &[], status.raft_id).await
+            else {
                 continue;
             };
             if theirs.cluster_id != status.cluster_id && self.foreign.insert(*peer) {

@@ -29,8 +29,8 @@ use pinfold_ipfs::removable::{check_mounted, mounts::in_memory};
 use pinfold_ipfs::Ipfs;
 use pinfold_net::rpc::{Membership, Rpc};
 use pinfold_net::{Host, HostKeys};
-use pinfold_raft::wire_rpc::RpcWire;
-use pinfold_raft::{Consensus, Start};
+use pinfold_raft::wire_rpc::RpcTransport;
+use pinfold_raft::{Consensus, StartMode};
 use pinfold_state::store::{self, rotate, LogStore, StateStore, Table};
 use pinfold_state::transfer;
 use pinfold_tracker::{Feed, Tracker};
@@ -244,8 +244,8 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
     let Entered { start: begin, chosen, name } = entry.decide().await?;
     name::settle(&mut config, &folder, name)?;
     prepared.entered(&folder)?;
-    let joined = matches!(begin, Start::Join { .. });
-    let wire = RpcWire::new(rpc.clone());
+    let joined = matches!(begin, StartMode::Join { .. });
+    let wire = RpcTransport::new(rpc.clone());
     let consensus = Consensus::start(
         build::consensus(&config, &identity),
         begin,

@@ -1,7 +1,7 @@
 //! Bugs on purpose in the Ready loop, for the tests of the tests ([`pinfold_base::planted`]). Without the feature nothing of this does
 //! anything.
 
-use super::{sorted, Driver, Outlet};
+use super::{sorted, Driver, DriverOutput};
 use crate::membership;
 use pinfold_base::error::Result;
 use pinfold_base::planted::{self, Bug};
@@ -23,7 +23,7 @@ impl Driver {
         }
     }
 
-    pub(super) fn planted_in_answers(&mut self, ready: &mut Ready, out: &mut dyn Outlet) {
+    pub(super) fn planted_in_answers(&mut self, ready: &mut Ready, out: &mut dyn DriverOutput) {
         if planted::is(Bug::AnswersBeforeFlush) {
             self.send(ready.take_persisted_messages(), out);
         }
@@ -45,7 +45,7 @@ impl Driver {
         &mut self,
         late: Option<LogBatch>,
         ready: &mut Ready,
-        out: &mut dyn Outlet,
+        out: &mut dyn DriverOutput,
     ) -> Result<()> {
         let Some(late) = late else { return Ok(()) };
         self.send(ready.take_persisted_messages(), out);

@@ -63,7 +63,7 @@ impl Driver {
     }
 
     /// Stands as a candidate when it is time to and there is no leader yet.
-    pub(super) fn stand(&mut self) {
+    pub(super) fn campaign_if_due(&mut self) {
         let Some(candidacy) = self.candidacy else { return };
         let (raft, role) = (&self.node.raft, self.node.raft.state);
         let open = raft.leader_id == raft::INVALID_ID && raft.term == candidacy.term;

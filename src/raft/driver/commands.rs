@@ -1,8 +1,8 @@
 //! Commands into the log, and the log into the state.
 
-use super::{sorted, Driver, Outlet, MAX_APPLIED_WAITERS, MAX_HELD_FOR_SNAPSHOT, MAX_PROPOSE_BYTES};
+use super::{sorted, Driver, DriverOutput, MAX_APPLIED_WAITERS, MAX_HELD_FOR_SNAPSHOT, MAX_PROPOSE_BYTES};
 use crate::membership;
-use crate::message::Body;
+use crate::message::FrameBody;
 use crate::proposals::{id_of, Reply};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::planted::{self, Bug};
@@ -55,7 +55,7 @@ impl Driver {
         }
     }
 
-    pub(super) fn apply(&mut self, entries: Vec<Entry>, out: &mut dyn Outlet) -> Result<()> {
+    pub(super) fn apply(&mut self, entries: Vec<Entry>, out: &mut dyn DriverOutput) -> Result<()> {
         if entries.is_empty() {
             return Ok(());
         }
@@ -106,7 +106,7 @@ impl Driver {
         &mut self,
         at: Applied,
         entry: &Entry,
-        out: &mut dyn Outlet,
+        out: &mut dyn DriverOutput,
     ) -> Result<Vec<Event>> {
         let (id, change) = membership::decode_change(&entry.context)?;
         let step = self.leader_state.as_mut().and_then(|leader_state| leader_state.queue.applied(id));
@@ -124,7 +124,7 @@ impl Driver {
                 self.node.raft.mut_store().set_conf(conf.clone());
                 if let MemberChange::Remove(gone) = &change {
                     if let Some(member) = self.members.get(gone).filter(|_| self.leads()) {
-                        self.notice(member, *gone, &Body::Removed, out);
+                        self.notice(member, *gone, &FrameBody::Removed, out);
                     }
                 }
                 let events = self.machine.apply_members(at, &[change], &conf)?;
@@ -146,7 +146,7 @@ impl Driver {
 
     pub(super) fn note_members(&mut self) {
         self.members = self.machine.members().into_iter().map(|m| (m.raft_id, m)).collect();
-        self.strangers.forget(&self.members);
+        self.unknown_peers.forget(&self.members);
     }
 
     pub(super) fn note_conf(&self, index: u64, conf: &ConfState) {

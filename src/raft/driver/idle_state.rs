@@ -1,7 +1,7 @@
 //! What the Raft loop asks before it lets a driver [quiesce](crate::quiescence). Nothing here changes the driver.
 
-use super::{Driver, Outlet};
-use crate::message::{Body, Frame};
+use super::{Driver, DriverOutput};
+use crate::message::{Frame, FrameBody};
 use libp2p::PeerId;
 use pinfold_state::{version, RaftId, RaftRole};
 use raft::StateRole;
@@ -45,8 +45,8 @@ impl Driver {
     }
 
     /// Tells the followers that the next heartbeat comes so much later.
-    pub fn announce_rest(&self, length: Duration, out: &mut dyn Outlet) {
-        let quiescence = Body::Quiesce { term: self.node.raft.term, length };
+    pub fn announce_rest(&self, length: Duration, out: &mut dyn DriverOutput) {
+        let quiescence = FrameBody::Quiesce { term: self.node.raft.term, length };
         for (id, member) in self.members.iter().filter(|(id, _)| **id != self.settings.raft_id) {
             self.notice(member, *id, &quiescence, out);
         }
@@ -54,7 +54,9 @@ impl Driver {
 
     /// The quiescence that this frame announces, if it comes from the leader that this peer follows.
     pub fn announced_rest(&self, sender: &PeerId, frame: &Frame) -> Option<Duration> {
-        let (raft, &Body::Quiesce { term, length }) = (&self.node.raft, &frame.body) else { return None };
+        let (raft, &FrameBody::Quiesce { term, length }) = (&self.node.raft, &frame.body) else {
+            return None;
+        };
         let is_ours = frame.cluster_id == self.settings.cluster_id && frame.to == self.settings.raft_id;
         let is_leader = (raft.state, raft.term, raft.leader_id) == (StateRole::Follower, term, frame.from)
             && self.members.get(&frame.from).is_some_and(|leader| leader.peer_id == *sender);

@@ -10,8 +10,8 @@
 //! `commit_timeout`, and only those that answer at all.
 
 use super::Driver;
-use crate::membership::Queue;
-use crate::snapshot::Outgoing;
+use crate::membership::MembershipQueue;
+use crate::snapshot::OutgoingSnapshots;
 use crate::waiter::Waiter;
 use crate::LOG;
 use pinfold_base::error::Error;
@@ -26,9 +26,9 @@ pub const NEWS_WAIT: Duration = Duration::from_millis(1);
 #[derive(Default)]
 pub(super) struct LeaderState {
     /// Changes of the membership, one after the other.
-    pub(super) queue: Queue,
+    pub(super) queue: MembershipQueue,
     /// Snapshots that others were offered.
-    pub(super) outgoing: Outgoing,
+    pub(super) outgoing: OutgoingSnapshots,
     /// Whoever asked it to hand over leadership.
     pub(super) handing_over: Vec<Waiter<()>>,
     /// It is to be removed as soon as another member votes.
@@ -40,9 +40,9 @@ pub(super) struct LeaderState {
     since: u64,
     heard: BTreeMap<RaftId, u64>,
     /// The commit index of the last entries that left, or of what was sent in their place.
-    said: u64,
+    sent_commit: u64,
     /// Every follower that answers knows of the commits up to here.
-    told: u64,
+    known_commit: u64,
     /// A later commit index and when it was noted: who does not know of it in time is told again.
     noted: Option<(u64, u64)>,
 }
@@ -50,7 +50,7 @@ pub(super) struct LeaderState {
 impl LeaderState {
     /// A message with this commit index is on its way.
     pub(super) fn says(&mut self, commit: u64) {
-        self.said = self.said.max(commit);
+        self.sent_commit = self.sent_commit.max(commit);
     }
 
     pub(super) fn taken_at(now: u64) -> Self {
@@ -59,7 +59,7 @@ impl LeaderState {
 
     /// Another term: whoever was heard before does not count, and nobody was told anything.
     pub(super) fn renew(&mut self, now: u64) {
-        (self.since, self.said, self.told, self.noted) = (now, 0, 0, None);
+        (self.since, self.sent_commit, self.known_commit, self.noted) = (now, 0, 0, None);
         self.heard.clear();
     }
 
@@ -106,14 +106,15 @@ impl Driver {
     /// Whether there are commits that no message has told of.
     pub fn owes_news(&self) -> bool {
         let committed = self.node.raft.raft_log.committed;
-        self.leads() && self.leader_state.as_ref().is_some_and(|leader_state| committed > leader_state.said)
+        self.leads()
+            && self.leader_state.as_ref().is_some_and(|leader_state| committed > leader_state.sent_commit)
     }
 
     /// Notes a commit of this turn, unless an earlier one is still being looked after.
     pub(super) fn note_commit(&mut self) {
         let committed = self.node.raft.raft_log.committed;
         if let Some(leader_state) = &mut self.leader_state {
-            if leader_state.noted.is_none() && committed > leader_state.told {
+            if leader_state.noted.is_none() && committed > leader_state.known_commit {
                 leader_state.noted = Some((committed, self.now));
             }
         }
@@ -137,7 +138,7 @@ impl Driver {
             self.node.raft.ping();
             leader_state.noted = Some((index, self.now));
         } else {
-            (leader_state.told, leader_state.noted) = (index, None);
+            (leader_state.known_commit, leader_state.noted) = (index, None);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Membership and leadership, as the leader carries them out. The rules are in [`membership`].
 
 use super::Driver;
-use crate::membership::{self, Reach, Removal, Step};
+use crate::membership::{self, MemberProgress, MembershipStep, RemovalStep};
 use crate::proposals::Reply;
 use crate::waiter::Waiter;
 use libp2p::PeerId;
@@ -42,12 +42,12 @@ impl Driver {
             return;
         }
         let answer = match membership::plan_remove(&members, self.settings.raft_id, peer) {
-            Ok(Removal::Change(change)) => return self.enqueue(vec![change], reply),
-            Ok(Removal::HandOverFirst) => {
+            Ok(RemovalStep::Change(change)) => return self.enqueue(vec![change], reply),
+            Ok(RemovalStep::HandOverFirst) => {
                 self.transfer();
                 Error::not_leader("the leader hands over leadership before it is removed")
             }
-            Ok(Removal::PromoteFirst) => {
+            Ok(RemovalStep::PromoteFirst) => {
                 self.leader_state.iter_mut().for_each(|leader_state| leader_state.leaving = true);
                 Error::not_leader("the leader waits for another member to be promoted before it is removed")
             }
@@ -75,7 +75,7 @@ impl Driver {
                 true => Waiter::new(reply.clone(), deadline),
                 false => Waiter::nobody(deadline),
             };
-            leader_state.queue.push(Step { change, waiter });
+            leader_state.queue.push(MembershipStep { change, waiter });
         }
     }
 
@@ -121,7 +121,7 @@ impl Driver {
 
     /// The next step towards this one. The plan was made when it was asked for, and since then the same peer may have
     /// come under yet another Raft id: that goes first, or it would stay a member that never answers.
-    fn after_its_past(&mut self, mut step: Step) -> Option<Step> {
+    fn after_its_past(&mut self, mut step: MembershipStep) -> Option<MembershipStep> {
         let MemberChange::Put(new) = &step.change else { return Some(step) };
         let Some(old) = self.members.values().find(|m| m.peer_id == new.peer_id) else { return Some(step) };
         if old.raft_id == self.settings.raft_id {
@@ -136,7 +136,7 @@ impl Driver {
             return Some(step);
         }
         let waiter = Waiter::nobody(step.waiter.deadline());
-        let first = Step { change: MemberChange::Remove(old.raft_id), waiter };
+        let first = MembershipStep { change: MemberChange::Remove(old.raft_id), waiter };
         if let Some(leader_state) = &mut self.leader_state {
             leader_state.queue.put_back(step);
         }
@@ -159,15 +159,15 @@ impl Driver {
         self.node.raft.mut_store().append(LogBatch { hard_state: Some(hard_state), ..LogBatch::default() })
     }
 
-    pub(super) fn reach(&self) -> Vec<Reach> {
+    pub(super) fn reach(&self) -> Vec<MemberProgress> {
         let (us, now, election) = (self.settings.raft_id, self.now, self.settings.election_ticks as u64);
         let answers = |id| {
             self.leader_state.as_ref().is_some_and(|leader_state| leader_state.has_heard(id, now, election))
         };
         let prs = self.node.raft.prs();
-        let mut reach: Vec<Reach> = prs
+        let mut reach: Vec<MemberProgress> = prs
             .iter()
-            .map(|(id, p)| Reach {
+            .map(|(id, p)| MemberProgress {
                 raft_id: *id,
                 voter: self.members.get(id).is_some_and(|m| m.role == RaftRole::Voter),
                 witness: self.members.get(id).is_some_and(|m| m.witness),
@@ -194,7 +194,9 @@ impl Driver {
         if let Some(id) = membership::next_promotion(&self.reach(), last, limit) {
             let waiter = Waiter::nobody(self.now + self.settings.commit_ticks);
             if let Some(leader_state) = &mut self.leader_state {
-                leader_state.queue.push(Step { change: MemberChange::SetRole(id, RaftRole::Voter), waiter });
+                leader_state
+                    .queue
+                    .push(MembershipStep { change: MemberChange::SetRole(id, RaftRole::Voter), waiter });
             }
         }
     }

@@ -1,9 +1,9 @@
 //! Messages in and out: who is heard, what is held back, and the snapshots that come between.
 
-use super::strangers::stranger;
-use super::{Driver, Outlet};
-use crate::message::{self, Body, Frame};
-use crate::snapshot::{Fetched, Incoming, SnapshotRequest, Verdict};
+use super::unknown_peers::unknown_member;
+use super::{Driver, DriverOutput};
+use crate::message::{self, Frame, FrameBody};
+use crate::snapshot::{FetchedSnapshot, IncomingSnapshot, SnapshotRequest, TransferOutcome};
 use crate::LOG;
 use libp2p::PeerId;
 use pinfold_base::advice::here;
@@ -14,7 +14,7 @@ use raft::eraftpb::{Entry, Message, MessageType, Snapshot};
 use raft::SnapshotStatus;
 
 impl Driver {
-    pub(super) fn send(&mut self, messages: Vec<Message>, out: &mut dyn Outlet) {
+    pub(super) fn send(&mut self, messages: Vec<Message>, out: &mut dyn DriverOutput) {
         let mut by_peer: Vec<(RaftId, Vec<Message>)> = Vec::new();
         for message in messages {
             if message.get_msg_type() == MessageType::MsgSnapshot {
@@ -34,7 +34,7 @@ impl Driver {
             }
         }
         for (to, list) in by_peer {
-            if let Some(member) = self.members.get(&to).or_else(|| self.strangers.get(to)) {
+            if let Some(member) = self.members.get(&to).or_else(|| self.unknown_peers.get(to)) {
                 for frame in
                     message::encode_messages(self.settings.cluster_id, self.settings.raft_id, to, &list)
                 {
@@ -44,7 +44,7 @@ impl Driver {
         }
     }
 
-    pub(super) fn notice(&self, to: &Member, raft_id: RaftId, body: &Body, out: &mut dyn Outlet) {
+    pub(super) fn notice(&self, to: &Member, raft_id: RaftId, body: &FrameBody, out: &mut dyn DriverOutput) {
         out.send(
             to,
             raft_id,
@@ -54,11 +54,11 @@ impl Driver {
 
     /// Takes a frame from the network. Who has got this far knows the cluster's secret; beyond that, nobody may
     /// speak for a Raft id that is known to be another peer's, and an id that is not known has to prove that it belongs here
-    /// ([`super::strangers`]).
-    pub(super) fn receive(&mut self, sender: PeerId, frame: Frame, out: &mut dyn Outlet) -> Result<()> {
+    /// ([`super::unknown_peers`]).
+    pub(super) fn receive(&mut self, sender: PeerId, frame: Frame, out: &mut dyn DriverOutput) -> Result<()> {
         if frame.cluster_id != self.settings.cluster_id {
             // Never an answer to an answer.
-            if !matches!(frame.body, Body::Recovered { .. }) {
+            if !matches!(frame.body, FrameBody::Recovered { .. }) {
                 self.tell_recovered(sender, frame.cluster_id, (frame.from, frame.to), out)?;
             }
             return Ok(());
@@ -71,8 +71,8 @@ impl Driver {
             // Never an answer to an answer: two removed peers would tell each other for ever. And only from who votes: what
             // a learner knows elects nobody, so the caller may still be needed by those who do.
             let votes = self.members.get(&self.settings.raft_id).is_some_and(|us| us.role == RaftRole::Voter);
-            if frame.body != Body::Removed && votes {
-                self.notice(&stranger(from, sender), from, &Body::Removed, out);
+            if frame.body != FrameBody::Removed && votes {
+                self.notice(&unknown_member(from, sender), from, &FrameBody::Removed, out);
             }
             return Ok(());
         }
@@ -82,11 +82,11 @@ impl Driver {
         }
         let is_member = known.is_some();
         match frame.body {
-            Body::Removed if is_member => self.removed = true,
-            Body::Recovered { into, upto } if is_member => self.hear_recovered(sender, into, upto)?,
-            Body::Prove => self.prove(from, sender, out)?,
-            Body::Proof(proof) => self.hear_proof(from, sender, &proof)?,
-            Body::Messages(messages)
+            FrameBody::Removed if is_member => self.removed = true,
+            FrameBody::Recovered { into, upto } if is_member => self.hear_recovered(sender, into, upto)?,
+            FrameBody::Prove => self.prove(from, sender, out)?,
+            FrameBody::Proof(proof) => self.hear_proof(from, sender, &proof)?,
+            FrameBody::Messages(messages)
                 if !self.is_removed() && (is_member || self.hears(from, sender, out)?) =>
             {
                 for message in messages {
@@ -94,14 +94,17 @@ impl Driver {
                 }
             }
             // The Raft loop's business.
-            Body::Quiesce { .. } => (),
+            FrameBody::Quiesce { .. } => (),
             // Nothing is to be said to it, or a stranger has no say in this.
-            Body::AmIRemoved | Body::Removed | Body::Recovered { .. } | Body::Messages(_) => (),
+            FrameBody::AmIRemoved
+            | FrameBody::Removed
+            | FrameBody::Recovered { .. }
+            | FrameBody::Messages(_) => (),
         }
         Ok(())
     }
 
-    pub(super) fn step(&mut self, mut message: Message, out: &mut dyn Outlet) -> Result<()> {
+    pub(super) fn step(&mut self, mut message: Message, out: &mut dyn DriverOutput) -> Result<()> {
         let kind = message.get_msg_type();
         if planted::is(Bug::TermNotChecked) && kind == MessageType::MsgAppend {
             message.log_term = self.node.raft.raft_log.term(message.index).unwrap_or(message.log_term);
@@ -151,21 +154,22 @@ impl Driver {
         }
     }
 
-    pub(super) fn report_snapshot(&mut self, to: RaftId, verdict: Option<Verdict>) {
+    pub(super) fn report_snapshot(&mut self, to: RaftId, verdict: Option<TransferOutcome>) {
         match verdict {
             _ if planted::is(Bug::SnapshotOfferForgotten) => (),
-            Some(Verdict::Finish) => self.node.report_snapshot(to, SnapshotStatus::Finish),
-            Some(Verdict::Failure) => self.node.report_snapshot(to, SnapshotStatus::Failure),
+            Some(TransferOutcome::Finish) => self.node.report_snapshot(to, SnapshotStatus::Finish),
+            Some(TransferOutcome::Failure) => self.node.report_snapshot(to, SnapshotStatus::Failure),
             None => (),
         }
     }
 
     /// Holds a snapshot message back and asks for its content, unless one is already on its way.
-    pub(super) fn fetch(&mut self, message: Message, out: &mut dyn Outlet) {
+    pub(super) fn fetch(&mut self, message: Message, out: &mut dyn DriverOutput) {
         if self.incoming.is_some() {
             return;
         }
-        let Some(from) = self.members.get(&message.from).or_else(|| self.strangers.get(message.from)) else {
+        let Some(from) = self.members.get(&message.from).or_else(|| self.unknown_peers.get(message.from))
+        else {
             return;
         };
         let request = SnapshotRequest {
@@ -174,13 +178,13 @@ impl Driver {
             at_least: message.get_snapshot().get_metadata().index,
         };
         out.fetch_snapshot(from.clone(), request);
-        self.incoming = Some(Incoming { message, from: from.clone() });
+        self.incoming = Some(IncomingSnapshot { message, from: from.clone() });
     }
 
     /// The content is here: restamps the held message with what really came and lets raft-rs decide. What is
     /// in it was committed, whoever leads by now.
-    pub(super) fn offer_to_raft(&mut self, fetched: Box<Fetched>) -> Result<()> {
-        let Some(Incoming { mut message, .. }) = self.incoming.take() else { return Ok(()) };
+    pub(super) fn offer_to_raft(&mut self, fetched: Box<FetchedSnapshot>) -> Result<()> {
+        let Some(IncomingSnapshot { mut message, .. }) = self.incoming.take() else { return Ok(()) };
         let (term, leader) = (self.node.raft.term, self.node.raft.leader_id);
         if fetched.applied.index <= self.node.raft.raft_log.committed || self.leads() {
             return Ok(());
@@ -200,7 +204,7 @@ impl Driver {
 
     /// Replaces the state. First the state, then (by our caller) the log: `bootstrap` completes what a power cut
     /// leaves in between.
-    pub(super) fn install(&mut self, snapshot: &Snapshot, out: &mut dyn Outlet) -> Result<Applied> {
+    pub(super) fn install(&mut self, snapshot: &Snapshot, out: &mut dyn DriverOutput) -> Result<Applied> {
         let meta = snapshot.get_metadata();
         let fetched = self.fetched.take().filter(|f| f.applied.index == meta.index).ok_or_else(|| {
             Error::internal(format!(
@@ -208,7 +212,7 @@ impl Driver {
                 meta.index
             ))
         })?;
-        let Fetched { applied, conf_state, sink } = *fetched;
+        let FetchedSnapshot { applied, conf_state, sink } = *fetched;
         self.state.install(sink, applied)?;
         self.machine.reload()?;
         if super::sorted(&self.machine.conf_state()) != super::sorted(&conf_state) {

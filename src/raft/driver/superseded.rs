@@ -1,15 +1,15 @@
 //! The news that this peer's cluster was recovered without it, and what it means here.
 //!
-//! Who calls a member of the recovered cluster under the old cluster's id is answered with [`Body::Recovered`]. A peer
+//! Who calls a member of the recovered cluster under the old cluster's id is answered with [`FrameBody::Recovered`]. A peer
 //! that hears that compares: when all that a person ever asked of its cluster, as far as it knows, went into the new one,
 //! it stops and lets its data be put aside, for it has nothing that the others lack, and comes back as a new learner. When
 //! it knows more than that, somebody recovered the wrong survivor, or a majority was alive after all: then it goes on,
 //! and says so, because only a person can tell which of the two is to stay, and nothing that was acknowledged may be
 //! thrown away by a program.
 
-use super::strangers::stranger;
-use super::{Driver, Outlet};
-use crate::message::{self, Body};
+use super::unknown_peers::unknown_member;
+use super::{Driver, DriverOutput};
+use crate::message::{self, FrameBody};
 use crate::LOG;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
@@ -21,7 +21,7 @@ const MAX_LOOK: u64 = 10_000;
 
 /// What a member was told of its cluster by one that was recovered from it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Superseded {
+pub struct RecoveryNotice {
     /// The new cluster.
     pub into: u64,
     /// Whether everything that a person asked of this peer's cluster, as far as this peer knows, is in the new one.
@@ -37,12 +37,12 @@ impl Driver {
         sender: PeerId,
         cluster_id: u64,
         (from, to): (RaftId, RaftId),
-        out: &mut dyn Outlet,
+        out: &mut dyn DriverOutput,
     ) -> Result<bool> {
         let past = recoveries(&*self.state)?;
         let Some(recovery) = past.iter().find(|r| r.from == cluster_id) else { return Ok(false) };
-        let body = Body::Recovered { into: self.settings.cluster_id, upto: recovery.upto };
-        out.send(&stranger(from, sender), from, message::encode_notice(cluster_id, to, from, &body));
+        let body = FrameBody::Recovered { into: self.settings.cluster_id, upto: recovery.upto };
+        out.send(&unknown_member(from, sender), from, message::encode_notice(cluster_id, to, from, &body));
         Ok(true)
     }
 
@@ -75,9 +75,9 @@ impl Driver {
     /// Covered is a peer whose last entry of a person's is not fresher than that, in Raft's sense: whatever of its log was
     /// ever committed is then in the new cluster (see [`crate::recover`]). Empty entries of elections and what peers say of
     /// themselves do not count, so that two old members that elected each other a moment ago are covered still.
-    fn compare(&self, into: u64, upto: Applied) -> Result<Superseded> {
+    fn compare(&self, into: u64, upto: Applied) -> Result<RecoveryNotice> {
         let log = self.node.raft.store().log();
-        let covered = Superseded { into, covered: true, beyond: 0 };
+        let covered = RecoveryNotice { into, covered: true, beyond: 0 };
         let (mark, last) = (log.first_index() - 1, log.last_index());
         let fresher = |at: Applied| (at.term, at.index) > (upto.term, upto.index);
         let mut index = last;
@@ -87,7 +87,7 @@ impl Driver {
                 return Ok(covered);
             }
             if entry.get_entry_type() == EntryType::EntryNormal && is_a_persons(&entry.data) {
-                return Ok(Superseded { into, covered: false, beyond: index });
+                return Ok(RecoveryNotice { into, covered: false, beyond: index });
             }
             index -= 1;
         }
@@ -95,7 +95,7 @@ impl Driver {
         if index == mark && !fresher(Applied { index, term }) {
             return Ok(covered);
         }
-        Ok(Superseded { into, covered: false, beyond: last })
+        Ok(RecoveryNotice { into, covered: false, beyond: last })
     }
 }
 

@@ -2,16 +2,16 @@
 //!
 //! Raft needs to be told its first members, all of them the same, and Raft ids are random per data folder: so the
 //! peers that `cluster.peers` names must first agree on one initial configuration. They do it by Paxos for a
-//! single value, the [`Plan`]: the cluster's id and its first members with their Raft ids. Every listed peer
+//! single value, the [`FoundingPlan`]: the cluster's id and its first members with their Raft ids. Every listed peer
 //! is an acceptor, any of them may propose, more than half of the list decides. Whoever learns what was chosen
 //! starts Raft with exactly that, so that the death of a proposer, at any moment, leaves no two clusters.
 //!
 //! What holds:
-//! - A [`Record`] is on disk before an answer that follows from it leaves: the caller takes it with
+//! - A [`FoundingRecord`] is on disk before an answer that follows from it leaves: the caller takes it with
 //!   [`Founding::unsaved`] after every call, and saves it before anything else.
 //! - Peers with different lists never count for each other: they are refused, with both lists.
 //! - A configuration is proposed only while no listed peer that answers is a member of a cluster; if one is, the
-//!   outcome is to join it ([`Outcome::Join`]) or to refuse ([`Outcome::Refuse`]).
+//!   outcome is to join it ([`FoundingOutcome::Join`]) or to refuse ([`FoundingOutcome::Refuse`]).
 //! - A fresh peer that comes late finds the chosen plan with anyone who knows it; if it is in the plan it starts
 //!   with it, else it joins.
 //!
@@ -25,7 +25,7 @@
 mod plan;
 mod restart;
 
-pub use plan::{majority, Ballot, Founder, Plan, Record, FORMAT, MAX_LISTED};
+pub use plan::{majority, Ballot, Founder, FoundingPlan, FoundingRecord, FORMAT, MAX_LISTED};
 pub use restart::Restart;
 
 use pinfold_base::advice::elsewhere;
@@ -49,7 +49,7 @@ const TURN: u64 = 400;
 const QUIET: u64 = 1_000;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Ask {
+pub struct FoundingRequest {
     /// The asker's list, sorted; empty when it has none.
     pub list: Vec<String>,
     pub raft_id: u64,
@@ -63,22 +63,22 @@ pub enum AskKind {
     /// Paxos 1a: hear nobody below this ballot any more.
     Prepare(Ballot),
     /// Paxos 2a: accept this.
-    Accept(Ballot, Plan),
-    Chosen(Plan),
+    Accept(Ballot, FoundingPlan),
+    Chosen(FoundingPlan),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Answer {
+pub enum FoundingReply {
     /// Fresh, with the same list.
     Fresh,
     /// Paxos 1b: promised; this is who we are and what we have accepted so far.
-    Promise(Ballot, Founder, Option<(Ballot, Plan)>),
+    Promise(Ballot, Founder, Option<(Ballot, FoundingPlan)>),
     /// Paxos 2b: accepted.
     Accepted(Ballot),
     /// A higher ballot was promised to somebody.
     Refused(Ballot),
     /// This was chosen; start with it, or join it.
-    Chosen(Plan),
+    Chosen(FoundingPlan),
     /// Fresh, but with this other list; an empty one: with none.
     OtherList(Vec<String>),
     Member(Membership),
@@ -97,7 +97,7 @@ pub struct Membership {
 
 /// What is known of a listed peer.
 #[derive(Clone, Debug)]
-enum Seen {
+enum PeerState {
     Fresh,
     Member(Membership),
     OtherList(Vec<String>),
@@ -106,10 +106,10 @@ enum Seen {
 }
 
 #[derive(Clone, Debug)]
-pub enum Outcome {
+pub enum FoundingOutcome {
     Open,
     /// Start Raft with this: we are in it.
-    Found(Plan),
+    Found(FoundingPlan),
     /// Join a cluster through one of these peers.
     Join(Vec<String>),
     /// It cannot go on: a person must look.
@@ -118,36 +118,36 @@ pub enum Outcome {
 
 /// Our own proposal, if one is under way.
 #[derive(Debug)]
-enum Phase {
+enum ProposalPhase {
     Idle,
-    Prepare { ballot: Ballot, waiting: BTreeSet<String>, promises: BTreeMap<String, Promised>, until: u64 },
-    Accept { ballot: Ballot, plan: Plan, accepted: BTreeSet<String>, until: u64 },
+    Prepare { ballot: Ballot, waiting: BTreeSet<String>, promises: BTreeMap<String, Promises>, until: u64 },
+    Accept { ballot: Ballot, plan: FoundingPlan, accepted: BTreeSet<String>, until: u64 },
 }
 
-type Promised = (Founder, Option<(Ballot, Plan)>);
+type Promises = (Founder, Option<(Ballot, FoundingPlan)>);
 
 /// One listed peer's part in the founding. See the module.
 #[derive(Debug)]
 pub struct Founding {
     us: Founder,
-    record: Record,
+    record: FoundingRecord,
     dirty: bool,
     max_voters: usize,
     seed: u64,
-    seen: BTreeMap<String, (u64, Seen)>,
+    seen: BTreeMap<String, (u64, PeerState)>,
     next_hello: BTreeMap<String, u64>,
-    phase: Phase,
+    phase: ProposalPhase,
     quiet_until: u64,
     enough_since: Option<u64>,
 }
 
 /// Messages to send: to whom, what.
-pub type Mail = Vec<(String, Ask)>;
+pub type OutgoingRequests = Vec<(String, FoundingRequest)>;
 
 impl Founding {
     /// Begins, or goes on with what the disk remembers. `record.list` must hold `us` and be sorted. `seed` is
     /// random: the cluster's id comes from it.
-    pub fn new(us: Founder, record: Record, max_voters: usize, seed: u64) -> Self {
+    pub fn new(us: Founder, record: FoundingRecord, max_voters: usize, seed: u64) -> Self {
         debug_assert!(
             record.list.contains(&us.peer) && record.list.is_sorted(),
             "the list is ours, and sorted"
@@ -160,7 +160,7 @@ impl Founding {
             seed,
             seen: BTreeMap::new(),
             next_hello: BTreeMap::new(),
-            phase: Phase::Idle,
+            phase: ProposalPhase::Idle,
             quiet_until: 0,
             enough_since: None,
         }
@@ -168,11 +168,11 @@ impl Founding {
 
     /// The record, if it changed since it was last taken. It must be durable before anything that the last call
     /// returned is sent.
-    pub fn unsaved(&mut self) -> Option<Record> {
+    pub fn unsaved(&mut self) -> Option<FoundingRecord> {
         std::mem::take(&mut self.dirty).then(|| self.record.clone())
     }
 
-    pub fn record(&self) -> &Record {
+    pub fn record(&self) -> &FoundingRecord {
         &self.record
     }
 
@@ -194,11 +194,13 @@ impl Founding {
             .map(|peer| {
                 let why = match self.seen.get(peer) {
                     None => "it has not answered yet".into(),
-                    Some((_, Seen::Failed(why))) => why.clone(),
-                    Some((_, Seen::Starting)) => "it is still starting".into(),
-                    Some((_, Seen::OtherList(theirs))) => other_list(&self.record.list, theirs),
-                    Some((_, Seen::Member(b))) => format!("it belongs to the cluster {:016x}", b.cluster_id),
-                    Some((_, Seen::Fresh)) => "it no longer answers".into(),
+                    Some((_, PeerState::Failed(why))) => why.clone(),
+                    Some((_, PeerState::Starting)) => "it is still starting".into(),
+                    Some((_, PeerState::OtherList(theirs))) => other_list(&self.record.list, theirs),
+                    Some((_, PeerState::Member(b))) => {
+                        format!("it belongs to the cluster {:016x}", b.cluster_id)
+                    }
+                    Some((_, PeerState::Fresh)) => "it no longer answers".into(),
                 };
                 (peer.clone(), why)
             })
@@ -207,30 +209,30 @@ impl Founding {
 
     /// Whether a listed peer has not said anything of itself yet.
     pub fn is_unheard(&self) -> bool {
-        let silent = |peer: &String| matches!(self.seen.get(peer), None | Some((_, Seen::Failed(_))));
+        let silent = |peer: &String| matches!(self.seen.get(peer), None | Some((_, PeerState::Failed(_))));
         self.record.list.iter().any(|peer| *peer != self.us.peer && silent(peer))
     }
 
-    pub fn outcome(&self, now: u64) -> Outcome {
+    pub fn outcome(&self, now: u64) -> FoundingOutcome {
         if let Some(plan) = &self.record.chosen {
             return if plan.has(&self.us.peer, self.us.raft_id) {
-                Outcome::Found(plan.clone())
+                FoundingOutcome::Found(plan.clone())
             } else {
-                Outcome::Join(plan.founders.iter().map(|f| f.peer.clone()).collect())
+                FoundingOutcome::Join(plan.founders.iter().map(|f| f.peer.clone()).collect())
             };
         }
         let memberships: Vec<(&String, &Membership)> = self
             .recent(now)
             .filter_map(|(peer, seen)| match seen {
-                Seen::Member(membership) => Some((peer, membership)),
+                PeerState::Member(membership) => Some((peer, membership)),
                 _ => None,
             })
             .collect();
         let Some((first, freshest)) = memberships.iter().max_by_key(|(_, b)| b.applied) else {
-            return Outcome::Open;
+            return FoundingOutcome::Open;
         };
         if let Some((other, b)) = memberships.iter().find(|(_, b)| b.cluster_id != freshest.cluster_id) {
-            return Outcome::Refuse(Error::conflict(elsewhere(format!(
+            return FoundingOutcome::Refuse(Error::conflict(elsewhere(format!(
                 "the peers in cluster.peers belong to two clusters: peer {first} to {:016x} and peer {other} to \
                  {:016x}; run `pinfold state cleanup` on the peers of the one to give up, or remove them from \
                  cluster.peers",
@@ -238,31 +240,33 @@ impl Founding {
             ))));
         }
         if freshest.members.iter().any(|m| !self.record.list.contains(m)) {
-            return Outcome::Refuse(differs(&self.record.list, freshest, &self.us.peer));
+            return FoundingOutcome::Refuse(differs(&self.record.list, freshest, &self.us.peer));
         }
-        Outcome::Join(memberships.iter().map(|(peer, _)| (*peer).clone()).collect())
+        FoundingOutcome::Join(memberships.iter().map(|(peer, _)| (*peer).clone()).collect())
     }
 
     /// Time has passed: what is to be asked now.
-    pub fn tick(&mut self, now: u64) -> Mail {
+    pub fn tick(&mut self, now: u64) -> OutgoingRequests {
         let mut mail = match self.outcome(now) {
-            Outcome::Open => self.probe(now),
+            FoundingOutcome::Open => self.probe(now),
             // A peer that has not answered yet may belong to another cluster.
-            Outcome::Join(_) if self.record.chosen.is_none() && self.is_unheard() => return self.probe(now),
-            _ => return Mail::new(),
+            FoundingOutcome::Join(_) if self.record.chosen.is_none() && self.is_unheard() => {
+                return self.probe(now)
+            }
+            _ => return OutgoingRequests::new(),
         };
         match &self.phase {
-            Phase::Idle => mail.extend(self.begin(now)),
-            Phase::Prepare { until, .. } if *until <= now => mail.extend(self.decide(now, true)),
-            Phase::Accept { until, .. } if *until <= now => self.give_up(now),
+            ProposalPhase::Idle => mail.extend(self.begin(now)),
+            ProposalPhase::Prepare { until, .. } if *until <= now => mail.extend(self.decide(now, true)),
+            ProposalPhase::Accept { until, .. } if *until <= now => self.give_up(now),
             _ => {}
         }
         mail
     }
 
     /// Asks the listed peers whose turn it is who they are.
-    fn probe(&mut self, now: u64) -> Mail {
-        let mut mail = Mail::new();
+    fn probe(&mut self, now: u64) -> OutgoingRequests {
+        let mut mail = OutgoingRequests::new();
         for peer in &self.record.list {
             let due = self.next_hello.get(peer).is_none_or(|at| *at <= now);
             if *peer != self.us.peer && due {
@@ -274,82 +278,94 @@ impl Founding {
     }
 
     /// An answer came, or a sentence why none did: what follows from it.
-    pub fn heard(&mut self, now: u64, from: &str, asked: &AskKind, answer: Result<Answer, String>) -> Mail {
+    pub fn heard(
+        &mut self,
+        now: u64,
+        from: &str,
+        asked: &AskKind,
+        answer: Result<FoundingReply, String>,
+    ) -> OutgoingRequests {
         if !self.record.list.iter().any(|p| p == from) || self.record.chosen.is_some() {
-            return Mail::new();
+            return OutgoingRequests::new();
         }
         let seen = match &answer {
-            Err(why) => Some(Seen::Failed(why.clone())),
-            Ok(Answer::Fresh | Answer::Accepted(_) | Answer::Refused(_) | Answer::Promise(..)) => {
-                Some(Seen::Fresh)
-            }
-            Ok(Answer::Member(membership)) => Some(Seen::Member(membership.clone())),
-            Ok(Answer::OtherList(theirs)) => Some(Seen::OtherList(theirs.clone())),
-            Ok(Answer::Starting) => Some(Seen::Starting),
-            Ok(Answer::Chosen(_)) => None,
+            Err(why) => Some(PeerState::Failed(why.clone())),
+            Ok(
+                FoundingReply::Fresh
+                | FoundingReply::Accepted(_)
+                | FoundingReply::Refused(_)
+                | FoundingReply::Promise(..),
+            ) => Some(PeerState::Fresh),
+            Ok(FoundingReply::Member(membership)) => Some(PeerState::Member(membership.clone())),
+            Ok(FoundingReply::OtherList(theirs)) => Some(PeerState::OtherList(theirs.clone())),
+            Ok(FoundingReply::Starting) => Some(PeerState::Starting),
+            Ok(FoundingReply::Chosen(_)) => None,
         };
         if let Some(seen) = seen {
             self.seen.insert(from.to_owned(), (now, seen));
         }
         match (answer, &mut self.phase) {
-            (Ok(Answer::Chosen(plan)), _) => {
+            (Ok(FoundingReply::Chosen(plan)), _) => {
                 self.learn(plan);
-                Mail::new()
+                OutgoingRequests::new()
             }
             (
-                Ok(Answer::Promise(theirs, founder, accepted)),
-                Phase::Prepare { ballot, waiting, promises, .. },
+                Ok(FoundingReply::Promise(theirs, founder, accepted)),
+                ProposalPhase::Prepare { ballot, waiting, promises, .. },
             ) if theirs == *ballot && founder.peer == from => {
                 waiting.remove(from);
                 promises.insert(from.to_owned(), (founder, accepted));
                 self.decide(now, false)
             }
-            (Ok(Answer::Accepted(theirs)), Phase::Accept { ballot, accepted, .. }) if theirs == *ballot => {
+            (Ok(FoundingReply::Accepted(theirs)), ProposalPhase::Accept { ballot, accepted, .. })
+                if theirs == *ballot =>
+            {
                 accepted.insert(from.to_owned());
                 self.count()
             }
-            (Ok(Answer::Refused(higher)), Phase::Prepare { ballot, .. } | Phase::Accept { ballot, .. })
-                if higher > *ballot =>
-            {
+            (
+                Ok(FoundingReply::Refused(higher)),
+                ProposalPhase::Prepare { ballot, .. } | ProposalPhase::Accept { ballot, .. },
+            ) if higher > *ballot => {
                 self.give_up(now);
                 // The next ballot must be above it, or it would be refused again.
                 if self.record.promised.round < higher.round {
                     self.record.promised.round = higher.round;
                     self.dirty = true;
                 }
-                Mail::new()
+                OutgoingRequests::new()
             }
-            (Ok(_), _) => Mail::new(),
-            (Err(_), Phase::Prepare { ballot, waiting, .. })
+            (Ok(_), _) => OutgoingRequests::new(),
+            (Err(_), ProposalPhase::Prepare { ballot, waiting, .. })
                 if *asked == AskKind::Prepare(ballot.clone()) =>
             {
                 waiting.remove(from);
                 self.decide(now, false)
             }
-            (Err(_), _) => Mail::new(),
+            (Err(_), _) => OutgoingRequests::new(),
         }
     }
 
-    pub fn answer(&mut self, now: u64, from: &str, ask: &Ask) -> Answer {
+    pub fn answer(&mut self, now: u64, from: &str, ask: &FoundingRequest) -> FoundingReply {
         if ask.list != self.record.list || !self.record.list.iter().any(|p| p == from) {
             // One that only asks where we belong has no list, and may be a member of something.
             if !ask.list.is_empty() && self.record.list.iter().any(|p| p == from) {
-                self.seen.insert(from.to_owned(), (now, Seen::OtherList(ask.list.clone())));
+                self.seen.insert(from.to_owned(), (now, PeerState::OtherList(ask.list.clone())));
             }
-            return Answer::OtherList(self.record.list.clone());
+            return FoundingReply::OtherList(self.record.list.clone());
         }
         if let Some(plan) = &self.record.chosen {
-            return Answer::Chosen(plan.clone());
+            return FoundingReply::Chosen(plan.clone());
         }
-        if !matches!(self.seen.get(from), Some((_, Seen::Fresh))) {
+        if !matches!(self.seen.get(from), Some((_, PeerState::Fresh))) {
             // It has just come up: no need to wait for the next round of questions.
             self.next_hello.remove(from);
         }
         match &ask.kind {
-            AskKind::Hello => Answer::Fresh,
+            AskKind::Hello => FoundingReply::Fresh,
             AskKind::Prepare(ballot) if ballot.peer == from && *ballot >= self.record.promised => {
                 self.promise(ballot, now);
-                Answer::Promise(ballot.clone(), self.us.clone(), self.record.accepted.clone())
+                FoundingReply::Promise(ballot.clone(), self.us.clone(), self.record.accepted.clone())
             }
             AskKind::Accept(ballot, plan)
                 if ballot.peer == from
@@ -359,28 +375,28 @@ impl Founding {
                 self.promise(ballot, now);
                 self.record.accepted = Some((ballot.clone(), plan.clone()));
                 self.dirty = true;
-                Answer::Accepted(ballot.clone())
+                FoundingReply::Accepted(ballot.clone())
             }
-            AskKind::Prepare(_) | AskKind::Accept(..) => Answer::Refused(self.record.promised.clone()),
+            AskKind::Prepare(_) | AskKind::Accept(..) => FoundingReply::Refused(self.record.promised.clone()),
             AskKind::Chosen(plan) => {
                 self.learn(plan.clone());
-                Answer::Fresh
+                FoundingReply::Fresh
             }
         }
     }
 
-    fn ask(&self, kind: AskKind) -> Ask {
-        Ask { list: self.record.list.clone(), raft_id: self.us.raft_id, kind }
+    fn ask(&self, kind: AskKind) -> FoundingRequest {
+        FoundingRequest { list: self.record.list.clone(), raft_id: self.us.raft_id, kind }
     }
 
     /// What listed peers said of themselves lately.
-    fn recent(&self, now: u64) -> impl Iterator<Item = (&String, &Seen)> {
+    fn recent(&self, now: u64) -> impl Iterator<Item = (&String, &PeerState)> {
         self.seen.iter().filter(move |(_, (at, _))| now < at + STALE).map(|(peer, (_, seen))| (peer, seen))
     }
 
     /// The fresh peers that are here, with ourselves.
     fn fresh(&self, now: u64) -> BTreeSet<String> {
-        let others = self.recent(now).filter(|(_, seen)| matches!(seen, Seen::Fresh));
+        let others = self.recent(now).filter(|(_, seen)| matches!(seen, PeerState::Fresh));
         others.map(|(peer, _)| peer.clone()).chain([self.us.peer.clone()]).collect()
     }
 
@@ -395,25 +411,25 @@ impl Founding {
 
     /// Ends our own proposal; the next one comes after a random pause.
     fn give_up(&mut self, now: u64) {
-        self.phase = Phase::Idle;
+        self.phase = ProposalPhase::Idle;
         let jitter = super::settings::mix(self.seed ^ now, self.record.promised.round) % QUIET;
         self.quiet_until = self.quiet_until.max(now + QUIET + jitter);
     }
 
     /// Proposes, if enough are here and it is our turn.
-    fn begin(&mut self, now: u64) -> Mail {
+    fn begin(&mut self, now: u64) -> OutgoingRequests {
         let fresh = self.fresh(now);
         // One that is starting may turn out to be a member.
-        let unclear = self.recent(now).any(|(_, seen)| matches!(seen, Seen::Starting));
+        let unclear = self.recent(now).any(|(_, seen)| matches!(seen, PeerState::Starting));
         if fresh.len() < self.needed() || unclear {
             self.enough_since = None;
-            return Mail::new();
+            return OutgoingRequests::new();
         }
         let since = *self.enough_since.get_or_insert(now);
         let settle = if fresh.len() == self.record.list.len() { 0 } else { SETTLE };
         let rank = fresh.iter().position(|p| *p == self.us.peer).unwrap_or(0) as u64;
         if now < (since + settle + rank * TURN).max(self.quiet_until) {
-            return Mail::new();
+            return OutgoingRequests::new();
         }
         let ballot = Ballot { round: self.record.promised.round + 1, peer: self.us.peer.clone() };
         self.record.promised = ballot.clone();
@@ -421,25 +437,28 @@ impl Founding {
         let own = (self.us.clone(), self.record.accepted.clone());
         let waiting: BTreeSet<String> = fresh.into_iter().filter(|p| *p != self.us.peer).collect();
         let ask = self.ask(AskKind::Prepare(ballot.clone()));
-        let mut mail: Mail = waiting.iter().map(|peer| (peer.clone(), ask.clone())).collect();
+        let mut mail: OutgoingRequests = waiting.iter().map(|peer| (peer.clone(), ask.clone())).collect();
         let promises = BTreeMap::from([(self.us.peer.clone(), own)]);
-        self.phase = Phase::Prepare { ballot, waiting, promises, until: now + PHASE };
+        self.phase = ProposalPhase::Prepare { ballot, waiting, promises, until: now + PHASE };
         mail.extend(self.decide(now, false));
         mail
     }
 
     /// The first phase is over when everybody asked has answered (or failed to), or the time is.
-    fn decide(&mut self, now: u64, late: bool) -> Mail {
+    fn decide(&mut self, now: u64, late: bool) -> OutgoingRequests {
         let needed = self.needed();
-        let Phase::Prepare { ballot, waiting, promises, .. } = &self.phase else { return Mail::new() };
+        let ProposalPhase::Prepare { ballot, waiting, promises, .. } = &self.phase else {
+            return OutgoingRequests::new();
+        };
         if !late && !waiting.is_empty() {
-            return Mail::new();
+            return OutgoingRequests::new();
         }
         // A higher ballot was promised meanwhile, or somebody turned out to be a member of a cluster.
-        let overtaken = *ballot != self.record.promised || !matches!(self.outcome(now), Outcome::Open);
+        let overtaken =
+            *ballot != self.record.promised || !matches!(self.outcome(now), FoundingOutcome::Open);
         if promises.len() < needed || overtaken {
             self.give_up(now);
-            return Mail::new();
+            return OutgoingRequests::new();
         }
         // What may have been chosen already must stay chosen: the highest accepted value, if there is one.
         let earlier = promises.values().filter_map(|(_, accepted)| accepted.as_ref()).max_by_key(|(b, _)| b);
@@ -447,31 +466,33 @@ impl Founding {
             Some((_, plan)) if !planted::is(Bug::AcceptedIgnored) => plan.clone(),
             _ => {
                 let cluster_id = super::settings::mix(self.seed, ballot.round).max(1);
-                Plan::new(cluster_id, promises.values().map(|(founder, _)| founder), self.max_voters)
+                FoundingPlan::new(cluster_id, promises.values().map(|(founder, _)| founder), self.max_voters)
             }
         };
         if let Err(error) = plan.check(&self.record.list) {
             log::warn!(target: super::LOG, "cannot start founding the cluster: {error}");
             self.give_up(now);
-            return Mail::new();
+            return OutgoingRequests::new();
         }
         let ballot = ballot.clone();
         self.record.accepted = Some((ballot.clone(), plan.clone()));
         self.dirty = true;
         let ask = self.ask(AskKind::Accept(ballot.clone(), plan.clone()));
         let others = promises.keys().filter(|p| **p != self.us.peer);
-        let mut mail: Mail = others.map(|peer| (peer.clone(), ask.clone())).collect();
+        let mut mail: OutgoingRequests = others.map(|peer| (peer.clone(), ask.clone())).collect();
         let accepted = BTreeSet::from([self.us.peer.clone()]);
-        self.phase = Phase::Accept { ballot, plan, accepted, until: now + PHASE };
+        self.phase = ProposalPhase::Accept { ballot, plan, accepted, until: now + PHASE };
         mail.extend(self.count());
         mail
     }
 
     /// The second phase is over when more than half of the list has accepted.
-    fn count(&mut self) -> Mail {
-        let Phase::Accept { plan, accepted, .. } = &self.phase else { return Mail::new() };
+    fn count(&mut self) -> OutgoingRequests {
+        let ProposalPhase::Accept { plan, accepted, .. } = &self.phase else {
+            return OutgoingRequests::new();
+        };
         if accepted.len() < self.needed() {
-            return Mail::new();
+            return OutgoingRequests::new();
         }
         let plan = plan.clone();
         let ask = self.ask(AskKind::Chosen(plan.clone()));
@@ -481,11 +502,11 @@ impl Founding {
         mail
     }
 
-    fn learn(&mut self, plan: Plan) {
+    fn learn(&mut self, plan: FoundingPlan) {
         if self.record.chosen.is_none() && plan.check(&self.record.list).is_ok() {
             self.record.chosen = Some(plan);
             self.dirty = true;
-            self.phase = Phase::Idle;
+            self.phase = ProposalPhase::Idle;
         }
     }
 }

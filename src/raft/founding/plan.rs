@@ -2,7 +2,7 @@
 //!
 //! Both are written as text into `founding.json` and travel between peers; peer ids and addresses are text here
 //! and become [`Member`]s when Raft starts. Whatever comes from the wire or the disk goes through
-//! [`Plan::check`] before it is used.
+//! [`FoundingPlan::check`] before it is used.
 
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 
 /// Most peers in a founding set. Far above the number of voters; each of them asks every other one.
 pub const MAX_LISTED: usize = 64;
-/// The format of [`Record`].
+/// The format of [`FoundingRecord`].
 pub const FORMAT: u32 = 1;
 
 /// A proposal number: higher rounds win, the peer breaks the tie. No two proposals share one.
@@ -66,7 +66,7 @@ impl Founder {
 
 /// The initial configuration: the value that the listed peers agree on.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Plan {
+pub struct FoundingPlan {
     /// The id of the cluster, random.
     pub cluster_id: u64,
     /// The cluster version that it begins with: the highest that all founders speak.
@@ -75,20 +75,20 @@ pub struct Plan {
     pub founders: Vec<Founder>,
 }
 
-impl Plan {
+impl FoundingPlan {
     /// A plan of these founders, sorted by peer id; the first `max_voters` of them vote.
     pub fn new<'a>(
         cluster_id: u64,
         founders: impl IntoIterator<Item = &'a Founder>,
         max_voters: usize,
-    ) -> Plan {
+    ) -> FoundingPlan {
         let founders: Vec<Founder> = founders
             .into_iter()
             .enumerate()
             .map(|(n, f)| Founder { voter: n < max_voters, ..f.clone() })
             .collect();
         let spoken = founders.iter().map(|f| version::spoken_by(&f.release)).min();
-        Plan { cluster_id, version: spoken.unwrap_or(version::FIRST), founders }
+        FoundingPlan { cluster_id, version: spoken.unwrap_or(version::FIRST), founders }
     }
 
     /// The first members, as Raft and the state know them.
@@ -143,7 +143,7 @@ impl Plan {
 
 /// What a peer must remember of a founding, on disk before it is told to anyone.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
+pub struct FoundingRecord {
     pub format: u32,
     /// The Raft id of the data folder that this belongs to.
     pub raft_id: u64,
@@ -151,18 +151,18 @@ pub struct Record {
     pub list: Vec<String>,
     /// No proposal below this one is heard any more.
     pub promised: Ballot,
-    pub accepted: Option<(Ballot, Plan)>,
+    pub accepted: Option<(Ballot, FoundingPlan)>,
     /// What was chosen, once known. It never changes.
-    pub chosen: Option<Plan>,
+    pub chosen: Option<FoundingPlan>,
     /// The peers of `--bootstrap` and `cluster.bootstrap` that this peer last started with, sorted.
     #[serde(default)]
     pub bootstrap: Vec<String>,
 }
 
-impl Record {
+impl FoundingRecord {
     /// The record of a peer that has heard nothing yet.
     pub fn new(raft_id: u64, list: Vec<String>) -> Self {
-        Record { format: FORMAT, raft_id, list, ..Record::default() }
+        FoundingRecord { format: FORMAT, raft_id, list, ..FoundingRecord::default() }
     }
 }
 

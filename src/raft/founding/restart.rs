@@ -12,8 +12,8 @@
 //! - A cluster of one is what the others of its list will join: it is refused only when one of them belongs to
 //!   another cluster already.
 
-use super::plan::Record;
-use super::{beyond, differs, Answer, Membership};
+use super::plan::FoundingRecord;
+use super::{beyond, differs, FoundingReply, Membership};
 use pinfold_base::advice::here;
 use pinfold_base::error::{Error, Result};
 
@@ -22,7 +22,7 @@ pub struct Restart<'a> {
     pub us: &'a str,
     /// Its list, sorted and with itself; empty without one.
     pub list: &'a [String],
-    pub record: Option<&'a Record>,
+    pub record: Option<&'a FoundingRecord>,
     /// Its cluster, as its own state knows it.
     pub own: &'a Membership,
 }
@@ -45,10 +45,10 @@ impl Restart<'_> {
     ///
     /// # Errors
     /// [`pinfold_base::Kind::Conflict`] when one of them belongs to another cluster.
-    pub fn judge_bootstrap(&self, answers: &[(String, Answer)]) -> Result<()> {
+    pub fn judge_bootstrap(&self, answers: &[(String, FoundingReply)]) -> Result<()> {
         for (peer, answer) in answers {
             match answer {
-                Answer::Member(theirs) if theirs.cluster_id != self.own.cluster_id => {
+                FoundingReply::Member(theirs) if theirs.cluster_id != self.own.cluster_id => {
                     return Err(another_cluster(peer, theirs.cluster_id, self.own.cluster_id))
                 }
                 _ => {}
@@ -79,10 +79,10 @@ impl Restart<'_> {
     }
 
     /// Judges a changed list by what listed peers and members answered.
-    pub fn judge(&self, answers: &[(String, Answer)]) -> Result<()> {
+    pub fn judge(&self, answers: &[(String, FoundingReply)]) -> Result<()> {
         let mut freshest = self.own;
         for (peer, answer) in answers {
-            let Answer::Member(theirs) = answer else { continue };
+            let FoundingReply::Member(theirs) = answer else { continue };
             if theirs.cluster_id == self.own.cluster_id {
                 if theirs.applied > freshest.applied {
                     freshest = theirs;
@@ -129,13 +129,13 @@ mod tests {
         answers: &[(&str, Membership)],
     ) -> Result<()> {
         let (list, own) = (names(list), cluster(1, members, 10));
-        let record = before.map(|list| Record::new(1, names(list)));
+        let record = before.map(|list| FoundingRecord::new(1, names(list)));
         let restart = Restart { us: "a", list: &list, record: record.as_ref(), own: &own };
         if !restart.is_changed() {
             return Ok(());
         }
         let answers: Vec<_> =
-            answers.iter().map(|(p, b)| ((*p).to_owned(), Answer::Member(b.clone()))).collect();
+            answers.iter().map(|(p, b)| ((*p).to_owned(), FoundingReply::Member(b.clone()))).collect();
         restart.judge(&answers)
     }
 
@@ -182,13 +182,13 @@ mod tests {
     fn only_a_new_bootstrap_address_says_that_the_cluster_is_to_be_changed() {
         let own = cluster(1, &["a", "b"], 1);
         let bootstrap = names(&["a", "b", "old", "new"]);
-        let record = Record { bootstrap: names(&["old"]), ..Record::new(1, Vec::new()) };
+        let record = FoundingRecord { bootstrap: names(&["old"]), ..FoundingRecord::new(1, Vec::new()) };
         let restart = Restart { us: "a", list: &[], record: Some(&record), own: &own };
         assert_eq!(restart.strangers(&bootstrap), ["new"]);
         assert_eq!(Restart { record: None, ..restart }.strangers(&bootstrap), ["old", "new"]);
-        let answer = |id| [("new".to_owned(), Answer::Member(cluster(id, &["new"], 1)))];
+        let answer = |id| [("new".to_owned(), FoundingReply::Member(cluster(id, &["new"], 1)))];
         restart.judge_bootstrap(&answer(1)).expect("it is one of ours by now");
-        restart.judge_bootstrap(&[("new".to_owned(), Answer::Starting)]).expect("nobody knows");
+        restart.judge_bootstrap(&[("new".to_owned(), FoundingReply::Starting)]).expect("nobody knows");
         let error = restart.judge_bootstrap(&answer(2)).unwrap_err();
         assert!(error.message().contains("state cleanup"), "{error}");
     }

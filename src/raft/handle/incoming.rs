@@ -5,9 +5,9 @@
 
 use super::{Consensus, Inner};
 use crate::driver::Input;
-use crate::inbox::{Mail, Refusal};
+use crate::inbox::{InboxError, InboxItem};
 use crate::message;
-use crate::snapshot::{self, Chunk, SnapshotRequest, SnapshotSender};
+use crate::snapshot::{self, SnapshotChunk, SnapshotRequest, SnapshotSender};
 use crate::wire::{MemberRequest, MemberRequestKind, ProposeAnswer, ProposeRequest};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
@@ -27,7 +27,7 @@ impl Consensus {
             }
         }
         match self.inner.inbox.offer(Input::Frame(from, frame)) {
-            Err(Refusal::Closed) => Err(self.ended()),
+            Err(InboxError::Closed) => Err(self.ended()),
             // Full: the network loses messages, Raft repeats them.
             _ => Ok(()),
         }
@@ -35,17 +35,17 @@ impl Consensus {
 
     /// A frame to this Raft id could not be delivered.
     pub fn handle_unreachable(&self, raft_id: RaftId) {
-        self.inner.inbox.hint(Mail::Input(Input::Unreachable(raft_id)));
+        self.inner.inbox.hint(InboxItem::Input(Input::Unreachable(raft_id)));
     }
 
     /// The last connection to this peer is gone.
     pub fn handle_lost(&self, peer: PeerId) {
-        self.inner.inbox.hint(Mail::Input(Input::Lost(peer)));
+        self.inner.inbox.hint(InboxItem::Input(Input::Lost(peer)));
     }
 
     /// A peer has connected.
     pub fn handle_connected(&self) {
-        self.inner.inbox.hint(Mail::Connected);
+        self.inner.inbox.hint(InboxItem::Connected);
     }
 
     /// Commits a command for another member, if we lead. `since`: the index at or below which it is in no log,
@@ -76,7 +76,7 @@ impl Consensus {
         let limit = self.inner.config.network_timeout;
         let committed = self.propose_here(request.id, since, request.command, limit).await?;
         // Who asks waits until it has applied this.
-        self.inner.inbox.hint(Mail::Input(Input::TellCommits));
+        self.inner.inbox.hint(InboxItem::Input(Input::TellCommits));
         Ok(ProposeAnswer::new(&committed))
     }
 
@@ -117,16 +117,16 @@ impl Consensus {
     ///
     /// # Errors
     /// [`Kind::Unavailable`] when enough others are being served; otherwise as the disk says.
-    pub async fn handle_snapshot(&self, from: PeerId, request: SnapshotRequest) -> Result<Giving> {
+    pub async fn handle_snapshot(&self, from: PeerId, request: SnapshotRequest) -> Result<SnapshotTransfer> {
         self.same_cluster(request.cluster_id, &from)?;
         let known =
             self.inner.shared.members().iter().any(|m| m.raft_id == request.raft_id && m.peer_id == from);
         if !known {
             return Err(Error::forbidden(format!("peer {from} asks for a snapshot but is not a member")));
         }
-        let slot = Slot::take(&self.inner)?;
+        let slot = TransferSlot::take(&self.inner)?;
         self.inner.deliver(Input::SnapshotStarted(request.raft_id));
-        let mut giving = Giving {
+        let mut giving = SnapshotTransfer {
             snapshot_sender: None,
             to: request.raft_id,
             good: false,
@@ -165,12 +165,12 @@ fn only_votes(witness: &PeerId) -> Error {
 }
 
 /// One of the few streams that are given at one time.
-struct Slot {
+struct TransferSlot {
     inner: Arc<Inner>,
 }
 
-impl Slot {
-    fn take(inner: &Arc<Inner>) -> Result<Slot> {
+impl TransferSlot {
+    fn take(inner: &Arc<Inner>) -> Result<TransferSlot> {
         if inner.streams.fetch_add(1, Ordering::SeqCst) >= snapshot::MAX_STREAMS {
             inner.streams.fetch_sub(1, Ordering::SeqCst);
             return Err(Error::unavailable(format!(
@@ -178,28 +178,28 @@ impl Slot {
                 snapshot::MAX_STREAMS
             )));
         }
-        Ok(Slot { inner: inner.clone() })
+        Ok(TransferSlot { inner: inner.clone() })
     }
 }
 
-impl Drop for Slot {
+impl Drop for TransferSlot {
     fn drop(&mut self) {
         self.inner.streams.fetch_sub(1, Ordering::SeqCst);
     }
 }
 
 /// A snapshot on its way to a member. Dropping it early tells Raft that the transfer failed.
-pub struct Giving {
+pub struct SnapshotTransfer {
     snapshot_sender: Option<SnapshotSender>,
     to: RaftId,
     good: bool,
     handle: Consensus,
-    _slot: Slot,
+    _slot: TransferSlot,
 }
 
-impl Giving {
+impl SnapshotTransfer {
     /// The next chunk; `None` after the end.
-    pub async fn next(&mut self) -> Result<Option<Chunk>> {
+    pub async fn next(&mut self) -> Result<Option<SnapshotChunk>> {
         let Some(mut snapshot_sender) = self.snapshot_sender.take() else { return Ok(None) };
         let (snapshot_sender, chunk) = runtime::unblock(move || {
             let chunk = snapshot_sender.next_chunk();
@@ -213,7 +213,7 @@ impl Giving {
     }
 }
 
-impl Drop for Giving {
+impl Drop for SnapshotTransfer {
     fn drop(&mut self) {
         // Until it arrives Raft feeds that peer nothing.
         self.handle.inner.deliver(Input::SnapshotEnded(self.to, self.good));

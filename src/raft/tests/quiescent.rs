@@ -1,7 +1,7 @@
 //! Idle clusters: see [`crate::rest`].
 
 use super::*;
-use crate::message::{encode_notice, Body};
+use crate::message::{encode_notice, FrameBody};
 
 /// Three peers, of which the first `current` have this release in their record, and the others none.
 fn idle_cluster(switch: &Arc<Switch>, current: usize) -> Vec<Peer> {
@@ -51,10 +51,10 @@ fn a_leader_that_falls_silent_while_resting_is_replaced_and_nobody_else_can_prol
     let peers = idle_cluster(&switch, 3);
     wait_quiesces(&switch, 1);
     let old = leader(&peers);
-    let Status { cluster_id, term, .. } = old.consensus.status();
+    let RaftStatus { cluster_id, term, .. } = old.consensus.status();
     switch.deaf.lock().insert(old.id);
     let others: Vec<&Peer> = peers.iter().filter(|peer| peer.id != old.id).collect();
-    let rest = Body::Quiesce { term, length: Duration::from_secs(3_600) };
+    let rest = FrameBody::Quiesce { term, length: Duration::from_secs(3_600) };
     until("another one leads", || {
         for (from, to) in [(others[0], others[1]), (others[1], others[0])] {
             for claimed in [from.raft_id, old.raft_id] {

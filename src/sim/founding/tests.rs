@@ -45,7 +45,7 @@ fn all_that_are_there_are_founders_and_a_minority_founds_nothing() {
     world.start(2);
     world.run(3_000);
     let late = world.nodes[2].alive.as_ref().expect("alive").outcome(world.now);
-    assert!(matches!(late, Outcome::Join(through) if through.len() == 3));
+    assert!(matches!(late, FoundingOutcome::Join(through) if through.len() == 3));
     // All at once: all of them.
     let mut world = World::new(5, 10);
     (0..5).for_each(|i| world.start(i));
@@ -89,24 +89,27 @@ fn the_death_of_the_proposer_at_any_message_changes_nothing() {
 #[test]
 fn what_is_promised_or_accepted_is_to_be_saved_before_it_is_said() {
     let list = list_of(3);
-    let mut founding = Founding::new(founder(&list[0], 1), Record::new(1, list.clone()), 7, 1);
-    let ask = |round, kind: &dyn Fn(Ballot) -> AskKind| Ask {
+    let mut founding = Founding::new(founder(&list[0], 1), FoundingRecord::new(1, list.clone()), 7, 1);
+    let ask = |round, kind: &dyn Fn(Ballot) -> AskKind| FoundingRequest {
         list: list.clone(),
         raft_id: 2,
         kind: kind(Ballot { round, peer: list[1].clone() }),
     };
     let prepare = ask(5, &AskKind::Prepare);
-    assert!(matches!(founding.answer(0, &list[1], &prepare), Answer::Promise(..)));
+    assert!(matches!(founding.answer(0, &list[1], &prepare), FoundingReply::Promise(..)));
     assert_eq!(founding.unsaved().expect("a promise").promised.round, 5);
     let founders: Vec<Founder> = list.iter().enumerate().map(|(i, p)| founder(p, i as u64 + 1)).collect();
-    let plan = Plan::new(9, &founders, 7);
+    let plan = FoundingPlan::new(9, &founders, 7);
     let accept = |round| ask(round, &|ballot| AskKind::Accept(ballot, plan.clone()));
-    assert!(matches!(founding.answer(0, &list[1], &accept(4)), Answer::Refused(_)), "a promise is a promise");
+    assert!(
+        matches!(founding.answer(0, &list[1], &accept(4)), FoundingReply::Refused(_)),
+        "a promise is a promise"
+    );
     assert!(founding.unsaved().is_none());
-    assert!(matches!(founding.answer(0, &list[1], &accept(5)), Answer::Accepted(_)));
+    assert!(matches!(founding.answer(0, &list[1], &accept(5)), FoundingReply::Accepted(_)));
     assert_eq!(founding.unsaved().expect("a vote").accepted.expect("accepted").1, plan);
     // The same again is said again, and costs no flush.
-    assert!(matches!(founding.answer(0, &list[1], &prepare), Answer::Promise(_, _, Some(_))));
+    assert!(matches!(founding.answer(0, &list[1], &prepare), FoundingReply::Promise(_, _, Some(_))));
     assert!(founding.unsaved().is_none());
 }
 
@@ -114,59 +117,62 @@ fn what_is_promised_or_accepted_is_to_be_saved_before_it_is_said() {
 fn another_list_is_refused_with_the_difference() {
     let list = list_of(3);
     let us = founder(&list[0], 1);
-    let mut founding = Founding::new(us, Record::new(1, list.clone()), 7, 1);
+    let mut founding = Founding::new(us, FoundingRecord::new(1, list.clone()), 7, 1);
     let mut theirs = list.clone();
     theirs.remove(2);
-    let ask = Ask { list: theirs, raft_id: 2, kind: AskKind::Hello };
-    assert_eq!(founding.answer(0, &list[1], &ask), Answer::OtherList(list.clone()));
+    let ask = FoundingRequest { list: theirs, raft_id: 2, kind: AskKind::Hello };
+    assert_eq!(founding.answer(0, &list[1], &ask), FoundingReply::OtherList(list.clone()));
     let why = founding.missing(0);
     assert!(why.iter().any(|(p, why)| *p == list[1] && why.contains("lacks") && why.contains(&list[2])));
     // A ballot under another list is not heard either.
     let ballot = Ballot { round: 5, peer: list[1].clone() };
-    let ask = Ask { list: vec![list[1].clone()], raft_id: 2, kind: AskKind::Prepare(ballot.clone()) };
-    assert!(matches!(founding.answer(0, &list[1], &ask), Answer::OtherList(_)));
+    let ask =
+        FoundingRequest { list: vec![list[1].clone()], raft_id: 2, kind: AskKind::Prepare(ballot.clone()) };
+    assert!(matches!(founding.answer(0, &list[1], &ask), FoundingReply::OtherList(_)));
     // Nor one in somebody else's name.
-    let ask = Ask { list: list.clone(), raft_id: 2, kind: AskKind::Prepare(ballot) };
-    assert!(matches!(founding.answer(0, &list[2], &ask), Answer::Refused(_)));
+    let ask = FoundingRequest { list: list.clone(), raft_id: 2, kind: AskKind::Prepare(ballot) };
+    assert!(matches!(founding.answer(0, &list[2], &ask), FoundingReply::Refused(_)));
     assert!(founding.unsaved().is_none());
 }
 
 #[test]
 fn what_exists_is_joined_and_what_does_not_match_is_refused() {
     let list = list_of(3);
-    let begin = || Founding::new(founder(&list[0], 1), Record::new(1, list.clone()), 7, 1);
+    let begin = || Founding::new(founder(&list[0], 1), FoundingRecord::new(1, list.clone()), 7, 1);
     let member = |cluster_id, members: &[String], applied| {
-        Ok(Answer::Member(Membership { cluster_id, members: members.to_vec(), applied }))
+        Ok(FoundingReply::Member(Membership { cluster_id, members: members.to_vec(), applied }))
     };
     let mut founding = begin();
-    founding.heard(0, &list[1], &AskKind::Hello, Ok(Answer::Fresh));
+    founding.heard(0, &list[1], &AskKind::Hello, Ok(FoundingReply::Fresh));
     founding.heard(0, &list[2], &AskKind::Hello, member(7, &list[2..], 9));
-    assert!(matches!(founding.outcome(10), Outcome::Join(through) if through == [list[2].clone()]));
+    assert!(matches!(founding.outcome(10), FoundingOutcome::Join(through) if through == [list[2].clone()]));
     assert!(founding.tick(SETTLE + 10).is_empty(), "nothing is proposed beside a cluster");
     // Two clusters.
     founding.heard(0, &list[1], &AskKind::Hello, member(8, &list[1..2], 9));
-    assert!(matches!(founding.outcome(10), Outcome::Refuse(e) if e.message().contains("two clusters")));
+    assert!(
+        matches!(founding.outcome(10), FoundingOutcome::Refuse(e) if e.message().contains("two clusters"))
+    );
     // A member that is not listed.
     let mut founding = begin();
     let stranger = peer(77);
     let mut members = list.clone();
     members.push(stranger.clone());
     founding.heard(0, &list[1], &AskKind::Hello, member(7, &members, 9));
-    let Outcome::Refuse(error) = founding.outcome(10) else { panic!("must refuse") };
+    let FoundingOutcome::Refuse(error) = founding.outcome(10) else { panic!("must refuse") };
     assert!(error.message().contains(&stranger) && error.message().contains("peers rm"), "{error}");
 }
 
 #[test]
 fn a_peer_that_has_not_answered_is_asked_again_although_there_is_a_cluster_to_join() {
     let list = list_of(3);
-    let mut founding = Founding::new(founder(&list[0], 1), Record::new(1, list.clone()), 7, 1);
+    let mut founding = Founding::new(founder(&list[0], 1), FoundingRecord::new(1, list.clone()), 7, 1);
     let member = |members: &[String]| {
-        Ok(Answer::Member(Membership { cluster_id: 7, members: members.to_vec(), applied: 9 }))
+        Ok(FoundingReply::Member(Membership { cluster_id: 7, members: members.to_vec(), applied: 9 }))
     };
     assert_eq!(founding.tick(0).len(), 2);
     founding.heard(1, &list[1], &AskKind::Hello, Err("no address is known".into()));
     founding.heard(1, &list[2], &AskKind::Hello, member(&list[1..]));
-    assert!(matches!(founding.outcome(PROBE), Outcome::Join(_)) && founding.is_unheard());
+    assert!(matches!(founding.outcome(PROBE), FoundingOutcome::Join(_)) && founding.is_unheard());
     let mail = founding.tick(PROBE);
     assert!(mail.iter().any(|(to, _)| *to == list[1]), "{mail:?}");
     assert!(mail.iter().all(|(_, ask)| ask.kind == AskKind::Hello), "{mail:?}");
@@ -177,12 +183,12 @@ fn a_peer_that_has_not_answered_is_asked_again_although_there_is_a_cluster_to_jo
 #[test]
 fn a_plan_from_the_network_is_checked() {
     let list = list_of(3);
-    let plan = Plan::new(9, &[], 7);
+    let plan = FoundingPlan::new(9, &[], 7);
     assert!(plan.check(&list).is_err(), "no majority");
     let founders: Vec<Founder> = list.iter().enumerate().map(|(i, p)| founder(p, i as u64 + 1)).collect();
-    let good = Plan::new(9, &founders, 7);
+    let good = FoundingPlan::new(9, &founders, 7);
     good.check(&list).expect("good");
-    let bad = |change: &dyn Fn(&mut Plan)| {
+    let bad = |change: &dyn Fn(&mut FoundingPlan)| {
         let mut plan = good.clone();
         change(&mut plan);
         assert!(plan.check(&list).is_err(), "{plan:?}");
@@ -199,13 +205,14 @@ fn a_plan_from_the_network_is_checked() {
     // The oldest founder decides what may be said.
     let mut mixed = founders;
     mixed[1].release = "0.1.0".into();
-    let old = Plan::new(9, &mixed, 2);
+    let old = FoundingPlan::new(9, &mixed, 2);
     assert_eq!((good.version, old.version), (version::SPOKEN, version::FIRST));
     assert_eq!(old.founders.iter().map(|f| f.voter).collect::<Vec<_>>(), [true, true, false]);
     assert!(old.members().expect("members").iter().all(|m| m.version.is_empty()));
     assert!(good.members().expect("members").iter().all(|m| m.version == pinfold_base::VERSION));
     // What is agreed on survives the file.
-    let record = Record { accepted: Some((Ballot::default(), good.clone())), ..Record::new(1, list) };
+    let record =
+        FoundingRecord { accepted: Some((Ballot::default(), good.clone())), ..FoundingRecord::new(1, list) };
     let text = serde_json::to_string(&record).expect("JSON");
-    assert_eq!(serde_json::from_str::<Record>(&text).expect("read back"), record);
+    assert_eq!(serde_json::from_str::<FoundingRecord>(&text).expect("read back"), record);
 }

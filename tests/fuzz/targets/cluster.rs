@@ -4,7 +4,10 @@ use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_cluster::monitor::{Monitor, Reading};
 use pinfold_cluster::{JoinReply, JoinRequest};
-use pinfold_raft::founding::{Answer, Ask, AskKind, Ballot, Founder, Founding, Outcome, Plan, Record};
+use pinfold_raft::founding::{
+    AskKind, Ballot, Founder, Founding, FoundingOutcome, FoundingPlan, FoundingRecord, FoundingReply,
+    FoundingRequest,
+};
 use pinfold_raft::snapshot::SnapshotRequest;
 use pinfold_raft::wire::{MemberRequest, MemberRequestKind, ProposeAnswer, ProposeRequest};
 use pinfold_state::Member;
@@ -105,12 +108,12 @@ fn ballot(input: &mut Input<'_>) -> Ballot {
     Ballot { round: input.number(), peer: identities()[input.below(4)].to_string() }
 }
 
-fn plan(input: &mut Input<'_>) -> Plan {
+fn plan(input: &mut Input<'_>) -> FoundingPlan {
     let mut founders: Vec<Founder> = (0..input.below(5)).map(|_| founder(input)).collect();
     if input.flag() {
         founders.sort_by(|a, b| a.peer.cmp(&b.peer));
     }
-    Plan { cluster_id: input.number(), version: input.number() as u16, founders }
+    FoundingPlan { cluster_id: input.number(), version: input.number() as u16, founders }
 }
 
 fn ask_kind(input: &mut Input<'_>) -> AskKind {
@@ -122,39 +125,39 @@ fn ask_kind(input: &mut Input<'_>) -> AskKind {
     }
 }
 
-fn answer(input: &mut Input<'_>) -> Answer {
+fn answer(input: &mut Input<'_>) -> FoundingReply {
     match input.below(8) {
-        0 => Answer::Fresh,
+        0 => FoundingReply::Fresh,
         1 => {
             let accepted = input.flag().then(|| (ballot(input), plan(input)));
-            Answer::Promise(ballot(input), founder(input), accepted)
+            FoundingReply::Promise(ballot(input), founder(input), accepted)
         }
-        2 => Answer::Accepted(ballot(input)),
-        3 => Answer::Refused(ballot(input)),
-        4 => Answer::Chosen(plan(input)),
-        5 => Answer::OtherList(vec![String::from_utf8_lossy(input.bytes()).into_owned()]),
-        6 => Answer::Member(pinfold_raft::founding::Membership {
+        2 => FoundingReply::Accepted(ballot(input)),
+        3 => FoundingReply::Refused(ballot(input)),
+        4 => FoundingReply::Chosen(plan(input)),
+        5 => FoundingReply::OtherList(vec![String::from_utf8_lossy(input.bytes()).into_owned()]),
+        6 => FoundingReply::Member(pinfold_raft::founding::Membership {
             cluster_id: input.number(),
             members: list().into_iter().take(input.below(4)).collect(),
             applied: input.number(),
         }),
-        _ => Answer::Starting,
+        _ => FoundingReply::Starting,
     }
 }
 
 /// A record as the disk has it, then questions and answers of the other founders, as bytes and made: what was promised is
 /// kept, what was chosen stays, and what it ends in can be started with.
 pub(super) fn founding(data: &[u8]) {
-    if let Ok(record) = serde_json::from_slice::<Record>(data) {
+    if let Ok(record) = serde_json::from_slice::<FoundingRecord>(data) {
         let text = serde_json::to_vec(&record).expect("a record is JSON");
-        assert_eq!(serde_json::from_slice::<Record>(&text).expect("read again"), record);
+        assert_eq!(serde_json::from_slice::<FoundingRecord>(&text).expect("read again"), record);
         for plan in record.chosen.iter().chain(record.accepted.iter().map(|(_, plan)| plan)) {
             let _ = plan.check(&record.list);
             let _ = plan.members();
         }
     }
-    let _ = message::<Ask>(data);
-    let _ = message::<Answer>(data);
+    let _ = message::<FoundingRequest>(data);
+    let _ = message::<FoundingReply>(data);
 
     let mut input = Input(data);
     let us = Founder {
@@ -165,7 +168,7 @@ pub(super) fn founding(data: &[u8]) {
         voter: true,
         release: pinfold_base::VERSION.to_owned(),
     };
-    let mut founding = Founding::new(us, Record::new(1, list()), 7, 42);
+    let mut founding = Founding::new(us, FoundingRecord::new(1, list()), 7, 42);
     let mut now = 0u64;
     let mut asked: Vec<(String, AskKind)> = Vec::new();
     let mut before = founding.record().clone();
@@ -177,7 +180,7 @@ pub(super) fn founding(data: &[u8]) {
                 founding.tick(now)
             }
             1 => {
-                let made = Ask {
+                let made = FoundingRequest {
                     list: if input.below(8) == 0 { Vec::new() } else { list() },
                     raft_id: input.number(),
                     kind: ask_kind(&mut input),
@@ -190,14 +193,14 @@ pub(super) fn founding(data: &[u8]) {
                 // The answer that an honest founder gives to what it was last asked.
                 let (to, kind) = asked.swap_remove(input.below(asked.len()));
                 let answer = match &kind {
-                    AskKind::Hello => Answer::Fresh,
-                    AskKind::Prepare(ballot) => Answer::Promise(
+                    AskKind::Hello => FoundingReply::Fresh,
+                    AskKind::Prepare(ballot) => FoundingReply::Promise(
                         ballot.clone(),
                         Founder { peer: to.clone(), ..founder(&mut input) },
                         None,
                     ),
-                    AskKind::Accept(ballot, _) => Answer::Accepted(ballot.clone()),
-                    AskKind::Chosen(plan) => Answer::Chosen(plan.clone()),
+                    AskKind::Accept(ballot, _) => FoundingReply::Accepted(ballot.clone()),
+                    AskKind::Chosen(plan) => FoundingReply::Chosen(plan.clone()),
                 };
                 founding.heard(now, &to, &kind, Ok(answer))
             }
@@ -216,7 +219,7 @@ pub(super) fn founding(data: &[u8]) {
             assert_eq!(saved, record);
         }
         let _ = founding.missing(now);
-        if let Outcome::Found(plan) = founding.outcome(now) {
+        if let FoundingOutcome::Found(plan) = founding.outcome(now) {
             plan.check(&list()).expect("a cluster begins as it may");
             plan.members().expect("with members that Raft takes");
         }

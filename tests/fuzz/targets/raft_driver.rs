@@ -7,12 +7,12 @@
 
 use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
-use pinfold_raft::driver::{Driver, Input as Event, Outlet};
-use pinfold_raft::message::{self, Body, Frame};
+use pinfold_raft::driver::{Driver, DriverOutput, Input as Event};
+use pinfold_raft::message::{self, Frame, FrameBody};
 use pinfold_raft::presence::Presence;
 use pinfold_raft::settings::RaftSettings;
-use pinfold_raft::snapshot::{Chunk, Fetched, SnapshotRequest};
-use pinfold_raft::{bootstrap, ConsensusConfig, Start};
+use pinfold_raft::snapshot::{FetchedSnapshot, SnapshotChunk, SnapshotRequest};
+use pinfold_raft::{bootstrap, ConsensusConfig, StartMode};
 use pinfold_state::store::memory::{MemoryLog, MemoryState};
 use pinfold_state::store::StateStore;
 use pinfold_state::{
@@ -48,7 +48,7 @@ struct Mail {
     flush: bool,
 }
 
-impl Outlet for Mail {
+impl DriverOutput for Mail {
     fn send(&mut self, to: &Member, _: RaftId, frame: Vec<u8>) {
         self.frames.push((to.peer_id, frame));
     }
@@ -118,8 +118,11 @@ impl Cluster {
             };
             let (mut log, state) = (Box::new(MemoryLog::new(member.raft_id)), MemoryState::new());
             let store: Arc<dyn StateStore> = Arc::new(state.clone());
-            let start =
-                Start::FoundTogether { cluster_id: CLUSTER, members: members(), version: version::SPOKEN };
+            let start = StartMode::FoundTogether {
+                cluster_id: CLUSTER,
+                members: members(),
+                version: version::SPOKEN,
+            };
             let cluster =
                 bootstrap::prepare(&start, member.peer_id, &member.name, CLUSTER, &mut *log, &store)
                     .expect("a cluster is founded");
@@ -165,9 +168,12 @@ impl Cluster {
             let conf = history.lock().at(source.applied().index)?;
             let mut chunks = pinfold_raft::snapshot::SnapshotSender::new(source, conf);
             let mut receiver =
-                pinfold_raft::snapshot::Receiver::new(&self.peers[to].state, request.at_least).ok()?;
+                pinfold_raft::snapshot::SnapshotReceiver::new(&self.peers[to].state, request.at_least)
+                    .ok()?;
             while let Some(mut chunk) = chunks.next_chunk().ok()? {
-                if let (Chunk::Header { applied, conf_state }, Some((mark, conf))) = (&mut chunk, &lie) {
+                if let (SnapshotChunk::Header { applied, conf_state }, Some((mark, conf))) =
+                    (&mut chunk, &lie)
+                {
                     (*applied, *conf_state) = (*mark, message::encode_conf_state(conf));
                 }
                 receiver.take(chunk).ok()?;
@@ -175,7 +181,7 @@ impl Cluster {
             receiver.finish().ok()
         });
         match { snapshot_senders }.next() {
-            Some(fetched) => Event::SnapshotFetched(Box::<Fetched>::new(fetched)),
+            Some(fetched) => Event::SnapshotFetched(Box::<FetchedSnapshot>::new(fetched)),
             None => Event::SnapshotFailed(pinfold_base::Error::unavailable("nobody has it")),
         }
     }
@@ -220,12 +226,14 @@ impl Cluster {
     }
 
     /// Nothing comes of what a stranger says, where members can prove who they are.
-    fn hear_stranger(&mut self, to: usize, body: &Body) {
+    fn hear_stranger(&mut self, to: usize, body: &FrameBody) {
         let peer = &self.peers[to];
         let known = membership_key(&peer.state).expect("memory works").is_some();
         let Some(before) = peer.driver.as_ref().map(Driver::status).filter(|_| known) else { return };
         let frames = match body {
-            Body::Messages(messages) => message::encode_messages(CLUSTER, STRANGER, peer.raft_id, messages),
+            FrameBody::Messages(messages) => {
+                message::encode_messages(CLUSTER, STRANGER, peer.raft_id, messages)
+            }
             notice => vec![message::encode_notice(CLUSTER, STRANGER, peer.raft_id, notice)],
         };
         let sender = PeerId::from_multihash(multihash::Multihash::wrap(0, b"stranger").expect("short"))
@@ -396,7 +404,7 @@ pub(super) fn driver(data: &[u8]) {
             3 if !cluster.on_the_way.is_empty() => {
                 let at = input.below(cluster.on_the_way.len());
                 let (from, to, bytes) = cluster.on_the_way.remove(at);
-                if let Ok(Frame { body: Body::Messages(messages), .. }) = message::decode(&bytes) {
+                if let Ok(Frame { body: FrameBody::Messages(messages), .. }) = message::decode(&bytes) {
                     for message in messages {
                         let message = changed(&mut input, message);
                         cluster.forge(from, to, message);
@@ -420,13 +428,13 @@ pub(super) fn driver(data: &[u8]) {
             }
             _ if input.flag() => {
                 let body = match input.below(8) {
-                    0 => Body::Proof([input.byte(); 32]),
-                    1 => Body::Removed,
-                    2 => Body::Recovered {
+                    0 => FrameBody::Proof([input.byte(); 32]),
+                    1 => FrameBody::Removed,
+                    2 => FrameBody::Recovered {
                         into: input.number(),
                         upto: Applied { index: input.number(), term: 1 },
                     },
-                    _ => Body::Messages(vec![likely(&mut input, &cluster.peers[to])]),
+                    _ => FrameBody::Messages(vec![likely(&mut input, &cluster.peers[to])]),
                 };
                 cluster.hear_stranger(to, &body);
             }

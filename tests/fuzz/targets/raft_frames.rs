@@ -2,7 +2,7 @@
 
 use pinfold_raft::membership::{decode_change, encode_change};
 use pinfold_raft::message::{
-    decode, decode_conf_state, encode_conf_state, encode_messages, encode_notice, is_remote, Body,
+    decode, decode_conf_state, encode_conf_state, encode_messages, encode_notice, is_remote, FrameBody,
     MAX_FRAME_BYTES,
 };
 use raft::eraftpb::Message;
@@ -12,7 +12,7 @@ pub(super) fn frames(data: &[u8]) {
     if let Ok(frame) = decode(data) {
         assert!(frame.from != 0 && frame.to != 0, "nobody has the Raft id 0");
         let again = match &frame.body {
-            Body::Messages(messages) => {
+            FrameBody::Messages(messages) => {
                 assert!(messages.iter().all(|m| is_remote(m.get_msg_type())), "not for another process");
                 assert!(messages.iter().all(|m| m.from == frame.from && m.to == frame.to));
                 encode_messages(frame.cluster_id, frame.from, frame.to, messages)
@@ -25,11 +25,11 @@ pub(super) fn frames(data: &[u8]) {
             let read = decode(bytes).expect("what was written can be read");
             assert_eq!((read.cluster_id, read.from, read.to), (frame.cluster_id, frame.from, frame.to));
             match read.body {
-                Body::Messages(messages) => seen.extend(messages),
+                FrameBody::Messages(messages) => seen.extend(messages),
                 notice => assert_eq!(notice, frame.body),
             }
         }
-        if let Body::Messages(messages) = &frame.body {
+        if let FrameBody::Messages(messages) = &frame.body {
             // The lists of a configuration come out sorted; everything else as it went in.
             let sorted = |messages: &[Message]| {
                 let mut messages = messages.to_vec();

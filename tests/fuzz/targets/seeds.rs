@@ -6,9 +6,9 @@ use pinfold_ipfs::car;
 use pinfold_ipfs::ipld::{self, Value};
 use pinfold_ipfs::unixfs::hash::{self, DAG_CBOR, DAG_JSON, DAG_PB, RAW};
 use pinfold_ipfs::unixfs::node::{DataType, PbLink, PbNode, UnixFs};
-use pinfold_raft::founding::{Answer, Ask, AskKind, Ballot, Record};
-use pinfold_raft::message::{encode_messages, encode_notice, Body};
-use pinfold_raft::snapshot::{Chunk, SnapshotRequest};
+use pinfold_raft::founding::{AskKind, Ballot, FoundingRecord, FoundingReply, FoundingRequest};
+use pinfold_raft::message::{encode_messages, encode_notice, FrameBody};
+use pinfold_raft::snapshot::{SnapshotChunk, SnapshotRequest};
 use pinfold_state::{
     AdmittedGuest, Applied, Command, Invitation, Member, Outcome, Pin, PinChange, PinMode, RaftRole,
     RaiseVersion, Reallocation, TrustChange, UpdateMember,
@@ -304,21 +304,22 @@ fn raft_frames() -> Vec<Vec<u8>> {
     let all = [append, snapshot, read, of(MessageType::MsgHeartbeat), of(MessageType::MsgRequestPreVote)];
     let mut out = encode_messages(7, 1, 2, &all);
     out.extend(all.iter().flat_map(|message| encode_messages(7, 1, 2, std::slice::from_ref(message))));
-    let rest = Body::Quiesce { term: 1, length: std::time::Duration::from_millis(900) };
-    let notices = [Body::Removed, Body::AmIRemoved, Body::Prove, Body::Proof([7; 32]), rest];
+    let rest = FrameBody::Quiesce { term: 1, length: std::time::Duration::from_millis(900) };
+    let notices =
+        [FrameBody::Removed, FrameBody::AmIRemoved, FrameBody::Prove, FrameBody::Proof([7; 32]), rest];
     out.extend(notices.iter().map(|body| encode_notice(7, 1, 2, body)));
     out.push(change);
     out
 }
 
 fn founding() -> Vec<Vec<u8>> {
-    let record = Record::new(1, vec!["a".into(), "b".into()]);
+    let record = FoundingRecord::new(1, vec!["a".into(), "b".into()]);
     let ballot = Ballot { round: 3, peer: PEER.into() };
-    let ask = Ask { list: vec![PEER.into()], raft_id: 1, kind: AskKind::Prepare(ballot.clone()) };
+    let ask = FoundingRequest { list: vec![PEER.into()], raft_id: 1, kind: AskKind::Prepare(ballot.clone()) };
     let mut out = vec![
         serde_json::to_vec(&record).expect("JSON"),
         postcard::to_stdvec(&ask).expect("a message"),
-        postcard::to_stdvec(&Answer::Accepted(ballot)).expect("a message"),
+        postcard::to_stdvec(&FoundingReply::Accepted(ballot)).expect("a message"),
     ];
     // Time, greetings, promises, acceptances: the way of an ordinary founding.
     out.push(
@@ -328,16 +329,16 @@ fn founding() -> Vec<Vec<u8>> {
 }
 
 fn snapshot() -> Vec<Vec<u8>> {
-    let chunk = |chunk: &Chunk| {
+    let chunk = |chunk: &SnapshotChunk| {
         let bytes = postcard::to_stdvec(chunk).expect("a chunk");
         [&[0, bytes.len() as u8], &bytes[..]].concat()
     };
     let conf_state = vec![1, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0];
-    let header = Chunk::Header { applied: Applied { index: 9, term: 2 }, conf_state };
-    let rows = Chunk::Rows(vec![(0, pin().cid.to_bytes(), pin().encode())]);
+    let header = SnapshotChunk::Header { applied: Applied { index: 9, term: 2 }, conf_state };
+    let rows = SnapshotChunk::Rows(vec![(0, pin().cid.to_bytes(), pin().encode())]);
     vec![
-        [&[0][..], &chunk(&header), &chunk(&rows), &chunk(&Chunk::End { rows: 1 })].concat(),
-        [&[1][..], &chunk(&header), &chunk(&Chunk::End { rows: 0 })].concat(),
+        [&[0][..], &chunk(&header), &chunk(&rows), &chunk(&SnapshotChunk::End { rows: 1 })].concat(),
+        [&[1][..], &chunk(&header), &chunk(&SnapshotChunk::End { rows: 0 })].concat(),
         vec![0, 1, 9, 2, 0, 2, 3, 0, 1, 2, 3, 4, 5, 6, 3, 3],
     ]
 }

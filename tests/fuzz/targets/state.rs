@@ -6,7 +6,7 @@ use multihash::Multihash;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::types::json;
 use pinfold_raft::message::encode_conf_state;
-use pinfold_raft::snapshot::{Chunk, Receiver, MAX_CHUNK_ROWS};
+use pinfold_raft::snapshot::{SnapshotChunk, SnapshotReceiver, MAX_CHUNK_ROWS};
 use pinfold_state::store::memory::MemoryState;
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::transfer::{import as read_pins, import_all, ImportOptions, MAX_FAULTS};
@@ -213,14 +213,14 @@ pub(super) fn snapshot(data: &[u8]) {
     let mut input = Input(data);
     let store = MemoryState::new();
     let at_least = u64::from(input.byte() % 4);
-    let mut receiver = Receiver::new(&store, at_least).expect("memory");
+    let mut receiver = SnapshotReceiver::new(&store, at_least).expect("memory");
     for _ in 0..MAX_CHUNKS {
         if input.is_empty() {
             break;
         }
         let chunk = match input.below(4) {
-            0 => postcard::from_bytes::<Chunk>(input.bytes()).ok(),
-            1 => Some(Chunk::Header {
+            0 => postcard::from_bytes::<SnapshotChunk>(input.bytes()).ok(),
+            1 => Some(SnapshotChunk::Header {
                 applied: Applied { index: input.number(), term: input.number() },
                 conf_state: if input.flag() {
                     input.bytes().to_vec()
@@ -228,13 +228,13 @@ pub(super) fn snapshot(data: &[u8]) {
                     encode_conf_state(&ConfState { voters: vec![1, 2, 3], ..ConfState::default() })
                 },
             }),
-            2 => Some(Chunk::Rows((0..input.below(6)).map(|_| row(&mut input)).collect())),
-            _ => Some(Chunk::End { rows: input.number() }),
+            2 => Some(SnapshotChunk::Rows((0..input.below(6)).map(|_| row(&mut input)).collect())),
+            _ => Some(SnapshotChunk::End { rows: input.number() }),
         };
         let Some(chunk) = chunk else { continue };
         let copy = postcard::to_stdvec(&chunk).expect("a chunk has a form");
-        assert_eq!(postcard::from_bytes::<Chunk>(&copy).expect("read again"), chunk);
-        if matches!(&chunk, Chunk::Rows(rows) if rows.len() > MAX_CHUNK_ROWS) {
+        assert_eq!(postcard::from_bytes::<SnapshotChunk>(&copy).expect("read again"), chunk);
+        if matches!(&chunk, SnapshotChunk::Rows(rows) if rows.len() > MAX_CHUNK_ROWS) {
             assert!(receiver.take(chunk).is_err());
             return;
         }

@@ -16,7 +16,7 @@ use pinfold::check;
 use pinfold_base::clock::Timestamp;
 use pinfold_ipfs::embedded::blocks::{BlockStore, Durability, StoreConfig};
 use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
-use pinfold_raft::{bootstrap, Start};
+use pinfold_raft::{bootstrap, StartMode};
 use pinfold_state::store::{self, LogBatch, LogStore as _, StateStore, Table, WriteBatch};
 use pinfold_state::{Applied, Command, Pin, PinChange, PinMode, StateMachine};
 use pinfold_tracker::plan::Record;
@@ -62,7 +62,7 @@ fn make_data(data: &Path) {
     let (mut log, state) = store::open(data).expect("stores");
     let state: Arc<dyn StateStore> = Arc::new(state);
     let us = libp2p::PeerId::random();
-    bootstrap::prepare(&Start::Found, us, "board", 77, &mut log, &state).expect("founded");
+    bootstrap::prepare(&StartMode::Found, us, "board", 77, &mut log, &state).expect("founded");
     let mut machine = StateMachine::open(state.clone()).expect("machine");
     for n in 0..PINS {
         let mut pin = Pin::new(cid(n), Timestamp::from_secs(1_700_000_000 + n as i64));

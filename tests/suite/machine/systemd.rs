@@ -4,7 +4,7 @@
 use crate::support;
 
 use pinfold_raft::message::encode_conf_state;
-use pinfold_raft::snapshot::{Chunk, Receiver};
+use pinfold_raft::snapshot::{SnapshotChunk, SnapshotReceiver};
 use pinfold_state::store::{open_state, StateStore as _, StoreOptions, Table, WriteBatch};
 use pinfold_state::Applied;
 use raft::eraftpb::ConfState;
@@ -319,14 +319,14 @@ fn a_board_comes_back() {
     state.flush().expect("flush");
     disk.takes(WORN);
     let applied = Applied { index: 900_000, term: 3 };
-    let mut receiver = Receiver::new(&state, 6).expect("receiver");
+    let mut receiver = SnapshotReceiver::new(&state, 6).expect("receiver");
     let conf_state = encode_conf_state(&ConfState { voters: vec![1], ..ConfState::default() });
-    receiver.take(Chunk::Header { applied, conf_state }).expect("header");
+    receiver.take(SnapshotChunk::Header { applied, conf_state }).expect("header");
     for first in (0..PINS).step_by(20_000) {
         let rows = (first..first + 20_000).map(row).map(|(key, value)| (0, key, value)).collect();
-        receiver.take(Chunk::Rows(rows)).expect("rows");
+        receiver.take(SnapshotChunk::Rows(rows)).expect("rows");
     }
-    receiver.take(Chunk::End { rows: PINS.into() }).expect("end");
+    receiver.take(SnapshotChunk::End { rows: PINS.into() }).expect("end");
     let fetched = receiver.finish().expect("whole");
     let (begun, before) = (Instant::now(), disk.flushes());
     state.install(fetched.sink, fetched.applied).expect("installed");

@@ -13,7 +13,7 @@ use libp2p::PeerId;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::Kind;
 use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
-use pinfold_raft::{bootstrap, driver::Driver, settings::RaftSettings, ConsensusConfig, Start};
+use pinfold_raft::{bootstrap, driver::Driver, settings::RaftSettings, ConsensusConfig, StartMode};
 use pinfold_state::store::memory::MemoryState;
 use pinfold_state::store::{
     open_log, open_state, LmdbLog, LmdbState, LogBatch, LogStore, StateStore, StoreOptions, Table,
@@ -447,7 +447,7 @@ impl Live {
         say(format!("opened {}", log.incarnation().raft_id));
         let state = Arc::new(state);
         let shared: Arc<dyn StateStore> = state.clone();
-        bootstrap::prepare(&Start::Found, peer(), "images", cluster_id, &mut log, &shared)?;
+        bootstrap::prepare(&StartMode::Found, peer(), "images", cluster_id, &mut log, &shared)?;
         say("founded".into());
         Ok(Live { log, machine: StateMachine::open(shared)?, state })
     }
@@ -456,7 +456,7 @@ impl Live {
         let (mut log, state) = open_both(root)?;
         let state = Arc::new(state);
         let shared: Arc<dyn StateStore> = state.clone();
-        bootstrap::prepare(&Start::Restart, peer(), "images", 0, &mut log, &shared)?;
+        bootstrap::prepare(&StartMode::Restart, peer(), "images", 0, &mut log, &shared)?;
         Ok(Live { log, machine: StateMachine::open(shared)?, state })
     }
 
@@ -719,8 +719,8 @@ impl Stores {
         mut random: Random,
     ) -> Result<(), String> {
         let shared: Arc<dyn StateStore> = state.clone();
-        let start = if log.incarnation().cluster_id == 0 { Start::Found } else { Start::Restart };
-        if known.founded && matches!(start, Start::Found) {
+        let start = if log.incarnation().cluster_id == 0 { StartMode::Found } else { StartMode::Restart };
+        if known.founded && matches!(start, StartMode::Found) {
             return Err("the cluster id is gone".into());
         }
         bootstrap::prepare(&start, peer(), "images", self.plan.cluster_id, &mut log, &shared)

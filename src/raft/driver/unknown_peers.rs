@@ -8,26 +8,26 @@
 //! Who has no membership key hears everybody: a joiner, which has nothing to lose yet, and the members of a cluster in
 //! which not all can prove anything.
 
-use super::{Driver, Outlet};
-use crate::message::Body;
+use super::{Driver, DriverOutput};
+use crate::message::FrameBody;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
 use pinfold_state::{is_membership_proof, membership_key, membership_proof, Member, RaftId, RaftRole};
 use std::collections::BTreeMap;
 
-const MAX_STRANGERS: usize = 64;
+const MAX_UNKNOWN: usize = 64;
 
 #[derive(Default)]
-pub(super) struct Strangers(BTreeMap<RaftId, Stranger>);
+pub(super) struct UnknownPeers(BTreeMap<RaftId, UnknownPeer>);
 
-struct Stranger {
+struct UnknownPeer {
     /// Where its answers go.
     member: Member,
     proven: bool,
 }
 
 /// All that is known of an id that is no member's.
-pub(super) fn stranger(raft_id: RaftId, peer_id: PeerId) -> Member {
+pub(super) fn unknown_member(raft_id: RaftId, peer_id: PeerId) -> Member {
     Member {
         raft_id,
         peer_id,
@@ -39,7 +39,7 @@ pub(super) fn stranger(raft_id: RaftId, peer_id: PeerId) -> Member {
     }
 }
 
-impl Strangers {
+impl UnknownPeers {
     pub(super) fn get(&self, id: RaftId) -> Option<&Member> {
         self.0.get(&id).map(|known| &known.member)
     }
@@ -49,14 +49,14 @@ impl Strangers {
     }
 
     fn remember(&mut self, id: RaftId, peer: PeerId, proven: bool) {
-        if self.0.len() >= MAX_STRANGERS && !self.0.contains_key(&id) {
+        if self.0.len() >= MAX_UNKNOWN && !self.0.contains_key(&id) {
             let unproven = self.0.iter().find(|(_, known)| !known.proven).map(|(id, _)| *id);
             match unproven {
                 Some(id) => drop(self.0.remove(&id)),
                 None => drop(self.0.pop_first()),
             }
         }
-        self.0.insert(id, Stranger { member: stranger(id, peer), proven });
+        self.0.insert(id, UnknownPeer { member: unknown_member(id, peer), proven });
     }
 
     fn has_proven(&self, id: RaftId, peer: PeerId) -> bool {
@@ -66,24 +66,24 @@ impl Strangers {
 
 impl Driver {
     /// Whether Raft may hear an id that is no member's; if not, it is asked for its proof.
-    pub(super) fn hears(&mut self, from: RaftId, sender: PeerId, out: &mut dyn Outlet) -> Result<bool> {
-        if self.strangers.has_proven(from, sender) {
+    pub(super) fn hears(&mut self, from: RaftId, sender: PeerId, out: &mut dyn DriverOutput) -> Result<bool> {
+        if self.unknown_peers.has_proven(from, sender) {
             return Ok(true);
         }
         if membership_key(&*self.state)?.is_none() {
-            self.strangers.remember(from, sender, false);
+            self.unknown_peers.remember(from, sender, false);
             return Ok(true);
         }
-        self.notice(&stranger(from, sender), from, &Body::Prove, out);
+        self.notice(&unknown_member(from, sender), from, &FrameBody::Prove, out);
         Ok(false)
     }
 
     /// Proves to who asks that this peer is a member, where it can.
-    pub(super) fn prove(&self, to: RaftId, asks: PeerId, out: &mut dyn Outlet) -> Result<()> {
+    pub(super) fn prove(&self, to: RaftId, asks: PeerId, out: &mut dyn DriverOutput) -> Result<()> {
         if let Some(key) = membership_key(&*self.state)? {
             let us = (self.settings.raft_id, &self.settings.peer_id);
-            let proof = Body::Proof(membership_proof(&key, us, &asks));
-            self.notice(&stranger(to, asks), to, &proof, out);
+            let proof = FrameBody::Proof(membership_proof(&key, us, &asks));
+            self.notice(&unknown_member(to, asks), to, &proof, out);
         }
         Ok(())
     }
@@ -91,7 +91,7 @@ impl Driver {
     pub(super) fn hear_proof(&mut self, from: RaftId, sender: PeerId, proof: &[u8; 32]) -> Result<()> {
         let Some(key) = membership_key(&*self.state)? else { return Ok(()) };
         if is_membership_proof(&key, (from, &sender), &self.settings.peer_id, proof) {
-            self.strangers.remember(from, sender, true);
+            self.unknown_peers.remember(from, sender, true);
         }
         Ok(())
     }
@@ -103,13 +103,13 @@ mod tests {
 
     #[test]
     fn who_proved_to_belong_is_not_forgotten_for_those_who_did_not() {
-        let mut strangers = Strangers::default();
+        let mut strangers = UnknownPeers::default();
         let member = PeerId::random();
         strangers.remember(1, member, true);
         for id in 2..1_000 {
             strangers.remember(id, PeerId::random(), false);
         }
-        assert_eq!(strangers.0.len(), MAX_STRANGERS);
+        assert_eq!(strangers.0.len(), MAX_UNKNOWN);
         assert!(strangers.has_proven(1, member) && !strangers.has_proven(1, PeerId::random()));
         assert!(!strangers.has_proven(999, strangers.get(999).expect("the last one").peer_id));
     }
