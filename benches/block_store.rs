@@ -109,7 +109,7 @@ fn noise(seed: &mut u64, out: &mut [u8]) {
     }
 }
 
-async fn import(data: &[u8], sink: &mut dyn BlockSink) -> Result<pinfold_ipfs::unixfs::Imported> {
+async fn import(data: &[u8], sink: &mut dyn BlockSink) -> Result<pinfold_ipfs::unixfs::ImportedDag> {
     let mut importer = FileImporter::new(ImportOptions::v1(), Attributes::default());
     for part in data.chunks(64 * 1024) {
         importer.push(part, sink).await?;

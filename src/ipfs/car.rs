@@ -13,8 +13,8 @@
 mod completeness;
 mod salvage;
 
-pub use completeness::{key, Completeness};
-pub use salvage::Salvage;
+pub use completeness::{key, CompletenessCheck};
+pub use salvage::SalvageReader;
 
 use super::ipld::{self, Value};
 use super::unixfs::hash::{self, DAG_CBOR};
@@ -61,7 +61,7 @@ pub fn section_head(cid: &Cid, length: usize) -> Vec<u8> {
     out
 }
 
-pub struct Reader<S> {
+pub struct CarReader<S> {
     stream: S,
     buffer: BytesMut,
     ended: bool,
@@ -74,14 +74,14 @@ fn cut() -> Error {
     Error::invalid("unexpected EOF: not a CAR file, or one that was cut off; export it again")
 }
 
-impl<S: Stream<Item = Result<Bytes>> + Unpin> Reader<S> {
+impl<S: Stream<Item = Result<Bytes>> + Unpin> CarReader<S> {
     /// Reads the header.
     ///
     /// # Errors
     /// [`pinfold_base::Kind::Invalid`] when this is no CAR, and whatever the stream says.
     pub async fn open(stream: S) -> Result<Self> {
         let mut reader =
-            Reader { stream, buffer: BytesMut::new(), ended: false, left: None, roots: Vec::new() };
+            CarReader { stream, buffer: BytesMut::new(), ended: false, left: None, roots: Vec::new() };
         if reader.fill(GZIP.len()).await? && reader.buffer.starts_with(&GZIP) {
             return Err(Error::invalid("it is compressed: unpack it with gunzip first"));
         }
@@ -104,7 +104,7 @@ impl<S: Stream<Item = Result<Bytes>> + Unpin> Reader<S> {
     /// The next block, its hash checked; `None` at the end.
     ///
     /// # Errors
-    /// As [`Reader::open`], and [`pinfold_base::Kind::Corrupt`] for bytes that do not have their hash.
+    /// As [`CarReader::open`], and [`pinfold_base::Kind::Corrupt`] for bytes that do not have their hash.
     pub async fn next(&mut self) -> Result<Option<Block>> {
         if self.left == Some(0) || !self.fill(1).await? {
             return match self.left {
@@ -230,7 +230,7 @@ mod tests {
     fn read(bytes: &[u8], piece: usize) -> Result<(Vec<Cid>, Vec<Block>)> {
         let pieces: Vec<_> = bytes.chunks(piece).map(|c| Ok(Bytes::copy_from_slice(c))).collect();
         block_on(async {
-            let mut reader = Reader::open(stream::iter(pieces)).await?;
+            let mut reader = CarReader::open(stream::iter(pieces)).await?;
             let mut blocks = Vec::new();
             while let Some(block) = reader.next().await? {
                 blocks.push(block);

@@ -16,9 +16,9 @@ pub type DamageSender = async_channel::Sender<Damage>;
 
 /// Passes reports on once somebody listens. Clones share the listener.
 #[derive(Clone, Default)]
-pub(super) struct Reporter(Arc<RwLock<Option<DamageSender>>>);
+pub(super) struct DamageReporter(Arc<RwLock<Option<DamageSender>>>);
 
-impl Reporter {
+impl DamageReporter {
     pub(super) fn connect(&self, listener: DamageSender) {
         *self.0.write() = Some(listener);
     }

@@ -25,7 +25,7 @@ pub mod scripted;
 pub mod unixfs;
 
 pub use damage::{Damage, DamageSender};
-pub use embedded::{Lease, Receipt};
+pub use embedded::{Lease, PendingWrite};
 
 use async_trait::async_trait;
 use bstr::BString;
@@ -50,7 +50,7 @@ pub struct IpfsId {
 
 /// Which run of which node answers: another one after a restart, a wipe or a replacement.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Run {
+pub struct NodeRun {
     pub id: PeerId,
     /// When its process began, in its own words; `None` when it does not tell.
     pub started: Option<String>,
@@ -58,7 +58,7 @@ pub struct Run {
 
 /// The content of this peer cannot be had for now, although nothing of it was removed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Away {
+pub struct StoreUnavailable {
     pub cause: String,
     pub since: Instant,
 }
@@ -80,7 +80,7 @@ impl PinTask {
 }
 
 /// Told how many blocks a pin has reached so far; called often, must be quick.
-pub type Progress = Arc<dyn Fn(u64) + Send + Sync>;
+pub type PinProgress = Arc<dyn Fn(u64) + Send + Sync>;
 
 /// How a CID is pinned in the IPFS node itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -166,7 +166,7 @@ impl Block {
 /// Tells a node what its peer is to hold. Such content is no garbage then, although the node's pin of it is
 /// still to come.
 #[async_trait]
-pub trait Wanted: Send + Sync + 'static {
+pub trait WantedContent: Send + Sync + 'static {
     /// Everything that the peer is to hold, as of this moment.
     ///
     /// # Errors
@@ -183,8 +183,8 @@ pub trait Ipfs: Send + Sync + 'static {
     /// Who the node is; an error says that it cannot be reached and why.
     async fn id(&self) -> Result<IpfsId>;
     /// Which run of which node answers now. Asked out of turn: it must not wait behind other calls.
-    async fn current_run(&self) -> Result<Run> {
-        Ok(Run { id: self.id().await?.id, started: None })
+    async fn current_run(&self) -> Result<NodeRun> {
+        Ok(NodeRun { id: self.id().await?.id, started: None })
     }
     /// Returns when the run that [`Ipfs::current_run`] last told of seems to be over. Never for a node inside this
     /// process, which lives as long as we do.
@@ -194,9 +194,9 @@ pub trait Ipfs: Send + Sync + 'static {
     /// Pins; returns when every block is here and durable. Fails after `pin_timeout` without
     /// progress. Dropping the future cancels the work. Pinning what is pinned already succeeds at once and changes
     /// nothing. A crash may cost the embedded node its latest pins, but not their blocks.
-    async fn pin(&self, request: PinTask, progress: Progress) -> Result<()>;
+    async fn pin(&self, request: PinTask, progress: PinProgress) -> Result<()>;
     /// The same, but it may leave the flush to the caller, so that many pins share one.
-    async fn stage_pin(&self, request: PinTask, progress: Progress) -> Result<Option<Receipt>> {
+    async fn stage_pin(&self, request: PinTask, progress: PinProgress) -> Result<Option<PendingWrite>> {
         self.pin(request, progress).await.map(|()| None)
     }
     /// Pins what is here whole, without asking anybody for the rest; whether it was. A node that heeds what is wanted needs
@@ -211,7 +211,7 @@ pub trait Ipfs: Send + Sync + 'static {
     /// no blocks, are only asked whether they have the pin.
     async fn verify(&self, cid: &Cid, mode: PinMode) -> Result<bool>;
     /// As [`Ipfs::pin`], but does not trust an existing pin: fetches the blocks that it lacks.
-    async fn repair(&self, request: PinTask, progress: Progress) -> Result<()> {
+    async fn repair(&self, request: PinTask, progress: PinProgress) -> Result<()> {
         self.pin(request, progress).await
     }
     /// From now on damage is reported to `listener`.
@@ -219,7 +219,7 @@ pub trait Ipfs: Send + Sync + 'static {
     /// Unpins either mode; unpinning what is not pinned succeeds.
     async fn unpin(&self, cid: &Cid) -> Result<()>;
     /// The same, but it may leave the flush to the caller.
-    async fn stage_unpin(&self, cid: &Cid) -> Result<Option<Receipt>> {
+    async fn stage_unpin(&self, cid: &Cid) -> Result<Option<PendingWrite>> {
         self.unpin(cid).await.map(|()| None)
     }
     /// How this CID is pinned now.
@@ -238,7 +238,7 @@ pub trait Ipfs: Send + Sync + 'static {
         self.put_blocks(blocks).await
     }
     /// From now on collections ask what the peer is to hold.
-    fn heed(&self, _wanted: Arc<dyn Wanted>) {}
+    fn heed(&self, _wanted: Arc<dyn WantedContent>) {}
     /// One block, from disk or (embedded: while `fetch`) from the network.
     async fn get_block(&self, cid: &Cid, fetch: bool) -> Result<Bytes>;
     async fn repo_stat(&self) -> Result<RepoStat>;
@@ -262,18 +262,18 @@ pub trait Ipfs: Send + Sync + 'static {
     /// Blocks for reading files and folders ([`unixfs`]), from disk or, with `fetch`, from others too.
     fn block_reader(&self, fetch: bool) -> Result<Arc<dyn unixfs::BlockGetter>>;
     /// How files become blocks here, as far as the node was told: what a client leaves open.
-    async fn import_settings(&self) -> Result<unixfs::ImportWish> {
-        Ok(unixfs::ImportWish::default())
+    async fn import_settings(&self) -> Result<unixfs::ImportSettings> {
+        Ok(unixfs::ImportSettings::default())
     }
     /// Flushes and closes what is open.
     async fn close(&self);
     /// Whether everything that the node holds is out of reach for now: its disk is not there. What it held counts as
     /// held nowhere meanwhile, but nothing of it is forgotten. Asked often: it must not wait.
-    fn away(&self) -> Option<Away> {
+    fn away(&self) -> Option<StoreUnavailable> {
         None
     }
     /// The node inside this process, if it is that and there; it can be asked more.
-    fn embedded(&self) -> Option<embedded::Embedded> {
+    fn embedded(&self) -> Option<embedded::EmbeddedNode> {
         None
     }
 }

@@ -5,7 +5,7 @@
 //! witness for one (`cluster::witness`).
 
 use super::unixfs::BlockGetter;
-use super::{Block, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoStat};
+use super::{Block, Ipfs, IpfsId, IpfsPin, PinProgress, PinTask, RepoStat};
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
@@ -32,7 +32,7 @@ impl Ipfs for NoNode {
         refuse()
     }
 
-    async fn pin(&self, _: PinTask, _: Progress) -> Result<()> {
+    async fn pin(&self, _: PinTask, _: PinProgress) -> Result<()> {
         refuse()
     }
 

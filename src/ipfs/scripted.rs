@@ -4,7 +4,7 @@
 //! behind and is counted.
 
 use super::unixfs::BlockGetter;
-use super::{Away, Block, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoStat};
+use super::{Block, Ipfs, IpfsId, IpfsPin, PinProgress, PinTask, RepoStat, StoreUnavailable};
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
@@ -37,7 +37,7 @@ pub struct Script {
     /// Every call fails, as when the daemon is not there.
     pub down: bool,
     /// What the node says of its disk; the tracker starts no job while that is away.
-    pub away: Option<Away>,
+    pub away: Option<StoreUnavailable>,
     /// Storing blocks fails.
     pub full: bool,
     /// Pins that ended, well or badly, and unpins: `pin <cid>`, `unpin <cid>`, in order.
@@ -51,9 +51,9 @@ pub struct Script {
 
 /// The node; clones are the same.
 #[derive(Clone, Default)]
-pub struct Scripted(Arc<Mutex<Script>>);
+pub struct ScriptedNode(Arc<Mutex<Script>>);
 
-impl Scripted {
+impl ScriptedNode {
     pub fn script(&self) -> MutexGuard<'_, Script> {
         self.0.lock()
     }
@@ -68,13 +68,13 @@ impl Scripted {
 }
 
 /// Counts a running pin.
-struct Running {
-    node: Scripted,
+struct RunningPin {
+    node: ScriptedNode,
     cid: Cid,
     ended: bool,
 }
 
-impl Drop for Running {
+impl Drop for RunningPin {
     fn drop(&mut self) {
         let mut script = self.node.script();
         script.running -= 1;
@@ -86,13 +86,13 @@ impl Drop for Running {
 }
 
 #[async_trait]
-impl Ipfs for Scripted {
+impl Ipfs for ScriptedNode {
     async fn id(&self) -> Result<IpfsId> {
         drop(self.up()?);
         Ok(IpfsId { id: PeerId::random(), addresses: Vec::new(), agent: "scripted".into() })
     }
 
-    async fn pin(&self, request: PinTask, progress: Progress) -> Result<()> {
+    async fn pin(&self, request: PinTask, progress: PinProgress) -> Result<()> {
         {
             let mut script = self.up()?;
             script.running += 1;
@@ -101,7 +101,7 @@ impl Ipfs for Scripted {
         if !self.script().searching {
             progress(1);
         }
-        let mut running = Running { node: self.clone(), cid: request.cid, ended: false };
+        let mut running = RunningPin { node: self.clone(), cid: request.cid, ended: false };
         while self.script().hanging.contains(&request.cid) {
             runtime::sleep(LOOK).await;
         }
@@ -119,7 +119,7 @@ impl Ipfs for Scripted {
         Ok(script.pins.contains_key(cid) && !script.damaged.contains(cid))
     }
 
-    async fn repair(&self, request: PinTask, progress: Progress) -> Result<()> {
+    async fn repair(&self, request: PinTask, progress: PinProgress) -> Result<()> {
         let cid = request.cid;
         self.pin(request, progress).await?;
         self.script().damaged.remove(&cid);
@@ -186,7 +186,7 @@ impl Ipfs for Scripted {
         Ok(Arc::new(self.clone()))
     }
 
-    fn away(&self) -> Option<Away> {
+    fn away(&self) -> Option<StoreUnavailable> {
         self.script().away.clone()
     }
 
@@ -194,7 +194,7 @@ impl Ipfs for Scripted {
 }
 
 #[async_trait]
-impl BlockGetter for Scripted {
+impl BlockGetter for ScriptedNode {
     async fn get(&self, cid: &Cid) -> Result<Bytes> {
         self.get_block(cid, false).await
     }

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Notify};
 use pinfold_base::worker::{self, Round, Worker};
-use pinfold_ipfs::Receipt;
+use pinfold_ipfs::PendingWrite;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -26,7 +26,7 @@ const RECORDS_POLL: Duration = Duration::from_millis(250);
 /// Jobs that have given up their workers, and end with the node's next flush.
 #[derive(Default)]
 pub(super) struct Staged {
-    jobs: Mutex<Vec<(Job, Done, Receipt)>>,
+    jobs: Mutex<Vec<(Job, Done, PendingWrite)>>,
     added: Notify,
 }
 
@@ -38,7 +38,7 @@ impl Inner {
         }
     }
 
-    pub(super) fn stage(&self, job: Job, done: Done, receipt: Receipt) {
+    pub(super) fn stage(&self, job: Job, done: Done, receipt: PendingWrite) {
         self.queue.lock().stage(&job);
         let staged = self.staged(job.op);
         staged.jobs.lock().push((job, done, receipt));

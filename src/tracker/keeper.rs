@@ -15,7 +15,7 @@ use async_trait::async_trait;
 use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Backoff};
 use pinfold_base::worker::{Round, Worker};
-use pinfold_ipfs::Run;
+use pinfold_ipfs::NodeRun;
 use pinfold_state::Applied;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -47,7 +47,7 @@ struct Calendar {
 #[derive(Default)]
 struct Known {
     /// The run that answered last.
-    run: Option<Run>,
+    run: Option<NodeRun>,
     /// It did not answer the last time.
     away: bool,
 }
@@ -143,7 +143,7 @@ impl Worker for IpfsComparison {
 
 impl Known {
     /// Takes in who answers now; when that calls for a repair, how long after the last one.
-    fn take(&mut self, run: Run, hung_up: bool) -> Option<Duration> {
+    fn take(&mut self, run: NodeRun, hung_up: bool) -> Option<Duration> {
         let was_away = std::mem::replace(&mut self.away, false);
         let before = self.run.replace(run.clone());
         // The first one is compared with anyway.

@@ -8,7 +8,7 @@ use super::runner::Tracker;
 use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
-use pinfold_ipfs::Progress;
+use pinfold_ipfs::PinProgress;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
@@ -38,7 +38,7 @@ impl Board {
 
 impl Entry {
     /// Where the pin tells how far it is.
-    pub(super) fn report(&self) -> Progress {
+    pub(super) fn report(&self) -> PinProgress {
         let blocks = self.blocks.clone();
         Arc::new(move |reached| blocks.store(reached, Ordering::Relaxed))
     }

@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
 use pinfold_base::types::{StatusFilter, TrackerStatus};
-use pinfold_ipfs::{Away, Ipfs};
+use pinfold_ipfs::{Ipfs, StoreUnavailable};
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::Pin;
 use serde::{Deserialize, Serialize};
@@ -146,7 +146,7 @@ impl RowReader {
 impl Row {
     /// The same while the node and all that it holds are out of reach: nothing is pinned that cannot be read, and why
     /// it cannot is the node's cause. What is recorded stays as it is.
-    pub(super) fn while_away(mut self, away: Option<&Away>) -> Row {
+    pub(super) fn while_away(mut self, away: Option<&StoreUnavailable>) -> Row {
         if let Some(away) = away {
             use TrackerStatus::{PinError, PinQueued, Pinned, Pinning, UnexpectedlyUnpinned};
             if matches!(self.status, Pinned | Pinning | PinQueued | PinError | UnexpectedlyUnpinned) {

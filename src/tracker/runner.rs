@@ -31,7 +31,7 @@ use pinfold_base::types::{StatusFilter, TrackerStatus};
 use pinfold_base::worker::Workers;
 use pinfold_config::{ClusterConfig, PinTrackerSection};
 use pinfold_ipfs::embedded::Pace;
-use pinfold_ipfs::{Away, Ipfs, IpfsPin, PinTask, Receipt};
+use pinfold_ipfs::{Ipfs, IpfsPin, PendingWrite, PinTask, StoreUnavailable};
 use pinfold_state::store::{StateStore, Table, WriteBatch};
 use pinfold_state::{Applied, Event, Pin, PinMode};
 use std::collections::HashMap;
@@ -223,7 +223,7 @@ impl Tracker {
     }
 
     /// Why nothing that this peer holds can be had now.
-    pub fn away(&self) -> Option<Away> {
+    pub fn away(&self) -> Option<StoreUnavailable> {
         self.inner.ipfs.away()
     }
 
@@ -713,7 +713,7 @@ fn forget_task(inner: &Inner, job: &Job) {
     }
 }
 
-async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(Done, Option<Receipt>)> {
+async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(Done, Option<PendingWrite>)> {
     let pin = inner.pin(&job.key)?.filter(|pin| plan::is_here(pin, &inner.me));
     let Some(pin) = pin else { return Ok((Done::Obsolete, None)) };
     let record = inner.record_intent(job).await?;
@@ -810,7 +810,7 @@ async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &Moved) {
     }
 }
 
-async fn unpin(inner: &Arc<Inner>, job: &Job) -> Result<(Done, Option<Receipt>)> {
+async fn unpin(inner: &Arc<Inner>, job: &Job) -> Result<(Done, Option<PendingWrite>)> {
     inner.wait_for_replay().await;
     if inner.is_wanted(&job.key)? {
         return Ok((Done::Obsolete, None));

@@ -10,8 +10,8 @@ use pinfold_base::runtime::{self, block_on};
 use pinfold_base::types::{WorkerState, WorkerStatus};
 use pinfold_base::worker::Workers;
 use pinfold_config::{ClusterConfig, PinTrackerSection};
-use pinfold_ipfs::scripted::Scripted;
-use pinfold_ipfs::Away;
+use pinfold_ipfs::scripted::ScriptedNode;
+use pinfold_ipfs::StoreUnavailable;
 use pinfold_state::store::memory::MemoryState;
 use pinfold_state::store::{StateStore, Table, WriteBatch};
 use pinfold_state::{Applied, Event, Pin, PinMode};
@@ -26,7 +26,7 @@ const PATIENCE: Duration = Duration::from_secs(120);
 struct Bench {
     me: PeerId,
     store: MemoryState,
-    ipfs: Scripted,
+    ipfs: ScriptedNode,
     tracker: Tracker,
     events: async_channel::Sender<Event>,
     workers: Workers,
@@ -60,7 +60,7 @@ fn start(
     me: PeerId,
     config: PinTrackerSection,
     store: &MemoryState,
-    ipfs: &Scripted,
+    ipfs: &ScriptedNode,
     workers: &Workers,
     log_end: Applied,
 ) -> (Tracker, async_channel::Sender<Event>) {
@@ -80,7 +80,7 @@ fn start(
 
 impl Bench {
     fn new(config: PinTrackerSection) -> Bench {
-        let (me, store, ipfs) = (PeerId::random(), MemoryState::new(), Scripted::default());
+        let (me, store, ipfs) = (PeerId::random(), MemoryState::new(), ScriptedNode::default());
         let workers = Workers::default();
         let (tracker, events) = start(me, config, &store, &ipfs, &workers, Applied::default());
         Bench { me, store, ipfs, tracker, events, workers }
@@ -269,7 +269,8 @@ fn an_unpin_after_a_repeated_pin_reaches_ipfs() {
 fn what_was_never_pinned_here_is_never_unpinned() {
     let bench = Bench::new(config());
     // Our pin cannot begin, however long this test is held up.
-    bench.ipfs.script().away = Some(Away { cause: "the disk is unplugged".into(), since: Instant::now() });
+    bench.ipfs.script().away =
+        Some(StoreUnavailable { cause: "the disk is unplugged".into(), since: Instant::now() });
     bench.pin(1, PinMode::Recursive);
     bench.wait("the pin in the queue", || bench.tracker.waiting_pins() == 1);
     bench.unpin(1);

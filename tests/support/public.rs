@@ -8,7 +8,7 @@ use futures::AsyncWriteExt as _;
 use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::runtime::{block_on, spawn};
-use pinfold_ipfs::embedded::bitswap::wire::{self, Encoder, Entry, Message, WantKind};
+use pinfold_ipfs::embedded::bitswap::wire::{self, Encoder, Message, WantKind, WantlistEntry};
 use pinfold_ipfs::embedded::bitswap::{verify, PROTOCOL};
 use pinfold_net::public::{ConnectionLimiter, DhtQuery, DhtResult, PublicHostState};
 use pinfold_net::{Host, HostConfig, HostKeys, Stream};
@@ -130,7 +130,7 @@ impl Stranger {
     pub fn gets(&self, cid: &str) -> bool {
         let (cid, mut message): (Cid, _) = (cid.parse().expect("a CID"), Encoder::new());
         message.wantlist(
-            &[Entry { cid, priority: 1, kind: WantKind::Block, cancel: false, send_dont_have: true }],
+            &[WantlistEntry { cid, priority: 1, kind: WantKind::Block, cancel: false, send_dont_have: true }],
             false,
         );
         block_on(send(&self.host, self.host.connected()[0], message.finish())).expect("sent");

@@ -12,7 +12,7 @@ use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::types::Shortfall;
 use pinfold_cluster::files::{LockRequest, Locks, Placed, Taken};
-use pinfold_ipfs::unixfs::{Attributes, ImportWish};
+use pinfold_ipfs::unixfs::{Attributes, ImportSettings};
 use pinfold_state::tree::{EntrySetting, Folder};
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
@@ -91,7 +91,7 @@ impl DavCall {
         let content = expected.verify(exactly(std::mem::take(&mut self.call.body), length), &checksums);
         let placed = self
             .files
-            .write(&target, ImportWish::default(), self.given_time(), Some(&checksums), content)
+            .write(&target, ImportSettings::default(), self.given_time(), Some(&checksums), content)
             .await
             .map_err(unplaced)?;
         self.continue_deleted(&placed, began.elapsed()).await;

@@ -9,7 +9,7 @@ use hyper::StatusCode;
 use pinfold_base::error::Kind;
 use pinfold_base::input::path::TreePath;
 use pinfold_cluster::files::{Lock, LockRequest, Locks, Taken};
-use pinfold_ipfs::unixfs::{Attributes, ImportWish};
+use pinfold_ipfs::unixfs::{Attributes, ImportSettings};
 use std::time::Duration;
 
 /// Longest life of a lock that is not refreshed, seconds.
@@ -53,7 +53,13 @@ impl DavCall {
         if current.is_none() {
             match self
                 .files
-                .write(&target, ImportWish::default(), Attributes::default(), None, stream::empty().boxed())
+                .write(
+                    &target,
+                    ImportSettings::default(),
+                    Attributes::default(),
+                    None,
+                    stream::empty().boxed(),
+                )
                 .await
             {
                 Ok(placed) => {

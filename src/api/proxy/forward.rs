@@ -25,8 +25,8 @@ use hyper::header::{self, HeaderMap, HeaderName, HeaderValue};
 use hyper::http::request::Parts;
 use hyper::Uri;
 use pinfold_base::error::{Error, Result};
-use pinfold_ipfs::kubo::dial::{Dialer, Target};
-use pinfold_ipfs::kubo::pool::{self, Pool};
+use pinfold_ipfs::kubo::dial::{DialTarget, Dialer};
+use pinfold_ipfs::kubo::pool::{self, ConnectionPool};
 use std::fmt::Display;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -58,14 +58,14 @@ type Connection = pool::Connection<ResponseBody>;
 /// The IPFS daemon behind the proxy.
 pub(super) struct Forward {
     dialer: Dialer,
-    idle: Arc<Pool<ResponseBody>>,
+    idle: Arc<ConnectionPool<ResponseBody>>,
     authorization: Option<HeaderValue>,
 }
 
 impl Forward {
     /// The daemon at these addresses, and what it wants to hear from this peer itself.
     pub(super) fn new(dialer: Dialer, authorization: Option<HeaderValue>) -> Self {
-        Forward { dialer, idle: Arc::new(Pool::new(MAX_IDLE)), authorization }
+        Forward { dialer, idle: Arc::new(ConnectionPool::new(MAX_IDLE)), authorization }
     }
 
     /// Passes a request on, and its answer back.
@@ -160,7 +160,7 @@ fn origin_form(uri: &Uri) -> Result<Uri> {
 }
 
 /// Says whom the request is for.
-fn address(request: &mut hyper::Request<ResponseBody>, target: &Target) -> Result<()> {
+fn address(request: &mut hyper::Request<ResponseBody>, target: &DialTarget) -> Result<()> {
     let host = HeaderValue::from_str(&target.authority)
         .map_err(|e| Error::invalid(format!("{} cannot be a Host header: {e}", target.shown)))?;
     request.headers_mut().insert(header::HOST, host);
@@ -186,7 +186,7 @@ fn remove_hop_by_hop(headers: &mut HeaderMap) {
     }
 }
 
-fn broken(target: &Target, what: &str, error: &hyper::Error) -> Error {
+fn broken(target: &DialTarget, what: &str, error: &hyper::Error) -> Error {
     let mut inner: &dyn std::error::Error = error;
     while let Some(next) = inner.source() {
         inner = next;
@@ -206,7 +206,7 @@ struct Answer {
     incoming: Incoming,
     ended: bool,
     connection: Option<Connection>,
-    idle: Arc<Pool<ResponseBody>>,
+    idle: Arc<ConnectionPool<ResponseBody>>,
 }
 
 impl hyper::body::Body for Answer {

@@ -133,7 +133,7 @@ async fn roots_of(
         let mut stream = files.stream();
         // An empty file is an empty archive, as Kubo has it.
         let Some(first) = stream.next().await.transpose()? else { continue };
-        let archive = car::Reader::open(stream::iter([Ok(first)]).chain(stream)).await?;
+        let archive = car::CarReader::open(stream::iter([Ok(first)]).chain(stream)).await?;
         for root in archive.roots() {
             if !roots.contains(root) {
                 if roots.len() >= MAX_ROOTS {

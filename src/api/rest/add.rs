@@ -17,7 +17,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::types::{AddedOutput, Shortfall};
 use pinfold_cluster::{AddOptions, AddPart, Preserve};
 use pinfold_ipfs::unixfs::hash::function;
-use pinfold_ipfs::unixfs::{Chunker, ImportWish, Layout};
+use pinfold_ipfs::unixfs::{Chunker, ImportSettings, Layout};
 use pinfold_state::PinMode;
 use serde::Serialize;
 use std::sync::{Arc, OnceLock};
@@ -158,7 +158,7 @@ pub fn add_options(query: &Query) -> Result<AddOptions> {
 }
 
 /// How files are to become blocks, as far as the client says it.
-fn import_wish(query: &Query) -> Result<ImportWish> {
+fn import_wish(query: &Query) -> Result<ImportSettings> {
     let given = |name: &str| query.get(name).map(|_| query.flag(name, false)).transpose();
     let layout = match query.get("layout") {
         None => given("trickle")?.map(|trickle| if trickle { Layout::Trickle } else { Layout::Balanced }),
@@ -183,7 +183,7 @@ fn import_wish(query: &Query) -> Result<ImportWish> {
         true => Some(query.number::<usize>("inline-limit")?.unwrap_or(INLINE)),
         false => None,
     };
-    Ok(ImportWish {
+    Ok(ImportSettings {
         cid_version,
         raw_leaves: given("raw-leaves")?,
         chunker: query.get("chunker").map(Chunker::parse).transpose()?,
@@ -193,7 +193,7 @@ fn import_wish(query: &Query) -> Result<ImportWish> {
         links: query.number("max-file-links")?,
         folder_links: query.number("max-directory-links")?,
         fanout: query.number("max-hamt-fanout")?,
-        ..ImportWish::default()
+        ..ImportSettings::default()
     })
 }
 

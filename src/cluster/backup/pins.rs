@@ -173,7 +173,7 @@ impl Restoring {
         }
         line.has_content = true;
         let root = line.pin.cid;
-        let mut archive = car::Reader::open(parts.content()).await.map_err(damaged)?;
+        let mut archive = car::CarReader::open(parts.content()).await.map_err(damaged)?;
         let mut block = archive.next().await.map_err(damaged)?;
         let size = block.as_ref().and_then(|first| unixfs::size(&first.cid, &first.data).ok());
         let holders = self.place(&mut line, size.unwrap_or(0)).await?;
@@ -181,7 +181,7 @@ impl Restoring {
             Some(group) => group,
             None => Group { storing: self.begin(&holders).await?, lines: Vec::new() },
         };
-        let mut dag = car::Completeness::of(&[root]);
+        let mut dag = car::CompletenessCheck::of(&[root]);
         let read = loop {
             let Some(next) = block else { break Ok(()) };
             if let Err(error) = dag.add(&next) {

@@ -16,7 +16,9 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::input::raw;
 use pinfold_base::runtime;
 use pinfold_base::types::{AddedOutput, Shortfall};
-use pinfold_ipfs::unixfs::{self, Attributes, Entries, FileImporter, ImportOptions, ImportWish, Imported};
+use pinfold_ipfs::unixfs::{
+    self, Attributes, Entries, FileImporter, ImportOptions, ImportSettings, ImportedDag,
+};
 use pinfold_state::tree::EntryKind;
 use pinfold_state::{Pin, PinMode, RequestId};
 use std::collections::BTreeMap;
@@ -54,7 +56,7 @@ pub struct AddOptions {
     /// Pin options (`pin_update` and `mode` are ignored).
     pub pin: PinOptions,
     /// What the client says of how files become blocks.
-    pub import: ImportWish,
+    pub import: ImportSettings,
     /// The upload is one CAR archive, whose blocks are taken as they are.
     pub archive: bool,
     /// Keep modes and times of the files where the client sends them.
@@ -140,7 +142,7 @@ impl Folder {
     }
 
     /// Puts something finished into a folder.
-    fn place(&mut self, folder: &BStr, name: &BStr, done: &Imported) -> Result<()> {
+    fn place(&mut self, folder: &BStr, name: &BStr, done: &ImportedDag) -> Result<()> {
         let folder = self.at(folder)?;
         if folder.folders.contains_key(name) || folder.entries.contains(name) {
             return Err(twice(name));
@@ -235,13 +237,13 @@ impl FileService {
 
     /// What the IPFS node behind this peer was told of importing. One that does not answer now cannot hold up what others are
     /// to store.
-    pub(super) async fn import_settings(&self) -> ImportWish {
+    pub(super) async fn import_settings(&self) -> ImportSettings {
         let asked =
             runtime::timeout(SETTINGS_TIMEOUT, "the IPFS node", self.local.ipfs.import_settings()).await;
         asked.unwrap_or_else(|error| {
             log::warn!(target: "adder", "using the default import settings, because the IPFS node does not report \
                 any: {error}");
-            ImportWish::default()
+            ImportSettings::default()
         })
     }
 }
@@ -259,7 +261,7 @@ struct Import {
     filing: Option<Box<Filing>>,
     entries: usize,
     /// What is finished and lies in no folder, as it came. Names may repeat: each is pinned by itself.
-    roots: Vec<(BString, Imported)>,
+    roots: Vec<(BString, ImportedDag)>,
 }
 
 /// A file being received.
@@ -361,12 +363,12 @@ impl Import {
         self.place(root, file.path.as_ref(), done).await
     }
 
-    fn note(&mut self, path: &BStr, body: EntryKind, done: &Imported, about: Attributes) -> Result<()> {
+    fn note(&mut self, path: &BStr, body: EntryKind, done: &ImportedDag, about: Attributes) -> Result<()> {
         self.filing.as_mut().map_or(Ok(()), |filing| filing.note(path, self.options.wrap, body, done, about))
     }
 
     /// Puts something finished into its folder and tells the client, unless it is a root.
-    async fn place(&mut self, root: &mut Folder, path: &BStr, done: Imported) -> Result<()> {
+    async fn place(&mut self, root: &mut Folder, path: &BStr, done: ImportedDag) -> Result<()> {
         let (folder, name) = path.rsplit_once_str("/").unwrap_or((b"", path));
         if folder.is_empty() && !self.options.wrap {
             self.roots.push((name.into(), done));
@@ -419,7 +421,11 @@ impl Import {
     }
 
     /// Builds a folder, its folders first.
-    fn build(&mut self, folder: Folder, path: BString) -> futures::future::BoxFuture<'_, Result<Imported>> {
+    fn build(
+        &mut self,
+        folder: Folder,
+        path: BString,
+    ) -> futures::future::BoxFuture<'_, Result<ImportedDag>> {
         Box::pin(async move {
             let Folder { attributes, folders, mut entries } = folder;
             for (name, inner) in folders {
@@ -437,7 +443,7 @@ impl Import {
     }
 
     /// Commits a root; its place, if it went into the file tree.
-    async fn pin(&mut self, root: &Imported) -> Result<Option<Placed>> {
+    async fn pin(&mut self, root: &ImportedDag) -> Result<Option<Placed>> {
         let mut pin = Pin { mode: PinMode::Recursive, ..self.storing.pin(root.cid)? };
         if let Some(filing) = &mut self.filing {
             let placed = filing.commit(&self.service, pin.clone(), &self.options.pin).await?;
@@ -460,7 +466,7 @@ impl Import {
         self.service.pins.pin_uploaded(pin, self.options.pin.keep).await.map(|_| None)
     }
 
-    fn line(&self, path: &BStr, done: &Imported) -> AddedOutput {
+    fn line(&self, path: &BStr, done: &ImportedDag) -> AddedOutput {
         AddedOutput {
             name: path.to_string(),
             cid: Some(done.cid.to_string()),

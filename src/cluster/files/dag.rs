@@ -13,7 +13,7 @@ use pinfold_base::input::raw;
 use pinfold_base::runtime;
 use pinfold_ipfs::unixfs::hash::{inline_content, DAG_PB};
 use pinfold_ipfs::unixfs::node::PbNode;
-use pinfold_ipfs::unixfs::{self, Attributes, BlockGetter, BlockSink, Entries, ImportOptions, Imported};
+use pinfold_ipfs::unixfs::{self, Attributes, BlockGetter, BlockSink, Entries, ImportOptions, ImportedDag};
 use pinfold_ipfs::{Block, DirEntry, Ipfs, NodeKind};
 use pinfold_state::tree::{ContentRef, Entry, EntryKind, Folder, FolderForm, Node, StoredCid};
 use std::sync::Arc;
@@ -26,7 +26,7 @@ const AT_ONCE: usize = 16;
 /// Blocks of folders that are stored together.
 const TOGETHER: usize = 64;
 
-pub(crate) fn entry_of(name: &str, body: EntryKind, done: &Imported, about: Attributes) -> Result<Entry> {
+pub(crate) fn entry_of(name: &str, body: EntryKind, done: &ImportedDag, about: Attributes) -> Result<Entry> {
     let new = new_entry(name, body)?;
     Ok(Entry {
         content: Some(ContentRef { cid: StoredCid(done.cid), dag_size: done.dag_size }),
@@ -52,7 +52,7 @@ fn listed(found: DirEntry, dag_size: u64, since: i64) -> Result<Entry> {
         NodeKind::Directory => folder_body(&found.cid, found.attributes),
         NodeKind::Symlink => EntryKind::Symlink(raw::text(&found.target.unwrap_or_default())),
     };
-    let done = Imported { cid: found.cid, dag_size, file_size: found.size };
+    let done = ImportedDag { cid: found.cid, dag_size, file_size: found.size };
     let entry = entry_of(&raw::text(&found.name), body, &done, found.attributes)?;
     entry.check()?;
     Ok(Entry { created: since, modified: found.attributes.nanos().unwrap_or(since), ..entry })
@@ -64,16 +64,16 @@ impl Files {
     }
 
     /// The CID of anything. The blocks of a folder that has changed are built here, and last until garbage is collected.
-    pub async fn content(&self, node: &Node) -> Result<Imported> {
+    pub async fn content(&self, node: &Node) -> Result<ImportedDag> {
         let mut sink = Local { ipfs: self.service.local.ipfs().clone(), blocks: Vec::new() };
         let done = self.build(node, &mut sink).await?;
         sink.flush().await.map(|()| done)
     }
 
-    fn build<'a>(&'a self, node: &'a Node, sink: &'a mut Local) -> BoxFuture<'a, Result<Imported>> {
+    fn build<'a>(&'a self, node: &'a Node, sink: &'a mut Local) -> BoxFuture<'a, Result<ImportedDag>> {
         Box::pin(async move {
             if let Some(ContentRef { cid, dag_size }) = node.content {
-                return Ok(Imported { cid: cid.0, dag_size, file_size: node.size });
+                return Ok(ImportedDag { cid: cid.0, dag_size, file_size: node.size });
             }
             let mut entries = Entries::default();
             let mut nodes = self.list(node);

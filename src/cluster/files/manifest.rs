@@ -7,7 +7,7 @@ use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::TreePath;
 use pinfold_base::runtime;
-use pinfold_ipfs::unixfs::ImportWish;
+use pinfold_ipfs::unixfs::ImportSettings;
 use pinfold_state::tree::{Claim, Entry, EntryKind, EntrySetting, Node, NodePath, Op, OpBatch};
 use pinfold_state::Command;
 use serde::{Deserialize, Serialize};
@@ -26,7 +26,7 @@ pub struct ManifestHead {
     /// Whether an unpin could end it. Merging anything else than its own content puts an end to that.
     pub added: bool,
     /// The import settings of the board's IPFS node.
-    pub import: ImportWish,
+    pub import: ImportSettings,
     /// The boards that an upload would go to.
     pub allocations: Vec<String>,
 }

@@ -10,7 +10,7 @@ use cid::Cid;
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::runtime;
-use pinfold_ipfs::unixfs::{self, Needed, Pruned};
+use pinfold_ipfs::unixfs::{self, NeededCids, PrunedFolder};
 use pinfold_ipfs::Block;
 use pinfold_state::tree::{
     unsettled, Bundle, Lookup as _, Node, NodePath, Op, ReplicationFactors, StoredCid,
@@ -40,11 +40,11 @@ impl Files {
         let cid = pin.cid;
         let needed = self.needed(cid).await?;
         let blocks = match unixfs::prune(&*self.blocks()?, cid, needed).await {
-            Ok(Pruned::Part(blocks)) if self.service.local.has_claims() => blocks,
-            Ok(Pruned::Part(_)) => return self.begin_split(&cid).await.map(|()| true),
+            Ok(PrunedFolder::Part(blocks)) if self.service.local.has_claims() => blocks,
+            Ok(PrunedFolder::Part(_)) => return self.begin_split(&cid).await.map(|()| true),
             // No file is left whose copies could be verified.
-            Ok(Pruned::Nothing) => return self.split(&cid).await.map(|()| true),
-            Ok(Pruned::Whole) => return Ok(false),
+            Ok(PrunedFolder::Nothing) => return self.split(&cid).await.map(|()| true),
+            Ok(PrunedFolder::Whole) => return Ok(false),
             Err(error) => {
                 log::warn!(target: "cluster", "cannot free deleted files of the folder {cid}: {error}");
                 return Ok(false);
@@ -60,10 +60,10 @@ impl Files {
     }
 
     /// The CIDs of the entries that a pin keeps.
-    pub(super) async fn needed(&self, pin: Cid) -> Result<Needed> {
+    pub(super) async fn needed(&self, pin: Cid) -> Result<NeededCids> {
         let tree = self.tree.clone();
         runtime::unblock(move || {
-            let mut needed = Needed::default();
+            let mut needed = NeededCids::default();
             let note = |trail: NodePath| {
                 let is_whole = |folder: &Node| folder.content.is_some() && folder.keeper == trail.node.keeper;
                 if let Some(cid) = trail.node.cid() {

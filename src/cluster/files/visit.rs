@@ -7,7 +7,7 @@ use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::path::{Name, TreePath};
 use pinfold_base::types::Role;
-use pinfold_ipfs::unixfs::{Attributes, BlockGetter, ImportWish};
+use pinfold_ipfs::unixfs::{Attributes, BlockGetter, ImportSettings};
 use pinfold_state::roster::TokenScope;
 use pinfold_state::tree::{EntryId, EntryKind, Lookup as _, Node, NodePath, Op};
 use pinfold_state::ShareLink;
@@ -110,7 +110,7 @@ impl DropBox {
                 .write_if(
                     condition,
                     &target,
-                    ImportWish::default(),
+                    ImportSettings::default(),
                     Attributes::default(),
                     None,
                     content.boxed(),

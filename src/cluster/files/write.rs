@@ -10,7 +10,7 @@ use futures::stream::{BoxStream, TryStreamExt as _};
 use pinfold_base::error::{Error, Result};
 use pinfold_base::input::path::Name;
 use pinfold_base::input::raw;
-use pinfold_ipfs::unixfs::{self, Attributes, FileImporter, ImportOptions, ImportWish};
+use pinfold_ipfs::unixfs::{self, Attributes, FileImporter, ImportOptions, ImportSettings};
 use pinfold_state::tree::{
     Entry, EntryKind, EntrySetting, FolderForm, Lookup as _, NodePath, Op, ReplicationFactors, StoredCid,
 };
@@ -43,7 +43,7 @@ impl Files {
     pub async fn write(
         &self,
         target: &Target,
-        wish: ImportWish,
+        wish: ImportSettings,
         about: Attributes,
         checksums: Option<&OnceLock<Checksums>>,
         content: BoxStream<'_, Result<Bytes>>,
@@ -56,7 +56,7 @@ impl Files {
         &self,
         condition: Option<Op>,
         target: &Target,
-        wish: ImportWish,
+        wish: ImportSettings,
         about: Attributes,
         checksums: Option<&OnceLock<Checksums>>,
         mut content: BoxStream<'_, Result<Bytes>>,
@@ -85,7 +85,7 @@ impl Files {
         &self,
         condition: Option<Op>,
         storing: Storing,
-        done: &unixfs::Imported,
+        done: &unixfs::ImportedDag,
         about: Attributes,
         checksums: Option<Checksums>,
         target: &Target,

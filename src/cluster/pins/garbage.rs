@@ -1,7 +1,7 @@
 //! What the cluster knows about garbage: which content this peer is to hold, and when a collection may begin.
 //!
 //! Between "the cluster keeps this" and "the IPFS node has pinned it" lie moments, a long queue, or a power cut. So a
-//! collection asks here first ([`Wanted`]). It must never: go by a state that may lack what a majority has acknowledged,
+//! collection asks here first ([`WantedContent`]). It must never: go by a state that may lack what a majority has acknowledged,
 //! or leave to the next time what was unpinned before it was asked for.
 
 use super::PinService;
@@ -11,7 +11,7 @@ use futures::stream::BoxStream;
 use futures::StreamExt;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
-use pinfold_ipfs::Wanted;
+use pinfold_ipfs::WantedContent;
 use pinfold_state::{PinMode, PinReader};
 use pinfold_tracker::StatusFilter;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -41,7 +41,7 @@ pub(crate) fn tell(service: &Arc<PinService>) {
 }
 
 #[async_trait]
-impl Wanted for WantedHere {
+impl WantedContent for WantedHere {
     async fn wanted(&self) -> Result<BoxStream<'static, Result<(Cid, PinMode)>>> {
         let service = self.service.upgrade().ok_or_else(|| Error::unavailable("this peer is stopping"))?;
         let local = &service.local;

@@ -11,7 +11,7 @@ use pinfold_base::error::Result;
 use pinfold_base::runtime::{self, Notify};
 use pinfold_base::types::{PublicScope, FOLLOW_KEY};
 use pinfold_base::worker::{Round, Worker};
-use pinfold_ipfs::public::{Offer, PublicNode};
+use pinfold_ipfs::public::{PublicNode, PublicRoot};
 use pinfold_ipfs::PinTask;
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::{EntryId, Lookup as _, Viewer, ROOT};
@@ -213,7 +213,7 @@ impl Keeper {
         }
         self.public_node.review(&|| {
             let folders = self.service.network.public_folders().into_iter().map(|(cid, since)| {
-                Ok(Offer {
+                Ok(PublicRoot {
                     content: PinTask::new(cid, PinMode::Recursive),
                     since,
                     needs_copy: true,

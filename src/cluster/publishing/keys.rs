@@ -14,8 +14,8 @@ use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
-use pinfold_ipfs::public::ipns::{self, Record};
-use pinfold_ipfs::public::names::{canonical, Pointer};
+use pinfold_ipfs::public::ipns::{self, IpnsRecord};
+use pinfold_ipfs::public::names::{canonical, NameTarget};
 use pinfold_net::rpc::Method;
 use pinfold_state::public::{NameKey, PublicChange, PublishedName, OWN_KEY};
 use pinfold_state::{version, Command};
@@ -156,7 +156,7 @@ impl PublishingService {
 }
 
 impl PublicNetwork {
-    pub(super) fn own_pointer(&self, id: &str) -> Result<Option<Pointer>> {
+    pub(super) fn own_pointer(&self, id: &str) -> Result<Option<NameTarget>> {
         self.local
             .publicity()?
             .keys
@@ -176,12 +176,12 @@ impl PublicNetwork {
         })
     }
 
-    fn signed(&self, key: &NameKey) -> Result<Option<Pointer>> {
+    fn signed(&self, key: &NameKey) -> Result<Option<NameTarget>> {
         let Some(PublishedName { value, sequence, lifetime, ttl }) = key.published.clone() else {
             return Ok(None);
         };
-        let record = Record { sequence, expires: Timestamp::now().plus(lifetime).trunc(), value, ttl };
-        Ok(Some(Pointer {
+        let record = IpnsRecord { sequence, expires: Timestamp::now().plus(lifetime).trunc(), value, ttl };
+        Ok(Some(NameTarget {
             record: record.sign(&keypair(&self.private_key(key)?)?)?,
             value: record.value,
             ttl,

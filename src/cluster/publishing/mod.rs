@@ -32,7 +32,7 @@ use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime::Notify;
 use pinfold_base::types::{PublicBoard, PublicScope, PublicStatus};
 use pinfold_config::EmbeddedSection;
-use pinfold_ipfs::public::names::Cache;
+use pinfold_ipfs::public::names::NameCache;
 use pinfold_ipfs::public::{Probe, PublicNode};
 use pinfold_net::rpc::Method;
 use pinfold_state::public::PublicChange;
@@ -67,7 +67,7 @@ pub struct PublicNetwork {
     switched: Notify,
     folders: keeper::Folders,
     /// Records of `ipfs routing put`.
-    imported: Cache,
+    imported: NameCache,
     /// The pins that follow a name, as of the last review.
     following: Mutex<Vec<Cid>>,
 }

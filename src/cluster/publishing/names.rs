@@ -12,7 +12,7 @@ use pinfold_base::input::content::{ContentPath, ContentRoot};
 use pinfold_base::runtime;
 use pinfold_base::types::{FOLLOW_KEY, PUBLIC_KEY};
 use pinfold_ipfs::public::ipns;
-use pinfold_ipfs::public::names::{canonical, Pointer};
+use pinfold_ipfs::public::names::{canonical, NameTarget};
 use pinfold_net::rpc::Method;
 use std::time::Duration;
 
@@ -22,7 +22,7 @@ const LIMIT: Duration = Duration::from_secs(60);
 const INSIDE: Duration = Duration::from_secs(3);
 
 /// One name; with true, past the cache.
-const LOOK_UP: Method<(String, bool), Pointer> = Method::of_holders("public.look_up", LIMIT);
+const LOOK_UP: Method<(String, bool), NameTarget> = Method::of_holders("public.look_up", LIMIT);
 /// The CID below a foreign root and these names.
 const DESCEND: Method<(Vec<u8>, Vec<Vec<u8>>), Vec<u8>> = Method::of_holders("public.descend", LIMIT);
 
@@ -60,13 +60,13 @@ pub struct Target {
 }
 
 /// Kubo's variable for fixed names: `example.org:/ipfs/CID,…`.
-fn fixed(name: &str) -> Option<Pointer> {
+fn fixed(name: &str) -> Option<NameTarget> {
     let all = std::env::var("IPFS_NS_MAP").ok()?;
     let (_, value) = all
         .split(',')
         .filter_map(|pair| pair.split_once(':'))
         .find(|(known, _)| known.eq_ignore_ascii_case(name))?;
-    Some(Pointer { value: value.to_owned(), ttl: Duration::ZERO, record: Vec::new() })
+    Some(NameTarget { value: value.to_owned(), ttl: Duration::ZERO, record: Vec::new() })
 }
 
 impl PublicNetwork {
@@ -86,17 +86,16 @@ impl PublicNetwork {
     }
 
     /// What one name points to, and whether that came from outside.
-    pub async fn look_up(&self, name: &str, fresh: bool) -> Result<(Pointer, bool)> {
+    pub async fn look_up(&self, name: &str, fresh: bool) -> Result<(NameTarget, bool)> {
         let name = canonical(name)?;
         if let Some(pointer) =
             fixed(&name).map_or_else(|| self.own_pointer(&name), |fixed| Ok(Some(fixed)))?
         {
             return Ok((pointer, false));
         }
-        let imported = self
-            .imported
-            .get(&name)
-            .and_then(|(pointer, age)| Some((Pointer::of(&ipns::parse(&name)?, pointer.record).ok()?, age)));
+        let imported = self.imported.get(&name).and_then(|(pointer, age)| {
+            Some((NameTarget::of(&ipns::parse(&name)?, pointer.record).ok()?, age))
+        });
         let found = match (&imported, self.envoy()) {
             (Some((pointer, age)), _) if !fresh && *age < pointer.ttl => return Ok((pointer.clone(), false)),
             (_, Ok(envoy)) => self.local.rpc.ask(envoy, &LOOK_UP, &(name, fresh)).await,
@@ -109,7 +108,7 @@ impl PublicNetwork {
 
     /// Takes in a record that was signed elsewhere, and unless `offline` passes it on.
     pub async fn import_record(&self, name: &PeerId, record: Vec<u8>, offline: bool) -> Result<()> {
-        let pointer = Pointer::of(name, record)?;
+        let pointer = NameTarget::of(name, record)?;
         let imported = &self.imported;
         let known = imported.get(&ipns::text(name)).map(|(known, _)| known.record);
         if !ipns::may_replace(&ipns::key(name), &pointer.record, known.as_deref()) {

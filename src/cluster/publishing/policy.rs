@@ -5,7 +5,7 @@ use cid::Cid;
 use libp2p::PeerId;
 use pinfold_base::error::Result;
 use pinfold_base::types::PublicScope;
-use pinfold_ipfs::public::Offer;
+use pinfold_ipfs::public::PublicRoot;
 use pinfold_ipfs::PinTask;
 use pinfold_state::tree::{Lookup as _, Tree, Viewer, DISCARDED, LINKED, REMOVED, ROOT};
 use pinfold_state::{mark_in, ClaimShare, ClaimShares, Pin, PinType};
@@ -106,10 +106,10 @@ impl Policy {
             && !self.servers.iter().any(|board| pin.is_allocated_to(board))
     }
 
-    pub(super) fn offer(&self, pin: Pin, tree: &Tree) -> Option<Offer> {
+    pub(super) fn offer(&self, pin: Pin, tree: &Tree) -> Option<PublicRoot> {
         let needs_copy = self.stands_in_for(&pin);
         let is_ours = pin.kind != PinType::Meta && (needs_copy || pin.is_allocated_to(&self.me));
-        (is_ours && is_public(&pin, self.scope, tree)).then(|| Offer {
+        (is_ours && is_public(&pin, self.scope, tree)).then(|| PublicRoot {
             content: PinTask { providers: pin.origins, ..PinTask::new(pin.cid, pin.mode) },
             since: pin.timestamp.secs,
             needs_copy,

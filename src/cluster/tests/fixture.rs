@@ -5,7 +5,7 @@ use libp2p::PeerId;
 use pinfold_base::runtime::block_on;
 use pinfold_base::worker::Workers;
 use pinfold_config::{ClusterConfig, ContentKeys, DiskMetric, PeerFolder, PinTrackerSection};
-use pinfold_ipfs::scripted::Scripted;
+use pinfold_ipfs::scripted::ScriptedNode;
 use pinfold_net::rpc::{Membership, Rpc};
 use pinfold_net::{Host, HostConfig};
 use pinfold_raft::wire_rpc::RpcTransport;
@@ -21,7 +21,7 @@ const OFTEN: Duration = Duration::from_millis(200);
 
 pub(super) struct Fixture {
     pub(super) cluster: Cluster,
-    pub(super) ipfs: Scripted,
+    pub(super) ipfs: ScriptedNode,
     _folder: tempfile::TempDir,
 }
 
@@ -46,7 +46,7 @@ impl Fixture {
         let consensus =
             Consensus::start(raft_config(me), StartMode::Found, log, state.clone(), wire.clone()).unwrap();
         wire.serve(&consensus);
-        let ipfs = Scripted::default();
+        let ipfs = ScriptedNode::default();
         let workers = Workers::default();
         let tracker = Tracker::start(
             me,

@@ -21,7 +21,7 @@ pub fn key(cid: &Cid) -> u64 {
 
 /// All blocks are known by their [`key`]s.
 #[derive(Default)]
-pub struct Completeness {
+pub struct CompletenessCheck {
     /// Blocks that have arrived, with everything below them.
     whole: HashSet<u64>,
     /// Other blocks that have arrived, and how many of their links are not whole.
@@ -30,10 +30,10 @@ pub struct Completeness {
     needed: HashMap<u64, Vec<u64>>,
 }
 
-impl Completeness {
-    pub fn of(roots: &[Cid]) -> Completeness {
+impl CompletenessCheck {
+    pub fn of(roots: &[Cid]) -> CompletenessCheck {
         let needed = stored_blocks(roots.to_vec()).into_iter().map(|root| (root, Vec::new())).collect();
-        Completeness { needed, ..Completeness::default() }
+        CompletenessCheck { needed, ..CompletenessCheck::default() }
     }
 
     /// Returns whether the block is new.
@@ -110,8 +110,8 @@ impl Completeness {
         self.needed.keys().filter(|block| !self.unfinished.contains_key(block)).count()
     }
 
-    /// Counts what another archive has whole as whole here, for [`Completeness::is_whole`].
-    pub fn include(&mut self, other: Completeness) {
+    /// Counts what another archive has whole as whole here, for [`CompletenessCheck::is_whole`].
+    pub fn include(&mut self, other: CompletenessCheck) {
         self.whole.extend(other.whole);
     }
 }
@@ -151,7 +151,7 @@ mod tests {
         let spoiled = [vec![0], vec![0, 1], vec![0, 1, 2, 3], vec![0, 3], vec![0, 3, 4], vec![]];
         for (lost, spoiled) in spoiled.iter().enumerate() {
             for (first, step) in (0..5).flat_map(|first| (1..5).map(move |step| (first, step))) {
-                let mut dag = Completeness::of(&[root.cid]);
+                let mut dag = CompletenessCheck::of(&[root.cid]);
                 for at in (0..5).map(|n| (first + n * step) % 5).filter(|at| *at != lost) {
                     assert_eq!((dag.add(blocks[at]), dag.add(blocks[at])), (Ok(true), Ok(false)));
                 }

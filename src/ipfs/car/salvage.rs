@@ -16,7 +16,7 @@ const PIECE: usize = 64 << 10;
 /// The first read is smaller, since most archives are.
 const FIRST_PIECE: usize = 4 << 10;
 
-pub struct Salvage {
+pub struct SalvageReader {
     buffer: BytesMut,
     /// What the archive should begin with, until that has been read.
     header: Option<Vec<u8>>,
@@ -24,11 +24,11 @@ pub struct Salvage {
     has_skipped: bool,
 }
 
-impl Salvage {
+impl SalvageReader {
     /// For a version 1 archive with one root.
-    pub fn of(root: &Cid) -> Salvage {
+    pub fn of(root: &Cid) -> SalvageReader {
         let header = Some(super::header(&[*root]));
-        Salvage { buffer: BytesMut::new(), header, has_ended: false, has_skipped: false }
+        SalvageReader { buffer: BytesMut::new(), header, has_ended: false, has_skipped: false }
     }
 
     /// Whether any bytes so far were neither the header nor an intact section.
@@ -104,7 +104,7 @@ mod tests {
             sections.push((*cid, start..archive.len()));
         }
         let read = |mut bytes: &[u8]| {
-            let mut salvage = Salvage::of(&cids[0]);
+            let mut salvage = SalvageReader::of(&cids[0]);
             let blocks = std::iter::from_fn(|| salvage.next(&mut bytes).expect("readable"));
             (blocks.map(|block| *block.cid.hash()).collect::<Vec<_>>(), salvage.has_skipped())
         };

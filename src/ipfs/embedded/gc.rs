@@ -5,16 +5,16 @@
 //! may have links, the collection waits a moment for it, and without it collects nothing: nobody knows what is alive below.
 //!
 //! The peer may be told to hold content that the node has no pin of yet: the log says so, the tracker is on its way, or
-//! the power went in between. What is here of it stays ([`Wanted`]): these may be the only copies. Only a full store gives up
+//! the power went in between. What is here of it stays ([`WantedContent`]): these may be the only copies. Only a full store gives up
 //! what it has in part, so that a pin that does not fit cannot block it: others have that whole. After damage that is not
 //! certain, so then every block of it stays.
 
 use super::blocks::{BlockStore, Durability, Hash};
 use super::node::Node;
-use super::pins::Pins;
-use super::walk::Walk;
+use super::pins::PinTable;
+use super::walk::DagWalk;
 use crate::unixfs::hash::{inline_content, RAW};
-use crate::{IpfsPin, Wanted};
+use crate::{IpfsPin, WantedContent};
 use bytes::Bytes;
 use cid::Cid;
 use futures::StreamExt;
@@ -36,15 +36,15 @@ const REPAIR_POLL: Duration = Duration::from_millis(50);
 
 /// What becomes of wanted content that has not arrived completely.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Partial {
+pub(super) enum PartialContent {
     Keep,
     Drop,
 }
 
 /// Ends the collection's protection however the collection ends.
-struct Collecting(BlockStore);
+struct CollectionGuard(BlockStore);
 
-impl Drop for Collecting {
+impl Drop for CollectionGuard {
     fn drop(&mut self) {
         self.0.end_collection();
     }
@@ -54,13 +54,13 @@ impl Drop for Collecting {
 /// how many bytes of removed blocks still take room on the disk.
 pub(super) async fn collect(
     node: &Node,
-    wanted: Option<Arc<dyn Wanted>>,
-    partial: Partial,
+    wanted: Option<Arc<dyn WantedContent>>,
+    partial: PartialContent,
     removed: async_channel::Sender<Result<Cid>>,
 ) -> Result<u64> {
     let Node { store, pins, .. } = node;
     store.begin_collection()?;
-    let _collecting = Collecting(store.clone());
+    let _collecting = CollectionGuard(store.clone());
     store.commit().await?;
     node.blocking(|node| node.store.verify_index()).await?;
     let mut live = mark(store, pins).await?;
@@ -118,7 +118,7 @@ pub(super) async fn collect_every(node: &Node, interval: Duration) {
 
 /// What became of a block that was to be removed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fate {
+pub enum RemovalOutcome {
     Removed,
     Absent,
     Pinned(PinnedBy),
@@ -137,10 +137,10 @@ pub enum PinnedBy {
 }
 
 /// Removes single blocks by the rules of a collection: never one that a pin reaches or somebody is at work with.
-pub(super) async fn remove(node: &Node, cids: Vec<Cid>) -> Result<Vec<(Cid, Fate)>> {
+pub(super) async fn remove(node: &Node, cids: Vec<Cid>) -> Result<Vec<(Cid, RemovalOutcome)>> {
     let Node { store, pins, .. } = node;
     store.begin_collection()?;
-    let _collecting = Collecting(store.clone());
+    let _collecting = CollectionGuard(store.clone());
     store.commit().await?;
     let wanted: Vec<Hash> =
         cids.iter().filter(|cid| inline_content(cid).is_none()).map(|cid| *cid.hash()).collect();
@@ -154,11 +154,11 @@ pub(super) async fn remove(node: &Node, cids: Vec<Cid>) -> Result<Vec<(Cid, Fate
     let gone = if free.is_empty() { Vec::new() } else { store.remove(free).await? };
     let fates = cids.into_iter().zip(present).map(|(cid, present)| {
         let fate = match held.get(cid.hash()) {
-            Some(by) => Fate::Pinned(*by),
+            Some(by) => RemovalOutcome::Pinned(*by),
             // An identity CID is its own content: there is nothing to remove, and it is no less gone.
-            None if inline_content(&cid).is_some() || gone.contains(cid.hash()) => Fate::Removed,
-            None if present => Fate::InUse,
-            None => Fate::Absent,
+            None if inline_content(&cid).is_some() || gone.contains(cid.hash()) => RemovalOutcome::Removed,
+            None if present => RemovalOutcome::InUse,
+            None => RemovalOutcome::Absent,
         };
         (cid, fate)
     });
@@ -166,9 +166,9 @@ pub(super) async fn remove(node: &Node, cids: Vec<Cid>) -> Result<Vec<(Cid, Fate
 }
 
 /// Which pins hold these blocks, one for each.
-async fn holders(store: &BlockStore, pins: &Pins, wanted: &[Hash]) -> Result<HashMap<Hash, PinnedBy>> {
+async fn holders(store: &BlockStore, pins: &PinTable, wanted: &[Hash]) -> Result<HashMap<Hash, PinnedBy>> {
     let mut held = HashMap::new();
-    let mut live = Walk::new();
+    let mut live = DagWalk::new();
     let mut after = None;
     loop {
         let (reader, from) = (pins.clone(), after);
@@ -196,7 +196,7 @@ async fn holders(store: &BlockStore, pins: &Pins, wanted: &[Hash]) -> Result<Has
 }
 
 /// Goes on with a walk below one more pinned root; `what` was not done when a block with unknown links is lost.
-async fn reach(store: &BlockStore, mut live: Walk, root: Cid, what: &str) -> Result<Walk> {
+async fn reach(store: &BlockStore, mut live: DagWalk, root: Cid, what: &str) -> Result<DagWalk> {
     live.begin(root);
     loop {
         let (walk, missing) = follow(store, live).await;
@@ -224,10 +224,10 @@ async fn repaired(store: &BlockStore, cid: Cid, root: Cid, what: &str) -> Result
 /// Marks all that is here of content without a pin; whether damage may have left it incomplete.
 async fn reach_remains(
     store: &BlockStore,
-    mut live: Walk,
+    mut live: DagWalk,
     root: Cid,
-    wanted: &dyn Wanted,
-) -> Result<(Walk, bool)> {
+    wanted: &dyn WantedContent,
+) -> Result<(DagWalk, bool)> {
     let (mut is_damaged, was_whole) = (false, wanted.was_whole(&root).await?);
     live.begin(root);
     loop {
@@ -265,7 +265,7 @@ async fn wait_for_repair(store: &BlockStore, cid: Cid) -> Result<Option<Bytes>> 
 }
 
 /// Goes on with a walk until a block is missing.
-async fn follow(store: &BlockStore, mut live: Walk) -> (Walk, Result<Option<Cid>>) {
+async fn follow(store: &BlockStore, mut live: DagWalk) -> (DagWalk, Result<Option<Cid>>) {
     while live.waits() {
         let reader = store.clone();
         let (walk, missing) = runtime::unblock(move || {
@@ -283,7 +283,7 @@ async fn follow(store: &BlockStore, mut live: Walk) -> (Walk, Result<Option<Cid>
 }
 
 /// Marks all that is here below a root; whether that is all of it.
-async fn reach_present(store: &BlockStore, mut live: Walk, root: Cid) -> Result<(Walk, bool)> {
+async fn reach_present(store: &BlockStore, mut live: DagWalk, root: Cid) -> Result<(DagWalk, bool)> {
     let mut is_whole = true;
     live.begin(root);
     loop {
@@ -308,11 +308,11 @@ async fn has_seen_damage(store: &BlockStore) -> Result<bool> {
 /// Adds what the peer is to hold, although the node has no pin of it yet.
 async fn mark_wanted(
     store: &BlockStore,
-    pins: &Pins,
-    wanted: &dyn Wanted,
-    partial: Partial,
-    mut live: Walk,
-) -> Result<Walk> {
+    pins: &PinTable,
+    wanted: &dyn WantedContent,
+    partial: PartialContent,
+    mut live: DagWalk,
+) -> Result<DagWalk> {
     let mut is_after_damage = has_seen_damage(store).await?;
     let mut has_recovered = true;
     let mut pages = wanted.wanted().await?.ready_chunks(PIN_PAGE);
@@ -340,7 +340,7 @@ async fn mark_wanted(
                 live = walk;
                 // This very walk may have found the damage.
                 is_after_damage = !is_whole && has_seen_damage(store).await?;
-                live.decide(is_whole || partial == Partial::Keep && !is_after_damage);
+                live.decide(is_whole || partial == PartialContent::Keep && !is_after_damage);
             }
             if is_after_damage {
                 let (walk, is_damaged) = reach_remains(store, live, root, wanted).await?;
@@ -355,8 +355,8 @@ async fn mark_wanted(
     Ok(live)
 }
 
-async fn mark(store: &BlockStore, pins: &Pins) -> Result<Walk> {
-    let mut live = Walk::new();
+async fn mark(store: &BlockStore, pins: &PinTable) -> Result<DagWalk> {
+    let mut live = DagWalk::new();
     let mut after = None;
     loop {
         let (reader, from) = (pins.clone(), after);

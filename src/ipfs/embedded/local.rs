@@ -5,8 +5,8 @@
 //! read checks its hash, and listings go page by page with no transaction held in between.
 
 use super::gc;
-use super::node::{Getter, Node};
-use super::{Embedded, Pace};
+use super::node::{Node, NodeGetter};
+use super::{EmbeddedNode, Pace};
 use crate::unixfs::hash::RAW;
 use crate::unixfs::BlockGetter;
 use async_trait::async_trait;
@@ -19,7 +19,7 @@ use pinfold_base::runtime;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-pub use super::gc::{Fate, PinnedBy};
+pub use super::gc::{PinnedBy, RemovalOutcome};
 
 /// Blocks of one page of a listing.
 const PAGE: usize = 1_000;
@@ -42,15 +42,15 @@ pub struct Traffic {
 }
 
 /// Remembers the totals of the last question.
-pub(super) struct Meter(Mutex<(Instant, Traffic)>);
+pub(super) struct TrafficMeter(Mutex<(Instant, Traffic)>);
 
-impl Default for Meter {
+impl Default for TrafficMeter {
     fn default() -> Self {
-        Meter(Mutex::new((Instant::now(), Traffic::default())))
+        TrafficMeter(Mutex::new((Instant::now(), Traffic::default())))
     }
 }
 
-impl Meter {
+impl TrafficMeter {
     fn read(&self, now: Instant, (total_in, total_out): (u64, u64)) -> Traffic {
         let mut last = self.0.lock();
         let (at, before) = *last;
@@ -88,13 +88,13 @@ impl BlockGetter for LocalGetter {
     }
 }
 
-impl Embedded {
+impl EmbeddedNode {
     /// A reader of blocks: of this disk and, unless `offline`, of the neighbours. What is fetched is not stored.
     pub fn reader(&self, offline: bool) -> Arc<dyn BlockGetter> {
         if offline {
             Arc::new(LocalGetter(self.node.clone()))
         } else {
-            Arc::new(Getter::new(&self.node))
+            Arc::new(NodeGetter::new(&self.node))
         }
     }
 
@@ -183,7 +183,7 @@ impl Embedded {
     /// # Errors
     /// When a collection runs, when a pinned DAG is incomplete (below a missing block nobody knows what is alive), or
     /// the disk fails. Nothing was removed then.
-    pub async fn remove_blocks(&self, cids: Vec<Cid>) -> Result<Vec<(Cid, Fate)>> {
+    pub async fn remove_blocks(&self, cids: Vec<Cid>) -> Result<Vec<(Cid, RemovalOutcome)>> {
         let _held = self.node.hold_collections()?;
         gc::remove(&self.node, cids).await
     }
@@ -220,7 +220,7 @@ mod tests {
 
     #[test]
     fn rates_are_those_since_the_last_question() {
-        let meter = Meter::default();
+        let meter = TrafficMeter::default();
         let start = Instant::now();
         let first = meter.read(start + Duration::from_secs(2), (2_000, 400));
         assert!((990.0..=1_000.0).contains(&first.rate_in) && first.total_out == 400, "{first:?}");

@@ -19,28 +19,28 @@ pub mod blocks;
 mod gc;
 pub mod local;
 mod node;
-mod outside;
 mod pins;
+mod public_source;
 mod repair;
 #[cfg(test)]
 mod tests;
 mod walk;
 
 use super::unixfs::{self, BlockGetter};
-use super::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoStat, Wanted};
+use super::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, PinProgress, PinTask, RepoStat, WantedContent};
 use async_trait::async_trait;
 use bitswap::Bitswap;
-pub use blocks::{survey, Lease, Receipt};
-pub use node::Fetch;
-pub use outside::{Outside, Purpose};
+pub use blocks::{survey, Lease, PendingWrite};
+pub use node::FetchSession;
 use pinfold_base::error::Result;
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::runtime;
 use pinfold_base::types::PinMode;
 use pinfold_config::EmbeddedSection;
 use pinfold_net::{Host, HostConfig, HostKeys};
+pub use public_source::{FetchPurpose, PublicSource};
 pub use repair::Pace;
-pub(super) use walk::Walk;
+pub(super) use walk::DagWalk;
 
 use blocks::{BlockStore, StoreConfig};
 use bytes::Bytes;
@@ -48,7 +48,7 @@ use cid::Cid;
 use futures::stream::BoxStream;
 use libp2p::multiaddr::Protocol;
 use libp2p::{Multiaddr, PeerId};
-use node::{Getter, Node};
+use node::{Node, NodeGetter};
 use parking_lot::Mutex;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -83,7 +83,7 @@ pub struct EmbeddedConfig {
     /// Service name and interval of multicast discovery; `None` is off.
     pub mdns: Option<(String, Duration)>,
     pub max_connections: usize,
-    pub import: unixfs::ImportWish,
+    pub import: unixfs::ImportSettings,
 }
 
 impl EmbeddedConfig {
@@ -105,14 +105,14 @@ impl EmbeddedConfig {
             keys: HostKeys::default(),
             mdns: None,
             max_connections: Self::MAX_CONNECTIONS,
-            import: unixfs::ImportWish::default(),
+            import: unixfs::ImportSettings::default(),
         }
     }
 }
 
 /// A running embedded node. Clones share it.
 #[derive(Clone)]
-pub struct Embedded {
+pub struct EmbeddedNode {
     node: Node,
     host: Host,
     bitswap: Bitswap,
@@ -122,18 +122,18 @@ pub struct Embedded {
     /// Fetches lost blocks again, until the node is closed.
     repairing: Arc<Mutex<Option<smol::Task<()>>>>,
     public_key: libp2p::identity::PublicKey,
-    meter: Arc<local::Meter>,
-    import: Arc<unixfs::ImportWish>,
+    meter: Arc<local::TrafficMeter>,
+    import: Arc<unixfs::ImportSettings>,
 }
 
-impl Embedded {
+impl EmbeddedNode {
     /// Opens the folder and starts the node's own swarm.
-    pub async fn open(config: EmbeddedConfig) -> Result<Embedded> {
-        let store = Embedded::open_store(&config).await?;
-        Embedded::open_on(store, config).await
+    pub async fn open(config: EmbeddedConfig) -> Result<EmbeddedNode> {
+        let store = EmbeddedNode::open_store(&config).await?;
+        EmbeddedNode::open_on(store, config).await
     }
 
-    /// The first half of [`Embedded::open`], which has to do with the disk.
+    /// The first half of [`EmbeddedNode::open`], which has to do with the disk.
     pub async fn open_store(config: &EmbeddedConfig) -> Result<BlockStore> {
         let mut store = StoreConfig::new(config.folder.clone(), config.storage_max);
         store.segment_size = config.segment_size;
@@ -146,7 +146,7 @@ impl Embedded {
     }
 
     /// The second half, which has to do with the network.
-    pub async fn open_on(store: BlockStore, config: EmbeddedConfig) -> Result<Embedded> {
+    pub async fn open_on(store: BlockStore, config: EmbeddedConfig) -> Result<EmbeddedNode> {
         let agent = format!("pinfold/{}", pinfold_base::VERSION);
         let public_key = config.keypair.public();
         let host = Host::start(HostConfig {
@@ -176,7 +176,7 @@ impl Embedded {
         });
         let repairer = node.clone();
         let repairing = runtime::spawn(async move { repairer.repair_lost().await });
-        Ok(Embedded {
+        Ok(EmbeddedNode {
             node,
             host,
             bitswap,
@@ -202,16 +202,16 @@ impl Embedded {
     }
 
     /// Whether the two are clones.
-    pub fn is(&self, other: &Embedded) -> bool {
+    pub fn is(&self, other: &EmbeddedNode) -> bool {
         Arc::ptr_eq(&self.node.outside, &other.node.outside)
     }
 
     /// Attaches the public network, or with `None` detaches it.
-    pub fn attach(&self, outside: Option<Arc<dyn Outside>>) {
+    pub fn attach(&self, outside: Option<Arc<dyn PublicSource>>) {
         *self.node.outside.write() = outside;
     }
 
-    /// Fetches content without pinning it. Only [`Wanted`] keeps it from being collected.
+    /// Fetches content without pinning it. Only [`WantedContent`] keeps it from being collected.
     pub async fn copy(&self, task: PinTask) -> Result<()> {
         self.node.bring(task, Arc::new(|_| ())).await.map(drop)
     }
@@ -231,7 +231,7 @@ impl Embedded {
     }
 
     /// For the latest pin or unpin of a CID, if that still needs a flush.
-    pub fn receipt(&self, cid: &Cid) -> Option<Receipt> {
+    pub fn receipt(&self, cid: &Cid) -> Option<PendingWrite> {
         self.node.pins.receipt(cid)
     }
 
@@ -245,8 +245,8 @@ impl Embedded {
 }
 
 #[async_trait]
-impl Ipfs for Embedded {
-    fn embedded(&self) -> Option<Embedded> {
+impl Ipfs for EmbeddedNode {
+    fn embedded(&self) -> Option<EmbeddedNode> {
         Some(self.clone())
     }
 
@@ -256,11 +256,11 @@ impl Ipfs for Embedded {
         Ok(IpfsId { id, addresses, agent: self.agent.clone() })
     }
 
-    async fn pin(&self, request: PinTask, progress: Progress) -> Result<()> {
-        Receipt::flush_any(self.stage_pin(request, progress).await?).await
+    async fn pin(&self, request: PinTask, progress: PinProgress) -> Result<()> {
+        PendingWrite::flush_any(self.stage_pin(request, progress).await?).await
     }
 
-    async fn stage_pin(&self, request: PinTask, progress: Progress) -> Result<Option<Receipt>> {
+    async fn stage_pin(&self, request: PinTask, progress: PinProgress) -> Result<Option<PendingWrite>> {
         let (cid, _dials) = (request.cid, self.dial(&request.providers));
         self.node.pin(request, progress).await.map(|()| self.receipt(&cid))
     }
@@ -269,7 +269,7 @@ impl Ipfs for Embedded {
         self.node.verify(*cid, mode).await
     }
 
-    async fn repair(&self, request: PinTask, progress: Progress) -> Result<()> {
+    async fn repair(&self, request: PinTask, progress: PinProgress) -> Result<()> {
         let _dials = self.dial(&request.providers);
         self.node.repair(request, progress).await
     }
@@ -282,10 +282,10 @@ impl Ipfs for Embedded {
     }
 
     async fn unpin(&self, cid: &Cid) -> Result<()> {
-        Receipt::flush_any(self.stage_unpin(cid).await?).await
+        PendingWrite::flush_any(self.stage_unpin(cid).await?).await
     }
 
-    async fn stage_unpin(&self, cid: &Cid) -> Result<Option<Receipt>> {
+    async fn stage_unpin(&self, cid: &Cid) -> Result<Option<PendingWrite>> {
         self.node.unpin(*cid).await.map(|()| self.receipt(cid))
     }
 
@@ -309,7 +309,7 @@ impl Ipfs for Embedded {
         self.node.put_blocks(self.node.store.number_of(lease)?, blocks).await
     }
 
-    fn heed(&self, wanted: Arc<dyn Wanted>) {
+    fn heed(&self, wanted: Arc<dyn WantedContent>) {
         self.node.heed(wanted);
     }
 
@@ -336,14 +336,14 @@ impl Ipfs for Embedded {
     }
 
     async fn resolve(&self, path: &ContentPath) -> Result<Cid> {
-        unixfs::resolve(&Getter::new(&self.node), path).await
+        unixfs::resolve(&NodeGetter::new(&self.node), path).await
     }
 
     fn block_reader(&self, fetch: bool) -> Result<Arc<dyn BlockGetter>> {
         Ok(self.reader(!fetch))
     }
 
-    async fn import_settings(&self) -> Result<unixfs::ImportWish> {
+    async fn import_settings(&self) -> Result<unixfs::ImportSettings> {
         Ok((*self.import).clone())
     }
 

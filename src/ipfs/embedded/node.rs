@@ -1,16 +1,16 @@
 //! The embedded node without its network: pins, reads and collections over a block store and *some* [`Exchange`].
 //!
-//! The tests drive this very code with an exchange in memory; [`super::Embedded`] gives it Bitswap.
+//! The tests drive this very code with an exchange in memory; [`super::EmbeddedNode`] gives it Bitswap.
 
 use super::blocks::{BlockStore, Durability, Lease, LeaseId};
-use super::outside::{Purpose, Session, Slot};
-use super::pins::Pins;
-use super::walk::{Reading, Walk};
+use super::pins::PinTable;
+use super::public_source::{FallbackSession, FetchPurpose, PublicSourceSlot};
+use super::walk::{DagWalk, ReadPolicy};
 use super::{bitswap, gc};
-use crate::damage::Reporter;
+use crate::damage::DamageReporter;
 use crate::unixfs::BlockGetter;
 use crate::PinTask;
-use crate::{Block, IpfsPin, Progress, Wanted};
+use crate::{Block, IpfsPin, PinProgress, WantedContent};
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
@@ -50,14 +50,14 @@ const REST_AFTER_COLLECTION: u32 = 10;
 /// Where blocks come from that are not here.
 pub(super) trait Exchange: Send + Sync + 'static {
     /// A group of fetches that belong together.
-    fn session(&self) -> Box<dyn Fetch>;
+    fn session(&self) -> Box<dyn FetchSession>;
     /// These blocks are here now.
     fn notify(&self, cids: &[Cid]);
 }
 
 /// A group of fetches. Waits until the block comes; the caller sets the limit; dropping a fetch cancels it.
 #[async_trait]
-pub trait Fetch: Send + Sync {
+pub trait FetchSession: Send + Sync {
     /// One block, its hash checked.
     async fn fetch(&self, cid: Cid) -> Result<Bytes>;
 
@@ -68,7 +68,7 @@ pub trait Fetch: Send + Sync {
 }
 
 impl Exchange for bitswap::Bitswap {
-    fn session(&self) -> Box<dyn Fetch> {
+    fn session(&self) -> Box<dyn FetchSession> {
         Box::new(bitswap::Bitswap::session(self))
     }
 
@@ -78,7 +78,7 @@ impl Exchange for bitswap::Bitswap {
 }
 
 #[async_trait]
-impl Fetch for bitswap::Session {
+impl FetchSession for bitswap::Session {
     async fn fetch(&self, cid: Cid) -> Result<Bytes> {
         bitswap::Session::fetch(self, cid).await
     }
@@ -88,16 +88,16 @@ impl Fetch for bitswap::Session {
 #[derive(Clone)]
 pub(super) struct Node {
     pub(super) store: BlockStore,
-    pub(super) pins: Pins,
+    pub(super) pins: PinTable,
     pub(super) exchange: Arc<dyn Exchange>,
-    pub(super) outside: Slot,
-    pub(super) reporter: Reporter,
+    pub(super) outside: PublicSourceSlot,
+    pub(super) reporter: DamageReporter,
     /// Notified when no block is lost any more.
     pub(super) all_back: Arc<Notify>,
     /// No progress for this long is the end of a pin or a read.
     timeout: Duration,
     /// What the peer is to hold, once it can tell.
-    wanted: Arc<RwLock<Option<Arc<dyn Wanted>>>>,
+    wanted: Arc<RwLock<Option<Arc<dyn WantedContent>>>>,
     /// Held by the one collection.
     collecting: Arc<smol::lock::Mutex<()>>,
     /// When the last collection for want of room ended, and how long it took.
@@ -106,14 +106,14 @@ pub(super) struct Node {
 
 impl Node {
     pub(super) fn new(store: BlockStore, exchange: Arc<dyn Exchange>, timeout: Duration) -> Self {
-        let pins = Pins::new(store.clone());
+        let pins = PinTable::new(store.clone());
         Node {
             store,
             pins,
             exchange,
             timeout,
-            outside: Slot::default(),
-            reporter: Reporter::default(),
+            outside: PublicSourceSlot::default(),
+            reporter: DamageReporter::default(),
             all_back: Arc::default(),
             wanted: Arc::default(),
             collecting: Arc::default(),
@@ -122,7 +122,7 @@ impl Node {
     }
 
     /// From now on collections ask what the peer is to hold.
-    pub(super) fn heed(&self, wanted: Arc<dyn Wanted>) {
+    pub(super) fn heed(&self, wanted: Arc<dyn WantedContent>) {
         *self.wanted.write() = Some(wanted);
     }
 
@@ -146,7 +146,7 @@ impl Node {
     }
 
     /// See [`crate::Ipfs::stage_pin`].
-    pub(super) async fn pin(&self, task: PinTask, progress: Progress) -> Result<()> {
+    pub(super) async fn pin(&self, task: PinTask, progress: PinProgress) -> Result<()> {
         let wanted = match task.mode {
             PinMode::Recursive => IpfsPin::Recursive,
             PinMode::Direct => IpfsPin::Direct,
@@ -158,18 +158,18 @@ impl Node {
             }
             return Ok(());
         }
-        self.fetch_and_pin(task, progress, Reading::Linkable).await
+        self.fetch_and_pin(task, progress, ReadPolicy::Linkable).await
     }
 
     /// See [`crate::Ipfs::repair`].
-    pub(super) async fn repair(&self, task: PinTask, progress: Progress) -> Result<()> {
+    pub(super) async fn repair(&self, task: PinTask, progress: PinProgress) -> Result<()> {
         // Damaged blocks that a reader has just noticed leave the index first.
         self.store.commit().await?;
-        self.fetch_and_pin(task, progress, Reading::Branches).await?;
+        self.fetch_and_pin(task, progress, ReadPolicy::Branches).await?;
         self.store.commit().await
     }
 
-    async fn fetch_and_pin(&self, task: PinTask, progress: Progress, reading: Reading) -> Result<()> {
+    async fn fetch_and_pin(&self, task: PinTask, progress: PinProgress, reading: ReadPolicy) -> Result<()> {
         let (cid, mode) = (task.cid, task.mode);
         let losses = self.store.losses();
         let generation = losses.generation();
@@ -187,14 +187,14 @@ impl Node {
     }
 
     /// Stores all blocks of a pin durably; they stay at least as long as the lease.
-    pub(super) async fn bring(&self, task: PinTask, progress: Progress) -> Result<Lease> {
-        let lease = self.fetch_dag(task, progress, Reading::Linkable).await?;
+    pub(super) async fn bring(&self, task: PinTask, progress: PinProgress) -> Result<Lease> {
+        let lease = self.fetch_dag(task, progress, ReadPolicy::Linkable).await?;
         self.store.sync().await.map(|()| lease)
     }
 
-    async fn fetch_dag(&self, task: PinTask, progress: Progress, reading: Reading) -> Result<Lease> {
+    async fn fetch_dag(&self, task: PinTask, progress: PinProgress, reading: ReadPolicy) -> Result<Lease> {
         let (cid, mode, lease) = (task.cid, task.mode, self.lease().await);
-        let session = self.session(Purpose::Pin(Arc::new(task)));
+        let session = self.session(FetchPurpose::Pin(Arc::new(task)));
         match mode {
             PinMode::Recursive => self.fetch_all(&session, cid, reading, lease.id(), &progress).await?,
             PinMode::Direct => self.fetch_one(&session, cid, lease.id(), &progress).await?,
@@ -202,8 +202,8 @@ impl Node {
         Ok(lease)
     }
 
-    fn session(&self, purpose: Purpose) -> Session {
-        Session::new(self.exchange.session(), self.outside.clone(), purpose)
+    fn session(&self, purpose: FetchPurpose) -> FallbackSession {
+        FallbackSession::new(self.exchange.session(), self.outside.clone(), purpose)
     }
 
     /// Somebody begins to work on blocks that belong together.
@@ -213,10 +213,10 @@ impl Node {
 
     async fn fetch_one(
         &self,
-        session: &Session,
+        session: &FallbackSession,
         cid: Cid,
         lease: LeaseId,
-        progress: &Progress,
+        progress: &PinProgress,
     ) -> Result<()> {
         let here = self.blocking(move |node| {
             node.store.touch(lease, cid.hash());
@@ -235,13 +235,13 @@ impl Node {
     /// [`WINDOW`] blocks at once, and walked on when it comes. More are asked for while those that came are written.
     async fn fetch_all(
         &self,
-        session: &Session,
+        session: &FallbackSession,
         root: Cid,
-        reading: Reading,
+        reading: ReadPolicy,
         lease: LeaseId,
-        progress: &Progress,
+        progress: &PinProgress,
     ) -> Result<()> {
-        let mut walk = Walk::reading(reading);
+        let mut walk = DagWalk::reading(reading);
         walk.begin(root);
         let mut fetching = FuturesUnordered::new();
         let mut wanted = HashSet::new();
@@ -310,7 +310,7 @@ impl Node {
         Ok(())
     }
 
-    fn nobody_has(&self, session: &dyn Fetch, root: &Cid, missing: &Cid) -> Error {
+    fn nobody_has(&self, session: &dyn FetchSession, root: &Cid, missing: &Cid) -> Error {
         let outside = match session.progress() {
             Some(progress) => format!("On the public network: {progress}"),
             None => "Content on the public network needs `pinfold public` and `pin add --public`".to_owned(),
@@ -322,7 +322,7 @@ impl Node {
         ))
     }
 
-    async fn fetch(&self, session: &dyn Fetch, cid: Cid) -> Result<Bytes> {
+    async fn fetch(&self, session: &dyn FetchSession, cid: Cid) -> Result<Bytes> {
         match runtime::timeout(self.timeout, "", session.fetch(cid)).await {
             Err(error) if error.kind() == Kind::Timeout => Err(self.nobody_has(session, &cid, &cid)),
             other => other,
@@ -369,7 +369,7 @@ impl Node {
             let (_held, began) = (held, Instant::now());
             // Nobody wants to hear what was removed.
             let (removed, _) = async_channel::bounded(1);
-            let result = gc::collect(&node, wanted, gc::Partial::Drop, removed).await;
+            let result = gc::collect(&node, wanted, gc::PartialContent::Drop, removed).await;
             *node.tidied.lock() = Some((Instant::now(), began.elapsed()));
             match &result {
                 Ok(_) => log::info!("the IPFS store was full: garbage was collected"),
@@ -418,7 +418,7 @@ impl Node {
             Ok(Some(block)) => Ok(block),
             Ok(None) if !fetch => Err(Error::not_found(format!("block {cid} is not stored here"))),
             Err(error) if !fetch || error.kind() != Kind::Corrupt => Err(error),
-            Ok(None) | Err(_) => self.fetch(&self.session(Purpose::Read), cid).await,
+            Ok(None) | Err(_) => self.fetch(&self.session(FetchPurpose::Read), cid).await,
         }
     }
 
@@ -460,7 +460,7 @@ impl Node {
         let wanted = self.wanted.read().clone();
         let task = runtime::spawn(async move {
             let _held = held;
-            let failed = match gc::collect(&node, wanted, gc::Partial::Keep, sender.clone()).await {
+            let failed = match gc::collect(&node, wanted, gc::PartialContent::Keep, sender.clone()).await {
                 Ok(left) if left < LEFT_WORTH_TELLING => return,
                 Ok(left) => Error::full(format!(
                     "{} MiB of what was removed still take up space: what is kept lies between it, and there is no room to \
@@ -496,19 +496,19 @@ where
 }
 
 /// Blocks for the UnixFS reader: from here or from the exchange.
-pub(super) struct Getter {
+pub(super) struct NodeGetter {
     node: Node,
-    session: Session,
+    session: FallbackSession,
 }
 
-impl Getter {
+impl NodeGetter {
     pub(super) fn new(node: &Node) -> Self {
-        Getter { node: node.clone(), session: node.session(Purpose::Read) }
+        NodeGetter { node: node.clone(), session: node.session(FetchPurpose::Read) }
     }
 }
 
 #[async_trait]
-impl BlockGetter for Getter {
+impl BlockGetter for NodeGetter {
     async fn get(&self, cid: &Cid) -> Result<Bytes> {
         let wanted = *cid;
         let block = match self.node.blocking(move |node| node.store.get(&wanted)).await {

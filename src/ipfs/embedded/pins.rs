@@ -3,7 +3,7 @@
 //! A pin reaches the disk after its last block, never before, so a recorded pin is complete. Pins are kept by CID
 //! as it was given, so that version 0 and 1 of the same content are two pins of one set of blocks, as in Kubo.
 
-use super::blocks::{BlockStore, Receipt};
+use super::blocks::{BlockStore, PendingWrite};
 use crate::IpfsPin;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
@@ -18,13 +18,13 @@ const SUMMED: u8 = 2;
 
 /// The pins. Reads block.
 #[derive(Clone)]
-pub(super) struct Pins {
+pub(super) struct PinTable {
     store: BlockStore,
 }
 
-impl Pins {
+impl PinTable {
     pub(super) fn new(store: BlockStore) -> Self {
-        Pins { store }
+        PinTable { store }
     }
 
     pub(super) fn get(&self, cid: &Cid) -> Result<IpfsPin> {
@@ -43,7 +43,7 @@ impl Pins {
         self.store.set_pin_row(key, row).await
     }
 
-    pub(super) fn receipt(&self, cid: &Cid) -> Option<Receipt> {
+    pub(super) fn receipt(&self, cid: &Cid) -> Option<PendingWrite> {
         self.store.pin_receipt(&cid::key(cid))
     }
 

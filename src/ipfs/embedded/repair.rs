@@ -4,9 +4,9 @@
 //! milliseconds. And the pins are walked to learn which of them lack it, so that the peer stops counting those copies and
 //! has them repaired. Both start from the store's durable list, so a restart forgets nothing.
 
-use super::blocks::{Durability, Hash, Receipt};
+use super::blocks::{Durability, Hash, PendingWrite};
 use super::node::Node;
-use super::walk::{Reading, Walk};
+use super::walk::{DagWalk, ReadPolicy};
 use crate::unixfs::hash::RAW;
 use crate::{Damage, IpfsPin};
 use cid::Cid;
@@ -56,11 +56,12 @@ impl Node {
             (IpfsPin::Recursive, _) | (IpfsPin::Direct, PinMode::Direct)
         );
         // Another board may drop its copy on the strength of this one.
-        Receipt::flush_any(self.pins.receipt(&cid)).await?;
+        PendingWrite::flush_any(self.pins.receipt(&cid)).await?;
         // Without a pin, a missing block is not damage: it may never have been here.
         let on_missing = if pinned { OnMissing::Record } else { OnMissing::Stop };
-        let (_, whole) =
-            self.walk_copy(Walk::reading(Reading::Everything), cid, mode, on_missing, Pace::Full).await?;
+        let (_, whole) = self
+            .walk_copy(DagWalk::reading(ReadPolicy::Everything), cid, mode, on_missing, Pace::Full)
+            .await?;
         if pinned && !whole {
             self.reporter.report(Damage::Pin(cid)).await;
         }
@@ -69,13 +70,13 @@ impl Node {
 
     /// Whether every block of a DAG is in the index.
     pub(super) async fn is_complete(&self, cid: Cid) -> Result<bool> {
-        let walk = Walk::reading(Reading::Branches);
+        let walk = DagWalk::reading(ReadPolicy::Branches);
         Ok(self.walk_copy(walk, cid, PinMode::Recursive, OnMissing::Stop, Pace::Full).await?.1)
     }
 
     pub(super) async fn report_if_incomplete(&self, cid: Cid, mode: PinMode) -> Result<()> {
         let (_, whole) = self
-            .walk_copy(Walk::reading(Reading::Branches), cid, mode, OnMissing::Record, Pace::Full)
+            .walk_copy(DagWalk::reading(ReadPolicy::Branches), cid, mode, OnMissing::Record, Pace::Full)
             .await?;
         if !whole {
             self.reporter.report(Damage::Pin(cid)).await;
@@ -86,12 +87,12 @@ impl Node {
     /// Continues a walk below one more root. Returns whether nothing is missing there.
     async fn walk_copy(
         &self,
-        mut walk: Walk,
+        mut walk: DagWalk,
         root: Cid,
         mode: PinMode,
         on_missing: OnMissing,
         pace: Pace,
-    ) -> Result<(Walk, bool)> {
+    ) -> Result<(DagWalk, bool)> {
         // A direct pin keeps one block, whatever it links to.
         walk.begin(if mode == PinMode::Direct { Cid::new_v1(RAW, *root.hash()) } else { root });
         let mut whole = true;
@@ -125,7 +126,7 @@ impl Node {
         self.store.commit().await?;
         self.blocking(|node| node.store.verify_index()).await?;
         let generation = self.store.losses().generation();
-        let mut walk = Walk::reading(Reading::Branches);
+        let mut walk = DagWalk::reading(ReadPolicy::Branches);
         let mut incomplete = 0;
         let mut after = None;
         loop {

@@ -1,12 +1,12 @@
 //! Pins, reads and collections of the embedded node over an exchange in memory.
 
 use super::blocks::{Durability, StoreConfig};
-use super::node::{Exchange, Fetch};
+use super::node::{Exchange, FetchSession};
 use super::*;
 use crate::unixfs::hash::{cid_of, DAG_CBOR, DAG_PB, RAW};
 use crate::unixfs::{
     build_directory, Attributes, BlockGetter, BlockSink, Chunker, Entries, FileImporter, ImportOptions,
-    Imported,
+    ImportedDag,
 };
 use futures::StreamExt;
 use parking_lot::Mutex;
@@ -38,14 +38,14 @@ impl Drop for Running {
 }
 
 impl Exchange for Neighbour {
-    fn session(&self) -> Box<dyn Fetch> {
+    fn session(&self) -> Box<dyn FetchSession> {
         Box::new(self.clone())
     }
     fn notify(&self, _: &[Cid]) {}
 }
 
 #[async_trait]
-impl Fetch for Neighbour {
+impl FetchSession for Neighbour {
     async fn fetch(&self, cid: Cid) -> Result<Bytes> {
         let now = self.0.running.fetch_add(1, Ordering::SeqCst) + 1;
         let _running = Running(self.0.clone());
@@ -119,7 +119,7 @@ impl Bench {
     }
 }
 
-async fn make_tree(sink: &mut Neighbour, seed: u64, files: usize) -> Imported {
+async fn make_tree(sink: &mut Neighbour, seed: u64, files: usize) -> ImportedDag {
     let options = ImportOptions { chunker: Chunker::Size(1_000), ..ImportOptions::default() };
     let mut entries = Entries::default();
     for n in 0..files {
@@ -136,7 +136,7 @@ fn path(text: &str) -> ContentPath {
     ContentPath::parse(text).unwrap()
 }
 
-fn quiet() -> Progress {
+fn quiet() -> PinProgress {
     Arc::new(|_| {})
 }
 
@@ -146,7 +146,7 @@ fn a_recursive_pin_brings_every_block_and_survives_a_restart() {
     let (root, blocks) = bench.tree(1, 20);
     let reached = Arc::new(AtomicU64::new(0));
     let seen = reached.clone();
-    let progress: Progress = Arc::new(move |n| {
+    let progress: PinProgress = Arc::new(move |n| {
         assert!(n >= seen.swap(n, Ordering::SeqCst), "progress goes back");
     });
     block_on(bench.node.pin(PinTask::new(root, PinMode::Recursive), progress)).unwrap();
@@ -162,7 +162,7 @@ fn a_recursive_pin_brings_every_block_and_survives_a_restart() {
 
 #[test]
 fn single_blocks_are_removed_unless_a_pin_holds_them() {
-    use gc::{Fate, PinnedBy};
+    use gc::{PinnedBy, RemovalOutcome};
     let bench = Bench::new();
     let (root, blocks) = bench.tree(1, 6);
     let (direct, free) = (cid_of(1, RAW, b"direct"), cid_of(1, RAW, b"free"));
@@ -177,13 +177,13 @@ fn single_blocks_are_removed_unless_a_pin_holds_them() {
     let remove = |cids: Vec<Cid>| block_on(gc::remove(&bench.node, cids));
     let fates = remove(vec![root, below, other, direct, free, absent, inline]).unwrap();
     let want = [
-        Fate::Pinned(PinnedBy::Recursive),
-        Fate::Pinned(PinnedBy::Via(root)),
-        Fate::Pinned(PinnedBy::Via(root)),
-        Fate::Pinned(PinnedBy::Direct),
-        Fate::Removed,
-        Fate::Absent,
-        Fate::Removed,
+        RemovalOutcome::Pinned(PinnedBy::Recursive),
+        RemovalOutcome::Pinned(PinnedBy::Via(root)),
+        RemovalOutcome::Pinned(PinnedBy::Via(root)),
+        RemovalOutcome::Pinned(PinnedBy::Direct),
+        RemovalOutcome::Removed,
+        RemovalOutcome::Absent,
+        RemovalOutcome::Removed,
     ];
     assert_eq!(fates.into_iter().map(|(_, fate)| fate).collect::<Vec<_>>(), want);
     assert!(!bench.has(&free) && bench.has(&below) && bench.has(&direct));
@@ -191,9 +191,9 @@ fn single_blocks_are_removed_unless_a_pin_holds_them() {
     block_on(bench.node.store.put(vec![(free, Bytes::from_static(b"free"))], Durability::Flushed)).unwrap();
     let lease = bench.node.store.lease();
     bench.node.store.touch(lease.id(), free.hash());
-    assert_eq!(remove(vec![free]).unwrap(), [(free, Fate::InUse)]);
+    assert_eq!(remove(vec![free]).unwrap(), [(free, RemovalOutcome::InUse)]);
     drop(lease);
-    assert_eq!(remove(vec![free]).unwrap(), [(free, Fate::Removed)]);
+    assert_eq!(remove(vec![free]).unwrap(), [(free, RemovalOutcome::Removed)]);
     // A pin that has lost a block leaves no doubt: nothing goes.
     block_on(bench.node.store.put(vec![(free, Bytes::from_static(b"free"))], Durability::Flushed)).unwrap();
     block_on(bench.node.store.remove(vec![*below.hash()])).unwrap();
@@ -318,7 +318,7 @@ fn a_collection_removes_exactly_what_no_pin_reaches() {
 struct List(Vec<(Cid, PinMode)>);
 
 #[async_trait]
-impl Wanted for List {
+impl WantedContent for List {
     async fn wanted(&self) -> Result<BoxStream<'static, Result<(Cid, PinMode)>>> {
         Ok(futures::stream::iter(self.0.clone()).map(Ok).boxed())
     }
@@ -345,7 +345,7 @@ fn what_the_peer_is_to_hold_stays_without_a_pin_and_only_a_full_store_drops_a_pa
     assert!(!removed.is_empty() && !bench.has(&free));
     assert!(some[1..].iter().all(|(cid, _)| bench.has(cid)));
     let (wanted, nobody) = (Arc::new(List(wanted.to_vec())), async_channel::bounded(1).0);
-    block_on(gc::collect(&bench.node, Some(wanted), gc::Partial::Drop, nobody)).unwrap();
+    block_on(gc::collect(&bench.node, Some(wanted), gc::PartialContent::Drop, nobody)).unwrap();
     for (cid, _) in blocks {
         assert_eq!(bench.has(&cid), kept.contains(cid.hash()), "{cid}");
     }
@@ -488,7 +488,7 @@ fn the_same_bytes_under_two_codecs_are_both_followed() {
     let (root, blocks) = bench.tree(1, 3);
     // A folder that lists the other folder's root as a raw file first, and as what it is second.
     let mut sink = bench.neighbour.clone();
-    let target = |cid| Imported { cid, dag_size: 1, file_size: 0 };
+    let target = |cid| ImportedDag { cid, dag_size: 1, file_size: 0 };
     let mut entries = Entries::default();
     entries.add("a".into(), &target(Cid::new_v1(RAW, *root.hash()))).unwrap();
     entries.add("b".into(), &target(Cid::new_v1(DAG_PB, *root.hash()))).unwrap();
@@ -519,7 +519,7 @@ fn a_put_with_a_wrong_hash_stores_nothing() {
 fn reading_asks_the_neighbours_and_stores_nothing() {
     let bench = Bench::new();
     let (root, blocks) = bench.tree(3, 4);
-    let getter = Arc::new(Getter::new(&bench.node));
+    let getter = Arc::new(NodeGetter::new(&bench.node));
     block_on(async {
         let file = unixfs::resolve(&*getter, &path(&format!("/ipfs/{root}/2"))).await.unwrap();
         let parts = unixfs::cat(getter.clone(), file, None).await.unwrap().collect::<Vec<_>>().await;
@@ -590,7 +590,7 @@ fn two_nodes_exchange_a_folder_over_their_own_swarm() {
         config.listen = vec!["/ip4/127.0.0.1/tcp/0".parse().unwrap()];
         config.keys = Some([7; 32]).into();
         config.pin_timeout = Duration::from_secs(20);
-        block_on(Embedded::open(config)).unwrap()
+        block_on(EmbeddedNode::open(config)).unwrap()
     };
     let (a, b) = (open(0), open(1));
     let mut sink = Neighbour::default();
@@ -637,7 +637,7 @@ fn a_collection_comes_by_itself_when_an_interval_says_so() {
         let folder = tempfile::tempdir().unwrap();
         let mut config = EmbeddedConfig::new(folder.path(), libp2p::identity::Keypair::generate_ed25519());
         config.gc_interval = interval;
-        let node = block_on(Embedded::open(config)).unwrap();
+        let node = block_on(EmbeddedNode::open(config)).unwrap();
         let mut sink = Neighbour::default();
         let kept = block_on(make_tree(&mut sink, 1, 3)).cid;
         let blocks = |sink: &Neighbour| -> Vec<Block> {
@@ -654,7 +654,7 @@ fn a_collection_comes_by_itself_when_an_interval_says_so() {
         block_on(node.put_blocks(blocks(&other))).unwrap();
         (folder, node, pinned.len() as u64)
     };
-    let count = |node: &Embedded| node.blocks().usage().blocks;
+    let count = |node: &EmbeddedNode| node.blocks().usage().blocks;
     let (_folder, by_itself, pinned) = open(Some(Duration::from_millis(50)));
     let deadline = std::time::Instant::now() + Duration::from_secs(30);
     while count(&by_itself) > pinned {

@@ -22,7 +22,7 @@ const MAX_WAITING: usize = 500_000;
 
 /// Which blocks a walk reads. Of the others it only asks whether they are in the index.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Reading {
+pub(super) enum ReadPolicy {
     /// Those that have links. A dag-pb leaf is recognised by its first bytes.
     Branches,
     /// Those whose codec allows links.
@@ -31,8 +31,8 @@ pub(super) enum Reading {
     Everything,
 }
 
-pub(crate) struct Walk {
-    reading: Reading,
+pub(crate) struct DagWalk {
+    reading: ReadPolicy,
     keys: RandomState,
     visited: HashSet<u64>,
     waiting: Vec<Cid>,
@@ -41,13 +41,13 @@ pub(crate) struct Walk {
     attempt: Option<Vec<u64>>,
 }
 
-impl Walk {
+impl DagWalk {
     pub(crate) fn new() -> Self {
-        Walk::reading(Reading::Linkable)
+        DagWalk::reading(ReadPolicy::Linkable)
     }
 
-    pub(super) fn reading(reading: Reading) -> Self {
-        Walk {
+    pub(super) fn reading(reading: ReadPolicy) -> Self {
+        DagWalk {
             reading,
             keys: RandomState::new(),
             visited: HashSet::new(),
@@ -71,7 +71,7 @@ impl Walk {
         !self.waiting.is_empty()
     }
 
-    /// The next block, for a caller that reads blocks itself and passes them to [`Walk::arrived`].
+    /// The next block, for a caller that reads blocks itself and passes them to [`DagWalk::arrived`].
     pub(crate) fn next_unvisited(&mut self) -> Option<Cid> {
         loop {
             let cid = self.waiting.pop()?;
@@ -97,7 +97,7 @@ impl Walk {
         new
     }
 
-    /// What is visited from here on counts only if [`Walk::decide`] says so.
+    /// What is visited from here on counts only if [`DagWalk::decide`] says so.
     pub(super) fn attempt(&mut self) {
         self.attempt = Some(Vec::new());
     }
@@ -130,7 +130,7 @@ impl Walk {
         want: usize,
     ) -> Result<Vec<Cid>> {
         let mut missing = Vec::new();
-        let hashes = self.reading == Reading::Everything;
+        let hashes = self.reading == ReadPolicy::Everything;
         for _ in 0..if hashes { HASHING_STEP } else { STEP } {
             if missing.len() >= want {
                 break;
@@ -146,7 +146,7 @@ impl Walk {
             if let Some(lease) = lease {
                 store.touch(lease, cid.hash());
             }
-            if self.reading == Reading::Branches && store.is_dag_pb_leaf(&cid) {
+            if self.reading == ReadPolicy::Branches && store.is_dag_pb_leaf(&cid) {
                 self.reached += 1;
                 continue;
             }

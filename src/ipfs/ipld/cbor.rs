@@ -5,7 +5,7 @@
 //!
 //! Plain CBOR is the same without links, and with names in the order in which they came.
 
-use super::{put, Budget, Names, Value};
+use super::{put, DecodeBudget, MapKeys, Value};
 use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
@@ -25,7 +25,7 @@ fn cut() -> Error {
 
 /// `dag`: as dag-cbor, with links.
 pub(super) fn decode(block: &Bytes, dag: bool) -> Result<Value> {
-    let mut reader = Reader { block, dag, at: 0, budget: Budget::default() };
+    let mut reader = CborReader { block, dag, at: 0, budget: DecodeBudget::default() };
     let value = reader.value(0)?;
     if reader.at < block.len() {
         return Err(Error::corrupt("unexpected content after end of cbor object"));
@@ -33,27 +33,27 @@ pub(super) fn decode(block: &Bytes, dag: bool) -> Result<Value> {
     Ok(value)
 }
 
-struct Reader<'a> {
+struct CborReader<'a> {
     block: &'a Bytes,
     dag: bool,
     at: usize,
-    budget: Budget,
+    budget: DecodeBudget,
 }
 
-struct Head {
+struct ItemHeader {
     major: u8,
     info: u8,
     argument: u64,
 }
 
-impl Reader<'_> {
+impl CborReader<'_> {
     fn take(&mut self, n: u64) -> Result<Bytes> {
         let n = usize::try_from(n).ok().filter(|n| *n <= self.block.len() - self.at).ok_or_else(cut)?;
         self.at += n;
         Ok(self.block.slice(self.at - n..self.at))
     }
 
-    fn head(&mut self) -> Result<Head> {
+    fn head(&mut self) -> Result<ItemHeader> {
         let first = self.take(1)?[0];
         let (major, info) = (first >> 5, first & 0x1f);
         let argument = match info {
@@ -62,7 +62,7 @@ impl Reader<'_> {
             INDEFINITE if (2..=5).contains(&major) || major == 7 => 0,
             _ => return Err(bad("a reserved length")),
         };
-        Ok(Head { major, info, argument })
+        Ok(ItemHeader { major, info, argument })
     }
 
     /// Whether the break of an indefinite item comes next; taken if so.
@@ -92,7 +92,7 @@ impl Reader<'_> {
     }
 
     /// Content of a byte or text string, its pieces joined.
-    fn bytes(&mut self, head: &Head) -> Result<Bytes> {
+    fn bytes(&mut self, head: &ItemHeader) -> Result<Bytes> {
         if head.info != INDEFINITE {
             return self.take(head.argument);
         }
@@ -107,7 +107,7 @@ impl Reader<'_> {
         Ok(all.into())
     }
 
-    fn list(&mut self, head: &Head, depth: usize) -> Result<Value> {
+    fn list(&mut self, head: &ItemHeader, depth: usize) -> Result<Value> {
         let mut items = Vec::new();
         let mut left = head.argument;
         while match head.info {
@@ -120,8 +120,8 @@ impl Reader<'_> {
         Ok(Value::List(items))
     }
 
-    fn map(&mut self, head: &Head, depth: usize) -> Result<Value> {
-        let (mut entries, mut seen) = (Vec::new(), Names::default());
+    fn map(&mut self, head: &ItemHeader, depth: usize) -> Result<Value> {
+        let (mut entries, mut seen) = (Vec::new(), MapKeys::default());
         let mut left = head.argument;
         while match head.info {
             INDEFINITE => !self.at_break()?,
@@ -156,7 +156,7 @@ fn text(bytes: &[u8]) -> Result<String> {
     String::from_utf8(bytes.to_vec()).map_err(|_| bad("a text that is not UTF-8"))
 }
 
-fn simple(head: &Head) -> Result<Value> {
+fn simple(head: &ItemHeader) -> Result<Value> {
     let float = match head.info {
         20 => return Ok(Value::Bool(false)),
         21 => return Ok(Value::Bool(true)),

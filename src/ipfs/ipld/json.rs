@@ -5,7 +5,7 @@
 //!
 //! Plain JSON is the same without links and bytes; Kubo indents it, and leaves the names in their order.
 
-use super::{put, Budget, Names, Value};
+use super::{put, DecodeBudget, MapKeys, Value};
 use cid::Cid;
 use data_encoding::BASE64_NOPAD;
 use pinfold_base::error::{Error, Result};
@@ -23,7 +23,7 @@ fn cut() -> Error {
 
 /// `dag`: as dag-json, with links and bytes.
 pub(super) fn decode(text: &[u8], dag: bool) -> Result<Value> {
-    let mut reader = Reader { text, dag, at: 0, budget: Budget::default() };
+    let mut reader = JsonReader { text, dag, at: 0, budget: DecodeBudget::default() };
     let value = reader.value(0)?;
     reader.space();
     if reader.at < text.len() {
@@ -32,14 +32,14 @@ pub(super) fn decode(text: &[u8], dag: bool) -> Result<Value> {
     Ok(value)
 }
 
-struct Reader<'a> {
+struct JsonReader<'a> {
     text: &'a [u8],
     dag: bool,
     at: usize,
-    budget: Budget,
+    budget: DecodeBudget,
 }
 
-impl Reader<'_> {
+impl JsonReader<'_> {
     fn space(&mut self) {
         while matches!(self.text.get(self.at), Some(b' ' | b'\t' | b'\n' | b'\r')) {
             self.at += 1;
@@ -105,7 +105,7 @@ impl Reader<'_> {
 
     fn map(&mut self, depth: usize) -> Result<Value> {
         self.at += 1;
-        let (mut entries, mut seen) = (Vec::new(), Names::default());
+        let (mut entries, mut seen) = (Vec::new(), MapKeys::default());
         if self.peek()? == b'}' {
             self.at += 1;
             return Ok(Value::Map(entries));

@@ -149,11 +149,11 @@ impl Value {
 
 /// Counts what a decoder makes, so that both of its limits are kept in one place.
 #[derive(Default)]
-struct Budget {
+struct DecodeBudget {
     values: usize,
 }
 
-impl Budget {
+impl DecodeBudget {
     fn take(&mut self, depth: usize) -> Result<()> {
         self.values += 1;
         if depth > MAX_DEPTH {
@@ -167,7 +167,7 @@ impl Budget {
 }
 
 /// Adds an entry to a map whose names must differ.
-fn put(entries: &mut Vec<(String, Value)>, seen: &mut Names, name: String, value: Value) -> Result<()> {
+fn put(entries: &mut Vec<(String, Value)>, seen: &mut MapKeys, name: String, value: Value) -> Result<()> {
     if !seen.insert(&name) {
         return Err(Error::corrupt(format!("cannot repeat map key {name:?}")));
     }
@@ -177,9 +177,9 @@ fn put(entries: &mut Vec<(String, Value)>, seen: &mut Names, name: String, value
 
 /// The names of one map so far.
 #[derive(Default)]
-struct Names(std::collections::HashSet<String>);
+struct MapKeys(std::collections::HashSet<String>);
 
-impl Names {
+impl MapKeys {
     fn insert(&mut self, name: &str) -> bool {
         self.0.insert(name.to_owned())
     }

@@ -3,8 +3,8 @@
 //! Beside [`crate::unixfs::node`], because there an absent name and an empty one are the same, which is right for
 //! files and folders; here the bytes must come back as they were.
 
-use super::{wrong_kind, Budget, Value};
-use crate::unixfs::proto::{put_bytes, put_number, Fields, Value as Field};
+use super::{wrong_kind, DecodeBudget, Value};
+use crate::unixfs::proto::{put_bytes, put_number, FieldReader, FieldValue as Field};
 use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
@@ -15,8 +15,8 @@ fn bad(what: &str) -> Error {
 
 pub(super) fn decode(block: &Bytes) -> Result<Value> {
     let (mut data, mut links) = (Value::Null, Vec::new());
-    let mut budget = Budget::default();
-    let mut fields = Fields::new(block);
+    let mut budget = DecodeBudget::default();
+    let mut fields = FieldReader::new(block);
     while let Some(field) = fields.next()? {
         match field {
             (1, Field::Bytes(bytes)) if data == Value::Null => data = Value::Bytes(block.slice_ref(bytes)),
@@ -35,7 +35,7 @@ pub(super) fn decode(block: &Bytes) -> Result<Value> {
 
 fn decode_link(bytes: &[u8]) -> Result<Value> {
     let (mut hash, mut name, mut size) = (None, Value::Null, Value::Null);
-    let mut fields = Fields::new(bytes);
+    let mut fields = FieldReader::new(bytes);
     while let Some(field) = fields.next()? {
         match field {
             (1, Field::Bytes(bytes)) if hash.is_none() => {

@@ -4,7 +4,7 @@
 //! wrong value would do harm (CIDs, peer ids).
 
 use crate::unixfs::hash::function;
-use crate::unixfs::{Chunker, ImportWish, Layout};
+use crate::unixfs::{Chunker, ImportSettings, Layout};
 use crate::IpfsId;
 use cid::Cid;
 use libp2p::multiaddr::Protocol;
@@ -153,15 +153,15 @@ pub(super) struct StatAnswer {
 #[derive(Deserialize)]
 pub(super) struct ConfigAnswer {
     #[serde(rename = "Datastore")]
-    datastore: Datastore,
+    datastore: DatastoreConfig,
     #[serde(rename = "Import", default)]
-    import: Import,
+    import: ImportConfig,
 }
 
 /// What `ipfs add` does where nobody says otherwise; `null` is Kubo's own default.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Import {
+struct ImportConfig {
     cid_version: Option<u64>,
     #[serde(rename = "UnixFSRawLeaves")]
     raw_leaves: Option<bool>,
@@ -183,25 +183,25 @@ struct Import {
 }
 
 #[derive(Deserialize)]
-struct Datastore {
+struct DatastoreConfig {
     #[serde(rename = "StorageMax")]
     storage_max: String,
 }
 
 impl ConfigAnswer {
     /// How the daemon was told to import files.
-    pub(super) fn import(self) -> Result<ImportWish> {
+    pub(super) fn import(self) -> Result<ImportSettings> {
         let odd = |key: &str, value: &str| {
             Error::ipfs(format!("the IPFS daemon's configuration has an unsupported Import.{key}, {value:?}"))
         };
         let known = |key: &str, text: &Option<String>, read: &dyn Fn(&str) -> Option<u64>| {
             text.as_ref().map(|text| read(text).ok_or_else(|| odd(key, text))).transpose()
         };
-        let Import { estimation, layout, .. } = &self.import;
+        let ImportConfig { estimation, layout, .. } = &self.import;
         let disabled = estimation.as_deref() == Some("disabled");
         let above =
             known("UnixFSHAMTDirectorySizeThreshold", &self.import.shard_above, &|text| size(text).ok())?;
-        Ok(ImportWish {
+        Ok(ImportSettings {
             cid_version: self.import.cid_version,
             raw_leaves: self.import.raw_leaves,
             chunker: self.import.chunker.as_deref().map(Chunker::parse).transpose()?,
@@ -218,7 +218,7 @@ impl ConfigAnswer {
                 above => above.map(|above| usize::try_from(above).ok().filter(|above| *above > 0)),
             },
             shard_by_block: estimation.as_deref().map(|by| by == "block"),
-            ..ImportWish::default()
+            ..ImportSettings::default()
         })
     }
 

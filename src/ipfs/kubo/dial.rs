@@ -34,14 +34,14 @@ pub trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Socket for T {}
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Way {
+enum DialAddress {
     Tcp(String, u16),
     Unix(PathBuf),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Target {
-    way: Way,
+pub struct DialTarget {
+    way: DialAddress,
     /// As configured, for sentences.
     pub shown: String,
     /// `Host` header.
@@ -50,7 +50,7 @@ pub struct Target {
 
 /// The addresses of one daemon.
 pub struct Dialer {
-    targets: Vec<Target>,
+    targets: Vec<DialTarget>,
     /// The address that is tried first: where the last connection was made.
     first: AtomicUsize,
     tls: Option<TlsConnector>,
@@ -77,7 +77,7 @@ impl Dialer {
     }
 
     /// The address that would be tried first.
-    pub fn current(&self) -> &Target {
+    pub fn current(&self) -> &DialTarget {
         &self.targets[self.first.load(Ordering::Relaxed) % self.targets.len()]
     }
 
@@ -92,7 +92,7 @@ impl Dialer {
     }
 
     /// The address did not behave: the next one is tried first from now on.
-    pub fn blame(&self, target: &Target) {
+    pub fn blame(&self, target: &DialTarget) {
         let at = self.targets.iter().position(|t| t == target).unwrap_or(0);
         let next = (at + 1) % self.targets.len();
         let _ = self.first.compare_exchange(at, next, Ordering::Relaxed, Ordering::Relaxed);
@@ -102,7 +102,7 @@ impl Dialer {
     ///
     /// # Errors
     /// [`Kind::Unavailable`] with the reason of every address.
-    pub async fn connect(&self) -> Result<(Box<dyn Socket>, &Target)> {
+    pub async fn connect(&self) -> Result<(Box<dyn Socket>, &DialTarget)> {
         let (start, count) = (self.first.load(Ordering::Relaxed), self.targets.len());
         let mut failures = Vec::new();
         for step in 0..count {
@@ -129,7 +129,7 @@ impl Dialer {
         Err(Error::unavailable(format!("{}; is it running?", failures.join("; "))))
     }
 
-    async fn open(&self, target: &Target) -> Result<Box<dyn Socket>> {
+    async fn open(&self, target: &DialTarget) -> Result<Box<dyn Socket>> {
         let why = |error: io::Error| {
             Error::unavailable(match error.kind() {
                 io::ErrorKind::ConnectionRefused => "connection refused".to_string(),
@@ -137,8 +137,8 @@ impl Dialer {
             })
         };
         let (host, port) = match &target.way {
-            Way::Tcp(host, port) => (host.as_str(), *port),
-            Way::Unix(path) => {
+            DialAddress::Tcp(host, port) => (host.as_str(), *port),
+            DialAddress::Unix(path) => {
                 let stream =
                     Async::<UnixStream>::connect(path).await.and_then(Async::into_inner).map_err(why)?;
                 return Ok(Box::new(runtime::Socket::new(stream).map_err(why)?));
@@ -175,7 +175,7 @@ async fn connect(host: &str, port: u16) -> io::Result<TcpStream> {
     Err(failure)
 }
 
-fn target(key: &str, node: &Multiaddr) -> Result<Target> {
+fn target(key: &str, node: &Multiaddr) -> Result<DialTarget> {
     let bad = |why: &str| {
         Error::invalid(format!(
             "{key}: {node} {why}; use an address like /ip4/127.0.0.1/tcp/5001, /dns4/kubo/tcp/5001 or \
@@ -189,8 +189,8 @@ fn target(key: &str, node: &Multiaddr) -> Result<Target> {
         Some(Protocol::Dns(name) | Protocol::Dns4(name) | Protocol::Dns6(name)) => name.to_string(),
         Some(Protocol::Unix(path)) => {
             let path = PathBuf::from(format!("/{}", path.trim_start_matches('/')));
-            return Ok(Target {
-                way: Way::Unix(path),
+            return Ok(DialTarget {
+                way: DialAddress::Unix(path),
                 shown: node.to_string(),
                 authority: "localhost".into(),
             });
@@ -209,7 +209,7 @@ fn target(key: &str, node: &Multiaddr) -> Result<Target> {
         true => format!("[{host}]:{port}"),
         false => format!("{host}:{port}"),
     };
-    Ok(Target { way: Way::Tcp(host, port), shown: node.to_string(), authority })
+    Ok(DialTarget { way: DialAddress::Tcp(host, port), shown: node.to_string(), authority })
 }
 
 #[cfg(test)]
@@ -228,11 +228,14 @@ mod unit {
     fn addresses_are_read_or_refused_with_the_fix() {
         let read = |text: &str| target(KEY, &text.parse().expect(text));
         let got = read("/ip4/127.0.0.1/tcp/5001").expect("ip4");
-        assert_eq!((got.way, got.authority), (Way::Tcp("127.0.0.1".into(), 5001), "127.0.0.1:5001".into()));
+        assert_eq!(
+            (got.way, got.authority),
+            (DialAddress::Tcp("127.0.0.1".into(), 5001), "127.0.0.1:5001".into())
+        );
         assert_eq!(read("/ip6/::1/tcp/5001").expect("ip6").authority, "[::1]:5001");
         assert_eq!(read("/dns4/kubo/tcp/80/http").expect("dns").authority, "kubo:80");
         let socket = Multiaddr::empty().with(Protocol::Unix("run/kubo.sock".into()));
-        assert_eq!(target(KEY, &socket).expect("unix").way, Way::Unix("/run/kubo.sock".into()));
+        assert_eq!(target(KEY, &socket).expect("unix").way, DialAddress::Unix("/run/kubo.sock".into()));
         for bad in ["/ip4/127.0.0.1", "/ip4/127.0.0.1/udp/5001", "/ip4/1.2.3.4/tcp/1/https", "/tcp/5001"] {
             let error = read(bad).expect_err(bad);
             assert_eq!(error.kind(), Kind::Invalid);

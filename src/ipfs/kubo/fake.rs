@@ -1,6 +1,6 @@
 //! A scripted IPFS daemon for the connector's tests: an answer per path.
 //!
-//! Whatever a daemon can do wrong is one variant of [`Say`]; raw answers go out byte for byte, so that lies
+//! Whatever a daemon can do wrong is one variant of [`ScriptedReply`]; raw answers go out byte for byte, so that lies
 //! about length, cut connections and endless bodies are possible.
 
 use parking_lot::Mutex;
@@ -14,7 +14,7 @@ use testkit::fake_kubo::{FakeServer, Relay};
 
 /// What the daemon does when it is asked.
 #[derive(Clone, Debug)]
-pub(super) enum Say {
+pub(super) enum ScriptedReply {
     /// 200 with this body.
     Json(String),
     Status(u16, String),
@@ -36,7 +36,7 @@ pub(super) enum Say {
 /// More than any test has requests at a time: nobody waits behind a slow answer.
 const THREADS: usize = 6;
 
-pub(super) struct Fake {
+pub(super) struct FakeDaemon {
     server: FakeServer,
     /// Paths (with query) that were asked, in order.
     pub(super) asked: Arc<Mutex<Vec<String>>>,
@@ -49,11 +49,11 @@ pub(super) struct Fake {
 const HEAD: &str =
     "HTTP/1.1 200 OK\r\nContent-Type: application/json\r\nTransfer-Encoding: chunked\r\nConnection: close\r\n\r\n";
 
-impl Fake {
+impl FakeDaemon {
     /// Starts with answers per command, such as `pin/add` (or with part of the query: the longest key that is
     /// contained in the path counts). What is not in the script does not exist, and no CID is pinned.
-    pub(super) fn start(script: &[(&str, Say)]) -> Fake {
-        let script: HashMap<String, Say> =
+    pub(super) fn start(script: &[(&str, ScriptedReply)]) -> FakeDaemon {
+        let script: HashMap<String, ScriptedReply> =
             script.iter().map(|(path, say)| ((*path).to_string(), say.clone())).collect();
         let asked = Arc::<Mutex<Vec<String>>>::default();
         let bodies = Arc::<Mutex<Vec<Vec<u8>>>>::default();
@@ -68,7 +68,7 @@ impl Fake {
             let _ = request.as_reader().read_to_end(&mut body);
             bodies.lock().push(body);
             let say = scripted(&script, &path);
-            let is_cut = matches!(&say, Say::Raw(_) | Say::Lines { end: false, .. });
+            let is_cut = matches!(&say, ScriptedReply::Raw(_) | ScriptedReply::Lines { end: false, .. });
             let respond = |request| {
                 if answer(request, say, relay).is_err() {
                     abandoned.fetch_add(1, Ordering::SeqCst);
@@ -80,7 +80,7 @@ impl Fake {
                 respond(request);
             }
         });
-        Fake { server, asked, bodies, abandoned }
+        FakeDaemon { server, asked, bodies, abandoned }
     }
 
     pub(super) fn address(&self) -> libp2p::Multiaddr {
@@ -92,13 +92,13 @@ impl Fake {
     }
 }
 
-fn scripted(script: &HashMap<String, Say>, path: &str) -> Say {
+fn scripted(script: &HashMap<String, ScriptedReply>, path: &str) -> ScriptedReply {
     match script.iter().filter(|(key, _)| path.contains(key.as_str())).max_by_key(|(key, _)| key.len()) {
         Some((_, say)) => say.clone(),
         None if path.starts_with("pin/ls?arg=") => {
-            Say::Status(500, r#"{"Message":"path is not pinned","Code":0}"#.into())
+            ScriptedReply::Status(500, r#"{"Message":"path is not pinned","Code":0}"#.into())
         }
-        None => Say::Status(404, "404 page not found\n".into()),
+        None => ScriptedReply::Status(404, "404 page not found\n".into()),
     }
 }
 
@@ -107,28 +107,28 @@ fn chunk(out: &mut dyn Write, text: &str) -> std::io::Result<()> {
     out.flush()
 }
 
-fn answer(request: tiny_http::Request, say: Say, relay: &Relay) -> std::io::Result<()> {
+fn answer(request: tiny_http::Request, say: ScriptedReply, relay: &Relay) -> std::io::Result<()> {
     match say {
-        Say::Json(body) => request.respond(tiny_http::Response::from_string(body)),
-        Say::Status(code, body) => {
+        ScriptedReply::Json(body) => request.respond(tiny_http::Response::from_string(body)),
+        ScriptedReply::Status(code, body) => {
             request.respond(tiny_http::Response::from_string(body).with_status_code(code))
         }
-        Say::Secret(secret) => {
-            let said = |header: &tiny_http::Header| {
+        ScriptedReply::Secret(secret) => {
+            let format_header = |header: &tiny_http::Header| {
                 header.field.equiv("Authorization") && header.value.as_str() == secret
             };
-            let (code, body) = match request.headers().iter().any(said) {
+            let (code, body) = match request.headers().iter().any(format_header) {
                 true => (200, "{\"ID\":\"\"}"),
                 false => (403, "403 - Forbidden\n"),
             };
             request.respond(tiny_http::Response::from_string(body).with_status_code(code))
         }
-        Say::Raw(text) => {
+        ScriptedReply::Raw(text) => {
             let mut out = request.into_writer();
             out.write_all(text.as_bytes())?;
             out.flush()
         }
-        Say::Lines { lines, end } => {
+        ScriptedReply::Lines { lines, end } => {
             let mut out = request.into_writer();
             out.write_all(HEAD.as_bytes())?;
             out.flush()?;
@@ -141,7 +141,7 @@ fn answer(request: tiny_http::Request, say: Say, relay: &Relay) -> std::io::Resu
             }
             out.flush()
         }
-        Say::Endless(piece) => {
+        ScriptedReply::Endless(piece) => {
             let mut out = request.into_writer();
             out.write_all(HEAD.as_bytes())?;
             while !relay.is_over() {
@@ -150,7 +150,7 @@ fn answer(request: tiny_http::Request, say: Say, relay: &Relay) -> std::io::Resu
             }
             Ok(())
         }
-        Say::Nothing => {
+        ScriptedReply::Nothing => {
             let _out = request.into_writer();
             while !relay.is_over() {
                 std::thread::sleep(Duration::from_millis(5));

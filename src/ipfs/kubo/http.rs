@@ -6,9 +6,9 @@
 //! has a limit given by the caller, every body and line has a greatest size, and a daemon that is down is
 //! asked less often ([`QUICK_FAILURES`]). Nothing that Kubo answers is trusted to be what it should be.
 
-use super::dial::{Dialer, Target};
-use super::pool::{self, Pool};
-use super::words::{self, name_of, quote, MAX_QUOTE};
+use super::dial::{DialTarget, Dialer};
+use super::errors::{self, name_of, quote, MAX_QUOTE};
+use super::pool::{self, ConnectionPool};
 use bytes::{Bytes, BytesMut};
 use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
@@ -65,7 +65,7 @@ pub(super) struct Client {
     dialer: Dialer,
     /// As configured, for sentences.
     shown: String,
-    idle: Pool<Full<Bytes>>,
+    idle: ConnectionPool<Full<Bytes>>,
     slots: Arc<Semaphore>,
     breaker: Mutex<CircuitBreaker>,
     authorization: Option<HeaderValue>,
@@ -77,7 +77,7 @@ impl Client {
         Ok(Arc::new(Client {
             shown: dialer.shown(),
             dialer,
-            idle: Pool::new(MAX_IDLE),
+            idle: ConnectionPool::new(MAX_IDLE),
             slots: Arc::new(Semaphore::new(MAX_CONNECTIONS)),
             breaker: Mutex::default(),
             authorization,
@@ -252,7 +252,12 @@ impl Client {
     }
 
     /// What every request to the daemon starts with.
-    pub(super) fn head(&self, target: &Target, method: &Method, path: &str) -> hyper::http::request::Builder {
+    pub(super) fn head(
+        &self,
+        target: &DialTarget,
+        method: &Method,
+        path: &str,
+    ) -> hyper::http::request::Builder {
         let request = Request::builder()
             .method(method)
             .uri(path)
@@ -266,7 +271,7 @@ impl Client {
 
     fn request(
         &self,
-        target: &Target,
+        target: &DialTarget,
         path: &str,
         body: Option<&(String, Bytes)>,
     ) -> Result<Request<Full<Bytes>>> {
@@ -340,7 +345,7 @@ impl Reply {
                 return Err(error.context(format!("IPFS error ({path}). Code: {}", status.as_u16())))
             }
         };
-        Err(words::refused(&shown, &path, status, location.as_deref(), &text))
+        Err(errors::refused(&shown, &path, status, location.as_deref(), &text))
     }
 
     /// The next piece of the body, within `limit`; `None` at its good end. An error that Kubo reports
@@ -363,7 +368,7 @@ impl Reply {
                         if let Ok(trailers) = frame.into_trailers() {
                             if let Some(words) = trailers.get("x-stream-error") {
                                 let words = String::from_utf8_lossy(words.as_bytes());
-                                return Err(words::refusal(&self.client.shown, &self.path, 200, &words));
+                                return Err(errors::refusal(&self.client.shown, &self.path, 200, &words));
                             }
                         }
                     }
@@ -404,14 +409,14 @@ impl Reply {
     }
 
     /// The body as one JSON value per line.
-    pub(super) fn lines(self) -> Lines {
-        Lines { reply: Some(self), buffer: BytesMut::new(), scanned: 0, left: MAX_LINES }
+    pub(super) fn lines(self) -> JsonLines {
+        JsonLines { reply: Some(self), buffer: BytesMut::new(), scanned: 0, left: MAX_LINES }
     }
 }
 
 impl Client {
     pub(super) fn refused(&self, path: &str, status: StatusCode, body: &[u8]) -> Error {
-        words::refused(&self.shown, path, status, None, body)
+        errors::refused(&self.shown, path, status, None, body)
     }
 
     pub(super) fn nonsense(&self, path: &str, bytes: &[u8], error: &serde_json::Error) -> Error {
@@ -426,7 +431,7 @@ impl Client {
 }
 
 /// A streamed answer: one JSON value per line.
-pub(super) struct Lines {
+pub(super) struct JsonLines {
     /// Absent after the good end.
     reply: Option<Reply>,
     buffer: BytesMut,
@@ -436,7 +441,7 @@ pub(super) struct Lines {
     left: u64,
 }
 
-impl Lines {
+impl JsonLines {
     /// The next value, within `limit`; `None` at the good end.
     pub(super) async fn next<T: DeserializeOwned>(&mut self, limit: Duration) -> Result<Option<T>> {
         let deadline = Instant::now() + limit;

@@ -28,10 +28,10 @@ const LINES_PER_QUESTION: usize = 20;
 const MOST: usize = 250_000;
 
 #[derive(Default)]
-pub(super) struct Listing(Mutex<State>);
+pub(super) struct PinListing(Mutex<ListingState>);
 
 #[derive(Default)]
-struct State {
+struct ListingState {
     /// New pins in a row, and when the latest came.
     run: Option<(usize, Instant)>,
     /// How many lines the next listing is expected to have.
@@ -46,7 +46,7 @@ fn fingerprint(cid: &Cid) -> u32 {
     BuildHasherDefault::<DefaultHasher>::default().hash_one(cid.hash()) as u32
 }
 
-impl Listing {
+impl PinListing {
     fn lacks(&self, cid: &Cid) -> bool {
         let lacks = |(pins, until): &(Vec<u32>, Instant)| {
             Instant::now() < *until && pins.binary_search(&fingerprint(cid)).is_err()
@@ -120,7 +120,7 @@ impl Kubo {
 
 #[cfg(test)]
 mod tests {
-    use super::super::fake::{Fake, Say};
+    use super::super::fake::{FakeDaemon, ScriptedReply};
     use super::*;
     use crate::unixfs::hash;
     use pinfold_base::runtime::block_on;
@@ -133,7 +133,7 @@ mod tests {
         hash::cid_of(1, hash::RAW, &n.to_be_bytes())
     }
 
-    fn kubo(fake: &Fake) -> Kubo {
+    fn kubo(fake: &FakeDaemon) -> Kubo {
         Kubo::new(&IpfsHttpConfig { node_multiaddress: vec![fake.address()], ..IpfsHttpConfig::default() })
             .unwrap()
     }
@@ -149,8 +149,8 @@ mod tests {
 
     #[test]
     fn in_a_run_of_new_pins_only_those_of_the_listing_are_asked_about() {
-        let line = Say::Json(format!("{{\"Cid\":\"{}\",\"Type\":\"recursive\"}}\n", cid(0)));
-        let fake = Fake::start(&[(LISTING, line.clone()), (&format!("{QUESTION}{}", cid(0)), line)]);
+        let line = ScriptedReply::Json(format!("{{\"Cid\":\"{}\",\"Type\":\"recursive\"}}\n", cid(0)));
+        let fake = FakeDaemon::start(&[(LISTING, line.clone()), (&format!("{QUESTION}{}", cid(0)), line)]);
         let kubo = kubo(&fake);
         ask_until(&kubo, || kubo.listing.0.lock().pins.is_some());
         let asked = fake.count(QUESTION);
@@ -164,7 +164,8 @@ mod tests {
     #[test]
     fn a_listing_that_breaks_off_is_not_believed() {
         let line = format!("{{\"Cid\":\"{}\",\"Type\":\"recursive\"}}\n", cid(0));
-        let fake = Fake::start(&[(LISTING, Say::Lines { lines: vec![(0, line)], end: false })]);
+        let fake =
+            FakeDaemon::start(&[(LISTING, ScriptedReply::Lines { lines: vec![(0, line)], end: false })]);
         let kubo = kubo(&fake);
         ask_until(&kubo, || kubo.listing.0.lock().expected > 0);
         assert!(!kubo.listing.lacks(&cid(1)));
@@ -172,12 +173,12 @@ mod tests {
 
     #[test]
     fn a_pin_that_exists_ends_the_run_and_a_large_daemon_needs_a_longer_one() {
-        let listing = Listing::default();
+        let listing = PinListing::default();
         let run = |new: usize| (0..new).map(|_| listing.answered(false)).filter(|due| *due).count();
         assert_eq!(run(RUN - 1), 0);
         assert!(!listing.answered(true));
         assert_eq!((run(RUN - 1), run(1), run(10 * RUN)), (0, 1, 0));
-        *listing.0.lock() = State { expected: 100_000, ..State::default() };
+        *listing.0.lock() = ListingState { expected: 100_000, ..ListingState::default() };
         assert_eq!((run(4_999), run(1)), (0, 1));
     }
 }

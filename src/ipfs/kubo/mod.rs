@@ -13,10 +13,10 @@
 //! |---|---|
 //! | `dial` | addresses, and which of several is asked |
 //! | `http` | connections, limits, back-off |
-//! | `words` | the daemon's refusals as sentences |
+//! | `errors` | the daemon's refusals as sentences |
 //! | `watch` | whether the daemon is still the one that it was |
 //! | `listing` | which pins the daemon has, while many new ones follow each other |
-//! | `room` | whether the repository has room for more |
+//! | `free_space` | whether the repository has room for more |
 //! | `stall` | connections that the daemon does not fetch through |
 //! | `answers` | the shapes of Kubo's answers |
 //! | `upload` | blocks as multipart bodies |
@@ -24,24 +24,24 @@
 
 mod answers;
 pub mod dial;
+mod errors;
+mod free_space;
 mod http;
 mod listing;
 pub mod pool;
-mod room;
 mod stall;
 mod upload;
 mod verify;
 mod watch;
-mod words;
 
 #[cfg(test)]
 mod fake;
 #[cfg(test)]
 mod tests;
 
-use crate::damage::Reporter;
+use crate::damage::DamageReporter;
 use crate::unixfs::{self, hash, BlockGetter};
-use crate::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, PinTask, Progress, RepoFacts, RepoStat, Run};
+use crate::{Block, DamageSender, Ipfs, IpfsId, IpfsPin, NodeRun, PinProgress, PinTask, RepoFacts, RepoStat};
 use answers::{
     ConfigAnswer, ConnectAnswer, GcLine, IdAnswer, PeersAnswer, PinAddLine, PinLine, PinsAnswer,
     ResolveAnswer, StatAnswer,
@@ -51,7 +51,7 @@ use bytes::Bytes;
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt};
 pub use http::COMPOSITE;
-use http::{arg, Client, Lines};
+use http::{arg, Client, JsonLines};
 use libp2p::{Multiaddr, PeerId};
 use pinfold_base::clock::format_duration;
 use pinfold_base::error::{Context as _, Error, Kind, Result};
@@ -65,7 +65,7 @@ use smol::lock::Semaphore;
 use smol::Task;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use watch::Watch;
+use watch::RestartWatcher;
 
 /// Origins of a pin that are connected to; more are ignored.
 pub const MAX_PROVIDERS: usize = 10;
@@ -87,12 +87,12 @@ pub const MAX_BLOCK: usize = 4 << 20;
 pub struct Kubo {
     client: Arc<Client>,
     config: IpfsHttpConfig,
-    watch: Arc<Watch>,
-    room: Arc<room::Room>,
-    listing: Arc<listing::Listing>,
-    stall: Arc<stall::Stall>,
+    watch: Arc<RestartWatcher>,
+    room: Arc<free_space::RepoSpace>,
+    listing: Arc<listing::PinListing>,
+    stall: Arc<stall::StallDetector>,
     repairs: Arc<verify::Repairs>,
-    reporter: Reporter,
+    reporter: DamageReporter,
     /// See [`PROVIDERS_AT_ONCE`].
     dials: Arc<Semaphore>,
 }
@@ -114,7 +114,7 @@ impl Kubo {
             listing: Arc::default(),
             stall: Arc::default(),
             repairs: Arc::default(),
-            reporter: Reporter::default(),
+            reporter: DamageReporter::default(),
             dials: Arc::new(Semaphore::new(PROVIDERS_AT_ONCE)),
         })
     }
@@ -188,7 +188,7 @@ impl Kubo {
         }
     }
 
-    async fn pin_add(&self, cid: &Cid, mode: PinMode, grows: bool, progress: &Progress) -> Result<()> {
+    async fn pin_add(&self, cid: &Cid, mode: PinMode, grows: bool, progress: &PinProgress) -> Result<()> {
         let pinned = self.pin_by("", cid, mode, grows, progress).await;
         if pinned.as_ref().is_err_and(|error| error.kind() == Kind::Timeout) {
             self.stall.note();
@@ -203,7 +203,7 @@ impl Kubo {
         cid: &Cid,
         mode: PinMode,
         grows: bool,
-        progress: &Progress,
+        progress: &PinProgress,
     ) -> Result<()> {
         let limit = self.config.pin_timeout;
         let (mut blocks, mut bytes, mut pinned) = (0, 0, false);
@@ -251,7 +251,7 @@ impl Kubo {
     }
 
     /// Pins through one address of the daemon.
-    async fn pin_once(&self, request: &PinTask, progress: &Progress) -> Result<()> {
+    async fn pin_once(&self, request: &PinTask, progress: &PinProgress) -> Result<()> {
         let cid = &request.cid;
         if self.has_pin(cid, request.mode).await? {
             return Ok(());
@@ -312,7 +312,7 @@ fn stuck(cid: &Cid, blocks: u64, limit: Duration, error: Error) -> Error {
 }
 
 /// The lines of an answer, each turned into an item; ends after the first error.
-fn line_stream<L, T, F>(lines: Lines, pause: Duration, turn: F) -> BoxStream<'static, Result<T>>
+fn line_stream<L, T, F>(lines: JsonLines, pause: Duration, turn: F) -> BoxStream<'static, Result<T>>
 where
     L: DeserializeOwned,
     T: Send + 'static,
@@ -333,13 +333,13 @@ where
 }
 
 /// Reads blocks; with `fetch` those, too, that the daemon must ask others for.
-struct Reading {
+struct KuboGetter {
     kubo: Kubo,
     fetch: bool,
 }
 
 #[async_trait]
-impl BlockGetter for Reading {
+impl BlockGetter for KuboGetter {
     async fn get(&self, cid: &Cid) -> Result<Bytes> {
         self.kubo.get_block(cid, self.fetch).await
     }
@@ -351,7 +351,7 @@ impl Ipfs for Kubo {
         self.ask::<IdAnswer>("id", self.config.ipfs_request_timeout).await?.into_id()
     }
 
-    async fn current_run(&self) -> Result<Run> {
+    async fn current_run(&self) -> Result<NodeRun> {
         self.watch.current_run(&self.client).await.inspect(|run| self.stall.note_run(run))
     }
 
@@ -359,7 +359,7 @@ impl Ipfs for Kubo {
         self.watch.run_over(&self.client).await;
     }
 
-    async fn pin(&self, request: PinTask, progress: Progress) -> Result<()> {
+    async fn pin(&self, request: PinTask, progress: PinProgress) -> Result<()> {
         let mut left = self.config.node_multiaddress.len() - 1;
         loop {
             match self.pin_once(&request, &progress).await {
@@ -371,7 +371,7 @@ impl Ipfs for Kubo {
     }
 
     async fn pin_if_here(&self, cid: &Cid, mode: PinMode) -> Result<bool> {
-        match self.pin_by("&offline=true", cid, mode, false, &(Arc::new(|_| {}) as Progress)).await {
+        match self.pin_by("&offline=true", cid, mode, false, &(Arc::new(|_| {}) as PinProgress)).await {
             Ok(()) => Ok(true),
             Err(error) if error.kind() == Kind::Unavailable => Err(error),
             Err(_) => Ok(false),
@@ -382,7 +382,7 @@ impl Ipfs for Kubo {
         self.verify_copy(cid, mode).await
     }
 
-    async fn repair(&self, request: PinTask, progress: Progress) -> Result<()> {
+    async fn repair(&self, request: PinTask, progress: PinProgress) -> Result<()> {
         if self.pin_state(&request.cid).await? != IpfsPin::Unpinned {
             let _approaching = self.approach(&request.providers);
             self.replace_bad_blocks(&request.cid, request.mode, &progress).await?;
@@ -529,10 +529,10 @@ impl Ipfs for Kubo {
     }
 
     fn block_reader(&self, fetch: bool) -> Result<Arc<dyn BlockGetter>> {
-        Ok(Arc::new(Reading { kubo: self.clone(), fetch }))
+        Ok(Arc::new(KuboGetter { kubo: self.clone(), fetch }))
     }
 
-    async fn import_settings(&self) -> Result<unixfs::ImportWish> {
+    async fn import_settings(&self) -> Result<unixfs::ImportSettings> {
         let config: ConfigAnswer = self.ask("config/show", self.config.ipfs_request_timeout).await?;
         config.import()
     }

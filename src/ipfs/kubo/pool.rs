@@ -5,7 +5,7 @@
 //! gives out a connection that is too old to be trusted or that does not take a request at once, and never keeps
 //! more than it was told to.
 
-use super::dial::{Socket, Target};
+use super::dial::{DialTarget, Socket};
 use hyper::body::Body;
 use hyper::client::conn::http1;
 use parking_lot::Mutex;
@@ -21,7 +21,7 @@ const SETTLE_TIME: Duration = Duration::from_millis(100);
 /// One connection and the task that drives it; dropping it closes the socket.
 pub struct Connection<B> {
     pub sender: http1::SendRequest<B>,
-    pub target: Target,
+    pub target: DialTarget,
     driver: Task<()>,
 }
 
@@ -35,7 +35,7 @@ where
     pub async fn open(
         builder: &http1::Builder,
         socket: Box<dyn Socket>,
-        target: &Target,
+        target: &DialTarget,
     ) -> hyper::Result<Connection<B>> {
         let (sender, connection) = builder.handshake(runtime::HyperIo(socket)).await?;
         let driver = runtime::spawn(async move {
@@ -54,14 +54,14 @@ impl<B> Connection<B> {
 }
 
 /// Idle connections to one daemon.
-pub struct Pool<B> {
+pub struct ConnectionPool<B> {
     idle: Mutex<Vec<(Instant, Connection<B>)>>,
     most: usize,
 }
 
-impl<B> Pool<B> {
+impl<B> ConnectionPool<B> {
     pub fn new(most: usize) -> Self {
-        Pool { idle: Mutex::default(), most }
+        ConnectionPool { idle: Mutex::default(), most }
     }
 
     /// A kept connection that takes a request. One that was put back a moment ago may still have to see the end of

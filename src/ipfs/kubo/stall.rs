@@ -9,7 +9,7 @@
 use super::answers::DisconnectAnswer;
 use super::http::arg;
 use super::Kubo;
-use crate::Run;
+use crate::NodeRun;
 use libp2p::PeerId;
 use parking_lot::Mutex;
 use std::collections::HashSet;
@@ -21,28 +21,28 @@ pub(super) const STALLED: Duration = Duration::from_secs(10);
 const ASK: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
-pub(super) struct Stall(Mutex<Noted>);
+pub(super) struct StallDetector(Mutex<StallState>);
 
 #[derive(Default)]
-struct Noted {
-    run: Option<Run>,
+struct StallState {
+    run: Option<NodeRun>,
     /// A pin has stalled since the last look.
     stalled: bool,
     /// The nodes whose connection was dropped during this run.
     dropped: HashSet<PeerId>,
 }
 
-impl Stall {
+impl StallDetector {
     /// A pin has stalled.
     pub(super) fn note(&self) {
         self.0.lock().stalled = true;
     }
 
     /// This run of the daemon answers now. One that does not tell when it began may be a new one.
-    pub(super) fn note_run(&self, run: &Run) {
+    pub(super) fn note_run(&self, run: &NodeRun) {
         let mut noted = self.0.lock();
         if run.started.is_none() || noted.run.as_ref() != Some(run) {
-            *noted = Noted { run: Some(run.clone()), ..Noted::default() };
+            *noted = StallState { run: Some(run.clone()), ..StallState::default() };
         }
     }
 

@@ -1,6 +1,6 @@
 //! The connector against a daemon that misbehaves in every way we could think of. The real Kubo is in `tests/suite/library/ipfs.rs`.
 
-use super::fake::{Fake, Say};
+use super::fake::{FakeDaemon, ScriptedReply};
 use super::http::{MAX_JSON, MAX_LINE, QUICK_FAILURES};
 use super::*;
 use crate::unixfs::hash;
@@ -14,7 +14,7 @@ fn cid() -> Cid {
     CID.parse().expect("cid")
 }
 
-fn kubo(fake: &Fake) -> Kubo {
+fn kubo(fake: &FakeDaemon) -> Kubo {
     let config = IpfsHttpConfig {
         node_multiaddress: vec![fake.address()],
         ipfs_request_timeout: Duration::from_millis(700),
@@ -30,8 +30,8 @@ fn request(mode: PinMode) -> PinTask {
     PinTask { cid: cid(), mode, update_from: None, providers: Vec::new() }
 }
 
-fn not_pinned() -> Say {
-    Say::Status(
+fn not_pinned() -> ScriptedReply {
+    ScriptedReply::Status(
         500,
         format!("{{\"Message\":\"path '{CID}' is not pinned\",\"Code\":0,\"Type\":\"error\"}}\n"),
     )
@@ -41,7 +41,7 @@ fn pins() -> String {
     format!("{{\"Pins\":[\"{CID}\"]}}\n")
 }
 
-fn quiet() -> Progress {
+fn quiet() -> PinProgress {
     Arc::new(|_| {})
 }
 
@@ -93,11 +93,14 @@ fn a_daemon_that_stays_down_is_asked_once_a_second_and_at_once_again_when_it_is_
 
 #[test]
 fn errors_of_the_daemon_come_with_its_words() {
-    let fake = Fake::start(&[
-        ("swarm/connect", Say::Status(500, r#"{"Message":"dial backoff","Code":0,"Type":"error"}"#.into())),
-        ("repo/stat", Say::Status(500, "<html><body>Bad Gateway</body></html>".into())),
-        ("swarm/peers", Say::Status(403, "403 - Forbidden\n".into())),
-        ("id", Say::Json("<!DOCTYPE html><html>welcome to your router</html>".into())),
+    let fake = FakeDaemon::start(&[
+        (
+            "swarm/connect",
+            ScriptedReply::Status(500, r#"{"Message":"dial backoff","Code":0,"Type":"error"}"#.into()),
+        ),
+        ("repo/stat", ScriptedReply::Status(500, "<html><body>Bad Gateway</body></html>".into())),
+        ("swarm/peers", ScriptedReply::Status(403, "403 - Forbidden\n".into())),
+        ("id", ScriptedReply::Json("<!DOCTYPE html><html>welcome to your router</html>".into())),
     ]);
     let kubo = kubo(&fake);
     block_on(async {
@@ -119,7 +122,7 @@ fn errors_of_the_daemon_come_with_its_words() {
 
 #[test]
 fn a_daemon_that_asks_for_a_secret_hears_it() {
-    let fake = Fake::start(&[("id", Say::Secret("Bearer token".into()))]);
+    let fake = FakeDaemon::start(&[("id", ScriptedReply::Secret("Bearer token".into()))]);
     let config = IpfsHttpConfig { node_multiaddress: vec![fake.address()], ..IpfsHttpConfig::default() };
     let error = block_on(Kubo::new(&config).expect("kubo").id()).expect_err("no secret");
     assert!(error.message().contains("ipfs_connector.ipfshttp.api_auth"), "{error}");
@@ -130,7 +133,7 @@ fn a_daemon_that_asks_for_a_secret_hears_it() {
 
 #[test]
 fn a_silent_daemon_is_a_timeout() {
-    let fake = Fake::start(&[("id", Say::Nothing)]);
+    let fake = FakeDaemon::start(&[("id", ScriptedReply::Nothing)]);
     let error = block_on(kubo(&fake).id()).expect_err("silence");
     assert_eq!(error.kind(), Kind::Timeout);
     assert!(error.message().contains("did not answer id within 700ms"), "{error}");
@@ -139,16 +142,22 @@ fn a_silent_daemon_is_a_timeout() {
 #[test]
 fn what_is_not_http_or_not_the_right_json_is_refused() {
     for (say, part) in [
-        (Say::Raw("SSH-2.0-OpenSSH_9.6\r\n".into()), "does not speak HTTP"),
-        (Say::Raw("HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{\"ID\":".into()), "closed the connection"),
-        (Say::Json("{\"ID\":17}".into()), "unexpected answer"),
-        (Say::Json("{}".into()), "unexpected answer"),
-        (Say::Json("{\"ID\":\"not-a-peer\"}".into()), "says that its id is"),
-        (Say::Json("{\"ID\":\"".repeat(MAX_JSON / 4)), "more than"),
-        (Say::Endless("x".repeat(1 << 16)), "more than"),
-        (Say::Raw(format!("HTTP/1.1 200 OK\r\nX: {}\r\n\r\n", "x".repeat(1 << 20))), "closed the connection"),
+        (ScriptedReply::Raw("SSH-2.0-OpenSSH_9.6\r\n".into()), "does not speak HTTP"),
+        (
+            ScriptedReply::Raw("HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{\"ID\":".into()),
+            "closed the connection",
+        ),
+        (ScriptedReply::Json("{\"ID\":17}".into()), "unexpected answer"),
+        (ScriptedReply::Json("{}".into()), "unexpected answer"),
+        (ScriptedReply::Json("{\"ID\":\"not-a-peer\"}".into()), "says that its id is"),
+        (ScriptedReply::Json("{\"ID\":\"".repeat(MAX_JSON / 4)), "more than"),
+        (ScriptedReply::Endless("x".repeat(1 << 16)), "more than"),
+        (
+            ScriptedReply::Raw(format!("HTTP/1.1 200 OK\r\nX: {}\r\n\r\n", "x".repeat(1 << 20))),
+            "closed the connection",
+        ),
     ] {
-        let fake = Fake::start(&[("id", say.clone())]);
+        let fake = FakeDaemon::start(&[("id", say.clone())]);
         let config = IpfsHttpConfig { node_multiaddress: vec![fake.address()], ..IpfsHttpConfig::default() };
         let error = block_on(Kubo::new(&config).expect("kubo").id()).expect_err("nonsense");
         let short = format!("{say:?}").chars().take(80).collect::<String>();
@@ -171,9 +180,9 @@ fn pins_are_streamed_and_bad_lines_end_the_stream() {
     // Lines torn apart over chunks in the middle.
     let (a, b) = recursive.split_at(recursive.len() / 2 + 7);
     let lines = vec![(0, a.to_string()), (20, b.to_string())];
-    let fake = Fake::start(&[
-        ("type=recursive", Say::Lines { lines, end: true }),
-        ("type=direct", Say::Json(line(250, "direct"))),
+    let fake = FakeDaemon::start(&[
+        ("type=recursive", ScriptedReply::Lines { lines, end: true }),
+        ("type=direct", ScriptedReply::Json(line(250, "direct"))),
     ]);
     block_on(async {
         let list: Vec<_> = kubo(&fake).list_pins().await.expect("list").collect().await;
@@ -183,21 +192,33 @@ fn pins_are_streamed_and_bad_lines_end_the_stream() {
     });
     for (bad, part) in [
         (
-            Say::Lines { lines: vec![(0, line(1, "recursive")), (0, "{\"Cid\":\"Q".into())], end: true },
+            ScriptedReply::Lines {
+                lines: vec![(0, line(1, "recursive")), (0, "{\"Cid\":\"Q".into())],
+                end: true,
+            },
             "unexpected answer",
         ),
         (
-            Say::Lines { lines: vec![(0, line(1, "recursive")), (0, "{\"Cid\":\"Q".into())], end: false },
+            ScriptedReply::Lines {
+                lines: vec![(0, line(1, "recursive")), (0, "{\"Cid\":\"Q".into())],
+                end: false,
+            },
             "closed the connection",
         ),
-        (Say::Json("{\"Cid\":\"nonsense\"}\n".into()), "instead of a CID"),
-        (Say::Endless("x".repeat(MAX_LINE / 8)), "a line of more than"),
+        (ScriptedReply::Json("{\"Cid\":\"nonsense\"}\n".into()), "instead of a CID"),
+        (ScriptedReply::Endless("x".repeat(MAX_LINE / 8)), "a line of more than"),
         (
-            Say::Lines { lines: vec![(0, line(1, "recursive")), (2_000, line(2, "recursive"))], end: true },
+            ScriptedReply::Lines {
+                lines: vec![(0, line(1, "recursive")), (2_000, line(2, "recursive"))],
+                end: true,
+            },
             "within",
         ),
     ] {
-        let fake = Fake::start(&[("type=recursive", bad.clone()), ("type=direct", Say::Json(String::new()))]);
+        let fake = FakeDaemon::start(&[
+            ("type=recursive", bad.clone()),
+            ("type=direct", ScriptedReply::Json(String::new())),
+        ]);
         let list: Vec<_> = block_on(async { kubo(&fake).list_pins().await.expect("head").collect().await });
         let short = format!("{bad:?}").chars().take(80).collect::<String>();
         let last = list.last().expect("something").as_ref().expect_err(&short);
@@ -210,16 +231,22 @@ fn pins_are_streamed_and_bad_lines_end_the_stream() {
 fn progress_keeps_a_pin_alive_and_its_heartbeat_does_not() {
     let alive: Vec<(u64, String)> = (1..=6).map(|n| (200, format!("{{\"Progress\":{n}}}\n"))).collect();
     let lines = alive.into_iter().chain([(0, pins())]).collect();
-    let fake = Fake::start(&[("pin/ls", not_pinned()), ("pin/add", Say::Lines { lines, end: true })]);
+    let fake = FakeDaemon::start(&[
+        ("pin/ls", not_pinned()),
+        ("pin/add", ScriptedReply::Lines { lines, end: true }),
+    ]);
     let seen = Arc::new(AtomicU64::new(0));
     let count = seen.clone();
-    let progress: Progress = Arc::new(move |n| count.store(n, Ordering::SeqCst));
+    let progress: PinProgress = Arc::new(move |n| count.store(n, Ordering::SeqCst));
     block_on(kubo(&fake).pin(request(PinMode::Recursive), progress)).expect("1.2 s with a limit of 0.4 s");
     assert_eq!(seen.load(Ordering::SeqCst), 6);
 
     for stuck in ["{}\n", "{\"Progress\":3}\n"] {
         let lines = (0..40).map(|_| (50, stuck.to_string())).collect();
-        let fake = Fake::start(&[("pin/ls", not_pinned()), ("pin/add", Say::Lines { lines, end: true })]);
+        let fake = FakeDaemon::start(&[
+            ("pin/ls", not_pinned()),
+            ("pin/add", ScriptedReply::Lines { lines, end: true }),
+        ]);
         let start = Instant::now();
         let error = block_on(kubo(&fake).pin(request(PinMode::Recursive), quiet())).expect_err("stuck");
         assert_eq!(error.kind(), Kind::Timeout, "{error}");
@@ -235,16 +262,16 @@ fn a_pin_is_only_done_when_the_daemon_says_so() {
         "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\nTrailer: X-Stream-Error\r\n\r\n3\r\n{}\n\r\n0\r\n\
                    X-Stream-Error: the disk is on fire\r\n\r\n";
     for (say, part) in [
-        (Say::Lines { lines: vec![progress.clone()], end: false }, "closed the connection"),
-        (Say::Lines { lines: vec![progress], end: true }, "without confirming that it is pinned"),
-        (Say::Raw(trailer.into()), "the disk is on fire"),
+        (ScriptedReply::Lines { lines: vec![progress.clone()], end: false }, "closed the connection"),
+        (ScriptedReply::Lines { lines: vec![progress], end: true }, "without confirming that it is pinned"),
+        (ScriptedReply::Raw(trailer.into()), "the disk is on fire"),
         (
-            Say::Json("{\"Pins\":[\"QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn\"]}".into()),
+            ScriptedReply::Json("{\"Pins\":[\"QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn\"]}".into()),
             "without confirming",
         ),
-        (Say::Status(500, "{\"Message\":\"merkledag: not found\"}".into()), "merkledag: not found"),
+        (ScriptedReply::Status(500, "{\"Message\":\"merkledag: not found\"}".into()), "merkledag: not found"),
     ] {
-        let fake = Fake::start(&[("pin/ls", not_pinned()), ("pin/add", say)]);
+        let fake = FakeDaemon::start(&[("pin/ls", not_pinned()), ("pin/add", say)]);
         let error = block_on(kubo(&fake).pin(request(PinMode::Recursive), quiet())).expect_err(part);
         assert!(error.message().contains(part), "{part}: {error}");
     }
@@ -253,7 +280,10 @@ fn a_pin_is_only_done_when_the_daemon_says_so() {
 #[test]
 fn dropping_a_pin_hangs_up() {
     let lines = (0..1000).map(|n| (10, format!("{{\"Progress\":{n}}}\n"))).collect();
-    let fake = Fake::start(&[("pin/ls", not_pinned()), ("pin/add", Say::Lines { lines, end: true })]);
+    let fake = FakeDaemon::start(&[
+        ("pin/ls", not_pinned()),
+        ("pin/add", ScriptedReply::Lines { lines, end: true }),
+    ]);
     let kubo = kubo(&fake);
     let task = runtime::spawn(async move { kubo.pin(request(PinMode::Recursive), quiet()).await });
     let deadline = Instant::now() + Duration::from_secs(5);
@@ -273,29 +303,37 @@ fn what_is_pinned_is_not_asked_for_again() {
     for (mode, kind) in [(PinMode::Recursive, "recursive"), (PinMode::Direct, "direct")] {
         let line = format!("{{\"Cid\":\"{CID}\",\"Type\":\"{kind}\"}}\n");
         let key = format!("type={kind}");
-        let fake = Fake::start(&[(&key, Say::Json(line)), ("pin/add", Say::Json(pins()))]);
+        let fake =
+            FakeDaemon::start(&[(&key, ScriptedReply::Json(line)), ("pin/add", ScriptedReply::Json(pins()))]);
         let mut again = request(mode);
         again.update_from = Some(hash::cid_of(1, hash::RAW, b"before"));
         block_on(kubo(&fake).pin(again, quiet())).expect("it is there");
         assert_eq!((fake.count("pin/ls"), fake.count("pin/add"), fake.count("pin/update")), (1, 0, 0));
     }
     // Who does not say whether it is there is not told to make it anew.
-    let fake = Fake::start(&[("pin/ls", Say::Nothing), ("pin/add", Say::Json(pins()))]);
+    let fake =
+        FakeDaemon::start(&[("pin/ls", ScriptedReply::Nothing), ("pin/add", ScriptedReply::Json(pins()))]);
     let error = block_on(kubo(&fake).pin(request(PinMode::Recursive), quiet())).expect_err("silence");
     assert_eq!((error.kind(), fake.count("pin/add")), (Kind::Timeout, 0), "{error}");
 }
 
 #[test]
 fn a_full_repository_takes_only_what_it_has() {
-    let stat = |size| Say::Json(format!("{{\"RepoSize\":{size},\"StorageMax\":30}}"));
+    let stat = |size| ScriptedReply::Json(format!("{{\"RepoSize\":{size},\"StorageMax\":30}}"));
     let with = |size, have| {
         let have = match have {
-            true => Say::Json("{\"TotalSize\":5}".into()),
-            false => Say::Status(500, "{\"Message\":\"block was not found locally (offline)\"}".into()),
+            true => ScriptedReply::Json("{\"TotalSize\":5}".into()),
+            false => {
+                ScriptedReply::Status(500, "{\"Message\":\"block was not found locally (offline)\"}".into())
+            }
         };
-        Fake::start(&[("repo/stat", stat(size)), ("dag/stat", have), ("pin/add", Say::Json(pins()))])
+        FakeDaemon::start(&[
+            ("repo/stat", stat(size)),
+            ("dag/stat", have),
+            ("pin/add", ScriptedReply::Json(pins())),
+        ])
     };
-    let pin = |fake: &Fake| block_on(kubo(fake).pin(request(PinMode::Recursive), quiet()));
+    let pin = |fake: &FakeDaemon| block_on(kubo(fake).pin(request(PinMode::Recursive), quiet()));
     pin(&with(29, false)).expect("room for a byte");
     pin(&with(30, true)).expect("it costs nothing");
     let fake = with(31, false);
@@ -311,10 +349,10 @@ fn a_full_repository_takes_only_what_it_has() {
 fn a_recursive_pin_gives_way_to_a_direct_one() {
     let recursively =
         format!("{{\"Message\":\"pin: {CID} already pinned recursively\",\"Code\":0,\"Type\":\"error\"}}");
-    let fake = Fake::start(&[
-        ("recursive=false", Say::Status(500, recursively)),
-        ("pin/add", Say::Json(pins())),
-        ("pin/rm", Say::Json(pins())),
+    let fake = FakeDaemon::start(&[
+        ("recursive=false", ScriptedReply::Status(500, recursively)),
+        ("pin/add", ScriptedReply::Json(pins())),
+        ("pin/rm", ScriptedReply::Json(pins())),
     ]);
     let kubo = kubo(&fake);
     block_on(async {
@@ -330,18 +368,19 @@ fn a_recursive_pin_gives_way_to_a_direct_one() {
 #[test]
 fn an_update_uses_the_old_pin_when_it_is_there_and_falls_back_otherwise() {
     let from = "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn";
-    let have = Say::Json(format!("{{\"Cid\":\"{from}\",\"Type\":\"recursive\"}}\n"));
+    let have = ScriptedReply::Json(format!("{{\"Cid\":\"{from}\",\"Type\":\"recursive\"}}\n"));
     let key = format!("pin/ls?arg={from}&type=recursive");
     let mut update = request(PinMode::Recursive);
     update.update_from = Some(from.parse().expect("cid"));
-    let base = [("pin/ls", not_pinned()), ("pin/add", Say::Json(pins()))];
-    let with = |extra: &[(&str, Say)]| Fake::start(&[&base[..], extra].concat());
+    let base = [("pin/ls", not_pinned()), ("pin/add", ScriptedReply::Json(pins()))];
+    let with = |extra: &[(&str, ScriptedReply)]| FakeDaemon::start(&[&base[..], extra].concat());
 
-    let fake = with(&[(&key, have.clone()), ("pin/update", Say::Json(pins()))]);
+    let fake = with(&[(&key, have.clone()), ("pin/update", ScriptedReply::Json(pins()))]);
     block_on(kubo(&fake).pin(update.clone(), quiet())).expect("updated");
     assert_eq!((fake.count("pin/update"), fake.count("unpin=false"), fake.count("pin/add")), (1, 1, 0));
 
-    let fake = with(&[(&key, have), ("pin/update", Say::Status(500, "{\"Message\":\"no\"}".into()))]);
+    let fake =
+        with(&[(&key, have), ("pin/update", ScriptedReply::Status(500, "{\"Message\":\"no\"}".into()))]);
     block_on(kubo(&fake).pin(update.clone(), quiet())).expect("in full");
     assert_eq!((fake.count("pin/update"), fake.count("pin/add")), (1, 1));
 
@@ -353,10 +392,14 @@ fn an_update_uses_the_old_pin_when_it_is_there_and_falls_back_otherwise() {
 #[test]
 fn unpinning_what_is_not_pinned_succeeds_and_other_errors_do_not() {
     for words in ["not pinned or pinned indirectly", "path is not pinned"] {
-        let fake = Fake::start(&[("pin/rm", Say::Status(500, format!("{{\"Message\":\"{words}\"}}")))]);
+        let fake = FakeDaemon::start(&[(
+            "pin/rm",
+            ScriptedReply::Status(500, format!("{{\"Message\":\"{words}\"}}")),
+        )]);
         block_on(kubo(&fake).unpin(&cid())).expect(words);
     }
-    let fake = Fake::start(&[("pin/rm", Say::Status(500, "{\"Message\":\"lock held\"}".into()))]);
+    let fake =
+        FakeDaemon::start(&[("pin/rm", ScriptedReply::Status(500, "{\"Message\":\"lock held\"}".into()))]);
     assert!(block_on(kubo(&fake).unpin(&cid())).expect_err("lock").message().contains("lock held"));
 }
 
@@ -365,17 +408,17 @@ fn blocks_are_checked_on_both_ways() {
     let data = Bytes::from_static(b"hello");
     let block = Block::new(hash::cid_of(1, hash::RAW, &data), data.clone());
     let other = hash::cid_of(1, hash::RAW, b"other");
-    let said = |cid: &Cid| Say::Json(format!("{{\"Key\":\"{cid}\",\"Size\":5}}\n"));
-    let get = |body: &str| ("block/get", Say::Json(body.into()));
+    let message = |cid: &Cid| ScriptedReply::Json(format!("{{\"Key\":\"{cid}\",\"Size\":5}}\n"));
+    let get = |body: &str| ("block/get", ScriptedReply::Json(body.into()));
 
-    let fake = Fake::start(&[("block/put", said(&block.cid)), get("hello")]);
+    let fake = FakeDaemon::start(&[("block/put", message(&block.cid)), get("hello")]);
     block_on(kubo(&fake).put_blocks(vec![block.clone()])).expect("stored");
     let sent = String::from_utf8(fake.bodies.lock().concat()).expect("text");
     assert!(sent.contains("\r\n\r\nhello\r\n--pinfold-"), "{sent}");
     assert_eq!(block_on(kubo(&fake).get_block(&block.cid, false)).expect("block"), data);
     assert_eq!(fake.count("offline=true"), 1);
 
-    let fake = Fake::start(&[("block/put", said(&other)), get("hellO")]);
+    let fake = FakeDaemon::start(&[("block/put", message(&other)), get("hellO")]);
     let error = block_on(kubo(&fake).put_blocks(vec![block.clone()])).expect_err("another CID");
     assert!(error.message().contains("did not confirm"), "{error}");
     let error = block_on(kubo(&fake).get_block(&block.cid, true)).expect_err("another block");
@@ -385,7 +428,7 @@ fn blocks_are_checked_on_both_ways() {
     assert_eq!(block_on(kubo(&fake).put_blocks(vec![wrong])).expect_err("bad hash").kind(), Kind::Corrupt);
     assert_eq!(fake.count("block/put"), asked, "never sent");
 
-    let fake = Fake::start(&[("block/put", Say::Json(String::new()))]);
+    let fake = FakeDaemon::start(&[("block/put", ScriptedReply::Json(String::new()))]);
     assert!(block_on(kubo(&fake).put_blocks(vec![block])).is_err(), "no confirmation at all");
 }
 
@@ -394,7 +437,7 @@ fn garbage_collection_yields_cids_and_errors_as_they_come() {
     let gone = hash::cid_of(1, hash::RAW, b"gone");
     let line = format!("{{\"Key\":{{\"/\":\"{gone}\"}}}}\n");
     let lines = format!("{line}{{\"Key\":{{}},\"Error\":\"a block is locked\"}}\n{line}");
-    let fake = Fake::start(&[("repo/gc", Say::Json(lines))]);
+    let fake = FakeDaemon::start(&[("repo/gc", ScriptedReply::Json(lines))]);
     let list: Vec<_> = block_on(async { kubo(&fake).gc().await.expect("gc").collect().await });
     assert_eq!(list[0].as_ref().expect("cid"), &gone);
     assert!(list[1].as_ref().expect_err("error").message().contains("a block is locked"));
@@ -403,13 +446,14 @@ fn garbage_collection_yields_cids_and_errors_as_they_come() {
 
 #[test]
 fn a_storage_limit_is_found_where_the_daemon_has_it() {
-    let fake = Fake::start(&[("repo/stat", Say::Json("{\"RepoSize\":7,\"StorageMax\":10}".into()))]);
+    let fake =
+        FakeDaemon::start(&[("repo/stat", ScriptedReply::Json("{\"RepoSize\":7,\"StorageMax\":10}".into()))]);
     let stat = block_on(kubo(&fake).repo_stat()).expect("stat");
     assert_eq!((stat.repo_size, stat.storage_max), (7, 10));
     let config = "{\"Datastore\":{\"StorageMax\":\"10GB\"}}";
-    let fake = Fake::start(&[
-        ("repo/stat", Say::Json("{\"RepoSize\":7}".into())),
-        ("config/show", Say::Json(config.into())),
+    let fake = FakeDaemon::start(&[
+        ("repo/stat", ScriptedReply::Json("{\"RepoSize\":7}".into())),
+        ("config/show", ScriptedReply::Json(config.into())),
     ]);
     assert_eq!(block_on(kubo(&fake).repo_stat()).expect("stat").storage_max, 10_000_000_000);
 }
@@ -430,7 +474,8 @@ fn bad_addresses_are_refused_at_once() {
 
 #[test]
 fn connections_are_reused_and_a_closed_one_is_replaced() {
-    let fake = Fake::start(&[("repo/stat", Say::Json("{\"RepoSize\":1,\"StorageMax\":2}".into()))]);
+    let fake =
+        FakeDaemon::start(&[("repo/stat", ScriptedReply::Json("{\"RepoSize\":1,\"StorageMax\":2}".into()))]);
     let kubo = kubo(&fake);
     block_on(async {
         for _ in 0..20 {
@@ -447,14 +492,17 @@ fn connections_are_reused_and_a_closed_one_is_replaced() {
 fn a_run_is_told_by_identity_and_start() {
     let id = r#"{"ID":"12D3KooWKWqnCCKgxL8E7T4M1dz6YmkdihGUoo1NDrsZPAGH8AMH","Addresses":[]}"#;
     let metrics = "# TYPE x gauge\nprocess_start_time_seconds 1.79525061563e+09\ny 2\n";
-    let fake = Fake::start(&[("id", Say::Json(id.into())), ("debug/metrics", Say::Json(metrics.into()))]);
+    let fake = FakeDaemon::start(&[
+        ("id", ScriptedReply::Json(id.into())),
+        ("debug/metrics", ScriptedReply::Json(metrics.into())),
+    ]);
     let run = block_on(kubo(&fake).current_run()).expect("a run");
     assert_eq!(run.started.as_deref(), Some("1.79525061563e+09"));
     // One that does not tell is up all the same.
-    let fake = Fake::start(&[("id", Say::Json(id.into()))]);
+    let fake = FakeDaemon::start(&[("id", ScriptedReply::Json(id.into()))]);
     let silent = block_on(kubo(&fake).current_run()).expect("a run");
     assert_eq!((silent.id, silent.started), (run.id, None));
-    let fake = Fake::start(&[("id", Say::Json("<html>".into()))]);
+    let fake = FakeDaemon::start(&[("id", ScriptedReply::Json("<html>".into()))]);
     let error = block_on(kubo(&fake).current_run()).expect_err("a page");
     assert!(error.message().contains("is this Kubo's RPC API?"), "{error}");
 }
@@ -462,16 +510,16 @@ fn a_run_is_told_by_identity_and_start() {
 #[test]
 fn a_stalled_pin_drops_each_connection_once_per_run() {
     let (first, second, gone) = (PeerId::random(), PeerId::random(), PeerId::random());
-    let fake = Fake::start(&[
-        ("pin/add", Say::Lines { lines: vec![(20, "{}\n".into()); 100], end: true }),
-        ("swarm/disconnect", Say::Json(r#"{"Strings":["disconnect 12D3 success"]}"#.into())),
+    let fake = FakeDaemon::start(&[
+        ("pin/add", ScriptedReply::Lines { lines: vec![(20, "{}\n".into()); 100], end: true }),
+        ("swarm/disconnect", ScriptedReply::Json(r#"{"Strings":["disconnect 12D3 success"]}"#.into())),
         (
             &format!("swarm/disconnect?{}", arg("arg", &format!("/p2p/{gone}"))),
-            Say::Json(r#"{"Strings":["disconnect 12D3 failure: conn not found"]}"#.into()),
+            ScriptedReply::Json(r#"{"Strings":["disconnect 12D3 failure: conn not found"]}"#.into()),
         ),
     ]);
     let kubo = kubo(&fake);
-    let run = |started: &str| Run { id: first, started: Some(started.into()) };
+    let run = |started: &str| NodeRun { id: first, started: Some(started.into()) };
     let stall = || block_on(kubo.pin(request(PinMode::Recursive), quiet())).expect_err("nothing arrives");
     let drops = |nodes: &[PeerId]| block_on(kubo.swarm_drop_stalled(nodes));
 
@@ -495,8 +543,10 @@ fn what_was_not_confirmed_was_not_done() {
         .parse()
         .expect("address");
     for body in ["<html>Welcome</html>", "{}", r#"{"Pins":[]}"#, r#"{"Pins":["bafkqaaa"]}"#, ""] {
-        let fake =
-            Fake::start(&[("pin/rm", Say::Json(body.into())), ("swarm/connect", Say::Json(body.into()))]);
+        let fake = FakeDaemon::start(&[
+            ("pin/rm", ScriptedReply::Json(body.into())),
+            ("swarm/connect", ScriptedReply::Json(body.into())),
+        ]);
         block_on(kubo(&fake).unpin(&cid())).expect_err(body);
         block_on(kubo(&fake).swarm_connect(&address)).expect_err(body);
     }
@@ -504,7 +554,7 @@ fn what_was_not_confirmed_was_not_done() {
 
 #[test]
 fn unpinning_can_be_disallowed() {
-    let fake = Fake::start(&[]);
+    let fake = FakeDaemon::start(&[]);
     let config = IpfsHttpConfig {
         node_multiaddress: vec![fake.address()],
         unpin_disable: true,

@@ -6,8 +6,8 @@
 
 use super::http::arg;
 use super::Kubo;
-use crate::embedded::Walk;
-use crate::{Damage, Ipfs, IpfsPin, Progress};
+use crate::embedded::DagWalk;
+use crate::{Damage, Ipfs, IpfsPin, PinProgress};
 use bytes::Bytes;
 use cid::Cid;
 use parking_lot::Mutex;
@@ -26,7 +26,7 @@ pub(super) struct Repairs {
     dropping: smol::lock::Mutex<()>,
 }
 
-enum Stored {
+enum BlockState {
     Whole(Bytes),
     Missing,
     Damaged,
@@ -40,10 +40,10 @@ impl Kubo {
         if !self.serves_its_blocks().await? {
             return Ok(pinned);
         }
-        let mut walk = Walk::new();
+        let mut walk = DagWalk::new();
         walk.begin(*root);
         while let Some(cid) = walk.next_unvisited() {
-            let Stored::Whole(block) = self.stored(&cid).await? else {
+            let BlockState::Whole(block) = self.stored(&cid).await? else {
                 if pinned {
                     self.report_damaged(root).await;
                 }
@@ -61,15 +61,15 @@ impl Kubo {
         &self,
         root: &Cid,
         mode: PinMode,
-        progress: &Progress,
+        progress: &PinProgress,
     ) -> Result<()> {
-        let mut walk = Walk::new();
+        let mut walk = DagWalk::new();
         walk.begin(*root);
         while let Some(cid) = walk.next_unvisited() {
             let block = match self.stored(&cid).await? {
-                Stored::Whole(block) => block,
-                Stored::Missing => self.fetch_again(&cid).await?,
-                Stored::Damaged => {
+                BlockState::Whole(block) => block,
+                BlockState::Missing => self.fetch_again(&cid).await?,
+                BlockState::Damaged => {
                     self.drop_damaged(&cid).await?;
                     self.fetch_again(&cid).await?
                 }
@@ -96,11 +96,11 @@ impl Kubo {
         Ok(!is_cluster)
     }
 
-    async fn stored(&self, cid: &Cid) -> Result<Stored> {
+    async fn stored(&self, cid: &Cid) -> Result<BlockState> {
         match self.get_block(cid, false).await {
-            Ok(block) => Ok(Stored::Whole(block)),
-            Err(error) if error.kind() == Kind::NotFound => Ok(Stored::Missing),
-            Err(error) if error.kind() == Kind::Corrupt => Ok(Stored::Damaged),
+            Ok(block) => Ok(BlockState::Whole(block)),
+            Err(error) if error.kind() == Kind::NotFound => Ok(BlockState::Missing),
+            Err(error) if error.kind() == Kind::Corrupt => Ok(BlockState::Damaged),
             Err(error) => Err(error),
         }
     }
@@ -126,7 +126,7 @@ impl Kubo {
     async fn drop_damaged(&self, cid: &Cid) -> Result<()> {
         let _turn = self.repairs.dropping.lock().await;
         // One pass drops every damaged block, so the one before may have done it.
-        if !matches!(self.stored(cid).await?, Stored::Damaged) {
+        if !matches!(self.stored(cid).await?, BlockState::Damaged) {
             return Ok(());
         }
         let limit = self.config.repogc_timeout;
@@ -140,12 +140,12 @@ impl Kubo {
             log::debug!(target: "ipfshttp", "repo/verify: {error}");
         }
         match self.stored(cid).await? {
-            Stored::Damaged => Err(Error::corrupt(format!(
+            BlockState::Damaged => Err(Error::corrupt(format!(
                 "the IPFS daemon at {} did not drop its damaged block {cid}: upgrade to a Kubo that has `ipfs repo \
                  verify --drop`, or delete the block's file from its repository",
                 self.client.shown()
             ))),
-            Stored::Whole(_) | Stored::Missing => Ok(()),
+            BlockState::Whole(_) | BlockState::Missing => Ok(()),
         }
     }
 }

@@ -3,15 +3,15 @@
 //! One connection is kept for nothing else than to see it close, which a daemon's end does at once, however it ends.
 //! Behind it the daemon is asked who it is, and when its process began: the RPC port serves Kubo's own metrics, and
 //! `process_start_time_seconds` among them. A proxy may close an idle connection or hide the metrics; so a closed
-//! connection alone proves nothing, and a [`Run`] may come without a start.
+//! connection alone proves nothing, and a [`NodeRun`] may come without a start.
 //!
 //! It must never be held back by the calls that wait for a dead daemon (nor take the place of one that could go), so
 //! it bypasses their circuit breaker, and resets it when the daemon answers.
 
 use super::answers::IdAnswer;
+use super::errors::name_of;
 use super::http::{Client, Connection};
-use super::words::name_of;
-use crate::Run;
+use crate::NodeRun;
 use bytes::Bytes;
 use http_body_util::{BodyExt, Full};
 use hyper::{Method, StatusCode};
@@ -34,11 +34,11 @@ const METRICS: &str = "/debug/metrics/prometheus";
 const STARTED: &str = "process_start_time_seconds ";
 
 #[derive(Default)]
-pub(super) struct Watch(smol::lock::Mutex<Option<(Connection, Run)>>);
+pub(super) struct RestartWatcher(smol::lock::Mutex<Option<(Connection, NodeRun)>>);
 
-impl Watch {
+impl RestartWatcher {
     /// See [`crate::Ipfs::current_run`].
-    pub(super) async fn current_run(&self, client: &Arc<Client>) -> Result<Run> {
+    pub(super) async fn current_run(&self, client: &Arc<Client>) -> Result<NodeRun> {
         let mut kept = self.0.lock().await;
         *kept = None;
         let asked = runtime::timeout(ASK, "", async {
@@ -46,7 +46,7 @@ impl Watch {
             let id = id(client, &mut connection).await?;
             // What it does not tell, or not to us, is no reason to call it dead.
             let started = started(client, &mut connection).await.unwrap_or_default();
-            Ok((connection, Run { id, started }))
+            Ok((connection, NodeRun { id, started }))
         });
         let (connection, run) = asked.await.map_err(|error| match error.kind() {
             Kind::Timeout => client.silent("id", ASK),

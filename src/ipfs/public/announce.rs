@@ -3,8 +3,8 @@
 //! A review offers every key that has no recent record, and the queue keeps the most urgent ones. If it had to drop some, or
 //! when records are about to expire, the announcer asks for another review.
 
-use super::memory::RENEW_AFTER;
 use super::routers::logged;
+use super::saved_state::RENEW_AFTER;
 use super::PublicNode;
 use cid::Cid;
 use parking_lot::Mutex;
@@ -31,7 +31,7 @@ const PACE_SAMPLES: u32 = 16;
 
 /// The greatest goes first.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord)]
-struct Pending {
+struct PendingAnnouncement {
     /// A key that fails does not hold up the others.
     failures: Reverse<u32>,
     is_root: bool,
@@ -42,8 +42,8 @@ struct Pending {
 }
 
 #[derive(Default)]
-pub(super) struct Queue {
-    state: Mutex<State>,
+pub(super) struct AnnounceQueue {
+    state: Mutex<QueueState>,
     /// How long an announcement takes on average, with its pauses and its wait for the connection limit.
     pace: Mutex<Duration>,
     pub is_sending: AtomicBool,
@@ -51,19 +51,19 @@ pub(super) struct Queue {
 }
 
 #[derive(Default)]
-struct State {
-    pending: BTreeSet<Pending>,
+struct QueueState {
+    pending: BTreeSet<PendingAnnouncement>,
     lots: RandomState,
     overflowed: bool,
     /// Keys offered since the last full review, announced or not.
     offered: usize,
 }
 
-impl Queue {
+impl AnnounceQueue {
     /// Starts with the pace that half of the new connections allow on the real network.
-    pub fn new(dials_per_minute: u32) -> Queue {
+    pub fn new(dials_per_minute: u32) -> AnnounceQueue {
         let pace = Duration::from_secs(2 * 60 * DIALS_PER_QUERY as u64) / dials_per_minute.max(1);
-        Queue { pace: Mutex::new(pace), ..Queue::default() }
+        AnnounceQueue { pace: Mutex::new(pace), ..AnnounceQueue::default() }
     }
 
     pub fn offered(&self) -> usize {
@@ -81,22 +81,25 @@ impl Queue {
     }
 
     /// Moves a key to the back, unless it has been withdrawn.
-    fn postpone(&self, failed: &Pending) {
+    fn postpone(&self, failed: &PendingAnnouncement) {
         let pending = &mut self.state.lock().pending;
         if let Some(failed) = pending.take(failed) {
-            pending.insert(Pending { failures: Reverse(failed.failures.0.saturating_add(1)), ..failed });
+            pending.insert(PendingAnnouncement {
+                failures: Reverse(failed.failures.0.saturating_add(1)),
+                ..failed
+            });
         }
     }
 
     pub fn clear(&self) {
-        *self.state.lock() = State::default();
+        *self.state.lock() = QueueState::default();
     }
 
     fn push(&self, key: Vec<u8>, since: i64, is_root: bool) {
         let mut state = self.state.lock();
         let new_since = (since > Timestamp::now().secs - NEW).then_some(since);
         let lot = state.lots.hash_one(&key);
-        state.pending.insert(Pending { failures: Reverse(0), is_root, new_since, lot, key });
+        state.pending.insert(PendingAnnouncement { failures: Reverse(0), is_root, new_since, lot, key });
         if state.pending.len() > MAX_QUEUED {
             state.pending.pop_first();
             state.overflowed = true;
@@ -104,7 +107,7 @@ impl Queue {
     }
 
     /// Keys that did not fit into the queue get their turn before a failed one is retried.
-    fn next(&self) -> Option<Pending> {
+    fn next(&self) -> Option<PendingAnnouncement> {
         let state = self.state.lock();
         state.pending.last().filter(|next| next.failures.0 == 0 || !state.overflowed).cloned()
     }
@@ -120,7 +123,7 @@ impl PublicNode {
     }
 
     /// `spent` is the time that has gone into announcing since the last success.
-    async fn announce(&self, next: &Pending, spent: &mut Duration) {
+    async fn announce(&self, next: &PendingAnnouncement, spent: &mut Duration) {
         let (queue, reach, began) = (&self.announcements, self.reach.verdict(), Instant::now());
         if self.memory.is_announced(&next.key) {
             queue.state.lock().pending.remove(next);
@@ -181,7 +184,7 @@ mod tests {
 
     #[test]
     fn a_new_root_overtakes_a_hundred_thousand_old_ones() {
-        let queue = Queue::default();
+        let queue = AnnounceQueue::default();
         (0..100_000u32).for_each(|n| queue.push(n.to_be_bytes().into(), n.into(), true));
         queue.push(b"root".into(), Timestamp::now().secs - 5, true);
         queue.push(b"leaf".into(), Timestamp::now().secs, false);
@@ -192,7 +195,7 @@ mod tests {
 
     #[test]
     fn a_failed_key_goes_last_and_a_withdrawn_one_does_not_return() {
-        let queue = Queue::default();
+        let queue = AnnounceQueue::default();
         queue.push(b"root".into(), 0, true);
         queue.push(b"leaf".into(), 0, false);
         queue.postpone(&queue.next().expect("one"));
@@ -205,7 +208,7 @@ mod tests {
 
     #[test]
     fn the_capacity_follows_the_measured_pace() {
-        let queue = Queue::new(240);
+        let queue = AnnounceQueue::new(240);
         assert_eq!(queue.capacity(), 3_168);
         (0..200).for_each(|_| queue.record_pace(Duration::from_secs(60)));
         assert_eq!(queue.capacity(), 22 * 60);

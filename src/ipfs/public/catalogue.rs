@@ -17,7 +17,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 
 /// Something public that this board should serve.
-pub struct Offer {
+pub struct PublicRoot {
     pub content: PinTask,
     /// In seconds since 1970. What is new is announced first.
     pub since: i64,
@@ -27,7 +27,7 @@ pub struct Offer {
     pub is_folder: bool,
 }
 
-type Offers<'a> = &'a dyn Fn() -> Box<dyn Iterator<Item = Result<Offer>> + 'a>;
+type PublicRoots<'a> = &'a dyn Fn() -> Box<dyn Iterator<Item = Result<PublicRoot>> + 'a>;
 
 #[derive(Default)]
 pub(super) struct Catalogue {
@@ -46,7 +46,7 @@ impl Catalogue {
 
 impl PublicNode {
     /// Serves and announces these and nothing else, as far as they are here. Blocks.
-    pub fn review(&self, offers: Offers<'_>) -> Result<()> {
+    pub fn review(&self, offers: PublicRoots<'_>) -> Result<()> {
         let (catalogue, mut roots) = (&self.catalogue, self.catalogue.roots.lock());
         let known = std::mem::take(&mut *roots);
         let is_enough = !catalogue.starts_over.swap(false, Relaxed)
@@ -69,7 +69,7 @@ impl PublicNode {
         self.stale.notify();
     }
 
-    fn pass(&self, offers: Offers<'_>, known: &HashSet<u64>, roots: &mut HashSet<u64>) -> Result<()> {
+    fn pass(&self, offers: PublicRoots<'_>, known: &HashSet<u64>, roots: &mut HashSet<u64>) -> Result<()> {
         let (mut visited, mut copied) = (HashSet::new(), HashSet::new());
         for offer in offers() {
             let offer = offer?;
@@ -93,7 +93,7 @@ impl PublicNode {
         Ok(())
     }
 
-    fn walk(&self, offer: &Offer, visited: &mut HashSet<u64>) -> Result<()> {
+    fn walk(&self, offer: &PublicRoot, visited: &mut HashSet<u64>) -> Result<()> {
         let provide = match self.settings.provide {
             Provide::Roots if offer.is_folder => Provide::Files,
             other => other,

@@ -14,7 +14,7 @@ const MAX_WAITING: usize = 512;
 const RETRY: Backoff = Backoff::new(Duration::from_secs(30), Duration::from_secs(3_600));
 
 #[derive(Default)]
-pub(super) struct Copies {
+pub(super) struct PublicCopies {
     state: Mutex<State>,
     changed: Notify,
 }
@@ -28,7 +28,7 @@ struct State {
     done: HashSet<u64>,
 }
 
-impl Copies {
+impl PublicCopies {
     /// Whether the copy is complete; if not, it is queued.
     pub fn ensure(&self, id: u64, content: &PinTask) -> bool {
         let mut state = self.state.lock();

@@ -3,7 +3,7 @@
 //! A block is passed on only when the walk asks for it, so memory holds one block, and a gateway cannot make the board store
 //! anything else. Whatever goes wrong ends the stream, and the rest is fetched block by block.
 
-use super::web::{Answer, Web};
+use super::web::{WebClient, WebResponse};
 use crate::car;
 use crate::embedded::blocks::BlockStore;
 use crate::Block;
@@ -36,12 +36,19 @@ pub(super) struct DagStream {
 
 impl DagStream {
     /// The stream, and its first block.
-    pub async fn open(web: &Web, url: &str, root: Cid, store: BlockStore) -> Result<(Arc<DagStream>, Bytes)> {
+    pub async fn open(
+        web: &WebClient,
+        url: &str,
+        root: Cid,
+        store: BlockStore,
+    ) -> Result<(Arc<DagStream>, Bytes)> {
         let stream = Arc::new(DagStream { waiting: Mutex::new(Some(HashMap::new())), asked: Condvar::new() });
-        let feeder = Feeder { stream: Arc::downgrade(&stream), store };
+        let feeder = DagFeeder { stream: Arc::downgrade(&stream), store };
         let path = format!("/ipfs/{root}?format=car&dag-scope=all");
-        web.download(url, &path, MEDIA, move |answer: Answer| feeder.read(answer.successful()?.unlimited()))
-            .await?;
+        web.download(url, &path, MEDIA, move |answer: WebResponse| {
+            feeder.read(answer.successful()?.unlimited())
+        })
+        .await?;
         let first = stream.fetch(&root).await;
         Ok((stream, first.ok_or_else(|| Error::unavailable(format!("{url} sent no CAR of {root}")))?))
     }
@@ -61,12 +68,12 @@ impl DagStream {
 }
 
 /// The reading side, whose calls block. Dropping it ends the stream.
-struct Feeder {
+struct DagFeeder {
     stream: Weak<DagStream>,
     store: BlockStore,
 }
 
-impl Feeder {
+impl DagFeeder {
     fn read(&self, mut body: impl Read) -> Result<()> {
         let (last_used, mut buffer) = (Cell::new(Instant::now()), vec![0; READ_SIZE]);
         let pieces = std::iter::from_fn(|| match body.read(&mut buffer) {
@@ -76,7 +83,8 @@ impl Feeder {
             Err(error) => Some(Err(error.into())),
         });
         smol::future::block_on(async {
-            let (mut archive, mut redundant) = (car::Reader::open(futures::stream::iter(pieces)).await?, 0);
+            let (mut archive, mut redundant) =
+                (car::CarReader::open(futures::stream::iter(pieces)).await?, 0);
             while let Some(block) = archive.next().await?.filter(|_| redundant <= MAX_REDUNDANT) {
                 if self.offer(&block)? {
                     last_used.set(Instant::now());
@@ -106,7 +114,7 @@ impl Feeder {
     }
 }
 
-impl Drop for Feeder {
+impl Drop for DagFeeder {
     fn drop(&mut self) {
         if let Some(stream) = self.stream.upgrade() {
             *stream.waiting.lock() = None;

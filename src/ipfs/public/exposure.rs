@@ -4,7 +4,7 @@
 
 use super::PublicNode;
 use crate::embedded::bitswap::BlockSource;
-use crate::embedded::Embedded;
+use crate::embedded::EmbeddedNode;
 use crate::unixfs::links_of;
 use bytes::Bytes;
 use cid::Cid;
@@ -22,12 +22,12 @@ const YIELD: Duration = Duration::from_millis(250);
 
 /// A set that is replaced gradually: the previous generation counts until it is dropped.
 #[derive(Default)]
-struct Generations {
+struct GenerationalSet {
     current: HashSet<u64>,
     previous: HashSet<u64>,
 }
 
-impl Generations {
+impl GenerationalSet {
     fn contains(&self, fingerprint: u64) -> bool {
         self.current.contains(&fingerprint) || self.previous.contains(&fingerprint)
     }
@@ -37,24 +37,24 @@ impl Generations {
     }
 }
 
-pub(super) struct Exposure {
-    node: Embedded,
+pub(super) struct ExposedBlocks {
+    node: EmbeddedNode,
     keys: RandomState,
     /// The cluster has nothing private, so no list is needed.
     everything: AtomicBool,
-    listed: Mutex<Generations>,
+    listed: Mutex<GenerationalSet>,
     /// CIDs that came from outside. They may be searched for, but not served.
-    revealed: Mutex<Generations>,
+    revealed: Mutex<GenerationalSet>,
     /// Bytes that may still be served today.
     pub allowance: AtomicU64,
     /// Blocks that the boards had exchanged at the last message to a stranger.
     exchanged: AtomicU64,
 }
 
-impl Exposure {
-    pub fn new(node: Embedded) -> Exposure {
+impl ExposedBlocks {
+    pub fn new(node: EmbeddedNode) -> ExposedBlocks {
         let (keys, everything, listed, revealed, allowance, exchanged) = Default::default();
-        Exposure { node, keys, everything, listed, revealed, allowance, exchanged }
+        ExposedBlocks { node, keys, everything, listed, revealed, allowance, exchanged }
     }
 
     pub fn is_everything(&self) -> bool {
@@ -119,7 +119,7 @@ impl PublicNode {
     }
 }
 
-impl BlockSource for Exposure {
+impl BlockSource for ExposedBlocks {
     fn get(&self, cid: &Cid) -> Result<Option<Bytes>> {
         let Some(size) = self.size(cid)? else { return Ok(None) };
         self.allowance.store(self.allowance.load(Relaxed).saturating_sub(size), Relaxed);

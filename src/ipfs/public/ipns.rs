@@ -53,20 +53,20 @@ pub fn key(name: &PeerId) -> Vec<u8> {
 /// What this board accepts as a DHT server.
 pub fn may_replace(key: &[u8], value: &[u8], stored: Option<&[u8]>) -> bool {
     let Some(Ok(name)) = key.strip_prefix(PREFIX).map(PeerId::from_bytes) else { return false };
-    let read = |bytes| Record::verify(&name, bytes, Timestamp::now()).ok();
+    let read = |bytes| IpnsRecord::verify(&name, bytes, Timestamp::now()).ok();
     read(value).is_some_and(|new| Some(new) >= stored.and_then(read))
 }
 
 /// Of two records of a name, the greater one counts.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Record {
+pub struct IpnsRecord {
     pub sequence: u64,
     pub expires: Timestamp,
     pub value: String,
     pub ttl: Duration,
 }
 
-impl Record {
+impl IpnsRecord {
     /// With the fields of version 1 too, as Kubo writes them.
     pub fn sign(&self, key: &Keypair) -> Result<Vec<u8>> {
         let sign = |parts: &[&[u8]]| {
@@ -85,8 +85,8 @@ impl Record {
         let mut out = Vec::new();
         for ((_, number), value) in FIELDS.iter().zip(&values) {
             match plain(value) {
-                Some(proto::Value::Bytes(bytes)) => put_bytes(&mut out, *number, bytes),
-                Some(proto::Value::Varint(n)) => put_number(&mut out, *number, n),
+                Some(proto::FieldValue::Bytes(bytes)) => put_bytes(&mut out, *number, bytes),
+                Some(proto::FieldValue::Varint(n)) => put_number(&mut out, *number, n),
                 _ => {}
             }
         }
@@ -104,7 +104,7 @@ impl Record {
         Ok(out)
     }
 
-    pub fn verify(name: &PeerId, bytes: &[u8], now: Timestamp) -> Result<Record> {
+    pub fn verify(name: &PeerId, bytes: &[u8], now: Timestamp) -> Result<IpnsRecord> {
         let record = read(name, bytes)
             .map_err(|why| Error::corrupt(format!("the record of {} is invalid: {why}", text(name))))?;
         if record.expires <= now {
@@ -122,20 +122,20 @@ impl Record {
 
 /// The sequence number of a record, whether or not it has expired.
 pub fn sequence(name: &PeerId, bytes: &[u8]) -> Result<u64> {
-    Ok(Record::verify(name, bytes, Timestamp::ZERO)?.sequence)
+    Ok(IpnsRecord::verify(name, bytes, Timestamp::ZERO)?.sequence)
 }
 
 /// A signed value as protobuf has it.
-fn plain(value: &Value) -> Option<proto::Value<'_>> {
+fn plain(value: &Value) -> Option<proto::FieldValue<'_>> {
     match value {
-        Value::Bytes(bytes) => Some(proto::Value::Bytes(bytes)),
-        Value::Int(n) => u64::try_from(*n).ok().map(proto::Value::Varint),
+        Value::Bytes(bytes) => Some(proto::FieldValue::Bytes(bytes)),
+        Value::Int(n) => u64::try_from(*n).ok().map(proto::FieldValue::Varint),
         _ => None,
     }
 }
 
-fn read(name: &PeerId, record: &[u8]) -> Result<Record, &'static str> {
-    use proto::Value::{Bytes as Text, Varint};
+fn read(name: &PeerId, record: &[u8]) -> Result<IpnsRecord, &'static str> {
+    use proto::FieldValue::{Bytes as Text, Varint};
     if record.len() > MAX_RECORD {
         return Err("it is larger than 10 KiB");
     }
@@ -166,7 +166,7 @@ fn read(name: &PeerId, record: &[u8]) -> Result<Record, &'static str> {
     // Early records have a binary CID instead of a path.
     let value = Cid::try_from(value)
         .map_or_else(|_| String::from_utf8_lossy(value).into_owned(), |cid| format!("/ipfs/{cid}"));
-    Ok(Record { sequence, expires, value, ttl: Duration::from_nanos(ttl) })
+    Ok(IpnsRecord { sequence, expires, value, ttl: Duration::from_nanos(ttl) })
 }
 
 #[cfg(test)]
@@ -175,8 +175,13 @@ mod tests {
 
     const DAY: Duration = Duration::from_secs(24 * 3_600);
 
-    fn record(sequence: u64) -> Record {
-        Record { sequence, expires: Timestamp::now().plus(2 * DAY), value: "/ipfs/bafkqaaa".into(), ttl: DAY }
+    fn record(sequence: u64) -> IpnsRecord {
+        IpnsRecord {
+            sequence,
+            expires: Timestamp::now().plus(2 * DAY),
+            value: "/ipfs/bafkqaaa".into(),
+            ttl: DAY,
+        }
     }
 
     /// The same record with some fields replaced; an empty one counts as absent.
@@ -191,7 +196,7 @@ mod tests {
         let (key, plain) = (Keypair::generate_ed25519(), record(1));
         let (name, signed) = (key.public().to_peer_id(), plain.sign(&key).expect("signed"));
         let read =
-            |fields: &[(u64, &str)]| Record::verify(&name, &with(&signed, fields), Timestamp::now()).ok();
+            |fields: &[(u64, &str)]| IpnsRecord::verify(&name, &with(&signed, fields), Timestamp::now()).ok();
         for harmless in [&[][..], &[(SIGNATURE_V1, "broken")], &[(SIGNATURE_V1, ""), (VALUE, "")]] {
             assert_eq!(read(harmless).as_ref(), Some(&plain));
         }
@@ -203,7 +208,7 @@ mod tests {
         let thief = Keypair::generate_ed25519();
         let mut forged = plain.sign(&thief).expect("signed");
         put_bytes(&mut forged, PUBLIC_KEY, &thief.public().encode_protobuf());
-        assert!(Record::verify(&name, &forged, Timestamp::now()).is_err());
+        assert!(IpnsRecord::verify(&name, &forged, Timestamp::now()).is_err());
     }
 
     #[test]
@@ -211,8 +216,8 @@ mod tests {
         let pair = Keypair::generate_ed25519();
         let (name, [old, new]) =
             (pair.public().to_peer_id(), [1, 2].map(|n| record(n).sign(&pair).expect("signed")));
-        assert!(Record::verify(&name, &old, Timestamp::now().plus(DAY)).is_ok());
-        assert!(Record::verify(&name, &old, Timestamp::now().plus(3 * DAY))
+        assert!(IpnsRecord::verify(&name, &old, Timestamp::now().plus(DAY)).is_ok());
+        assert!(IpnsRecord::verify(&name, &old, Timestamp::now().plus(3 * DAY))
             .is_err_and(|error| error.message().contains("clock")));
         assert!(may_replace(&key(&name), &new, Some(&old)) && !may_replace(&key(&name), &old, Some(&new)));
         assert_eq!(parse(&text(&name)), Some(name));

@@ -10,7 +10,7 @@
 //! | `routers`, `web` | delegated routing; the HTTP client |
 //! | `reach` | port mapping and AutoNAT |
 //! | `upkeep`, `probe` | connections and the daily limit; tests of the configured services |
-//! | `memory`, `known_peers` | what survives a restart |
+//! | `saved_state`, `known_peers` | what survives a restart |
 //!
 //! The cluster decides what is public. This module must never send a CID that was not declared public, or dial a local address
 //! because a stranger named it. See decision 32.
@@ -27,22 +27,22 @@ pub mod fuzz;
 mod gateways;
 pub mod ipns;
 mod known_peers;
-mod memory;
 pub mod names;
 mod probe;
 mod provide;
 mod reach;
 mod routers;
+mod saved_state;
 mod search;
 mod upkeep;
 mod web;
 
-pub use catalogue::Offer;
+pub use catalogue::PublicRoot;
 pub use probe::Probe;
 pub use web::retry_after;
 
 use crate::embedded::bitswap::Bitswap;
-use crate::embedded::{Embedded, Fetch, Outside, Purpose, PROTOCOL_VERSION};
+use crate::embedded::{EmbeddedNode, FetchPurpose, FetchSession, PublicSource, PROTOCOL_VERSION};
 use bytes::Bytes;
 use cid::Cid;
 use futures::FutureExt as _;
@@ -65,27 +65,27 @@ const DIAL_TIMEOUT: Duration = Duration::from_secs(5);
 const SPARE_CONNECTIONS: usize = 16;
 
 /// Whether the pin of this CID is public. Blocks.
-pub type Policy = Box<dyn Fn(&Cid) -> bool + Send + Sync>;
+pub type PublicPolicy = Box<dyn Fn(&Cid) -> bool + Send + Sync>;
 
 pub struct PublicNode {
     pub settings: EmbeddedSection,
     /// Notified when [`PublicNode::review`] has something to do although the cluster's state is unchanged.
     pub stale: Notify,
-    policy: Policy,
-    node: Embedded,
+    policy: PublicPolicy,
+    node: EmbeddedNode,
     host: Host,
     limiter: Arc<ConnectionLimiter>,
     bitswap: Bitswap,
-    web: web::Web,
-    exposure: Arc<exposure::Exposure>,
+    web: web::WebClient,
+    exposure: Arc<exposure::ExposedBlocks>,
     catalogue: catalogue::Catalogue,
-    copies: copies::Copies,
-    announcements: announce::Queue,
+    copies: copies::PublicCopies,
+    announcements: announce::AnnounceQueue,
     recent_dials: upkeep::RecentDials,
-    memory: memory::Memory,
+    memory: saved_state::SavedState,
     known_peers: known_peers::KnownPeers,
     searches: search::Searches,
-    names: names::Cache,
+    names: names::NameCache,
     reach: reach::State,
     is_closed: AtomicBool,
     tasks: Mutex<Vec<smol::Task<()>>>,
@@ -96,15 +96,15 @@ impl PublicNode {
     pub async fn open(
         settings: EmbeddedSection,
         folder: PathBuf,
-        node: Embedded,
-        policy: Policy,
+        node: EmbeddedNode,
+        policy: PublicPolicy,
     ) -> Result<Arc<PublicNode>> {
         let limiter = Arc::new(ConnectionLimiter::new(settings.new_connections_per_minute as usize));
         settings.bootstrap.iter().filter_map(ip_of).for_each(|ip| limiter.allow((ip, 0).into()));
         let (keypair, memory, known_peers) = runtime::unblock(move || {
             (
                 Identity::of_node(&folder),
-                memory::Memory::load(&folder),
+                saved_state::SavedState::load(&folder),
                 known_peers::KnownPeers::load(&folder),
             )
         })
@@ -127,18 +127,18 @@ impl PublicNode {
             validator: ipns::may_replace,
         };
         let host = Host::start_among(config, Some(&strangers)).await?;
-        let exposure = Arc::new(exposure::Exposure::new(node.clone()));
+        let exposure = Arc::new(exposure::ExposedBlocks::new(node.clone()));
         let public_node = Arc::new(PublicNode {
             bitswap: Bitswap::start(host.clone(), exposure.clone())?,
-            web: web::Web::new(limiter.clone(), settings.routers.iter().chain(&settings.gateways)),
+            web: web::WebClient::new(limiter.clone(), settings.routers.iter().chain(&settings.gateways)),
             reach: reach::State::new(&host)?,
             stale: Notify::default(),
             catalogue: catalogue::Catalogue::default(),
-            copies: copies::Copies::default(),
-            announcements: announce::Queue::new(settings.new_connections_per_minute),
+            copies: copies::PublicCopies::default(),
+            announcements: announce::AnnounceQueue::new(settings.new_connections_per_minute),
             recent_dials: upkeep::RecentDials::default(),
             searches: search::Searches::default(),
-            names: names::Cache::default(),
+            names: names::NameCache::default(),
             is_closed: AtomicBool::new(false),
             tasks: Mutex::default(),
             settings,
@@ -186,7 +186,7 @@ impl PublicNode {
     }
 
     /// Whether it still works on this node, which is replaced when its disk comes back.
-    pub fn is_on(&self, node: &Embedded) -> bool {
+    pub fn is_on(&self, node: &EmbeddedNode) -> bool {
         self.node.is(node)
     }
 
@@ -203,7 +203,7 @@ impl PublicNode {
         let addresses = reach.addresses().iter().map(|address| format!("{address}/p2p/{id}")).collect();
         PublicStatus {
             board: PublicBoard { scope, reach: reach.to_string(), addresses },
-            testing: reach == reach::Verdict::Testing,
+            testing: reach == reach::ReachVerdict::Testing,
             connections: self.host.connected().len(),
             roots: self.catalogue.len(),
             announced: self.memory.announced(),
@@ -215,9 +215,9 @@ impl PublicNode {
     }
 }
 
-impl Outside for PublicNode {
-    fn search(self: Arc<Self>, purpose: Purpose) -> Arc<dyn Fetch> {
-        Arc::new(search::Handle::new(self, purpose))
+impl PublicSource for PublicNode {
+    fn search(self: Arc<Self>, purpose: FetchPurpose) -> Arc<dyn FetchSession> {
+        Arc::new(search::SearchHandle::new(self, purpose))
     }
 
     fn was_read(&self, cid: &Cid, block: &Bytes) {

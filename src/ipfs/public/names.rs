@@ -1,6 +1,6 @@
 //! Looking up one IPNS or DNSLink name on the public network, and publishing a record there.
 
-use super::ipns::{self, Record};
+use super::ipns::{self, IpnsRecord};
 use super::PublicNode;
 use futures::stream::{self, StreamExt as _};
 use libp2p::PeerId;
@@ -27,29 +27,29 @@ const DHT_QUORUM: usize = 16;
 
 /// What a name points to: content, or another name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Pointer {
+pub struct NameTarget {
     pub value: String,
     pub ttl: Duration,
     /// The signed record; empty for DNSLink.
     pub record: Vec<u8>,
 }
 
-impl Pointer {
+impl NameTarget {
     /// Verifies a record.
-    pub fn of(name: &PeerId, record: Vec<u8>) -> Result<Pointer> {
+    pub fn of(name: &PeerId, record: Vec<u8>) -> Result<NameTarget> {
         let now = Timestamp::now();
-        let Record { value, ttl, expires, .. } = Record::verify(name, &record, now)?;
-        Ok(Pointer { value, ttl: ttl.min(Duration::from_secs(expires.secs.abs_diff(now.secs))), record })
+        let IpnsRecord { value, ttl, expires, .. } = IpnsRecord::verify(name, &record, now)?;
+        Ok(NameTarget { value, ttl: ttl.min(Duration::from_secs(expires.secs.abs_diff(now.secs))), record })
     }
 }
 
 /// The names that were stored last, with the time of that.
 #[derive(Default)]
-pub struct Cache(Mutex<VecDeque<(String, Pointer, Instant)>>);
+pub struct NameCache(Mutex<VecDeque<(String, NameTarget, Instant)>>);
 
-impl Cache {
+impl NameCache {
     /// With its age.
-    pub fn get(&self, name: &str) -> Option<(Pointer, Duration)> {
+    pub fn get(&self, name: &str) -> Option<(NameTarget, Duration)> {
         self.0
             .lock()
             .iter()
@@ -57,7 +57,7 @@ impl Cache {
             .map(|(_, pointer, at)| (pointer.clone(), at.elapsed()))
     }
 
-    pub fn put(&self, name: &str, pointer: Pointer) {
+    pub fn put(&self, name: &str, pointer: NameTarget) {
         let mut all = self.0.lock();
         all.retain(|(known, ..)| known != name);
         all.truncate(MAX_CACHED - 1);
@@ -85,7 +85,7 @@ pub fn canonical(name: &str) -> Result<String> {
 
 impl PublicNode {
     /// `name` is [`canonical`].
-    pub async fn look_up(&self, name: &str, fresh: bool) -> Result<Pointer> {
+    pub async fn look_up(&self, name: &str, fresh: bool) -> Result<NameTarget> {
         let known = match self.names.get(name) {
             Some((pointer, age)) if !fresh && age < pointer.ttl.min(MAX_TTL) => return Ok(pointer),
             other => other.map(|(pointer, _)| pointer.record),
@@ -98,7 +98,7 @@ impl PublicNode {
         Ok(pointer)
     }
 
-    async fn dnslink(&self, domain: &str) -> Result<Pointer> {
+    async fn dnslink(&self, domain: &str) -> Result<NameTarget> {
         let (values, ttl) = self.txt(&format!("_dnslink.{domain}"), "dnslink=").await?;
         let value = values.into_iter().filter(|value| ContentPath::parse(value).is_ok()).min();
         let missing = || {
@@ -106,14 +106,14 @@ impl PublicNode {
                 "{domain} has no DNSLink: check the name, and the TXT record of _dnslink.{domain}"
             ))
         };
-        Ok(Pointer { value: value.ok_or_else(missing)?, ttl, record: Vec::new() })
+        Ok(NameTarget { value: value.ok_or_else(missing)?, ttl, record: Vec::new() })
     }
 
     /// The record that is already known takes part, so that nobody can turn a name back by replaying an older one. Routers
     /// answer first but from their caches, so the lookup waits for the DHT.
-    async fn newest_record(&self, name: &PeerId, known: Option<Vec<u8>>, fresh: bool) -> Result<Pointer> {
+    async fn newest_record(&self, name: &PeerId, known: Option<Vec<u8>>, fresh: bool) -> Result<NameTarget> {
         let verify =
-            |bytes: Vec<u8>| Record::verify(name, &bytes, Timestamp::now()).map(|record| (record, bytes));
+            |bytes: Vec<u8>| IpnsRecord::verify(name, &bytes, Timestamp::now()).map(|record| (record, bytes));
         let mut best = known.and_then(|bytes| verify(bytes).ok());
         let mut failure = Error::unavailable(format!(
             "could not resolve name {}: no record was found; is it still being published?",
@@ -149,7 +149,7 @@ impl PublicNode {
                 until = until.min(Instant::now() + patience);
             }
         }
-        Pointer::of(name, best.ok_or(failure)?.1)
+        NameTarget::of(name, best.ok_or(failure)?.1)
     }
 
     pub async fn publish(&self, name: &PeerId, record: Vec<u8>) -> Result<()> {

@@ -1,6 +1,6 @@
 //! Routing: the same question to the DHT and to each delegated router (`/routing/v1`).
 
-use super::web::Answer;
+use super::web::WebResponse;
 use super::{ipns, PublicNode};
 use cid::Cid;
 use futures::stream::{self, BoxStream, StreamExt as _};
@@ -19,9 +19,9 @@ const FETCHABLE: &str = "filter-protocols=transport-bitswap,transport-ipfs-gatew
 const MAX_PEERS_ANSWER: usize = 1 << 20;
 const MAX_RECORD: usize = 64 << 10;
 
-type Findings = Box<dyn Iterator<Item = DhtResult>>;
+type RouterResults = Box<dyn Iterator<Item = DhtResult>>;
 /// Reads a router's answer.
-type Reader = fn(Answer) -> Result<Findings>;
+type ResponseParser = fn(WebResponse) -> Result<RouterResults>;
 
 impl PublicNode {
     pub(super) fn providers(&self, cid: &Cid) -> BoxStream<'_, DhtResult> {
@@ -71,7 +71,7 @@ impl PublicNode {
         path: &str,
         media: &'static str,
         body: Option<Vec<u8>>,
-        read: Reader,
+        read: ResponseParser,
     ) -> BoxStream<'_, DhtResult> {
         stream::select(self.ask_routers(path, media, body, read), self.ask_dht(query)).boxed()
     }
@@ -81,7 +81,7 @@ impl PublicNode {
         path: &str,
         media: &'static str,
         body: Option<Vec<u8>>,
-        read: Reader,
+        read: ResponseParser,
     ) -> BoxStream<'_, DhtResult> {
         let routers = self.settings.routers.iter().map(|router| {
             let (path, body) = (format!("/routing/v1/{path}"), body.clone());
@@ -103,7 +103,7 @@ pub(super) fn logged<T>(result: Result<T>) -> Option<T> {
     result.map_err(|error| log::debug!(target: "public", "{error}")).ok()
 }
 
-fn read_peers(answer: Answer) -> Result<Findings> {
+fn read_peers(answer: WebResponse) -> Result<RouterResults> {
     Ok(Box::new(peers(BufReader::new(answer.successful()?.reader(MAX_PEERS_ANSWER)))))
 }
 

@@ -6,7 +6,7 @@
 use super::gateways::{url_of, Gateway};
 use super::routers::logged;
 use super::PublicNode;
-use crate::embedded::{bitswap, Fetch, Purpose};
+use crate::embedded::{bitswap, FetchPurpose, FetchSession};
 use crate::unixfs;
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -45,9 +45,9 @@ const PERMISSION: Duration = Duration::from_secs(2);
 pub(super) type Searches = Mutex<Vec<Weak<Search>>>;
 
 /// A search that begins with its first permitted fetch, and ends when this is dropped.
-pub(super) struct Handle {
+pub(super) struct SearchHandle {
     public_node: Arc<PublicNode>,
-    purpose: Purpose,
+    purpose: FetchPurpose,
     permission: smol::lock::Mutex<Option<(Instant, bool)>>,
     running: OnceLock<(Arc<Search>, smol::Task<()>)>,
 }
@@ -59,25 +59,25 @@ pub(super) struct Search {
     /// Whether the root may have blocks below it, and all of them are wanted.
     is_recursive: bool,
     bitswap: bitswap::Session,
-    state: Mutex<State>,
+    state: Mutex<SearchState>,
 }
 
 #[derive(Default)]
-struct State {
+struct SearchState {
     missing: Vec<Cid>,
     last_block: Option<Instant>,
     gateways: Vec<Arc<Gateway>>,
     /// The providers that have had a turn, and whether their addresses were looked up.
     providers: HashMap<PeerId, bool>,
     /// By peer id or URL.
-    asked: HashMap<String, Outcome>,
+    asked: HashMap<String, ProviderOutcome>,
     bytes: u64,
     total: Option<u64>,
 }
 
 /// The best that has come of asking a provider.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Outcome {
+enum ProviderOutcome {
     Pending,
     NoUsableAddress,
     Unreachable,
@@ -86,22 +86,27 @@ enum Outcome {
 }
 
 /// A block that is being waited for.
-struct Missing<'a>(&'a Search, Cid);
+struct MissingBlock<'a>(&'a Search, Cid);
 
-impl Drop for Missing<'_> {
+impl Drop for MissingBlock<'_> {
     fn drop(&mut self) {
         let missing = &mut self.0.state.lock().missing;
         missing.iter().position(|cid| *cid == self.1).map(|at| missing.remove(at));
     }
 }
 
-impl Handle {
-    pub fn new(public_node: Arc<PublicNode>, purpose: Purpose) -> Handle {
-        Handle { public_node, purpose, permission: smol::lock::Mutex::default(), running: OnceLock::new() }
+impl SearchHandle {
+    pub fn new(public_node: Arc<PublicNode>, purpose: FetchPurpose) -> SearchHandle {
+        SearchHandle {
+            public_node,
+            purpose,
+            permission: smol::lock::Mutex::default(),
+            running: OnceLock::new(),
+        }
     }
 
     async fn is_public(&self, cid: &Cid) -> bool {
-        let Purpose::Pin(task) = &self.purpose else { return self.public_node.exposure.may_search(cid) };
+        let FetchPurpose::Pin(task) = &self.purpose else { return self.public_node.exposure.may_search(cid) };
         let mut known = self.permission.lock().await;
         if known.is_none_or(|(at, _)| at.elapsed() >= PERMISSION) {
             let (public_node, root) = (self.public_node.clone(), task.cid);
@@ -113,19 +118,19 @@ impl Handle {
 
     fn start(&self, first: Cid) -> (Arc<Search>, smol::Task<()>) {
         let (public_node, root) =
-            (&self.public_node, if let Purpose::Pin(task) = &self.purpose { task.cid } else { first });
+            (&self.public_node, if let FetchPurpose::Pin(task) = &self.purpose { task.cid } else { first });
         let gateways = public_node
             .settings
             .gateways
             .iter()
             .map(|url| Arc::new(Gateway::new(url.clone(), LAST_RESORT)))
             .collect();
-        let state = Mutex::new(State { gateways, ..State::default() });
+        let state = Mutex::new(SearchState { gateways, ..SearchState::default() });
         let search = Arc::new(Search {
             public_node: public_node.clone(),
             root,
             is_recursive: unixfs::may_link(&root)
-                && matches!(&self.purpose, Purpose::Pin(task) if task.mode == PinMode::Recursive),
+                && matches!(&self.purpose, FetchPurpose::Pin(task) if task.mode == PinMode::Recursive),
             bitswap: public_node.bitswap.session(),
             state,
         });
@@ -137,7 +142,7 @@ impl Handle {
 }
 
 #[async_trait]
-impl Fetch for Handle {
+impl FetchSession for SearchHandle {
     async fn fetch(&self, cid: Cid) -> Result<Bytes> {
         let refusal = || Err(Error::forbidden(format!("{cid} is not public")));
         if self.public_node.is_closed() || !self.is_public(&cid).await {
@@ -160,7 +165,7 @@ impl Fetch for Handle {
 impl Search {
     async fn fetch(&self, cid: Cid) -> Result<Bytes> {
         self.state.lock().missing.push(cid);
-        let _missing = Missing(self, cid);
+        let _missing = MissingBlock(self, cid);
         let block = smol::future::or(self.bitswap.fetch(cid), self.by_http(cid)).await?;
         let mut state = self.state.lock();
         state.last_block = Some(Instant::now());
@@ -177,7 +182,7 @@ impl Search {
         state.missing.first().copied().filter(|_| state.last_block.is_none_or(|at| at.elapsed() >= STALL))
     }
 
-    fn note(&self, provider: &str, outcome: Outcome) {
+    fn note(&self, provider: &str, outcome: ProviderOutcome) {
         let asked = &mut self.state.lock().asked;
         let best = asked.entry(provider.to_owned()).or_insert(outcome);
         *best = outcome.max(*best);
@@ -192,17 +197,17 @@ impl Search {
             };
             if let Some(gateway) = gateways.into_iter().find(is_next) {
                 busy.insert(gateway.url.clone());
-                self.note(&gateway.url, Outcome::Pending);
+                self.note(&gateway.url, ProviderOutcome::Pending);
                 let whole_dag = self.is_recursive && cid == self.root;
                 asking.push(async move { (gateway.fetch(&self.public_node, cid, whole_dag).await, gateway) });
             }
             match runtime::timeout(LOOK, "", async { Ok(asking.next().await) }).await {
                 Ok(Some((Some(block), gateway))) => {
-                    self.note(&gateway.url, Outcome::Answered);
+                    self.note(&gateway.url, ProviderOutcome::Answered);
                     return Ok(block);
                 }
                 Ok(Some((None, gateway))) => {
-                    self.note(&gateway.url, Outcome::NoBlockByHttp);
+                    self.note(&gateway.url, ProviderOutcome::NoBlockByHttp);
                     busy.remove(&gateway.url);
                 }
                 Ok(None) => runtime::sleep(LOOK).await,
@@ -266,8 +271,9 @@ impl Search {
 
     /// Some providers that did not answer at the addresses in their records. Each is named once.
     fn may_have_moved(&self) -> Vec<PeerId> {
-        let State { providers, asked, .. } = &mut *self.state.lock();
-        let is_unreachable = |peer: &PeerId| asked.get(&peer.to_string()) == Some(&Outcome::Unreachable);
+        let SearchState { providers, asked, .. } = &mut *self.state.lock();
+        let is_unreachable =
+            |peer: &PeerId| asked.get(&peer.to_string()) == Some(&ProviderOutcome::Unreachable);
         let chosen =
             providers.iter_mut().filter(|(peer, was_looked_up)| !**was_looked_up && is_unreachable(peer));
         let mark = |(peer, was_looked_up): (&PeerId, &mut bool)| {
@@ -299,7 +305,7 @@ impl Search {
 
     async fn contact(&self, peer: PeerId, addresses: Vec<Multiaddr>) {
         if addresses.is_empty() {
-            self.note(&peer.to_string(), Outcome::Pending);
+            self.note(&peer.to_string(), ProviderOutcome::Pending);
             return self.look_up(peer).await;
         }
         self.dial(peer, addresses).await;
@@ -319,13 +325,16 @@ impl Search {
         let addresses = host.dialable(addresses);
         if has_address && addresses.is_empty() && !host.is_connected(&peer) {
             if !has_url {
-                self.note(&name, Outcome::NoUsableAddress);
+                self.note(&name, ProviderOutcome::NoUsableAddress);
             }
             return;
         }
-        self.note(&name, Outcome::Pending);
+        self.note(&name, ProviderOutcome::Pending);
         let connected = logged(host.connect(peer, addresses).await);
-        self.note(&name, if connected.is_some() { Outcome::Answered } else { Outcome::Unreachable });
+        self.note(
+            &name,
+            if connected.is_some() { ProviderOutcome::Answered } else { ProviderOutcome::Unreachable },
+        );
     }
 
     fn add_gateway(&self, url: String) {
@@ -336,15 +345,15 @@ impl Search {
     }
 
     fn progress(&self) -> String {
-        let State { asked, bytes, total, .. } = &*self.state.lock();
+        let SearchState { asked, bytes, total, .. } = &*self.state.lock();
         let (unit, name) =
             if total.unwrap_or(*bytes) < 10_000_000 { (1_000, "kB") } else { (1_000_000, "MB") };
         let amount = match total {
             Some(total) => format!("{} of {} {name}", bytes.min(total) / unit, total / unit),
             None => format!("{} {name} so far", bytes / unit),
         };
-        let count = |outcome: Outcome| asked.values().filter(|other| **other == outcome).count();
-        let answered = count(Outcome::Answered);
+        let count = |outcome: ProviderOutcome| asked.values().filter(|other| **other == outcome).count();
+        let answered = count(ProviderOutcome::Answered);
         let mut progress = match (asked.len(), bytes) {
             (0, 0) => "looking for providers".to_owned(),
             (0, _) => format!("fetching from connected nodes, {amount}"),
@@ -352,9 +361,9 @@ impl Search {
             (asked, _) => format!("asked {asked} providers, {answered} answered, {amount}"),
         };
         for (outcome, reason) in [
-            (Outcome::Unreachable, "could not be reached"),
-            (Outcome::NoUsableAddress, "offered no TCP, WebSocket or HTTPS address"),
-            (Outcome::NoBlockByHttp, "sent no block by HTTP"),
+            (ProviderOutcome::Unreachable, "could not be reached"),
+            (ProviderOutcome::NoUsableAddress, "offered no TCP, WebSocket or HTTPS address"),
+            (ProviderOutcome::NoBlockByHttp, "sent no block by HTTP"),
         ] {
             if count(outcome) > 0 {
                 progress += &format!("; {} {reason}", count(outcome));

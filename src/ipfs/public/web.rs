@@ -27,29 +27,29 @@ const LIMIT: Duration = Duration::from_secs(30);
 const USUAL_PAUSE: Duration = Duration::from_secs(60);
 const MAX_PAUSE: Duration = Duration::from_secs(3_600);
 
-pub(super) struct Web {
-    guard: Guard,
+pub(super) struct WebClient {
+    guard: ConnectionGuard,
     /// Made on first use: the trusted certificates take half a megabyte.
     agent: Arc<OnceLock<ureq::Agent>>,
     threads: Arc<Semaphore>,
     downloads: Arc<Semaphore>,
-    hosts: Mutex<HashMap<String, Arc<Host>>>,
+    hosts: Mutex<HashMap<String, Arc<HostLimits>>>,
 }
 
-struct Host {
+struct HostLimits {
     turns: Arc<Semaphore>,
     /// It has asked not to be bothered until then.
     paused_until: Mutex<Instant>,
 }
 
-impl Host {
+impl HostLimits {
     fn pause_left(&self) -> Duration {
         self.paused_until.lock().saturating_duration_since(Instant::now())
     }
 }
 
 /// An answer whose body is still to be read, which blocks.
-pub(super) struct Answer {
+pub(super) struct WebResponse {
     pub status: u16,
     /// Empty if it names none.
     pub media: String,
@@ -57,8 +57,8 @@ pub(super) struct Answer {
     body: ureq::Body,
 }
 
-impl Answer {
-    pub fn successful(self) -> Result<Answer> {
+impl WebResponse {
+    pub fn successful(self) -> Result<WebResponse> {
         match self.status {
             200 => Ok(self),
             status => Err(Error::unavailable(format!("it answered with status {status}"))),
@@ -103,19 +103,19 @@ pub fn retry_after(value: &str) -> Option<Duration> {
 
 /// Puts every new connection through the limiter, also one that a redirect leads to.
 #[derive(Clone)]
-struct Guard {
+struct ConnectionGuard {
     limiter: Arc<ConnectionLimiter>,
     /// Hosts of service.json, which may be local.
     configured: Arc<[String]>,
 }
 
-impl std::fmt::Debug for Guard {
+impl std::fmt::Debug for ConnectionGuard {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str("Guard")
     }
 }
 
-impl Connector for Guard {
+impl Connector for ConnectionGuard {
     type Out = ();
 
     fn connect(&self, details: &ConnectionDetails<'_>, _: Option<()>) -> Result<Option<()>, ureq::Error> {
@@ -128,7 +128,7 @@ impl Connector for Guard {
     }
 }
 
-impl Guard {
+impl ConnectionGuard {
     fn agent(self) -> ureq::Agent {
         let config = web::config()
             .proxy(None)
@@ -148,11 +148,14 @@ fn host_of(url: &Uri) -> String {
     url.authority().map(ToString::to_string).unwrap_or_default()
 }
 
-impl Web {
-    pub fn new<'a>(limiter: Arc<ConnectionLimiter>, configured: impl Iterator<Item = &'a String>) -> Web {
+impl WebClient {
+    pub fn new<'a>(
+        limiter: Arc<ConnectionLimiter>,
+        configured: impl Iterator<Item = &'a String>,
+    ) -> WebClient {
         let configured = configured.flat_map(|url| url.parse()).map(|url| host_of(&url)).collect();
-        Web {
-            guard: Guard { limiter, configured },
+        WebClient {
+            guard: ConnectionGuard { limiter, configured },
             agent: Arc::default(),
             threads: Arc::new(Semaphore::new(AT_ONCE)),
             downloads: Arc::new(Semaphore::new(DOWNLOADS)),
@@ -167,7 +170,7 @@ impl Web {
         path: &str,
         media: &str,
         body: Option<Vec<u8>>,
-        read: impl FnOnce(Answer) -> Result<T> + Send + 'static,
+        read: impl FnOnce(WebResponse) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let url = format!("{}{path}", base.trim_end_matches('/'));
         let head = match body {
@@ -183,7 +186,7 @@ impl Web {
         base: &str,
         path: &str,
         media: &str,
-        read: impl FnOnce(Answer) -> Result<()> + Send + 'static,
+        read: impl FnOnce(WebResponse) -> Result<()> + Send + 'static,
     ) -> Result<()> {
         let permit = self
             .downloads
@@ -207,8 +210,8 @@ impl Web {
     async fn request<T: Send + 'static>(
         &self,
         base: &str,
-        send: impl FnOnce(&ureq::Agent) -> Result<Answer> + Send + 'static,
-        read: impl FnOnce(Answer) -> Result<T> + Send + 'static,
+        send: impl FnOnce(&ureq::Agent) -> Result<WebResponse> + Send + 'static,
+        read: impl FnOnce(WebResponse) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let host = self.host(base);
         let turns = [host.turns.acquire_arc().await, self.threads.acquire_arc().await];
@@ -222,7 +225,7 @@ impl Web {
         let work = move || {
             let _turns = turns;
             let answer = send(agent.get_or_init(|| guard.agent()));
-            if let Some(pause) = answer.as_ref().ok().and_then(Answer::pause) {
+            if let Some(pause) = answer.as_ref().ok().and_then(WebResponse::pause) {
                 *host.paused_until.lock() = Instant::now() + pause.min(MAX_PAUSE);
             }
             let _ = tell.send(answer.and_then(read));
@@ -231,11 +234,11 @@ impl Web {
         told.await.map_err(|_| Error::internal("a request was lost"))?.context(base)
     }
 
-    fn host(&self, base: &str) -> Arc<Host> {
+    fn host(&self, base: &str) -> Arc<HostLimits> {
         let name = base.parse().map(|url| host_of(&url)).unwrap_or_default();
         let mut hosts = self.hosts.lock();
         hosts.retain(|_, host| Arc::strong_count(host) > 1 || !host.pause_left().is_zero());
-        let new = || Host {
+        let new = || HostLimits {
             turns: Arc::new(Semaphore::new(AT_ONCE_PER_HOST)),
             paused_until: Mutex::new(Instant::now()),
         };
@@ -248,7 +251,7 @@ fn spawn_thread(work: impl FnOnce() + Send + 'static) -> Result<()> {
 }
 
 /// Blocks.
-fn begin(agent: &ureq::Agent, head: Builder, body: Option<Vec<u8>>) -> Result<Answer> {
+fn begin(agent: &ureq::Agent, head: Builder, body: Option<Vec<u8>>) -> Result<WebResponse> {
     let answer = match body {
         Some(body) => head.body(body).map(|request| agent.run(request)),
         None => head.body(()).map(|request| agent.run(request)),
@@ -256,10 +259,10 @@ fn begin(agent: &ureq::Agent, head: Builder, body: Option<Vec<u8>>) -> Result<An
     answer_of(answer.map_err(|error| Error::invalid(error.to_string()))?)
 }
 
-fn answer_of(answer: Result<Response<ureq::Body>, ureq::Error>) -> Result<Answer> {
+fn answer_of(answer: Result<Response<ureq::Body>, ureq::Error>) -> Result<WebResponse> {
     let (head, body) = answer.map_err(|error| Error::unavailable(error.to_string()))?.into_parts();
     let header = |name: &str| head.headers.get(name).and_then(|value| value.to_str().ok());
-    Ok(Answer {
+    Ok(WebResponse {
         status: head.status.as_u16(),
         media: header("content-type").unwrap_or_default().to_ascii_lowercase(),
         retry_after: header("retry-after").and_then(retry_after),

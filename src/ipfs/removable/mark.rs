@@ -39,14 +39,14 @@ const DIGITS: usize = 32;
 
 /// Where the blocks are, and where that is noted.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct StoreLocation {
     pub blocks: PathBuf,
     /// The folder of the configuration.
     pub home: PathBuf,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Note {
+struct StoreMarker {
     id: String,
     /// Where it was.
     folder: PathBuf,
@@ -56,19 +56,19 @@ struct Note {
 
 /// What to do about the store.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Found {
+pub(super) enum StoreDecision {
     /// Open it.
     Ours(String),
     /// There is none and never was, or it was removed on purpose: make it, with this identity.
     None(String),
 }
 
-impl Place {
+impl StoreLocation {
     pub fn note(&self) -> PathBuf {
         self.home.join(NOTE)
     }
 
-    fn read_note(&self) -> Result<Option<Note>> {
+    fn read_note(&self) -> Result<Option<StoreMarker>> {
         let Some(text) = read(&self.note())? else { return Ok(None) };
         let note = serde_json::from_str(&text).map_err(|e| {
             Error::corrupt(format!(
@@ -138,12 +138,12 @@ fn read(path: &Path) -> Result<Option<String>> {
 ///
 /// # Errors
 /// One sentence when the store is not there, or is not this peer's; or when the disk cannot be read.
-pub(super) fn examine(place: &Place) -> Result<Found> {
+pub(super) fn examine(place: &StoreLocation) -> Result<StoreDecision> {
     let (blocks, note_file) = (place.blocks.display(), place.note());
     let forget = note_file.display();
     let (note, mark) = (place.read_note()?, place.read_mark()?);
     match (note, mark) {
-        (Some(note), Some(mark)) if note.id == mark => Ok(Found::Ours(mark)),
+        (Some(note), Some(mark)) if note.id == mark => Ok(StoreDecision::Ours(mark)),
         (Some(_), Some(_)) => Err(Error::unavailable(format!(
             "the blocks in {blocks} do not belong to this peer: another disk is mounted there; mount the right one, \
              or remove {forget} to use this one"
@@ -152,8 +152,8 @@ pub(super) fn examine(place: &Place) -> Result<Found> {
             // What was on the same disk as the note is not unmounted while the note can be read.
             let here = !note.apart && note.folder == place.blocks;
             match (here, place.has_store()?) {
-                (true, true) => Ok(Found::Ours(note.id)),
-                (true, false) => Ok(Found::None(note.id)),
+                (true, true) => Ok(StoreDecision::Ours(note.id)),
+                (true, false) => Ok(StoreDecision::None(note.id)),
                 (false, true) => Err(Error::unavailable(format!(
                     "{blocks} contains blocks, but not those that were in {}: mount the right disk, or remove \
                      {forget} to use these",
@@ -171,8 +171,8 @@ pub(super) fn examine(place: &Place) -> Result<Found> {
                 ))),
             }
         }
-        (None, Some(mark)) => Ok(Found::Ours(mark)),
-        (None, None) if place.has_store()? => Ok(Found::Ours(new_id()?)),
+        (None, Some(mark)) => Ok(StoreDecision::Ours(mark)),
+        (None, None) if place.has_store()? => Ok(StoreDecision::Ours(new_id()?)),
         (None, None) => {
             let inside = place.blocks.starts_with(&place.home);
             match mounts::unmounted(&place.blocks) {
@@ -189,7 +189,7 @@ pub(super) fn examine(place: &Place) -> Result<Found> {
                         durable::folder_of(&place.blocks).display()
                     )))
                 }
-                None => Ok(Found::None(new_id()?)),
+                None => Ok(StoreDecision::None(new_id()?)),
             }
         }
     }
@@ -202,15 +202,15 @@ fn new_id() -> Result<String> {
 }
 
 /// Marks the folder and notes it, after [`examine`] has allowed it and before the store is opened.
-pub(super) fn settle(place: &Place, found: &Found) -> Result<()> {
-    let (Found::Ours(id) | Found::None(id)) = found;
-    if let Found::None(_) = found {
+pub(super) fn settle(place: &StoreLocation, found: &StoreDecision) -> Result<()> {
+    let (StoreDecision::Ours(id) | StoreDecision::None(id)) = found;
+    if let StoreDecision::None(_) = found {
         durable::make_folder(&place.blocks)?;
     }
     if place.read_mark()?.as_deref() != Some(id) {
         write_private(&place.blocks.join(MARK), format!("{id}\n").as_bytes())?;
     }
-    let note = Note { id: id.clone(), folder: place.blocks.clone(), apart: place.is_apart() };
+    let note = StoreMarker { id: id.clone(), folder: place.blocks.clone(), apart: place.is_apart() };
     if place.read_note()?.as_ref() != Some(&note) {
         let text = serde_json::to_string_pretty(&note)
             .map_err(|e| Error::internal(format!("the note of the block store: {e}")))?;
@@ -225,32 +225,32 @@ mod tests {
 
     struct Case {
         _tmp: tempfile::TempDir,
-        place: Place,
+        place: StoreLocation,
     }
 
     fn case() -> Case {
         let tmp = tempfile::tempdir().expect("tempdir");
         let home = tmp.path().join("home");
         std::fs::create_dir(&home).expect("home");
-        Case { place: Place { blocks: tmp.path().join("disk"), home }, _tmp: tmp }
+        Case { place: StoreLocation { blocks: tmp.path().join("disk"), home }, _tmp: tmp }
     }
 
     /// As if the store was on a disk of its own.
-    fn set_apart(place: &Place) {
+    fn set_apart(place: &StoreLocation) {
         let mut note = place.read_note().expect("note").expect("a note");
         note.apart = true;
         std::fs::write(place.note(), serde_json::to_string(&note).expect("JSON")).expect("note");
     }
 
-    fn made(place: &Place) -> String {
+    fn made(place: &StoreLocation) -> String {
         let found = examine(place).expect("nothing there");
-        let Found::None(id) = &found else { panic!("{found:?}") };
+        let StoreDecision::None(id) = &found else { panic!("{found:?}") };
         settle(place, &found).expect("settled");
         std::fs::write(place.blocks.join("data.mdb"), "index").expect("index");
         id.clone()
     }
 
-    fn refusal(place: &Place) -> String {
+    fn refusal(place: &StoreLocation) -> String {
         // Whatever is there of the way to the blocks: it stays as it is.
         let there = |path: &Path| std::fs::read_dir(path).map_or(0, Iterator::count);
         let own = |path: &&Path| **path != *std::env::temp_dir(); // others make folders there, too
@@ -265,7 +265,7 @@ mod tests {
     fn a_store_is_made_once_and_known_again() {
         let Case { place, .. } = &case();
         let id = made(place);
-        assert_eq!(examine(place).expect("there"), Found::Ours(id));
+        assert_eq!(examine(place).expect("there"), StoreDecision::Ours(id));
     }
 
     #[test]
@@ -273,7 +273,7 @@ mod tests {
         let Case { place, _tmp } = &case();
         let id = made(place);
         set_apart(place);
-        assert_eq!(examine(place).expect("there"), Found::Ours(id));
+        assert_eq!(examine(place).expect("there"), StoreDecision::Ours(id));
         std::fs::rename(&place.blocks, _tmp.path().join("unplugged")).expect("unplugged");
         for _ in 0..2 {
             assert!(refusal(place).contains("the disk with the blocks is missing"));
@@ -282,12 +282,12 @@ mod tests {
         }
         std::fs::remove_dir(&place.blocks).expect("mount point");
         std::fs::rename(_tmp.path().join("unplugged"), &place.blocks).expect("plugged in");
-        assert!(matches!(examine(place), Ok(Found::Ours(_))));
+        assert!(matches!(examine(place), Ok(StoreDecision::Ours(_))));
         // Lost for good: whoever removes the note says so.
         std::fs::remove_dir_all(&place.blocks).expect("lost");
         refusal(place);
         std::fs::remove_file(place.note()).expect("note");
-        assert!(matches!(examine(place), Ok(Found::None(_))));
+        assert!(matches!(examine(place), Ok(StoreDecision::None(_))));
     }
 
     #[test]
@@ -295,24 +295,24 @@ mod tests {
         let Case { place, .. } = &case();
         let id = made(place);
         std::fs::remove_dir_all(&place.blocks).expect("removed");
-        assert_eq!(examine(place).expect("nothing there"), Found::None(id.clone()));
+        assert_eq!(examine(place).expect("nothing there"), StoreDecision::None(id.clone()));
         made(place);
         std::fs::remove_file(place.blocks.join(MARK)).expect("mark");
-        assert_eq!(examine(place).expect("there"), Found::Ours(id), "only its mark was lost");
+        assert_eq!(examine(place).expect("there"), StoreDecision::Ours(id), "only its mark was lost");
     }
 
     #[test]
     fn another_store_and_another_place_are_not_taken_for_it() {
         let Case { place, _tmp } = &case();
         made(place);
-        let other = Place { blocks: _tmp.path().join("other"), home: _tmp.path().join("home2") };
+        let other = StoreLocation { blocks: _tmp.path().join("other"), home: _tmp.path().join("home2") };
         std::fs::create_dir(&other.home).expect("home");
         made(&other);
-        let moved = Place { blocks: other.blocks.clone(), home: place.home.clone() };
+        let moved = StoreLocation { blocks: other.blocks.clone(), home: place.home.clone() };
         assert!(refusal(&moved).contains("do not belong to this peer"));
-        let nowhere = Place { blocks: _tmp.path().join("nowhere"), home: place.home.clone() };
-        let said = refusal(&nowhere);
-        assert!(said.contains("they were in") && said.contains("/disk"), "{said}");
+        let nowhere = StoreLocation { blocks: _tmp.path().join("nowhere"), home: place.home.clone() };
+        let message = refusal(&nowhere);
+        assert!(message.contains("they were in") && message.contains("/disk"), "{message}");
         // Without its mark: some other store.
         std::fs::remove_file(other.blocks.join(MARK)).expect("mark");
         assert!(refusal(&moved).contains("not those that were in"));
@@ -323,11 +323,11 @@ mod tests {
         let Case { place, .. } = &case();
         let id = made(place);
         std::fs::remove_file(place.note()).expect("note");
-        assert_eq!(examine(place).expect("there"), Found::Ours(id));
+        assert_eq!(examine(place).expect("there"), StoreDecision::Ours(id));
         // Of a release that marked nothing.
         std::fs::remove_file(place.blocks.join(MARK)).expect("mark");
         let found = examine(place).expect("there");
-        assert!(matches!(found, Found::Ours(_)));
+        assert!(matches!(found, StoreDecision::Ours(_)));
         settle(place, &found).expect("settled");
         assert_eq!(examine(place).expect("there"), found);
     }
@@ -335,10 +335,10 @@ mod tests {
     #[test]
     fn a_place_below_a_folder_that_is_not_there_is_not_made() {
         let Case { place, _tmp } = &case();
-        let deep = Place { blocks: _tmp.path().join("media/stick/blocks"), home: place.home.clone() };
+        let deep = StoreLocation { blocks: _tmp.path().join("media/stick/blocks"), home: place.home.clone() };
         assert!(refusal(&deep).contains("media/stick does not exist"));
-        let inside = Place { blocks: place.home.join("deep/er/ipfs"), home: place.home.clone() };
-        assert!(matches!(examine(&inside), Ok(Found::None(_))));
+        let inside = StoreLocation { blocks: place.home.join("deep/er/ipfs"), home: place.home.clone() };
+        assert!(matches!(examine(&inside), Ok(StoreDecision::None(_))));
     }
 
     #[test]

@@ -24,13 +24,13 @@
 mod mark;
 pub mod mounts;
 
-pub use mark::Place;
+pub use mark::StoreLocation;
 
-use super::embedded::{Embedded, EmbeddedConfig};
+use super::embedded::{EmbeddedConfig, EmbeddedNode};
 use super::unixfs::BlockGetter;
 use super::{
-    Away, Block, DamageSender, Ipfs, IpfsId, IpfsPin, Lease, PinTask, Progress, Receipt, RepoStat, Run,
-    Wanted,
+    Block, DamageSender, Ipfs, IpfsId, IpfsPin, Lease, NodeRun, PendingWrite, PinProgress, PinTask, RepoStat,
+    StoreUnavailable, WantedContent,
 };
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -38,7 +38,7 @@ use cid::Cid;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use libp2p::{Multiaddr, PeerId};
-use mounts::Health;
+use mounts::MountHealth;
 use parking_lot::Mutex;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_base::input::content::ContentPath;
@@ -62,16 +62,16 @@ pub type Settings = Arc<dyn Fn() -> BoxFuture<'static, Result<EmbeddedConfig>> +
 
 /// The node, while its disk is there. Clones share it.
 #[derive(Clone)]
-pub struct Removable(Arc<Inner>);
+pub struct RemovableNode(Arc<Inner>);
 
 struct Inner {
-    place: Place,
+    place: StoreLocation,
     settings: Settings,
     state: Mutex<State>,
     /// Closed at each change of the state.
     changes: Mutex<Vec<async_channel::Sender<()>>>,
     /// What each node is told to heed.
-    wanted: Mutex<Option<Arc<dyn Wanted>>>,
+    wanted: Mutex<Option<Arc<dyn WantedContent>>>,
     /// Where each node reports damage.
     listener: Mutex<Option<DamageSender>>,
     watch: Mutex<Option<smol::Task<()>>>,
@@ -79,7 +79,7 @@ struct Inner {
 
 /// What is the case. A node with a trouble can be read; no node without one.
 struct State {
-    node: Option<Embedded>,
+    node: Option<EmbeddedNode>,
     trouble: Option<Error>,
     since: Instant,
     /// How often it was opened.
@@ -93,7 +93,7 @@ fn unavailable(error: Error) -> Error {
 }
 
 /// What a look at the disk found.
-enum Seen {
+enum DiskProbe {
     Well,
     ReadOnly,
     /// The store must be given up.
@@ -102,12 +102,12 @@ enum Seen {
     Doubtful(Error),
 }
 
-impl Removable {
+impl RemovableNode {
     /// Opens the node, or waits for its disk.
     ///
     /// # Errors
     /// Whatever is not the disk's fault: settings, addresses in use, damage.
-    pub async fn start(place: Place, settings: Settings) -> Result<Removable> {
+    pub async fn start(place: StoreLocation, settings: Settings) -> Result<RemovableNode> {
         let state = State { node: None, trouble: None, since: Instant::now(), opened: 0, closed: false };
         let inner = Arc::new(Inner {
             place,
@@ -120,14 +120,14 @@ impl Removable {
         });
         match inner.open().await {
             Ok(node) => inner.arrive(node),
-            Err((Cause::Disk, error)) => inner.depart(error),
-            Err((Cause::Node, error)) => return Err(error),
+            Err((FailureCause::Disk, error)) => inner.depart(error),
+            Err((FailureCause::Node, error)) => return Err(error),
         }
         *inner.watch.lock() = Some(runtime::spawn(watch(Arc::downgrade(&inner))));
-        Ok(Removable(inner))
+        Ok(RemovableNode(inner))
     }
 
-    fn node(&self) -> Result<Embedded> {
+    fn node(&self) -> Result<EmbeddedNode> {
         let state = self.0.state.lock();
         match &state.node {
             Some(node) => Ok(node.clone()),
@@ -136,7 +136,7 @@ impl Removable {
     }
 
     /// The node, when it may change what is on the disk.
-    fn writable(&self) -> Result<Embedded> {
+    fn writable(&self) -> Result<EmbeddedNode> {
         let node = self.node()?;
         match &self.0.state.lock().trouble {
             Some(trouble) => Err(trouble.clone()),
@@ -146,7 +146,7 @@ impl Removable {
 }
 
 /// Looks whether the store of this place is there, for whoever must not open it.
-pub fn look(place: &Place) -> Result<()> {
+pub fn look(place: &StoreLocation) -> Result<()> {
     mark::examine(place).map(drop)
 }
 
@@ -165,21 +165,21 @@ pub fn check_mounted(folder: &std::path::Path) -> Result<()> {
     }
 }
 
-fn unplugged(place: &Place) -> Error {
+fn unplugged(place: &StoreLocation) -> Error {
     let shown = place.blocks.display();
     Error::unavailable(format!(
         "the disk with the blocks ({shown}) was unplugged: unmount it (umount -l), plug it in again and mount it"
     ))
 }
 
-fn shut_down(place: &Place) -> Error {
+fn shut_down(place: &StoreLocation) -> Error {
     let shown = place.blocks.display();
     Error::unavailable(format!(
         "the file system of {shown} was shut down after errors: unmount it, check the disk (fsck), and mount it again"
     ))
 }
 
-fn only_readable(place: &Place, so: &str) -> Error {
+fn only_readable(place: &StoreLocation, so: &str) -> Error {
     let shown = place.blocks.display();
     Error::unavailable(format!(
         "the disk with the blocks ({shown}) can only be read: {so}; see `dmesg`, check the disk, and mount it again to \
@@ -189,18 +189,18 @@ fn only_readable(place: &Place, so: &str) -> Error {
 
 /// Why a store must not be opened although its files are there: what is left of an unplugged disk in memory looks like
 /// one for a while.
-fn ailment(place: &Place) -> Option<Error> {
+fn ailment(place: &StoreLocation) -> Option<Error> {
     let device = place.blocks.metadata().ok()?.dev();
     match mounts::health(&place.blocks) {
         _ if mounts::device_is_gone(device) => Some(unplugged(place)),
-        Health::Dead => Some(shut_down(place)),
-        Health::ReadOnly => Some(only_readable(place, "nothing is served until it is writable")),
-        Health::Well => None,
+        MountHealth::Dead => Some(shut_down(place)),
+        MountHealth::ReadOnly => Some(only_readable(place, "nothing is served until it is writable")),
+        MountHealth::Well => None,
     }
 }
 
 /// Whose fault it is that a node cannot be opened.
-enum Cause {
+enum FailureCause {
     Disk,
     Node,
 }
@@ -213,8 +213,8 @@ impl State {
 
 impl Inner {
     /// Opens the store and the node, if the store is this peer's.
-    async fn open(&self) -> Result<Embedded, (Cause, Error)> {
-        let disk = |error| (Cause::Disk, error);
+    async fn open(&self) -> Result<EmbeddedNode, (FailureCause, Error)> {
+        let disk = |error| (FailureCause::Disk, error);
         let place = self.place.clone();
         let (found, apart) = runtime::unblock(move || {
             let found = mark::examine(&place).and_then(|found| ailment(&place).map_or(Ok(found), Err));
@@ -222,25 +222,25 @@ impl Inner {
         })
         .await;
         let found = found.map_err(disk)?;
-        if let mark::Found::None(_) = found {
+        if let mark::StoreDecision::None(_) = found {
             log::info!(target: "embedded", "creating a new block store in {}", self.place.blocks.display());
         }
         let place = self.place.clone();
         // Beside the configuration a disk that fails ends the peer anyway: then the start says so, at once.
         let blame = |error: Error| {
-            let ails = apart || mounts::health(&self.place.blocks) != Health::Well;
+            let ails = apart || mounts::health(&self.place.blocks) != MountHealth::Well;
             match error.kind() {
-                Kind::Io | Kind::Unavailable if ails => (Cause::Disk, error),
-                _ => (Cause::Node, error),
+                Kind::Io | Kind::Unavailable if ails => (FailureCause::Disk, error),
+                _ => (FailureCause::Node, error),
             }
         };
         runtime::unblock(move || mark::settle(&place, &found)).await.map_err(blame)?;
         let config = (self.settings)().await.map_err(blame)?;
-        let store = Embedded::open_store(&config).await.map_err(blame)?;
-        Embedded::open_on(store, config).await.map_err(|error| (Cause::Node, error))
+        let store = EmbeddedNode::open_store(&config).await.map_err(blame)?;
+        EmbeddedNode::open_on(store, config).await.map_err(|error| (FailureCause::Node, error))
     }
 
-    fn arrive(&self, node: Embedded) {
+    fn arrive(&self, node: EmbeddedNode) {
         let mut state = self.state.lock();
         if state.closed {
             return;
@@ -306,7 +306,7 @@ impl Inner {
     }
 
     /// Looks at the disk without waking it.
-    fn seen(&self) -> Option<Seen> {
+    fn seen(&self) -> Option<DiskProbe> {
         let (node, ailing) = {
             let state = self.state.lock();
             (state.node.clone()?, state.trouble.is_some())
@@ -316,10 +316,10 @@ impl Inner {
         let gone = |why: String| {
             // Why it is not there is told in the words of a start, where those know.
             let error = mark::examine(&self.place).err();
-            Some(Seen::Gone(error.unwrap_or_else(|| Error::unavailable(why))))
+            Some(DiskProbe::Gone(error.unwrap_or_else(|| Error::unavailable(why))))
         };
         if mounts::device_is_gone(store.device()) {
-            return Some(Seen::Gone(unplugged(&self.place)));
+            return Some(DiskProbe::Gone(unplugged(&self.place)));
         }
         match store.is_still_there() {
             Ok(true) => {}
@@ -327,14 +327,14 @@ impl Inner {
             Err(error) => return gone(format!("cannot check {shown}: {error}")),
         }
         Some(match (mounts::health(&self.place.blocks), store.trouble()) {
-            (Health::Dead, _) => Seen::Gone(shut_down(&self.place)),
-            (Health::ReadOnly, _) => Seen::ReadOnly,
-            (Health::Well, Some(error)) => Seen::Doubtful(error),
+            (MountHealth::Dead, _) => DiskProbe::Gone(shut_down(&self.place)),
+            (MountHealth::ReadOnly, _) => DiskProbe::ReadOnly,
+            (MountHealth::Well, Some(error)) => DiskProbe::Doubtful(error),
             // It was read-only: what the store believes to be written may not be.
-            (Health::Well, None) if ailing => Seen::Doubtful(Error::unavailable(format!(
+            (MountHealth::Well, None) if ailing => DiskProbe::Doubtful(Error::unavailable(format!(
                 "the disk with the blocks ({shown}) was read-only"
             ))),
-            (Health::Well, None) => Seen::Well,
+            (MountHealth::Well, None) => DiskProbe::Well,
         })
     }
 }
@@ -366,16 +366,16 @@ async fn watch(inner: Weak<Inner>) {
             }
         };
         match seen {
-            Some(Seen::Well) => continue,
-            Some(Seen::ReadOnly) => {
+            Some(DiskProbe::Well) => continue,
+            Some(DiskProbe::ReadOnly) => {
                 inner.only_read();
                 continue;
             }
-            Some(Seen::Gone(error)) => {
+            Some(DiskProbe::Gone(error)) => {
                 inner.depart(error);
                 continue;
             }
-            Some(Seen::Doubtful(error)) => inner.depart(error),
+            Some(DiskProbe::Doubtful(error)) => inner.depart(error),
             None => {}
         }
         match inner.open().await {
@@ -385,7 +385,9 @@ async fn watch(inner: Weak<Inner>) {
             Err((cause, error)) => {
                 inner.depart(error);
                 // What only mounting can cure is looked for often, at no cost; what fails while it is tried, seldom.
-                if !matches!(cause, Cause::Disk) || mounts::health(&inner.place.blocks) != Health::Well {
+                if !matches!(cause, FailureCause::Disk)
+                    || mounts::health(&inner.place.blocks) != MountHealth::Well
+                {
                     pause = LONGEST_PAUSE;
                 }
             }
@@ -394,16 +396,16 @@ async fn watch(inner: Weak<Inner>) {
 }
 
 #[async_trait]
-impl Ipfs for Removable {
-    fn embedded(&self) -> Option<Embedded> {
+impl Ipfs for RemovableNode {
+    fn embedded(&self) -> Option<EmbeddedNode> {
         self.node().ok()
     }
 
-    fn away(&self) -> Option<Away> {
+    fn away(&self) -> Option<StoreUnavailable> {
         let state = self.0.state.lock();
         match &state.node {
             Some(_) => None,
-            None => Some(Away { cause: state.cause().message().to_owned(), since: state.since }),
+            None => Some(StoreUnavailable { cause: state.cause().message().to_owned(), since: state.since }),
         }
     }
 
@@ -411,10 +413,10 @@ impl Ipfs for Removable {
         self.node()?.id().await
     }
 
-    async fn current_run(&self) -> Result<Run> {
+    async fn current_run(&self) -> Result<NodeRun> {
         let id = self.node()?.id().await?.id;
         let opened = self.0.state.lock().opened;
-        Ok(Run { id, started: Some(opened.to_string()) })
+        Ok(NodeRun { id, started: Some(opened.to_string()) })
     }
 
     async fn run_over(&self) {
@@ -430,11 +432,11 @@ impl Ipfs for Removable {
         }
     }
 
-    async fn pin(&self, request: PinTask, progress: Progress) -> Result<()> {
+    async fn pin(&self, request: PinTask, progress: PinProgress) -> Result<()> {
         self.writable()?.pin(request, progress).await
     }
 
-    async fn stage_pin(&self, request: PinTask, progress: Progress) -> Result<Option<Receipt>> {
+    async fn stage_pin(&self, request: PinTask, progress: PinProgress) -> Result<Option<PendingWrite>> {
         self.writable()?.stage_pin(request, progress).await
     }
 
@@ -442,7 +444,7 @@ impl Ipfs for Removable {
         self.node()?.verify(cid, mode).await
     }
 
-    async fn repair(&self, request: PinTask, progress: Progress) -> Result<()> {
+    async fn repair(&self, request: PinTask, progress: PinProgress) -> Result<()> {
         self.writable()?.repair(request, progress).await
     }
 
@@ -459,7 +461,7 @@ impl Ipfs for Removable {
         self.writable()?.unpin(cid).await
     }
 
-    async fn stage_unpin(&self, cid: &Cid) -> Result<Option<Receipt>> {
+    async fn stage_unpin(&self, cid: &Cid) -> Result<Option<PendingWrite>> {
         self.writable()?.stage_unpin(cid).await
     }
 
@@ -483,7 +485,7 @@ impl Ipfs for Removable {
         self.writable()?.put_blocks_under(lease, blocks).await
     }
 
-    fn heed(&self, wanted: Arc<dyn Wanted>) {
+    fn heed(&self, wanted: Arc<dyn WantedContent>) {
         // Under the state's lock: a node that arrives meanwhile is told by one of the two.
         let state = self.0.state.lock();
         *self.0.wanted.lock() = Some(wanted.clone());
@@ -521,7 +523,7 @@ impl Ipfs for Removable {
         self.node()?.block_reader(fetch)
     }
 
-    async fn import_settings(&self) -> Result<super::unixfs::ImportWish> {
+    async fn import_settings(&self) -> Result<super::unixfs::ImportSettings> {
         self.node()?.import_settings().await
     }
 

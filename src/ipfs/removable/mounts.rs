@@ -44,7 +44,7 @@ const REMOTE_FUSE: &[&str] = &[
 
 /// How the mount is that a folder lies on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Health {
+pub enum MountHealth {
     /// As far as the system says.
     Well,
     ReadOnly,
@@ -54,7 +54,7 @@ pub enum Health {
 
 /// A place where a disk should be mounted, and none is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unmounted {
+pub struct MissingMount {
     pub point: PathBuf,
     /// What, as fstab calls it.
     pub device: String,
@@ -119,19 +119,19 @@ fn real(path: &Path) -> PathBuf {
 }
 
 /// How the mount is that a folder lies on.
-pub fn health(folder: &Path) -> Health {
-    let Ok(text) = std::fs::read_to_string(MOUNTINFO) else { return Health::Well };
+pub fn health(folder: &Path) -> MountHealth {
+    let Ok(text) = std::fs::read_to_string(MOUNTINFO) else { return MountHealth::Well };
     health_in(&text, &real(folder))
 }
 
-fn health_in(mountinfo: &str, folder: &Path) -> Health {
+fn health_in(mountinfo: &str, folder: &Path) -> MountHealth {
     let mounts = mounts(mountinfo);
-    let Some(mount) = mount_of(&mounts, folder) else { return Health::Well };
+    let Some(mount) = mount_of(&mounts, folder) else { return MountHealth::Well };
     let says = |word| mount.options.contains(&word);
     match (says("shutdown"), says("ro") || says("emergency_ro")) {
-        (true, _) => Health::Dead,
-        (_, true) => Health::ReadOnly,
-        _ => Health::Well,
+        (true, _) => MountHealth::Dead,
+        (_, true) => MountHealth::ReadOnly,
+        _ => MountHealth::Well,
     }
 }
 
@@ -191,7 +191,7 @@ fn is_missing(devices: &Path, device: u64) -> bool {
 }
 
 /// The place above a path (or the path itself) where fstab wants a disk, when none is mounted there.
-pub fn unmounted(path: &Path) -> Option<Unmounted> {
+pub fn unmounted(path: &Path) -> Option<MissingMount> {
     let (fstab, mountinfo) = (std::fs::read_to_string(FSTAB).ok()?, std::fs::read_to_string(MOUNTINFO).ok()?);
     let same_device = |point: &Path| {
         let device = |path: &Path| path.metadata().map(|m| m.dev()).ok();
@@ -205,7 +205,7 @@ fn unmounted_in(
     mountinfo: &str,
     wanted: &Path,
     same_device: impl Fn(&Path) -> bool,
-) -> Option<Unmounted> {
+) -> Option<MissingMount> {
     let mounts = mounts(mountinfo);
     for line in fstab.lines().map(str::trim).filter(|line| !line.starts_with('#')) {
         let mut fields = line.split_whitespace();
@@ -219,7 +219,7 @@ fn unmounted_in(
         let is_itself = |m: &Mount<'_>| m.root != Path::new("/") && !bound && same_device(&point);
         let mounted = mounts.iter().any(|m| m.point == point && !is_itself(m));
         if !mounted {
-            return Some(Unmounted { point, device: device.to_owned() });
+            return Some(MissingMount { point, device: device.to_owned() });
         }
     }
     None
@@ -276,13 +276,13 @@ mod tests {
             let text = mounted(&format!("40 22 8:1 / /mnt/disk {own} shared:2 - ext4 /dev/sda1 {system}"));
             health_in(&text, Path::new("/mnt/disk/blocks"))
         };
-        assert_eq!(of("rw,noatime", "rw"), Health::Well);
-        assert_eq!(of("rw", "ro,errors=remount-ro"), Health::ReadOnly);
-        assert_eq!(of("ro", "rw"), Health::ReadOnly);
-        assert_eq!(of("rw", "rw,emergency_ro"), Health::ReadOnly);
-        assert_eq!(of("rw", "rw,shutdown,emergency_ro"), Health::Dead);
-        assert_eq!(of("rw", "rw,errors=remount-ro"), Health::Well, "what shall happen has not happened");
-        assert_eq!(health_in(ROOT, Path::new("/mnt/disk")), Health::Well);
+        assert_eq!(of("rw,noatime", "rw"), MountHealth::Well);
+        assert_eq!(of("rw", "ro,errors=remount-ro"), MountHealth::ReadOnly);
+        assert_eq!(of("ro", "rw"), MountHealth::ReadOnly);
+        assert_eq!(of("rw", "rw,emergency_ro"), MountHealth::ReadOnly);
+        assert_eq!(of("rw", "rw,shutdown,emergency_ro"), MountHealth::Dead);
+        assert_eq!(of("rw", "rw,errors=remount-ro"), MountHealth::Well, "what shall happen has not happened");
+        assert_eq!(health_in(ROOT, Path::new("/mnt/disk")), MountHealth::Well);
     }
 
     #[test]

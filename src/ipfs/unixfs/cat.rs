@@ -27,7 +27,7 @@ const MAX_LEVELS: usize = 32;
 const MAX_WAITING: usize = 131_072;
 
 /// Part of a file that is still to come.
-struct Piece {
+struct FilePart {
     cid: Cid,
     /// Where its content lies in the file.
     span: Range<u64>,
@@ -35,12 +35,12 @@ struct Piece {
     fetch: Option<Task<Result<Bytes>>>,
 }
 
-struct Reader {
+struct FileReader {
     getter: Arc<dyn BlockGetter>,
     range: Range<u64>,
     /// Blocks that may be fetched ahead.
     ahead: usize,
-    waiting: VecDeque<Piece>,
+    waiting: VecDeque<FilePart>,
     /// Content at hand, to be yielded first.
     ready: VecDeque<Bytes>,
 }
@@ -71,7 +71,7 @@ pub async fn cat_ahead(
     let range = range.unwrap_or(0..size);
     let end = range.end.min(size);
     let range = range.start.min(end)..end;
-    let mut reader = Reader { getter, range, ahead, waiting: VecDeque::new(), ready: VecDeque::new() };
+    let mut reader = FileReader { getter, range, ahead, waiting: VecDeque::new(), ready: VecDeque::new() };
     reader.open(&cid, root, 0..size, 0)?;
     Ok(stream::unfold(Some(reader), |reader| async move {
         let mut reader = reader?;
@@ -84,7 +84,7 @@ pub async fn cat_ahead(
     .boxed())
 }
 
-impl Reader {
+impl FileReader {
     async fn next(&mut self) -> Result<Option<Bytes>> {
         loop {
             if let Some(data) = self.ready.pop_front() {
@@ -146,7 +146,7 @@ impl Reader {
         for (link, size) in node.links.iter().zip(&unixfs.block_sizes) {
             let end = at.checked_add(*size).ok_or_else(|| damaged("impossible sizes"))?;
             if at < self.range.end && end > self.range.start && end > at {
-                children.push(Piece { cid: link.cid, span: at..end, level: level + 1, fetch: None });
+                children.push(FilePart { cid: link.cid, span: at..end, level: level + 1, fetch: None });
             }
             at = end;
         }

@@ -91,40 +91,40 @@ impl Chunker {
     }
 
     /// How a new file begins.
-    pub(super) fn start(self) -> Cuts {
+    pub(super) fn start(self) -> ChunkSplitter {
         match self {
-            Chunker::Size(size) => Cuts::Size(size),
+            Chunker::Size(size) => ChunkSplitter::Size(size),
             Chunker::Rabin(min, average, max) => {
                 let mask = (1 << average.ilog2()) - 1;
-                Cuts::Rabin(
+                ChunkSplitter::Rabin(
                     Rabin { min, max, mask, tables: tables(), window: [0; WINDOW], at: 0, digest: 0 }.begun(),
                 )
             }
-            Chunker::Buzhash => Cuts::Buzhash(0),
+            Chunker::Buzhash => ChunkSplitter::Buzhash(0),
         }
     }
 }
 
 /// Finds the ends of chunks, one file's after the other.
-pub(super) enum Cuts {
+pub(super) enum ChunkSplitter {
     Size(usize),
     Rabin(Rabin),
     Buzhash(u32),
 }
 
-impl Cuts {
+impl ChunkSplitter {
     /// Where `chunk`, of which the first `old` bytes were looked at before, ends; `None` when more is needed.
     pub(super) fn find(&mut self, chunk: &[u8], old: usize) -> Option<usize> {
         let found = match self {
-            Cuts::Size(size) => return (chunk.len() >= *size).then_some(*size),
-            Cuts::Rabin(rabin) => rabin.find(chunk, old),
-            Cuts::Buzhash(state) => buzhash(state, chunk, old),
+            ChunkSplitter::Size(size) => return (chunk.len() >= *size).then_some(*size),
+            ChunkSplitter::Rabin(rabin) => rabin.find(chunk, old),
+            ChunkSplitter::Buzhash(state) => buzhash(state, chunk, old),
         };
         if found.is_some() {
             match self {
-                Cuts::Rabin(rabin) => *rabin = rabin.begun(),
-                Cuts::Buzhash(state) => *state = 0,
-                Cuts::Size(_) => {}
+                ChunkSplitter::Rabin(rabin) => *rabin = rabin.begun(),
+                ChunkSplitter::Buzhash(state) => *state = 0,
+                ChunkSplitter::Size(_) => {}
             }
         }
         found
@@ -138,15 +138,15 @@ const POLYNOMIAL: u64 = 17_437_180_132_763_653;
 const DEGREE: u32 = 53;
 
 /// What a byte brings that leaves the window, and what brings a fingerprint back below the polynomial.
-struct Tables {
+struct RabinTables {
     out: [u64; 256],
     reduce: [u64; 256],
 }
 
-fn tables() -> &'static Tables {
-    static TABLES: OnceLock<Tables> = OnceLock::new();
+fn tables() -> &'static RabinTables {
+    static TABLES: OnceLock<RabinTables> = OnceLock::new();
     TABLES.get_or_init(|| {
-        let mut tables = Tables { out: [0; 256], reduce: [0; 256] };
+        let mut tables = RabinTables { out: [0; 256], reduce: [0; 256] };
         for byte in 0..256_usize {
             let zeros = (1..WINDOW).fold(modulo(byte as u64), |digest, _| modulo(digest << 8));
             tables.out[byte] = zeros;
@@ -171,7 +171,7 @@ pub(super) struct Rabin {
     min: usize,
     max: usize,
     mask: u64,
-    tables: &'static Tables,
+    tables: &'static RabinTables,
     window: [u8; WINDOW],
     at: usize,
     digest: u64,

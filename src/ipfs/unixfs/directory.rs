@@ -8,7 +8,7 @@ use super::hash::cid_len;
 use super::layout::{give, make_node};
 use super::node::{Attributes, DataType, PbLink, PbNode, UnixFs};
 use super::options::{ImportOptions, Sharding};
-use super::{BlockSink, Imported};
+use super::{BlockSink, ImportedDag};
 use crate::Block;
 use pinfold_base::error::{Error, Result};
 
@@ -18,7 +18,7 @@ pub async fn build_directory(
     entries: &Entries,
     attributes: Attributes,
     sink: &mut dyn BlockSink,
-) -> Result<Imported> {
+) -> Result<ImportedDag> {
     let Sharding { above, whole_block, links: most, .. } = options.sharding;
     let names: usize = entries.iter().map(|e| e.name.len() + cid_len(&e.cid)).sum();
     // As a whole a block is longer than the names and CIDs in it, which tells without building a large one.
@@ -37,11 +37,11 @@ pub async fn build_directory(
     let (block, dag_size) = make_node(options, &node, below)?;
     let cid = block.cid;
     give(sink, block).await?;
-    Ok(Imported { cid, dag_size, file_size: 0 })
+    Ok(ImportedDag { cid, dag_size, file_size: 0 })
 }
 
 /// An entry with the hash of its name.
-struct Hashed {
+struct HashedEntry {
     hash: u64,
     place: Position,
 }
@@ -53,11 +53,11 @@ async fn build_shards(
     entries: &Entries,
     attributes: Attributes,
     sink: &mut dyn BlockSink,
-) -> Result<Imported> {
-    let hashed = |place| Hashed { hash: hamt::name_hash(entries.at(place).name), place };
-    let mut hashed: Vec<Hashed> = entries.places().map(hashed).collect();
+) -> Result<ImportedDag> {
+    let hashed = |place| HashedEntry { hash: hamt::name_hash(entries.at(place).name), place };
+    let mut hashed: Vec<HashedEntry> = entries.places().map(hashed).collect();
     hashed.sort_unstable_by_key(|h| h.hash);
-    let shards = Shards { options, entries, bits: options.sharding.bits };
+    let shards = ShardBuilder { options, entries, bits: options.sharding.bits };
     let mut links = Vec::new();
     let mut places = Vec::new();
     for (place, group) in shards.groups(&hashed, 0) {
@@ -71,20 +71,24 @@ async fn build_shards(
     let (block, dag_size) = shards.node(links, &places, attributes)?;
     let cid = block.cid;
     give(sink, block).await?;
-    Ok(Imported { cid, dag_size, file_size: 0 })
+    Ok(ImportedDag { cid, dag_size, file_size: 0 })
 }
 
-struct Shards<'a> {
+struct ShardBuilder<'a> {
     options: &'a ImportOptions,
     entries: &'a Entries,
     bits: u32,
 }
 
-impl Shards<'_> {
+impl ShardBuilder<'_> {
     /// Entries that meet at one place of a level, by place.
-    fn groups<'h>(&self, hashed: &'h [Hashed], level: usize) -> impl Iterator<Item = (usize, &'h [Hashed])> {
+    fn groups<'h>(
+        &self,
+        hashed: &'h [HashedEntry],
+        level: usize,
+    ) -> impl Iterator<Item = (usize, &'h [HashedEntry])> {
         let bits = self.bits;
-        let place = move |h: &Hashed| hamt::place(h.hash, level, bits);
+        let place = move |h: &HashedEntry| hamt::place(h.hash, level, bits);
         hashed
             .chunk_by(move |a, b| place(a) == place(b))
             .map(move |group| (place(&group[0]).unwrap_or_default(), group))
@@ -97,7 +101,13 @@ impl Shards<'_> {
     }
 
     /// The link of one place: to the entry itself, or to a shard of all entries that meet there.
-    fn place(&self, group: &[Hashed], place: usize, level: usize, blocks: &mut Vec<Block>) -> Result<PbLink> {
+    fn place(
+        &self,
+        group: &[HashedEntry],
+        place: usize,
+        level: usize,
+        blocks: &mut Vec<Block>,
+    ) -> Result<PbLink> {
         let prefix = hamt::prefix(place, self.bits);
         if let [only] = group {
             let entry = self.entries.at(only.place);

@@ -3,7 +3,7 @@
 //! All of them are held until the last one is known, and there may be a million: each takes its name, its CID and a few bytes, in pieces
 //! that go back to the system as a whole.
 
-use super::Imported;
+use super::ImportedDag;
 use bstr::{BStr, ByteSlice};
 use cid::Cid;
 use hashbrown::HashTable;
@@ -44,7 +44,7 @@ impl Entries {
     ///
     /// # Errors
     /// [`pinfold_base::Kind::Invalid`] for an impossible name, and for one that is taken.
-    pub fn add(&mut self, name: &BStr, target: &Imported) -> Result<()> {
+    pub fn add(&mut self, name: &BStr, target: &ImportedDag) -> Result<()> {
         check_name(name)?;
         if self.contains(name) {
             return Err(Error::invalid(format!("the name {name:?} appears twice in one folder")));
@@ -131,7 +131,7 @@ mod tests {
     fn what_goes_in_comes_out_whole_and_once() {
         let target = |n: u64| {
             let cid = cid_of(1, RAW, &n.to_be_bytes());
-            Imported { cid, dag_size: n << 40 | n, file_size: 8 }
+            ImportedDag { cid, dag_size: n << 40 | n, file_size: 8 }
         };
         let mut entries = Entries::default();
         // Several pieces, and names of many lengths.

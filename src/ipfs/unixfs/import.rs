@@ -4,13 +4,13 @@
 //! in order all the same, so that a file always becomes the same blocks in the same order. A chunk is copied once,
 //! from the caller's slice into the buffer that becomes the block.
 
-use super::chunk::{Chunker, Cuts};
+use super::chunk::{ChunkSplitter, Chunker};
 use super::hash::{DAG_PB, RAW};
-use super::layout::{give, make_node, Out, Tree};
+use super::layout::{give, make_node, BlockOutput, TreeBuilder};
 use super::node::{Attributes, DataType, PbNode, UnixFs, MAX_TARGET};
 use super::options::{ImportOptions, Layout};
 use super::proto::{put_bytes_head, put_number};
-use super::{BlockSink, Imported};
+use super::{BlockSink, ImportedDag};
 use crate::Block;
 use bytes::Bytes;
 use pinfold_base::error::{Error, Result};
@@ -27,7 +27,7 @@ const HASH_INLINE: usize = 32 * 1024;
 pub struct FileImporter {
     options: ImportOptions,
     attributes: Attributes,
-    cuts: Cuts,
+    cuts: ChunkSplitter,
     /// Head room for the leaf's own fields, then the content of the chunk being filled.
     chunk: Vec<u8>,
     /// Content in it that holds no end of the chunk.
@@ -35,9 +35,9 @@ pub struct FileImporter {
     /// Bytes of head room in front of each chunk (0 for raw leaves).
     head: usize,
     /// Leaves being hashed, in order.
-    hashing: VecDeque<Task<Result<(Block, Imported)>>>,
+    hashing: VecDeque<Task<Result<(Block, ImportedDag)>>>,
     leaves: u64,
-    tree: Tree,
+    tree: TreeBuilder,
     held: Option<Block>,
 }
 
@@ -45,11 +45,11 @@ impl FileImporter {
     pub fn new(options: ImportOptions, attributes: Attributes) -> Self {
         let head = match options.raw_leaves {
             true => 0,
-            false => leaf_head(Tree::leaf_type(options.layout), options.chunker.longest()).len(),
+            false => leaf_head(TreeBuilder::leaf_type(options.layout), options.chunker.longest()).len(),
         };
         FileImporter {
             cuts: options.chunker.start(),
-            tree: Tree::new(options.layout),
+            tree: TreeBuilder::new(options.layout),
             options,
             attributes,
             chunk: Vec::new(),
@@ -97,7 +97,7 @@ impl FileImporter {
     }
 
     /// The end of the file: emits what is left and returns the root.
-    pub async fn finish(mut self, sink: &mut dyn BlockSink) -> Result<Imported> {
+    pub async fn finish(mut self, sink: &mut dyn BlockSink) -> Result<ImportedDag> {
         // An empty file is an empty leaf, but for a trickle tree, which is its root.
         let empty = self.leaves == 0 && self.options.layout == Layout::Balanced;
         if !self.chunk.is_empty() || empty {
@@ -108,7 +108,7 @@ impl FileImporter {
             self.emit(task.await?, sink).await?;
         }
         let hold = !self.attributes.is_empty();
-        let mut out = Out { options: &self.options, sink, held: &mut self.held, hold };
+        let mut out = BlockOutput { options: &self.options, sink, held: &mut self.held, hold };
         let root = self.tree.finish(&mut out).await?;
         match hold {
             true => out.attribute(root, self.attributes).await,
@@ -136,9 +136,9 @@ impl FileImporter {
         Ok(())
     }
 
-    async fn emit(&mut self, (block, leaf): (Block, Imported), sink: &mut dyn BlockSink) -> Result<()> {
+    async fn emit(&mut self, (block, leaf): (Block, ImportedDag), sink: &mut dyn BlockSink) -> Result<()> {
         let hold = !self.attributes.is_empty();
-        let mut out = Out { options: &self.options, sink, held: &mut self.held, hold };
+        let mut out = BlockOutput { options: &self.options, sink, held: &mut self.held, hold };
         out.put(block).await?;
         self.tree.add(leaf, &mut out).await
     }
@@ -168,12 +168,12 @@ fn leaf_tail(len: usize) -> Vec<u8> {
 }
 
 /// Turns a filled buffer into a leaf: in place when the head fits exactly (every full chunk of one size), else by moving it.
-fn make_leaf(options: &ImportOptions, head: usize, mut buffer: Vec<u8>) -> Result<(Block, Imported)> {
+fn make_leaf(options: &ImportOptions, head: usize, mut buffer: Vec<u8>) -> Result<(Block, ImportedDag)> {
     let len = buffer.len() - head;
     let block = if options.raw_leaves {
         options.block(RAW, buffer.into())?
     } else {
-        let exact = leaf_head(Tree::leaf_type(options.layout), len);
+        let exact = leaf_head(TreeBuilder::leaf_type(options.layout), len);
         if exact.len() == head {
             buffer[..head].copy_from_slice(&exact);
         } else {
@@ -182,7 +182,7 @@ fn make_leaf(options: &ImportOptions, head: usize, mut buffer: Vec<u8>) -> Resul
         buffer.extend_from_slice(&leaf_tail(len));
         options.block(DAG_PB, buffer.into())?
     };
-    let leaf = Imported { cid: block.cid, dag_size: block.data.len() as u64, file_size: len as u64 };
+    let leaf = ImportedDag { cid: block.cid, dag_size: block.data.len() as u64, file_size: len as u64 };
     Ok((block, leaf))
 }
 
@@ -192,7 +192,7 @@ pub async fn build_symlink(
     target: &[u8],
     mtime: Option<(i64, u32)>,
     sink: &mut dyn BlockSink,
-) -> Result<Imported> {
+) -> Result<ImportedDag> {
     if target.len() > MAX_TARGET {
         return Err(Error::invalid(format!(
             "a symbolic link's target of {} bytes is longer than {MAX_TARGET}",
@@ -206,5 +206,5 @@ pub async fn build_symlink(
     let (block, dag_size) = make_node(options, &node, 0)?;
     let cid = block.cid;
     give(sink, block).await?;
-    Ok(Imported { cid, dag_size, file_size: 0 })
+    Ok(ImportedDag { cid, dag_size, file_size: 0 })
 }

@@ -5,7 +5,7 @@
 use super::hash::{inline_content, DAG_PB};
 use super::node::{Attributes, DataType, PbLink, PbNode, UnixFs};
 use super::options::{ImportOptions, Layout};
-use super::{BlockSink, Imported};
+use super::{BlockSink, ImportedDag};
 use crate::Block;
 use bstr::BString;
 use bytes::Bytes;
@@ -23,7 +23,7 @@ pub(super) async fn give(sink: &mut dyn BlockSink, block: Block) -> Result<()> {
 }
 
 /// Where the blocks of one file go.
-pub(super) struct Out<'a> {
+pub(super) struct BlockOutput<'a> {
     pub(super) options: &'a ImportOptions,
     pub(super) sink: &'a mut dyn BlockSink,
     /// The last block, held back when the root, which comes last, is to get attributes.
@@ -31,7 +31,7 @@ pub(super) struct Out<'a> {
     pub(super) hold: bool,
 }
 
-impl Out<'_> {
+impl BlockOutput<'_> {
     pub(super) async fn put(&mut self, block: Block) -> Result<()> {
         match self.hold {
             true => match self.held.replace(block) {
@@ -43,23 +43,27 @@ impl Out<'_> {
     }
 
     /// Makes the node above some subtrees.
-    async fn parent(&mut self, children: Vec<Imported>) -> Result<Imported> {
+    async fn parent(&mut self, children: Vec<ImportedDag>) -> Result<ImportedDag> {
         let mut unixfs = UnixFs::new(DataType::File);
         unixfs.block_sizes = children.iter().map(|c| c.file_size).collect();
         let file_size = unixfs.block_sizes.iter().sum();
         unixfs.file_size = Some(file_size);
         let below: u64 = children.iter().map(|c| c.dag_size).sum();
-        let link = |c: Imported| PbLink { cid: c.cid, name: BString::default(), size: c.dag_size };
+        let link = |c: ImportedDag| PbLink { cid: c.cid, name: BString::default(), size: c.dag_size };
         let node =
             PbNode { links: children.into_iter().map(link).collect(), data: Some(unixfs.encode().into()) };
         let (block, dag_size) = make_node(self.options, &node, below)?;
-        let parent = Imported { cid: block.cid, dag_size, file_size };
+        let parent = ImportedDag { cid: block.cid, dag_size, file_size };
         self.put(block).await?;
         Ok(parent)
     }
 
     /// The root again, with its attributes; it is the block that was held back.
-    pub(super) async fn attribute(&mut self, root: Imported, attributes: Attributes) -> Result<Imported> {
+    pub(super) async fn attribute(
+        &mut self,
+        root: ImportedDag,
+        attributes: Attributes,
+    ) -> Result<ImportedDag> {
         let Some(block) = self.held.take() else { return Ok(root) };
         let mut node = PbNode::decode(&block.data)?;
         let mut unixfs = UnixFs::decode(&node.data.take().unwrap_or_default())?;
@@ -69,7 +73,7 @@ impl Out<'_> {
         let (block, dag_size) = make_node(self.options, &node, below)?;
         let cid = block.cid;
         give(self.sink, block).await?;
-        Ok(Imported { cid, dag_size, ..root })
+        Ok(ImportedDag { cid, dag_size, ..root })
     }
 }
 
@@ -80,23 +84,23 @@ pub(super) fn make_node(options: &ImportOptions, node: &PbNode, below: u64) -> R
     Ok((options.block(DAG_PB, data)?, dag_size))
 }
 
-pub(super) enum Tree {
+pub(super) enum TreeBuilder {
     /// `levels[n]`: subtrees of height n that have no parent yet; each shorter than a full node.
-    Balanced(Vec<Vec<Imported>>),
+    Balanced(Vec<Vec<ImportedDag>>),
     /// The nodes on the way to where the next leaf goes, the root first.
-    Trickle(Vec<Branch>),
+    Trickle(Vec<TrickleBranch>),
 }
 
 /// A node of a trickle tree under way: first its leaves, then [`REPEAT`] subtrees of each depth.
 #[derive(Default)]
-pub(super) struct Branch {
-    children: Vec<Imported>,
+pub(super) struct TrickleBranch {
+    children: Vec<ImportedDag>,
     subtrees: usize,
     /// How deep it may go; the root as deep as it takes.
     most: Option<usize>,
 }
 
-impl Branch {
+impl TrickleBranch {
     /// The depth of the next subtree, if there may be another.
     fn next(&self) -> Option<usize> {
         let depth = self.subtrees / REPEAT + 1;
@@ -104,11 +108,11 @@ impl Branch {
     }
 }
 
-impl Tree {
-    pub(super) fn new(layout: Layout) -> Tree {
+impl TreeBuilder {
+    pub(super) fn new(layout: Layout) -> TreeBuilder {
         match layout {
-            Layout::Balanced => Tree::Balanced(Vec::new()),
-            Layout::Trickle => Tree::Trickle(vec![Branch::default()]),
+            Layout::Balanced => TreeBuilder::Balanced(Vec::new()),
+            Layout::Trickle => TreeBuilder::Trickle(vec![TrickleBranch::default()]),
         }
     }
 
@@ -120,10 +124,10 @@ impl Tree {
         }
     }
 
-    pub(super) async fn add(&mut self, leaf: Imported, out: &mut Out<'_>) -> Result<()> {
+    pub(super) async fn add(&mut self, leaf: ImportedDag, out: &mut BlockOutput<'_>) -> Result<()> {
         match self {
-            Tree::Balanced(levels) => adopt(levels, leaf, 0, out).await,
-            Tree::Trickle(branches) => loop {
+            TreeBuilder::Balanced(levels) => adopt(levels, leaf, 0, out).await,
+            TreeBuilder::Trickle(branches) => loop {
                 let Some(branch) = branches.last_mut() else {
                     return Err(Error::internal("a tree without a root"));
                 };
@@ -134,7 +138,7 @@ impl Tree {
                 match branch.next() {
                     Some(depth) => {
                         branch.subtrees += 1;
-                        branches.push(Branch { most: Some(depth), ..Branch::default() });
+                        branches.push(TrickleBranch { most: Some(depth), ..TrickleBranch::default() });
                     }
                     None => close(branches, out).await?,
                 }
@@ -143,9 +147,9 @@ impl Tree {
     }
 
     /// The end of the file: the root.
-    pub(super) async fn finish(self, out: &mut Out<'_>) -> Result<Imported> {
+    pub(super) async fn finish(self, out: &mut BlockOutput<'_>) -> Result<ImportedDag> {
         match self {
-            Tree::Balanced(mut levels) => {
+            TreeBuilder::Balanced(mut levels) => {
                 let mut height = 0;
                 loop {
                     let above = levels.get(height + 1..).is_some_and(|l| l.iter().any(|l| !l.is_empty()));
@@ -163,7 +167,7 @@ impl Tree {
                     height += 1;
                 }
             }
-            Tree::Trickle(mut branches) => {
+            TreeBuilder::Trickle(mut branches) => {
                 while branches.len() > 1 {
                     close(&mut branches, out).await?;
                 }
@@ -175,10 +179,10 @@ impl Tree {
 
 /// Takes a subtree of a height; a full level becomes one subtree of the next height.
 async fn adopt(
-    levels: &mut Vec<Vec<Imported>>,
-    mut child: Imported,
+    levels: &mut Vec<Vec<ImportedDag>>,
+    mut child: ImportedDag,
     mut height: usize,
-    out: &mut Out<'_>,
+    out: &mut BlockOutput<'_>,
 ) -> Result<()> {
     loop {
         if levels.len() <= height {
@@ -195,7 +199,7 @@ async fn adopt(
 }
 
 /// The last branch has no room left, or nothing more to hold.
-async fn close(branches: &mut Vec<Branch>, out: &mut Out<'_>) -> Result<()> {
+async fn close(branches: &mut Vec<TrickleBranch>, out: &mut BlockOutput<'_>) -> Result<()> {
     let done = out.parent(branches.pop().unwrap_or_default().children).await?;
     if let Some(above) = branches.last_mut() {
         above.children.push(done);

@@ -69,7 +69,7 @@ fn scan_cbor(block: &[u8]) -> Result<Vec<Cid>> {
     if block.len() > MAX_BLOCK {
         return Err(Error::too_large(format!("a block of {} bytes is larger than {MAX_BLOCK}", block.len())));
     }
-    let mut scanner = Scanner { rest: block, links: Vec::new() };
+    let mut scanner = LinkScanner { rest: block, links: Vec::new() };
     scanner.value(0)?;
     if !scanner.rest.is_empty() {
         return Err(bad("bytes after the end"));
@@ -77,12 +77,12 @@ fn scan_cbor(block: &[u8]) -> Result<Vec<Cid>> {
     Ok(scanner.links)
 }
 
-struct Scanner<'a> {
+struct LinkScanner<'a> {
     rest: &'a [u8],
     links: Vec<Cid>,
 }
 
-impl<'a> Scanner<'a> {
+impl<'a> LinkScanner<'a> {
     fn take(&mut self, n: u64) -> Result<&'a [u8]> {
         let n = usize::try_from(n).ok().filter(|n| *n <= self.rest.len()).ok_or_else(|| bad("cut off"))?;
         let (taken, rest) = self.rest.split_at(n);

@@ -52,8 +52,8 @@ pub use entries::Entries;
 pub use import::{build_symlink, FileImporter};
 pub use links::{is_bare_data, links_of, may_link, LINKING};
 pub use node::{size, Attributes};
-pub use options::{ImportOptions, ImportWish, Layout, Sharding};
-pub use prune::{absent, prune, Needed, Pruned};
+pub use options::{ImportOptions, ImportSettings, Layout, Sharding};
+pub use prune::{absent, prune, NeededCids, PrunedFolder};
 pub use read::{child, describe, links, ls, resolve, Node};
 pub use stamp::restamp;
 
@@ -76,7 +76,7 @@ pub trait BlockGetter: Send + Sync + 'static {
 
 /// A finished file or folder.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Imported {
+pub struct ImportedDag {
     /// Root of the file or folder.
     pub cid: Cid,
     /// Cumulative DAG size, bytes (what `size` in add's answer is).

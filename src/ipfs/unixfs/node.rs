@@ -5,7 +5,7 @@
 //! the format forbids, and never keeps more than the block it was given.
 
 use super::hash::{cid_len, varint_len, DAG_PB};
-use super::proto::{put_bytes, put_bytes_head, put_fixed, put_number, Fields, Value};
+use super::proto::{put_bytes, put_bytes_head, put_fixed, put_number, FieldReader, FieldValue};
 use bstr::BString;
 use bytes::Bytes;
 use cid::Cid;
@@ -79,11 +79,13 @@ impl PbNode {
             )));
         }
         let mut node = PbNode::default();
-        let mut fields = Fields::new(block);
+        let mut fields = FieldReader::new(block);
         while let Some(field) = fields.next()? {
             match field {
-                (1, Value::Bytes(data)) if node.data.is_none() => node.data = Some(block.slice_ref(data)),
-                (2, Value::Bytes(link)) if node.links.len() < MAX_LINKS => {
+                (1, FieldValue::Bytes(data)) if node.data.is_none() => {
+                    node.data = Some(block.slice_ref(data))
+                }
+                (2, FieldValue::Bytes(link)) if node.links.len() < MAX_LINKS => {
                     node.links.push(PbLink::decode(link)?)
                 }
                 _ => return Err(corrupt("an unknown or repeated field")),
@@ -105,15 +107,15 @@ impl PbLink {
 
     fn decode(bytes: &[u8]) -> Result<PbLink> {
         let (mut cid, mut name, mut size) = (None, None, None);
-        let mut fields = Fields::new(bytes);
+        let mut fields = FieldReader::new(bytes);
         while let Some(field) = fields.next()? {
             match field {
-                (1, Value::Bytes(b)) if cid.is_none() => {
+                (1, FieldValue::Bytes(b)) if cid.is_none() => {
                     cid =
                         Some(Cid::try_from(b).map_err(|e| corrupt(&format!("a link without a CID ({e})")))?);
                 }
-                (2, Value::Bytes(b)) if name.is_none() => name = Some(b.into()),
-                (3, Value::Varint(n)) if size.is_none() => size = Some(n),
+                (2, FieldValue::Bytes(b)) if name.is_none() => name = Some(b.into()),
+                (3, FieldValue::Varint(n)) if size.is_none() => size = Some(n),
                 _ => return Err(corrupt("an unknown or repeated field in a link")),
             }
         }
@@ -253,10 +255,10 @@ impl UnixFs {
         let bad = |what: &str| Error::corrupt(format!("malformed UnixFS data: {what}"));
         let mut kind = None;
         let mut unixfs = UnixFs::new(DataType::Raw);
-        let mut fields = Fields::new(bytes);
+        let mut fields = FieldReader::new(bytes);
         while let Some(field) = fields.next()? {
             match field {
-                (1, Value::Varint(n)) => {
+                (1, FieldValue::Varint(n)) => {
                     kind = Some(match n {
                         0 => DataType::Raw,
                         1 => DataType::Directory,
@@ -267,10 +269,10 @@ impl UnixFs {
                         other => return Err(bad(&format!("unknown type {other}"))),
                     });
                 }
-                (2, Value::Bytes(b)) => unixfs.data = Some(bytes.slice_ref(b)),
-                (3, Value::Varint(n)) => unixfs.file_size = Some(n),
-                (4, Value::Varint(n)) => push_size(&mut unixfs.block_sizes, n)?,
-                (4, Value::Bytes(packed)) => {
+                (2, FieldValue::Bytes(b)) => unixfs.data = Some(bytes.slice_ref(b)),
+                (3, FieldValue::Varint(n)) => unixfs.file_size = Some(n),
+                (4, FieldValue::Varint(n)) => push_size(&mut unixfs.block_sizes, n)?,
+                (4, FieldValue::Bytes(packed)) => {
                     let mut rest = packed;
                     while !rest.is_empty() {
                         let (n, tail) =
@@ -279,10 +281,12 @@ impl UnixFs {
                         rest = tail;
                     }
                 }
-                (5, Value::Varint(n)) => unixfs.hash_type = Some(n),
-                (6, Value::Varint(n)) => unixfs.fanout = Some(n),
-                (7, Value::Varint(n)) => unixfs.attributes.mode = Some(n as u32 & 0o7777).filter(|m| *m > 0),
-                (8, Value::Bytes(time)) => unixfs.attributes.mtime = read_time(time)?,
+                (5, FieldValue::Varint(n)) => unixfs.hash_type = Some(n),
+                (6, FieldValue::Varint(n)) => unixfs.fanout = Some(n),
+                (7, FieldValue::Varint(n)) => {
+                    unixfs.attributes.mode = Some(n as u32 & 0o7777).filter(|m| *m > 0)
+                }
+                (8, FieldValue::Bytes(time)) => unixfs.attributes.mtime = read_time(time)?,
                 (1..=6, _) => return Err(bad("a field of the wrong type")),
                 _ => {}
             }
@@ -295,11 +299,11 @@ impl UnixFs {
 /// A time of UnixFS's; `None` when it makes no sense.
 fn read_time(message: &[u8]) -> Result<Option<(i64, u32)>> {
     let (mut seconds, mut nanos) = (None, 0);
-    let mut fields = Fields::new(message);
+    let mut fields = FieldReader::new(message);
     while let Some(field) = fields.next()? {
         match field {
-            (1, Value::Varint(n)) => seconds = Some(n as i64),
-            (2, Value::Fixed(n)) => nanos = n,
+            (1, FieldValue::Varint(n)) => seconds = Some(n as i64),
+            (2, FieldValue::Fixed(n)) => nanos = n,
             _ => {}
         }
     }

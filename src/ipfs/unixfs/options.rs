@@ -95,7 +95,7 @@ impl ImportOptions {
 /// left to others. Its JSON is a part of `GET /manifest`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ImportWish {
+pub struct ImportSettings {
     pub cid_version: Option<u64>,
     pub raw_leaves: Option<bool>,
     pub chunker: Option<Chunker>,
@@ -121,22 +121,22 @@ fn present<'de, D: Deserializer<'de>>(field: D) -> Result<Option<Option<usize>>,
     Option::deserialize(field).map(Some)
 }
 
-impl ImportWish {
+impl ImportSettings {
     /// Kubo's profile `unixfs-v1-2025`.
-    pub fn v1_2025() -> ImportWish {
-        ImportWish {
+    pub fn v1_2025() -> ImportSettings {
+        ImportSettings {
             cid_version: Some(1),
             chunker: Some(Chunker::Size(1 << 20)),
             links: Some(1_024),
             shard_by_block: Some(true),
-            ..ImportWish::default()
+            ..ImportSettings::default()
         }
     }
 
     /// This wish, and the other's where it says nothing.
     #[must_use]
-    pub fn or(self, other: ImportWish) -> ImportWish {
-        ImportWish {
+    pub fn or(self, other: ImportSettings) -> ImportSettings {
+        ImportSettings {
             cid_version: self.cid_version.or(other.cid_version),
             raw_leaves: self.raw_leaves.or(other.raw_leaves),
             chunker: self.chunker.or(other.chunker),
@@ -173,7 +173,7 @@ impl ImportWish {
                 ));
             }
             (_, true) => false,
-            (said, false) => said.unwrap_or(cid_version > 0),
+            (given, false) => given.unwrap_or(cid_version > 0),
         };
         if let Some(most) = self.inline.filter(|most| *most > MAX_INLINE) {
             return Err(Error::invalid(format!(
@@ -216,30 +216,33 @@ mod tests {
 
     #[test]
     fn what_is_not_said_follows_from_what_is() {
-        let wish = ImportWish::default;
-        assert_eq!(wish().settle().unwrap(), ImportOptions::default());
-        assert_eq!(ImportWish { cid_version: Some(1), ..wish() }.settle().unwrap(), ImportOptions::v1());
-        let sha3 = ImportWish { hash: Some(0x14), ..wish() }.settle().unwrap();
+        let settings = ImportSettings::default;
+        assert_eq!(settings().settle().unwrap(), ImportOptions::default());
+        assert_eq!(
+            ImportSettings { cid_version: Some(1), ..settings() }.settle().unwrap(),
+            ImportOptions::v1()
+        );
+        let sha3 = ImportSettings { hash: Some(0x14), ..settings() }.settle().unwrap();
         assert_eq!((sha3.cid_version, sha3.raw_leaves), (1, true));
-        let kept = ImportWish { cid_version: Some(1), attributes: true, ..wish() }.settle().unwrap();
+        let kept = ImportSettings { cid_version: Some(1), attributes: true, ..settings() }.settle().unwrap();
         assert!(!kept.raw_leaves);
         // A client goes before the daemon's settings.
-        let daemon = ImportWish { cid_version: Some(1), links: Some(1_024), ..wish() };
-        let both = ImportWish { cid_version: Some(0), ..wish() }.or(daemon).settle().unwrap();
+        let daemon = ImportSettings { cid_version: Some(1), links: Some(1_024), ..settings() };
+        let both = ImportSettings { cid_version: Some(0), ..settings() }.or(daemon).settle().unwrap();
         assert_eq!((both.cid_version, both.links), (0, 1_024));
     }
 
     #[test]
     fn what_does_not_go_together_is_refused() {
-        for wish in [
-            ImportWish { cid_version: Some(2), ..ImportWish::default() },
-            ImportWish { cid_version: Some(0), hash: Some(0x14), ..ImportWish::default() },
-            ImportWish { raw_leaves: Some(true), attributes: true, ..ImportWish::default() },
-            ImportWish { inline: Some(MAX_INLINE + 1), ..ImportWish::default() },
-            ImportWish { links: Some(1), ..ImportWish::default() },
-            ImportWish { fanout: Some(100), ..ImportWish::default() },
+        for settings in [
+            ImportSettings { cid_version: Some(2), ..ImportSettings::default() },
+            ImportSettings { cid_version: Some(0), hash: Some(0x14), ..ImportSettings::default() },
+            ImportSettings { raw_leaves: Some(true), attributes: true, ..ImportSettings::default() },
+            ImportSettings { inline: Some(MAX_INLINE + 1), ..ImportSettings::default() },
+            ImportSettings { links: Some(1), ..ImportSettings::default() },
+            ImportSettings { fanout: Some(100), ..ImportSettings::default() },
         ] {
-            assert_eq!(wish.settle().unwrap_err().kind(), pinfold_base::Kind::Invalid);
+            assert_eq!(settings.settle().unwrap_err().kind(), pinfold_base::Kind::Invalid);
         }
     }
 }

@@ -6,7 +6,7 @@
 use pinfold_base::error::{Error, Result};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Value<'a> {
+pub enum FieldValue<'a> {
     /// Wire type 0.
     Varint(u64),
     /// Wire type 2.
@@ -18,30 +18,30 @@ pub enum Value<'a> {
 }
 
 /// Reads fields one after the other.
-pub struct Fields<'a> {
+pub struct FieldReader<'a> {
     rest: &'a [u8],
 }
 
-impl<'a> Fields<'a> {
+impl<'a> FieldReader<'a> {
     pub fn new(message: &'a [u8]) -> Self {
-        Fields { rest: message }
+        FieldReader { rest: message }
     }
 
     /// The next field's number and value; `None` at the end.
     #[allow(clippy::should_implement_trait)] // an Iterator of Results would invite ignoring the error
-    pub fn next(&mut self) -> Result<Option<(u64, Value<'a>)>> {
+    pub fn next(&mut self) -> Result<Option<(u64, FieldValue<'a>)>> {
         if self.rest.is_empty() {
             return Ok(None);
         }
         let tag = self.varint()?;
         let value = match tag & 7 {
-            0 => Value::Varint(self.varint()?),
-            1 => Value::Long(self.take(8)?.iter().rev().fold(0, |n, b| n << 8 | u64::from(*b))),
+            0 => FieldValue::Varint(self.varint()?),
+            1 => FieldValue::Long(self.take(8)?.iter().rev().fold(0, |n, b| n << 8 | u64::from(*b))),
             2 => {
                 let len = self.varint()?;
-                Value::Bytes(self.take(usize::try_from(len).unwrap_or(usize::MAX))?)
+                FieldValue::Bytes(self.take(usize::try_from(len).unwrap_or(usize::MAX))?)
             }
-            5 => Value::Fixed(self.take(4)?.iter().rev().fold(0, |n, b| n << 8 | u32::from(*b))),
+            5 => FieldValue::Fixed(self.take(4)?.iter().rev().fold(0, |n, b| n << 8 | u32::from(*b))),
             other => return Err(malformed(&format!("wire type {other}"))),
         };
         match tag >> 3 {
@@ -67,8 +67,8 @@ impl<'a> Fields<'a> {
 }
 
 /// The last value of a field.
-pub fn field(message: &[u8], number: u64) -> Result<Option<Value<'_>>> {
-    let (mut fields, mut found) = (Fields::new(message), None);
+pub fn field(message: &[u8], number: u64) -> Result<Option<FieldValue<'_>>> {
+    let (mut fields, mut found) = (FieldReader::new(message), None);
     while let Some((field, value)) = fields.next()? {
         found = (field == number).then_some(value).or(found);
     }
@@ -143,10 +143,10 @@ mod tests {
 
     #[test]
     fn a_length_beyond_the_message_is_an_error() {
-        assert!(Fields::new(&[0x0a, 5, 1, 2]).next().is_err());
-        assert!(Fields::new(&[0x0a, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1])
+        assert!(FieldReader::new(&[0x0a, 5, 1, 2]).next().is_err());
+        assert!(FieldReader::new(&[0x0a, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 1])
             .next()
             .is_err());
-        assert!(Fields::new(&[0x0b]).next().is_err());
+        assert!(FieldReader::new(&[0x0b]).next().is_err());
     }
 }

@@ -15,7 +15,7 @@ const MAX_LEVELS: usize = 256;
 
 /// What is left of a folder.
 #[derive(Debug)]
-pub enum Pruned {
+pub enum PrunedFolder {
     /// It has no file that is not needed.
     Whole,
     Nothing,
@@ -25,18 +25,18 @@ pub enum Pruned {
 
 /// The files and folders that must stay, by their CIDs as bytes.
 #[derive(Default)]
-pub struct Needed(HashMap<Vec<u8>, bool>);
+pub struct NeededCids(HashMap<Vec<u8>, bool>);
 
-impl Needed {
+impl NeededCids {
     /// `is_covered` if it is in a folder that must stay as a whole.
     pub fn add(&mut self, cid: &Cid, is_covered: bool) {
         *self.0.entry(cid.to_bytes()).or_default() |= is_covered;
     }
 }
 
-struct Pruning<'a> {
+struct Pruner<'a> {
     blocks: &'a dyn BlockGetter,
-    needed: Needed,
+    needed: NeededCids,
     /// How many of those are not covered yet by what is kept.
     uncovered: usize,
     /// Why the first block that was left out unread could not be read.
@@ -49,22 +49,22 @@ struct Pruning<'a> {
 ///
 /// A block that cannot be read may be a lost file, or a folder with needed ones. It is left out only if all that is needed
 /// has been found elsewhere.
-pub async fn prune(blocks: &dyn BlockGetter, root: Cid, needed: Needed) -> Result<Pruned> {
-    let mut pruning = Pruning::new(blocks, needed);
+pub async fn prune(blocks: &dyn BlockGetter, root: Cid, needed: NeededCids) -> Result<PrunedFolder> {
+    let mut pruning = Pruner::new(blocks, needed);
     let left = pruning.keep(PbLink { cid: root, name: Default::default(), size: 0 }, 0).await?;
     if let Some(error) = pruning.unread.filter(|_| pruning.uncovered > 0) {
         return Err(error);
     }
     Ok(match left {
-        _ if pruning.dropped_files == 0 => Pruned::Whole,
-        None => Pruned::Nothing,
-        Some(_) => Pruned::Part(pruning.written),
+        _ if pruning.dropped_files == 0 => PrunedFolder::Whole,
+        None => PrunedFolder::Nothing,
+        Some(_) => PrunedFolder::Part(pruning.written),
     })
 }
 
 /// Those of the needed files and folders that are not in a folder. Reads no more of it than it takes to find the others.
-pub async fn absent(blocks: &dyn BlockGetter, root: Cid, needed: Needed) -> Result<HashSet<Cid>> {
-    let mut search = Pruning::new(blocks, needed);
+pub async fn absent(blocks: &dyn BlockGetter, root: Cid, needed: NeededCids) -> Result<HashSet<Cid>> {
+    let mut search = Pruner::new(blocks, needed);
     let mut unread = if search.cover(&root) { Vec::new() } else { vec![root] };
     let mut seen = HashSet::new();
     while let Some(cid) = unread.pop().filter(|_| search.uncovered > 0) {
@@ -77,10 +77,10 @@ pub async fn absent(blocks: &dyn BlockGetter, root: Cid, needed: Needed) -> Resu
     Ok(uncovered.filter_map(|(cid, _)| Cid::try_from(cid.as_slice()).ok()).collect())
 }
 
-impl<'a> Pruning<'a> {
-    fn new(blocks: &'a dyn BlockGetter, needed: Needed) -> Self {
+impl<'a> Pruner<'a> {
+    fn new(blocks: &'a dyn BlockGetter, needed: NeededCids) -> Self {
         let uncovered = needed.0.values().filter(|is_covered| !**is_covered).count();
-        Pruning { blocks, needed, uncovered, unread: None, written: Vec::new(), dropped_files: 0 }
+        Pruner { blocks, needed, uncovered, unread: None, written: Vec::new(), dropped_files: 0 }
     }
 
     /// The link to what is left of its target.
@@ -197,10 +197,10 @@ mod tests {
         let root = blocks.folder(&[lost, kept, sub]);
         let rest = blocks.folder(&[kept, sub]);
         let pruned = |blocks: &Blocks, cids: &[(Cid, bool)]| {
-            let mut needed = Needed::default();
+            let mut needed = NeededCids::default();
             cids.iter().for_each(|(cid, is_covered)| needed.add(cid, *is_covered));
             match smol::block_on(prune(blocks, root, needed)) {
-                Ok(Pruned::Part(written)) => Ok(written.last().map(|root| root.cid)),
+                Ok(PrunedFolder::Part(written)) => Ok(written.last().map(|root| root.cid)),
                 other => other.map(|_| None).map_err(|error| error.message().to_owned()),
             }
         };

@@ -1,7 +1,7 @@
 //! Another mode or time for a file that exists: a new root above the same content.
 
 use super::node::{DataType, PbNode, UnixFs};
-use super::{Attributes, BlockGetter, BlockSink, ImportOptions, Imported, Node};
+use super::{Attributes, BlockGetter, BlockSink, ImportOptions, ImportedDag, Node};
 use cid::{Cid, Version};
 use pinfold_base::error::{Error, Result};
 
@@ -11,7 +11,7 @@ pub async fn restamp(
     file: &Cid,
     about: Attributes,
     sink: &mut dyn BlockSink,
-) -> Result<Imported> {
+) -> Result<ImportedDag> {
     let root = Node::load(blocks, file).await?;
     let file_size = root.size();
     let (links, mut unixfs) = match root {
@@ -28,6 +28,6 @@ pub async fn restamp(
     let options =
         ImportOptions { cid_version: u8::from(file.version() == Version::V1), ..ImportOptions::default() };
     let block = options.block(super::hash::DAG_PB, node.encode().into())?;
-    let done = Imported { cid: block.cid, dag_size: node.cumulative_size(&block.data), file_size };
+    let done = ImportedDag { cid: block.cid, dag_size: node.cumulative_size(&block.data), file_size };
     sink.put(block).await.map(|()| done)
 }

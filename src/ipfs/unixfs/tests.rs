@@ -53,7 +53,7 @@ fn content(size: usize) -> Vec<u8> {
     out
 }
 
-async fn import_to(memory: &mut Memory, data: &[u8], options: &ImportOptions, piece: usize) -> Imported {
+async fn import_to(memory: &mut Memory, data: &[u8], options: &ImportOptions, piece: usize) -> ImportedDag {
     let mut importer = FileImporter::new(options.clone(), Attributes::default());
     for part in data.chunks(piece.max(1)) {
         importer.push(part, memory).await.unwrap();
@@ -66,21 +66,21 @@ fn golden() -> Value {
 }
 
 fn options_of(flags: &[&str]) -> ImportOptions {
-    let mut wish = ImportWish::default();
+    let mut settings = ImportSettings::default();
     for flag in flags {
         match flag.split_once('=').unwrap_or((flag, "")) {
-            ("--cid-version", version) => wish.cid_version = version.parse().ok(),
-            ("--raw-leaves", said) => wish.raw_leaves = Some(said != "false"),
-            ("--chunker", chunker) => wish.chunker = Some(Chunker::parse(chunker).unwrap()),
-            ("--trickle", _) => wish.layout = Some(Layout::Trickle),
-            ("--hash", name) => wish.hash = Some(hash::function(name).unwrap()),
-            ("--inline", _) => wish.inline = Some(32),
-            ("--max-file-links", links) => wish.links = links.parse().ok(),
+            ("--cid-version", version) => settings.cid_version = version.parse().ok(),
+            ("--raw-leaves", message) => settings.raw_leaves = Some(message != "false"),
+            ("--chunker", chunker) => settings.chunker = Some(Chunker::parse(chunker).unwrap()),
+            ("--trickle", _) => settings.layout = Some(Layout::Trickle),
+            ("--hash", name) => settings.hash = Some(hash::function(name).unwrap()),
+            ("--inline", _) => settings.inline = Some(32),
+            ("--max-file-links", links) => settings.links = links.parse().ok(),
             ("-w" | "--hidden", _) => {}
             other => panic!("a flag that the test does not know: {other:?}"),
         }
     }
-    wish.settle().unwrap()
+    settings.settle().unwrap()
 }
 
 fn flags_of(case: &Value) -> Vec<&str> {
@@ -171,7 +171,7 @@ fn import_tree<'a>(
     memory: &'a mut Memory,
     tree: &'a Tree,
     options: &'a ImportOptions,
-) -> futures::future::BoxFuture<'a, Imported> {
+) -> futures::future::BoxFuture<'a, ImportedDag> {
     Box::pin(async move {
         match tree {
             Tree::File(data) => import_to(memory, data, options, 7).await,

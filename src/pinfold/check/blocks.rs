@@ -27,7 +27,7 @@ pub(super) fn look(
             return (0, 0);
         }
     };
-    let mut survey = survey::Survey::new(folder);
+    let mut survey = survey::StoreSurvey::new(folder);
     let found = held.pages.walk(&["segments", "blocks"], &mut |table, key, value| {
         if let Err(error) = survey.row(table, key, value) {
             findings.damage(PART, "rows", error.message());

@@ -19,7 +19,7 @@ mod state;
 use pinfold_base::advice::of;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_config::{Config, Env, FolderLock, IpfsSection, PeerFolder};
-use pinfold_ipfs::removable::{self, Place};
+use pinfold_ipfs::removable::{self, StoreLocation};
 use pinfold_state::store::lmdb::inspect;
 use pinfold_state::store::pages::PageReport;
 use serde::Serialize;
@@ -202,7 +202,7 @@ pub fn examine(folder: &PeerFolder, wish: Wish, progress: &mut dyn FnMut(u64, u6
     if let IpfsSection::Embedded(section) = &config.ipfs {
         let mut findings = Findings::default();
         let blocks = config.resolve(folder, &section.data_folder);
-        let place = Place { blocks: blocks.clone(), home: folder.path().to_owned() };
+        let place = StoreLocation { blocks: blocks.clone(), home: folder.path().to_owned() };
         // An empty place is no store without a fault.
         if let Err(cause) = removable::look(&place) {
             findings.add("blocks", "disk", false, cause.message(), "check again once the disk is connected");

@@ -38,7 +38,7 @@ use bytes::{Buf as _, Bytes};
 use cid::Cid;
 use hyper::Method;
 use pinfold_base::error::{Context as _, Result};
-use pinfold_ipfs::car::{self, Completeness};
+use pinfold_ipfs::car::{self, CompletenessCheck};
 use pinfold_state::PinMode;
 use serde::Serialize;
 use std::fmt;
@@ -192,7 +192,7 @@ trait Target {
     fn write_archive(&mut self, cid: Cid, start: Vec<u8>, rest: &mut Checked<'_>) -> Outcome;
 
     /// If it has a part of a pin, adds the blocks of `source` to that; what it has then.
-    fn complete(&mut self, _cid: Cid, _source: &mut dyn Source) -> Outcome<Option<Completeness>> {
+    fn complete(&mut self, _cid: Cid, _source: &mut dyn Source) -> Outcome<Option<CompletenessCheck>> {
         Ok(None)
     }
 }
@@ -251,7 +251,7 @@ fn copy_one(
     download: &mut Download<'_>,
     target: &mut dyn Target,
     pack: &mut Pack,
-) -> Outcome<Completeness> {
+) -> Outcome<CompletenessCheck> {
     let is_direct = pin.mode == PinMode::Direct;
     if let Some(dag) = if is_direct { None } else { target.complete(pin.cid, download)? } {
         return Ok(dag);

@@ -6,8 +6,8 @@ use pinfold_config::{self as config, Config, ContentKeys, Identity, IpfsSection,
 use pinfold_ipfs::embedded::EmbeddedConfig;
 use pinfold_ipfs::kubo::Kubo;
 use pinfold_ipfs::none::NoNode;
-use pinfold_ipfs::removable::{Place, Removable};
-use pinfold_ipfs::unixfs::ImportWish;
+use pinfold_ipfs::removable::{RemovableNode, StoreLocation};
+use pinfold_ipfs::unixfs::ImportSettings;
 use pinfold_ipfs::Ipfs;
 use pinfold_net::{HostConfig, HostKeys};
 use pinfold_raft::ConsensusConfig;
@@ -126,8 +126,8 @@ pub(super) async fn ipfs(config: &Config, folder: &PeerFolder, keys: &HostKeys) 
                         storage_max: section.storage_max.limit(),
                         pin_timeout: section.pin_timeout,
                         import: match section.import_profile {
-                            config::ImportProfile::V0 => ImportWish::default(),
-                            config::ImportProfile::V1 => ImportWish::v1_2025(),
+                            config::ImportProfile::V0 => ImportSettings::default(),
+                            config::ImportProfile::V1 => ImportSettings::v1_2025(),
                         },
                         gc_interval: (!section.gc_interval.is_zero()).then_some(section.gc_interval),
                         ..EmbeddedConfig::new(data.clone(), Identity::of_node(&data)?)
@@ -135,8 +135,8 @@ pub(super) async fn ipfs(config: &Config, folder: &PeerFolder, keys: &HostKeys) 
                 });
                 futures::FutureExt::boxed(made)
             };
-            let place = Place { blocks, home: folder.path().to_owned() };
-            Ok(Arc::new(Removable::start(place, Arc::new(settings)).await?))
+            let place = StoreLocation { blocks, home: folder.path().to_owned() };
+            Ok(Arc::new(RemovableNode::start(place, Arc::new(settings)).await?))
         }
     }
 }

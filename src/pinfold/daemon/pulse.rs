@@ -16,7 +16,7 @@ use libp2p::PeerId;
 use pinfold_base::error::{Context as _, Error, Result};
 use pinfold_base::runtime;
 use pinfold_cluster::Cluster;
-use pinfold_ipfs::removable::mounts::{health, Health};
+use pinfold_ipfs::removable::mounts::{health, MountHealth};
 use pinfold_raft::Consensus;
 use pinfold_state::store::{StateStore, Table};
 use rustix::fs::{Mode, OFlags};
@@ -63,8 +63,8 @@ impl Disk {
             .and_then(|_| self.file.write_at(&[], 0))
             .context(format!("the disk of {shown} is gone (was it unplugged?)"))?;
         match health(&self.path) {
-            Health::Well => Ok(()),
-            Health::ReadOnly | Health::Dead => Err(Error::io(format!(
+            MountHealth::Well => Ok(()),
+            MountHealth::ReadOnly | MountHealth::Dead => Err(Error::io(format!(
                 "the disk of {shown} no longer accepts writes: the system disabled them after an error (see `dmesg`)"
             ))),
         }

@@ -5,7 +5,7 @@
 
 use super::{quoted, Finding};
 use pinfold_config::{ByteSize, Config, IpfsSection, PeerFolder};
-use pinfold_ipfs::removable::mounts::{self, Health};
+use pinfold_ipfs::removable::mounts::{self, MountHealth};
 use rustix::fs::{statvfs, OFlags, StatVfsMountFlags};
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -55,7 +55,7 @@ fn space(path: &Path, storage_max: u64, config: &Config, folder: &PeerFolder, fi
             return findings.push(Finding::fail("disk", what, format!("df {}", quoted(path))));
         }
     };
-    if stat.f_flag.contains(StatVfsMountFlags::RDONLY) || mounts::health(path) == Health::ReadOnly {
+    if stat.f_flag.contains(StatVfsMountFlags::RDONLY) || mounts::health(path) == MountHealth::ReadOnly {
         let what = format!(
             "{shown} is on a disk that is mounted read-only (the kernel does that to a failing card)"
         );

@@ -5,7 +5,7 @@ use super::{quoted, Finding};
 use pinfold_base::runtime;
 use pinfold_config::{Config, EmbeddedSection, IpfsHttpConfig, IpfsSection, Network, PeerFolder, SwarmKey};
 use pinfold_ipfs::kubo::Kubo;
-use pinfold_ipfs::removable::{self, Place};
+use pinfold_ipfs::removable::{self, StoreLocation};
 use pinfold_ipfs::Ipfs;
 use sha2::{Digest, Sha256};
 use std::path::{Path, PathBuf};
@@ -122,7 +122,7 @@ fn embedded(
 ) -> Vec<Finding> {
     let mut findings = Vec::new();
     let blocks = config.resolve(folder, &node.data_folder);
-    let place = Place { blocks: blocks.clone(), home: folder.path().to_owned() };
+    let place = StoreLocation { blocks: blocks.clone(), home: folder.path().to_owned() };
     match told.map(|told| &told.ipfs) {
         Some(Err(_)) | None if blocks.is_dir() != blocks.exists() => {
             let what = format!("{} should be the folder for blocks, but is a file", blocks.display());

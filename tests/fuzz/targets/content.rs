@@ -37,7 +37,7 @@ type Archive = (Vec<Cid>, Vec<Block>, std::result::Result<(), Error>);
 
 fn archive(pieces: Vec<Result<Bytes>>) -> Archive {
     block_on(async {
-        let mut reader = match car::Reader::open(stream::iter(pieces)).await {
+        let mut reader = match car::CarReader::open(stream::iter(pieces)).await {
             Ok(reader) => reader,
             Err(error) => return (Vec::new(), Vec::new(), Err(error)),
         };

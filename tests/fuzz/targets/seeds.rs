@@ -423,7 +423,7 @@ fn ipld_blocks() -> Vec<Vec<u8>> {
 }
 
 fn bitswap() -> Vec<Vec<u8>> {
-    use pinfold_ipfs::embedded::bitswap::wire::{Encoder, Entry as Want, WantKind};
+    use pinfold_ipfs::embedded::bitswap::wire::{Encoder, WantKind, WantlistEntry as Want};
     let cid = hash::cid_of(1, RAW, b"leaf");
     let want = |kind, cancel| Want { cid, priority: 7, kind, cancel, send_dont_have: true };
     let mut out = Encoder::new();

@@ -1,6 +1,6 @@
 //! What the public network answers: DNS, delegated routers, IPNS records, and blocks of rare codecs.
 
-use super::ipns::Record;
+use super::ipns::IpnsRecord;
 use crate::unixfs::hash::{cid_of, DAG_JOSE, GIT_RAW};
 use crate::unixfs::links_of;
 use crate::unixfs::proto::put_bytes;
@@ -14,12 +14,13 @@ pub fn answers(data: &[u8]) {
     let mut input = Input(data);
     let (kind, bytes) = (input.below(6), input.rest());
     let key = Keypair::ed25519_from_bytes([7; 32]).expect("a key");
-    let verify = |record: &[u8]| Record::verify(&key.public().to_peer_id(), record, Timestamp::from_secs(0));
+    let verify =
+        |record: &[u8]| IpnsRecord::verify(&key.public().to_peer_id(), record, Timestamp::from_secs(0));
     match kind {
         0 => drop(super::dns::texts(bytes, "dnslink=")),
         1 => super::routers::peers(bytes).for_each(drop),
         2 => {
-            let real = Record {
+            let real = IpnsRecord {
                 sequence: 1,
                 expires: Timestamp::from_secs(9),
                 value: "/ipfs/bafkqaaa".into(),

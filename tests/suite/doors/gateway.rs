@@ -4,7 +4,7 @@
 use crate::support;
 
 use pinfold_base::runtime::block_on;
-use pinfold_ipfs::car::{self, Reader};
+use pinfold_ipfs::car::{self, CarReader};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use std::io::Write;
@@ -170,7 +170,7 @@ fn it_answers_as_kubo_s_own_gateway() {
 fn blocks(car: Vec<u8>) -> Vec<u64> {
     block_on(async {
         let stream = futures::stream::iter([Ok(bytes::Bytes::from(car))]);
-        let mut reader = Reader::open(stream).await.expect("a CAR");
+        let mut reader = CarReader::open(stream).await.expect("a CAR");
         let mut codecs = Vec::new();
         while let Some(block) = reader.next().await.expect("a block") {
             block.verify().expect("the hash that its CID names");
@@ -327,7 +327,7 @@ fn a_part_of_a_file_needs_no_other_part() {
     // Another cluster gets all but the first leaf.
     let (root, part) = block_on(async {
         let mut reader =
-            Reader::open(futures::stream::iter([Ok(bytes::Bytes::from(car))])).await.expect("a CAR");
+            CarReader::open(futures::stream::iter([Ok(bytes::Bytes::from(car))])).await.expect("a CAR");
         let root = reader.roots()[0];
         let mut part = car::header(&[root]);
         while let Some(block) = reader.next().await.expect("a block") {

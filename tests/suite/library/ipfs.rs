@@ -11,7 +11,7 @@ mod steps;
 
 use libp2p::{identity::Keypair, Multiaddr};
 use pinfold_config::IpfsHttpConfig;
-use pinfold_ipfs::embedded::{Embedded, EmbeddedConfig};
+use pinfold_ipfs::embedded::{EmbeddedConfig, EmbeddedNode};
 use pinfold_ipfs::kubo::Kubo;
 use pinfold_ipfs::Ipfs;
 use std::any::Any;
@@ -58,7 +58,7 @@ pub async fn embedded(psk: Option<[u8; 32]>, pin_timeout: Duration) -> Node {
     config.listen = vec!["/ip4/127.0.0.1/tcp/0".parse().expect("address")];
     config.keys = psk.into();
     config.pin_timeout = pin_timeout;
-    let ipfs = Arc::new(Embedded::open(config).await.expect("embedded node"));
+    let ipfs = Arc::new(EmbeddedNode::open(config).await.expect("embedded node"));
     Node { ipfs, _keep: Box::new(folder) }
 }
 

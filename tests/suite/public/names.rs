@@ -5,7 +5,7 @@ use crate::support;
 use libp2p::identity::Keypair;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
-use pinfold_ipfs::public::ipns::{self, Record};
+use pinfold_ipfs::public::ipns::{self, IpnsRecord};
 use serde_json::{json, Value};
 use std::sync::Arc;
 use std::time::Duration;
@@ -74,7 +74,7 @@ fn an_old_record_does_not_turn_a_followed_pin_back_after_a_restart() {
     let serve = |sequence: u64| {
         let cid = inline(&format!("version {sequence}"));
         let hour = Duration::from_secs(3_600);
-        let record = Record {
+        let record = IpnsRecord {
             sequence,
             expires: Timestamp::now().plus(hour),
             value: format!("/ipfs/{cid}"),

@@ -13,7 +13,7 @@ use cid::Cid;
 use futures::TryStreamExt as _;
 use pinfold_base::runtime::block_on;
 use pinfold_ipfs::embedded::blocks::Durability;
-use pinfold_ipfs::embedded::{Embedded, EmbeddedConfig};
+use pinfold_ipfs::embedded::{EmbeddedConfig, EmbeddedNode};
 use pinfold_ipfs::unixfs::hash::{cid_of, DAG_CBOR, RAW};
 use pinfold_ipfs::{Block, Ipfs as _, PinTask};
 use pinfold_state::PinMode;
@@ -139,7 +139,7 @@ impl Plan {
     }
 }
 
-async fn open(folder: &Path) -> pinfold_base::Result<Embedded> {
+async fn open(folder: &Path) -> pinfold_base::Result<EmbeddedNode> {
     let keys = libp2p::identity::Keypair::ed25519_from_bytes([7; 32]).expect("a key");
     let mut config = EmbeddedConfig::new(folder.join("data/ipfs"), keys);
     config.segment_size = SEGMENT;
@@ -148,7 +148,7 @@ async fn open(folder: &Path) -> pinfold_base::Result<Embedded> {
     // The tasks of the node before end in their own time, and the last one lets the folder go.
     let deadline = std::time::Instant::now() + Duration::from_secs(10);
     loop {
-        match Embedded::open(config.clone()).await {
+        match EmbeddedNode::open(config.clone()).await {
             Err(error)
                 if (error.kind() == pinfold_base::Kind::Conflict
                     || error.message().contains("already open"))
@@ -161,17 +161,17 @@ async fn open(folder: &Path) -> pinfold_base::Result<Embedded> {
     }
 }
 
-async fn put(node: &Embedded, plan: &Plan, cids: &[Cid]) -> pinfold_base::Result<()> {
+async fn put(node: &EmbeddedNode, plan: &Plan, cids: &[Cid]) -> pinfold_base::Result<()> {
     let blocks = plan.blocks(cids).into_iter().map(|(cid, data)| Block::new(cid, data));
     node.put_blocks(blocks.collect()).await
 }
 
-async fn pin(node: &Embedded, root: Cid, mode: PinMode) -> pinfold_base::Result<()> {
+async fn pin(node: &EmbeddedNode, root: Cid, mode: PinMode) -> pinfold_base::Result<()> {
     let request = PinTask { cid: root, mode, update_from: None, providers: Vec::new() };
     node.pin(request, Arc::new(|_| {})).await
 }
 
-async fn collect(node: &Embedded) -> pinfold_base::Result<Vec<Cid>> {
+async fn collect(node: &EmbeddedNode) -> pinfold_base::Result<Vec<Cid>> {
     node.gc().await?.try_collect().await
 }
 
@@ -388,7 +388,7 @@ impl Kept {
         result.map(|()| Verdict::Kept)
     }
 
-    async fn inside(&self, node: &Embedded, known: &Known, random: &mut Random) -> Result<(), String> {
+    async fn inside(&self, node: &EmbeddedNode, known: &Known, random: &mut Random) -> Result<(), String> {
         let mut promise = self.after[known.done].clone();
         let under_way = known.begun.map(|i| &self.plan.steps[i]);
         if let Some(step) = under_way {
@@ -437,7 +437,7 @@ impl Kept {
     }
 
     /// Reads everything there ever was.
-    fn blocks(&self, node: &Embedded, whole: &BTreeSet<Cid>, gone: &BTreeSet<Cid>) -> Result<(), String> {
+    fn blocks(&self, node: &EmbeddedNode, whole: &BTreeSet<Cid>, gone: &BTreeSet<Cid>) -> Result<(), String> {
         for (cid, data) in &self.plan.content {
             let found = node.blocks().get(cid);
             match &found {

@@ -125,7 +125,7 @@ impl Import {
         // An empty file is an empty archive, as Kubo has it.
         let Some(first) = stream.next().await.transpose()? else { return Ok(()) };
         let stream = stream::iter([Ok(first)]).chain(stream);
-        let mut reader = car::Reader::open(stream).await?;
+        let mut reader = car::CarReader::open(stream).await?;
         for root in reader.roots() {
             if !self.roots.contains(root) {
                 if self.roots.len() >= MAX_ROOTS {

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use cid::{Cid, Hash, MAX_DIGEST};
 use futures::{stream, StreamExt};
 use pinfold_base::error::{Error, Result};
-use pinfold_ipfs::embedded::local::{Fate, PinnedBy};
+use pinfold_ipfs::embedded::local::{PinnedBy, RemovalOutcome};
 use pinfold_ipfs::unixfs::hash::{CBOR, DAG_CBOR, DAG_JSON, DAG_PB, IDENTITY, JSON, RAW, SHA2_256, SHA2_512};
 use pinfold_ipfs::unixfs::node::MAX_BLOCK;
 use pinfold_ipfs::Block;
@@ -236,15 +236,15 @@ pub(super) async fn rm(node: &Node, call: &NodeCall) -> Result<Reply> {
     }))
 }
 
-fn complaint(cid: &Cid, fate: Fate, force: bool, cids: &CidWriter) -> Option<String> {
+fn complaint(cid: &Cid, fate: RemovalOutcome, force: bool, cids: &CidWriter) -> Option<String> {
     Some(match fate {
-        Fate::Removed => return None,
-        Fate::Absent if force => return None,
-        Fate::Absent => format!("ipld: could not find {cid}"),
-        Fate::Pinned(PinnedBy::Direct) => "pinned: direct".into(),
-        Fate::Pinned(PinnedBy::Recursive) => "pinned: recursive".into(),
-        Fate::Pinned(PinnedBy::Via(root)) => format!("pinned via {}", cids.write(&root)),
-        Fate::InUse => "a pin in progress needs it: try again when it has finished".into(),
+        RemovalOutcome::Removed => return None,
+        RemovalOutcome::Absent if force => return None,
+        RemovalOutcome::Absent => format!("ipld: could not find {cid}"),
+        RemovalOutcome::Pinned(PinnedBy::Direct) => "pinned: direct".into(),
+        RemovalOutcome::Pinned(PinnedBy::Recursive) => "pinned: recursive".into(),
+        RemovalOutcome::Pinned(PinnedBy::Via(root)) => format!("pinned via {}", cids.write(&root)),
+        RemovalOutcome::InUse => "a pin in progress needs it: try again when it has finished".into(),
     })
 }
 

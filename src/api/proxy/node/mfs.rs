@@ -15,7 +15,7 @@ use pinfold_base::input::raw;
 use pinfold_base::types::json;
 use pinfold_cluster::files::{Files, Taken};
 use pinfold_ipfs::unixfs::hash::{DAG_PB, RAW};
-use pinfold_ipfs::unixfs::{self, Attributes, BlockGetter, ImportWish, Layout};
+use pinfold_ipfs::unixfs::{self, Attributes, BlockGetter, ImportSettings, Layout};
 use pinfold_state::tree::{Folder, FolderForm, NodePath};
 use serde_json::json;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -302,11 +302,11 @@ impl Mfs<'_> {
         let (is_short, content) = is_one_chunk(new.chain(rest.try_flatten()).boxed()).await?;
         // Kubo appends to a trickle DAG, but lets a single raw leaf stand alone.
         let layout = if raw_leaves && is_short { Layout::Balanced } else { Layout::Trickle };
-        let wish = ImportWish {
+        let wish = ImportSettings {
             cid_version: Some(u64::from(cid_v1)),
             raw_leaves: Some(raw_leaves),
             layout: Some(layout),
-            ..ImportWish::default()
+            ..ImportSettings::default()
         };
         self.files.write(&target, wish, Attributes::default(), None, content).await.map(drop)
     }

@@ -45,7 +45,7 @@ use libp2p::Multiaddr;
 use pinfold_base::error::{Error, Result};
 use pinfold_cluster::files::Files;
 use pinfold_cluster::Cluster;
-use pinfold_ipfs::embedded::Embedded;
+use pinfold_ipfs::embedded::EmbeddedNode;
 use pinfold_ipfs::Ipfs;
 use reply::Reply;
 use std::sync::Arc;
@@ -73,7 +73,7 @@ struct Node {
 }
 
 impl Node {
-    fn embedded(&self) -> Result<Embedded> {
+    fn embedded(&self) -> Result<EmbeddedNode> {
         self.ipfs.embedded().ok_or_else(|| match self.ipfs.away() {
             Some(away) => Error::unavailable(away.cause),
             None => Error::internal("this peer does not use the embedded IPFS node"),

@@ -10,7 +10,7 @@ use futures::StreamExt;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
 use pinfold_ipfs::unixfs::hash::inline_content;
-use pinfold_ipfs::unixfs::{links_of, Imported, Node};
+use pinfold_ipfs::unixfs::{links_of, ImportedDag, Node};
 use pinfold_ipfs::{car, Block};
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -33,7 +33,7 @@ impl Import {
             Some(AddPart::Begin { path, kind: PartKind::File, .. }) => path,
             _ => return Err(Error::invalid("expected CAR file is not of type file")),
         };
-        let mut archive = car::Reader::open(content(parts)).await?;
+        let mut archive = car::CarReader::open(content(parts)).await?;
         let roots: Vec<Cid> = archive.roots().to_vec();
         if roots.is_empty() || roots.len() > MAX_ROOTS {
             return Err(Error::invalid(format!(
@@ -79,7 +79,7 @@ impl Import {
         }
         let committing = self.stored().await?;
         for (cid, size) in roots.into_iter().zip(sizes) {
-            let root = Imported { cid, dag_size: size, file_size: size };
+            let root = ImportedDag { cid, dag_size: size, file_size: size };
             if !self.options.no_pin {
                 self.pin(&root).await?;
             }

@@ -7,7 +7,7 @@ use bstr::{BStr, BString, ByteSlice as _};
 use pinfold_base::error::Result;
 use pinfold_base::input::raw;
 use pinfold_base::types::RenamedPath;
-use pinfold_ipfs::unixfs::{Attributes, Imported};
+use pinfold_ipfs::unixfs::{Attributes, ImportedDag};
 use pinfold_state::public::PublicChange;
 use pinfold_state::tree::{AddedClaim, Claim, EntryId, EntryKind, Lookup as _, Op, StoredCid};
 use pinfold_state::{mark_in, Pin};
@@ -66,7 +66,7 @@ impl Filing {
         path: &BStr,
         wrap: bool,
         body: EntryKind,
-        done: &Imported,
+        done: &ImportedDag,
         about: Attributes,
     ) -> Result<()> {
         let (above, name) = path.rsplit_once_str("/").unwrap_or((b"", path));

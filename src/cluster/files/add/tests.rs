@@ -7,7 +7,7 @@ use super::*;
 use libp2p::PeerId;
 use pinfold_base::error::Kind;
 use pinfold_base::runtime::block_on;
-use pinfold_ipfs::scripted::Scripted;
+use pinfold_ipfs::scripted::ScriptedNode;
 use pinfold_ipfs::unixfs::{hash, BlockSink as _};
 use pinfold_ipfs::Block;
 use std::sync::Arc;
@@ -27,7 +27,7 @@ fn board() -> Board {
     Board { peer: PeerId::random(), machine: pinfold_base::random::id().expect("an id") }
 }
 
-fn stores_on(board: Board, node: &Scripted) -> Holder {
+fn stores_on(board: Board, node: &ScriptedNode) -> Holder {
     let (node, turn) = (node.clone(), Arc::new(smol::lock::RwLock::new(())));
     let hold = Hold::Turn(turn.try_read_arc().expect("nobody collects"));
     Holder::start(board, |incoming, accept| async move {
@@ -37,7 +37,7 @@ fn stores_on(board: Board, node: &Scripted) -> Holder {
     })
 }
 
-fn stores(node: &Scripted) -> Holder {
+fn stores(node: &ScriptedNode) -> Holder {
     stores_on(board(), node)
 }
 
@@ -71,7 +71,7 @@ async fn put(spread: &mut Spread, blocks: u32) -> Result<()> {
 
 #[test]
 fn every_holder_gets_every_block_of_what_is_not_pinned() {
-    let nodes = [Scripted::default(), Scripted::default(), Scripted::default()];
+    let nodes = [ScriptedNode::default(), ScriptedNode::default(), ScriptedNode::default()];
     block_on(async {
         let needs = Needs { wanted: 3, min: 0, all: true };
         let mut spread = Spread::new(needs, nodes.iter().map(stores).collect(), Vec::new());
@@ -86,7 +86,7 @@ fn every_holder_gets_every_block_of_what_is_not_pinned() {
 #[test]
 fn a_holder_that_fails_is_left_behind() {
     for after in [Some(0), Some(2), None] {
-        let node = Scripted::default();
+        let node = ScriptedNode::default();
         block_on(async {
             let mut spread = spread(vec![fails(after), stores(&node)]);
             put(&mut spread, 40).await.expect("put");
@@ -99,7 +99,7 @@ fn a_holder_that_fails_is_left_behind() {
 
 #[test]
 fn an_add_that_nobody_stored_fails_with_the_reason() {
-    let node = Scripted::default();
+    let node = ScriptedNode::default();
     node.script().full = true;
     let all_fail: [Vec<Holder>; 3] =
         [vec![fails(Some(1)), fails(Some(0))], vec![fails(None)], vec![stores(&node), stores(&node)]];
@@ -124,7 +124,7 @@ fn an_add_that_nobody_stored_fails_with_the_reason() {
 
 #[test]
 fn a_slow_holder_holds_the_upload_back_if_it_is_the_second_machine() {
-    let (node, home) = (Scripted::default(), board());
+    let (node, home) = (ScriptedNode::default(), board());
     for duplicate_ids in [0, 1] {
         let duplicate_ids =
             (0..duplicate_ids).map(|_| stores_on(Board { peer: PeerId::random(), ..home }, &node));
@@ -146,7 +146,7 @@ fn a_slow_holder_holds_the_upload_back_if_it_is_the_second_machine() {
 #[test]
 fn a_third_holder_is_not_waited_for_and_is_no_shortfall() {
     for blocks in [1, 40] {
-        let nodes = [Scripted::default(), Scripted::default()];
+        let nodes = [ScriptedNode::default(), ScriptedNode::default()];
         let stored = block_on(runtime::timeout(STORE_TIMEOUT / 2, "the upload", async {
             let mut spread = spread(nodes.iter().map(stores).chain([hangs(board(), true)]).collect());
             put(&mut spread, blocks).await?;
@@ -160,7 +160,7 @@ fn a_third_holder_is_not_waited_for_and_is_no_shortfall() {
 #[test]
 fn a_holder_that_does_not_answer_is_replaced() {
     let (nodes, [first, silent, spare]) =
-        ([Scripted::default(), Scripted::default()], [board(), board(), board()]);
+        ([ScriptedNode::default(), ScriptedNode::default()], [board(), board(), board()]);
     let second = nodes[1].clone();
     let stored = block_on(async {
         let holders = vec![stores_on(first, &nodes[0]), hangs(silent, false)];
@@ -177,7 +177,7 @@ fn a_holder_that_does_not_answer_is_replaced() {
 
 #[test]
 fn a_minimum_is_met_or_the_upload_fails() {
-    let node = Scripted::default();
+    let node = ScriptedNode::default();
     let upload = |holders| {
         block_on(async {
             let mut spread = Spread::new(Needs { wanted: 3, min: 3, all: false }, holders, Vec::new());

@@ -12,7 +12,7 @@ use libp2p::PeerId;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::worker::{Round, Worker};
-use pinfold_ipfs::Away;
+use pinfold_ipfs::StoreUnavailable;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ impl PlacementService {
     }
 }
 
-fn reading(away: &Away, ttl_ms: u64) -> Reading {
+fn reading(away: &StoreUnavailable, ttl_ms: u64) -> Reading {
     let value = away.since.elapsed().as_millis().to_string();
     Reading { name: CONTENT_AWAY.into(), value, weight: 0, partitionable: false, ttl_ms }
 }
@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(presence(s(29), s(30)), Presence::Silent);
         assert_eq!(presence(s(30), s(30)), Presence::Gone);
         assert_eq!(presence(s(0), s(0)), Presence::Gone, "without grace at once");
-        let away = Away { cause: "gone".into(), since: Instant::now() };
+        let away = StoreUnavailable { cause: "gone".into(), since: Instant::now() };
         let told = reading(&away, 30_000);
         assert!(told.value.parse::<u64>().is_ok_and(|ms| ms < 10_000) && told.ttl_ms == 30_000);
     }

@@ -18,7 +18,7 @@
 //! It never asks two peers for the same block at the same time (but after a stall), and it never keeps a
 //! block: data goes to the waiters and is forgotten.
 
-use super::wire::{Entry, WantKind};
+use super::wire::{WantKind, WantlistEntry};
 use bytes::Bytes;
 use cid::Cid;
 use futures::channel::oneshot;
@@ -59,7 +59,7 @@ struct Want {
 
 /// What one peer knows, and is to know, of one want.
 #[derive(Debug, Default)]
-struct Told {
+struct WantState {
     desired: Option<WantKind>,
     sent: Option<WantKind>,
     dirty: bool,
@@ -67,8 +67,8 @@ struct Told {
 
 /// One peer as the client sees it.
 #[derive(Debug)]
-struct View {
-    told: HashMap<Cid, Told>,
+struct PeerView {
+    told: HashMap<Cid, WantState>,
     dirty: VecDeque<Cid>,
     /// Wants whose `asked` is this peer.
     loading: usize,
@@ -83,9 +83,9 @@ struct View {
     received: u64,
 }
 
-impl View {
+impl PeerView {
     fn new(now: Instant) -> Self {
-        View {
+        PeerView {
             told: HashMap::new(),
             dirty: VecDeque::new(),
             loading: 0,
@@ -141,7 +141,7 @@ impl View {
 #[derive(Debug, Default)]
 pub struct Client {
     wants: HashMap<Cid, Want>,
-    peers: HashMap<PeerId, View>,
+    peers: HashMap<PeerId, PeerView>,
     sessions: HashMap<SessionId, HashMap<PeerId, i32>>,
     /// Peers whose outbox has news since [`Client::woken`].
     woken: Vec<PeerId>,
@@ -221,7 +221,7 @@ impl Client {
         if self.peers.contains_key(&peer) {
             return;
         }
-        self.peers.insert(peer, View::new(now));
+        self.peers.insert(peer, PeerView::new(now));
         // Wants that some peer is just serving need no one else.
         let searching: Vec<Cid> =
             self.wants.iter().filter(|(_, w)| w.asked.is_none()).map(|(cid, _)| *cid).collect();
@@ -366,7 +366,7 @@ impl Client {
 
     /// Takes a peer's next want-list message: its entries (at most `max`), and whether they replace the
     /// whole list. `None` when there is nothing to say.
-    pub fn take(&mut self, peer: &PeerId, max: usize, now: Instant) -> Option<(Vec<Entry>, bool)> {
+    pub fn take(&mut self, peer: &PeerId, max: usize, now: Instant) -> Option<(Vec<WantlistEntry>, bool)> {
         let view = self.peers.get_mut(peer)?;
         let mut entries = Vec::new();
         while entries.len() < max {
@@ -378,7 +378,7 @@ impl Client {
                 let cancel = told.desired.is_none();
                 told.sent = told.desired;
                 view.allowed += u64::from(!cancel);
-                entries.push(Entry { cid, priority: 1, kind, cancel, send_dont_have: !cancel });
+                entries.push(WantlistEntry { cid, priority: 1, kind, cancel, send_dont_have: !cancel });
             }
             if told.desired.is_none() {
                 view.told.remove(&cid);

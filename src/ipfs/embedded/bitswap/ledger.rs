@@ -7,7 +7,7 @@
 //! only when the sender is ready to write them: that is the back-pressure, and why a slow peer costs
 //! entries, never block data.
 
-use super::wire::{Entry, WantKind};
+use super::wire::{WantKind, WantlistEntry};
 use cid::Cid;
 use std::collections::{HashMap, VecDeque};
 
@@ -18,14 +18,14 @@ pub const MAX_WANTS: usize = 4_096;
 const MAX_STRANGER_WANTS: usize = 512;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Task {
+pub struct LedgerTask {
     pub cid: Cid,
     pub kind: WantKind,
     pub send_dont_have: bool,
 }
 
 #[derive(Debug)]
-struct Wanted {
+struct LedgerEntry {
     kind: WantKind,
     send_dont_have: bool,
     /// It stands in the queue. Cleared when it is taken; set again by [`Ledger::arrived`], also while the
@@ -37,7 +37,7 @@ struct Wanted {
 #[derive(Debug, Default)]
 pub struct Ledger {
     is_stranger: bool,
-    wants: HashMap<Cid, Wanted>,
+    wants: HashMap<Cid, LedgerEntry>,
     queue: VecDeque<Cid>,
     /// Turned away at the limit, to be told so.
     refused: VecDeque<Cid>,
@@ -49,14 +49,14 @@ impl Ledger {
     }
 
     /// The block is not here. Strangers ask everyone for everything, so their want is forgotten.
-    pub fn missed(&mut self, task: &Task) {
+    pub fn missed(&mut self, task: &LedgerTask) {
         if self.is_stranger {
             self.answered(task);
         }
     }
 
     /// Takes the peer's changes in.
-    pub fn receive(&mut self, entries: &[Entry], full: bool) {
+    pub fn receive(&mut self, entries: &[WantlistEntry], full: bool) {
         let most = if self.is_stranger { MAX_STRANGER_WANTS } else { MAX_WANTS };
         if full {
             self.wants.clear();
@@ -79,7 +79,8 @@ impl Ledger {
                     self.queue.push_back(entry.cid);
                 }
             } else if self.wants.len() < most {
-                let wanted = Wanted { kind: entry.kind, send_dont_have: entry.send_dont_have, queued: true };
+                let wanted =
+                    LedgerEntry { kind: entry.kind, send_dont_have: entry.send_dont_have, queued: true };
                 self.wants.insert(entry.cid, wanted);
                 self.queue.push_back(entry.cid);
             } else if entry.send_dont_have && self.refused.len() < most {
@@ -95,13 +96,13 @@ impl Ledger {
     }
 
     /// The next tasks in order of arrival, at most `max`.
-    pub fn take(&mut self, max: usize) -> Vec<Task> {
+    pub fn take(&mut self, max: usize) -> Vec<LedgerTask> {
         let mut tasks = Vec::new();
         while tasks.len() < max {
             let Some(cid) = self.queue.pop_front() else { break };
             if let Some(wanted) = self.wants.get_mut(&cid) {
                 if std::mem::take(&mut wanted.queued) {
-                    tasks.push(Task { cid, kind: wanted.kind, send_dont_have: wanted.send_dont_have });
+                    tasks.push(LedgerTask { cid, kind: wanted.kind, send_dont_have: wanted.send_dont_have });
                 }
             }
         }
@@ -115,7 +116,7 @@ impl Ledger {
     }
 
     /// Tasks that did not fit into a message go back to the front.
-    pub fn put_back(&mut self, tasks: &[Task]) {
+    pub fn put_back(&mut self, tasks: &[LedgerTask]) {
         for task in tasks.iter().rev() {
             if let Some(wanted) = self.wants.get_mut(&task.cid) {
                 if !wanted.queued {
@@ -127,7 +128,7 @@ impl Ledger {
     }
 
     /// The task was answered with the block, or with "have".
-    pub fn answered(&mut self, task: &Task) {
+    pub fn answered(&mut self, task: &LedgerTask) {
         // A want-have that became a want-block while we looked it up is not answered by "have".
         if self.wants.get(&task.cid).is_some_and(|w| w.kind == task.kind) {
             self.wants.remove(&task.cid);
@@ -162,9 +163,9 @@ mod tests {
     use super::*;
     use crate::embedded::bitswap::tests::raw_cid;
 
-    fn want(n: u64, kind: WantKind) -> Entry {
+    fn want(n: u64, kind: WantKind) -> WantlistEntry {
         let cid = raw_cid(&n.to_le_bytes());
-        Entry { cid, priority: 1, kind, cancel: false, send_dont_have: true }
+        WantlistEntry { cid, priority: 1, kind, cancel: false, send_dont_have: true }
     }
 
     #[test]
@@ -179,7 +180,7 @@ mod tests {
         assert!(!ledger.arrived(&a.cid), "answered");
         assert!(ledger.arrived(&b.cid), "not answered yet");
         assert_eq!(ledger.take(10).len(), 1);
-        ledger.receive(&[Entry { cancel: true, ..b }], false);
+        ledger.receive(&[WantlistEntry { cancel: true, ..b }], false);
         assert!(!ledger.arrived(&b.cid), "cancelled");
         assert_eq!(ledger.count_wants(), 0);
     }
@@ -207,12 +208,13 @@ mod tests {
     #[test]
     fn the_limit_answers_dont_have_and_keeps_memory_flat() {
         let mut ledger = Ledger::default();
-        let many: Vec<Entry> = (0..MAX_WANTS as u64 + 5).map(|n| want(n, WantKind::Block)).collect();
+        let many: Vec<WantlistEntry> = (0..MAX_WANTS as u64 + 5).map(|n| want(n, WantKind::Block)).collect();
         ledger.receive(&many, false);
         assert_eq!(ledger.count_wants(), MAX_WANTS);
         assert_eq!(ledger.take_refused(100).len(), 5);
         for round in 0..10 {
-            let cancels: Vec<Entry> = many.iter().map(|e| Entry { cancel: true, ..*e }).collect();
+            let cancels: Vec<WantlistEntry> =
+                many.iter().map(|e| WantlistEntry { cancel: true, ..*e }).collect();
             ledger.receive(&cancels, false);
             ledger.receive(&many, false);
             assert!(ledger.queue.len() <= 3 * MAX_WANTS, "round {round}: {}", ledger.queue.len());
@@ -224,7 +226,7 @@ mod tests {
     #[test]
     fn what_did_not_fit_goes_back_to_the_front() {
         let mut ledger = Ledger::default();
-        let entries: Vec<Entry> = (0..4).map(|n| want(n, WantKind::Block)).collect();
+        let entries: Vec<WantlistEntry> = (0..4).map(|n| want(n, WantKind::Block)).collect();
         ledger.receive(&entries, false);
         let tasks = ledger.take(3);
         ledger.put_back(&tasks[1..]);

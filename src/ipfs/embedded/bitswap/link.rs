@@ -9,7 +9,7 @@
 //! Lock order: there is one lock, [`Shared::state`]; it is never held across an await.
 
 use super::client::{Client, SessionId, WaiterId};
-use super::ledger::{Ledger, Task as Job};
+use super::ledger::{Ledger, LedgerTask as Job};
 use super::wire::{self, Encoder, Message, WantKind};
 use super::{verify, BlockSource, PeerStats, Stats, MAX_ACTIVE, PROTOCOL};
 use async_channel::{Receiver, Sender};
@@ -68,7 +68,7 @@ pub const BAN: Duration = Duration::from_secs(60);
 /// Buffer of a reader: small messages come together.
 const READ_BUFFER: usize = 8 << 10;
 
-struct Peer {
+struct PeerLink {
     ledger: Ledger,
     wake: Sender<()>,
     /// Our sender; absent while the peer is left alone after a failure.
@@ -85,7 +85,7 @@ struct Peer {
 #[derive(Default)]
 struct State {
     client: Client,
-    peers: HashMap<PeerId, Peer>,
+    peers: HashMap<PeerId, PeerLink>,
     banned: HashMap<PeerId, Instant>,
     stats: Stats,
     tasks: Vec<Task<()>>,
@@ -108,25 +108,25 @@ pub(super) struct Shared {
 }
 
 /// A message ready to be written.
-struct Ready<'a> {
+struct EncodedMessage<'a> {
     bytes: Bytes,
     /// Held until the message is written: bounds the memory of all of them.
     _permit: Option<SemaphoreGuard<'a>>,
 }
 
-enum Answer {
+enum WantResponse {
     Block(Job, Bytes),
     Have(Job),
     Missing(Job),
 }
 
-impl Answer {
+impl WantResponse {
     fn write(&self, out: &mut Encoder) {
         match self {
-            Answer::Block(job, data) => out.block(&job.cid, data),
-            Answer::Have(job) => out.presence(&job.cid, true),
-            Answer::Missing(job) if job.send_dont_have => out.presence(&job.cid, false),
-            Answer::Missing(_) => {}
+            WantResponse::Block(job, data) => out.block(&job.cid, data),
+            WantResponse::Have(job) => out.presence(&job.cid, true),
+            WantResponse::Missing(job) if job.send_dont_have => out.presence(&job.cid, false),
+            WantResponse::Missing(_) => {}
         }
     }
 }
@@ -334,7 +334,7 @@ impl Shared {
         if state.closed || state.banned.contains_key(&peer) || state.peers.len() >= MAX_PEERS {
             return;
         }
-        let entry = Peer {
+        let entry = PeerLink {
             ledger: Ledger::new(self.host.backlog().is_some()),
             wake: async_channel::bounded(1).0,
             sender: None,
@@ -506,7 +506,7 @@ impl Shared {
 
     async fn send_to(self: Arc<Self>, peer: PeerId, woken: Receiver<()>) {
         let mut stream: Option<Stream> = None;
-        let mut next: Option<Ready<'_>> = None;
+        let mut next: Option<EncodedMessage<'_>> = None;
         loop {
             let ready = match next.take() {
                 Some(ready) => ready,
@@ -535,7 +535,12 @@ impl Shared {
     }
 
     /// Writes a message, on a new stream if there is none or the old one has died.
-    async fn write(&self, peer: PeerId, stream: &mut Option<Stream>, ready: Ready<'_>) -> Result<()> {
+    async fn write(
+        &self,
+        peer: PeerId,
+        stream: &mut Option<Stream>,
+        ready: EncodedMessage<'_>,
+    ) -> Result<()> {
         let send = async {
             if let Some(old) = stream.as_mut() {
                 match push(old, &ready.bytes).await {
@@ -592,7 +597,7 @@ impl Shared {
     }
 
     /// The next message for a peer, `None` when there is nothing to say now.
-    async fn prepare(&self, peer: PeerId) -> Option<Ready<'_>> {
+    async fn prepare(&self, peer: PeerId) -> Option<EncodedMessage<'_>> {
         loop {
             let (list, jobs, refused) = {
                 let mut state = self.state.lock();
@@ -629,7 +634,7 @@ impl Shared {
             }
             // Nothing to say about blocks that we miss and nobody asked to hear of.
             if !out.is_empty() {
-                return Some(Ready { bytes: out.finish(), _permit: permit });
+                return Some(EncodedMessage { bytes: out.finish(), _permit: permit });
             }
         }
     }
@@ -643,22 +648,22 @@ impl Shared {
         Some(turn)
     }
 
-    fn settle(&self, peer: PeerId, found: &[Answer], rest: &[Job]) {
+    fn settle(&self, peer: PeerId, found: &[WantResponse], rest: &[Job]) {
         let mut state = self.state.lock();
         let state = &mut *state;
         let Some(entry) = state.peers.get_mut(&peer) else { return };
         entry.ledger.put_back(rest);
         for one in found {
             match one {
-                Answer::Block(job, data) => {
+                WantResponse::Block(job, data) => {
                     entry.ledger.answered(job);
                     entry.bytes_sent += data.len() as u64;
                     self.host.hear(&peer);
                     state.stats.blocks_sent += 1;
                     state.stats.bytes_sent += data.len() as u64;
                 }
-                Answer::Have(job) => entry.ledger.answered(job),
-                Answer::Missing(job) => entry.ledger.missed(job),
+                WantResponse::Have(job) => entry.ledger.answered(job),
+                WantResponse::Missing(job) => entry.ledger.missed(job),
             }
         }
     }
@@ -692,7 +697,7 @@ async fn push(stream: &mut Stream, bytes: &[u8]) -> Result<()> {
 }
 
 /// Looks tasks up until a message is full: what was found, what was not looked at, and bytes of blocks.
-fn look_up(store: &dyn BlockSource, jobs: Vec<Job>) -> (Vec<Answer>, Vec<Job>, usize) {
+fn look_up(store: &dyn BlockSource, jobs: Vec<Job>) -> (Vec<WantResponse>, Vec<Job>, usize) {
     let mut found = Vec::with_capacity(jobs.len());
     let mut bytes = 0;
     let mut jobs = jobs.into_iter();
@@ -700,9 +705,9 @@ fn look_up(store: &dyn BlockSource, jobs: Vec<Job>) -> (Vec<Answer>, Vec<Job>, u
         let Some(job) = jobs.next() else { break };
         let answer = answer(store, job).unwrap_or_else(|error| {
             log::warn!(target: "bitswap", "cannot read {}: {error}", job.cid);
-            Answer::Missing(job)
+            WantResponse::Missing(job)
         });
-        if let Answer::Block(_, data) = &answer {
+        if let WantResponse::Block(_, data) = &answer {
             bytes += data.len();
         }
         found.push(answer);
@@ -710,23 +715,23 @@ fn look_up(store: &dyn BlockSource, jobs: Vec<Job>) -> (Vec<Answer>, Vec<Job>, u
     (found, jobs.collect(), bytes)
 }
 
-fn answer(store: &dyn BlockSource, job: Job) -> Result<Answer> {
+fn answer(store: &dyn BlockSource, job: Job) -> Result<WantResponse> {
     let send = match job.kind {
         WantKind::Block => true,
         WantKind::Have => match store.size(&job.cid)? {
-            None => return Ok(Answer::Missing(job)),
+            None => return Ok(WantResponse::Missing(job)),
             Some(size) => size <= SEND_INSTEAD_OF_HAVE,
         },
     };
     if !send {
-        return Ok(Answer::Have(job));
+        return Ok(WantResponse::Have(job));
     }
     match store.get(&job.cid)? {
-        Some(data) if data.len() <= MAX_BLOCK => Ok(Answer::Block(job, data)),
+        Some(data) if data.len() <= MAX_BLOCK => Ok(WantResponse::Block(job, data)),
         Some(data) => {
             log::warn!(target: "bitswap", "not sending {}: {} bytes exceed the limit", job.cid, data.len());
-            Ok(Answer::Missing(job))
+            Ok(WantResponse::Missing(job))
         }
-        None => Ok(Answer::Missing(job)),
+        None => Ok(WantResponse::Missing(job)),
     }
 }

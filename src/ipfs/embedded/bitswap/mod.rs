@@ -170,7 +170,7 @@ impl Bitswap {
         let _permit = shared.active.acquire().await;
         let id = self.handle.next.fetch_add(1, Ordering::Relaxed);
         let (sender, receiver) = oneshot::channel();
-        let waiter = Waiter { shared, cid, id };
+        let waiter = WantGuard { shared, cid, id };
         shared.want(cid, session, id, sender, Instant::now())?;
         let data = receiver.await;
         drop(waiter);
@@ -179,13 +179,13 @@ impl Bitswap {
 }
 
 /// Takes the want back when the fetch is dropped.
-struct Waiter<'a> {
+struct WantGuard<'a> {
     shared: &'a Arc<Shared>,
     cid: Cid,
     id: WaiterId,
 }
 
-impl Drop for Waiter<'_> {
+impl Drop for WantGuard<'_> {
     fn drop(&mut self) {
         self.shared.unwait(&self.cid, self.id);
     }

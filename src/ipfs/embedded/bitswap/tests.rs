@@ -1,6 +1,6 @@
 //! Bitswap between real hosts in one process, and against a peer that says whatever the test wants.
 
-use super::wire::{self, Encoder, Entry, Message, WantKind};
+use super::wire::{self, Encoder, Message, WantKind, WantlistEntry};
 use super::*;
 use crate::unixfs::hash;
 use async_channel::Receiver;
@@ -147,8 +147,8 @@ impl Puppet {
     }
 }
 
-fn want(cid: Cid, kind: WantKind) -> Entry {
-    Entry { cid, priority: 1, kind, cancel: false, send_dont_have: true }
+fn want(cid: Cid, kind: WantKind) -> WantlistEntry {
+    WantlistEntry { cid, priority: 1, kind, cancel: false, send_dont_have: true }
 }
 
 fn message(build: impl FnOnce(&mut Encoder)) -> Bytes {
@@ -363,7 +363,8 @@ fn wants_beyond_the_limit_are_denied_not_kept() {
         let (a, mut puppet) = (node().await, Puppet::new().await);
         join(&puppet.host, &a.host).await;
         let many = ledger::MAX_WANTS + 100;
-        let wants: Vec<Entry> = (0..many).map(|n| want(raw_cid(&n.to_le_bytes()), WantKind::Have)).collect();
+        let wants: Vec<WantlistEntry> =
+            (0..many).map(|n| want(raw_cid(&n.to_le_bytes()), WantKind::Have)).collect();
         let _stream = puppet.say(&a, &message(|m| m.wantlist(&wants, true))).await;
         let mut denied = 0;
         while denied < many {

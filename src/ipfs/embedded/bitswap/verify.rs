@@ -4,7 +4,7 @@
 //! believed: what a peer sends can only ever be the block that its CID names. The hash functions are those
 //! of [`crate::unixfs::hash`]; anything else is refused with a sentence.
 
-use super::wire::Prefix;
+use super::wire::CidPrefix;
 use crate::unixfs::hash::{self, DAG_PB, IDENTITY};
 use bytes::Bytes;
 use cid::Cid;
@@ -30,7 +30,7 @@ pub fn inline(cid: &Cid) -> Option<Bytes> {
 
 /// The CID that a travelling block has: its prefix with the digest of its data. `None` for what cannot be
 /// checked or is no CID (version 2, CIDv0 with another codec or hash, …).
-pub fn cid_of(prefix: &Prefix, data: &[u8]) -> Option<Cid> {
+pub fn cid_of(prefix: &CidPrefix, data: &[u8]) -> Option<Cid> {
     let hash = hash::cut_sum(prefix.hash, usize::try_from(prefix.length).ok()?, data)?;
     match prefix.version {
         0 if prefix.codec == DAG_PB => Cid::new_v0(hash).ok(),
@@ -48,15 +48,19 @@ mod tests {
     #[test]
     fn the_cid_follows_from_the_bytes() {
         let cid: Cid = "bafkreib7zef5jwctsiyrt7q6m6iwurbl7pygrnz55nwo5vjkgs4bosvmdy".parse().expect("cid");
-        let prefix = Prefix { version: 1, codec: 0x55, hash: SHA2_256, length: 32 };
+        let prefix = CidPrefix { version: 1, codec: 0x55, hash: SHA2_256, length: 32 };
         assert_eq!(cid_of(&prefix, b"block body\n"), Some(cid));
         assert_ne!(cid_of(&prefix, b"block body"), Some(cid));
         let v0: Cid = "QmdPNAmHqf5quZf48behFNyZV2A5ocRPj3SbYDEbtTERuJ".parse().expect("cid");
-        assert_eq!(cid_of(&Prefix { version: 0, codec: DAG_PB, ..prefix }, b"not dag-pb"), Some(v0));
-        assert_eq!(cid_of(&Prefix { version: 0, ..prefix }, b"x"), None, "CIDv0 is dag-pb only");
-        assert_eq!(cid_of(&Prefix { version: 2, ..prefix }, b"x"), None);
-        assert_eq!(cid_of(&Prefix { length: 19, ..prefix }, b"x"), None, "a digest too short to be trusted");
-        assert_eq!(cid_of(&Prefix { length: u64::MAX, ..prefix }, b"x"), None);
+        assert_eq!(cid_of(&CidPrefix { version: 0, codec: DAG_PB, ..prefix }, b"not dag-pb"), Some(v0));
+        assert_eq!(cid_of(&CidPrefix { version: 0, ..prefix }, b"x"), None, "CIDv0 is dag-pb only");
+        assert_eq!(cid_of(&CidPrefix { version: 2, ..prefix }, b"x"), None);
+        assert_eq!(
+            cid_of(&CidPrefix { length: 19, ..prefix }, b"x"),
+            None,
+            "a digest too short to be trusted"
+        );
+        assert_eq!(cid_of(&CidPrefix { length: u64::MAX, ..prefix }, b"x"), None);
     }
 
     #[test]
@@ -72,7 +76,7 @@ mod tests {
     #[test]
     fn whatever_can_be_added_can_travel() {
         for (code, length) in [(0x1e, 32), (0xb220, 32), (0x11, 20), (0x16, 32), (0x13, 64), (SHA2_256, 20)] {
-            let prefix = Prefix { version: 1, codec: 0x55, hash: code, length };
+            let prefix = CidPrefix { version: 1, codec: 0x55, hash: code, length };
             let cid = cid_of(&prefix, b"content").expect("a CID");
             supported(&cid).expect("can be checked");
             hash::verify(&cid, b"content").expect("it is that block");

@@ -5,7 +5,7 @@
 //! [`MAX_ENTRIES`] entries into memory whatever the message claims, and block data stays a slice of
 //! the frame it came in. Nothing here looks at the meaning of a message, and no input may panic.
 
-use crate::unixfs::proto::{put_bytes, put_number, put_varint, read_varint, Fields, Value};
+use crate::unixfs::proto::{put_bytes, put_number, put_varint, read_varint, FieldReader, FieldValue};
 use bytes::Bytes;
 use cid::Cid;
 use pinfold_base::error::{Error, Result};
@@ -37,7 +37,7 @@ pub enum WantKind {
 
 /// One change of a want-list.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub struct WantlistEntry {
     pub cid: Cid,
     /// The sender's priority, higher first. Read and written, not obeyed: answers go in order of arrival.
     pub priority: i32,
@@ -52,13 +52,13 @@ pub struct Entry {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Payload {
     /// CID version, codec, hash function, digest length.
-    pub prefix: Prefix,
+    pub prefix: CidPrefix,
     pub data: Bytes,
 }
 
 /// A CID without its digest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Prefix {
+pub struct CidPrefix {
     /// 0 or 1.
     pub version: u64,
     pub codec: u64,
@@ -71,7 +71,7 @@ pub struct Prefix {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
     /// Want-list changes.
-    pub wants: Vec<Entry>,
+    pub wants: Vec<WantlistEntry>,
     /// The want-list replaces everything sent before.
     pub full: bool,
     pub blocks: Vec<Payload>,
@@ -85,7 +85,7 @@ fn garbage(what: &str) -> Error {
     Error::corrupt(format!("a Bitswap message is damaged: {what}"))
 }
 
-fn field<'a>(fields: &mut Fields<'a>) -> Result<Option<(u64, Value<'a>)>> {
+fn field<'a>(fields: &mut FieldReader<'a>) -> Result<Option<(u64, FieldValue<'a>)>> {
     fields.next().map_err(|error| garbage(error.message()))
 }
 
@@ -99,33 +99,33 @@ fn cid(bytes: &[u8]) -> Option<Cid> {
     rest.is_empty().then_some(cid)
 }
 
-fn entry(bytes: &[u8]) -> Result<Option<Entry>> {
-    let mut fields = Fields::new(bytes);
+fn entry(bytes: &[u8]) -> Result<Option<WantlistEntry>> {
+    let mut fields = FieldReader::new(bytes);
     let (mut id, mut priority, mut kind) = (None, 0, WantKind::Block);
     let (mut cancel, mut send_dont_have) = (false, false);
     while let Some(field) = field(&mut fields)? {
         match field {
-            (1, Value::Bytes(b)) => id = cid(b),
-            (2, Value::Varint(n)) => priority = n as i32,
-            (3, Value::Varint(n)) => cancel = n != 0,
-            (4, Value::Varint(0)) => kind = WantKind::Block,
-            (4, Value::Varint(1)) => kind = WantKind::Have,
-            (4, Value::Varint(_)) => id = None,
-            (5, Value::Varint(n)) => send_dont_have = n != 0,
+            (1, FieldValue::Bytes(b)) => id = cid(b),
+            (2, FieldValue::Varint(n)) => priority = n as i32,
+            (3, FieldValue::Varint(n)) => cancel = n != 0,
+            (4, FieldValue::Varint(0)) => kind = WantKind::Block,
+            (4, FieldValue::Varint(1)) => kind = WantKind::Have,
+            (4, FieldValue::Varint(_)) => id = None,
+            (5, FieldValue::Varint(n)) => send_dont_have = n != 0,
             _ => {}
         }
     }
-    Ok(id.map(|cid| Entry { cid, priority, kind, cancel, send_dont_have }))
+    Ok(id.map(|cid| WantlistEntry { cid, priority, kind, cancel, send_dont_have }))
 }
 
 fn wantlist(bytes: &[u8], message: &mut Message) -> Result<()> {
-    let mut fields = Fields::new(bytes);
+    let mut fields = FieldReader::new(bytes);
     while let Some(field) = field(&mut fields)? {
         match field {
-            (1, Value::Bytes(b)) if message.wants.len() < MAX_ENTRIES => {
+            (1, FieldValue::Bytes(b)) if message.wants.len() < MAX_ENTRIES => {
                 message.wants.extend(entry(b)?);
             }
-            (2, Value::Varint(n)) => message.full = n != 0,
+            (2, FieldValue::Varint(n)) => message.full = n != 0,
             _ => {}
         }
     }
@@ -134,11 +134,11 @@ fn wantlist(bytes: &[u8], message: &mut Message) -> Result<()> {
 
 /// A block is a slice of the frame that it came in.
 fn payload(frame: &Bytes, bytes: &[u8]) -> Result<Payload> {
-    let mut fields = Fields::new(bytes);
+    let mut fields = FieldReader::new(bytes);
     let (mut prefix, mut data) = (None, Bytes::new());
     while let Some(field) = field(&mut fields)? {
         match field {
-            (1, Value::Bytes(b)) => {
+            (1, FieldValue::Bytes(b)) => {
                 let mut numbers = b;
                 let mut next = || {
                     let (number, rest) =
@@ -146,9 +146,9 @@ fn payload(frame: &Bytes, bytes: &[u8]) -> Result<Payload> {
                     numbers = rest;
                     Ok::<u64, Error>(number)
                 };
-                prefix = Some(Prefix { version: next()?, codec: next()?, hash: next()?, length: next()? });
+                prefix = Some(CidPrefix { version: next()?, codec: next()?, hash: next()?, length: next()? });
             }
-            (2, Value::Bytes(b)) => data = frame.slice_ref(b),
+            (2, FieldValue::Bytes(b)) => data = frame.slice_ref(b),
             _ => {}
         }
     }
@@ -156,12 +156,12 @@ fn payload(frame: &Bytes, bytes: &[u8]) -> Result<Payload> {
 }
 
 fn presence(bytes: &[u8]) -> Result<Option<(Cid, bool)>> {
-    let mut fields = Fields::new(bytes);
+    let mut fields = FieldReader::new(bytes);
     let (mut id, mut have) = (None, true);
     while let Some(field) = field(&mut fields)? {
         match field {
-            (1, Value::Bytes(b)) => id = cid(b),
-            (2, Value::Varint(n)) => have = n == 0,
+            (1, FieldValue::Bytes(b)) => id = cid(b),
+            (2, FieldValue::Varint(n)) => have = n == 0,
             _ => {}
         }
     }
@@ -175,15 +175,15 @@ impl Message {
     /// [`pinfold_base::Kind::Corrupt`]: the sender does not speak Bitswap.
     pub fn decode(frame: Bytes) -> Result<Message> {
         let mut message = Message::default();
-        let mut fields = Fields::new(&frame);
+        let mut fields = FieldReader::new(&frame);
         while let Some(field) = field(&mut fields)? {
             match field {
-                (1, Value::Bytes(b)) => wantlist(b, &mut message)?,
-                (3, Value::Bytes(b)) => message.blocks.push(payload(&frame, b)?),
-                (4, Value::Bytes(b)) if message.presences.len() < MAX_ENTRIES => {
+                (1, FieldValue::Bytes(b)) => wantlist(b, &mut message)?,
+                (3, FieldValue::Bytes(b)) => message.blocks.push(payload(&frame, b)?),
+                (4, FieldValue::Bytes(b)) if message.presences.len() < MAX_ENTRIES => {
                     message.presences.extend(presence(b)?);
                 }
-                (5, Value::Varint(n)) => message.pending_bytes = n as i32,
+                (5, FieldValue::Varint(n)) => message.pending_bytes = n as i32,
                 _ => {}
             }
         }
@@ -230,7 +230,7 @@ impl Encoder {
     }
 
     /// Adds want-list changes; an empty list that is not full adds nothing.
-    pub fn wantlist(&mut self, entries: &[Entry], full: bool) {
+    pub fn wantlist(&mut self, entries: &[WantlistEntry], full: bool) {
         if entries.is_empty() && !full {
             return;
         }
@@ -339,7 +339,8 @@ mod tests {
     fn encoded() -> Bytes {
         let v0: Cid = "QmUNLLsPACCz1vLxQVkXqqLX5R1X345qqfHbsf67hvA3Nn".parse().expect("cid");
         let mut out = Encoder::new();
-        let entry = |cid, kind, cancel| Entry { cid, priority: 7, kind, cancel, send_dont_have: true };
+        let entry =
+            |cid, kind, cancel| WantlistEntry { cid, priority: 7, kind, cancel, send_dont_have: true };
         out.wantlist(&[entry(sample(), WantKind::Have, false), entry(v0, WantKind::Block, true)], true);
         out.block(&sample(), b"block body\n");
         out.block(&v0, b"");
@@ -363,8 +364,8 @@ mod tests {
         assert!(message.wants[0].send_dont_have && !message.wants[0].cancel && message.wants[1].cancel);
         assert_eq!(message.blocks.len(), 2);
         assert_eq!(&message.blocks[0].data[..], b"block body\n");
-        assert_eq!(message.blocks[0].prefix, Prefix { version: 1, codec: 0x55, hash: 0x12, length: 32 });
-        assert_eq!(message.blocks[1].prefix, Prefix { version: 0, codec: 0x70, hash: 0x12, length: 32 });
+        assert_eq!(message.blocks[0].prefix, CidPrefix { version: 1, codec: 0x55, hash: 0x12, length: 32 });
+        assert_eq!(message.blocks[1].prefix, CidPrefix { version: 0, codec: 0x70, hash: 0x12, length: 32 });
         assert_eq!(message.presences, vec![(message.wants[1].cid, true), (sample(), false)]);
     }
 
@@ -396,8 +397,13 @@ mod tests {
 
     #[test]
     fn entries_beyond_the_limit_are_skipped() {
-        let entry =
-            Entry { cid: sample(), priority: 1, kind: WantKind::Block, cancel: false, send_dont_have: false };
+        let entry = WantlistEntry {
+            cid: sample(),
+            priority: 1,
+            kind: WantKind::Block,
+            cancel: false,
+            send_dont_have: false,
+        };
         let mut out = Encoder::new();
         out.wantlist(&vec![entry; MAX_ENTRIES + 10], false);
         let bytes = out.finish();

@@ -12,10 +12,10 @@
 //! from which a lost block may yet be read is left alone.
 
 use super::env::lmdb;
+use super::free_space::WritePurpose;
 use super::recover::{accounts, mark_of};
-use super::room::Writing;
-use super::segment::{self, Location};
-use super::writer::{Account, Op, MARK};
+use super::segment::{self, BlockLocation};
+use super::writer::{SegmentUsage, WriterOp, MARK};
 use super::{is_bad_medium, BlockStore, Hash, Shared};
 use bytes::Bytes;
 use pinfold_base::error::{Context, Kind, Result};
@@ -28,7 +28,7 @@ const MOVE_BYTES: usize = 4 << 20;
 const RECORDS: usize = 2_000;
 
 /// A segment with dead blocks in it.
-struct Victim {
+struct SparseSegment {
     number: u32,
     /// Bytes of living records.
     living: u64,
@@ -38,7 +38,7 @@ struct Victim {
     length: u64,
 }
 
-impl Victim {
+impl SparseSegment {
     /// Whether the file is to go, after copying what lives in it.
     fn is_mostly_dead(&self) -> bool {
         2 * self.living <= self.length
@@ -53,18 +53,18 @@ impl BlockStore {
             let short = runtime::unblock(move || store.shared.is_short()).await;
             short || self.usage().bytes > self.storage_max() / 4 * 3
         };
-        let current = self.ask(|reply| Op::Roll { tight, reply }).await?;
+        let current = self.ask(|reply| WriterOp::Roll { tight, reply }).await?;
         let store = self.clone();
         let victims = runtime::unblock(move || store.shared.victims()).await?;
         let mut left = 0;
         for mut victim in victims {
             let ends = victim.number != current;
-            if !(ends && victim.is_mostly_dead() && self.has_room_for(&victim, Writing::Blocks).await) {
+            if !(ends && victim.is_mostly_dead() && self.has_room_for(&victim, WritePurpose::Blocks).await) {
                 victim.dead = victim.dead.saturating_sub(self.hollow(victim.number).await?);
                 if !is_worth(victim.dead, victim.living + victim.dead, tight) {
                     continue;
                 }
-                if !(ends && self.has_room_for(&victim, Writing::Copies).await) {
+                if !(ends && self.has_room_for(&victim, WritePurpose::Copies).await) {
                     left += victim.dead;
                     continue;
                 }
@@ -80,7 +80,7 @@ impl BlockStore {
         Ok(left)
     }
 
-    async fn has_room_for(&self, victim: &Victim, what: Writing) -> bool {
+    async fn has_room_for(&self, victim: &SparseSegment, what: WritePurpose) -> bool {
         let (store, living) = (self.clone(), victim.living);
         living == 0 || runtime::unblock(move || store.shared.check_room(living, what).is_ok()).await
     }
@@ -96,7 +96,7 @@ impl BlockStore {
             let store = self.clone();
             let (blocks, after) = runtime::unblock(move || store.shared.records(number, from, false)).await?;
             if !blocks.is_empty() {
-                freed += self.ask(|reply| Op::Hollow { segment: number, blocks, reply }).await?;
+                freed += self.ask(|reply| WriterOp::Hollow { segment: number, blocks, reply }).await?;
             }
             next = after;
         }
@@ -126,11 +126,11 @@ impl BlockStore {
                 next = after;
             }
         }
-        self.ask(|reply| Op::Drop { segment: number, reply }).await
+        self.ask(|reply| WriterOp::Drop { segment: number, reply }).await
     }
 
     /// Copies blocks to the end of the log, a few MiB at a time. What cannot be read stays, and keeps its segment.
-    async fn copy(&self, mut places: Vec<(Hash, Location)>) -> Result<()> {
+    async fn copy(&self, mut places: Vec<(Hash, BlockLocation)>) -> Result<()> {
         while !places.is_empty() {
             let mut bytes = 0;
             let fits = places.iter().take_while(|(_, at)| {
@@ -141,7 +141,7 @@ impl BlockStore {
             let count = fits.count();
             let (some, store): (Vec<_>, _) = (places.drain(..count).collect(), self.clone());
             let blocks = runtime::unblock(move || {
-                let mut blocks: Vec<(Hash, Location, Bytes)> = Vec::new();
+                let mut blocks: Vec<(Hash, BlockLocation, Bytes)> = Vec::new();
                 for (hash, at) in some {
                     let data = store
                         .shared
@@ -153,7 +153,7 @@ impl BlockStore {
                 Ok::<_, pinfold_base::Error>(blocks)
             });
             let blocks = blocks.await?;
-            self.ask(|reply| Op::Move { blocks, reply }).await?;
+            self.ask(|reply| WriterOp::Move { blocks, reply }).await?;
         }
         Ok(())
     }
@@ -166,13 +166,14 @@ pub(super) fn is_worth(dead: u64, size: u64, tight: bool) -> bool {
 
 impl Shared {
     /// Segments with a good part of dead blocks, those in which least is alive first.
-    fn victims(&self) -> Result<Vec<Victim>> {
+    fn victims(&self) -> Result<Vec<SparseSegment>> {
         let mut victims = Vec::new();
         let spared = self.segments_with_losses()?;
         for (number, account) in accounts(self)?.into_iter().filter(|(number, _)| !spared.contains(number)) {
             let length = self.folder.size_of(&segment::name_of(number)).unwrap_or(0);
             let alive = account.bytes + account.hollow + u64::from(segment::FILE_HEADER);
-            let victim = Victim { number, living: account.bytes, dead: length.saturating_sub(alive), length };
+            let victim =
+                SparseSegment { number, living: account.bytes, dead: length.saturating_sub(alive), length };
             if account.blocks == 0 || is_worth(victim.dead, victim.living + victim.dead, true) {
                 victims.push(victim);
             }
@@ -187,7 +188,7 @@ impl Shared {
         let error = lmdb("reading the segments");
         let txn = self.tables.read()?;
         let account = self.tables.segments.get(&txn, &number.to_be_bytes()).map_err(&error)?;
-        let expected = account.map(Account::from_bytes).transpose()?.unwrap_or_default().blocks;
+        let expected = account.map(SegmentUsage::from_bytes).transpose()?.unwrap_or_default().blocks;
         let mark =
             self.tables.meta.get(&txn, MARK).map_err(&error)?.map(mark_of).transpose()?.unwrap_or_default();
         drop(txn);
@@ -206,7 +207,7 @@ impl Shared {
         number: u32,
         mut from: u64,
         living: bool,
-    ) -> Result<(Vec<(Hash, Location)>, Option<u64>)> {
+    ) -> Result<(Vec<(Hash, BlockLocation)>, Option<u64>)> {
         let segment = match self.segment(number) {
             Err(_) if self.lacks_file(number) => return Ok((Vec::new(), None)),
             segment => segment?,

@@ -15,21 +15,24 @@ const MARK_LEN: usize = 12;
 
 /// The tables that the sum covers. Each pin has a checksum of its own.
 #[derive(Clone, Copy)]
-pub(super) enum Covered {
+pub(super) enum DigestedTable {
     Blocks,
     Segments,
     Meta,
 }
 
-impl Covered {
-    pub(super) const ALL: [(&str, Covered); 3] =
-        [("blocks", Covered::Blocks), ("segments", Covered::Segments), ("meta", Covered::Meta)];
+impl DigestedTable {
+    pub(super) const ALL: [(&str, DigestedTable); 3] = [
+        ("blocks", DigestedTable::Blocks),
+        ("segments", DigestedTable::Segments),
+        ("meta", DigestedTable::Meta),
+    ];
 
     pub(super) fn of(self, tables: &Tables) -> &Table {
         match self {
-            Covered::Blocks => &tables.blocks,
-            Covered::Segments => &tables.segments,
-            Covered::Meta => &tables.meta,
+            DigestedTable::Blocks => &tables.blocks,
+            DigestedTable::Segments => &tables.segments,
+            DigestedTable::Meta => &tables.meta,
         }
     }
 
@@ -45,7 +48,7 @@ impl Covered {
 /// The sum of the other rows, as the mark's row states it.
 pub(super) fn stated_in(row: &[u8]) -> Option<u64> {
     let (mark, total) = row.split_at_checked(MARK_LEN)?;
-    Some(u64::from_le_bytes(total.try_into().ok()?).wrapping_sub(Covered::Meta.checksum(MARK, mark)))
+    Some(u64::from_le_bytes(total.try_into().ok()?).wrapping_sub(DigestedTable::Meta.checksum(MARK, mark)))
 }
 
 /// A write transaction that keeps the sum up to date.
@@ -57,7 +60,12 @@ pub(super) struct SummedTxn<'a, 'env> {
 
 impl SummedTxn<'_, '_> {
     /// Writes a row, or with `None` deletes it; whether there was one.
-    pub(super) fn set(&mut self, covered: Covered, key: &[u8], value: Option<&[u8]>) -> heed::Result<bool> {
+    pub(super) fn set(
+        &mut self,
+        covered: DigestedTable,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> heed::Result<bool> {
         let table = covered.of(self.tables);
         let old = table.get(self.txn, key)?.map(|old| covered.checksum(key, old));
         self.sum = self.sum.wrapping_sub(old.unwrap_or(0));
@@ -74,7 +82,7 @@ impl SummedTxn<'_, '_> {
     /// Writes the mark; the new sum.
     pub(super) fn finish(self, (segment, end): (u32, u64)) -> heed::Result<u64> {
         let mark = [&segment.to_le_bytes()[..], &end.to_le_bytes()].concat();
-        let total = self.sum.wrapping_add(Covered::Meta.checksum(MARK, &mark));
+        let total = self.sum.wrapping_add(DigestedTable::Meta.checksum(MARK, &mark));
         self.tables.meta.put(self.txn, MARK, &[&mark[..], &total.to_le_bytes()].concat())?;
         Ok(self.sum)
     }
@@ -90,12 +98,12 @@ pub(super) struct IndexCheck {
 
 impl IndexCheck {
     pub(super) fn row(&mut self, table: &str, key: &[u8], value: &[u8]) {
-        let fault = match Covered::ALL.into_iter().find(|(name, _)| *name == table) {
-            Some((_, Covered::Meta)) if key == MARK => {
+        let fault = match DigestedTable::ALL.into_iter().find(|(name, _)| *name == table) {
+            Some((_, DigestedTable::Meta)) if key == MARK => {
                 self.stated = stated_in(value);
                 (self.stated.is_none() && value.len() != MARK_LEN).then(|| "its mark is damaged".to_owned())
             }
-            Some((_, Covered::Meta)) if key == VERSION => None,
+            Some((_, DigestedTable::Meta)) if key == VERSION => None,
             Some((_, covered)) => {
                 self.sum = self.sum.wrapping_add(covered.checksum(key, value));
                 None

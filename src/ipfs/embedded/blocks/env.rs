@@ -3,7 +3,7 @@
 //! LMDB's default flags, so that a commit is durable when it returns. The map is reserved once, large, and never
 //! resized: it is address space, not memory or disk, and a fixed map needs no moment without readers.
 
-use super::held::Held;
+use super::dir_handle::DirHandle;
 use heed::types::Bytes;
 use heed::{CommitOrAbort, Database, Env, EnvOpenOptions, MdbError, RoTxn, RwTxn, WithoutTls};
 use pinfold_base::durable::ReservedSpace;
@@ -33,7 +33,7 @@ pub(crate) type Table = Database<'static, Bytes, Bytes>;
 #[derive(Clone)]
 pub(crate) struct Tables {
     env: Env<WithoutTls>,
-    held: Arc<Held>,
+    held: Arc<DirHandle>,
     /// So that content can still be removed when others have filled the disk.
     spare: Arc<ReservedSpace>,
     /// Why LMDB lets nobody at the environment until it is opened again.
@@ -65,7 +65,7 @@ pub(crate) fn lmdb(doing: &str) -> impl Fn(heed::Error) -> Error + '_ {
 
 impl Tables {
     /// Opens or makes the environment in a folder. LMDB trusts its file, so that is [verified](super::rebuild) first.
-    pub(super) fn open(held: &Arc<Held>) -> Result<Tables> {
+    pub(super) fn open(held: &Arc<DirHandle>) -> Result<Tables> {
         let folder = held.path();
         // Programs up to pinfold 0.7 set room aside in a file of its own.
         let _ = held.remove("ballast");
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn an_index_that_a_failed_commit_has_closed_says_so_until_it_is_opened_again() {
         let folder = tempfile::tempdir().expect("a folder");
-        let held = Arc::new(Held::open(folder.path()).expect("held"));
+        let held = Arc::new(DirHandle::open(folder.path()).expect("held"));
         let tables = Tables::open(&held).expect("an index");
         tables.note("reading", heed::Error::Mdb(MdbError::ReadersFull));
         assert_eq!(tables.refused(), None);

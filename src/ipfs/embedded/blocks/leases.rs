@@ -23,32 +23,32 @@ const MAX_REMEMBERED: usize = 1 << 21;
 /// Whoever is at work; 0 is nobody.
 pub(crate) type LeaseId = u64;
 
-enum Kept {
+enum LeasedKeys {
     These(HashSet<u64>),
     Everything,
 }
 
-impl Kept {
+impl LeasedKeys {
     fn has(&self, fingerprint: u64) -> bool {
         match self {
-            Kept::These(blocks) => blocks.contains(&fingerprint),
-            Kept::Everything => true,
+            LeasedKeys::These(blocks) => blocks.contains(&fingerprint),
+            LeasedKeys::Everything => true,
         }
     }
 
     fn add(&mut self, fingerprint: u64, remembered: &mut usize, most: usize) {
-        let Kept::These(blocks) = self else { return };
+        let LeasedKeys::These(blocks) = self else { return };
         *remembered += usize::from(blocks.insert(fingerprint));
         if *remembered > most {
             *remembered -= blocks.len();
-            *self = Kept::Everything;
+            *self = LeasedKeys::Everything;
         }
     }
 
     fn len(&self) -> usize {
         match self {
-            Kept::These(blocks) => blocks.len(),
-            Kept::Everything => 0,
+            LeasedKeys::These(blocks) => blocks.len(),
+            LeasedKeys::Everything => 0,
         }
     }
 }
@@ -56,11 +56,11 @@ impl Kept {
 pub(super) struct Leases {
     keys: RandomState,
     last: LeaseId,
-    running: HashMap<LeaseId, Kept>,
+    running: HashMap<LeaseId, LeasedKeys>,
     /// Those that hold what is put without a lease, too.
     open: BTreeSet<LeaseId>,
     /// While a collection runs: what was touched since it began, and then what leases held that have ended since.
-    collecting: Option<(Kept, Vec<Kept>)>,
+    collecting: Option<(LeasedKeys, Vec<LeasedKeys>)>,
     /// Fingerprints in all of these.
     remembered: usize,
     most: usize,
@@ -84,7 +84,7 @@ impl Leases {
 
     pub(super) fn begin(&mut self) -> LeaseId {
         self.last += 1;
-        self.running.insert(self.last, Kept::These(HashSet::new()));
+        self.running.insert(self.last, LeasedKeys::These(HashSet::new()));
         self.last
     }
 
@@ -124,20 +124,20 @@ impl Leases {
 
     /// A collection begins; refused while nobody knows what is in use.
     pub(super) fn begin_collection(&mut self) -> Result<()> {
-        if self.running.values().any(|kept| matches!(kept, Kept::Everything)) {
+        if self.running.values().any(|kept| matches!(kept, LeasedKeys::Everything)) {
             return Err(Error::unavailable(format!(
                 "an upload or a pin of more than {} blocks is running: collect garbage afterwards",
                 self.most
             )));
         }
-        self.collecting = Some((Kept::These(HashSet::new()), Vec::new()));
+        self.collecting = Some((LeasedKeys::These(HashSet::new()), Vec::new()));
         self.litter = false;
         Ok(())
     }
 
     pub(super) fn end_collection(&mut self) {
         let Some((since, ended)) = self.collecting.take() else { return };
-        self.remembered -= since.len() + ended.iter().map(Kept::len).sum::<usize>();
+        self.remembered -= since.len() + ended.iter().map(LeasedKeys::len).sum::<usize>();
     }
 
     /// A pin was removed.

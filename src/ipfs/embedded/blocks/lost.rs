@@ -5,8 +5,8 @@
 //! releases ignore them.
 
 use super::env::{lmdb, Tables};
-use super::segment::{Location, Segment};
-use super::writer::Op;
+use super::segment::{BlockLocation, Segment};
+use super::writer::WriterOp;
 use super::{BlockStore, Hash, Shared};
 use crate::unixfs::{hash, is_bare_data, may_link};
 use bytes::Bytes;
@@ -26,27 +26,27 @@ const FORMAT: u8 = 1;
 
 /// What is still known of a lost block.
 #[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Loss {
+pub(super) struct LossRecord {
     /// What remained of it was a dag-pb node without links.
     leaf: bool,
     /// Where it lies, if the disk refused to read it or its file is damaged. That may pass, and it may be the only copy.
     unread: Option<[u8; 12]>,
 }
 
-impl Loss {
-    pub(super) fn damaged(remains: &[u8]) -> Loss {
-        Loss { leaf: is_bare_data(remains, remains.len()), unread: None }
+impl LossRecord {
+    pub(super) fn damaged(remains: &[u8]) -> LossRecord {
+        LossRecord { leaf: is_bare_data(remains, remains.len()), unread: None }
     }
 
-    pub(super) fn unreadable(at: Location, leaf: bool) -> Loss {
-        Loss { leaf, unread: Some(at.to_bytes()) }
+    pub(super) fn unreadable(at: BlockLocation, leaf: bool) -> LossRecord {
+        LossRecord { leaf, unread: Some(at.to_bytes()) }
     }
 
     pub(super) fn encode(self) -> Vec<u8> {
         record::encode(FORMAT, &self)
     }
 
-    fn decode(row: &[u8]) -> Result<Loss> {
+    fn decode(row: &[u8]) -> Result<LossRecord> {
         record::decode(FORMAT, row)
             .map_err(|fault| fault.into_error("the record of a lost block", Kind::Corrupt))
     }
@@ -58,7 +58,7 @@ pub(super) fn key_of(multihash: &[u8]) -> Vec<u8> {
 
 /// The list's counters, and the bells of those who work on it.
 #[derive(Default)]
-pub(crate) struct Losses {
+pub(crate) struct LossTracker {
     listed: AtomicU64,
     generation: AtomicU64,
     found: AtomicU64,
@@ -71,11 +71,11 @@ pub(crate) struct Losses {
     pub(crate) suspect: Notify,
 }
 
-impl Losses {
-    pub(super) fn load(tables: &Tables) -> Result<Losses> {
+impl LossTracker {
+    pub(super) fn load(tables: &Tables) -> Result<LossTracker> {
         let txn = tables.read()?;
         let listed = tables.meta.range(&txn, &KEYS).map_err(lmdb("reading the lost blocks"))?.count();
-        Ok(Losses { listed: AtomicU64::new(listed as u64), ..Losses::default() })
+        Ok(LossTracker { listed: AtomicU64::new(listed as u64), ..LossTracker::default() })
     }
 
     /// Blocks on the list.
@@ -128,11 +128,11 @@ impl Losses {
 }
 
 impl Shared {
-    pub(super) fn loss_of(&self, hash: &Hash) -> Result<Option<Loss>> {
+    pub(super) fn loss_of(&self, hash: &Hash) -> Result<Option<LossRecord>> {
         let txn = self.tables.read()?;
         let row = self.tables.meta.get(&txn, &key_of(&hash.to_bytes()));
         let row = row.map_err(lmdb("reading the lost blocks"))?;
-        row.map(Loss::decode).transpose()
+        row.map(LossRecord::decode).transpose()
     }
 
     /// The segments from which a lost block may yet be read.
@@ -141,15 +141,15 @@ impl Shared {
         let txn = self.tables.read()?;
         let mut segments = BTreeSet::new();
         for row in self.tables.meta.range(&txn, &KEYS).map_err(&error)? {
-            let at = Loss::decode(row.map_err(&error)?.1)?.unread;
-            segments.extend(at.map(|at| Location::from_bytes(&at)).transpose()?.map(|at| at.segment));
+            let at = LossRecord::decode(row.map_err(&error)?.1)?.unread;
+            segments.extend(at.map(|at| BlockLocation::from_bytes(&at)).transpose()?.map(|at| at.segment));
         }
         Ok(segments)
     }
 }
 
 impl BlockStore {
-    pub(crate) fn losses(&self) -> &Losses {
+    pub(crate) fn losses(&self) -> &LossTracker {
         &self.shared.losses
     }
 
@@ -178,7 +178,7 @@ impl BlockStore {
 
     /// A block that the disk refused to read earlier, if it can be read now.
     pub(crate) fn read_again(&self, hash: &Hash) -> Option<Bytes> {
-        let at = Location::from_bytes(&self.shared.loss_of(hash).ok()??.unread?).ok()?;
+        let at = BlockLocation::from_bytes(&self.shared.loss_of(hash).ok()??.unread?).ok()?;
         // By its name: the file may have been replaced.
         let data = Segment::open(&self.shared.folder, at.segment).ok()??.read(hash, at).ok()?;
         hash::matches(hash, &data).ok()?.then_some(data)
@@ -187,11 +187,11 @@ impl BlockStore {
     /// Lists those of these blocks that are neither stored nor listed.
     pub(crate) async fn record_missing(&self, cids: &[Cid]) -> Result<()> {
         let hashes = cids.iter().map(|cid| *cid.hash()).collect();
-        self.ask(|reply| Op::Missing { hashes, reply }).await
+        self.ask(|reply| WriterOp::Missing { hashes, reply }).await
     }
 
     /// Empties the list because no pin needs its blocks, unless one was lost since `generation`.
     pub(crate) async fn dismiss_lost(&self, generation: u64) -> Result<()> {
-        self.ask(|reply| Op::Dismiss { generation, reply }).await
+        self.ask(|reply| WriterOp::Dismiss { generation, reply }).await
     }
 }

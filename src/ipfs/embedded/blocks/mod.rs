@@ -14,7 +14,7 @@
 //! * Removing is forgetting in the index; space comes back when a segment with little left alive is copied and deleted.
 //! * A block that cannot be read back is removed from the index and listed as [`lost`] until it is stored again.
 //! * Damage costs only the blocks that fail their hash ([`recover`]). A damaged index is rebuilt ([`rebuild`]).
-//! * What is on disk never exceeds `storage_max`, and the file system keeps its reserve ([`room`]).
+//! * What is on disk never exceeds `storage_max`, and the file system keeps its reserve ([`free_space`]).
 //!
 //! The store must never: acknowledge a durable put before the flush; serve bytes that do not have their hash; remove
 //! a block that [`leases`] protects; write after a failed flush (what the disk then holds is unknown until a restart
@@ -22,15 +22,15 @@
 
 mod compact;
 mod digest;
+mod dir_handle;
 mod env;
-mod held;
+mod free_space;
 mod leases;
 mod lost;
 mod notes;
 mod pin_rows;
 mod rebuild;
 mod recover;
-mod room;
 mod segment;
 pub mod survey;
 #[cfg(test)]
@@ -38,29 +38,29 @@ mod tests;
 mod writer;
 
 pub(crate) use leases::LeaseId;
-pub use pin_rows::Receipt;
+pub use pin_rows::PendingWrite;
 
 use crate::embedded::bitswap::BlockSource;
 use crate::unixfs::node::MAX_BLOCK;
 use crate::unixfs::{hash, is_bare_data};
 use bytes::Bytes;
 use cid::Cid;
+use dir_handle::DirHandle;
 use env::{lmdb, Tables};
-use held::Held;
 use leases::Leases;
-use lost::{Loss, Losses};
+use lost::{LossRecord, LossTracker};
 use parking_lot::{Mutex, RwLock};
 use pinfold_base::durable::FileLock;
 use pinfold_base::error::{Context, Error, Result};
 use rustix::fs::OFlags;
 use rustix::io::Errno;
-use segment::{Location, Segment};
+use segment::{BlockLocation, Segment};
 use std::collections::{BTreeSet, HashMap};
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use writer::{Op, Writer};
+use writer::{BlockWriter, WriterOp};
 
 pub(crate) use cid::Hash;
 
@@ -124,16 +124,16 @@ pub struct Usage {
 #[derive(Clone)]
 pub struct BlockStore {
     shared: Arc<Shared>,
-    writer: Arc<Handle>,
+    writer: Arc<WriterHandle>,
 }
 
 /// The way to the writer thread, which ends with the last clone of the store.
-struct Handle {
-    ops: async_channel::Sender<Op>,
+struct WriterHandle {
+    ops: async_channel::Sender<WriterOp>,
     thread: Mutex<Option<std::thread::JoinHandle<()>>>,
 }
 
-impl Drop for Handle {
+impl Drop for WriterHandle {
     fn drop(&mut self) {
         self.ops.close();
         if let Some(thread) = self.thread.lock().take() {
@@ -172,7 +172,7 @@ impl Drop for Lease {
 /// What readers and the writer thread share.
 struct Shared {
     config: StoreConfig,
-    folder: Arc<Held>,
+    folder: Arc<DirHandle>,
     /// The first write that the disk refused for another reason than room.
     trouble: Mutex<Option<Error>>,
     /// The row of [`BlockStore::incident`], which only opening the store changes. Health checks ask for it every minute, and
@@ -180,11 +180,11 @@ struct Shared {
     incident: OnceLock<Vec<u8>>,
     tables: Tables,
     /// Written but not yet in the index.
-    overlay: RwLock<HashMap<Hash, Location>>,
+    overlay: RwLock<HashMap<Hash, BlockLocation>>,
     pins: pin_rows::PendingPins,
     open: Mutex<OpenSegments>,
     leases: Mutex<Leases>,
-    losses: Losses,
+    losses: LossTracker,
     /// Bytes of all segment files.
     bytes: AtomicU64,
     /// Blocks in index and overlay.
@@ -205,7 +205,7 @@ impl BlockStore {
     pub fn open(config: StoreConfig) -> Result<BlockStore> {
         let folder = config.folder.clone();
         pinfold_base::durable::make_folder(&folder)?;
-        let held = Arc::new(Held::open(&folder)?);
+        let held = Arc::new(DirHandle::open(&folder)?);
         let lock = lock_folder(&held)?;
         let (tables, index_fault) = rebuild::open_index(&held)?;
         // LMDB flushes its file, not the name; whoever made it may have been killed before this.
@@ -215,7 +215,7 @@ impl BlockStore {
             return Err(Error::unavailable(format!("{} was just unmounted", folder.display())));
         }
         let shared = Arc::new(Shared {
-            losses: Losses::load(&tables)?,
+            losses: LossTracker::load(&tables)?,
             tables,
             folder: held,
             trouble: Mutex::default(),
@@ -229,12 +229,12 @@ impl BlockStore {
             _lock: lock,
             config,
         });
-        let writer = Writer::recover(shared.clone(), index_fault)?;
+        let writer = BlockWriter::recover(shared.clone(), index_fault)?;
         let (ops, queue) = async_channel::bounded(QUEUE);
         let thread =
             std::thread::Builder::new().name("pinfold-blocks".into()).spawn(move || writer.run(&queue));
         let thread = thread.context("starting the block writer")?;
-        Ok(BlockStore { shared, writer: Arc::new(Handle { ops, thread: Mutex::new(Some(thread)) }) })
+        Ok(BlockStore { shared, writer: Arc::new(WriterHandle { ops, thread: Mutex::new(Some(thread)) }) })
     }
 
     /// Stores blocks whose hashes the caller has checked. All or none of them.
@@ -264,16 +264,21 @@ impl BlockStore {
                 records.push((*cid.hash(), data));
             }
         }
-        self.ask(|reply| Op::Put { blocks: records, durability, lease, reply }).await
+        self.ask(|reply| WriterOp::Put { blocks: records, durability, lease, reply }).await
     }
 
     /// Makes everything put so far durable.
     pub async fn sync(&self) -> Result<()> {
-        self.ask(|reply| Op::Put { blocks: Vec::new(), durability: Durability::Flushed, lease: 0, reply })
-            .await
+        self.ask(|reply| WriterOp::Put {
+            blocks: Vec::new(),
+            durability: Durability::Flushed,
+            lease: 0,
+            reply,
+        })
+        .await
     }
 
-    async fn ask<T>(&self, op: impl FnOnce(writer::Reply<T>) -> Op) -> Result<T> {
+    async fn ask<T>(&self, op: impl FnOnce(writer::Reply<T>) -> WriterOp) -> Result<T> {
         let closed = || Error::unavailable("the block store is closed");
         let (sender, receiver) = futures::channel::oneshot::channel();
         self.writer.ops.send(op(sender)).await.map_err(|_| closed())?;
@@ -294,8 +299,8 @@ impl BlockStore {
             Some(data) if hash::matches(cid.hash(), &data).map_err(|e| e.context(cid))? => {
                 return Ok(Some(data))
             }
-            Some(data) => Loss::damaged(&data),
-            None => Loss::unreadable(at, false),
+            Some(data) => LossRecord::damaged(&data),
+            None => LossRecord::unreadable(at, false),
         };
         if self.shared.find(cid.hash())? != Some(at) {
             // Collected or moved while it was read.
@@ -307,7 +312,7 @@ impl BlockStore {
             at.offset
         );
         // Whatever the caller asks of the writer next finds the block gone. A closed store leaves it to the next reader.
-        let _ = self.writer.ops.send_blocking(Op::Forget { hash: *cid.hash(), at, loss });
+        let _ = self.writer.ops.send_blocking(WriterOp::Forget { hash: *cid.hash(), at, loss });
         Err(Error::corrupt(format!(
             "block {cid} is damaged on disk: it is being fetched again from another board, so try again in a moment"
         )))
@@ -396,7 +401,7 @@ impl BlockStore {
 
     /// Writes the index and stops the writer. Later puts fail; reads still work.
     pub async fn close(&self) {
-        let _ = self.ask(|reply| Op::Commit { reply }).await;
+        let _ = self.ask(|reply| WriterOp::Commit { reply }).await;
         self.writer.ops.close();
         let thread = self.writer.thread.lock().take();
         if let Some(thread) = thread {
@@ -458,7 +463,7 @@ impl BlockStore {
 
     /// Writes the index.
     pub(crate) async fn commit(&self) -> Result<()> {
-        self.ask(|reply| Op::Commit { reply }).await
+        self.ask(|reply| WriterOp::Commit { reply }).await
     }
 
     /// Hashes in the index after `after`, in key order, at most `limit`.
@@ -476,7 +481,7 @@ impl BlockStore {
 
     /// Forgets those of these blocks that nothing protects; returns them. The index must have been written.
     pub(crate) async fn remove(&self, hashes: Vec<Hash>) -> Result<Vec<Hash>> {
-        self.ask(|reply| Op::Remove { hashes, reply }).await
+        self.ask(|reply| WriterOp::Remove { hashes, reply }).await
     }
 }
 
@@ -497,7 +502,7 @@ fn is_bad_medium(error: &std::io::Error) -> bool {
 }
 
 /// Takes the folder for this process.
-fn lock_folder(folder: &Held) -> Result<FileLock> {
+fn lock_folder(folder: &DirHandle) -> Result<FileLock> {
     let doing = format!("opening {}", folder.shown("lock").display());
     let file = folder.file("lock", OFlags::CREATE | OFlags::WRONLY).context(&doing)?;
     match FileLock::take(&file) {
@@ -518,7 +523,7 @@ impl Shared {
     }
 
     /// Where a block lies.
-    fn find(&self, hash: &Hash) -> Result<Option<Location>> {
+    fn find(&self, hash: &Hash) -> Result<Option<BlockLocation>> {
         // Overlay first: the writer removes an entry from it only after the index has it.
         if let Some(at) = self.overlay.read().get(hash) {
             return Ok(Some(*at));
@@ -527,13 +532,13 @@ impl Shared {
         self.find_in(&txn, hash)
     }
 
-    fn find_in(&self, txn: &heed::RoTxn<'_, heed::WithoutTls>, hash: &Hash) -> Result<Option<Location>> {
+    fn find_in(&self, txn: &heed::RoTxn<'_, heed::WithoutTls>, hash: &Hash) -> Result<Option<BlockLocation>> {
         let row = self.tables.blocks.get(txn, &hash.to_bytes()).map_err(lmdb("reading the block index"))?;
-        row.map(Location::from_bytes).transpose()
+        row.map(BlockLocation::from_bytes).transpose()
     }
 
     /// Where a block lies, and its unchecked bytes; no bytes when the disk keeps failing to return them.
-    fn read(&self, hash: &Hash) -> Result<Option<(Location, Option<Bytes>)>> {
+    fn read(&self, hash: &Hash) -> Result<Option<(BlockLocation, Option<Bytes>)>> {
         let mut last = Err(Error::io("a block moves about"));
         for _ in 0..MOVES {
             let Some(at) = self.find(hash)? else { return Ok(None) };
@@ -563,7 +568,7 @@ impl Shared {
     }
 
     /// Whether the first bytes at a location show a dag-pb node without links.
-    fn looks_like_leaf(&self, hash: &Hash, at: Location) -> bool {
+    fn looks_like_leaf(&self, hash: &Hash, at: BlockLocation) -> bool {
         let mut head = [0; LEAF_HEAD];
         let head = &mut head[..LEAF_HEAD.min(at.len as usize)];
         self.segment(at.segment).is_ok_and(|segment| segment.read_head(hash, at, head).is_ok())
@@ -571,10 +576,10 @@ impl Shared {
     }
 
     /// What is left of an indexed block, unless it reads back with its hash.
-    fn loss_at(&self, hash: &Hash, at: Location) -> Result<Option<Loss>> {
+    fn loss_at(&self, hash: &Hash, at: BlockLocation) -> Result<Option<LossRecord>> {
         let data = self.read(hash)?.and_then(|(_, data)| data);
         let is_whole = data.is_some_and(|data| hash::matches(hash, &data).unwrap_or(false));
-        Ok((!is_whole).then(|| Loss::unreadable(at, self.looks_like_leaf(hash, at))))
+        Ok((!is_whole).then(|| LossRecord::unreadable(at, self.looks_like_leaf(hash, at))))
     }
 
     /// The blocks in these segments, of one page of the index; and the key to go on after.
@@ -582,7 +587,7 @@ impl Shared {
         &self,
         segments: &BTreeSet<u32>,
         after: &[u8],
-    ) -> Result<(Vec<(Hash, Location)>, Option<Vec<u8>>)> {
+    ) -> Result<(Vec<(Hash, BlockLocation)>, Option<Vec<u8>>)> {
         let error = lmdb("reading the block index");
         let txn = self.tables.read()?;
         let from = if after.is_empty() { Bound::Unbounded } else { Bound::Excluded(after) };
@@ -590,7 +595,7 @@ impl Shared {
         for row in self.tables.blocks.range(&txn, &(from, Bound::Unbounded)).map_err(&error)?.take(INDEX_PAGE)
         {
             let (key, value) = row.map_err(&error)?;
-            let at = Location::from_bytes(value)?;
+            let at = BlockLocation::from_bytes(value)?;
             if segments.contains(&at.segment) {
                 blocks.push((
                     Hash::from_bytes(key).map_err(|_| Error::corrupt("a damaged key in the block index"))?,

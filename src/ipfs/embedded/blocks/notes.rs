@@ -1,7 +1,7 @@
 //! What the store remembers about damage, in the table of small records. Releases before 0.14 ignore these rows.
 
 use super::env::lmdb;
-use super::writer::{segment_of, Op};
+use super::writer::{segment_of, WriterOp};
 use super::{BlockStore, Shared};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Result};
@@ -21,9 +21,9 @@ const INCIDENT: &[u8] = b"incident";
 const TOLD: u64 = 24 * 3_600;
 
 /// A row to write, or to delete.
-pub(super) type Note = (Vec<u8>, Option<Vec<u8>>);
+pub(super) type MetaWrite = (Vec<u8>, Option<Vec<u8>>);
 
-pub(super) fn length(kind: &[u8], segment: u32, length: Option<u64>) -> Note {
+pub(super) fn length(kind: &[u8], segment: u32, length: Option<u64>) -> MetaWrite {
     ([kind, &segment.to_be_bytes()].concat(), length.map(|length| length.to_le_bytes().to_vec()))
 }
 
@@ -32,7 +32,7 @@ pub(super) fn shape(length: u64, has_header: bool) -> u64 {
     length | u64::from(!has_header) << 63
 }
 
-pub(super) fn incident(what: &str) -> [Note; 2] {
+pub(super) fn incident(what: &str) -> [MetaWrite; 2] {
     let row = [&Timestamp::now().secs.to_le_bytes(), what.as_bytes()].concat();
     [(INCIDENT.to_vec(), Some(row)), (AFTER_DAMAGE.to_vec(), Some(Vec::new()))]
 }
@@ -79,6 +79,6 @@ impl BlockStore {
 
     /// Ends that, unless blocks are lost.
     pub(crate) async fn note_recovered(&self) -> Result<()> {
-        self.ask(|reply| Op::Recovered { reply }).await
+        self.ask(|reply| WriterOp::Recovered { reply }).await
     }
 }

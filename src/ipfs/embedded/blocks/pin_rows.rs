@@ -2,10 +2,10 @@
 //!
 //! The writer flushes the segment before each commit, so a pin on the disk is complete. A crash may lose the latest pins, but
 //! not their blocks: the cluster's log has the claims, and the tracker pins them again. Nothing would repeat a lost removal, so
-//! its [`Receipt`] waits for the commit.
+//! its [`PendingWrite`] waits for the commit.
 
 use super::env::lmdb;
-use super::writer::Op;
+use super::writer::WriterOp;
 use super::{BlockStore, Shared};
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
@@ -40,12 +40,12 @@ impl PendingPins {
 
 /// A pin whose blocks are not flushed yet, or a removal that is not committed.
 #[must_use]
-pub struct Receipt {
+pub struct PendingWrite {
     store: BlockStore,
     barrier: Barrier,
 }
 
-impl Receipt {
+impl PendingWrite {
     /// Makes it durable, along with all others of its kind.
     pub async fn flush(self) -> Result<()> {
         match self.barrier {
@@ -55,7 +55,7 @@ impl Receipt {
         }
     }
 
-    pub(crate) async fn flush_any(receipt: Option<Receipt>) -> Result<()> {
+    pub(crate) async fn flush_any(receipt: Option<PendingWrite>) -> Result<()> {
         let Some(receipt) = receipt else { return Ok(()) };
         receipt.flush().await
     }
@@ -78,13 +78,13 @@ impl BlockStore {
     }
 
     pub(crate) async fn set_pin_row(&self, key: Vec<u8>, row: Option<Vec<u8>>) -> Result<()> {
-        self.ask(|reply| Op::Pin { key, row, reply }).await
+        self.ask(|reply| WriterOp::Pin { key, row, reply }).await
     }
 
     /// For the latest change of a row, unless that is safe already.
-    pub(crate) fn pin_receipt(&self, key: &[u8]) -> Option<Receipt> {
+    pub(crate) fn pin_receipt(&self, key: &[u8]) -> Option<PendingWrite> {
         let barrier = self.shared.pins.rows.lock().get(key)?.1;
-        (!self.shared.pins.has_passed(barrier)).then(|| Receipt { store: self.clone(), barrier })
+        (!self.shared.pins.has_passed(barrier)).then(|| PendingWrite { store: self.clone(), barrier })
     }
 
     /// At most `limit` rows after `after`, in key order.

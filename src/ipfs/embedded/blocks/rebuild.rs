@@ -1,9 +1,9 @@
 //! Verifying the index, and replacing one that is damaged. The block files have all that it says about blocks; of its pins,
 //! those whose checksums hold are carried over, and the tracker makes the others again.
 
-use super::digest::{Covered, IndexCheck};
+use super::digest::{DigestedTable, IndexCheck};
+use super::dir_handle::DirHandle;
 use super::env::{lmdb, Tables, FILE};
-use super::held::Held;
 use super::recover::{check_format, VERSION};
 use super::BlockStore;
 use crate::embedded::pins::mode_of;
@@ -22,12 +22,12 @@ fn boot_id() -> Vec<u8> {
     std::fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default()
 }
 
-pub(super) fn note_closed(folder: &Held) {
+pub(super) fn note_closed(folder: &DirHandle) {
     let _ = folder.remove(RUNNING);
 }
 
 /// Notes that the store is open; whether it was left so since the machine started. A full disk must not stop the opening.
-fn note_opened(folder: &Held) -> bool {
+fn note_opened(folder: &DirHandle) -> bool {
     let (id, mut noted) = (boot_id(), Vec::new());
     let _ = folder.file(RUNNING, OFlags::RDONLY).and_then(|file| file.take(64).read_to_end(&mut noted));
     if noted != id {
@@ -40,7 +40,7 @@ fn note_opened(folder: &Held) -> bool {
 /// Opens the index, or an empty one in place of one that is damaged; then also what was wrong with that.
 ///
 /// A large index takes minutes to read on a hard disk, so it is verified only where there is a reason.
-pub(super) fn open_index(folder: &Arc<Held>) -> Result<(Tables, Option<String>)> {
+pub(super) fn open_index(folder: &Arc<DirHandle>) -> Result<(Tables, Option<String>)> {
     let has_crashed = note_opened(folder);
     let size = folder.size_of(FILE).unwrap_or(0);
     if size == 0 {
@@ -99,7 +99,7 @@ pub(super) fn check(tables: &Tables) -> Result<IndexCheck> {
     let error = lmdb("reading the block index");
     let txn = tables.read()?;
     let mut check = IndexCheck::default();
-    let covered = Covered::ALL.map(|(name, covered)| (name, covered.of(tables)));
+    let covered = DigestedTable::ALL.map(|(name, covered)| (name, covered.of(tables)));
     for (name, table) in covered.into_iter().chain([("pins", &tables.pins)]) {
         for row in table.iter(&txn).map_err(&error)? {
             let (key, value) = row.map_err(&error)?;

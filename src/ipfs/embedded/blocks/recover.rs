@@ -10,12 +10,12 @@
 //! never deleted unless the store itself has deleted it before.
 
 use super::digest;
+use super::dir_handle::DirHandle;
 use super::env::lmdb;
-use super::held::Held;
-use super::lost::Loss;
-use super::notes::{self, Note, AFTER_DAMAGE, DAMAGED, DELETED, UNREAD};
-use super::segment::{name_of, Location, Scan, Segment, FILE_HEADER};
-use super::writer::{segment_of, Account, Writer, MARK};
+use super::lost::LossRecord;
+use super::notes::{self, MetaWrite, AFTER_DAMAGE, DAMAGED, DELETED, UNREAD};
+use super::segment::{name_of, BlockLocation, Segment, SegmentScan, FILE_HEADER};
+use super::writer::{segment_of, BlockWriter, SegmentUsage, MARK};
 use super::{rebuild, Hash, Shared};
 use pinfold_base::error::{Context, Error, Result};
 use std::collections::{BTreeMap, BTreeSet};
@@ -42,13 +42,13 @@ struct Inventory {
     highest: u32,
     /// Damage that was not known before, a clause each.
     findings: Vec<String>,
-    notes: Vec<Note>,
+    notes: Vec<MetaWrite>,
 }
 
 impl Inventory {
     fn take(shared: &Shared) -> Result<Inventory> {
         let folder = &shared.folder;
-        let known: BTreeMap<u32, Account> = accounts(shared)?.into_iter().collect();
+        let known: BTreeMap<u32, SegmentUsage> = accounts(shared)?.into_iter().collect();
         let (damaged, deleted) = (shared.lengths(DAMAGED)?, shared.lengths(DELETED)?);
         let mark = mark_row(shared)?.map_or(Ok((0, 0)), |row| mark_of(&row))?;
         let mut found = Inventory { mark, highest: mark.0, ..Inventory::default() };
@@ -124,15 +124,15 @@ impl Inventory {
 }
 
 /// The segment that is written to, its end, and those of its records that the index may lack.
-struct Tail {
+struct TailSegment {
     segment: Segment,
     end: u64,
-    records: Vec<(Hash, Location)>,
+    records: Vec<(Hash, BlockLocation)>,
 }
 
-impl Tail {
+impl TailSegment {
     /// Continues the newest file without its torn end, or begins one if that is damaged.
-    fn open(shared: &Shared, found: &mut Inventory) -> Result<Tail> {
+    fn open(shared: &Shared, found: &mut Inventory) -> Result<TailSegment> {
         let number = found.highest;
         let is_usable = found.lengths.contains_key(&number) && !found.sealed.contains(&number);
         if let Some(from) = found.unindexed_from(number).filter(|_| is_usable) {
@@ -172,7 +172,7 @@ impl Tail {
                     again.context(format!("writing the end of block file {number} again"))?;
                 }
                 found.lengths.insert(number, scan.end);
-                return Ok(Tail { segment, end: scan.end, records });
+                return Ok(TailSegment { segment, end: scan.end, records });
             }
             found.suspect(number, Some("cannot be read to its end"));
         }
@@ -184,13 +184,13 @@ impl Tail {
         })?;
         let segment = Segment::create(&shared.folder, next)?;
         found.lengths.insert(next, START);
-        Ok(Tail { segment, end: START, records: Vec::new() })
+        Ok(TailSegment { segment, end: START, records: Vec::new() })
     }
 }
 
-impl Writer {
+impl BlockWriter {
     /// Brings the index up to date with what is on disk. `index_fault` says why it is empty, if it was replaced.
-    pub(super) fn recover(shared: Arc<Shared>, index_fault: Option<String>) -> Result<Writer> {
+    pub(super) fn recover(shared: Arc<Shared>, index_fault: Option<String>) -> Result<BlockWriter> {
         check_version(&shared)?;
         let mut found = Inventory::take(&shared)?;
         let is_rebuilt = found.mark == (0, 0) && found.lengths.values().any(|length| *length > START);
@@ -198,7 +198,7 @@ impl Writer {
             let fault = if index_fault.is_some() { "damaged" } else { "missing" };
             found.findings.push(format!("the block index was {fault} and has been rebuilt"));
         }
-        let Tail { segment, end, records } = Tail::open(&shared, &mut found)?;
+        let TailSegment { segment, end, records } = TailSegment::open(&shared, &mut found)?;
         let (newest, segment) = (segment.number, Arc::new(segment));
         shared.open.lock().add(segment.clone());
         let txn = shared.tables.read()?;
@@ -209,7 +209,7 @@ impl Writer {
             Some(sum) => sum,
             None => rebuild::check(&shared.tables)?.sum,
         };
-        let mut writer = Writer::new(shared.clone(), segment, end, sum);
+        let mut writer = BlockWriter::new(shared.clone(), segment, end, sum);
         writer.hold_mark(Some(found.mark));
         if !found.findings.is_empty() {
             found.notes.extend(notes::incident(&found.findings.join(", ")));
@@ -220,7 +220,7 @@ impl Writer {
         for (number, length) in found.lengths.range(..newest) {
             let Some(from) = found.unindexed_from(*number) else { continue };
             writer.hold_mark(Some(found.mark.max((*number, from))));
-            let Scan { end, is_readable, .. } = writer.read_through(*number, from)?;
+            let SegmentScan { end, is_readable, .. } = writer.read_through(*number, from)?;
             if found.suspect.contains(number) || !is_readable || end < *length {
                 let shape = notes::shape(*length, open_segment(&shared.folder, *number)?.has_header());
                 examined.push(notes::length(
@@ -242,7 +242,7 @@ impl Writer {
         for missing in found.suspect.iter().filter(|number| !found.lengths.contains_key(number)) {
             writer.drop_segment(*missing)?;
         }
-        let holes: BTreeMap<u32, Account> = accounts(&shared)?.into_iter().collect();
+        let holes: BTreeMap<u32, SegmentUsage> = accounts(&shared)?.into_iter().collect();
         let used = |(number, length): (&u32, &u64)| {
             length.saturating_sub(holes.get(number).map_or(0, |known| known.hollow))
         };
@@ -251,7 +251,7 @@ impl Writer {
     }
 
     /// Indexes the whole records of an older file that the index lacks.
-    fn read_through(&mut self, number: u32, from: u64) -> Result<Scan> {
+    fn read_through(&mut self, number: u32, from: u64) -> Result<SegmentScan> {
         let segment = open_segment(&self.shared.folder, number)?;
         segment.sync().context(format!("flushing block file {number}"))?;
         let room = segment.room().context(format!("block file {number}"))?;
@@ -274,7 +274,7 @@ impl Writer {
         while let Some(from) = after {
             let blocks;
             (blocks, after) = self.shared.indexed_in(segments, &from)?;
-            let mut lost: Vec<(Hash, Location, Loss)> = Vec::new();
+            let mut lost: Vec<(Hash, BlockLocation, LossRecord)> = Vec::new();
             for (hash, at) in blocks {
                 lost.extend(self.shared.loss_at(&hash, at)?.map(|loss| (hash, at, loss)));
             }
@@ -284,19 +284,19 @@ impl Writer {
     }
 }
 
-fn open_segment(folder: &Held, number: u32) -> Result<Segment> {
+fn open_segment(folder: &DirHandle, number: u32) -> Result<Segment> {
     Segment::open(folder, number)?
         .ok_or_else(|| Error::io(format!("block file {number} has just been emptied")))
 }
 
 /// What is alive in each segment that the index knows.
-pub(super) fn accounts(shared: &Shared) -> Result<Vec<(u32, Account)>> {
+pub(super) fn accounts(shared: &Shared) -> Result<Vec<(u32, SegmentUsage)>> {
     let error = lmdb("reading the segments");
     let txn = shared.tables.read()?;
     let rows = shared.tables.segments.iter(&txn).map_err(&error)?;
     rows.map(|row| {
         let (key, value) = row.map_err(&error)?;
-        Ok((segment_of(key)?, Account::from_bytes(value)?))
+        Ok((segment_of(key)?, SegmentUsage::from_bytes(value)?))
     })
     .collect()
 }
@@ -314,7 +314,7 @@ fn check_version(shared: &Shared) -> Result<()> {
     }
 }
 
-pub(super) fn check_format(format: &[u8], folder: &Held) -> Result<()> {
+pub(super) fn check_format(format: &[u8], folder: &DirHandle) -> Result<()> {
     if format == FORMAT {
         return Ok(());
     }
@@ -337,7 +337,7 @@ pub(super) fn mark_of(row: &[u8]) -> Result<(u32, u64)> {
 }
 
 /// Numbers of all segment files, ascending.
-fn segment_files(folder: &Held) -> Result<Vec<u32>> {
+fn segment_files(folder: &DirHandle) -> Result<Vec<u32>> {
     let names = folder.names().context(format!("listing {}", folder.path().display()))?;
     let number = |name: &String| name.strip_suffix(".blocks")?.parse().ok().filter(|n| name_of(*n) == *name);
     let mut numbers: Vec<u32> = names.iter().filter_map(number).collect();

@@ -11,7 +11,7 @@
 //! the segment's own, so that nobody can craft a block that looks like a record: after damage the scan finds the next
 //! real record by its mark. In a file whose header is damaged the mark is unknown, and only the hashes count. All numbers are little-endian.
 
-use super::held::Held;
+use super::dir_handle::DirHandle;
 use super::is_bad_medium;
 use crate::unixfs::hash;
 use crate::unixfs::node::MAX_BLOCK;
@@ -46,7 +46,7 @@ const PAGE: u64 = 4_096;
 
 /// Where a block lies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Location {
+pub(super) struct BlockLocation {
     pub(super) segment: u32,
     /// Where its record begins.
     pub(super) offset: u32,
@@ -54,7 +54,7 @@ pub(super) struct Location {
     pub(super) len: u32,
 }
 
-impl Location {
+impl BlockLocation {
     /// For the index.
     pub(super) fn to_bytes(self) -> [u8; 12] {
         let mut out = [0; 12];
@@ -69,7 +69,7 @@ impl Location {
             let bytes = bytes.get(at..at + 4).and_then(|b| b.try_into().ok());
             bytes.map(u32::from_le_bytes).ok_or_else(|| Error::corrupt("a damaged record in the block index"))
         };
-        Ok(Location { segment: word(0)?, offset: word(4)?, len: word(8)? })
+        Ok(BlockLocation { segment: word(0)?, offset: word(4)?, len: word(8)? })
     }
 }
 
@@ -100,7 +100,7 @@ pub(super) struct Segment {
 }
 
 /// How reading a segment through went.
-pub(super) struct Scan {
+pub(super) struct SegmentScan {
     /// Where the last whole record ends.
     pub(super) end: u64,
     /// Bytes before that which belong to no whole record.
@@ -111,7 +111,7 @@ pub(super) struct Scan {
 
 impl Segment {
     /// Makes a new segment, durable in its folder when this returns.
-    pub(super) fn create(folder: &Held, number: u32) -> Result<Segment> {
+    pub(super) fn create(folder: &DirHandle, number: u32) -> Result<Segment> {
         let name = name_of(number);
         let doing = || format!("creating the block file {}", folder.shown(&name).display());
         let mut mark = [0; 8];
@@ -126,7 +126,7 @@ impl Segment {
     }
 
     /// Opens a segment; `None` when its creation was cut short and it holds nothing.
-    pub(super) fn open(folder: &Held, number: u32) -> Result<Option<Segment>> {
+    pub(super) fn open(folder: &DirHandle, number: u32) -> Result<Option<Segment>> {
         let name = name_of(number);
         let path = folder.shown(&name);
         folder.make_private(&name);
@@ -184,7 +184,7 @@ impl Segment {
         mut offset: u64,
         blocks: &[(Hash, Bytes)],
         checked: bool,
-    ) -> std::io::Result<Vec<Location>> {
+    ) -> std::io::Result<Vec<BlockLocation>> {
         let mark =
             self.mark.ok_or_else(|| std::io::Error::other("the header of the block file is damaged"))?;
         let mut locations = Vec::with_capacity(blocks.len());
@@ -192,7 +192,11 @@ impl Segment {
         let mut start = offset;
         for (hash, data) in blocks {
             // Both fit: a segment is below 4 GiB and a block below MAX_BLOCK, which the store checks.
-            locations.push(Location { segment: self.number, offset: offset as u32, len: data.len() as u32 });
+            locations.push(BlockLocation {
+                segment: self.number,
+                offset: offset as u32,
+                len: data.len() as u32,
+            });
             gathered.extend_from_slice(&mark);
             gathered.extend_from_slice(&(data.len() as u32).to_le_bytes());
             gathered.push(hash_len(hash) as u8);
@@ -261,7 +265,7 @@ impl Segment {
     }
 
     /// The data at a location, unchecked.
-    pub(super) fn read(&self, hash: &Hash, at: Location) -> std::io::Result<Bytes> {
+    pub(super) fn read(&self, hash: &Hash, at: BlockLocation) -> std::io::Result<Bytes> {
         let mut data = vec![0; at.len as usize];
         let start = u64::from(at.offset) + (RECORD_HEADER + hash_len(hash)) as u64;
         self.file.read_exact_at(&mut data, start)?;
@@ -269,12 +273,12 @@ impl Segment {
     }
 
     /// Fills `head` with the first bytes of the data at a location.
-    pub(super) fn read_head(&self, hash: &Hash, at: Location, head: &mut [u8]) -> std::io::Result<()> {
+    pub(super) fn read_head(&self, hash: &Hash, at: BlockLocation, head: &mut [u8]) -> std::io::Result<()> {
         self.file.read_exact_at(head, u64::from(at.offset) + (RECORD_HEADER + hash_len(hash)) as u64)
     }
 
     /// Drops a record from the page cache, so that the next read of it comes from the disk.
-    pub(super) fn evict(&self, hash: &Hash, at: Location) {
+    pub(super) fn evict(&self, hash: &Hash, at: BlockLocation) {
         // Linux keeps the pages that the range covers only in part.
         let from = u64::from(at.offset) / PAGE * PAGE;
         let to = (u64::from(at.offset) + record_len(hash, at.len as usize)).next_multiple_of(PAGE);
@@ -283,7 +287,7 @@ impl Segment {
 
     /// As [`Segment::read`], if it is this block's record and what was written, by its sum; `None` also when it has none. The index,
     /// which says where it lies, may be damaged, too.
-    pub(super) fn read_summed(&self, hash: &Hash, at: Location) -> std::io::Result<Option<Bytes>> {
+    pub(super) fn read_summed(&self, hash: &Hash, at: BlockLocation) -> std::io::Result<Option<Bytes>> {
         let head = RECORD_HEADER + hash_len(hash);
         let whole = head + at.len as usize;
         let mut record: Vec<u8> = Vec::with_capacity(whole);
@@ -303,7 +307,7 @@ impl Segment {
     }
 
     /// Gives back the room that a block's data takes; its head stays readable, its data reads as zeros.
-    pub(super) fn hollow(&self, hash: &Hash, at: Location) -> std::io::Result<()> {
+    pub(super) fn hollow(&self, hash: &Hash, at: BlockLocation) -> std::io::Result<()> {
         let start = u64::from(at.offset) + (RECORD_HEADER + hash_len(hash)) as u64;
         let (from, to) = (start.next_multiple_of(PAGE), (start + u64::from(at.len)) / PAGE * PAGE);
         if from < to {
@@ -315,7 +319,11 @@ impl Segment {
 
     /// The record that begins at `offset`, when there is a whole header: its hash, location and end. Neither its mark
     /// nor its data is looked at.
-    pub(super) fn header_at(&self, offset: u64, end: u64) -> std::io::Result<Option<(Hash, Location, u64)>> {
+    pub(super) fn header_at(
+        &self,
+        offset: u64,
+        end: u64,
+    ) -> std::io::Result<Option<(Hash, BlockLocation, u64)>> {
         let mut head = [0; RECORD_HEADER + MAX_HASH];
         let have = (end.saturating_sub(offset)).min(head.len() as u64) as usize;
         if have < RECORD_HEADER {
@@ -335,11 +343,11 @@ impl Segment {
         if offset + (RECORD_HEADER + hash_bytes) as u64 + u64::from(len) > end {
             return Ok(None);
         }
-        Ok(Some((hash, Location { segment: self.number, offset: offset as u32, len }, next)))
+        Ok(Some((hash, BlockLocation { segment: self.number, offset: offset as u32, len }, next)))
     }
 
     /// The same if its data has its hash.
-    fn whole_at(&self, offset: u64, end: u64) -> std::io::Result<Option<(Hash, Location, u64)>> {
+    fn whole_at(&self, offset: u64, end: u64) -> std::io::Result<Option<(Hash, BlockLocation, u64)>> {
         let Some((hash, at, next)) = self.header_at(offset, end)? else { return Ok(None) };
         // The store never writes an identity hash, but zeros read as one.
         let is_whole = hash.code() != 0 && hash::matches(&hash, &self.read(&hash, at)?).unwrap_or(false);
@@ -350,10 +358,10 @@ impl Segment {
     pub(super) fn scan(
         &self,
         mut offset: u64,
-        mut found: impl FnMut(Hash, Location) -> Result<()>,
-    ) -> Result<Scan> {
+        mut found: impl FnMut(Hash, BlockLocation) -> Result<()>,
+    ) -> Result<SegmentScan> {
         let size = self.size()?;
-        let mut scan = Scan { end: offset, skipped: 0, is_readable: true };
+        let mut scan = SegmentScan { end: offset, skipped: 0, is_readable: true };
         while offset < size {
             let record = self.whole_at(offset, size);
             if let Some((hash, at, next)) = self.unless_bad(record, &mut scan)?.flatten() {
@@ -368,7 +376,7 @@ impl Segment {
     }
 
     /// The next place where a record may begin, or `end`. Reads page by page, so that a bad sector hides no other.
-    fn next_record(&self, from: u64, end: u64, scan: &mut Scan) -> Result<u64> {
+    fn next_record(&self, from: u64, end: u64, scan: &mut SegmentScan) -> Result<u64> {
         let mut buffer = [0; PAGE as usize];
         let mut at = from.next_multiple_of(8);
         while at + 8 <= end {
@@ -397,7 +405,7 @@ impl Segment {
     }
 
     /// What was read; `None` where the disk is bad.
-    fn unless_bad<T>(&self, read: std::io::Result<T>, scan: &mut Scan) -> Result<Option<T>> {
+    fn unless_bad<T>(&self, read: std::io::Result<T>, scan: &mut SegmentScan) -> Result<Option<T>> {
         match read {
             Err(error) if is_bad_medium(&error) => {
                 scan.is_readable = false;

@@ -1,10 +1,10 @@
 //! The block store's files as `pinfold state check` sees them, without opening the store: nothing is cut, moved or written.
 
 use super::digest::IndexCheck;
-use super::held::Held;
+use super::dir_handle::DirHandle;
 use super::recover::mark_of;
-use super::segment::{name_of, record_len, Location, Segment, FILE_HEADER};
-use super::writer::{segment_of, Account, MARK};
+use super::segment::{name_of, record_len, BlockLocation, Segment, FILE_HEADER};
+use super::writer::{segment_of, SegmentUsage, MARK};
 use super::Hash;
 use crate::embedded::pins::mode_of;
 use crate::unixfs::hash;
@@ -22,10 +22,10 @@ pub enum BlockAt {
     Read,
 }
 
-pub struct Survey {
+pub struct StoreSurvey {
     folder: PathBuf,
     /// What the index says of each segment, and what its rows add up to.
-    segments: BTreeMap<u32, (Option<Account>, u64, u64)>,
+    segments: BTreeMap<u32, (Option<SegmentUsage>, u64, u64)>,
     blocks: u64,
     /// Up to where the index covers everything.
     mark: (u32, u64),
@@ -34,9 +34,9 @@ pub struct Survey {
     index: IndexCheck,
 }
 
-impl Survey {
-    pub fn new(folder: &Path) -> Survey {
-        Survey {
+impl StoreSurvey {
+    pub fn new(folder: &Path) -> StoreSurvey {
+        StoreSurvey {
             folder: folder.to_path_buf(),
             segments: BTreeMap::new(),
             blocks: 0,
@@ -51,7 +51,7 @@ impl Survey {
         self.index.row(table, key, value);
         match table {
             "segments" => {
-                self.segments.entry(segment_of(key)?).or_default().0 = Some(Account::from_bytes(value)?);
+                self.segments.entry(segment_of(key)?).or_default().0 = Some(SegmentUsage::from_bytes(value)?);
             }
             "blocks" => {
                 let (hash, at) = block(key, value)?;
@@ -85,7 +85,7 @@ impl Survey {
             self.index.verdict().err().map(|fault| format!("the block index is damaged: {fault}")),
         );
         let (number, covered) = self.mark;
-        let size = Held::open(&self.folder).ok().and_then(|folder| folder.size_of(&name_of(number)));
+        let size = DirHandle::open(&self.folder).ok().and_then(|folder| folder.size_of(&name_of(number)));
         if let Some(size) = size.filter(|size| *size < covered) {
             wrong.push(format!("block file {number} ends at byte {size}, but the index expects {covered}"));
         }
@@ -111,7 +111,7 @@ impl Survey {
         let name = || Cid::new_v1(0x55, hash);
         if self.open.as_ref().is_none_or(|open| open.number != at.segment) {
             self.open = None;
-            let folder = Held::open(&self.folder)?;
+            let folder = DirHandle::open(&self.folder)?;
             if folder.size_of(&name_of(at.segment)).is_none() {
                 return Err(Error::corrupt(format!(
                     "block {} should be in block file {}, which does not exist",
@@ -149,12 +149,12 @@ impl Survey {
     }
 }
 
-fn block(key: &[u8], value: &[u8]) -> Result<(Hash, Location)> {
+fn block(key: &[u8], value: &[u8]) -> Result<(Hash, BlockLocation)> {
     let hash = Hash::from_bytes(key).map_err(|_| Error::corrupt("a damaged key in the block index"))?;
     if value.len() != 12 {
         return Err(Error::corrupt("a damaged record in the block index"));
     }
-    let at = Location::from_bytes(value)?;
+    let at = BlockLocation::from_bytes(value)?;
     if at.len as usize > MAX_BLOCK {
         return Err(Error::corrupt("a damaged record in the block index"));
     }
@@ -170,7 +170,7 @@ mod tests {
         let folder = tempfile::tempdir().expect("a folder");
         std::fs::write(folder.path().join(name_of(3)), [0; 10]).expect("a block file");
         for (covered, wrong) in [(10_u64, 0), (11, 1)] {
-            let mut survey = Survey::new(folder.path());
+            let mut survey = StoreSurvey::new(folder.path());
             let mark = [&3_u32.to_le_bytes()[..], &covered.to_le_bytes()].concat();
             survey.row("meta", MARK, &mark).expect("a mark");
             assert_eq!(survey.accounts().len(), wrong, "{covered}");

@@ -5,13 +5,13 @@
 //! order is always segment flush, then index, so that the index never names bytes that a power cut could take.
 
 use super::compact::is_worth;
-use super::digest::{Covered, SummedTxn};
+use super::digest::{DigestedTable, SummedTxn};
 use super::env::lmdb;
-use super::lost::{self, Loss};
-use super::notes::{self, Note, AFTER_DAMAGE, DAMAGED, DELETED};
+use super::free_space::WritePurpose;
+use super::lost::{self, LossRecord};
+use super::notes::{self, MetaWrite, AFTER_DAMAGE, DAMAGED, DELETED};
 use super::pin_rows::Barrier;
-use super::room::Writing;
-use super::segment::{name_of, record_len, Location, Segment, FILE_HEADER};
+use super::segment::{name_of, record_len, BlockLocation, Segment, FILE_HEADER};
 use super::{Durability, Hash, LeaseId, Shared};
 use bytes::Bytes;
 use pinfold_base::error::{Context, Error, Kind, Result};
@@ -47,7 +47,7 @@ const MAX_OVERLAY: usize = 4 * INDEX_BLOCKS;
 /// Where an answer goes.
 pub(super) type Reply<T> = futures::channel::oneshot::Sender<Result<T>>;
 
-pub(super) enum Op {
+pub(super) enum WriterOp {
     /// Store blocks; none and `Flushed` is a flush.
     Put { blocks: Vec<(Hash, Bytes)>, durability: Durability, lease: LeaseId, reply: Reply<()> },
     /// Set or remove a row of the pin table.
@@ -57,7 +57,7 @@ pub(super) enum Op {
     /// Forget what nothing protects.
     Remove { hashes: Vec<Hash>, reply: Reply<Vec<Hash>> },
     /// Move a damaged block from the index to the list of lost ones.
-    Forget { hash: Hash, at: Location, loss: Loss },
+    Forget { hash: Hash, at: BlockLocation, loss: LossRecord },
     /// List blocks as lost, unless they are stored.
     Missing { hashes: Vec<Hash>, reply: Reply<()> },
     /// Empty that list, unless it has grown since.
@@ -68,16 +68,16 @@ pub(super) enum Op {
     /// written to then.
     Roll { tight: bool, reply: Reply<u32> },
     /// Copy blocks that are still where they were.
-    Move { blocks: Vec<(Hash, Location, Bytes)>, reply: Reply<()> },
+    Move { blocks: Vec<(Hash, BlockLocation, Bytes)>, reply: Reply<()> },
     /// Give the room of these dead blocks of a segment back. Answers how much it was.
-    Hollow { segment: u32, blocks: Vec<(Hash, Location)>, reply: Reply<u64> },
+    Hollow { segment: u32, blocks: Vec<(Hash, BlockLocation)>, reply: Reply<u64> },
     /// Delete a segment in which nothing lives.
     Drop { segment: u32, reply: Reply<()> },
 }
 
 /// What is alive in a segment.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Account {
+pub(super) struct SegmentUsage {
     /// Bytes of living records.
     pub(super) bytes: u64,
     pub(super) blocks: u64,
@@ -85,7 +85,7 @@ pub(super) struct Account {
     pub(super) hollow: u64,
 }
 
-impl Account {
+impl SegmentUsage {
     fn to_bytes(self) -> [u8; 24] {
         let mut out = [0; 24];
         out[..8].copy_from_slice(&self.bytes.to_le_bytes());
@@ -101,7 +101,7 @@ impl Account {
         };
         // Programs up to pinfold 0.7 write no third number.
         let hollow = if bytes.len() > 16 { word(16)? } else { 0 };
-        Ok(Account { bytes: word(0)?, blocks: word(8)?, hollow })
+        Ok(SegmentUsage { bytes: word(0)?, blocks: word(8)?, hollow })
     }
 }
 
@@ -117,19 +117,19 @@ pub(super) const MARK: &[u8] = b"mark";
 /// What one transaction changes in the index, besides the accounts and the mark.
 #[derive(Clone, Copy, Default)]
 struct IndexChange<'a> {
-    put: &'a [(Hash, Location)],
+    put: &'a [(Hash, BlockLocation)],
     remove: &'a [Hash],
     pins: &'a [(Vec<u8>, Option<Vec<u8>>)],
     /// Blocks that are not on the list of lost ones yet.
-    lost: &'a [(Hash, Loss)],
+    lost: &'a [(Hash, LossRecord)],
     /// A segment that is deleted.
     dropped: Option<u32>,
-    notes: &'a [Note],
+    notes: &'a [MetaWrite],
     /// Empty the list of lost blocks.
     dismisses: bool,
 }
 
-pub(super) struct Writer {
+pub(super) struct BlockWriter {
     pub(super) shared: Arc<Shared>,
     segment: Arc<Segment>,
     /// End of what was appended to the segment.
@@ -141,7 +141,7 @@ pub(super) struct Writer {
     /// Bytes appended since the index was written.
     unindexed: u64,
     /// Accounts of segments that changed since.
-    accounts: BTreeMap<u32, Account>,
+    accounts: BTreeMap<u32, SegmentUsage>,
     /// How long silence must last before the index is written; longer after failures.
     pause: Backoff,
     /// Why nothing may be written any more.
@@ -152,11 +152,11 @@ pub(super) struct Writer {
     held_mark: Option<(u32, u64)>,
 }
 
-impl Writer {
+impl BlockWriter {
     /// A writer that goes on at `end` of a segment; nothing in it is taken to be flushed yet.
-    pub(super) fn new(shared: Arc<Shared>, segment: Arc<Segment>, end: u64, sum: u64) -> Writer {
+    pub(super) fn new(shared: Arc<Shared>, segment: Arc<Segment>, end: u64, sum: u64) -> BlockWriter {
         let (accounts, pause) = (BTreeMap::new(), Backoff::new(IDLE, MAX_PAUSE));
-        Writer {
+        BlockWriter {
             shared,
             segment,
             end,
@@ -176,7 +176,7 @@ impl Writer {
     }
 
     /// Works until the queue is closed.
-    pub(super) fn run(mut self, queue: &async_channel::Receiver<Op>) {
+    pub(super) fn run(mut self, queue: &async_channel::Receiver<WriterOp>) {
         let mut group: Vec<(Durability, Reply<()>)> = Vec::new();
         let mut dirty_since = Instant::now();
         loop {
@@ -184,12 +184,12 @@ impl Writer {
                 queue.recv_blocking().ok().inspect(|_| dirty_since = Instant::now())
             } else {
                 match wait(queue, self.pause.pause()) {
-                    Wait::Op(op) => Some(op),
-                    Wait::Silence => {
+                    WakeReason::Op(op) => Some(op),
+                    WakeReason::Silence => {
                         self.commit_quietly();
                         continue;
                     }
-                    Wait::Closed => None,
+                    WakeReason::Closed => None,
                 }
             };
             let Some(mut op) = next else { break };
@@ -197,7 +197,7 @@ impl Writer {
             // All puts that wait share one flush.
             loop {
                 match op {
-                    Op::Put { blocks, durability, lease, reply } => {
+                    WriterOp::Put { blocks, durability, lease, reply } => {
                         bytes += blocks.iter().map(|(_, data)| data.len()).sum::<usize>();
                         match self.append(&blocks, lease) {
                             Ok(()) if durability == Durability::Written => drop(reply.send(Ok(()))),
@@ -205,7 +205,7 @@ impl Writer {
                             Err(error) => drop(reply.send(Err(error))),
                         }
                     }
-                    pin @ Op::Pin { .. } => self.other(pin),
+                    pin @ WriterOp::Pin { .. } => self.other(pin),
                     other => {
                         self.finish(&mut group);
                         self.other(other);
@@ -248,24 +248,26 @@ impl Writer {
         }
     }
 
-    fn other(&mut self, op: Op) {
+    fn other(&mut self, op: WriterOp) {
         match op {
-            Op::Put { reply, .. } => drop(reply.send(Err(Error::internal("a put outside of its group")))),
-            Op::Pin { key, row, reply } => drop(reply.send(self.set_pin(key, row))),
-            Op::Commit { reply } => drop(reply.send(self.commit())),
-            Op::Remove { hashes, reply } => drop(reply.send(self.remove(hashes))),
-            Op::Missing { hashes, reply } => drop(reply.send(self.record_missing(hashes))),
-            Op::Dismiss { generation, reply } => drop(reply.send(self.dismiss(generation))),
-            Op::Forget { hash, at, loss } => {
+            WriterOp::Put { reply, .. } => {
+                drop(reply.send(Err(Error::internal("a put outside of its group"))))
+            }
+            WriterOp::Pin { key, row, reply } => drop(reply.send(self.set_pin(key, row))),
+            WriterOp::Commit { reply } => drop(reply.send(self.commit())),
+            WriterOp::Remove { hashes, reply } => drop(reply.send(self.remove(hashes))),
+            WriterOp::Missing { hashes, reply } => drop(reply.send(self.record_missing(hashes))),
+            WriterOp::Dismiss { generation, reply } => drop(reply.send(self.dismiss(generation))),
+            WriterOp::Forget { hash, at, loss } => {
                 if let Err(error) = self.forget(&[(hash, at, loss)]) {
                     log::error!("removing a damaged block from the index: {error}");
                 }
             }
-            Op::Recovered { reply } => drop(reply.send(self.note_recovered())),
-            Op::Roll { tight, reply } => drop(reply.send(self.roll_if_worth(tight))),
-            Op::Move { blocks, reply } => drop(reply.send(self.relocate(blocks))),
-            Op::Hollow { segment, blocks, reply } => drop(reply.send(self.hollow(segment, &blocks))),
-            Op::Drop { segment, reply } => drop(reply.send(self.drop_segment(segment))),
+            WriterOp::Recovered { reply } => drop(reply.send(self.note_recovered())),
+            WriterOp::Roll { tight, reply } => drop(reply.send(self.roll_if_worth(tight))),
+            WriterOp::Move { blocks, reply } => drop(reply.send(self.relocate(blocks))),
+            WriterOp::Hollow { segment, blocks, reply } => drop(reply.send(self.hollow(segment, &blocks))),
+            WriterOp::Drop { segment, reply } => drop(reply.send(self.drop_segment(segment))),
         }
     }
 
@@ -341,7 +343,7 @@ impl Writer {
                  unpin something and collect garbage, or raise storage_max"
             )));
         }
-        self.shared.check_room(needed, Writing::Blocks)?;
+        self.shared.check_room(needed, WritePurpose::Blocks)?;
         if self.overlay_len() >= MAX_OVERLAY {
             // Only when the index could not be written for a while: it must work now.
             self.commit()?;
@@ -369,7 +371,7 @@ impl Writer {
         }
     }
 
-    fn append_all(&mut self, blocks: &[(Hash, Bytes)], checked: bool) -> Result<Vec<Location>> {
+    fn append_all(&mut self, blocks: &[(Hash, Bytes)], checked: bool) -> Result<Vec<BlockLocation>> {
         let mut locations = Vec::with_capacity(blocks.len());
         let mut rest = blocks;
         while !rest.is_empty() {
@@ -464,24 +466,25 @@ impl Writer {
     }
 
     /// The account of a segment, to be changed and committed.
-    pub(super) fn account(&mut self, number: u32) -> Result<&mut Account> {
+    pub(super) fn account(&mut self, number: u32) -> Result<&mut SegmentUsage> {
         if !self.accounts.contains_key(&number) {
             let txn = self.shared.tables.read()?;
             let row = self.shared.tables.segments.get(&txn, &number.to_be_bytes());
-            let account = row.map_err(lmdb("reading the segments"))?.map(Account::from_bytes).transpose()?;
+            let account =
+                row.map_err(lmdb("reading the segments"))?.map(SegmentUsage::from_bytes).transpose()?;
             self.accounts.insert(number, account.unwrap_or_default());
         }
         Ok(self.accounts.entry(number).or_default())
     }
 
-    fn credit(&mut self, hash: &Hash, at: Location) -> Result<()> {
+    fn credit(&mut self, hash: &Hash, at: BlockLocation) -> Result<()> {
         let account = self.account(at.segment)?;
         account.bytes += record_len(hash, at.len as usize);
         account.blocks += 1;
         Ok(())
     }
 
-    fn debit(&mut self, hash: &Hash, at: Location) -> Result<()> {
+    fn debit(&mut self, hash: &Hash, at: BlockLocation) -> Result<()> {
         let account = self.account(at.segment)?;
         account.bytes = account.bytes.saturating_sub(record_len(hash, at.len as usize));
         account.blocks = account.blocks.saturating_sub(1);
@@ -489,7 +492,7 @@ impl Writer {
     }
 
     /// A block can now be read at a place; what was known of it before is superseded.
-    pub(super) fn enter(&mut self, hash: Hash, at: Location) -> Result<()> {
+    pub(super) fn enter(&mut self, hash: Hash, at: BlockLocation) -> Result<()> {
         let before = self.shared.find(&hash)?;
         if before == Some(at) {
             return Ok(());
@@ -528,7 +531,7 @@ impl Writer {
         self.commit()
     }
 
-    pub(super) fn write_notes(&mut self, notes: &[Note]) -> Result<()> {
+    pub(super) fn write_notes(&mut self, notes: &[MetaWrite]) -> Result<()> {
         if notes.is_empty() {
             return Ok(());
         }
@@ -539,7 +542,7 @@ impl Writer {
     /// Writes the overlay, the pins, the accounts and the mark, durably.
     pub(super) fn commit(&mut self) -> Result<()> {
         self.flush()?;
-        let overlay: Vec<(Hash, Location)> = {
+        let overlay: Vec<(Hash, BlockLocation)> = {
             let overlay = self.shared.overlay.read();
             overlay.iter().map(|(hash, at)| (*hash, *at)).collect()
         };
@@ -561,7 +564,7 @@ impl Writer {
     /// One durable transaction of the index.
     fn write_index(&mut self, change: &IndexChange<'_>) -> Result<()> {
         let IndexChange { put, remove, pins, lost, dropped, notes, dismisses } = *change;
-        let mut rows: Vec<(Vec<u8>, Location)> =
+        let mut rows: Vec<(Vec<u8>, BlockLocation)> =
             put.iter().map(|(hash, at)| (hash.to_bytes(), *at)).collect();
         // In key order LMDB touches each page once.
         rows.sort_unstable_by(|a, b| a.0.cmp(&b.0));
@@ -578,34 +581,34 @@ impl Writer {
             let mut index = SummedTxn { tables, txn, sum: self.sum };
             repaired = 0;
             for (key, at) in &rows {
-                index.set(Covered::Blocks, key, Some(&at.to_bytes()))?;
-                if any_lost && index.set(Covered::Meta, &lost::key_of(key), None)? {
+                index.set(DigestedTable::Blocks, key, Some(&at.to_bytes()))?;
+                if any_lost && index.set(DigestedTable::Meta, &lost::key_of(key), None)? {
                     repaired += 1;
                 }
             }
             for (hash, loss) in lost {
-                index.set(Covered::Meta, &lost::key_of(&hash.to_bytes()), Some(&loss.encode()))?;
+                index.set(DigestedTable::Meta, &lost::key_of(&hash.to_bytes()), Some(&loss.encode()))?;
             }
             if !lost.is_empty() {
-                index.set(Covered::Meta, AFTER_DAMAGE, Some(b""))?;
+                index.set(DigestedTable::Meta, AFTER_DAMAGE, Some(b""))?;
             }
             while let Some(row) =
                 if dismisses { tables.meta.range(index.txn, &lost::KEYS)?.next() } else { None }
             {
                 let key = row?.0.to_vec();
-                index.set(Covered::Meta, &key, None)?;
+                index.set(DigestedTable::Meta, &key, None)?;
             }
             for hash in remove {
-                index.set(Covered::Blocks, &hash.to_bytes(), None)?;
+                index.set(DigestedTable::Blocks, &hash.to_bytes(), None)?;
             }
             for (number, account) in &self.accounts {
-                index.set(Covered::Segments, &number.to_be_bytes(), Some(&account.to_bytes()))?;
+                index.set(DigestedTable::Segments, &number.to_be_bytes(), Some(&account.to_bytes()))?;
             }
             if let Some(number) = dropped {
-                index.set(Covered::Segments, &number.to_be_bytes(), None)?;
+                index.set(DigestedTable::Segments, &number.to_be_bytes(), None)?;
             }
             for (key, value) in notes {
-                index.set(Covered::Meta, key, value.as_deref())?;
+                index.set(DigestedTable::Meta, key, value.as_deref())?;
             }
             sum = index.finish(mark)?;
             Ok(())
@@ -643,7 +646,7 @@ impl Writer {
     }
 
     /// Moves blocks from the index to the list of lost ones, those that are still where they were found damaged.
-    pub(super) fn forget(&mut self, blocks: &[(Hash, Location, Loss)]) -> Result<()> {
+    pub(super) fn forget(&mut self, blocks: &[(Hash, BlockLocation, LossRecord)]) -> Result<()> {
         self.usable()?;
         self.commit()?;
         let (mut remove, mut lost) = (Vec::new(), Vec::new());
@@ -677,7 +680,7 @@ impl Writer {
         let mut lost = Vec::new();
         for hash in hashes.into_iter().collect::<HashSet<_>>() {
             if self.shared.find(&hash)?.is_none() && self.shared.loss_of(&hash)?.is_none() {
-                lost.push((hash, Loss::default()));
+                lost.push((hash, LossRecord::default()));
             }
         }
         if lost.is_empty() {
@@ -698,7 +701,7 @@ impl Writer {
     }
 
     /// Copies blocks to the end of the log, those that are still where they were.
-    fn relocate(&mut self, blocks: Vec<(Hash, Location, Bytes)>) -> Result<()> {
+    fn relocate(&mut self, blocks: Vec<(Hash, BlockLocation, Bytes)>) -> Result<()> {
         self.usable()?;
         let mut still = Vec::with_capacity(blocks.len());
         for (hash, at, data) in blocks {
@@ -707,7 +710,7 @@ impl Writer {
             }
         }
         let needed = still.iter().map(|(hash, data)| record_len(hash, data.len())).sum();
-        self.shared.check_room(needed, Writing::Copies)?;
+        self.shared.check_room(needed, WritePurpose::Copies)?;
         // What the disk gave back was not looked at.
         let locations = self.append_all(&still, false)?;
         for ((hash, _), at) in still.into_iter().zip(locations) {
@@ -718,7 +721,7 @@ impl Writer {
 
     /// Gives back the room of dead blocks in a segment, as far as the file system can; how much. Only here is it certain
     /// that a block which the index does not name is not on its way into it.
-    fn hollow(&mut self, number: u32, blocks: &[(Hash, Location)]) -> Result<u64> {
+    fn hollow(&mut self, number: u32, blocks: &[(Hash, BlockLocation)]) -> Result<u64> {
         self.usable()?;
         // Where a block was copied to must be durable before its old place goes.
         self.commit()?;
@@ -765,16 +768,19 @@ impl Writer {
     }
 }
 
-enum Wait {
-    Op(Op),
+enum WakeReason {
+    Op(WriterOp),
     Silence,
     Closed,
 }
 
 /// The next request, or a pause without one.
-fn wait(queue: &async_channel::Receiver<Op>, pause: Duration) -> Wait {
-    smol::block_on(smol::future::or(async { queue.recv().await.map_or(Wait::Closed, Wait::Op) }, async {
-        pinfold_base::runtime::sleep(pause).await;
-        Wait::Silence
-    }))
+fn wait(queue: &async_channel::Receiver<WriterOp>, pause: Duration) -> WakeReason {
+    smol::block_on(smol::future::or(
+        async { queue.recv().await.map_or(WakeReason::Closed, WakeReason::Op) },
+        async {
+            pinfold_base::runtime::sleep(pause).await;
+            WakeReason::Silence
+        },
+    ))
 }

@@ -5,7 +5,7 @@
 use crate::embedded::bitswap::wire::{read_body, read_length};
 use crate::public::routers::logged;
 use crate::public::PublicNode;
-use crate::unixfs::proto::{field, put_bytes, put_varint, Value};
+use crate::unixfs::proto::{field, put_bytes, put_varint, FieldValue};
 use bytes::Bytes;
 use futures::{AsyncWriteExt as _, StreamExt as _};
 use libp2p::{Multiaddr, PeerId};
@@ -36,7 +36,7 @@ const DATA_REQUEST: u64 = 3;
 const DATA_RESPONSE: u64 = 4;
 /// Field 2 of a request, a fixed64.
 const NONCE_TAG: u8 = 2 << 3 | 1;
-const DIAL_ERROR: Value<'_> = Value::Varint(100);
+const DIAL_ERROR: FieldValue<'_> = FieldValue::Varint(100);
 
 impl PublicNode {
     /// In random order.
@@ -74,7 +74,7 @@ impl PublicNode {
             self.reach.dial_backs.clone().for_each_concurrent(MAX_TESTERS, |(_, mut stream)| async move {
                 if read(&mut stream)
                     .await
-                    .is_ok_and(|message| field(&message, 1) == Ok(Some(Value::Long(nonce))))
+                    .is_ok_and(|message| field(&message, 1) == Ok(Some(FieldValue::Long(nonce))))
                 {
                     has_arrived.store(true, Relaxed);
                     logged(write(&mut stream, &[]).await);
@@ -92,8 +92,8 @@ async fn request(mut stream: Stream, address: &Multiaddr, nonce: u64) -> Result<
     let request = [&nested(1, address.as_ref())[..], &[NONCE_TAG], &nonce.to_le_bytes()].concat();
     write(&mut stream, &nested(REQUEST, &request)).await?;
     let mut answer = read(&mut stream).await?;
-    if let Some(Value::Bytes(demand)) = field(&answer, DATA_REQUEST)? {
-        let Some(Value::Varint(bytes @ ..=MAX_PAYMENT)) = field(demand, 2)? else { return Ok(false) };
+    if let Some(FieldValue::Bytes(demand)) = field(&answer, DATA_REQUEST)? {
+        let Some(FieldValue::Varint(bytes @ ..=MAX_PAYMENT)) = field(demand, 2)? else { return Ok(false) };
         let payment = nested(DATA_RESPONSE, &nested(1, &vec![0; MAX_MESSAGE]));
         for _ in 0..bytes.div_ceil(MAX_MESSAGE as u64) {
             write(&mut stream, &payment).await?;
@@ -101,7 +101,7 @@ async fn request(mut stream: Stream, address: &Multiaddr, nonce: u64) -> Result<
         answer = read(&mut stream).await?;
     }
     Ok(
-        matches!(field(&answer, RESPONSE)?, Some(Value::Bytes(response)) if field(response, 3)? == Some(DIAL_ERROR)),
+        matches!(field(&answer, RESPONSE)?, Some(FieldValue::Bytes(response)) if field(response, 3)? == Some(DIAL_ERROR)),
     )
 }
 

@@ -10,17 +10,17 @@ const NAMES: [&str; 6] =
 pub(super) struct HeaderCase;
 
 impl<In: Transport> Connector<In> for HeaderCase {
-    type Out = Recased<In>;
+    type Out = HeaderCaseTransport<In>;
 
     fn connect(&self, _: &ConnectionDetails<'_>, chained: Option<In>) -> Result<Option<Self::Out>, Error> {
-        Ok(chained.map(Recased))
+        Ok(chained.map(HeaderCaseTransport))
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Recased<T>(T);
+pub(super) struct HeaderCaseTransport<T>(T);
 
-impl<T: Transport> Transport for Recased<T> {
+impl<T: Transport> Transport for HeaderCaseTransport<T> {
     fn buffers(&mut self) -> &mut dyn Buffers {
         self.0.buffers()
     }

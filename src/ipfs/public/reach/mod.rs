@@ -30,7 +30,7 @@ const RETEST: u32 = 6;
 const UNMAPPING: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Verdict {
+pub(super) enum ReachVerdict {
     Testing,
     Offline,
     Untested,
@@ -43,62 +43,62 @@ pub(super) enum Verdict {
     NoOuterAddress(u16),
 }
 
-impl Verdict {
+impl ReachVerdict {
     pub fn addresses(&self) -> &[Multiaddr] {
         match self {
-            Verdict::Reachable(addresses) => addresses,
+            ReachVerdict::Reachable(addresses) => addresses,
             _ => &[],
         }
     }
 
     /// Why nobody gets through to `own`, whose connections come from `seen`.
-    fn unreachable(own: SocketAddr, mapping: Option<Mapping>, seen: Option<IpAddr>) -> Verdict {
+    fn unreachable(own: SocketAddr, mapping: Option<PortMapping>, seen: Option<IpAddr>) -> ReachVerdict {
         let is_carrier =
             |ip: IpAddr| matches!(ip, IpAddr::V4(ip) if matches!(ip.octets(), [100, 64..=127, ..]));
         match mapping {
-            _ if is_global(own.ip()) => Verdict::Firewall(own.port()),
-            Some(Mapping { ip, port, .. }) if ip.is_unspecified() => {
-                Verdict::NoOuterAddress(port.unwrap_or(own.port()))
+            _ if is_global(own.ip()) => ReachVerdict::Firewall(own.port()),
+            Some(PortMapping { ip, port, .. }) if ip.is_unspecified() => {
+                ReachVerdict::NoOuterAddress(port.unwrap_or(own.port()))
             }
             // Providers use 10/8 too, so only this range points to a router of the owner's.
-            Some(Mapping { ip, port, .. }) if ip.octets()[..2] == [192, 168] => {
-                Verdict::SecondRouter((ip, port.unwrap_or(own.port())).into())
+            Some(PortMapping { ip, port, .. }) if ip.octets()[..2] == [192, 168] => {
+                ReachVerdict::SecondRouter((ip, port.unwrap_or(own.port())).into())
             }
-            Some(Mapping { ip, .. }) if seen.is_some_and(|seen| seen != ip) => Verdict::Shared,
-            Some(Mapping { port: Some(_), .. }) => Verdict::Firewall(own.port()),
-            None if is_carrier(own.ip()) => Verdict::Shared,
-            _ => Verdict::Forward(own),
+            Some(PortMapping { ip, .. }) if seen.is_some_and(|seen| seen != ip) => ReachVerdict::Shared,
+            Some(PortMapping { port: Some(_), .. }) => ReachVerdict::Firewall(own.port()),
+            None if is_carrier(own.ip()) => ReachVerdict::Shared,
+            _ => ReachVerdict::Forward(own),
         }
     }
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for ReachVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         const CLOSED: &str = "not reachable from outside";
         match self {
-            Verdict::Testing => write!(f, "testing whether others can reach this board"),
-            Verdict::Offline => {
+            ReachVerdict::Testing => write!(f, "testing whether others can reach this board"),
+            ReachVerdict::Offline => {
                 write!(f, "no bootstrap node or remembered peer answers; check the Internet connection, and run doctor")
             }
-            Verdict::Untested => write!(f, "no node has agreed to test whether others can reach this board"),
-            Verdict::Reachable(all)
+            ReachVerdict::Untested => write!(f, "no node has agreed to test whether others can reach this board"),
+            ReachVerdict::Reachable(all)
                 if all.iter().all(|one| net::socket_of(one).is_some_and(|at| at.is_ipv6())) =>
             {
                 write!(f, "reachable from outside, but only over IPv6")
             }
-            Verdict::Reachable(_) => write!(f, "reachable from outside"),
-            Verdict::Forward(to) => {
+            ReachVerdict::Reachable(_) => write!(f, "reachable from outside"),
+            ReachVerdict::Forward(to) => {
                 write!(f, "{CLOSED}; on your router, forward port {} to {}", to.port(), to.ip())
             }
-            Verdict::Firewall(port) => write!(f, "{CLOSED}; open TCP port {port} in the firewall"),
-            Verdict::Shared => {
+            ReachVerdict::Firewall(port) => write!(f, "{CLOSED}; open TCP port {port} in the firewall"),
+            ReachVerdict::Shared => {
                 write!(f, "your provider shares your public address, so others cannot reach this board")
             }
-            Verdict::NoOuterAddress(port) => write!(
+            ReachVerdict::NoOuterAddress(port) => write!(
                 f,
                 "{CLOSED}; your router has no public address: if it is behind another one, forward port {port} on both"
             ),
-            Verdict::SecondRouter(to) => {
+            ReachVerdict::SecondRouter(to) => {
                 write!(
                     f,
                     "{CLOSED}; your router is behind another one, which must forward port {} to {}",
@@ -112,7 +112,7 @@ impl fmt::Display for Verdict {
 
 /// What a router answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Mapping {
+struct PortMapping {
     /// Its outer address; 0.0.0.0 if it has no public one.
     ip: Ipv4Addr,
     /// `None` if it refused.
@@ -128,21 +128,21 @@ fn renewal(granted: [Option<u32>; 2]) -> Duration {
 }
 
 pub(super) struct State {
-    verdict: Mutex<Verdict>,
-    mapping: Mutex<Option<Mapping>>,
+    verdict: Mutex<ReachVerdict>,
+    mapping: Mutex<Option<PortMapping>>,
     dial_backs: async_channel::Receiver<(PeerId, Stream)>,
 }
 
 impl State {
     pub fn new(host: &Host) -> Result<State> {
         Ok(State {
-            verdict: Mutex::new(Verdict::Testing),
+            verdict: Mutex::new(ReachVerdict::Testing),
             mapping: Mutex::default(),
             dial_backs: host.accept(autonat::DIAL_BACK)?,
         })
     }
 
-    pub fn verdict(&self) -> Verdict {
+    pub fn verdict(&self) -> ReachVerdict {
         self.verdict.lock().clone()
     }
 }
@@ -151,7 +151,7 @@ pub(super) async fn watch(public_node: Arc<PublicNode>) {
     let (interval, given) =
         (public_node.settings.public_check_interval, &public_node.settings.public_announce_multiaddress);
     if !given.is_empty() {
-        return public_node.conclude(Verdict::Reachable(given.clone())).await;
+        return public_node.conclude(ReachVerdict::Reachable(given.clone())).await;
     }
     let (mut backoff, mut confirmed) = (Backoff::new(FIRST_RETRY.min(interval), interval), None);
     loop {
@@ -185,7 +185,7 @@ impl PublicNode {
     }
 
     /// Also returns when to renew. A lease of zero removes the mappings.
-    async fn map(&self, lease: Duration) -> (Option<Mapping>, Duration) {
+    async fn map(&self, lease: Duration) -> (Option<PortMapping>, Duration) {
         let [four, six] = self.own_addresses().map(|own| own.filter(|_| !self.settings.disable_port_mapping));
         let (before, lease) =
             (*self.reach.mapping.lock(), u32::try_from(lease.as_secs()).unwrap_or(u32::MAX));
@@ -219,7 +219,7 @@ impl PublicNode {
         seen.iter().max_by_key(|ip| seen.iter().filter(|other| other == ip).count()).copied()
     }
 
-    fn candidates(&self, mapping: Option<Mapping>) -> Vec<SocketAddr> {
+    fn candidates(&self, mapping: Option<PortMapping>) -> Vec<SocketAddr> {
         let [four, six] = self.own_addresses();
         let outer = four.and_then(|own| {
             let ips = [Some(own.ip()), mapping.map(|mapping| mapping.ip.into()), self.seen_at()];
@@ -236,7 +236,7 @@ impl PublicNode {
         }
     }
 
-    async fn judge(&self, candidates: &[SocketAddr], mapping: Option<Mapping>) -> Verdict {
+    async fn judge(&self, candidates: &[SocketAddr], mapping: Option<PortMapping>) -> ReachVerdict {
         let (before, mut reached, mut was_tested) = (self.reach.verdict(), Vec::new(), false);
         for candidate in candidates {
             let address = net::multiaddr(candidate.ip(), candidate.port());
@@ -245,17 +245,21 @@ impl PublicNode {
             reached.extend(result.unwrap_or(before.addresses().contains(&address)).then_some(address));
         }
         match self.own_addresses().into_iter().flatten().next() {
-            _ if self.host.connected().is_empty() => Verdict::Offline,
-            _ if !reached.is_empty() => Verdict::Reachable(reached),
-            Some(own) if was_tested => Verdict::unreachable(own, mapping, self.seen_at()),
-            _ if matches!(before, Verdict::Testing | Verdict::Offline | Verdict::Reachable(_)) => {
-                Verdict::Untested
+            _ if self.host.connected().is_empty() => ReachVerdict::Offline,
+            _ if !reached.is_empty() => ReachVerdict::Reachable(reached),
+            Some(own) if was_tested => ReachVerdict::unreachable(own, mapping, self.seen_at()),
+            _ if matches!(
+                before,
+                ReachVerdict::Testing | ReachVerdict::Offline | ReachVerdict::Reachable(_)
+            ) =>
+            {
+                ReachVerdict::Untested
             }
             _ => before,
         }
     }
 
-    async fn conclude(&self, verdict: Verdict) {
+    async fn conclude(&self, verdict: ReachVerdict) {
         if std::mem::replace(&mut *self.reach.verdict.lock(), verdict.clone()) != verdict {
             self.present().await;
             log::info!(target: "public", "{verdict}");
@@ -272,9 +276,12 @@ mod tests {
 
     #[test]
     fn an_empty_outer_address_is_not_blamed_on_the_provider() {
-        let mapping = Mapping { ip: Ipv4Addr::UNSPECIFIED, port: None, granted: None };
-        let verdict =
-            Verdict::unreachable(([192, 168, 1, 2], 4002).into(), Some(mapping), Some([33, 1, 0, 1].into()));
-        assert_eq!(verdict, Verdict::NoOuterAddress(4002));
+        let mapping = PortMapping { ip: Ipv4Addr::UNSPECIFIED, port: None, granted: None };
+        let verdict = ReachVerdict::unreachable(
+            ([192, 168, 1, 2], 4002).into(),
+            Some(mapping),
+            Some([33, 1, 0, 1].into()),
+        );
+        assert_eq!(verdict, ReachVerdict::NoOuterAddress(4002));
     }
 }

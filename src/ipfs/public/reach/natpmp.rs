@@ -1,6 +1,6 @@
 //! NAT-PMP (RFC 6886) for IPv4 ports, and its successor PCP (RFC 6887) for pinholes in an IPv6 firewall.
 
-use super::Mapping;
+use super::PortMapping;
 use crate::public::dns::exchange;
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Kind, Result};
@@ -49,7 +49,7 @@ pub(super) async fn map(
     own: SocketAddr,
     outer: Option<u16>,
     lease: u32,
-) -> Result<Mapping> {
+) -> Result<PortMapping> {
     let router = (router, PORT).into();
     // Every answer is version, 128 + operation, two bytes of result and four of uptime.
     let ip = match ask(own, router, &[0, 0]).await?[..] {
@@ -61,7 +61,7 @@ pub(super) async fn map(
     let request =
         [&[0, 2, 0, 0][..], &own.port().to_be_bytes(), &outer.to_be_bytes(), &lease.to_be_bytes()].concat();
     let (port, granted) = read_mapping(&ask(own, router, &request).await?).unzip();
-    Ok(Mapping { ip, port, granted })
+    Ok(PortMapping { ip, port, granted })
 }
 
 /// The outer port, and the lease in seconds.

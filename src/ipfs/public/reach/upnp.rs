@@ -1,7 +1,7 @@
 //! Port mapping by UPnP: SSDP to find the router's description, SOAP to ask it. Only the default gateway is listened to.
 
 use super::header_case::HeaderCase;
-use super::Mapping;
+use super::PortMapping;
 use crate::public::web::send;
 use pinfold_base::error::{Error, Result};
 use pinfold_base::runtime;
@@ -35,17 +35,17 @@ pub(super) async fn map(
     own: SocketAddr,
     outer: Option<u16>,
     lease: u32,
-) -> Result<Mapping> {
+) -> Result<PortMapping> {
     let description = runtime::timeout(ANSWER, "UPnP", discover(router, own)).await?;
     runtime::unblock(move || {
         // A router may offer several connections, of which one is up.
-        let offered = Service::all(&description)?
+        let offered = UpnpService::all(&description)?
             .into_iter()
             .flat_map(|service| service.outer_address().map(|ip| (ip, service)));
         let (ip, service) = offered
             .min_by_key(|(ip, _)| ip.is_unspecified())
             .ok_or_else(|| Error::unavailable("the router offers no port mapping by UPnP"))?;
-        Ok(Mapping { ip, port: service.forward(own, outer, lease)?, granted: None })
+        Ok(PortMapping { ip, port: service.forward(own, outer, lease)?, granted: None })
     })
     .await
 }
@@ -71,7 +71,7 @@ async fn discover(router: Ipv4Addr, own: SocketAddr) -> Result<Uri> {
 }
 
 /// All calls block.
-struct Service {
+struct UpnpService {
     agent: ureq::Agent,
     kind: String,
     url: String,
@@ -86,8 +86,8 @@ fn text<'a>(within: Node<'a, '_>, name: &str) -> Option<&'a str> {
     Some(within.descendants().find(|node| node.tag_name().name() == name)?.text()?.trim())
 }
 
-impl Service {
-    fn all(description: &Uri) -> Result<Vec<Service>> {
+impl UpnpService {
+    fn all(description: &Uri) -> Result<Vec<UpnpService>> {
         let config = web::config().proxy(None).max_redirects(0).timeout_global(Some(ANSWER)).build();
         let agent = ureq::Agent::with_parts(
             config,
@@ -109,7 +109,7 @@ impl Service {
                 }
                 _ => format!("http://{}/{}", base.authority()?, control.trim_start_matches('/')),
             };
-            Some(Service { agent: agent.clone(), kind: kind.to_owned(), url })
+            Some(UpnpService { agent: agent.clone(), kind: kind.to_owned(), url })
         };
         Ok(document
             .descendants()
@@ -247,7 +247,7 @@ mod tests {
 
     #[test]
     fn two_boards_keep_their_ports_on_a_fussy_router() {
-        let service = Service::all(&fussy_router()).expect("a description").remove(0);
+        let service = UpnpService::all(&fussy_router()).expect("a description").remove(0);
         for [first, second] in [[None, None], [Some(4002), Some(4003)], [None, None]] {
             let forward = |host, outer| {
                 service.forward(([192, 168, 1, host], 4002).into(), outer, 3_600).expect("an answer")

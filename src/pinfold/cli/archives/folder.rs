@@ -15,7 +15,7 @@ use crate::cli::failure::Outcome;
 use cid::Cid;
 use pinfold_base::durable::{make_folder, sync_folder, write_private, write_private_with};
 use pinfold_base::error::{Context as _, Error, Kind, Result};
-use pinfold_ipfs::car::Completeness;
+use pinfold_ipfs::car::CompletenessCheck;
 use pinfold_state::transfer::BackupRotation;
 use pinfold_state::PinMode;
 use std::collections::HashSet;
@@ -65,7 +65,7 @@ fn remove(path: &Path) -> Result<()> {
 }
 
 /// What an archive has, and whether it has anything besides.
-fn examine(cid: Cid, source: &mut dyn Source) -> Result<(Completeness, bool)> {
+fn examine(cid: Cid, source: &mut dyn Source) -> Result<(CompletenessCheck, bool)> {
     let mut archive = Checked::of(cid, source);
     archive.skip().context("reading an archive")?;
     let has_garbage = archive.has_garbage();
@@ -125,7 +125,7 @@ impl Disk<'_> {
         self.inventory.add(name, size(&self.place.join(name))?)
     }
 
-    fn examine_file(&self, archive: Archive) -> Result<(Completeness, bool)> {
+    fn examine_file(&self, archive: Archive) -> Result<(CompletenessCheck, bool)> {
         let mut file = ArchiveFile::at(self.path(archive));
         let found = examine(archive.cid(), &mut file)?;
         file.check().map(|()| found)
@@ -253,7 +253,7 @@ impl Target for Disk<'_> {
         Ok(if rest.dag.is_whole(&cid) { self.promote(cid) } else { Ok(()) }?)
     }
 
-    fn complete(&mut self, cid: Cid, source: &mut dyn Source) -> Outcome<Option<Completeness>> {
+    fn complete(&mut self, cid: Cid, source: &mut dyn Source) -> Outcome<Option<CompletenessCheck>> {
         if !self.partial.contains(&key(&cid)) {
             return Ok(None);
         }

@@ -3,15 +3,15 @@
 use super::source::Source;
 use bytes::{Buf as _, Bytes};
 use cid::Cid;
-use pinfold_ipfs::car::{self, Completeness, Salvage};
+use pinfold_ipfs::car::{self, CompletenessCheck, SalvageReader};
 use pinfold_ipfs::Block;
 use std::io::{self, Read};
 
 pub struct Checked<'a> {
     root: Cid,
     source: &'a mut dyn Source,
-    blocks: Salvage,
-    pub dag: Completeness,
+    blocks: SalvageReader,
+    pub dag: CompletenessCheck,
     /// If only some files are wanted, how many blocks had arrived when this pass over the source began.
     pass: Option<usize>,
     head: Bytes,
@@ -22,16 +22,16 @@ impl<'a> Checked<'a> {
     pub fn of(root: Cid, source: &'a mut dyn Source) -> Checked<'a> {
         Checked {
             head: car::header(&[root]).into(),
-            ..Checked::after(Completeness::of(&[root]), root, source)
+            ..Checked::after(CompletenessCheck::of(&[root]), root, source)
         }
     }
 
     /// Only the sections that another archive lacks, to be appended to it.
-    pub fn after(dag: Completeness, root: Cid, source: &'a mut dyn Source) -> Checked<'a> {
+    pub fn after(dag: CompletenessCheck, root: Cid, source: &'a mut dyn Source) -> Checked<'a> {
         Checked {
             root,
             source,
-            blocks: Salvage::of(&root),
+            blocks: SalvageReader::of(&root),
             dag,
             pass: None,
             head: Bytes::new(),
@@ -45,7 +45,7 @@ impl<'a> Checked<'a> {
         if !source.restart() {
             return Checked::of(root, source);
         }
-        Checked { dag: Completeness::of(files), pass: Some(0), ..Checked::of(root, source) }
+        Checked { dag: CompletenessCheck::of(files), pass: Some(0), ..Checked::of(root, source) }
     }
 
     /// Reads the rest for nothing but what it has.
@@ -65,7 +65,7 @@ impl<'a> Checked<'a> {
                 if self.pass.is_none_or(|before| before == self.dag.blocks()) || !self.source.restart() {
                     break;
                 }
-                (self.pass, self.blocks) = (Some(self.dag.blocks()), Salvage::of(&self.root));
+                (self.pass, self.blocks) = (Some(self.dag.blocks()), SalvageReader::of(&self.root));
                 continue;
             };
             let is_wanted = self.pass.is_none() || self.dag.awaits(&block.cid);

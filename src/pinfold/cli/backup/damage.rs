@@ -6,7 +6,7 @@ use crate::cli::text::plain;
 use cid::Cid;
 use pinfold_base::error::Result;
 use pinfold_cluster::files::SavedContent;
-use pinfold_ipfs::car::Completeness;
+use pinfold_ipfs::car::CompletenessCheck;
 use pinfold_state::tree::Entry;
 use pinfold_state::PinMode;
 use serde::Serialize;
@@ -23,7 +23,7 @@ pub struct Findings {
     /// Those of them that have their root block, which is all that a direct pin needs.
     rooted: HashSet<u64>,
     /// What those archives have whole.
-    parts: Completeness,
+    parts: CompletenessCheck,
 }
 
 /// A file whose content a backup lacks, in whole or in part.
@@ -36,7 +36,7 @@ pub struct AffectedFile {
 
 impl Findings {
     /// Takes in what one archive of a pin has.
-    pub fn add(&mut self, pin: &Cid, dag: Completeness) {
+    pub fn add(&mut self, pin: &Cid, dag: CompletenessCheck) {
         if dag.is_whole(pin) {
             return self.add_whole(pin);
         }

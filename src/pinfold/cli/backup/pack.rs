@@ -13,7 +13,7 @@ use futures::{stream, Stream};
 use pinfold_base::error::{Context as _, Error, Kind, Result};
 use pinfold_base::runtime;
 use pinfold_cluster::backup::{check_format, FORMAT, MAX_PINS};
-use pinfold_ipfs::car::{self, Salvage};
+use pinfold_ipfs::car::{self, SalvageReader};
 use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
 use pinfold_ipfs::unixfs::links_of;
 use pinfold_state::tree::StoredCid;
@@ -82,7 +82,7 @@ pub fn is_pack(name: &str) -> bool {
     id.is_some_and(|id| HEXLOWER.decode(id.as_bytes()).is_ok_and(|id| id.len() == 16))
 }
 
-/// What a reader has, for [`car::Reader`]. Polling it blocks.
+/// What a reader has, for [`car::CarReader`]. Polling it blocks.
 fn pieces(mut from: impl Read) -> impl Stream<Item = Result<Bytes>> + Unpin {
     stream::iter(std::iter::from_fn(move || {
         let mut piece = Vec::new();
@@ -94,7 +94,7 @@ fn pieces(mut from: impl Read) -> impl Stream<Item = Result<Bytes>> + Unpin {
 /// The index, and where the blocks of the first pin begin.
 fn read_index(from: impl Read) -> Result<(Index, usize)> {
     runtime::block_on(async {
-        let mut reader = car::Reader::open(pieces(from)).await?;
+        let mut reader = car::CarReader::open(pieces(from)).await?;
         let block = reader.next().await?.ok_or_else(|| Error::corrupt("it has no index"))?;
         let index: Index =
             serde_json::from_slice(&block.data).map_err(|_| Error::corrupt("it has no index"))?;
@@ -145,7 +145,7 @@ impl Pack {
 
     fn rescue(mut bytes: &[u8], lists: &[&List]) -> Result<Pack> {
         let mut blocks = BTreeMap::new();
-        let mut salvage = Salvage::of(&Cid::default());
+        let mut salvage = SalvageReader::of(&Cid::default());
         while let Some(block) = salvage.next(&mut bytes)? {
             blocks.insert(block.cid, block.data);
         }

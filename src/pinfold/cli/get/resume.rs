@@ -9,7 +9,7 @@ use crate::cli::hashing::cid_of;
 use crate::cli::look::shown;
 use crate::cli::progress::Progress;
 use pinfold_base::input::percent;
-use pinfold_ipfs::unixfs::ImportWish;
+use pinfold_ipfs::unixfs::ImportSettings;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead as _, BufReader, Read as _};
 use std::os::unix::ffi::OsStrExt as _;
@@ -51,16 +51,16 @@ fn compare(new: &Path, local: &Path) -> io::Result<Comparison> {
 
 /// Whether a file has its CID when it is imported in one of the usual ways.
 fn is_intact(path: &Path, file: &OmittedFile) -> io::Result<bool> {
-    let usual = ImportWish {
+    let usual = ImportSettings {
         cid_version: Some(file.cid.version().into()),
         hash: Some(file.cid.hash().code()),
-        ..ImportWish::default()
+        ..ImportSettings::default()
     };
     let other = match usual.cid_version {
-        Some(0) => ImportWish { raw_leaves: Some(true), ..usual.clone() },
-        _ => usual.clone().or(ImportWish::v1_2025()),
+        Some(0) => ImportSettings { raw_leaves: Some(true), ..usual.clone() },
+        _ => usual.clone().or(ImportSettings::v1_2025()),
     };
-    for options in [usual, other].into_iter().flat_map(ImportWish::settle) {
+    for options in [usual, other].into_iter().flat_map(ImportSettings::settle) {
         if cid_of(&File::open(path)?, &options, &Progress::none().counter()).is_ok_and(|cid| cid == file.cid)
         {
             return Ok(true);

@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use pinfold_base::error::Result;
 use pinfold_base::runtime;
 use pinfold_base::types::AddedOutput;
-use pinfold_ipfs::unixfs::{build_directory, Attributes, BlockSink, Entries, ImportOptions, Imported};
+use pinfold_ipfs::unixfs::{build_directory, Attributes, BlockSink, Entries, ImportOptions, ImportedDag};
 use pinfold_ipfs::{car, Block};
 use std::collections::HashMap;
 
@@ -57,7 +57,7 @@ impl Results {
             let cid = cid.ok_or_else(|| {
                 Failure::Transport(format!("the board has sent no valid CID for {:?}", line.name))
             })?;
-            links.add(entry.name.as_ref(), &Imported { cid, dag_size: line.size, file_size: 0 })?;
+            links.add(entry.name.as_ref(), &ImportedDag { cid, dag_size: line.size, file_size: 0 })?;
             list.push(line);
         }
         let done =

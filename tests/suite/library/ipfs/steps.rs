@@ -9,9 +9,9 @@ use libp2p::Multiaddr;
 use pinfold_base::input::content::ContentPath;
 use pinfold_base::{Kind, Result};
 use pinfold_ipfs::unixfs::{
-    self, hash, Attributes, BlockSink, Entries, FileImporter, ImportOptions, Imported,
+    self, hash, Attributes, BlockSink, Entries, FileImporter, ImportOptions, ImportedDag,
 };
-use pinfold_ipfs::{Block, Ipfs, IpfsPin, NodeKind, PinTask, Progress};
+use pinfold_ipfs::{Block, Ipfs, IpfsPin, NodeKind, PinProgress, PinTask};
 use pinfold_state::PinMode;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
@@ -43,7 +43,7 @@ impl<'a> Upload<'a> {
         self.ipfs.put_blocks(std::mem::take(&mut self.blocks)).await
     }
 
-    async fn file(&mut self, content: &[u8]) -> Imported {
+    async fn file(&mut self, content: &[u8]) -> ImportedDag {
         let mut importer = FileImporter::new(ImportOptions::default(), Attributes::default());
         importer.push(content, self).await.expect("push");
         importer.finish(self).await.expect("finish")
@@ -72,7 +72,7 @@ pub async fn add_file(ipfs: &dyn Ipfs, content: &[u8]) -> Cid {
 pub async fn add_folder(ipfs: &dyn Ipfs, seed: u8) -> Cid {
     let options = ImportOptions::default();
     let mut upload = Upload::to(ipfs);
-    let folder = |inside: &[(&str, Imported)]| {
+    let folder = |inside: &[(&str, ImportedDag)]| {
         let mut entries = Entries::default();
         for (name, target) in inside {
             entries.add((*name).into(), target).expect("a name of its own");
@@ -100,7 +100,7 @@ pub fn at(path: &str) -> ContentPath {
     ContentPath::parse(path).expect(path)
 }
 
-pub fn quiet() -> Progress {
+pub fn quiet() -> PinProgress {
     Arc::new(|_| {})
 }
 
@@ -278,7 +278,7 @@ async fn fetch(ipfs: &dyn Ipfs, other: &dyn Ipfs) {
     assert!(ipfs.get_block(&cid, false).await.is_err(), "not here yet");
     let seen = Arc::new(AtomicU64::new(0));
     let count = seen.clone();
-    let progress: Progress = Arc::new(move |n| count.store(n, Ordering::SeqCst));
+    let progress: PinProgress = Arc::new(move |n| count.store(n, Ordering::SeqCst));
     ipfs.pin(request(cid, PinMode::Recursive), progress).await.expect("pinned");
     assert!(seen.load(Ordering::SeqCst) > 0, "progress was told");
     ipfs.get_block(&cid, false).await.expect("here now");

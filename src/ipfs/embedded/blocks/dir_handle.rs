@@ -3,7 +3,7 @@
 //! The path of a folder on an external disk leads somewhere else as soon as the disk is unmounted: to the empty folder
 //! on the SD card that it was mounted over. A block written there would be acknowledged and then hidden, or lost, when
 //! the disk comes back. So the folder is opened once; every segment is opened, made and removed relative to that
-//! handle, which belongs to the disk however it is mounted. [`Held::is_still_there`] tells whether the path leads to it.
+//! handle, which belongs to the disk however it is mounted. [`DirHandle::is_still_there`] tells whether the path leads to it.
 
 use pinfold_base::error::{Context, Result};
 use rustix::fs::{AtFlags, Mode, OFlags};
@@ -15,20 +15,20 @@ use std::path::{Path, PathBuf};
 const MODE: Mode = Mode::from_raw_mode(0o600);
 
 /// A folder, open.
-pub(super) struct Held {
+pub(super) struct DirHandle {
     path: PathBuf,
     dir: File,
     /// Device and inode.
     identity: (u64, u64),
 }
 
-impl Held {
+impl DirHandle {
     /// Opens a folder that exists.
-    pub(super) fn open(path: &Path) -> Result<Held> {
+    pub(super) fn open(path: &Path) -> Result<DirHandle> {
         let doing = || format!("opening the folder {}", path.display());
         let dir = File::open(path).context(doing())?;
         let meta = dir.metadata().context(doing())?;
-        Ok(Held { path: path.to_owned(), dir, identity: (meta.dev(), meta.ino()) })
+        Ok(DirHandle { path: path.to_owned(), dir, identity: (meta.dev(), meta.ino()) })
     }
 
     /// Where it was opened.
@@ -106,7 +106,7 @@ mod tests {
         let tmp = tempfile::tempdir().expect("tempdir");
         let (place, aside) = (tmp.path().join("blocks"), tmp.path().join("aside"));
         std::fs::create_dir(&place).expect("folder");
-        let held = Held::open(&place).expect("held");
+        let held = DirHandle::open(&place).expect("held");
         assert!(held.is_still_there().expect("asked"));
         // As if it was unmounted: the path leads to another folder, which is empty.
         std::fs::rename(&place, &aside).expect("moved");

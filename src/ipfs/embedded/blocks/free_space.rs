@@ -15,7 +15,7 @@ const SMALLEST_PART: u64 = 4;
 const COPIES_LEAVE: u64 = 4;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Writing {
+pub(super) enum WritePurpose {
     Blocks,
     /// Copies of living ones, so that the dead among them can go.
     Copies,
@@ -32,9 +32,9 @@ impl StoreConfig {
 
 impl Shared {
     /// Refuses to write into the reserve.
-    pub(super) fn check_room(&self, needed: u64, what: Writing) -> Result<()> {
+    pub(super) fn check_room(&self, needed: u64, what: WritePurpose) -> Result<()> {
         let (Some(free), reserve) = (self.folder.free(), self.config.reserve) else { return Ok(()) };
-        let kept = if what == Writing::Copies { reserve / COPIES_LEAVE } else { reserve };
+        let kept = if what == WritePurpose::Copies { reserve / COPIES_LEAVE } else { reserve };
         if free >= kept.saturating_add(needed) {
             return Ok(());
         }

@@ -20,7 +20,7 @@ const DAY: i64 = 24 * 3_600;
 /// Less traffic than this is not worth a write to the card.
 const WORTH_SAVING: u64 = 1 << 20;
 
-pub(super) struct Memory {
+pub(super) struct SavedState {
     file: PathBuf,
     state: Mutex<State>,
 }
@@ -44,14 +44,14 @@ fn fingerprint(key: &[u8]) -> u64 {
     Sha256::digest(key).iter().take(8).fold(0, |all, byte| all << 8 | u64::from(*byte))
 }
 
-impl Memory {
+impl SavedState {
     /// Blocks.
-    pub fn load(folder: &Path) -> Memory {
+    pub fn load(folder: &Path) -> SavedState {
         let file = folder.join(FILE);
         let stored = std::fs::read(&file)
             .ok()
             .and_then(|bytes| pinfold_state::store::record::decode(FORMAT, &bytes).ok());
-        Memory { file, state: Mutex::new(stored.unwrap_or_default()) }
+        SavedState { file, state: Mutex::new(stored.unwrap_or_default()) }
     }
 
     /// Blocks.
@@ -115,7 +115,7 @@ mod tests {
     fn records_and_traffic_survive_a_restart_and_end_in_time() {
         let (folder, hour) =
             (tempfile::tempdir().expect("a folder"), |n: i64| Timestamp::from_secs(100 * DAY + n * 3_600));
-        let (first, load) = (Memory::load(folder.path()), || Memory::load(folder.path()));
+        let (first, load) = (SavedState::load(folder.path()), || SavedState::load(folder.path()));
         first.announce(b"key", hour(0));
         assert_eq!([first.sent_today(5, hour(0)), first.sent_today(7, hour(1))], [5, 7]);
         first.save().expect("saved");

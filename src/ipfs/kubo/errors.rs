@@ -27,7 +27,7 @@ pub(super) fn quote(text: &str) -> String {
 
 /// Kubo's error answer.
 #[derive(Deserialize)]
-struct Refusal {
+struct KuboError {
     #[serde(rename = "Message")]
     message: String,
 }
@@ -76,7 +76,7 @@ pub(super) fn refused(
     location: Option<&str>,
     body: &[u8],
 ) -> Error {
-    if let Ok(Refusal { message }) = serde_json::from_slice(body) {
+    if let Ok(KuboError { message }) = serde_json::from_slice(body) {
         return refusal(shown, path, status.as_u16(), &message);
     }
     let why = match (status, location) {

@@ -2,7 +2,7 @@
 //!
 //! The node does not know what is public. Whoever is attached decides that before any CID leaves the board.
 
-use super::node::Fetch;
+use super::node::FetchSession;
 use async_trait::async_trait;
 use bytes::Bytes;
 use cid::Cid;
@@ -22,44 +22,48 @@ const RECHECK: Duration = Duration::from_secs(2);
 
 /// Why blocks are wanted.
 #[derive(Clone)]
-pub enum Purpose {
+pub enum FetchPurpose {
     Read,
     Pin(Arc<crate::PinTask>),
 }
 
-impl Purpose {
+impl FetchPurpose {
     pub fn origins(&self) -> &[Multiaddr] {
         match self {
-            Purpose::Read => &[],
-            Purpose::Pin(task) => &task.providers,
+            FetchPurpose::Read => &[],
+            FetchPurpose::Pin(task) => &task.providers,
         }
     }
 }
 
-pub trait Outside: Send + Sync + 'static {
+pub trait PublicSource: Send + Sync + 'static {
     /// Its fetches fail for what is not public, and once the board has left the network.
-    fn search(self: Arc<Self>, purpose: Purpose) -> Arc<dyn Fetch>;
+    fn search(self: Arc<Self>, purpose: FetchPurpose) -> Arc<dyn FetchSession>;
     /// A block was read, wherever it came from.
     fn was_read(&self, cid: &Cid, block: &Bytes);
     fn was_pinned(&self);
 }
 
-pub(super) type Slot = Arc<RwLock<Option<Arc<dyn Outside>>>>;
+pub(super) type PublicSourceSlot = Arc<RwLock<Option<Arc<dyn PublicSource>>>>;
 
 /// Asks the cluster, and the public network if the cluster does not deliver.
-pub(super) struct Session {
-    inside: Box<dyn Fetch>,
-    slot: Slot,
-    purpose: Purpose,
-    search: Mutex<Option<(Arc<dyn Outside>, Arc<dyn Fetch>)>>,
+pub(super) struct FallbackSession {
+    inside: Box<dyn FetchSession>,
+    slot: PublicSourceSlot,
+    purpose: FetchPurpose,
+    search: Mutex<Option<(Arc<dyn PublicSource>, Arc<dyn FetchSession>)>>,
     /// `None` once the public network has delivered.
     inside_until: Mutex<Option<Instant>>,
 }
 
-impl Session {
-    pub(super) fn new(inside: Box<dyn Fetch>, slot: Slot, purpose: Purpose) -> Session {
-        let delay = if matches!(purpose, Purpose::Read) { READ_DELAY } else { Duration::ZERO };
-        Session {
+impl FallbackSession {
+    pub(super) fn new(
+        inside: Box<dyn FetchSession>,
+        slot: PublicSourceSlot,
+        purpose: FetchPurpose,
+    ) -> FallbackSession {
+        let delay = if matches!(purpose, FetchPurpose::Read) { READ_DELAY } else { Duration::ZERO };
+        FallbackSession {
             inside,
             slot,
             purpose,
@@ -68,7 +72,7 @@ impl Session {
         }
     }
 
-    fn search(&self) -> Option<Arc<dyn Fetch>> {
+    fn search(&self) -> Option<Arc<dyn FetchSession>> {
         let (outside, mut known) = (self.slot.read().clone()?, self.search.lock());
         known.take_if(|(of, _)| !Arc::ptr_eq(of, &outside));
         Some(known.get_or_insert_with(|| (outside.clone(), outside.search(self.purpose.clone()))).1.clone())
@@ -90,7 +94,7 @@ impl Session {
 }
 
 #[async_trait]
-impl Fetch for Session {
+impl FetchSession for FallbackSession {
     async fn fetch(&self, cid: Cid) -> Result<Bytes> {
         let inside = async {
             let block = self.inside.fetch(cid).await?;

@@ -22,7 +22,7 @@ const ASK: Duration = Duration::from_secs(10);
 
 /// The size as it was last told, if it was, and the bytes that came since.
 #[derive(Default)]
-pub(super) struct Room {
+pub(super) struct RepoSpace {
     told: Mutex<Option<(Instant, Option<RepoStat>)>>,
     came: AtomicU64,
 }
@@ -31,7 +31,7 @@ fn is_full(stat: RepoStat, more: u64) -> bool {
     stat.storage_max > 0 && stat.repo_size.saturating_add(more) >= stat.storage_max
 }
 
-impl Room {
+impl RepoSpace {
     /// So many bytes came, or were there.
     pub(super) fn take(&self, bytes: u64) {
         self.came.fetch_add(bytes, Ordering::Relaxed);
