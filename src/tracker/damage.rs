@@ -1,13 +1,13 @@
 //! What the tracker does about damage that the IPFS node reports.
 //!
-//! A damaged copy gets the record [`Achieved::Damaged`]. The node still has its pin, so only a successful repair ends
+//! A damaged copy gets the record [`AttemptOutcome::Damaged`]. The node still has its pin, so only a successful repair ends
 //! that record, and until then the copy counts nowhere.
 
-use super::plan::{self, Achieved, Record};
+use super::plan::{self, AttemptOutcome, TrackerRecord};
 use super::queue::Op;
 use super::rows::TableReader;
 use super::runner::{report, Inner, Tracker};
-use super::scan::Scan;
+use super::scan::ScanKind;
 use cid::Cid;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
@@ -28,14 +28,14 @@ pub(super) const VERIFICATIONS: usize = 4;
 
 /// Blocks found damaged and blocks repaired.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Tally {
+pub struct DamageCounts {
     pub found: u64,
     pub repaired: u64,
 }
 
 #[derive(Default)]
-pub(super) struct Untallied {
-    tally: Mutex<Tally>,
+pub(super) struct UnreportedDamage {
+    tally: Mutex<DamageCounts>,
     grown: Notify,
 }
 
@@ -76,7 +76,7 @@ impl Inner {
             return Ok(());
         }
         log::warn!(target: "pintracker", "{cid}: this copy lacks a block; repairing it");
-        let record = Record::failed(Achieved::Damaged, Timestamp::now(), 0, "fetching it again");
+        let record = TrackerRecord::failed(AttemptOutcome::Damaged, Timestamp::now(), 0, "fetching it again");
         // Under both locks, so that no job ends or starts between the record and the offer.
         let mut running = self.running.lock();
         let mut queue = self.queue.lock();
@@ -90,14 +90,14 @@ impl Inner {
 
     /// Queues the repairs that wait for their back-off: the block that they lacked may be back.
     fn retry_repairs(&self) -> Result<()> {
-        self.for_each_damaged(|key| self.requeue(key, Scan::Everything).map(drop))
+        self.for_each_damaged(|key| self.requeue(key, ScanKind::Everything).map(drop))
     }
 
     /// Reads all records. Blocks.
     fn for_each_damaged(&self, mut visit: impl FnMut(&[u8]) -> Result<()>) -> Result<()> {
         let mut records = TableReader::new(self.store.clone(), Table::Local);
         while let Some((key, value)) = records.next_row()? {
-            if Record::decode(&key, &value)?.is_damaged() {
+            if TrackerRecord::decode(&key, &value)?.is_damaged() {
                 visit(&key)?;
             }
         }
@@ -151,7 +151,7 @@ impl Tracker {
     }
 
     /// What the node has reported since the last call.
-    pub fn take_tally(&self) -> Tally {
+    pub fn take_tally(&self) -> DamageCounts {
         std::mem::take(&mut self.inner.untallied.tally.lock())
     }
 

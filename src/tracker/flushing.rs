@@ -1,7 +1,7 @@
 //! Flushes that many jobs share: of the embedded node, before their records are written, and of the records themselves.
 
 use super::queue::{Job, Op};
-use super::runner::{conclude, log_error, report, Done, Inner};
+use super::runner::{conclude, log_error, report, FinishedJob, Inner};
 use async_trait::async_trait;
 use parking_lot::Mutex;
 use pinfold_base::error::Result;
@@ -25,20 +25,20 @@ const RECORDS_POLL: Duration = Duration::from_millis(250);
 
 /// Jobs that have given up their workers, and end with the node's next flush.
 #[derive(Default)]
-pub(super) struct Staged {
-    jobs: Mutex<Vec<(Job, Done, PendingWrite)>>,
+pub(super) struct StagedJobs {
+    jobs: Mutex<Vec<(Job, FinishedJob, PendingWrite)>>,
     added: Notify,
 }
 
 impl Inner {
-    fn staged(&self, op: Op) -> &Staged {
+    fn staged(&self, op: Op) -> &StagedJobs {
         match op {
             Op::Pin => &self.staged_pins,
             Op::Unpin => &self.staged_unpins,
         }
     }
 
-    pub(super) fn stage(&self, job: Job, done: Done, receipt: PendingWrite) {
+    pub(super) fn stage(&self, job: Job, done: FinishedJob, receipt: PendingWrite) {
         self.queue.lock().stage(&job);
         let staged = self.staged(job.op);
         staged.jobs.lock().push((job, done, receipt));

@@ -1,11 +1,11 @@
 //! No pin is left behind in IPFS by a peer that is killed before it has flushed its record.
 //!
-//! Only what has a record is ever unpinned, so a CID gets the record [`Achieved::Intended`] before IPFS is asked. That usually
+//! Only what has a record is ever unpinned, so a CID gets the record [`AttemptOutcome::Intended`] before IPFS is asked. That usually
 //! needs no flush. While the pin's own row is unflushed, the two reach the disk together, and until then the log has the entry,
 //! from which [`restore_intents`] writes the record again. For older pins, one flush covers all that are waiting.
 
-use super::plan::{self, Achieved, Record};
-use super::queue::{Job, Key, Op, Pending};
+use super::plan::{self, AttemptOutcome, TrackerRecord};
+use super::queue::{Job, Key, Op, PendingOp};
 use super::runner::Inner;
 use libp2p::PeerId;
 use parking_lot::Mutex;
@@ -28,8 +28,8 @@ pub(super) struct Intents {
     unasked: Mutex<HashSet<Key>>,
 }
 
-fn intent() -> Record {
-    Record::failed(Achieved::Intended, Timestamp::now(), 0, "")
+fn intent() -> TrackerRecord {
+    TrackerRecord::failed(AttemptOutcome::Intended, Timestamp::now(), 0, "")
 }
 
 /// Takes the writes of a log entry that `store` has not applied, and records that IPFS may have their pins.
@@ -48,10 +48,10 @@ pub fn restore_intents(store: &dyn StateStore, me: &PeerId, entry: &WriteBatch) 
 
 impl Inner {
     /// Returns the record of a job's CID, once a crash would leave it one.
-    pub(super) async fn record_intent(self: &Arc<Self>, job: &Job) -> Result<Record> {
+    pub(super) async fn record_intent(self: &Arc<Self>, job: &Job) -> Result<TrackerRecord> {
         let (key, record) = (&job.key, self.record_or_intent(job)?);
         let is_durable = || self.store.row_state(Table::Local, key) == RowState::Durable;
-        if record.achieved == Achieved::Intended && !self.is_only_in_log(key)? && !is_durable() {
+        if record.achieved == AttemptOutcome::Intended && !self.is_only_in_log(key)? && !is_durable() {
             let (turn, inner) = (self.intents.flushing.lock_arc().await, self.clone());
             if !is_durable() {
                 runtime::unblock(move || {
@@ -66,7 +66,7 @@ impl Inner {
         Ok(record)
     }
 
-    fn record_or_intent(&self, job: &Job) -> Result<Record> {
+    fn record_or_intent(&self, job: &Job) -> Result<TrackerRecord> {
         let queue = self.queue.lock();
         match self.record(&job.key)? {
             Some(record) => Ok(record),
@@ -112,8 +112,8 @@ impl Inner {
     pub(super) fn withdraw_intent(&self, key: &[u8]) -> Result<()> {
         let mut queue = self.queue.lock();
         let was_unasked = self.intents.unasked.lock().remove(key);
-        let is_waiting = was_unasked && queue.get(key).is_some_and(Pending::is_waiting_pin);
-        if is_waiting && self.record(key)?.is_some_and(|record| record.achieved == Achieved::Intended) {
+        let is_waiting = was_unasked && queue.get(key).is_some_and(PendingOp::is_waiting_pin);
+        if is_waiting && self.record(key)?.is_some_and(|record| record.achieved == AttemptOutcome::Intended) {
             queue.cancel(key);
             self.put_record(key, None)?;
         }

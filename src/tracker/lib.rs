@@ -1,7 +1,7 @@
 //! Makes the local IPFS node agree with the replicated state: a pure plan, a pure queue, a runner.
 //!
 //! [`plan`] says from three facts (pin, whether it belongs here, local record) what is to be done; [`queue`] says
-//! in which order and when again; [`Tracker`] does it; `keeper` decides when everything is compared with IPFS,
+//! in which order and when again; [`Tracker`] does it; `schedule` decides when everything is compared with IPFS,
 //! `presence` knows whether that answers at all, `damage` has damaged copies repaired.
 //!
 //! # Invariants
@@ -16,7 +16,6 @@
 mod damage;
 mod flushing;
 mod intents;
-mod keeper;
 pub mod plan;
 mod presence;
 mod progress;
@@ -24,13 +23,14 @@ pub mod queue;
 mod rows;
 mod runner;
 mod scan;
+mod schedule;
 #[cfg(test)]
 mod scripts;
 #[cfg(test)]
 mod tests;
 
-pub use damage::Tally;
+pub use damage::DamageCounts;
 pub use intents::restore_intents;
 pub use pinfold_base::types::{StatusFilter, TrackerStatus};
-pub use rows::{Row, RowReader, TableReader};
-pub use runner::{Feed, Tracker};
+pub use rows::{RowReader, StatusRow, TableReader};
+pub use runner::{LogFeed, Tracker};

@@ -1,7 +1,7 @@
 //! The plan: what one peer has to do about one CID. Pure.
 //!
 //! Three facts decide: the replicated pin (or none), whether this peer must hold it, and the local
-//! [`Record`] of what was last achieved. There is no other state: a pin that must be here and has no record
+//! [`TrackerRecord`] of what was last achieved. There is no other state: a pin that must be here and has no record
 //! is *queued* by definition, so nothing is forgotten by a restart and a queue may overflow without harm.
 
 use super::TrackerStatus;
@@ -19,7 +19,7 @@ pub const MAX_ERROR_TEXT: usize = 1_000;
 
 /// How the last attempt ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Achieved {
+pub enum AttemptOutcome {
     Recursive,
     /// IPFS holds the one block.
     Direct,
@@ -36,53 +36,54 @@ pub enum Achieved {
 
 /// What this peer last achieved for a CID; kept in [`pinfold_state::store::Table::Local`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Record {
-    pub achieved: Achieved,
+pub struct TrackerRecord {
+    pub achieved: AttemptOutcome,
     pub at: Timestamp,
     /// Attempts since the last success.
     pub attempts: u32,
     pub error: String,
 }
 
-/// Format version of an encoded [`Record`] up to pinfold 0.2.
+/// Format version of an encoded [`TrackerRecord`] up to pinfold 0.2.
 const PLAIN: u8 = 1;
 /// The same with a checksum behind it: the digest does not cover what is this peer's alone.
 const SUMMED: u8 = 2;
 
-impl Record {
+impl TrackerRecord {
     pub fn pinned(mode: PinMode, at: Timestamp) -> Self {
-        let achieved = if mode == PinMode::Direct { Achieved::Direct } else { Achieved::Recursive };
-        Record { achieved, at, attempts: 0, error: String::new() }
+        let achieved =
+            if mode == PinMode::Direct { AttemptOutcome::Direct } else { AttemptOutcome::Recursive };
+        TrackerRecord { achieved, at, attempts: 0, error: String::new() }
     }
 
     /// A failure; the text is cut to [`MAX_ERROR_TEXT`].
-    pub fn failed(achieved: Achieved, at: Timestamp, attempts: u32, error: &str) -> Self {
+    pub fn failed(achieved: AttemptOutcome, at: Timestamp, attempts: u32, error: &str) -> Self {
         let mut end = error.len().min(MAX_ERROR_TEXT);
         while !error.is_char_boundary(end) {
             end -= 1;
         }
-        Record { achieved, at, attempts, error: error[..end].to_string() }
+        TrackerRecord { achieved, at, attempts, error: error[..end].to_string() }
     }
 
     /// Whether IPFS holds it, as far as we know.
     pub fn is_held(&self) -> bool {
-        matches!(self.achieved, Achieved::Recursive | Achieved::Direct)
+        matches!(self.achieved, AttemptOutcome::Recursive | AttemptOutcome::Direct)
     }
 
     pub fn is_damaged(&self) -> bool {
-        self.achieved == Achieved::Damaged
+        self.achieved == AttemptOutcome::Damaged
     }
 
     /// Whether IPFS, having the CID pinned like this, holds at least what the record says.
     pub fn agrees(&self, state: IpfsPin) -> bool {
         match self.achieved {
-            Achieved::Recursive => state == IpfsPin::Recursive,
-            Achieved::Direct => state != IpfsPin::Unpinned,
-            Achieved::PinFailed
-            | Achieved::UnpinFailed
-            | Achieved::Missing
-            | Achieved::Damaged
-            | Achieved::Intended => true,
+            AttemptOutcome::Recursive => state == IpfsPin::Recursive,
+            AttemptOutcome::Direct => state != IpfsPin::Unpinned,
+            AttemptOutcome::PinFailed
+            | AttemptOutcome::UnpinFailed
+            | AttemptOutcome::Missing
+            | AttemptOutcome::Damaged
+            | AttemptOutcome::Intended => true,
         }
     }
 
@@ -108,16 +109,17 @@ pub enum Action {
     Unpin,
 }
 
-pub fn decide(pin: Option<&Pin>, me: &PeerId, record: Option<&Record>) -> Action {
+pub fn decide(pin: Option<&Pin>, me: &PeerId, record: Option<&TrackerRecord>) -> Action {
     let here = pin.is_some_and(|p| is_here(p, me));
     match (here, record) {
         (true, Some(r))
-            if r.achieved == Achieved::Recursive && pin.is_some_and(|p| p.mode == PinMode::Recursive) =>
+            if r.achieved == AttemptOutcome::Recursive
+                && pin.is_some_and(|p| p.mode == PinMode::Recursive) =>
         {
             Action::Nothing
         }
         (true, Some(r))
-            if r.achieved == Achieved::Direct && pin.is_some_and(|p| p.mode == PinMode::Direct) =>
+            if r.achieved == AttemptOutcome::Direct && pin.is_some_and(|p| p.mode == PinMode::Direct) =>
         {
             Action::Nothing
         }
@@ -131,11 +133,13 @@ pub fn decide(pin: Option<&Pin>, me: &PeerId, record: Option<&Record>) -> Action
 
 /// Whether IPFS, having a CID pinned like this, has what a pin of this mode asks for, so that it need not be told. More
 /// than a direct pin is left as it is, for somebody else may want it; what we pinned recursively ourselves is not.
-pub fn covers(state: IpfsPin, mode: PinMode, record: Option<&Record>) -> bool {
+pub fn covers(state: IpfsPin, mode: PinMode, record: Option<&TrackerRecord>) -> bool {
     match (mode, state) {
-        _ if record.is_some_and(Record::is_damaged) => false,
+        _ if record.is_some_and(TrackerRecord::is_damaged) => false,
         (PinMode::Recursive, IpfsPin::Recursive) | (PinMode::Direct, IpfsPin::Direct) => true,
-        (PinMode::Direct, IpfsPin::Recursive) => record.is_none_or(|r| r.achieved != Achieved::Recursive),
+        (PinMode::Direct, IpfsPin::Recursive) => {
+            record.is_none_or(|r| r.achieved != AttemptOutcome::Recursive)
+        }
         (_, IpfsPin::Unpinned) | (PinMode::Recursive, IpfsPin::Direct) => false,
     }
 }
@@ -155,7 +159,7 @@ pub enum Correction {
 pub fn correct(
     pin: Option<&Pin>,
     me: &PeerId,
-    record: Option<&Record>,
+    record: Option<&TrackerRecord>,
     state: IpfsPin,
 ) -> Option<Correction> {
     let record = record?;
@@ -163,15 +167,17 @@ pub fn correct(
         return Some(Correction::Missing);
     }
     match (pin.filter(|p| is_here(p, me)), record.achieved, state) {
-        (Some(p), Achieved::PinFailed | Achieved::Missing, IpfsPin::Recursive)
+        (Some(p), AttemptOutcome::PinFailed | AttemptOutcome::Missing, IpfsPin::Recursive)
             if p.mode == PinMode::Recursive =>
         {
             Some(Correction::Held(PinMode::Recursive))
         }
-        (Some(p), Achieved::PinFailed | Achieved::Missing, IpfsPin::Direct) if p.mode == PinMode::Direct => {
+        (Some(p), AttemptOutcome::PinFailed | AttemptOutcome::Missing, IpfsPin::Direct)
+            if p.mode == PinMode::Direct =>
+        {
             Some(Correction::Held(PinMode::Direct))
         }
-        (None, Achieved::UnpinFailed, IpfsPin::Unpinned) => Some(Correction::Gone),
+        (None, AttemptOutcome::UnpinFailed, IpfsPin::Unpinned) => Some(Correction::Gone),
         _ => None,
     }
 }
@@ -182,25 +188,27 @@ pub fn is_here(pin: &Pin, me: &PeerId) -> bool {
 }
 
 /// The status to show when no operation is queued or running for the CID.
-pub fn settled_status(pin: Option<&Pin>, me: &PeerId, record: Option<&Record>) -> TrackerStatus {
+pub fn settled_status(pin: Option<&Pin>, me: &PeerId, record: Option<&TrackerRecord>) -> TrackerStatus {
     match (pin, record) {
-        (None, Some(r)) if r.achieved == Achieved::UnpinFailed => TrackerStatus::UnpinError,
+        (None, Some(r)) if r.achieved == AttemptOutcome::UnpinFailed => TrackerStatus::UnpinError,
         (None, Some(_)) => TrackerStatus::UnpinQueued,
         (None, None) => TrackerStatus::Unpinned,
         (Some(p), _) if p.kind == PinType::Meta => TrackerStatus::Sharded,
         (Some(p), record) if !is_here(p, me) => match record {
-            Some(r) if r.achieved == Achieved::UnpinFailed => TrackerStatus::UnpinError,
+            Some(r) if r.achieved == AttemptOutcome::UnpinFailed => TrackerStatus::UnpinError,
             _ => TrackerStatus::Remote,
         },
         (Some(_), None) => TrackerStatus::PinQueued,
         (Some(_), Some(r)) => match r.achieved {
-            Achieved::PinFailed | Achieved::Damaged => TrackerStatus::PinError,
-            Achieved::UnpinFailed | Achieved::Intended => TrackerStatus::PinQueued,
-            Achieved::Missing => TrackerStatus::UnexpectedlyUnpinned,
-            Achieved::Recursive | Achieved::Direct if decide(pin, me, record) == Action::Nothing => {
+            AttemptOutcome::PinFailed | AttemptOutcome::Damaged => TrackerStatus::PinError,
+            AttemptOutcome::UnpinFailed | AttemptOutcome::Intended => TrackerStatus::PinQueued,
+            AttemptOutcome::Missing => TrackerStatus::UnexpectedlyUnpinned,
+            AttemptOutcome::Recursive | AttemptOutcome::Direct
+                if decide(pin, me, record) == Action::Nothing =>
+            {
                 TrackerStatus::Pinned
             }
-            Achieved::Recursive | Achieved::Direct => TrackerStatus::PinQueued,
+            AttemptOutcome::Recursive | AttemptOutcome::Direct => TrackerStatus::PinQueued,
         },
     }
 }

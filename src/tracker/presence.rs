@@ -20,19 +20,19 @@ const ANSWER_AGAIN: Duration = Duration::from_secs(1);
 
 /// A node that does not answer.
 #[derive(Clone, Debug)]
-pub(super) struct Silence {
+pub(super) struct Outage {
     pub(super) since: Timestamp,
     /// What came instead of an answer.
     cause: String,
 }
 
-impl Silence {
-    pub(super) fn begins(error: &Error) -> Silence {
-        Silence { since: Timestamp::now(), cause: error.message().to_owned() }
+impl Outage {
+    pub(super) fn begins(error: &Error) -> Outage {
+        Outage { since: Timestamp::now(), cause: error.message().to_owned() }
     }
 }
 
-impl fmt::Display for Silence {
+impl fmt::Display for Outage {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} (since {} UTC)", self.cause, self.since.plain())
     }
@@ -40,22 +40,22 @@ impl fmt::Display for Silence {
 
 #[derive(Default)]
 struct State {
-    silence: Option<Silence>,
+    silence: Option<Outage>,
     /// The keeper looks for the node again and again, and will say when it is back.
     looked_for: bool,
 }
 
 /// What is known of the node.
 #[derive(Default)]
-pub(super) struct Presence {
+pub(super) struct NodePresence {
     state: Mutex<State>,
     /// Rung when the node fell silent without the keeper's noticing.
     notify: Notify,
 }
 
-impl Presence {
+impl NodePresence {
     /// Since when it does not answer, and why.
-    pub(super) fn silence(&self) -> Option<Silence> {
+    pub(super) fn silence(&self) -> Option<Outage> {
         self.state.lock().silence.clone()
     }
 
@@ -67,7 +67,7 @@ impl Presence {
     pub(super) fn is_looked_for(&self, error: &Error) {
         let mut state = self.state.lock();
         state.looked_for = true;
-        state.silence.get_or_insert_with(|| Silence::begins(error));
+        state.silence.get_or_insert_with(|| Outage::begins(error));
     }
 
     /// Returns when somebody else than the keeper found that it does not answer.
@@ -92,7 +92,7 @@ impl Tracker {
         match asked {
             Ok(()) => inner.presence.answers(),
             Err(error) => {
-                inner.presence.state.lock().silence.get_or_insert_with(|| Silence::begins(&error));
+                inner.presence.state.lock().silence.get_or_insert_with(|| Outage::begins(&error));
                 inner.presence.notify.notify();
             }
         }

@@ -3,7 +3,7 @@
 //! A number per running pin, gone with it. Nothing here is kept or replicated: what a pin has achieved is in its record.
 
 use super::queue::Key;
-use super::rows::Row;
+use super::rows::StatusRow;
 use super::runner::Tracker;
 use cid::Cid;
 use parking_lot::Mutex;
@@ -15,20 +15,20 @@ use std::sync::Arc;
 
 /// Blocks reached, by running pin. As large as the number of workers.
 #[derive(Clone, Default)]
-pub(super) struct Board(Arc<Mutex<HashMap<Key, Arc<AtomicU64>>>>);
+pub(super) struct ProgressTable(Arc<Mutex<HashMap<Key, Arc<AtomicU64>>>>);
 
 /// A running pin on the board; dropping it takes the pin off.
-pub(super) struct Entry {
-    board: Board,
+pub(super) struct ProgressGuard {
+    board: ProgressTable,
     key: Key,
     blocks: Arc<AtomicU64>,
 }
 
-impl Board {
-    pub(super) fn begin(&self, key: &Key) -> Entry {
+impl ProgressTable {
+    pub(super) fn begin(&self, key: &Key) -> ProgressGuard {
         let blocks = Arc::new(AtomicU64::new(0));
         self.0.lock().insert(key.clone(), blocks.clone());
-        Entry { board: self.clone(), key: key.clone(), blocks }
+        ProgressGuard { board: self.clone(), key: key.clone(), blocks }
     }
 
     fn read(&self, key: &[u8]) -> u64 {
@@ -36,7 +36,7 @@ impl Board {
     }
 }
 
-impl Entry {
+impl ProgressGuard {
     /// Where the pin tells how far it is.
     pub(super) fn report(&self) -> PinProgress {
         let blocks = self.blocks.clone();
@@ -44,7 +44,7 @@ impl Entry {
     }
 }
 
-impl Drop for Entry {
+impl Drop for ProgressGuard {
     fn drop(&mut self) {
         let mut board = self.board.0.lock();
         // A newer attempt at the same CID may have taken the place.
@@ -57,7 +57,7 @@ impl Drop for Entry {
 impl Tracker {
     /// The status of a CID as this peer remembers it, without asking IPFS, and the blocks that a running pin has
     /// reached: cheap enough to be asked twice a second.
-    pub fn glance(&self, cid: &Cid) -> Result<(Row, u64)> {
+    pub fn glance(&self, cid: &Cid) -> Result<(StatusRow, u64)> {
         let key = cid::key(cid);
         let blocks = self.inner.board.read(&key);
         Ok((self.inner.row_of(key)?.0, blocks))
@@ -70,7 +70,7 @@ mod tests {
 
     #[test]
     fn an_outdated_attempt_does_not_take_the_new_one_off_the_board() {
-        let board = Board::default();
+        let board = ProgressTable::default();
         let key: Key = vec![1];
         let old = board.begin(&key);
         old.report()(7);

@@ -56,7 +56,7 @@ pub enum Op {
 
 /// Where an operation stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Pending {
+pub struct PendingOp {
     pub op: Op,
     pub running: bool,
     pub priority: bool,
@@ -74,7 +74,7 @@ pub struct Pending {
     pub staged: bool,
 }
 
-impl Pending {
+impl PendingOp {
     /// Whether it is a pin that nobody has begun with.
     pub fn is_waiting_pin(&self) -> bool {
         self.op == Op::Pin && !self.running && !self.settling
@@ -83,7 +83,7 @@ impl Pending {
 
 /// How much a queue holds and runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Limits {
+pub struct QueueLimits {
     /// Pins at the same time.
     pub pins: usize,
     /// Unpins at the same time.
@@ -94,7 +94,7 @@ pub struct Limits {
 
 /// What becomes of a running pin that makes no progress.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Stall {
+pub enum StallAction {
     /// It goes on in its place: nobody waits for it, or it is parked already.
     Stays,
     /// It goes on beside the workers.
@@ -109,13 +109,13 @@ pub struct Job {
     pub op: Op,
     /// Attempt, from 1.
     pub attempt: u32,
-    /// See [`Pending::ticket`].
+    /// See [`PendingOp::ticket`].
     pub ticket: u64,
 }
 
 /// How the good end of a job counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum JobOutcome {
     /// A newer operation replaced it: it means nothing.
     Outdated,
     Done,
@@ -124,17 +124,17 @@ pub enum End {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Offer {
+pub enum EnqueueResult {
     Queued,
     /// No room: it will be found by a later scan, a repeated attempt when its retry is due.
     Full,
 }
 
 #[derive(Debug)]
-pub struct Queue {
-    limits: Limits,
-    pending: HashMap<Key, Pending>,
-    lines: Lines,
+pub struct JobQueue {
+    limits: QueueLimits,
+    pending: HashMap<Key, PendingOp>,
+    lines: PriorityQueues,
     /// Parked pins, those parked for longest first; with stale entries.
     parked: VecDeque<(Key, u64)>,
     retries: BTreeSet<(u64, Key)>,
@@ -144,26 +144,26 @@ pub struct Queue {
     /// What settles, by the time of the next look; with stale entries.
     looks: BTreeSet<(u64, Key, u64)>,
     next_ticket: u64,
-    counts: Counts,
+    counts: JobCounts,
     /// Pins handed out so far, for [`RETRY_SHARE`].
     handed_out: u64,
     overflowed: bool,
 }
 
 /// CIDs with the ticket they had when they joined the line; those with another ticket by now are stale.
-type Line = VecDeque<(Key, u64)>;
+type Fifo = VecDeque<(Key, u64)>;
 
 #[derive(Debug, Default)]
-struct Lines {
-    priority: Line,
-    normal: Line,
-    priority_again: Line,
-    again: Line,
-    unpins: Line,
+struct PriorityQueues {
+    priority: Fifo,
+    normal: Fifo,
+    priority_again: Fifo,
+    again: Fifo,
+    unpins: Fifo,
 }
 
 #[derive(Debug, Default)]
-struct Counts {
+struct JobCounts {
     running_pins: usize,
     running_unpins: usize,
     parked: usize,
@@ -173,9 +173,9 @@ struct Counts {
     again: usize,
 }
 
-impl Counts {
+impl JobCounts {
     /// The counter that a pending operation counts in.
-    fn of(&mut self, p: &Pending) -> Option<&mut usize> {
+    fn of(&mut self, p: &PendingOp) -> Option<&mut usize> {
         match (p.op, p.running) {
             _ if p.settling || p.staged => None,
             (Op::Pin, true) if p.parked => Some(&mut self.parked),
@@ -187,51 +187,51 @@ impl Counts {
         }
     }
 
-    fn add(&mut self, p: &Pending) {
+    fn add(&mut self, p: &PendingOp) {
         if let Some(n) = self.of(p) {
             *n += 1;
         }
     }
 
-    fn remove(&mut self, p: &Pending) {
+    fn remove(&mut self, p: &PendingOp) {
         if let Some(n) = self.of(p) {
             *n -= 1;
         }
     }
 }
 
-impl Queue {
-    pub fn new(limits: Limits) -> Self {
-        let limits = Limits {
+impl JobQueue {
+    pub fn new(limits: QueueLimits) -> Self {
+        let limits = QueueLimits {
             pins: limits.pins.clamp(1, MAX_WORKERS),
             unpins: limits.unpins.max(1),
             queued: limits.queued.clamp(1, MAX_QUEUED),
         };
-        Queue {
+        JobQueue {
             limits,
             pending: HashMap::new(),
-            lines: Lines::default(),
+            lines: PriorityQueues::default(),
             parked: VecDeque::new(),
             retries: BTreeSet::new(),
             due: HashMap::new(),
             given_up: HashMap::new(),
             looks: BTreeSet::new(),
             next_ticket: 1,
-            counts: Counts::default(),
+            counts: JobCounts::default(),
             handed_out: 0,
             overflowed: false,
         }
     }
 
     /// Queues an operation, replacing whatever was known of the CID. Where there is no room, a retry stays planned.
-    pub fn offer(&mut self, key: Key, op: Op, priority: bool, attempt: u32, now: u64) -> Offer {
+    pub fn offer(&mut self, key: Key, op: Op, priority: bool, attempt: u32, now: u64) -> EnqueueResult {
         if !self.pending.contains_key(&key) {
             if attempt > 1 && self.pending.len() >= self.limits.queued.div_ceil(RETRYING_SHARE) {
-                return Offer::Full;
+                return EnqueueResult::Full;
             }
             if self.pending.len() >= self.limits.queued {
                 self.overflowed = true;
-                return Offer::Full;
+                return EnqueueResult::Full;
             }
         }
         // The same once more does no harm, whenever it ends.
@@ -241,7 +241,7 @@ impl Queue {
         self.cancel(&key);
         let ticket = self.next_ticket;
         self.next_ticket += 1;
-        let pending = Pending {
+        let pending = PendingOp {
             op,
             running: false,
             priority,
@@ -263,7 +263,7 @@ impl Queue {
         };
         line.push_back((key, ticket));
         Self::sweep(line, &self.pending, 2 * MAX_QUEUED);
-        Offer::Queued
+        EnqueueResult::Queued
     }
 
     /// Forgets a CID: what waits is dropped, what runs is cancelled.
@@ -286,7 +286,7 @@ impl Queue {
             return None;
         }
         let parking_full = self.is_parking_full();
-        let Lines { priority, normal, priority_again, again, .. } = &mut self.lines;
+        let PriorityQueues { priority, normal, priority_again, again, .. } = &mut self.lines;
         // A later attempt is likely to stall again, and must not keep the worker then.
         let turn = if parking_full { 1 } else { (self.handed_out + 1) % RETRY_SHARE };
         let order = match turn {
@@ -304,11 +304,11 @@ impl Queue {
     }
 
     /// A running pin has made no progress for a while: when others wait, it gives up its worker.
-    pub fn stall(&mut self, job: &Job, now: u64) -> Stall {
+    pub fn stall(&mut self, job: &Job, now: u64) -> StallAction {
         let full = self.is_parking_full();
         // For what failed before nobody has to end: it has waited, it can wait.
         if self.waiting_pins() == 0 || full && (self.counts.fresh == 0 || !self.is_oldest_due(now)) {
-            return Stall::Stays;
+            return StallAction::Stays;
         }
         match self.pending.get_mut(&job.key) {
             Some(p) if p.ticket == job.ticket && p.running && !p.parked => {
@@ -316,19 +316,19 @@ impl Queue {
                 p.parked = true;
                 self.counts.add(p);
             }
-            _ => return Stall::Stays,
+            _ => return StallAction::Stays,
         }
         self.parked.push_back((job.key.clone(), job.ticket));
         Self::sweep(&mut self.parked, &self.pending, 2 * MAX_PARKED);
         if !full {
-            return Stall::Parked;
+            return StallAction::Parked;
         }
         while let Some((key, ticket)) = self.parked.pop_front() {
             if let Some(p) = self.pending.get(&key).filter(|p| p.ticket == ticket && p.parked) {
-                return Stall::InsteadOf(Job { key, op: p.op, attempt: p.attempt, ticket });
+                return StallAction::InsteadOf(Job { key, op: p.op, attempt: p.attempt, ticket });
             }
         }
-        Stall::Parked
+        StallAction::Parked
     }
 
     fn is_parking_full(&self) -> bool {
@@ -356,13 +356,13 @@ impl Queue {
     }
 
     /// Drops stale entries once a line is longer than it can be without them.
-    fn sweep(line: &mut Line, pending: &HashMap<Key, Pending>, most: usize) {
+    fn sweep(line: &mut Fifo, pending: &HashMap<Key, PendingOp>, most: usize) {
         if line.len() > most {
             line.retain(|(key, ticket)| pending.get(key).is_some_and(|p| p.ticket == *ticket));
         }
     }
 
-    fn next(line: &mut Line, pending: &mut HashMap<Key, Pending>, now: u64) -> Option<Job> {
+    fn next(line: &mut Fifo, pending: &mut HashMap<Key, PendingOp>, now: u64) -> Option<Job> {
         while let Some((key, ticket)) = line.pop_front() {
             if let Some(p) = pending.get_mut(&key) {
                 if p.ticket == ticket && !p.running {
@@ -410,14 +410,14 @@ impl Queue {
     }
 
     /// A job ended well, or IPFS is as it left it. Frees its worker.
-    pub fn settle(&mut self, job: &Job, now: u64) -> End {
+    pub fn settle(&mut self, job: &Job, now: u64) -> JobOutcome {
         if !self.is_current(job) {
-            return End::Outdated;
+            return JobOutcome::Outdated;
         }
         if !self.is_doubtful(&job.key, now) {
             self.given_up.remove(&job.key);
             self.cancel(&job.key);
-            return End::Done;
+            return JobOutcome::Done;
         }
         let given_up = self.given_up.get(&job.key).copied().unwrap_or(now);
         let age = (2 * now.saturating_sub(given_up)).clamp(LOOK_FIRST_MS, AFTERMATH_MS);
@@ -428,7 +428,7 @@ impl Queue {
             (p.running, p.parked, p.settling) = (false, false, true);
         }
         self.looks.insert((at, job.key.clone(), job.ticket));
-        End::Settles(at)
+        JobOutcome::Settles(at)
     }
 
     /// Something that settles and is to be looked at now.
@@ -485,7 +485,7 @@ impl Queue {
     }
 
     /// Where a CID stands, if it waits or runs.
-    pub fn get(&self, key: &[u8]) -> Option<&Pending> {
+    pub fn get(&self, key: &[u8]) -> Option<&PendingOp> {
         self.pending.get(key)
     }
 

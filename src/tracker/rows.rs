@@ -3,9 +3,9 @@
 //! The rows of a peer are a merge of two sorted tables (pins, local records) and the queue. Every peer
 //! sends its rows in the same order, so that a global status is a merge of streams and never a map.
 
-use super::plan::{self, Record};
-use super::presence::{Presence, Silence};
-use super::queue::{Op, Pending, Queue};
+use super::plan::{self, TrackerRecord};
+use super::presence::{NodePresence, Outage};
+use super::queue::{JobQueue, Op, PendingOp};
 use libp2p::PeerId;
 use parking_lot::Mutex;
 use pinfold_base::clock::Timestamp;
@@ -26,7 +26,7 @@ const LOOKS_PER_PAGE: usize = 20_000;
 
 /// One status of one peer, as it travels between peers.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub struct Row {
+pub struct StatusRow {
     /// CID bytes.
     #[serde(with = "pinfold_state::store::record::run")]
     pub key: Vec<u8>,
@@ -81,20 +81,20 @@ pub struct RowReader {
     me: PeerId,
     pins: TableReader,
     records: TableReader,
-    queue: Arc<Mutex<Queue>>,
+    queue: Arc<Mutex<JobQueue>>,
     filter: StatusFilter,
     ipfs: Arc<dyn Ipfs>,
-    presence: Arc<Presence>,
+    presence: Arc<NodePresence>,
 }
 
 impl RowReader {
     pub(super) fn new(
         me: PeerId,
         store: Arc<dyn StateStore>,
-        queue: Arc<Mutex<Queue>>,
+        queue: Arc<Mutex<JobQueue>>,
         filter: StatusFilter,
         ipfs: Arc<dyn Ipfs>,
-        presence: Arc<Presence>,
+        presence: Arc<NodePresence>,
     ) -> Self {
         RowReader {
             me,
@@ -109,7 +109,7 @@ impl RowReader {
 
     /// At most `limit` rows that pass the filter, fewer or none when few pass ([`LOOKS_PER_PAGE`]); `None` at the
     /// end. Rows of pins that other peers hold are left out: the asking peer knows them from the state.
-    pub fn next_page(&mut self, limit: usize) -> Result<Option<Vec<Row>>> {
+    pub fn next_page(&mut self, limit: usize) -> Result<Option<Vec<StatusRow>>> {
         let mut rows = Vec::new();
         let mut looks = 0;
         let (away, silence) = (self.ipfs.away(), self.presence.silence());
@@ -126,7 +126,7 @@ impl RowReader {
             };
             let record = match record_key {
                 Some(k) if k == key => {
-                    self.records.next_row()?.map(|(k, v)| Record::decode(&k, &v)).transpose()?
+                    self.records.next_row()?.map(|(k, v)| TrackerRecord::decode(&k, &v)).transpose()?
                 }
                 _ => None,
             };
@@ -143,10 +143,10 @@ impl RowReader {
     }
 }
 
-impl Row {
+impl StatusRow {
     /// The same while the node and all that it holds are out of reach: nothing is pinned that cannot be read, and why
     /// it cannot is the node's cause. What is recorded stays as it is.
-    pub(super) fn while_away(mut self, away: Option<&StoreUnavailable>) -> Row {
+    pub(super) fn while_away(mut self, away: Option<&StoreUnavailable>) -> StatusRow {
         if let Some(away) = away {
             use TrackerStatus::{PinError, PinQueued, Pinned, Pinning, UnexpectedlyUnpinned};
             if matches!(self.status, Pinned | Pinning | PinQueued | PinError | UnexpectedlyUnpinned) {
@@ -157,7 +157,7 @@ impl Row {
     }
 
     /// The same while the node does not answer: whether it has what it had cannot be known.
-    pub(super) fn while_silent(mut self, silence: Option<&Silence>) -> Row {
+    pub(super) fn while_silent(mut self, silence: Option<&Outage>) -> StatusRow {
         if let Some(silence) = silence {
             if matches!(self.status, TrackerStatus::Pinned | TrackerStatus::UnexpectedlyUnpinned) {
                 (self.status, self.error, self.at) =
@@ -168,7 +168,7 @@ impl Row {
     }
 }
 
-fn error_of(record: &Record) -> String {
+fn error_of(record: &TrackerRecord) -> String {
     if record.is_damaged() {
         return format!("a block of this copy is damaged or missing: {}", record.error);
     }
@@ -180,20 +180,20 @@ pub(super) fn row(
     key: Vec<u8>,
     pin: Option<&Pin>,
     me: &PeerId,
-    record: Option<&Record>,
-    pending: Option<&Pending>,
-) -> Row {
+    record: Option<&TrackerRecord>,
+    pending: Option<&PendingOp>,
+) -> StatusRow {
     let settled = plan::settled_status(pin, me, record);
     let status = match pending {
         // As IPFS had it when it was last asked; the record of an unpin stays until that is certain.
-        Some(Pending { op: Op::Unpin, settling: true, .. }) => plan::settled_status(pin, me, None),
-        Some(Pending { settling: true, .. }) => settled,
+        Some(PendingOp { op: Op::Unpin, settling: true, .. }) => plan::settled_status(pin, me, None),
+        Some(PendingOp { settling: true, .. }) => settled,
         // A repair must not look like a new pin that is on its way.
-        Some(Pending { op: Op::Pin, .. }) if record.is_some_and(Record::is_damaged) => settled,
-        Some(Pending { op: Op::Pin, running: true, .. }) => TrackerStatus::Pinning,
-        Some(Pending { op: Op::Pin, .. }) => TrackerStatus::PinQueued,
-        Some(Pending { op: Op::Unpin, running: true, .. }) => TrackerStatus::Unpinning,
-        Some(Pending { op: Op::Unpin, .. }) => TrackerStatus::UnpinQueued,
+        Some(PendingOp { op: Op::Pin, .. }) if record.is_some_and(TrackerRecord::is_damaged) => settled,
+        Some(PendingOp { op: Op::Pin, running: true, .. }) => TrackerStatus::Pinning,
+        Some(PendingOp { op: Op::Pin, .. }) => TrackerStatus::PinQueued,
+        Some(PendingOp { op: Op::Unpin, running: true, .. }) => TrackerStatus::Unpinning,
+        Some(PendingOp { op: Op::Unpin, .. }) => TrackerStatus::UnpinQueued,
         None => settled,
     };
     let pending = pending.filter(|p| !p.settling);
@@ -203,7 +203,7 @@ pub(super) fn row(
         (TrackerStatus::PinQueued | TrackerStatus::Pinning, Some(pin), _) => pin.timestamp,
         _ => Timestamp::now(),
     };
-    Row {
+    StatusRow {
         key,
         status,
         at,

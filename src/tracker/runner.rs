@@ -10,16 +10,16 @@
 //! thread changes per row cost more than the row. Scans go through the blocking pool. Local records alone do not
 //! move Raft's applied mark, so nobody else would flush them: a worker in [`flushing`] does.
 
-use super::damage::{self, Untallied};
-use super::flushing::{self, RecordFlush, Staged};
+use super::damage::{self, UnreportedDamage};
+use super::flushing::{self, RecordFlush, StagedJobs};
 use super::intents::Intents;
-use super::keeper::{IpfsComparison, StateComparison};
-use super::plan::{self, Achieved, Action, Correction, Record};
-use super::presence::{Presence, Silence};
-use super::progress::Board;
-use super::queue::{End, Job, Key, Limits, Offer, Op, Pending, Queue, Stall};
-use super::rows::{row, Row, RowReader};
-use super::scan::{self, Scan, Spot};
+use super::plan::{self, Action, AttemptOutcome, Correction, TrackerRecord};
+use super::presence::{NodePresence, Outage};
+use super::progress::ProgressTable;
+use super::queue::{EnqueueResult, Job, JobOutcome, JobQueue, Key, Op, PendingOp, QueueLimits, StallAction};
+use super::rows::{row, RowReader, StatusRow};
+use super::scan::{self, ScanCursor, ScanKind};
+use super::schedule::{IpfsComparison, StateComparison};
 use cid::Cid;
 use libp2p::PeerId;
 use parking_lot::Mutex;
@@ -64,7 +64,7 @@ const SHORTEST_WAIT: Duration = Duration::from_millis(10);
 const UNPIN_WORKERS: usize = 2;
 
 /// The log, as the tracker follows it.
-pub struct Feed {
+pub struct LogFeed {
     pub events: async_channel::Receiver<Event>,
     /// Its last entry when the peer started.
     pub log_end: Applied,
@@ -82,8 +82,8 @@ pub(super) struct Inner {
     pub(super) cluster: ClusterConfig,
     pub(super) ipfs: Arc<dyn Ipfs>,
     pub(super) store: Arc<dyn StateStore>,
-    pub(super) queue: Arc<Mutex<Queue>>,
-    pub(super) presence: Arc<Presence>,
+    pub(super) queue: Arc<Mutex<JobQueue>>,
+    pub(super) presence: Arc<NodePresence>,
     /// Running jobs with their tickets.
     pub(super) running: Mutex<HashMap<Key, (u64, smol::Task<()>)>>,
     tasks: Mutex<Vec<smol::Task<()>>>,
@@ -94,7 +94,7 @@ pub(super) struct Inner {
     /// When pins began to come in by the hundreds, and when they last did.
     flood: Mutex<Option<(Instant, Instant)>>,
     /// How far running pins are.
-    pub(super) board: Board,
+    pub(super) board: ProgressTable,
     /// Pins that have ended well, and a sign when there are more.
     pinned: std::sync::atomic::AtomicU64,
     pinned_news: Notify,
@@ -102,14 +102,14 @@ pub(super) struct Inner {
     no_room: Notify,
     pub(super) intents: Intents,
     pub(super) log_end: Applied,
-    pub(super) staged_pins: Staged,
-    pub(super) staged_unpins: Staged,
+    pub(super) staged_pins: StagedJobs,
+    pub(super) staged_unpins: StagedJobs,
     /// Such a record is flushed at once: after a crash, only the next scrub might find the damage again.
     pub(super) has_new_damage: AtomicBool,
-    pub(super) untallied: Untallied,
+    pub(super) untallied: UnreportedDamage,
     pub(super) verifications: Arc<smol::lock::Semaphore>,
     /// Where scans go on.
-    pub(super) spot: Mutex<Spot>,
+    pub(super) spot: Mutex<ScanCursor>,
     /// Held while IPFS lists its pins.
     pub(super) listing: smol::lock::Mutex<()>,
     /// Milliseconds that a test has skipped.
@@ -125,7 +125,7 @@ impl Tracker {
         cluster: ClusterConfig,
         ipfs: Arc<dyn Ipfs>,
         store: Arc<dyn StateStore>,
-        Feed { events, log_end }: Feed,
+        LogFeed { events, log_end }: LogFeed,
         workers: &Workers,
     ) -> Tracker {
         let (tracker, woken, changed) = Tracker::still(me, config, cluster, ipfs, store, log_end);
@@ -164,14 +164,14 @@ impl Tracker {
     ) -> (Tracker, async_channel::Receiver<()>, async_channel::Receiver<()>) {
         let (wake, woken) = async_channel::bounded(1);
         let (dirty, changed) = async_channel::bounded(1);
-        let limits = Limits {
+        let limits = QueueLimits {
             pins: config.concurrent_pins as usize,
             unpins: UNPIN_WORKERS,
             queued: config.max_pin_queue_size as usize,
         };
         let inner = Arc::new(Inner {
             me,
-            queue: Arc::new(Mutex::new(Queue::new(limits))),
+            queue: Arc::new(Mutex::new(JobQueue::new(limits))),
             config,
             cluster,
             ipfs,
@@ -183,16 +183,16 @@ impl Tracker {
             dirty,
             started: Instant::now(),
             flood: Mutex::default(),
-            board: Board::default(),
+            board: ProgressTable::default(),
             pinned: std::sync::atomic::AtomicU64::new(0),
             pinned_news: Notify::default(),
             no_room: Notify::default(),
             intents: Intents::default(),
             log_end,
-            staged_pins: Staged::default(),
-            staged_unpins: Staged::default(),
+            staged_pins: StagedJobs::default(),
+            staged_unpins: StagedJobs::default(),
             has_new_damage: AtomicBool::new(false),
-            untallied: Untallied::default(),
+            untallied: UnreportedDamage::default(),
             verifications: Arc::new(smol::lock::Semaphore::new(damage::VERIFICATIONS)),
             spot: Mutex::default(),
             listing: smol::lock::Mutex::new(()),
@@ -204,7 +204,7 @@ impl Tracker {
 
     /// Status of one CID here. A pin that should be held is looked up in IPFS, so that one removed behind
     /// our back shows at once; when that cannot be asked, nobody knows whether it is held.
-    pub async fn status(&self, cid: &Cid) -> Result<Row> {
+    pub async fn status(&self, cid: &Cid) -> Result<StatusRow> {
         let (found, held) = self.inner.row_of(cid.to_bytes())?;
         if !held {
             return Ok(found);
@@ -214,7 +214,7 @@ impl Tracker {
             Ok(state) => state,
             Err(error) => {
                 let silence = self.inner.presence.silence();
-                return Ok(found.while_silent(Some(&silence.unwrap_or_else(|| Silence::begins(&error)))));
+                return Ok(found.while_silent(Some(&silence.unwrap_or_else(|| Outage::begins(&error)))));
             }
         };
         let key = cid.to_bytes();
@@ -231,7 +231,7 @@ impl Tracker {
     ///
     /// # Errors
     /// When IPFS cannot be asked: the status would be what was thought before.
-    pub async fn sync(&self, cid: &Cid) -> Result<Row> {
+    pub async fn sync(&self, cid: &Cid) -> Result<StatusRow> {
         let key = cid.to_bytes();
         if self.inner.record(&key)?.is_some() {
             let state = runtime::timeout(SYNC_IPFS, "IPFS", self.inner.ipfs.pin_state(cid)).await?;
@@ -242,7 +242,7 @@ impl Tracker {
 
     /// Compares everything with IPFS now. Hands to `found`, in key order, each row that this changed or that is in
     /// error; ends when nobody reads them any more.
-    pub async fn sync_all(&self, found: async_channel::Sender<Row>) -> Result<()> {
+    pub async fn sync_all(&self, found: async_channel::Sender<StatusRow>) -> Result<()> {
         scan::look(&self.inner, Some(&found)).await
     }
 
@@ -254,12 +254,12 @@ impl Tracker {
     }
 
     /// Verifies the copy of one CID and tries it again now, if the state wants something that is not so; its status after that.
-    pub async fn recover(&self, cid: &Cid) -> Result<Row> {
+    pub async fn recover(&self, cid: &Cid) -> Result<StatusRow> {
         // Asking for the status compares with IPFS.
         self.status(cid).await?;
         self.verify_briefly(*cid).await;
         let key = cid.to_bytes();
-        self.inner.requeue(&key, Scan::Everything)?;
+        self.inner.requeue(&key, ScanKind::Everything)?;
         self.inner.wake();
         self.inner.row_of(key).map(|(row, _)| row)
     }
@@ -267,7 +267,7 @@ impl Tracker {
     /// Compares everything with IPFS, looks for pins of the embedded node that lack a block, and tries again whatever is
     /// not as it should be. Hands each re-queued row to `found`, waiting for whoever reads them; goes on without when
     /// nobody does.
-    pub async fn recover_all(&self, found: async_channel::Sender<Row>) -> Result<()> {
+    pub async fn recover_all(&self, found: async_channel::Sender<StatusRow>) -> Result<()> {
         if let Some(node) = self.inner.ipfs.embedded() {
             node.find_incomplete(Pace::Full).await?;
         }
@@ -359,15 +359,15 @@ impl Inner {
         let _ = self.wake.try_send(());
     }
 
-    pub(super) fn record(&self, key: &[u8]) -> Result<Option<Record>> {
-        self.store.get(Table::Local, key)?.map(|v| Record::decode(key, &v)).transpose()
+    pub(super) fn record(&self, key: &[u8]) -> Result<Option<TrackerRecord>> {
+        self.store.get(Table::Local, key)?.map(|v| TrackerRecord::decode(key, &v)).transpose()
     }
 
     pub(super) fn pin(&self, key: &[u8]) -> Result<Option<Pin>> {
         self.store.get(Table::Pins, key)?.map(|v| Pin::decode(&v)).transpose()
     }
 
-    pub(super) fn put_record(&self, key: &[u8], record: Option<&Record>) -> Result<()> {
+    pub(super) fn put_record(&self, key: &[u8], record: Option<&TrackerRecord>) -> Result<()> {
         let writes = vec![(Table::Local, key.to_vec(), record.map(|record| record.encode(key)))];
         self.store.write(WriteBatch::new(writes, None))?;
         let _ = self.dirty.try_send(());
@@ -375,11 +375,11 @@ impl Inner {
     }
 
     /// The row of a CID, and whether IPFS should hold it and nothing is under way.
-    pub(super) fn row_of(&self, key: Key) -> Result<(Row, bool)> {
+    pub(super) fn row_of(&self, key: Key) -> Result<(StatusRow, bool)> {
         // In this order: a job writes its record before it leaves the queue, so it shows in one of the two.
         let pending = self.queue.lock().get(&key).copied();
         let (pin, record) = (self.pin(&key)?, self.record(&key)?);
-        let held = pending.is_none() && record.as_ref().is_some_and(Record::is_held);
+        let held = pending.is_none() && record.as_ref().is_some_and(TrackerRecord::is_held);
         let row = row(key, pin.as_ref(), &self.me, record.as_ref(), pending.as_ref());
         let row = row.while_away(self.ipfs.away().as_ref());
         Ok((row.while_silent(self.presence.silence().as_ref()), held))
@@ -398,11 +398,11 @@ impl Inner {
         match correction {
             Correction::Missing => {
                 log::debug!(target: "pintracker", "{}: no longer pinned in IPFS", name(key));
-                self.put_record(key, Some(&Record::failed(Achieved::Missing, now, 0, "")))?;
+                self.put_record(key, Some(&TrackerRecord::failed(AttemptOutcome::Missing, now, 0, "")))?;
             }
             Correction::Held(mode) => {
                 self.queue.lock().forget_retry(key);
-                self.put_record(key, Some(&Record::pinned(mode, now)))?;
+                self.put_record(key, Some(&TrackerRecord::pinned(mode, now)))?;
             }
             Correction::Gone => {
                 self.queue.lock().forget_retry(key);
@@ -421,12 +421,12 @@ impl Inner {
         };
         let Some(pin) = self.pin(key)?.filter(|pin| plan::is_here(pin, &self.me)) else { return Ok(false) };
         let mut queue = self.queue.lock();
-        if !plan::covers(state, pin.mode, None) || !queue.get(key).is_none_or(Pending::is_waiting_pin) {
+        if !plan::covers(state, pin.mode, None) || !queue.get(key).is_none_or(PendingOp::is_waiting_pin) {
             return Ok(false);
         }
         queue.cancel(key);
         // Under the queue's lock: nobody may begin with it now.
-        self.put_record(key, Some(&Record::pinned(pin.mode, Timestamp::now())))?;
+        self.put_record(key, Some(&TrackerRecord::pinned(pin.mode, Timestamp::now())))?;
         Ok(true)
     }
 
@@ -438,7 +438,7 @@ impl Inner {
     }
 
     /// Queues an operation and cancels whatever runs for this CID, which is outdated now.
-    fn offer(&self, key: &[u8], op: Op, priority: bool, attempt: u32) -> Offer {
+    fn offer(&self, key: &[u8], op: Op, priority: bool, attempt: u32) -> EnqueueResult {
         let now = self.now();
         // Both at once: between the two the dispatcher could start the new job, which would then be the one that is
         // cancelled here, and its worker would never come back.
@@ -450,7 +450,7 @@ impl Inner {
 
     /// Queues what the plan says about a CID, unless it is already waiting or running; `None` when there is
     /// nothing to do.
-    pub(super) fn requeue(&self, key: &[u8], scan: Scan) -> Result<Option<Offer>> {
+    pub(super) fn requeue(&self, key: &[u8], scan: ScanKind) -> Result<Option<EnqueueResult>> {
         let (pin, record) = (self.pin(key)?, self.record(key)?);
         if self.queue.lock().get(key).is_some() {
             return Ok(None);
@@ -458,16 +458,16 @@ impl Inner {
         let attempts = record.as_ref().map_or(0, |r| r.attempts);
         let (op, failed) = match plan::decide(pin.as_ref(), &self.me, record.as_ref()) {
             Action::Nothing => return Ok(None),
-            Action::Pin => (Op::Pin, Achieved::PinFailed),
-            Action::Unpin => (Op::Unpin, Achieved::UnpinFailed),
+            Action::Pin => (Op::Pin, AttemptOutcome::PinFailed),
+            Action::Unpin => (Op::Unpin, AttemptOutcome::UnpinFailed),
         };
         // What is missing was found so by a comparison: it is repaired by the next one, or with what failed.
-        let settled = |r: Record| match r.achieved {
-            Achieved::Missing => op == Op::Pin,
-            Achieved::Damaged => op == Op::Pin && r.attempts > 0,
+        let settled = |r: TrackerRecord| match r.achieved {
+            AttemptOutcome::Missing => op == Op::Pin,
+            AttemptOutcome::Damaged => op == Op::Pin && r.attempts > 0,
             achieved => achieved == failed,
         };
-        if scan == Scan::Unsettled && record.is_some_and(settled) {
+        if scan == ScanKind::Unsettled && record.is_some_and(settled) {
             return Ok(None);
         }
         let priority = pin.as_ref().is_some_and(|p| self.is_priority(p, attempts));
@@ -476,7 +476,7 @@ impl Inner {
 
     /// Tries a CID again whose time has come; later, when there is no room.
     fn retry(&self, key: &[u8]) -> Result<()> {
-        if self.requeue(key, Scan::Everything)? == Some(Offer::Full) {
+        if self.requeue(key, ScanKind::Everything)? == Some(EnqueueResult::Full) {
             let attempts = self.record(key)?.map_or(1, |r| r.attempts);
             self.queue.lock().retry_later(key.to_vec(), attempts, self.now());
         }
@@ -510,7 +510,7 @@ impl Inner {
                         self.offer(&key, Op::Pin, self.is_priority(pin, 0), 1);
                     } else {
                         // Who holds it, or is about to, goes on undisturbed.
-                        self.requeue(&key, Scan::Unsettled)?;
+                        self.requeue(&key, ScanKind::Unsettled)?;
                     }
                 }
                 Event::Unpinned(pin) | Event::Expired(pin) => {
@@ -532,7 +532,7 @@ impl Inner {
         let record = self.record(key)?;
         if running && record.is_none() {
             // The pin may have gone through at this very moment: remember that it may be there.
-            self.put_record(key, Some(&Record::pinned(PinMode::Recursive, Timestamp::now())))?;
+            self.put_record(key, Some(&TrackerRecord::pinned(PinMode::Recursive, Timestamp::now())))?;
         }
         if running || record.is_some() {
             self.offer(key, Op::Unpin, false, 1);
@@ -664,7 +664,7 @@ async fn look_again(inner: Arc<Inner>, job: Job) {
 }
 
 /// The good end of a job.
-pub(super) enum Done {
+pub(super) enum FinishedJob {
     Pinned(PinMode),
     Unpinned,
     /// The state wants the opposite by now, and that job is on the way.
@@ -692,12 +692,12 @@ async fn run(inner: Arc<Inner>, job: Job) {
             result = Ok(done);
         }
     }
-    let obsolete = matches!(result, Ok(Done::Obsolete));
+    let obsolete = matches!(result, Ok(FinishedJob::Obsolete));
     report(conclude(&inner, &job, result));
     forget_task(&inner, &job);
     if obsolete {
         // A scan that read the state just before the change may have queued this job in place of the unpin.
-        report(inner.requeue(&job.key, Scan::Unsettled).map(drop));
+        report(inner.requeue(&job.key, ScanKind::Unsettled).map(drop));
     }
     inner.wake();
 }
@@ -713,22 +713,22 @@ fn forget_task(inner: &Inner, job: &Job) {
     }
 }
 
-async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(Done, Option<PendingWrite>)> {
+async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<PendingWrite>)> {
     let pin = inner.pin(&job.key)?.filter(|pin| plan::is_here(pin, &inner.me));
-    let Some(pin) = pin else { return Ok((Done::Obsolete, None)) };
+    let Some(pin) = pin else { return Ok((FinishedJob::Obsolete, None)) };
     let record = inner.record_intent(job).await?;
     if pin.mode == PinMode::Direct {
         // Who pinned more than that by hand keeps it.
         let state = runtime::timeout(SYNC_IPFS, "IPFS", inner.ipfs.pin_state(&pin.cid)).await?;
         if plan::covers(state, pin.mode, Some(&record)) {
             let receipt = inner.ipfs.embedded().and_then(|node| node.receipt(&pin.cid));
-            return Ok((Done::Pinned(pin.mode), receipt));
+            return Ok((FinishedJob::Pinned(pin.mode), receipt));
         }
     }
     // The nodes of the other members are not named: the cluster keeps all IPFS nodes connected.
     let (update_from, providers) = (pin.pin_update, pin.origins);
     let request = PinTask { cid: pin.cid, mode: pin.mode, update_from, providers };
-    let moved = Arc::new(Moved::new(inner.now()));
+    let moved = Arc::new(LastProgress::new(inner.now()));
     let running = inner.board.begin(&job.key);
     let told = running.report();
     let progress = {
@@ -752,20 +752,20 @@ async fn pin(inner: &Arc<Inner>, job: &Job) -> Result<(Done, Option<PendingWrite
         None
     });
     match watched.await {
-        Some(result) => result.map(|receipt| (Done::Pinned(pin.mode), receipt)),
+        Some(result) => result.map(|receipt| (FinishedJob::Pinned(pin.mode), receipt)),
         None => Err(Error::cancelled("the pin was replaced")),
     }
 }
 
 /// How far a pin has come, and when.
-struct Moved {
+struct LastProgress {
     blocks: AtomicU64,
     at: AtomicU64,
 }
 
-impl Moved {
+impl LastProgress {
     fn new(now: u64) -> Self {
-        Moved { blocks: AtomicU64::new(0), at: AtomicU64::new(now) }
+        LastProgress { blocks: AtomicU64::new(0), at: AtomicU64::new(now) }
     }
 
     fn to(&self, blocks: u64, now: u64) {
@@ -782,7 +782,7 @@ impl Moved {
 }
 
 /// Makes a pin without progress give up its worker while others wait. Ends when the pin was replaced.
-async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &Moved) {
+async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &LastProgress) {
     let mut look = SEARCH;
     loop {
         runtime::sleep(look).await;
@@ -800,9 +800,9 @@ async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &Moved) {
             queue.stall(job, now)
         };
         match stall {
-            Stall::Stays => {}
-            Stall::Parked => inner.wake(),
-            Stall::InsteadOf(other) => {
+            StallAction::Stays => {}
+            StallAction::Parked => inner.wake(),
+            StallAction::InsteadOf(other) => {
                 inner.give_up(&other);
                 inner.wake();
             }
@@ -810,12 +810,12 @@ async fn yield_to_others(inner: &Arc<Inner>, job: &Job, moved: &Moved) {
     }
 }
 
-async fn unpin(inner: &Arc<Inner>, job: &Job) -> Result<(Done, Option<PendingWrite>)> {
+async fn unpin(inner: &Arc<Inner>, job: &Job) -> Result<(FinishedJob, Option<PendingWrite>)> {
     inner.wait_for_replay().await;
     if inner.is_wanted(&job.key)? {
-        return Ok((Done::Obsolete, None));
+        return Ok((FinishedJob::Obsolete, None));
     }
-    Ok((Done::Unpinned, inner.ipfs.stage_unpin(&job.cid()?).await?))
+    Ok((FinishedJob::Unpinned, inner.ipfs.stage_unpin(&job.cid()?).await?))
 }
 
 impl Job {
@@ -827,7 +827,7 @@ impl Job {
 
 impl Inner {
     /// Asks IPFS how a job ended of which nobody told the end; `None` when things are not as it was to make them.
-    async fn outcome(&self, job: &Job) -> Result<Option<Done>> {
+    async fn outcome(&self, job: &Job) -> Result<Option<FinishedJob>> {
         let cid = job.cid()?;
         let (pin, record) = (self.pin(&job.key)?, self.record(&job.key)?);
         if let Some(silence) = self.presence.silence() {
@@ -835,9 +835,11 @@ impl Inner {
         }
         let state = runtime::timeout(ASK_IPFS, "IPFS", self.ipfs.pin_state(&cid)).await?;
         let (as_wanted, done) = match (job.op, pin) {
-            (Op::Pin, Some(pin)) => (plan::covers(state, pin.mode, record.as_ref()), Done::Pinned(pin.mode)),
-            (Op::Pin, None) => (true, Done::Obsolete),
-            (Op::Unpin, _) => (state == IpfsPin::Unpinned, Done::Unpinned),
+            (Op::Pin, Some(pin)) => {
+                (plan::covers(state, pin.mode, record.as_ref()), FinishedJob::Pinned(pin.mode))
+            }
+            (Op::Pin, None) => (true, FinishedJob::Obsolete),
+            (Op::Unpin, _) => (state == IpfsPin::Unpinned, FinishedJob::Unpinned),
         };
         Ok(as_wanted.then_some(done))
     }
@@ -846,7 +848,7 @@ impl Inner {
     /// there may be something to unpin.
     fn settle(&self, job: &Job) -> Result<()> {
         let mut queue = self.queue.lock();
-        if queue.settle(job, self.now()) != End::Done || job.op == Op::Pin {
+        if queue.settle(job, self.now()) != JobOutcome::Done || job.op == Op::Pin {
             return Ok(());
         }
         // Under the queue's lock: nobody may take the record for one of an unpin that is still to be done.
@@ -873,7 +875,7 @@ impl Inner {
 }
 
 /// Writes the record of a job that ended, unless a newer operation replaced it meanwhile.
-pub(super) fn conclude(inner: &Inner, job: &Job, result: Result<Done>) -> Result<()> {
+pub(super) fn conclude(inner: &Inner, job: &Job, result: Result<FinishedJob>) -> Result<()> {
     // Held until the record is written: a report of damage must not be overwritten by the job that it replaces.
     let mut queue = inner.queue.lock();
     if !queue.is_current(job) {
@@ -885,28 +887,28 @@ pub(super) fn conclude(inner: &Inner, job: &Job, result: Result<Done>) -> Result
         meter::PIN_ERRORS.add(u64::from(failed));
     }
     let written = match result {
-        Ok(Done::Pinned(mode)) => {
+        Ok(FinishedJob::Pinned(mode)) => {
             inner.pinned.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
             inner.pinned_news.notify();
-            inner.put_record(&job.key, Some(&Record::pinned(mode, Timestamp::now())))
+            inner.put_record(&job.key, Some(&TrackerRecord::pinned(mode, Timestamp::now())))
         }
         // The record is still needed: the event that follows unpins by it.
-        Ok(Done::Obsolete) => Ok(()),
-        Ok(Done::Unpinned) => {
+        Ok(FinishedJob::Obsolete) => Ok(()),
+        Ok(FinishedJob::Unpinned) => {
             drop(queue);
             return inner.settle(job);
         }
         Err(error) => {
             let achieved = match (job.op, inner.record(&job.key)) {
-                (Op::Unpin, _) => Achieved::UnpinFailed,
-                (Op::Pin, Ok(Some(record))) if record.is_damaged() => Achieved::Damaged,
-                (Op::Pin, _) => Achieved::PinFailed,
+                (Op::Unpin, _) => AttemptOutcome::UnpinFailed,
+                (Op::Pin, Ok(Some(record))) if record.is_damaged() => AttemptOutcome::Damaged,
+                (Op::Pin, _) => AttemptOutcome::PinFailed,
             };
             if error.kind() == Kind::Full {
                 inner.no_room.notify();
             }
             log::warn!(target: "pintracker", "{}: attempt {} failed: {error}", name(&job.key), job.attempt);
-            let record = Record::failed(achieved, Timestamp::now(), job.attempt, error.message());
+            let record = TrackerRecord::failed(achieved, Timestamp::now(), job.attempt, error.message());
             inner.put_record(&job.key, Some(&record))
         }
     };

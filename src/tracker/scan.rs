@@ -8,9 +8,9 @@
 //! turned out to have lost or kept. [`repair`] queues whatever is not as it should be, failures included. All work page by
 //! page: none holds a blocking thread, a read transaction or a lock for the length of a table.
 
-use super::plan::{self, Record};
-use super::queue::{Key, Offer};
-use super::rows::{Row, TableReader};
+use super::plan::{self, TrackerRecord};
+use super::queue::{EnqueueResult, Key};
+use super::rows::{StatusRow, TableReader};
 use super::runner::{start_jobs, Inner};
 use cid::Cid;
 use futures::StreamExt;
@@ -36,7 +36,7 @@ const LISTED_PAGE: usize = 1_000;
 
 /// What a scan queues.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Scan {
+pub(super) enum ScanKind {
     /// What has not been tried since it was last wanted; failures wait for their back-off.
     Unsettled,
     /// Whatever is not as it should be.
@@ -45,7 +45,7 @@ pub(super) enum Scan {
 
 /// Where scans go on the next time.
 #[derive(Debug, Default)]
-pub(super) struct Spot {
+pub(super) struct ScanCursor {
     /// [`catch_up`] had no room after this key of this table.
     unsettled: Option<(Table, Option<Key>)>,
     /// [`repair`] had no room after this pin: the next one begins there, so that each failure has its turn.
@@ -55,17 +55,18 @@ pub(super) struct Spot {
 /// What IPFS has pinned of what we have records of, eight bytes for each: what else it has may be any number of pins
 /// of others, and is none of our business. A collision of two hashes can only hide a missing pin until the next
 /// comparison, which hashes differently.
-struct Held {
+struct PinnedSet {
     hasher: RandomState,
     recursive: HashSet<u64>,
     direct: HashSet<u64>,
 }
 
-impl Held {
-    async fn ask(inner: &Arc<Inner>) -> Result<Held> {
+impl PinnedSet {
+    async fn ask(inner: &Arc<Inner>) -> Result<PinnedSet> {
         // One list at a time: for a large repository it is the dearest question there is.
         let _turn = inner.listing.lock().await;
-        let mut held = Held { hasher: RandomState::new(), recursive: HashSet::new(), direct: HashSet::new() };
+        let mut held =
+            PinnedSet { hasher: RandomState::new(), recursive: HashSet::new(), direct: HashSet::new() };
         let mut pages = inner.ipfs.list_pins().await?.ready_chunks(LISTED_PAGE);
         while let Some(page) = pages.next().await {
             let page = page.into_iter().collect::<Result<Vec<_>>>()?;
@@ -75,7 +76,7 @@ impl Held {
         Ok(held)
     }
 
-    fn take(mut self, inner: &Inner, page: Vec<(Cid, PinMode)>) -> Result<Held> {
+    fn take(mut self, inner: &Inner, page: Vec<(Cid, PinMode)>) -> Result<PinnedSet> {
         for (cid, mode) in page {
             let key = cid.to_bytes();
             if inner.store.get(Table::Local, &key)?.is_some() || inner.adopt(&key, mode)? {
@@ -102,18 +103,18 @@ impl Held {
 }
 
 #[derive(Default)]
-struct Page {
+struct ScanPage {
     /// The last key, to go on after; `None` at the end of the table.
     last: Option<Key>,
-    queued: Vec<Row>,
+    queued: Vec<StatusRow>,
     /// Records that IPFS's list contradicts, and those in error, in order.
-    suspects: Vec<Suspect>,
+    suspects: Vec<SuspectRecord>,
     /// There was no room for the row after this key.
     full: Option<Option<Key>>,
 }
 
 /// A record that is worth a look.
-struct Suspect {
+struct SuspectRecord {
     key: Key,
     /// IPFS's list contradicts it; otherwise it is only in error.
     contradicted: bool,
@@ -121,19 +122,19 @@ struct Suspect {
 
 impl Inner {
     /// One page of the records, from the one after `after` on: those that IPFS's list contradicts, and those in error.
-    fn suspects(&self, mut after: Option<Key>, held: &Held) -> Result<Page> {
+    fn suspects(&self, mut after: Option<Key>, held: &PinnedSet) -> Result<ScanPage> {
         let mut rows = TableReader::after(self.store.clone(), Table::Local, after.clone());
-        let mut page = Page::default();
+        let mut page = ScanPage::default();
         for _ in 0..PAGE {
             let Some((key, value)) = rows.next_row()? else {
                 page.last = None;
                 return Ok(page);
             };
-            let (record, pin) = (Record::decode(&key, &value)?, self.pin(&key)?);
+            let (record, pin) = (TrackerRecord::decode(&key, &value)?, self.pin(&key)?);
             let contradicted =
                 plan::correct(pin.as_ref(), &self.me, Some(&record), held.state(&key)).is_some();
             if contradicted || !record.is_held() {
-                page.suspects.push(Suspect { key: key.clone(), contradicted });
+                page.suspects.push(SuspectRecord { key: key.clone(), contradicted });
             }
             after = Some(key);
             page.last.clone_from(&after);
@@ -142,9 +143,9 @@ impl Inner {
     }
 
     /// One page of a table, from the row after `after` on. A scan for what is unsettled ends where there is no room.
-    fn page(&self, table: Table, mut after: Option<Key>, scan: Scan) -> Result<Page> {
+    fn page(&self, table: Table, mut after: Option<Key>, scan: ScanKind) -> Result<ScanPage> {
         let mut rows = TableReader::after(self.store.clone(), table, after.clone());
-        let mut page = Page::default();
+        let mut page = ScanPage::default();
         for _ in 0..PAGE {
             let Some((key, _)) = rows.next_row()? else {
                 page.last = None;
@@ -160,15 +161,15 @@ impl Inner {
                 }
                 _ => {
                     let offer = self.requeue(&key, scan)?;
-                    if offer == Some(Offer::Queued) {
+                    if offer == Some(EnqueueResult::Queued) {
                         page.queued.push(self.row_of(key.clone())?.0);
                     }
                     offer
                 }
             };
-            if offer == Some(Offer::Full) && page.full.is_none() {
+            if offer == Some(EnqueueResult::Full) && page.full.is_none() {
                 page.full = Some(after.clone());
-                if scan == Scan::Unsettled {
+                if scan == ScanKind::Unsettled {
                     return Ok(page);
                 }
             }
@@ -183,7 +184,7 @@ impl Inner {
 /// cluster that is nearly everything. A node that does not answer is asked again by the next comparison.
 pub(super) async fn adopt(inner: &Arc<Inner>) {
     if inner.store.count(Table::Local) < inner.store.count(Table::Pins) {
-        if let Err(error) = runtime::timeout(LISTING, "the list of pins", Held::ask(inner)).await {
+        if let Err(error) = runtime::timeout(LISTING, "the list of pins", PinnedSet::ask(inner)).await {
             log::debug!(target: "pintracker", "IPFS does not list its pins yet: {error}");
         }
     }
@@ -198,7 +199,7 @@ pub(super) async fn catch_up(inner: &Arc<Inner>) -> Result<()> {
     for table in tables.iter().copied() {
         loop {
             let (worker, from) = (inner.clone(), after.take());
-            let page = runtime::unblock(move || worker.page(table, from, Scan::Unsettled)).await?;
+            let page = runtime::unblock(move || worker.page(table, from, ScanKind::Unsettled)).await?;
             start_jobs(inner);
             if let Some(spot) = page.full {
                 inner.spot.lock().unsettled = Some((table, spot));
@@ -222,7 +223,7 @@ pub(super) async fn catch_up(inner: &Arc<Inner>) -> Result<()> {
 
 /// Compares the records with what IPFS really has, and corrects them. Those that were corrected, and those in error,
 /// are told to `found` in order; when it is closed, the comparison ends.
-pub(super) async fn look(inner: &Arc<Inner>, found: Option<&async_channel::Sender<Row>>) -> Result<()> {
+pub(super) async fn look(inner: &Arc<Inner>, found: Option<&async_channel::Sender<StatusRow>>) -> Result<()> {
     compare(inner, found, false).await
 }
 
@@ -231,8 +232,12 @@ pub(super) async fn mend(inner: &Arc<Inner>) -> Result<()> {
     compare(inner, None, true).await
 }
 
-async fn compare(inner: &Arc<Inner>, found: Option<&async_channel::Sender<Row>>, mends: bool) -> Result<()> {
-    let held = Arc::new(Held::ask(inner).await?);
+async fn compare(
+    inner: &Arc<Inner>,
+    found: Option<&async_channel::Sender<StatusRow>>,
+    mends: bool,
+) -> Result<()> {
+    let held = Arc::new(PinnedSet::ask(inner).await?);
     let (mut after, mut missing) = (None, 0u64);
     loop {
         let (worker, held) = (inner.clone(), held.clone());
@@ -245,7 +250,7 @@ async fn compare(inner: &Arc<Inner>, found: Option<&async_channel::Sender<Row>>,
             missing += u64::from(corrected && is_missing);
             // Missing it may have been found by a question about its status, too.
             if mends && (corrected || is_missing) {
-                inner.requeue(&row.key, Scan::Everything)?;
+                inner.requeue(&row.key, ScanKind::Everything)?;
             }
             if let Some(found) = found {
                 if found.send(row).await.is_err() {
@@ -268,12 +273,15 @@ async fn compare(inner: &Arc<Inner>, found: Option<&async_channel::Sender<Row>>,
 }
 
 /// Looks, and then queues everything that is not as it should be. Each pin that is queued is told to `found`.
-pub(super) async fn repair(inner: &Arc<Inner>, found: Option<&async_channel::Sender<Row>>) -> Result<()> {
+pub(super) async fn repair(
+    inner: &Arc<Inner>,
+    found: Option<&async_channel::Sender<StatusRow>>,
+) -> Result<()> {
     look(inner, None).await?;
     let mut after = None;
     loop {
         let worker = inner.clone();
-        let page = runtime::unblock(move || worker.page(Table::Local, after, Scan::Everything)).await?;
+        let page = runtime::unblock(move || worker.page(Table::Local, after, ScanKind::Everything)).await?;
         start_jobs(inner);
         after = page.last;
         if after.is_none() {
@@ -291,7 +299,7 @@ pub(super) async fn repair(inner: &Arc<Inner>, found: Option<&async_channel::Sen
     for (mut after, until) in ranges {
         loop {
             let (worker, from) = (inner.clone(), after);
-            let page = runtime::unblock(move || worker.page(Table::Pins, from, Scan::Everything)).await?;
+            let page = runtime::unblock(move || worker.page(Table::Pins, from, ScanKind::Everything)).await?;
             if let Some(spot) = page.full {
                 inner.spot.lock().refused.get_or_insert(spot.unwrap_or_default());
             }
@@ -312,8 +320,8 @@ pub(super) async fn repair(inner: &Arc<Inner>, found: Option<&async_channel::Sen
 
 /// The list is older than the record when a pin ended while it was read: asks again about this one CID. Its row, if it
 /// was corrected (and whether it was) or is in error.
-async fn confirm(inner: &Arc<Inner>, suspect: Suspect) -> Result<Option<(Row, bool)>> {
-    let Suspect { key, contradicted } = suspect;
+async fn confirm(inner: &Arc<Inner>, suspect: SuspectRecord) -> Result<Option<(StatusRow, bool)>> {
+    let SuspectRecord { key, contradicted } = suspect;
     let Ok(cid) = Cid::try_from(key.as_slice()) else { return Ok(None) };
     let mut corrected = false;
     if contradicted {

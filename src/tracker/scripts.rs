@@ -1,7 +1,7 @@
 //! Golden scripts of the tracker's plan and queue: `scripts/*`.
 
-use crate::plan::{correct, covers, decide, settled_status, Achieved, Action, Record};
-use crate::queue::{End, Job, Limits, Offer, Op, Queue, Stall, MAX_QUEUED};
+use crate::plan::{correct, covers, decide, settled_status, Action, AttemptOutcome, TrackerRecord};
+use crate::queue::{EnqueueResult, Job, JobOutcome, JobQueue, Op, QueueLimits, StallAction, MAX_QUEUED};
 use cid::Cid;
 use goldenscript::{Command, Runner};
 use libp2p::PeerId;
@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use std::error::Error;
 
 /// Two workers for pins, one for unpins.
-const LIMITS: Limits = Limits { pins: 2, unpins: 1, queued: MAX_QUEUED };
+const LIMITS: QueueLimits = QueueLimits { pins: 2, unpins: 1, queued: MAX_QUEUED };
 
 /// Commands: `pin a [here=no] [mode=direct]`, `unpin a`, `plan a`, `offer a [unpin] [priority] [attempt=2]`, `take`,
 /// `done`, `fail text`, `stall a`, `moves a`, `cut a` (its end was not heard), `look [has=recursive]` (at what settles and
@@ -21,8 +21,8 @@ const LIMITS: Limits = Limits { pins: 2, unpins: 1, queued: MAX_QUEUED };
 struct Script {
     me: PeerId,
     pins: BTreeMap<String, Pin>,
-    records: BTreeMap<String, Record>,
-    queue: Queue,
+    records: BTreeMap<String, TrackerRecord>,
+    queue: JobQueue,
     now: u64,
     running: BTreeMap<String, Job>,
 }
@@ -33,7 +33,7 @@ impl Default for Script {
             me: PeerId::random(),
             pins: BTreeMap::new(),
             records: BTreeMap::new(),
-            queue: Queue::new(LIMITS),
+            queue: JobQueue::new(LIMITS),
             now: 0,
             running: BTreeMap::new(),
         }
@@ -63,25 +63,26 @@ impl Script {
         let record = match (job.op, &result) {
             (Op::Pin, Ok(())) => {
                 let mode = self.pins.get(wanted).map_or(PinMode::Recursive, |p| p.mode);
-                Some(Record::pinned(mode, Timestamp::ZERO))
+                Some(TrackerRecord::pinned(mode, Timestamp::ZERO))
             }
             (Op::Unpin, Ok(())) => None,
             (op, Err(text)) => {
-                let achieved = if op == Op::Pin { Achieved::PinFailed } else { Achieved::UnpinFailed };
-                Some(Record::failed(achieved, Timestamp::ZERO, job.attempt, text))
+                let achieved =
+                    if op == Op::Pin { AttemptOutcome::PinFailed } else { AttemptOutcome::UnpinFailed };
+                Some(TrackerRecord::failed(achieved, Timestamp::ZERO, job.attempt, text))
             }
         };
         let end = match result {
             Ok(()) => self.queue.settle(&job, self.now),
-            Err(_) => End::Done,
+            Err(_) => JobOutcome::Done,
         };
         match record {
             Some(record) => self.records.insert(wanted.into(), record),
-            None if end == End::Done => self.records.remove(wanted),
+            None if end == JobOutcome::Done => self.records.remove(wanted),
             // Kept until it is certain that nothing is left to unpin.
             None => None,
         };
-        if let End::Settles(at) = end {
+        if let JobOutcome::Settles(at) = end {
             return format!("looked at again in {}ms", at - self.now);
         }
         match result {
@@ -118,7 +119,7 @@ impl Script {
             return format!("{name}: {:?} once more", job.op);
         }
         match self.queue.settle(&job, self.now) {
-            End::Settles(at) => format!("{name}: looked at again in {}ms", at - self.now),
+            JobOutcome::Settles(at) => format!("{name}: looked at again in {}ms", at - self.now),
             _ => {
                 if job.op == Op::Unpin {
                     self.records.remove(&name);
@@ -166,8 +167,8 @@ impl Runner for Script {
                 let op = if words.iter().any(|w| w == "unpin") { Op::Unpin } else { Op::Pin };
                 let priority = words.iter().any(|w| w == "priority");
                 match self.queue.offer(cid(&name).to_bytes(), op, priority, attempt, self.now) {
-                    Offer::Queued => String::new(),
-                    Offer::Full => "full".into(),
+                    EnqueueResult::Queued => String::new(),
+                    EnqueueResult::Full => "full".into(),
                 }
             }
             "take" => match self.queue.take(self.now) {
@@ -192,9 +193,9 @@ impl Runner for Script {
                     return Ok(String::new());
                 }
                 match self.queue.stall(&job, self.now) {
-                    Stall::Stays => "stays".into(),
-                    Stall::Parked => "parked".into(),
-                    Stall::InsteadOf(job) => {
+                    StallAction::Stays => "stays".into(),
+                    StallAction::Parked => "parked".into(),
+                    StallAction::InsteadOf(job) => {
                         let other = self::name(&job.key);
                         self.running.insert(other.clone(), job);
                         format!(
@@ -206,7 +207,8 @@ impl Runner for Script {
             }
             "missing" => {
                 let name = Self::name_arg(command)?;
-                self.records.insert(name, Record::failed(Achieved::Missing, Timestamp::ZERO, 0, ""));
+                self.records
+                    .insert(name, TrackerRecord::failed(AttemptOutcome::Missing, Timestamp::ZERO, 0, ""));
                 String::new()
             }
             "ipfs" => {
@@ -248,7 +250,7 @@ impl Runner for Script {
                 }
             }
             "restart" => {
-                self.queue = Queue::new(LIMITS);
+                self.queue = JobQueue::new(LIMITS);
                 self.running.clear();
                 String::new()
             }

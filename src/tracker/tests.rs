@@ -1,7 +1,7 @@
 //! The runner on a state in memory and an IPFS node that does as it is told.
 
-use super::plan::{Achieved, Record};
-use super::queue::{Limits, Offer, Op, Queue, MAX_QUEUED, RETRY_FIRST_MS};
+use super::plan::{AttemptOutcome, TrackerRecord};
+use super::queue::{EnqueueResult, JobQueue, Op, QueueLimits, MAX_QUEUED, RETRY_FIRST_MS};
 use super::*;
 use cid::Cid;
 use libp2p::PeerId;
@@ -72,7 +72,7 @@ fn start(
         cluster(),
         Arc::new(ipfs.clone()),
         store,
-        Feed { events, log_end },
+        LogFeed { events, log_end },
         workers,
     );
     (tracker, sender)
@@ -122,12 +122,12 @@ impl Bench {
         self.events.try_send(Event::Unpinned(Arc::new(pin))).expect("followed");
     }
 
-    fn record(&self, n: u32) -> Option<Record> {
+    fn record(&self, n: u32) -> Option<TrackerRecord> {
         let bytes = self.store.get(Table::Local, &cid(n).to_bytes()).expect("read")?;
-        Some(Record::decode(&cid(n).to_bytes(), &bytes).expect("a record"))
+        Some(TrackerRecord::decode(&cid(n).to_bytes(), &bytes).expect("a record"))
     }
 
-    fn row(&self, n: u32) -> Row {
+    fn row(&self, n: u32) -> StatusRow {
         block_on(self.tracker.status(&cid(n))).expect("status")
     }
 
@@ -139,7 +139,7 @@ impl Bench {
         }
     }
 
-    fn wait_status(&self, n: u32, status: TrackerStatus) -> Row {
+    fn wait_status(&self, n: u32, status: TrackerStatus) -> StatusRow {
         self.wait(&format!("{n} {status}"), || self.row(n).status == status);
         self.row(n)
     }
@@ -154,7 +154,7 @@ impl Bench {
         self.tracker.inner.wake();
     }
 
-    fn recover_all(&self) -> Vec<Row> {
+    fn recover_all(&self) -> Vec<StatusRow> {
         block_on(async {
             let (sender, found) = async_channel::bounded(1);
             let tracker = self.tracker.clone();
@@ -449,11 +449,11 @@ fn a_disk_that_refuses_the_record_costs_no_worker() {
     bench.ipfs.script().hanging.clear();
     bench.wait("the end of the job", || bench.ipfs.script().pins.contains_key(&cid(1)));
     bench.wait("the worker", || bench.tracker.inner.queue.lock().is_empty());
-    assert_eq!(bench.record(1).map(|record| record.achieved), Some(Achieved::Intended));
+    assert_eq!(bench.record(1).map(|record| record.achieved), Some(AttemptOutcome::Intended));
     bench.store.set_failing(false);
     bench.skip(RETRY_FIRST_MS);
     bench.wait_status(1, TrackerStatus::Pinned);
-    assert_eq!(bench.record(1).expect("record").achieved, Achieved::Recursive);
+    assert_eq!(bench.record(1).expect("record").achieved, AttemptOutcome::Recursive);
 }
 
 #[test]
@@ -502,7 +502,7 @@ fn a_job_whose_pin_has_left_meanwhile_keeps_the_record_for_the_unpin() {
     assert!(!bench.ipfs.script().pins.contains_key(&cid(1)));
 }
 
-fn sync_all(bench: &Bench) -> Vec<Row> {
+fn sync_all(bench: &Bench) -> Vec<StatusRow> {
     block_on(async {
         let (sender, found) = async_channel::bounded(1);
         let tracker = bench.tracker.clone();
@@ -636,11 +636,11 @@ fn an_ipfs_that_comes_back_is_made_up_with_at_once() {
 
 #[test]
 fn a_retry_stays_planned_when_a_scan_finds_no_room_for_it() {
-    let mut queue = Queue::new(Limits { pins: 1, unpins: 1, queued: 1 });
+    let mut queue = JobQueue::new(QueueLimits { pins: 1, unpins: 1, queued: 1 });
     let (failed, other) = (cid(1).to_bytes(), cid(2).to_bytes());
     let at = queue.retry_later(failed.clone(), 1, 0).expect("planned");
-    assert_eq!(queue.offer(other, Op::Pin, false, 1, 0), Offer::Queued);
-    assert_eq!(queue.offer(failed.clone(), Op::Pin, false, 2, 0), Offer::Full);
+    assert_eq!(queue.offer(other, Op::Pin, false, 1, 0), EnqueueResult::Queued);
+    assert_eq!(queue.offer(failed.clone(), Op::Pin, false, 2, 0), EnqueueResult::Full);
     assert_eq!(queue.due(at), Some(failed));
 }
 
@@ -674,7 +674,7 @@ fn a_pin_that_the_log_would_not_replay_has_a_durable_record_before_ipfs_is_asked
     bench.restart();
     bench.wait("the pin in IPFS", || bench.ipfs.script().running == 1);
     bench.store.crash();
-    assert_eq!(bench.record(1).map(|record| record.achieved), Some(Achieved::Intended));
+    assert_eq!(bench.record(1).map(|record| record.achieved), Some(AttemptOutcome::Intended));
 }
 
 #[test]

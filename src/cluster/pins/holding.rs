@@ -20,7 +20,7 @@ use pinfold_base::runtime;
 use pinfold_base::types::GlobalPinInfo;
 use pinfold_net::rpc::Method;
 use pinfold_state::Pin;
-use pinfold_tracker::{Row, TrackerStatus};
+use pinfold_tracker::{StatusRow, TrackerStatus};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -35,7 +35,7 @@ const ASK_HOLDER: Duration = Duration::from_secs(5);
 const OLD_ERRORS: Duration = Duration::from_secs(5);
 
 /// How far is this CID.
-const PROGRESS: Method<Vec<u8>, (Row, u64)> = Method::of_members("cluster.progress", ASK_HOLDER);
+const PROGRESS: Method<Vec<u8>, (StatusRow, u64)> = Method::of_members("cluster.progress", ASK_HOLDER);
 
 pub(crate) fn answers(calls: &Calls<'_, PinService>) {
     calls.one(&PROGRESS, |service, _, key| {
@@ -58,7 +58,7 @@ struct Part {
     peer: PeerId,
     name: String,
     /// `None`: it cannot be asked.
-    row: Option<Row>,
+    row: Option<StatusRow>,
     blocks: u64,
 }
 

@@ -21,7 +21,7 @@ use pinfold_base::types::{GlobalPinInfo, PinInfo};
 use pinfold_net::rpc::{Method, ResponseSink, ResponseStream, StreamOf};
 use pinfold_state::store::{StateStore, Table};
 use pinfold_state::{Member, Pin};
-use pinfold_tracker::{Row, StatusFilter, TableReader, TrackerStatus};
+use pinfold_tracker::{StatusFilter, StatusRow, TableReader, TrackerStatus};
 use serde::Serialize;
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -45,15 +45,17 @@ const CATCH_UP: Duration = Duration::from_secs(1);
 const MISSING: &str = "cluster_error,pin_error,pinning,pin_queued,unpinned,unexpectedly_unpinned";
 
 /// Your rows that pass this filter, in key order.
-const STATUS: Method<StatusFilter, StreamOf<Vec<Row>>> = Method::of_members("cluster.status", PEER_TIMEOUT);
+const STATUS: Method<StatusFilter, StreamOf<Vec<StatusRow>>> =
+    Method::of_members("cluster.status", PEER_TIMEOUT);
 /// Answer when you have applied this entry of the log: from then on you know all pins that are up to there.
 const HAS_APPLIED: Method<u64, ()> = Method::of_members("cluster.has_applied", CATCH_UP);
 /// Your row of this CID.
-pub(crate) const STATUS_ONE: Method<Vec<u8>, Row> = Method::of_members("cluster.status_one", PEER_TIMEOUT);
+pub(crate) const STATUS_ONE: Method<Vec<u8>, StatusRow> =
+    Method::of_members("cluster.status_one", PEER_TIMEOUT);
 /// Try this CID again; your row of it.
-const RECOVER_ONE: Method<Vec<u8>, Row> = Method::of_holders("cluster.recover_one", PEER_TIMEOUT);
+const RECOVER_ONE: Method<Vec<u8>, StatusRow> = Method::of_holders("cluster.recover_one", PEER_TIMEOUT);
 /// Try everything again; what was re-queued.
-const RECOVER: Method<(), StreamOf<Vec<Row>>> = Method::of_holders("cluster.recover", PEER_TIMEOUT);
+const RECOVER: Method<(), StreamOf<Vec<StatusRow>>> = Method::of_holders("cluster.recover", PEER_TIMEOUT);
 
 pub(crate) fn answers(calls: &Calls<'_, PinService>) {
     calls.each(&STATUS, |service, filter, out| Box::pin(send_rows(service, filter, out)));
@@ -76,7 +78,7 @@ pub(crate) fn answers(calls: &Calls<'_, PinService>) {
 async fn send_rows(
     service: &PinService,
     filter: StatusFilter,
-    mut out: ResponseSink<'_, Vec<Row>>,
+    mut out: ResponseSink<'_, Vec<StatusRow>>,
 ) -> Result<()> {
     out.set_idle(STATUS_IDLE);
     service.local.tracker().refresh().await;
@@ -100,8 +102,8 @@ async fn send_rows(
 /// Does work that compares a whole repository, and sends the rows that it finds as it finds them, with signs of life
 /// between them: that takes its time.
 async fn send_found<F>(
-    mut out: ResponseSink<'_, Vec<Row>>,
-    work: impl FnOnce(async_channel::Sender<Row>) -> F,
+    mut out: ResponseSink<'_, Vec<StatusRow>>,
+    work: impl FnOnce(async_channel::Sender<StatusRow>) -> F,
 ) -> Result<()>
 where
     F: std::future::Future<Output = Result<()>> + Send + 'static,
@@ -121,8 +123,8 @@ where
 /// The rows of one peer, with a look ahead.
 pub(crate) struct Rows {
     pub(crate) member: Member,
-    source: Option<BoxStream<'static, Result<Vec<Row>>>>,
-    ahead: VecDeque<Row>,
+    source: Option<BoxStream<'static, Result<Vec<StatusRow>>>>,
+    ahead: VecDeque<StatusRow>,
     /// The last key that came, for the order.
     last: Vec<u8>,
     /// Looked up again with each page.
@@ -151,7 +153,7 @@ impl Known {
         }
     }
 
-    fn with(&self, row: Row) -> (Arc<str>, PinInfo) {
+    fn with(&self, row: StatusRow) -> (Arc<str>, PinInfo) {
         let info = PinInfo {
             peername: self.name.clone(),
             ipfs_peer_id: self.ipfs_id.clone(),
@@ -167,7 +169,7 @@ impl Known {
 }
 
 impl Rows {
-    fn new(member: Member, source: Result<BoxStream<'static, Result<Vec<Row>>>>) -> Self {
+    fn new(member: Member, source: Result<BoxStream<'static, Result<Vec<StatusRow>>>>) -> Self {
         let (source, error) = match source {
             Ok(source) => (Some(source), None),
             Err(error) => (None, Some(error.to_string())),
@@ -212,7 +214,7 @@ impl Rows {
     }
 
     /// One peer's rows out of order, or of no CID, must not spoil the merge for the others.
-    fn check(&mut self, rows: &[Row]) -> Result<()> {
+    fn check(&mut self, rows: &[StatusRow]) -> Result<()> {
         for row in rows {
             if row.key <= self.last || Cid::try_from(row.key.as_slice()).is_err() {
                 return Err(Error::corrupt(format!(
@@ -247,7 +249,7 @@ impl Rows {
         self.known.get_or_insert_with(|| Known::of(&self.member, readings))
     }
 
-    fn take(&mut self, key: &[u8]) -> Option<Row> {
+    fn take(&mut self, key: &[u8]) -> Option<StatusRow> {
         (self.ahead.front()?.key == key).then(|| self.ahead.pop_front())?
     }
 }
@@ -359,7 +361,7 @@ impl Merge {
             if let Some(error) = rows.error.clone().filter(|_| rows.ahead.is_empty()) {
                 let concerned = pin.is_none_or(|p| rows.member.is_to_hold(p));
                 if concerned {
-                    let row = Row { error, ..plain_row(TrackerStatus::ClusterError) };
+                    let row = StatusRow { error, ..plain_row(TrackerStatus::ClusterError) };
                     silent.push(rows.known(&self.readings).with(row));
                     continue;
                 }
@@ -389,8 +391,15 @@ impl Merge {
 }
 
 /// A row that no peer sent.
-fn plain_row(status: TrackerStatus) -> Row {
-    Row { key: Vec::new(), status, at: Timestamp::now(), error: String::new(), attempts: 0, priority: false }
+fn plain_row(status: TrackerStatus) -> StatusRow {
+    StatusRow {
+        key: Vec::new(),
+        status,
+        at: Timestamp::now(),
+        error: String::new(),
+        attempts: 0,
+        priority: false,
+    }
 }
 
 fn find_by_key(state: &Arc<dyn StateStore>, key: &[u8]) -> Result<Option<Pin>> {
@@ -433,7 +442,12 @@ impl PinService {
         self.ask_all(cid, local, &RECOVER_ONE).await
     }
 
-    async fn ask_all(&self, cid: &Cid, local: bool, method: &Method<Vec<u8>, Row>) -> Result<GlobalPinInfo> {
+    async fn ask_all(
+        &self,
+        cid: &Cid,
+        local: bool,
+        method: &Method<Vec<u8>, StatusRow>,
+    ) -> Result<GlobalPinInfo> {
         let key = cid.to_bytes();
         let pin = find_by_key(&self.local.state, &key)?;
         let me = self.local.me;
@@ -450,7 +464,7 @@ impl PinService {
                         false => Ok(plain_row(TrackerStatus::Remote)),
                         true => self.local.rpc.ask(member.peer_id, method, &key).await,
                     };
-                    let row = row.unwrap_or_else(|error| Row {
+                    let row = row.unwrap_or_else(|error| StatusRow {
                         error: self.local.unreached(&member, &error),
                         ..plain_row(TrackerStatus::ClusterError)
                     });
@@ -501,7 +515,7 @@ impl PinService {
     async fn rows<Q: Serialize + Sync>(
         &self,
         local: bool,
-        method: &Method<Q, StreamOf<Vec<Row>>>,
+        method: &Method<Q, StreamOf<Vec<StatusRow>>>,
         request: &Q,
     ) -> Vec<Rows> {
         let me = self.local.me;
@@ -512,7 +526,7 @@ impl PinService {
     async fn rows_of<Q: Serialize + Sync>(
         &self,
         member: Member,
-        method: &Method<Q, StreamOf<Vec<Row>>>,
+        method: &Method<Q, StreamOf<Vec<StatusRow>>>,
         request: &Q,
     ) -> Rows {
         if member.witness {

@@ -8,7 +8,7 @@ use super::PlacementService;
 use crate::pins::status::STATUS_ONE;
 use libp2p::PeerId;
 use pinfold_state::Pin;
-use pinfold_tracker::{Row, TrackerStatus};
+use pinfold_tracker::{StatusRow, TrackerStatus};
 use std::time::Duration;
 
 /// How long a holder may take to say whether it has a pin.
@@ -28,7 +28,7 @@ impl PlacementService {
         let ask = STATUS_ONE.within(ASK_HOLDER);
         let asked = named.iter().map(|peer| self.local.rpc.ask(*peer, &ask, &key));
         let rows = futures::future::join_all(asked).await;
-        let has = |row: &pinfold_base::error::Result<Row>| {
+        let has = |row: &pinfold_base::error::Result<StatusRow>| {
             row.as_ref().is_ok_and(|row| row.status == TrackerStatus::Pinned)
         };
         let (have, have_not): (Vec<_>, Vec<_>) = named.into_iter().zip(&rows).partition(|(_, row)| has(row));

@@ -12,7 +12,7 @@ use pinfold_raft::wire_rpc::RpcTransport;
 use pinfold_raft::{Consensus, ConsensusConfig, StartMode};
 use pinfold_state::store::memory::{MemoryLog, MemoryState};
 use pinfold_state::store::StateStore;
-use pinfold_tracker::{Feed, Tracker};
+use pinfold_tracker::{LogFeed, Tracker};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -54,7 +54,7 @@ impl Fixture {
             ClusterConfig::default(),
             Arc::new(ipfs.clone()),
             state.clone(),
-            Feed { events: consensus.events(), log_end: state.applied() },
+            LogFeed { events: consensus.events(), log_end: state.applied() },
             &workers,
         );
         let cluster = Cluster::start(Parts {

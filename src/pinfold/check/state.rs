@@ -8,7 +8,7 @@ use pinfold_state::store::pages::PageFile;
 use pinfold_state::store::{StateStore, Table, WriteBatch};
 use pinfold_state::tree::TreeAudit;
 use pinfold_state::{digest, Applied, Command, Member, Pin, RaftRole, StateMachine};
-use pinfold_tracker::plan::Record;
+use pinfold_tracker::plan::TrackerRecord;
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Arc;
@@ -114,7 +114,7 @@ fn take(g: &mut Gathered, table: &str, key: &[u8], value: &[u8], findings: &mut 
             Err(error) => findings.damage(PART, "files", error.message()),
         },
         "meta" => small(g, Table::Meta, key, value),
-        "local" => match Record::decode(key, value) {
+        "local" => match TrackerRecord::decode(key, value) {
             Ok(_) => g.strays += u64::from(!g.pins.contains(&g.keys.hash_one(key))),
             Err(error) => findings.damage(PART, "local records", error.message()),
         },

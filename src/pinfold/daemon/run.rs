@@ -33,7 +33,7 @@ use pinfold_raft::wire_rpc::RpcTransport;
 use pinfold_raft::{Consensus, StartMode};
 use pinfold_state::store::{self, rotate, LogStore, StateStore, Table};
 use pinfold_state::transfer;
-use pinfold_tracker::{Feed, Tracker};
+use pinfold_tracker::{LogFeed, Tracker};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
@@ -271,7 +271,7 @@ async fn start(options: &DaemonOptions) -> Result<Peer> {
             intervals,
             ipfs.clone(),
             state.clone(),
-            Feed { events: consensus.events(), log_end },
+            LogFeed { events: consensus.events(), log_end },
             &workers,
         )
     };

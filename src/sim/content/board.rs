@@ -7,7 +7,7 @@ use pinfold_allocator::repin::HolderState;
 use pinfold_allocator::{Candidate, WeightedMetric};
 use pinfold_base::clock::Timestamp;
 use pinfold_state::{Pin, PinMode};
-use pinfold_tracker::plan::{self, Achieved, Action, Record};
+use pinfold_tracker::plan::{self, Action, AttemptOutcome, TrackerRecord};
 use pinfold_tracker::TrackerStatus;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -23,7 +23,7 @@ pub(super) struct Board {
     pub is_full: bool,
     /// Whether each stored block is good. Nobody knows until it is read.
     pub blocks: BTreeMap<BlockId, bool>,
-    pub records: BTreeMap<Content, Record>,
+    pub records: BTreeMap<Content, TrackerRecord>,
     /// When each block was last good, on a live member that had to keep it.
     pub good_at: BTreeMap<BlockId, u64>,
 }
@@ -78,7 +78,7 @@ impl Board {
 
     pub(super) fn lacks(&self, content: Content) -> bool {
         !self.blocks.contains_key(&blocks(content)[0])
-            && !self.records.get(&content).is_some_and(Record::is_damaged)
+            && !self.records.get(&content).is_some_and(TrackerRecord::is_damaged)
     }
 
     /// Reads a block; whether it is good. A damaged one is dropped, and recorded for the copies that need it.
@@ -89,7 +89,7 @@ impl Board {
         self.blocks.remove(&block);
         for (content, record) in &mut self.records {
             if record.is_held() && blocks(*content).contains(&block) {
-                *record = Record::failed(Achieved::Damaged, Timestamp::ZERO, 0, "");
+                *record = TrackerRecord::failed(AttemptOutcome::Damaged, Timestamp::ZERO, 0, "");
             }
         }
         false
@@ -129,9 +129,9 @@ impl World {
         });
         let records = &mut self.boards[at].records;
         if is_complete {
-            records.insert(content, Record::pinned(PinMode::Recursive, Timestamp::ZERO));
-        } else if !records.get(&content).is_some_and(Record::is_damaged) {
-            records.insert(content, Record::failed(Achieved::PinFailed, Timestamp::ZERO, 1, ""));
+            records.insert(content, TrackerRecord::pinned(PinMode::Recursive, Timestamp::ZERO));
+        } else if !records.get(&content).is_some_and(TrackerRecord::is_damaged) {
+            records.insert(content, TrackerRecord::failed(AttemptOutcome::PinFailed, Timestamp::ZERO, 1, ""));
         }
     }
 }

@@ -11,7 +11,7 @@ use pinfold_raft::founding::{
 use pinfold_raft::snapshot::SnapshotRequest;
 use pinfold_raft::wire::{MemberRequest, MemberRequestKind, ProposeAnswer, ProposeRequest};
 use pinfold_state::Member;
-use pinfold_tracker::{Row, StatusFilter};
+use pinfold_tracker::{StatusFilter, StatusRow};
 use serde::de::DeserializeOwned;
 use serde::Serialize;
 use std::sync::OnceLock;
@@ -41,7 +41,7 @@ pub(super) fn messages(data: &[u8]) {
                 measure(readings);
             }
         }
-        3 => drop(message::<Vec<Row>>(data)),
+        3 => drop(message::<Vec<StatusRow>>(data)),
         4 => drop(message::<StatusFilter>(data)),
         5 => drop(message::<Vec<ProposeRequest>>(data)),
         6 => {

@@ -19,7 +19,7 @@ use pinfold_ipfs::unixfs::hash::{cid_of, RAW};
 use pinfold_raft::{bootstrap, StartMode};
 use pinfold_state::store::{self, LogBatch, LogStore as _, StateStore, Table, WriteBatch};
 use pinfold_state::{Applied, Command, Pin, PinChange, PinMode, StateMachine};
-use pinfold_tracker::plan::Record;
+use pinfold_tracker::plan::TrackerRecord;
 use raft::eraftpb::{Entry, HardState};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -86,8 +86,8 @@ fn make_data(data: &Path) {
         // The last ones are in the log alone.
         if n < PINS - 30 {
             let _ = machine.apply(at, Some(command)).expect("applied");
-            let record =
-                Record::pinned(PinMode::Recursive, Timestamp::from_secs(n as i64)).encode(&cid(n).to_bytes());
+            let record = TrackerRecord::pinned(PinMode::Recursive, Timestamp::from_secs(n as i64))
+                .encode(&cid(n).to_bytes());
             let writes = vec![(Table::Local, cid(n).to_bytes(), Some(record))];
             state.write(WriteBatch::new(writes, None)).expect("a local record");
         }
@@ -130,7 +130,7 @@ fn read_data(data: &Path) -> Result<Vec<String>, String> {
         for (key, value) in state.scan(table, None, usize::MAX).map_err(said)? {
             match table {
                 Table::Pins => drop(Pin::decode(&value).map_err(said)?),
-                Table::Local => drop(Record::decode(&key, &value).map_err(said)?),
+                Table::Local => drop(TrackerRecord::decode(&key, &value).map_err(said)?),
                 Table::Members | Table::Meta => {}
             }
             if state.get(table, &key).map_err(said)?.as_ref() != Some(&value) {

@@ -15,13 +15,13 @@ use pinfold_base::error::Result;
 use pinfold_base::types::GlobalPinInfo;
 use pinfold_net::rpc::{Method, StreamOf};
 use pinfold_state::store::Table;
-use pinfold_tracker::{Row, StatusFilter, TableReader, TrackerStatus};
+use pinfold_tracker::{StatusFilter, StatusRow, TableReader, TrackerStatus};
 use std::collections::VecDeque;
 
 /// Compare this CID with IPFS; your row of it.
-const SYNC_ONE: Method<Vec<u8>, Row> = Method::of_holders("cluster.sync_one", PEER_TIMEOUT);
+const SYNC_ONE: Method<Vec<u8>, StatusRow> = Method::of_holders("cluster.sync_one", PEER_TIMEOUT);
 /// Compare everything with IPFS; rows that this changed or that are in error, in key order.
-const SYNC: Method<(), StreamOf<Vec<Row>>> = Method::of_holders("cluster.sync", PEER_TIMEOUT);
+const SYNC: Method<(), StreamOf<Vec<StatusRow>>> = Method::of_holders("cluster.sync", PEER_TIMEOUT);
 
 pub(super) fn answers(calls: &Calls<'_, PinService>) {
     calls.one(&SYNC_ONE, |service, _, key| {

@@ -48,9 +48,9 @@ fn status_of(n: u32, peer: usize) -> TrackerStatus {
     }
 }
 
-fn row_of(n: u32, status: TrackerStatus) -> Row {
+fn row_of(n: u32, status: TrackerStatus) -> StatusRow {
     let error = if status.is_error() { format!("error of {n}") } else { String::new() };
-    Row { key: cid(n).to_bytes(), error, attempts: 1, ..plain_row(status) }
+    StatusRow { key: cid(n).to_bytes(), error, attempts: 1, ..plain_row(status) }
 }
 
 /// A state of `pins` pins, and its members.
@@ -70,13 +70,13 @@ impl Model {
         Model { members, pins, state: Arc::new(state) }
     }
 
-    fn rows(&self, peer: usize, filter: StatusFilter) -> Vec<Row> {
+    fn rows(&self, peer: usize, filter: StatusFilter) -> Vec<StatusRow> {
         let id = self.members[peer].peer_id;
         let held = (0u32..).zip(&self.pins).filter(|(_, p)| p.is_allocated_to(&id));
         held.map(|(n, _)| row_of(n, status_of(n, peer))).filter(|r| filter.matches(r.status)).collect()
     }
 
-    fn speaking(&self, peer: usize, rows: Vec<Row>) -> Rows {
+    fn speaking(&self, peer: usize, rows: Vec<StatusRow>) -> Rows {
         let pages = rows.into_iter().map(|row| Ok(vec![row]));
         Rows::new(self.members[peer].clone(), Ok(stream::iter(pages.collect::<Vec<_>>()).boxed()))
     }
@@ -215,7 +215,7 @@ fn a_peer_that_sends_nonsense_spoils_nothing_for_the_others() {
     let model = Model::new(30);
     let mut backwards = model.rows(3, StatusFilter::ALL);
     backwards.swap(0, 1);
-    let no_cid = vec![Row { key: b"nonsense".to_vec(), ..plain_row(TrackerStatus::Pinned) }];
+    let no_cid = vec![StatusRow { key: b"nonsense".to_vec(), ..plain_row(TrackerStatus::Pinned) }];
     let twice = vec![row_of(0, TrackerStatus::Pinned), row_of(0, TrackerStatus::Pinned)];
     for rows in [backwards, no_cid, twice] {
         let odd = HashMap::from([(3, model.speaking(3, rows))]);

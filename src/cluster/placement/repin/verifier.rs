@@ -19,7 +19,7 @@ use pinfold_base::worker::{Round, Worker};
 use pinfold_net::rpc::Method;
 use pinfold_state::store::Table;
 use pinfold_state::PinMode;
-use pinfold_tracker::plan::Record;
+use pinfold_tracker::plan::TrackerRecord;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::atomic::Ordering;
@@ -218,7 +218,7 @@ async fn lacks(service: &PlacementService, request: Request<Vec<u8>>) -> Result<
     let was_complete = &|cid: &Cid| {
         let key = cid.to_bytes();
         let row = service.local.state.get(Table::Local, &key);
-        let record = row.and_then(|row| row.map(|bytes| Record::decode(&key, &bytes)).transpose());
+        let record = row.and_then(|row| row.map(|bytes| TrackerRecord::decode(&key, &bytes)).transpose());
         record.map_or(true, |record| record.is_some_and(|record| record.is_held() || record.is_damaged()))
     };
     let lookups = futures::stream::iter(cids).map(|cid| async move {

@@ -3,7 +3,7 @@
 use pinfold_base::clock::Timestamp;
 use pinfold_base::durable::write_private;
 use pinfold_base::error::{Error, Result};
-use pinfold_tracker::Tally;
+use pinfold_tracker::DamageCounts;
 use serde::{Deserialize, Serialize};
 use std::path::Path;
 use std::time::Duration;
@@ -67,7 +67,7 @@ impl Ledger {
         write_private(file, &text)
     }
 
-    pub(super) fn count(&mut self, tally: Tally) {
+    pub(super) fn count(&mut self, tally: DamageCounts) {
         self.damaged = self.damaged.saturating_add(tally.found);
         self.repaired = self.repaired.saturating_add(tally.repaired);
         match self.recent.first_mut() {
@@ -130,7 +130,7 @@ mod tests {
         let after = |passes: &[u64]| {
             let mut ledger = Ledger::new(String::new());
             for found in passes {
-                ledger.count(Tally { found: *found, repaired: *found });
+                ledger.count(DamageCounts { found: *found, repaired: *found });
                 ledger.finish(Timestamp::ZERO);
             }
             ledger.is_failing()

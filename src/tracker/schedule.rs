@@ -32,7 +32,7 @@ const REPAIR_GAP: Duration = Duration::from_secs(3);
 /// The same for a node that closed its connection and does not tell when it began: it may only have been idle.
 const UNSURE_GAP: Duration = Duration::from_secs(60);
 
-struct Calendar {
+struct ScanSchedule {
     /// A comparison that tries again what is not as it should be.
     repair: Instant,
     /// A comparison that puts right what others have changed.
@@ -45,7 +45,7 @@ struct Calendar {
 
 /// What is known of the node.
 #[derive(Default)]
-struct Known {
+struct NodeState {
     /// The run that answered last.
     run: Option<NodeRun>,
     /// It did not answer the last time.
@@ -55,16 +55,16 @@ struct Known {
 /// Compares the records with IPFS whenever it is time to.
 pub(super) struct IpfsComparison {
     inner: Arc<Inner>,
-    calendar: Calendar,
-    known: Known,
+    calendar: ScanSchedule,
+    known: NodeState,
 }
 
 impl IpfsComparison {
     pub(super) fn new(inner: Arc<Inner>) -> Self {
         let recover = inner.cluster.pin_recover_interval;
         let again = Backoff::new(COMPARE_AGAIN.min(recover), recover);
-        let calendar = Calendar { repair: Instant::now(), look: None, again, repaired: None };
-        IpfsComparison { inner, calendar, known: Known::default() }
+        let calendar = ScanSchedule { repair: Instant::now(), look: None, again, repaired: None };
+        IpfsComparison { inner, calendar, known: NodeState::default() }
     }
 
     /// Waits until the node answers, and plans a repair if it may have lost pins meanwhile.
@@ -141,7 +141,7 @@ impl Worker for IpfsComparison {
     }
 }
 
-impl Known {
+impl NodeState {
     /// Takes in who answers now; when that calls for a repair, how long after the last one.
     fn take(&mut self, run: NodeRun, hung_up: bool) -> Option<Duration> {
         let was_away = std::mem::replace(&mut self.away, false);
@@ -161,7 +161,7 @@ impl Known {
     }
 }
 
-impl Calendar {
+impl ScanSchedule {
     /// Enters what comes next.
     fn note(&mut self, repairs: bool, done: &Result<()>, recover: Duration, sync: Duration) {
         let now = Instant::now();
