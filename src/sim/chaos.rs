@@ -1,20 +1,20 @@
 //! A cluster under misfortune, and what must be true afterwards.
 //!
 //! The cluster is formed, then its [schedule] happens to it: everything that can go wrong does, while
-//! callers go on asking. What must be true when it is over is in [`super::aftermath`].
+//! callers go on asking. What must be true when it is over is in [`super::final_checks`].
 //!
 //! The misfortune stays within what a cluster promises to survive, and no more: at any time at most one voter is lost for
-//! good or on its way out, and only where the others are a majority without it ([`Chaos::may_lose`]). Everything else
+//! good or on its way out, and only where the others are a majority without it ([`ChaosRun::may_lose`]). Everything else
 //! (crashes, partitions, broken disks) may strike everybody at once, because it passes.
 
-use super::check::{broken, Broken};
-use super::client::{Request, Ticket};
-use super::cluster::{Disk, Life, Sim, SIMULATED};
+use super::check::{broken, Violation};
+use super::client::{Request, RequestTicket};
+use super::cluster::{DiskLatency, RunState, Sim, SIMULATED};
 use super::knobs::Knobs;
 use super::linear::Operation;
-use super::network::{Faults, Peer, Ways, TICK};
+use super::network::{LinkProfile, NetworkFaults, Peer, TICK};
 use super::report::{Failure, Report};
-use super::schedule::{self, Event, What, Whom, EPOCH};
+use super::schedule::{self, Event, EventKind, EventTarget, EPOCH};
 use pinfold_base::clock::Timestamp;
 use pinfold_state::store::memory::DiskFaults;
 use pinfold_state::RaftId;
@@ -32,19 +32,19 @@ pub(super) const PATIENCE: u64 = 300;
 /// Requests that are open at one time; more callers go away.
 const MAX_OPEN: usize = 40;
 
-pub(super) struct Chaos {
+pub(super) struct ChaosRun {
     pub(super) sim: Sim,
     pub(super) report: Report,
     pub(super) knobs: Knobs,
     /// Peers that are no members under the Raft id that they have now, and when to ask for them again.
-    pub(super) outside: BTreeMap<Peer, (Option<Ticket>, u64)>,
+    pub(super) outside: BTreeMap<Peer, (Option<RequestTicket>, u64)>,
     /// The voter that is lost, or on its way out.
     pub(super) going: Option<RaftId>,
     /// Removed Raft ids that have asked to be let in again.
     pub(super) returned: BTreeSet<RaftId>,
     /// Raft ids of whose removal somebody was told by the cluster.
     pub(super) gone: BTreeSet<RaftId>,
-    pub(super) history: BTreeMap<String, Vec<(Ticket, Operation)>>,
+    pub(super) history: BTreeMap<String, Vec<(RequestTicket, Operation)>>,
 }
 
 /// Runs one seed with these knobs.
@@ -59,7 +59,7 @@ pub fn run_events(
     events: &[Event],
     trace: Option<Box<dyn Write>>,
 ) -> Result<Report, Failure> {
-    let mut chaos = Chaos::new(seed, knobs);
+    let mut chaos = ChaosRun::new(seed, knobs);
     chaos.sim.trace = trace;
     // raft-rs answers an impossible state with a panic, and so does any mistake of ours.
     let ended = std::panic::catch_unwind(AssertUnwindSafe(|| chaos.all(events)));
@@ -71,7 +71,7 @@ pub fn run_events(
     let at = chaos.sim.ms;
     match ended {
         Ok(()) => Ok(chaos.report),
-        Err(Broken { kind, sentence }) => {
+        Err(Violation { kind, sentence }) => {
             // A driver that panicked is in no state to be taken apart.
             std::mem::forget(chaos);
             Err(Failure { seed, kind, sentence, at })
@@ -79,7 +79,7 @@ pub fn run_events(
     }
 }
 
-impl Chaos {
+impl ChaosRun {
     fn new(seed: u64, knobs: &Knobs) -> Self {
         let mut sim = Sim::new(seed);
         sim.strict = true;
@@ -96,9 +96,10 @@ impl Chaos {
         sim.transfer = knobs.transfer;
         sim.turn_bytes = knobs.turn_bytes;
         sim.flushes_promptly = knobs.flushes_promptly;
-        sim.disk = Disk { append: knobs.append, install: knobs.install, flush: knobs.flush };
-        sim.network.ways = Ways { latency: knobs.latency, in_order: knobs.in_order, silent: knobs.silent };
-        Chaos {
+        sim.disk = DiskLatency { append: knobs.append, install: knobs.install, flush: knobs.flush };
+        sim.network.ways =
+            LinkProfile { latency: knobs.latency, in_order: knobs.in_order, silent: knobs.silent };
+        ChaosRun {
             sim,
             report: Report { runs: 1, ..Report::default() },
             knobs: knobs.clone(),
@@ -110,7 +111,7 @@ impl Chaos {
         }
     }
 
-    fn all(&mut self, events: &[Event]) -> Result<(), Broken> {
+    fn all(&mut self, events: &[Event]) -> Result<(), Violation> {
         self.form()?;
         let begin = self.sim.ms;
         for event in events {
@@ -125,7 +126,7 @@ impl Chaos {
     }
 
     /// Lets time pass, tick by tick, and looks after who wants to be a member.
-    pub(super) fn until(&mut self, end: u64) -> Result<(), Broken> {
+    pub(super) fn until(&mut self, end: u64) -> Result<(), Violation> {
         while self.sim.ms < end {
             self.call_outsiders();
             let next = (self.sim.ms + TICK).min(end);
@@ -135,7 +136,7 @@ impl Chaos {
         Ok(())
     }
 
-    fn form(&mut self) -> Result<(), Broken> {
+    fn form(&mut self) -> Result<(), Violation> {
         let cannot =
             |e: pinfold_base::Error| broken("forming", format!("the cluster cannot be founded: {e}"));
         let Knobs { peers, founders, late, version, .. } = self.knobs;
@@ -159,58 +160,58 @@ impl Chaos {
         Ok(())
     }
 
-    fn whom(&self, whom: Whom) -> Option<Peer> {
+    fn whom(&self, whom: EventTarget) -> Option<Peer> {
         match whom {
-            Whom::Peer(peer) => Some(peer).filter(|p| self.sim.nodes.contains_key(p)),
-            Whom::Leader => self.sim.leader(),
+            EventTarget::Peer(peer) => Some(peer).filter(|p| self.sim.nodes.contains_key(p)),
+            EventTarget::Leader => self.sim.leader(),
         }
     }
 
-    fn strike(&mut self, what: &What) -> Result<(), Broken> {
+    fn strike(&mut self, what: &EventKind) -> Result<(), Violation> {
         let sim = &mut self.sim;
         let up = |sim: &Sim, peer: &Peer| sim.is_up(*peer);
         let count = &mut self.report;
         match what {
-            What::Ask(peer, request) => {
+            EventKind::Ask(peer, request) => {
                 let known = !matches!(request, Request::Refresh(p, _) if !sim.nodes.contains_key(p));
                 if known && up(sim, peer) && sim.open_requests() < MAX_OPEN {
                     sim.ask(*peer, request.clone(), PATIENCE);
                 }
             }
-            What::Faults(faults) => {
+            EventKind::Faults(faults) => {
                 sim.set_faults(*faults);
-                count.count("bad network", u64::from(*faults != Faults::default()));
+                count.count("bad network", u64::from(*faults != NetworkFaults::default()));
             }
-            What::Crash(whom) => {
+            EventKind::Crash(whom) => {
                 if let Some(peer) = self.whom(*whom).filter(|p| self.sim.is_up(*p)) {
                     self.sim.crash(peer);
                     self.report.count("crash", 1);
                 }
             }
-            What::CrashMid(whom) => {
+            EventKind::CrashMid(whom) => {
                 if let Some(peer) = self.whom(*whom) {
                     if let Some(node) = self.sim.nodes.get_mut(&peer).filter(|n| n.driver.is_some()) {
                         node.doomed = true;
                     }
                 }
             }
-            What::Restart(peer) => self.restart(*peer)?,
-            What::RestartAll => self.restart_all()?,
-            What::Pause(whom, long) => {
+            EventKind::Restart(peer) => self.restart(*peer)?,
+            EventKind::RestartAll => self.restart_all()?,
+            EventKind::Pause(whom, long) => {
                 if let Some(peer) = self.whom(*whom).filter(|p| self.sim.is_up(*p)) {
                     self.sim.pause(peer, *long);
                     self.report.count("pause", 1);
                 }
             }
-            What::CutOneWay(from, to) => {
+            EventKind::CutOneWay(from, to) => {
                 sim.network.cut(*from, *to);
                 count.count("cut one way", 1);
             }
-            What::Cut(a, b) => {
+            EventKind::Cut(a, b) => {
                 sim.cut(*a, *b);
                 count.count("cut", 1);
             }
-            What::Split(mask) => {
+            EventKind::Split(mask) => {
                 let side = |peer: Peer| mask & 1 << (peer - 1) != 0;
                 let peers = sim.peers();
                 for (a, b) in peers.iter().flat_map(|a| peers.iter().map(move |b| (*a, *b))) {
@@ -220,42 +221,43 @@ impl Chaos {
                 }
                 count.count("split", 1);
             }
-            What::Isolate(whom) => {
+            EventKind::Isolate(whom) => {
                 if let Some(peer) = self.whom(*whom) {
                     self.sim.isolate(peer);
                     self.report.count("isolate", 1);
                 }
             }
-            What::Mute(whom) => {
+            EventKind::Mute(whom) => {
                 if let Some(peer) = self.whom(*whom) {
                     self.sim.peers().into_iter().for_each(|other| self.sim.network.cut(peer, other));
                     self.report.count("mute", 1);
                 }
             }
-            What::Heal => {
+            EventKind::Heal => {
                 sim.heal();
                 count.count("heal", 1);
             }
-            What::SlowDisk(peer, times) => {
+            EventKind::SlowDisk(peer, times) => {
                 let slow = |(least, most): (u64, u64)| (least * times, (most + 1) * times);
-                let Disk { append, install, flush } = sim.disk;
+                let DiskLatency { append, install, flush } = sim.disk;
                 if let Some(node) = sim.nodes.get_mut(peer) {
-                    node.disk = Disk { append: slow(append), install: slow(install), flush: slow(flush) };
+                    node.disk =
+                        DiskLatency { append: slow(append), install: slow(install), flush: slow(flush) };
                     count.count("slow disk", 1);
                 }
             }
-            What::QuickDisk(peer) => {
+            EventKind::QuickDisk(peer) => {
                 let disk = sim.disk;
                 sim.nodes.get_mut(peer).into_iter().for_each(|n| n.disk = disk);
             }
-            What::BreakDisk(whom, wrote) => {
+            EventKind::BreakDisk(whom, wrote) => {
                 if let Some(peer) = self.whom(*whom) {
                     let trouble = if *wrote { DiskFaults::FailsLate } else { DiskFaults::Fails };
                     self.sim.trouble_disk(peer, trouble);
                     self.report.count(if *wrote { "disk error that wrote" } else { "broken disk" }, 1);
                 }
             }
-            What::FillDisk(peer, wholly) => {
+            EventKind::FillDisk(peer, wholly) => {
                 let full = "the simulated disk is nearly full";
                 if let Some(node) = sim.nodes.get(peer) {
                     node.state.set_full(Some(full.to_owned()));
@@ -265,35 +267,35 @@ impl Chaos {
                     sim.trouble_disk(*peer, DiskFaults::Full);
                 }
             }
-            What::Room(peer) => self.make_room(*peer),
-            What::Wipe(peer) => self.wipe(*peer)?,
-            What::Remove(peer, at) => self.remove(*peer, *at),
-            What::Join(peer) => self.join(*peer)?,
-            What::HandOver(whom) => {
+            EventKind::Room(peer) => self.make_room(*peer),
+            EventKind::Wipe(peer) => self.wipe(*peer)?,
+            EventKind::Remove(peer, at) => self.remove(*peer, *at),
+            EventKind::Join(peer) => self.join(*peer)?,
+            EventKind::HandOver(whom) => {
                 if let Some(peer) = self.whom(*whom).filter(|p| self.sim.is_up(*p)) {
                     self.sim.ask(peer, Request::HandOver, PATIENCE);
                     self.report.count("leadership handed over", 1);
                 }
             }
-            What::Skew(peer, every) => {
+            EventKind::Skew(peer, every) => {
                 if let Some(node) = sim.nodes.get_mut(peer) {
                     node.every = *every;
                     count.count("skewed ticks", 1);
                 }
             }
-            What::Clock(peer, ahead) => {
+            EventKind::Clock(peer, ahead) => {
                 if let Some(node) = sim.nodes.get_mut(peer) {
                     node.clock = *ahead;
                     count.count(if *ahead == -EPOCH { "clock at 1970" } else { "clock jump" }, 1);
                 }
             }
-            What::Sweep => self.sweep()?,
+            EventKind::Sweep => self.sweep()?,
         }
         Ok(())
     }
 
     /// The leader removes the pins that have ended by its own clock, whatever that says.
-    fn sweep(&mut self) -> Result<(), Broken> {
+    fn sweep(&mut self) -> Result<(), Violation> {
         let Some(leader) = self.sim.leader() else { return Ok(()) };
         let ahead = self.sim.nodes.get(&leader).map_or(0, |n| n.clock);
         let now = Timestamp::from_secs(EPOCH + (self.sim.ms / 1_000) as i64 + ahead);
@@ -307,20 +309,20 @@ impl Chaos {
         Ok(())
     }
 
-    fn restart(&mut self, peer: Peer) -> Result<(), Broken> {
+    fn restart(&mut self, peer: Peer) -> Result<(), Violation> {
         match self.sim.life(peer) {
-            Life::Up => return Ok(()),
-            Life::Failed(why) if !why.contains(SIMULATED) => {
+            RunState::Up => return Ok(()),
+            RunState::Failed(why) if !why.contains(SIMULATED) => {
                 return Err(broken("a peer stopped", format!("peer {peer} stopped by itself: {why}")));
             }
-            Life::Failed(_) | Life::Down => (),
+            RunState::Failed(_) | RunState::Down => (),
         }
         if !self.sim.nodes.contains_key(&peer) {
             return Ok(());
         }
         self.make_room(peer);
         self.sim.trouble_disk(peer, DiskFaults::None);
-        if self.sim.life(peer) != Life::Down {
+        if self.sim.life(peer) != RunState::Down {
             self.sim.crash(peer);
         }
         let started = self.sim.restart(peer);
@@ -329,7 +331,7 @@ impl Chaos {
         Ok(())
     }
 
-    pub(super) fn restart_all(&mut self) -> Result<(), Broken> {
+    pub(super) fn restart_all(&mut self) -> Result<(), Violation> {
         self.sim.peers().into_iter().try_for_each(|peer| self.restart(peer))
     }
 
@@ -362,7 +364,7 @@ impl Chaos {
         !dead || !members.contains_key(&id) || voters.len() >= 3
     }
 
-    fn wipe(&mut self, peer: Peer) -> Result<(), Broken> {
+    fn wipe(&mut self, peer: Peer) -> Result<(), Violation> {
         let Some(id) = self.sim.raft_id(peer) else { return Ok(()) };
         if !self.may_lose(id, true) {
             return Ok(());
@@ -372,7 +374,7 @@ impl Chaos {
         self.begin_anew(peer)
     }
 
-    fn begin_anew(&mut self, peer: Peer) -> Result<(), Broken> {
+    fn begin_anew(&mut self, peer: Peer) -> Result<(), Violation> {
         self.sim.crash(peer);
         let joined = self.sim.join(peer);
         joined.map_err(|e| broken("no restart", format!("peer {peer} cannot begin anew: {e}")))?;
@@ -392,7 +394,7 @@ impl Chaos {
 
     /// A peer that was removed, or was never there, begins anew: as soon as it says so itself, or somebody who wanted its
     /// removal or its return was told so.
-    pub(super) fn join(&mut self, peer: Peer) -> Result<(), Broken> {
+    pub(super) fn join(&mut self, peer: Peer) -> Result<(), Violation> {
         let id = self.sim.raft_id(peer);
         let outside = id.is_none_or(|id| self.sim.checks.model.is_removed(id));
         if outside && peer <= self.knobs.peers {

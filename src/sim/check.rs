@@ -4,9 +4,9 @@
 //! or applied since. What a peer says is believed only when its turn is over; while it waits for its disk, what it
 //! has in memory may still be lost with the power.
 
-use super::client::{Reading, Request, Ticket};
-use super::cluster::Node;
-use super::model::{Fact, Members, Model, Stamp, Value};
+use super::client::{ReadResult, Request, RequestTicket};
+use super::cluster::SimNode;
+use super::model::{EntryStamp, MemberSummary, Members, Model, Value};
 use super::network::Peer;
 use pinfold_base::error::{self, Kind};
 use pinfold_raft::driver::Driver;
@@ -18,27 +18,27 @@ use std::fmt;
 
 /// A promise that was broken.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Broken {
+pub struct Violation {
     /// Which: the same word for the same promise.
     pub kind: &'static str,
     pub sentence: String,
 }
 
-impl fmt::Display for Broken {
+impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} ({})", self.sentence, self.kind)
     }
 }
 
-impl std::error::Error for Broken {}
+impl std::error::Error for Violation {}
 
-pub(super) fn broken(kind: &'static str, sentence: impl Into<String>) -> Broken {
-    Broken { kind, sentence: sentence.into() }
+pub(super) fn broken(kind: &'static str, sentence: impl Into<String>) -> Violation {
+    Violation { kind, sentence: sentence.into() }
 }
 
 /// What a peer was seen at last.
 #[derive(Clone, Copy, Default)]
-struct Seen {
+struct LastObserved {
     life: u64,
     term: u64,
     committed: u64,
@@ -47,19 +47,19 @@ struct Seen {
 
 /// What was seen so far.
 #[derive(Default)]
-pub(super) struct Checks {
+pub(super) struct InvariantChecker {
     pub(super) model: Model,
     leaders: BTreeMap<u64, RaftId>,
-    stamps: HashMap<(u64, u64), Stamp>,
+    stamps: HashMap<(u64, u64), EntryStamp>,
     /// In which term a committed entry was seen committed first.
     committed_in: Vec<u64>,
     votes: HashMap<(u64, RaftId), RaftId>,
     granted: HashMap<(u64, RaftId), BTreeSet<RaftId>>,
     digests: HashMap<u64, (u128, Peer)>,
-    seen: BTreeMap<Peer, Seen>,
+    seen: BTreeMap<Peer, LastObserved>,
     /// Answers that left in the middle of a turn, before anybody could see the commit.
-    early: Vec<(Ticket, u64)>,
-    early_refusals: Vec<(Ticket, Kind)>,
+    early: Vec<(RequestTicket, u64)>,
+    early_refusals: Vec<(RequestTicket, Kind)>,
     /// Entries that some peer has installed as a snapshot or replayed, counted for the report.
     pub(super) compared: u64,
 }
@@ -70,14 +70,14 @@ pub(super) trait Disks {
     fn has(&self, id: RaftId, index: u64, term: u64) -> bool;
 }
 
-impl Checks {
+impl InvariantChecker {
     /// How many leaders there were.
     pub(super) fn leaders(&self) -> u64 {
         self.leaders.len() as u64
     }
 
     /// Entries went into a log: everywhere the same entry at the same index and term, and after the same one.
-    pub(super) fn stamped(&mut self, peer: Peer, stamps: &[Stamp]) -> Result<(), Broken> {
+    pub(super) fn stamped(&mut self, peer: Peer, stamps: &[EntryStamp]) -> Result<(), Violation> {
         for stamp in stamps {
             let known = self.stamps.entry((stamp.index, stamp.term)).or_insert(*stamp);
             if known.hash != stamp.hash {
@@ -107,7 +107,7 @@ impl Checks {
     }
 
     /// A message arrives: nobody votes for two in one term.
-    pub(super) fn heard(&mut self, message: &Message) -> Result<(), Broken> {
+    pub(super) fn heard(&mut self, message: &Message) -> Result<(), Violation> {
         if message.get_msg_type() != MessageType::MsgRequestVoteResponse || message.reject {
             return Ok(());
         }
@@ -124,7 +124,7 @@ impl Checks {
     }
 
     /// Looks at a peer whose turn is over.
-    pub(super) fn see(&mut self, peer: Peer, node: &Node, disks: &dyn Disks) -> Result<(), Broken> {
+    pub(super) fn see(&mut self, peer: Peer, node: &SimNode, disks: &dyn Disks) -> Result<(), Violation> {
         let Some(driver) = &node.driver else { return Ok(()) };
         let status = driver.status();
         let seen = self.seen.get(&peer).copied().filter(|s| s.life == node.life);
@@ -163,8 +163,12 @@ impl Checks {
         if status.applied != before.applied || fresh {
             self.applies(peer, node, driver, before.applied, fresh)?;
         }
-        let now =
-            Seen { life: node.life, term: status.term, committed: status.committed, applied: status.applied };
+        let now = LastObserved {
+            life: node.life,
+            term: status.term,
+            committed: status.committed,
+            applied: status.applied,
+        };
         self.seen.insert(peer, now);
         Ok(())
     }
@@ -173,12 +177,12 @@ impl Checks {
     fn commits(
         &mut self,
         peer: Peer,
-        node: &Node,
+        node: &SimNode,
         driver: &Driver,
         before: u64,
         leads: bool,
         disks: &dyn Disks,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), Violation> {
         let (committed, term) = (driver.status().committed, driver.status().term);
         if committed <= before || !self.model.is_founded() {
             return Ok(());
@@ -199,7 +203,7 @@ impl Checks {
         for entry in &entries {
             match self.model.stamp(entry.index) {
                 Some(stamp) => {
-                    let ours = Stamp::of(entry, None);
+                    let ours = EntryStamp::of(entry, None);
                     if (ours.term, ours.hash) != (stamp.term, stamp.hash) {
                         return Err(broken(
                             "committed entries change",
@@ -235,11 +239,11 @@ impl Checks {
     fn is_safe(
         &self,
         peer: Peer,
-        node: &Node,
+        node: &SimNode,
         driver: &Driver,
         known: u64,
         disks: &dyn Disks,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), Violation> {
         let committed = driver.status().committed;
         let Some(stamp) = self.model.stamp(committed) else { return Ok(()) };
         let has = |id: RaftId| disks.has(id, committed, stamp.term);
@@ -263,7 +267,7 @@ impl Checks {
     }
 
     /// A new leader has a majority of votes, of members, and every entry that was committed before its term.
-    fn elected(&self, peer: Peer, node: &Node, driver: &Driver, applied: u64) -> Result<(), Broken> {
+    fn elected(&self, peer: Peer, node: &SimNode, driver: &Driver, applied: u64) -> Result<(), Violation> {
         let status = driver.status();
         let none = BTreeSet::new();
         let granted = self.granted.get(&(status.term, status.raft_id)).unwrap_or(&none);
@@ -310,11 +314,11 @@ impl Checks {
     fn applies(
         &mut self,
         peer: Peer,
-        node: &Node,
+        node: &SimNode,
         driver: &Driver,
         before: u64,
         fresh: bool,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), Violation> {
         let status = driver.status();
         let at = status.applied;
         let machine = driver.machine();
@@ -361,12 +365,12 @@ impl Checks {
         self.members(peer, driver, at)
     }
 
-    fn members(&self, peer: Peer, driver: &Driver, at: u64) -> Result<(), Broken> {
+    fn members(&self, peer: Peer, driver: &Driver, at: u64) -> Result<(), Violation> {
         let empty = Members::new();
         let wanted = self.model.members_at(at).unwrap_or(&empty);
         let found = driver.members();
-        let same =
-            wanted.len() == found.len() && found.iter().all(|(id, m)| wanted.get(id) == Some(&Fact::of(m)));
+        let same = wanted.len() == found.len()
+            && found.iter().all(|(id, m)| wanted.get(id) == Some(&MemberSummary::of(m)));
         if !same {
             return Err(broken(
                 "divergence",
@@ -401,7 +405,7 @@ impl Checks {
     }
 
     /// Compares a peer's whole list of pins.
-    pub(super) fn compare(&mut self, peer: Peer, node: &Node, at: u64) -> Result<(), Broken> {
+    pub(super) fn compare(&mut self, peer: Peer, node: &SimNode, at: u64) -> Result<(), Violation> {
         self.compared += 1;
         let rows = node.state.scan(Table::Pins, None, usize::MAX);
         let mut wanted = self.model.all_pins(at);
@@ -417,12 +421,12 @@ impl Checks {
 
     pub(super) fn answered(
         &mut self,
-        ticket: Ticket,
+        ticket: RequestTicket,
         request: &Request,
         result: &error::Result<u64>,
-        reading: Option<&Reading>,
+        reading: Option<&ReadResult>,
         (floor, asks): (u64, u64),
-    ) -> Result<(), Broken> {
+    ) -> Result<(), Violation> {
         if let Some(reading) = reading {
             if reading.applied < floor {
                 return Err(broken(
@@ -451,7 +455,7 @@ impl Checks {
         }
     }
 
-    fn early_answers(&mut self) -> Result<(), Broken> {
+    fn early_answers(&mut self) -> Result<(), Violation> {
         let last = self.model.last();
         for (ticket, index) in &self.early {
             if *index <= last {
@@ -473,13 +477,13 @@ impl Checks {
     }
 
     /// A request whose answer nobody has seen committed.
-    pub(super) fn told_too_early(&self) -> Option<Ticket> {
+    pub(super) fn told_too_early(&self) -> Option<RequestTicket> {
         let done = self.early.first().map(|(ticket, _)| *ticket);
         done.or(self.early_refusals.first().map(|(ticket, _)| *ticket))
     }
 
     /// The stores of a peer agree with each other, as they are on the disk.
-    pub(super) fn durable(&self, peer: Peer, node: &Node) -> Result<(), Broken> {
+    pub(super) fn durable(&self, peer: Peer, node: &SimNode) -> Result<(), Violation> {
         let (state, log) = (node.state.durable(), node.log.durable_mark());
         if log.index > state.index.max(node.state.installed().index) {
             return Err(broken(
@@ -515,7 +519,7 @@ impl Checks {
 }
 
 /// A pin out of its record.
-fn named(record: &[u8]) -> Result<(String, Value), Broken> {
+fn named(record: &[u8]) -> Result<(String, Value), Violation> {
     let pin = Pin::decode(record).map_err(|e| broken("unreadable", e.to_string()))?;
     let value = Value::of(&pin);
     Ok((pin.name, value))
@@ -527,7 +531,7 @@ fn differs(
     key: &str,
     wanted: Option<&Value>,
     found: Option<&Value>,
-) -> Result<(), Broken> {
+) -> Result<(), Violation> {
     if wanted == found {
         return Ok(());
     }

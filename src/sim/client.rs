@@ -8,7 +8,7 @@
 
 use super::cluster::{cid_of, peer_id, Sim};
 use super::model::{Op, Value, VERSION_KEY};
-use super::network::{Flight, Peer, TICK};
+use super::network::{InFlight, Peer, TICK};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::{Error, Kind, Result};
 use pinfold_raft::driver::Input;
@@ -22,11 +22,11 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 /// The mark of a request; also the id of its proposal.
-pub type Ticket = u64;
+pub type RequestTicket = u64;
 
 /// A pin that somebody wants.
 #[derive(Clone, Debug, PartialEq)]
-pub struct Wish {
+pub struct PinSpec {
     /// Its name, from which its CID follows.
     pub name: String,
     /// Whether only the root is to be pinned.
@@ -38,9 +38,9 @@ pub struct Wish {
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Request {
-    Pin(Wish),
+    Pin(PinSpec),
     /// Pin all of these, or none.
-    PinMany(Vec<Wish>),
+    PinMany(Vec<PinSpec>),
     /// Unpin what has this name.
     Unpin(String),
     /// Move it from one holder to another, if it is at the first.
@@ -65,7 +65,7 @@ pub enum Request {
 
 impl Request {
     pub fn pin(name: &str) -> Self {
-        Request::Pin(Wish { name: name.to_owned(), direct: false, holder: 1, expires: 0 })
+        Request::Pin(PinSpec { name: name.to_owned(), direct: false, holder: 1, expires: 0 })
     }
 
     /// Whether it is carried out where it is asked, without going to the leader.
@@ -89,7 +89,7 @@ impl Request {
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub struct Reading {
+pub struct ReadResult {
     pub value: Option<Value>,
     /// How far the peer had applied the log.
     pub applied: u64,
@@ -104,59 +104,71 @@ pub struct Answer {
     pub attempts: u64,
     /// The log index where it happened (0 where there is none), or why not.
     pub result: Result<u64>,
-    pub reading: Option<Reading>,
+    pub reading: Option<ReadResult>,
     /// The highest entry that somebody was told of before this was asked.
     pub floor: u64,
 }
 
 /// An answer on its way from the peer that carried a request out.
 #[derive(Clone, Debug)]
-pub(super) struct Told {
-    pub(super) ticket: Ticket,
+pub(super) struct ReplyInFlight {
+    pub(super) ticket: RequestTicket,
     pub(super) attempt: u64,
     pub(super) asked_at: Peer,
     pub(super) result: Result<u64>,
-    pub(super) reading: Option<Reading>,
+    pub(super) reading: Option<ReadResult>,
 }
 
-enum Wait {
+enum WaitKind {
     Committed(async_channel::Receiver<Result<Committed>>),
     Number(async_channel::Receiver<Result<u64>>),
     Nothing(async_channel::Receiver<Result<()>>, u64),
 }
 
 /// Somebody who waits for a driver.
-pub(super) struct Waiting {
-    ticket: Ticket,
+pub(super) struct PendingCall {
+    ticket: RequestTicket,
     attempt: u64,
     asked_at: Peer,
-    wait: Wait,
+    wait: WaitKind,
     /// The name to be read once the read is confirmed.
     reads: Option<String>,
 }
 
-impl Waiting {
+impl PendingCall {
     /// The answer, if there is one by now.
-    pub(super) fn poll(&self, state: &MemoryState) -> Option<Told> {
+    pub(super) fn poll(&self, state: &MemoryState) -> Option<ReplyInFlight> {
         let result = match &self.wait {
-            Wait::Committed(r) => closed(r)?.map(|c| c.index),
-            Wait::Number(r) => closed(r)?.map(|_| 0),
-            Wait::Nothing(r, index) => closed(r)?.map(|()| *index),
+            WaitKind::Committed(r) => closed(r)?.map(|c| c.index),
+            WaitKind::Number(r) => closed(r)?.map(|_| 0),
+            WaitKind::Nothing(r, index) => closed(r)?.map(|()| *index),
         };
         let reading = self.reads.as_ref().filter(|_| result.is_ok()).map(|name| {
             let record = state.get(Table::Pins, &cid_of(name).to_bytes()).ok().flatten();
             let pin = record.and_then(|r| Pin::decode(&r).ok());
-            Reading { value: pin.as_ref().map(Value::of), applied: state.applied().index }
+            ReadResult { value: pin.as_ref().map(Value::of), applied: state.applied().index }
         });
-        Some(Told { ticket: self.ticket, attempt: self.attempt, asked_at: self.asked_at, result, reading })
+        Some(ReplyInFlight {
+            ticket: self.ticket,
+            attempt: self.attempt,
+            asked_at: self.asked_at,
+            result,
+            reading,
+        })
     }
 }
 
-impl Waiting {
+impl PendingCall {
     /// What whoever asked elsewhere learns when this peer goes down: that the connection broke.
-    pub(super) fn lost(self, peer: Peer) -> Option<Told> {
-        let Waiting { ticket, attempt, asked_at, .. } = self;
-        (asked_at != peer).then(|| Told { ticket, attempt, asked_at, result: Err(gone()), reading: None })
+    pub(super) fn lost(self, peer: Peer) -> Option<ReplyInFlight> {
+        let PendingCall { ticket, attempt, asked_at, .. } = self;
+        (asked_at != peer).then(|| ReplyInFlight {
+            ticket,
+            attempt,
+            asked_at,
+            result: Err(gone()),
+            reading: None,
+        })
     }
 }
 
@@ -173,7 +185,7 @@ fn gone() -> Error {
     Error::not_leader("the peer went down")
 }
 
-struct Open {
+struct OpenRequest {
     request: Rc<Request>,
     at: Peer,
     life: u64,
@@ -192,13 +204,13 @@ struct Open {
 /// All callers.
 #[derive(Default)]
 pub(super) struct Client {
-    next: Ticket,
-    open: BTreeMap<Ticket, Open>,
-    answers: BTreeMap<Ticket, Answer>,
+    next: RequestTicket,
+    open: BTreeMap<RequestTicket, OpenRequest>,
+    answers: BTreeMap<RequestTicket, Answer>,
     /// The highest entry that somebody was told of.
     told: u64,
     /// What its peer knew to be committed before a change was asked for; kept, as its questions may arrive late.
-    since: BTreeMap<Ticket, u64>,
+    since: BTreeMap<RequestTicket, u64>,
 }
 
 /// Before a request is tried again.
@@ -210,14 +222,14 @@ const RELEASE: &str = pinfold_base::VERSION;
 
 impl Sim {
     /// Asks at a peer, for at most `limit` ticks.
-    pub fn ask(&mut self, at: Peer, request: Request, limit: u64) -> Ticket {
+    pub fn ask(&mut self, at: Peer, request: Request, limit: u64) -> RequestTicket {
         self.client.next += 1;
         let ticket = self.client.next;
         if let Some(op) = self.meaning(ticket, &request) {
             self.checks.model.intend(ticket, op);
         }
         self.happened += 1;
-        let open = Open {
+        let open = OpenRequest {
             request: Rc::new(request),
             at,
             life: self.lives(at),
@@ -230,7 +242,7 @@ impl Sim {
             asks: 0,
         };
         self.client.open.insert(ticket, open);
-        self.network.launch(self.ms, Flight::Again { ticket, attempt: 0 });
+        self.network.launch(self.ms, InFlight::Again { ticket, attempt: 0 });
         ticket
     }
 
@@ -238,7 +250,12 @@ impl Sim {
     ///
     /// # Errors
     /// As [`Sim::tick`]; the request's own failure is in the answer.
-    pub fn ask_and_wait(&mut self, at: Peer, request: Request, limit: u64) -> Result<Answer, super::Broken> {
+    pub fn ask_and_wait(
+        &mut self,
+        at: Peer,
+        request: Request,
+        limit: u64,
+    ) -> Result<Answer, super::Violation> {
         let ticket = self.ask(at, request, limit);
         loop {
             if let Some(answer) = self.client.answers.remove(&ticket) {
@@ -249,7 +266,7 @@ impl Sim {
     }
 
     /// All answers since the last call.
-    pub fn answers(&mut self) -> Vec<(Ticket, Answer)> {
+    pub fn answers(&mut self) -> Vec<(RequestTicket, Answer)> {
         std::mem::take(&mut self.client.answers).into_iter().collect()
     }
 
@@ -260,13 +277,13 @@ impl Sim {
 
     fn finish(
         &mut self,
-        ticket: Ticket,
+        ticket: RequestTicket,
         result: Result<u64>,
-        reading: Option<Reading>,
-    ) -> Result<(), super::Broken> {
+        reading: Option<ReadResult>,
+    ) -> Result<(), super::Violation> {
         let Some(open) = self.client.open.remove(&ticket) else { return Ok(()) };
         self.happened += 1;
-        let Open { request, at, asked, floor, attempt: attempts, asks, .. } = open;
+        let OpenRequest { request, at, asked, floor, attempt: attempts, asks, .. } = open;
         self.checks.answered(ticket, &request, &result, reading.as_ref(), (floor, asks))?;
         if let Ok(index) = &result {
             self.client.told = self.client.told.max(*index);
@@ -278,10 +295,10 @@ impl Sim {
     }
 
     /// The peer went down: whoever asked there knows nothing.
-    pub(super) fn forsake(&mut self, at: Peer) -> Result<(), super::Broken> {
+    pub(super) fn forsake(&mut self, at: Peer) -> Result<(), super::Violation> {
         let life = self.lives(at);
         let lost = self.client.open.iter().filter(|(_, o)| o.at == at && o.life == life);
-        let lost: Vec<Ticket> = lost.map(|(ticket, _)| *ticket).collect();
+        let lost: Vec<RequestTicket> = lost.map(|(ticket, _)| *ticket).collect();
         for ticket in lost {
             self.finish(ticket, Err(Error::unavailable("the peer went down before it answered")), None)?;
         }
@@ -289,7 +306,7 @@ impl Sim {
     }
 
     /// Tries a request (again), unless something happened to it since this was planned.
-    pub(super) fn again(&mut self, ticket: Ticket, attempt: u64) -> Result<(), super::Broken> {
+    pub(super) fn again(&mut self, ticket: RequestTicket, attempt: u64) -> Result<(), super::Violation> {
         let now = self.ms;
         let Some(open) = self.client.open.get_mut(&ticket).filter(|o| o.attempt == attempt) else {
             return Ok(());
@@ -304,7 +321,7 @@ impl Sim {
         }
         if open.applying {
             let due = open.deadline;
-            self.network.launch(due, Flight::Again { ticket, attempt });
+            self.network.launch(due, InFlight::Again { ticket, attempt });
             return Ok(());
         }
         open.waits = false;
@@ -319,7 +336,7 @@ impl Sim {
         let committed = self.status(at).map_or(0, |s| s.committed);
         let Some(open) = self.client.open.get_mut(&ticket) else { return Ok(()) };
         let Some(to) = target else {
-            self.network.launch(now + PAUSE, Flight::Again { ticket, attempt });
+            self.network.launch(now + PAUSE, InFlight::Again { ticket, attempt });
             return Ok(());
         };
         open.attempt += 1;
@@ -330,12 +347,12 @@ impl Sim {
             self.client.since.insert(ticket, committed);
         }
         let patience = if request.is_local() { open.deadline } else { open.deadline.min(now + ATTEMPT) };
-        self.network.launch(patience, Flight::Again { ticket, attempt });
+        self.network.launch(patience, InFlight::Again { ticket, attempt });
         if let Some(way) = way {
             if way == 0 {
                 return self.asked(ticket, attempt, at, to, &request);
             }
-            self.network.launch(now + way, Flight::Ask { ticket, attempt, from: at, to, request });
+            self.network.launch(now + way, InFlight::Ask { ticket, attempt, from: at, to, request });
         }
         Ok(())
     }
@@ -353,12 +370,12 @@ impl Sim {
     /// A request arrives at the peer that was taken for the leader.
     pub(super) fn asked(
         &mut self,
-        ticket: Ticket,
+        ticket: RequestTicket,
         attempt: u64,
         from: Peer,
         to: Peer,
         request: &Request,
-    ) -> Result<(), super::Broken> {
+    ) -> Result<(), super::Violation> {
         let refusal = match self.nodes.get(&to).filter(|n| n.driver.is_some()) {
             None => Some(Error::unavailable("the leader cannot be reached")),
             Some(_) if !self.network.is_open(from, to) => Some(Error::unavailable("the link is cut")),
@@ -371,32 +388,33 @@ impl Sim {
         match offer {
             Ok((input, wait)) => {
                 let reads = if let Request::Read(name) = request { Some(name.clone()) } else { None };
-                let waiting = Waiting { ticket, attempt, asked_at: from, wait, reads };
+                let waiting = PendingCall { ticket, attempt, asked_at: from, wait, reads };
                 if let Some(node) = self.nodes.get(&to) {
                     node.shared.tape().waiting.push(waiting);
                 }
                 self.drive(to, Some(input))
             }
             Err(error) => {
-                let told = Told { ticket, attempt, asked_at: from, result: Err(error), reading: None };
-                self.network.launch(self.ms, Flight::Told { from: to, told });
+                let told =
+                    ReplyInFlight { ticket, attempt, asked_at: from, result: Err(error), reading: None };
+                self.network.launch(self.ms, InFlight::Told { from: to, told });
                 Ok(())
             }
         }
     }
 
     /// An answer leaves the peer that has it.
-    pub(super) fn tell(&mut self, from: Peer, told: Told) {
+    pub(super) fn tell(&mut self, from: Peer, told: ReplyInFlight) {
         let to = told.asked_at;
         let way = if from == to { Some(0) } else { self.network.takes(from, to) };
         if let Some(way) = way.filter(|_| self.network.is_open(from, to)) {
-            self.network.launch(self.ms + way, Flight::Told { from, told });
+            self.network.launch(self.ms + way, InFlight::Told { from, told });
         }
     }
 
     /// An answer arrives at the peer where its question was asked.
-    pub(super) fn told(&mut self, from: Peer, told: Told) -> Result<(), super::Broken> {
-        let Told { ticket, attempt, result, reading, .. } = told;
+    pub(super) fn told(&mut self, from: Peer, told: ReplyInFlight) -> Result<(), super::Violation> {
+        let ReplyInFlight { ticket, attempt, result, reading, .. } = told;
         let (now, pause) = (self.ms, self.ms + PAUSE);
         let Some(open) = self.client.open.get_mut(&ticket).filter(|o| o.attempt == attempt && o.waits) else {
             return Ok(());
@@ -406,7 +424,7 @@ impl Sim {
                 open.waits = false;
                 open.attempt += 1;
                 let attempt = open.attempt;
-                self.network.launch(pause, Flight::Again { ticket, attempt });
+                self.network.launch(pause, InFlight::Again { ticket, attempt });
                 Ok(())
             }
             // Asked once and refused, as by the handle: it is in no log, and is asked anew.
@@ -414,7 +432,7 @@ impl Sim {
                 (open.waits, open.asks) = (false, 0);
                 open.attempt += 1;
                 let attempt = open.attempt;
-                self.network.launch(pause, Flight::Again { ticket, attempt });
+                self.network.launch(pause, InFlight::Again { ticket, attempt });
                 Ok(())
             }
             Err(e)
@@ -428,10 +446,10 @@ impl Sim {
                 let (at, index) = (open.at, *index);
                 (open.applying, open.attempt) = (true, attempt + 1);
                 let (attempt, deadline) = (open.attempt, open.deadline);
-                self.network.launch(deadline, Flight::Again { ticket, attempt });
+                self.network.launch(deadline, InFlight::Again { ticket, attempt });
                 let (reply, answer) = async_channel::bounded(1);
-                let wait = Wait::Nothing(answer, index);
-                let waiting = Waiting { ticket, attempt, asked_at: at, wait, reads: None };
+                let wait = WaitKind::Nothing(answer, index);
+                let waiting = PendingCall { ticket, attempt, asked_at: at, wait, reads: None };
                 if let Some(node) = self.nodes.get(&at) {
                     node.shared.tape().waiting.push(waiting);
                 }
@@ -442,17 +460,17 @@ impl Sim {
     }
 
     /// What a request means to the model, if it becomes a command.
-    fn meaning(&self, ticket: Ticket, request: &Request) -> Option<Op> {
-        let value = |wish: &Wish| Value {
+    fn meaning(&self, ticket: RequestTicket, request: &Request) -> Option<Op> {
+        let value = |spec: &PinSpec| Value {
             version: ticket,
-            direct: wish.direct,
-            holders: vec![peer_id(wish.holder)],
-            expires: wish.expires,
+            direct: spec.direct,
+            holders: vec![peer_id(spec.holder)],
+            expires: spec.expires,
         };
         Some(match request {
-            Request::Pin(wish) => Op::Put(vec![(wish.name.clone(), value(wish))]),
-            Request::PinMany(wishes) => {
-                Op::Put(wishes.iter().map(|wish| (wish.name.clone(), value(wish))).collect())
+            Request::Pin(spec) => Op::Put(vec![(spec.name.clone(), value(spec))]),
+            Request::PinMany(specs) => {
+                Op::Put(specs.iter().map(|spec| (spec.name.clone(), value(spec))).collect())
             }
             Request::Unpin(name) => Op::Remove(name.clone()),
             Request::Move(name, from, to) => Op::Move(name.clone(), peer_id(*from), peer_id(*to)),
@@ -468,11 +486,11 @@ impl Sim {
     }
 
     /// What a driver is to do, and where its answer will be.
-    fn offer(&self, ticket: Ticket, to: Peer, request: &Request) -> Result<(Input, Wait)> {
+    fn offer(&self, ticket: RequestTicket, to: Peer, request: &Request) -> Result<(Input, WaitKind)> {
         let command = match request {
-            Request::Pin(wish) => Command::Pin(PinChange::Put(Box::new(pin_of(ticket, wish)))),
-            Request::PinMany(wishes) => {
-                Command::Pin(PinChange::PutMany(wishes.iter().map(|wish| pin_of(ticket, wish)).collect()))
+            Request::Pin(spec) => Command::Pin(PinChange::Put(Box::new(pin_of(ticket, spec)))),
+            Request::PinMany(specs) => {
+                Command::Pin(PinChange::PutMany(specs.iter().map(|spec| pin_of(ticket, spec)).collect()))
             }
             Request::Unpin(name) => Command::Pin(PinChange::Remove(cid_of(name))),
             Request::Move(name, from, to) => Command::Pin(PinChange::Move(vec![Reallocation {
@@ -503,19 +521,19 @@ impl Sim {
             Request::Add(peer) => {
                 let member = self.member(*peer).ok_or_else(|| Error::not_found(format!("no peer {peer}")))?;
                 let (reply, wait) = async_channel::bounded(1);
-                return Ok((Input::AddMember(Box::new(member), reply), Wait::Number(wait)));
+                return Ok((Input::AddMember(Box::new(member), reply), WaitKind::Number(wait)));
             }
             Request::Remove(peer) => {
                 let (reply, wait) = async_channel::bounded(1);
-                return Ok((Input::RemoveMember(peer_id(*peer), reply), Wait::Number(wait)));
+                return Ok((Input::RemoveMember(peer_id(*peer), reply), WaitKind::Number(wait)));
             }
             Request::Read(_) => {
                 let (reply, wait) = async_channel::bounded(1);
-                return Ok((Input::Read(reply), Wait::Nothing(wait, 0)));
+                return Ok((Input::Read(reply), WaitKind::Nothing(wait, 0)));
             }
             Request::HandOver => {
                 let (reply, wait) = async_channel::bounded(1);
-                return Ok((Input::HandOver(reply), Wait::Nothing(wait, 0)));
+                return Ok((Input::HandOver(reply), WaitKind::Nothing(wait, 0)));
             }
         };
         let spoken = self.status(to).map_or(0, |s| s.cluster_version);
@@ -524,7 +542,7 @@ impl Sim {
         }
         let (reply, wait) = async_channel::bounded(1);
         let since = self.client.since.get(&ticket).copied();
-        Ok((Input::Propose { id: ticket, since, data: command.encode(), reply }, Wait::Committed(wait)))
+        Ok((Input::Propose { id: ticket, since, data: command.encode(), reply }, WaitKind::Committed(wait)))
     }
 }
 
@@ -536,15 +554,15 @@ fn words(result: &Result<u64>) -> String {
     }
 }
 
-fn pin_of(ticket: Ticket, wish: &Wish) -> Pin {
-    let mut pin = Pin::new(cid_of(&wish.name), Timestamp::from_secs(1_000));
-    pin.name.clone_from(&wish.name);
-    pin.mode = if wish.direct { PinMode::Direct } else { PinMode::Recursive };
+fn pin_of(ticket: RequestTicket, spec: &PinSpec) -> Pin {
+    let mut pin = Pin::new(cid_of(&spec.name), Timestamp::from_secs(1_000));
+    pin.name.clone_from(&spec.name);
+    pin.mode = if spec.direct { PinMode::Direct } else { PinMode::Recursive };
     (pin.replication_min, pin.replication_max) = (1, 1);
-    pin.allocations = vec![peer_id(wish.holder)];
+    pin.allocations = vec![peer_id(spec.holder)];
     pin.metadata.insert(VERSION_KEY.to_owned(), ticket.to_string());
-    if wish.expires != 0 {
-        pin.expire_at = Timestamp::from_secs(wish.expires);
+    if spec.expires != 0 {
+        pin.expire_at = Timestamp::from_secs(spec.expires);
     }
     pin
 }

@@ -4,11 +4,11 @@
 //! stands still, what arrives waits in its inbox; then everything is taken at once and the driver turns once.
 //! Ticks that were missed meanwhile count as one.
 
-use super::check::{broken, Broken, Checks, Disks};
+use super::check::{broken, Disks, InvariantChecker, Violation};
 use super::client::Client;
-use super::disk::{Shared, SlowLog, SlowState};
-use super::model::{Fact, Members};
-use super::network::{Faults, Flight, Network, Peer, TICK};
+use super::disk::{SharedEffects, SlowLog, SlowState};
+use super::model::{MemberSummary, Members};
+use super::network::{InFlight, Network, NetworkFaults, Peer, TICK};
 use super::Rng;
 use cid::Cid;
 use libp2p::PeerId;
@@ -45,7 +45,7 @@ pub(super) const SIMULATED: &str = "simulated disk";
 
 /// Whether a peer runs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Life {
+pub enum RunState {
     Up,
     /// It was stopped or crashed.
     Down,
@@ -55,7 +55,7 @@ pub enum Life {
 
 /// How long a peer's disk takes, in milliseconds, least and most.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Disk {
+pub(super) struct DiskLatency {
     pub(super) append: (u64, u64),
     pub(super) install: (u64, u64),
     pub(super) flush: (u64, u64),
@@ -63,17 +63,17 @@ pub(super) struct Disk {
 
 /// What the disk is still working on for a turn.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Work {
+pub(super) enum PendingIo {
     Append,
     Install,
 }
 
-pub(super) struct Node {
+pub(super) struct SimNode {
     pub(super) peer_id: PeerId,
     pub(super) raft_id: RaftId,
     pub(super) log: MemoryLog,
     pub(super) state: MemoryState,
-    pub(super) shared: Shared,
+    pub(super) shared: SharedEffects,
     pub(super) driver: Option<Driver>,
     pub(super) failed: Option<String>,
     /// Counts starts and stops, so that what belongs to an earlier life does not reach a later one.
@@ -90,7 +90,7 @@ pub(super) struct Node {
     pub(super) more: bool,
     /// Whether a turn waits for the disk; what the disk has to do for it, oldest first.
     pub(super) busy: bool,
-    pub(super) work: VecDeque<Work>,
+    pub(super) work: VecDeque<PendingIo>,
     pub(super) flushing: bool,
     /// Whether commits wait for entries to travel with.
     pub(super) has_news: bool,
@@ -100,7 +100,7 @@ pub(super) struct Node {
     pub(super) every: u64,
     /// Seconds that its clock is ahead.
     pub(super) clock: i64,
-    pub(super) disk: Disk,
+    pub(super) disk: DiskLatency,
     /// It is to crash in the middle of its next turn.
     pub(super) doomed: bool,
     pub(super) rng: Rng,
@@ -110,16 +110,16 @@ pub(super) struct Node {
 pub struct Sim {
     pub(super) ms: u64,
     pub(super) seed: u64,
-    pub(super) nodes: BTreeMap<Peer, Node>,
+    pub(super) nodes: BTreeMap<Peer, SimNode>,
     /// Peers that vote and hold no content.
     pub(super) witnesses: BTreeSet<Peer>,
     /// Disks that were lost or given up, by Raft id: what was on them was there when it counted.
     attic: BTreeMap<RaftId, MemoryLog>,
     pub(super) network: Network,
     pub(super) client: Client,
-    pub(super) checks: Checks,
+    pub(super) checks: InvariantChecker,
     pub(super) config: ConsensusConfig,
-    pub(super) disk: Disk,
+    pub(super) disk: DiskLatency,
     /// How long a snapshot's stream takes.
     pub(super) transfer: (u64, u64),
     /// Streams that each peer gives at present.
@@ -158,8 +158,8 @@ impl Sim {
             attic: BTreeMap::new(),
             network: Network::new(seed),
             client: Client::default(),
-            checks: Checks::default(),
-            disk: Disk::default(),
+            checks: InvariantChecker::default(),
+            disk: DiskLatency::default(),
             transfer: (2 * tick, 2 * tick),
             streams: BTreeMap::new(),
             longest_append: 0,
@@ -221,7 +221,7 @@ impl Sim {
     /// Tells the model how the cluster begins.
     fn founded(&mut self, peer: Peer) {
         let Some(driver) = self.driver(peer).filter(|_| !self.checks.model.is_founded()) else { return };
-        let members: Members = driver.members().iter().map(|(id, m)| (*id, Fact::of(m))).collect();
+        let members: Members = driver.members().iter().map(|(id, m)| (*id, MemberSummary::of(m))).collect();
         let status = driver.status();
         self.checks.model.found(status.applied, members, status.cluster_version);
     }
@@ -240,12 +240,12 @@ impl Sim {
         let (raft_id, life) = old.as_ref().map_or((peer, 0), |n| (n.raft_id + step, n.life + 1));
         let (log, state) = (MemoryLog::new(raft_id), MemoryState::new());
         log.watch();
-        let node = Node {
+        let node = SimNode {
             peer_id: peer_id(peer),
             raft_id,
             log,
             state,
-            shared: Shared::default(),
+            shared: SharedEffects::default(),
             driver: None,
             failed: None,
             life,
@@ -284,7 +284,7 @@ impl Sim {
             ConsensusConfig { peer_id: peer_id(peer), name: format!("peer{peer}"), ..self.config.clone() };
         let node =
             self.nodes.get_mut(&peer).ok_or_else(|| Error::not_found(format!("there is no peer {peer}")))?;
-        let shared = Shared::default();
+        let shared = SharedEffects::default();
         node.shared = shared.clone();
         let slow = SlowLog { log: node.log.clone(), state: node.state.clone(), shared: shared.clone() };
         let mut log: Box<dyn LogStore> = Box::new(slow);
@@ -306,7 +306,7 @@ impl Sim {
         node.state.settle();
         let (life, every) = (node.life, node.every);
         let first = self.ms / every * every + every;
-        self.network.launch(first, Flight::Tick { peer, life });
+        self.network.launch(first, InFlight::Tick { peer, life });
         if matches!(start, StartMode::Found | StartMode::FoundTogether { .. }) {
             self.founded(peer);
         }
@@ -322,14 +322,14 @@ impl Sim {
         if !node.work.is_empty() || node.flushing {
             // The disk was at work: the one thing it was at is there or not.
             let lucky = node.rng.chance(50);
-            let appends = node.work.iter().filter(|w| **w == Work::Append).count();
+            let appends = node.work.iter().filter(|w| **w == PendingIo::Append).count();
             let (mut appended, mut installed) = (usize::MAX, true);
             match node.work.front() {
-                Some(Work::Append) => {
+                Some(PendingIo::Append) => {
                     appended = usize::from(lucky);
-                    installed = !node.work.contains(&Work::Install);
+                    installed = !node.work.contains(&PendingIo::Install);
                 }
-                Some(Work::Install) => (appended, installed) = (0, lucky),
+                Some(PendingIo::Install) => (appended, installed) = (0, lucky),
                 None => (),
             }
             node.log.crash_with(appended.min(appends));
@@ -345,7 +345,7 @@ impl Sim {
         node.life += 1;
         node.reset();
         for waiting in told.into_iter().filter_map(|w| w.lost(peer)) {
-            self.network.launch(now, Flight::Told { from: peer, told: waiting });
+            self.network.launch(now, InFlight::Told { from: peer, told: waiting });
         }
         self.streams.remove(&peer);
         self.note(|| format!("peer {peer} crashes"));
@@ -356,12 +356,12 @@ impl Sim {
         let until = self.ms + long;
         let Some(node) = self.nodes.get_mut(&peer).filter(|n| n.driver.is_some()) else { return };
         node.paused = node.paused.max(until);
-        let flight = Flight::Resume { peer, life: node.life };
+        let flight = InFlight::Resume { peer, life: node.life };
         self.network.launch(until, flight);
     }
 
     /// Lets a peer notice that its connections to another one are gone.
-    pub fn lose(&mut self, peer: Peer, other: Peer) -> Result<(), Broken> {
+    pub fn lose(&mut self, peer: Peer, other: Peer) -> Result<(), Violation> {
         self.drive(peer, Some(Input::Lost(peer_id(other))))
     }
 
@@ -373,7 +373,7 @@ impl Sim {
     /// Lets whatever a peer's disks do take so many milliseconds, least and most.
     pub fn slow_disk(&mut self, peer: Peer, takes: (u64, u64)) {
         if let Some(node) = self.nodes.get_mut(&peer) {
-            node.disk = Disk { append: takes, install: takes, flush: takes };
+            node.disk = DiskLatency { append: takes, install: takes, flush: takes };
         }
     }
 
@@ -415,22 +415,22 @@ impl Sim {
     }
 
     /// Changes how badly the network behaves.
-    pub fn set_faults(&mut self, faults: Faults) {
+    pub fn set_faults(&mut self, faults: NetworkFaults) {
         self.network.faults = faults;
     }
 
     /// Lets one tick pass, and everything that follows from it.
-    pub fn tick(&mut self) -> Result<(), Broken> {
+    pub fn tick(&mut self) -> Result<(), Violation> {
         self.advance(self.ms / TICK * TICK + TICK)
     }
 
     /// Lets `n` ticks pass.
-    pub fn run(&mut self, n: u64) -> Result<(), Broken> {
+    pub fn run(&mut self, n: u64) -> Result<(), Violation> {
         (0..n).try_for_each(|_| self.tick())
     }
 
     /// Lets ticks pass until `done`, at most `limit`; whether it came true.
-    pub fn run_until(&mut self, limit: u64, done: impl Fn(&Sim) -> bool) -> Result<bool, Broken> {
+    pub fn run_until(&mut self, limit: u64, done: impl Fn(&Sim) -> bool) -> Result<bool, Violation> {
         for _ in 0..limit {
             if done(self) {
                 return Ok(true);
@@ -441,7 +441,7 @@ impl Sim {
     }
 
     /// Lets time pass until then.
-    pub(super) fn advance(&mut self, until: u64) -> Result<(), Broken> {
+    pub(super) fn advance(&mut self, until: u64) -> Result<(), Violation> {
         let mut at_once = 0;
         while let Some((due, flight)) = self.network.arrive(until) {
             at_once = if due == self.ms { at_once + 1 } else { 0 };
@@ -456,64 +456,64 @@ impl Sim {
         Ok(())
     }
 
-    fn happen(&mut self, flight: Flight) -> Result<(), Broken> {
+    fn happen(&mut self, flight: InFlight) -> Result<(), Violation> {
         let now = self.ms;
         match flight {
-            Flight::Tick { peer, life } => {
+            InFlight::Tick { peer, life } => {
                 let Some(node) = self.nodes.get_mut(&peer).filter(|n| n.life == life) else { return Ok(()) };
                 if node.driver.is_none() {
                     return Ok(());
                 }
                 let every = node.every;
                 node.tick_due = true;
-                self.network.launch(now + every, Flight::Tick { peer, life });
+                self.network.launch(now + every, InFlight::Tick { peer, life });
                 self.watch(peer);
                 self.drive(peer, None)
             }
-            Flight::Frame { from, to, raft_id, bytes } => self.arrive(from, to, raft_id, &bytes),
-            Flight::Leave { peer, life, mark } => {
+            InFlight::Frame { from, to, raft_id, bytes } => self.arrive(from, to, raft_id, &bytes),
+            InFlight::Leave { peer, life, mark } => {
                 let Some(node) = self.nodes.get(&peer).filter(|n| n.life == life) else { return Ok(()) };
                 if node.paused > now {
-                    self.network.launch(node.paused, Flight::Leave { peer, life, mark });
+                    self.network.launch(node.paused, InFlight::Leave { peer, life, mark });
                 } else {
                     self.leave(peer, mark);
                 }
                 Ok(())
             }
-            Flight::Settled { peer, life } => {
+            InFlight::Settled { peer, life } => {
                 if let Some(node) = self.nodes.get_mut(&peer).filter(|n| n.life == life) {
                     node.settle();
                 }
                 Ok(())
             }
-            Flight::Free { peer, life } => {
+            InFlight::Free { peer, life } => {
                 let Some(node) = self.nodes.get_mut(&peer).filter(|n| n.life == life) else { return Ok(()) };
                 if node.paused > now {
-                    self.network.launch(node.paused, Flight::Free { peer, life });
+                    self.network.launch(node.paused, InFlight::Free { peer, life });
                     return Ok(());
                 }
                 node.busy = false;
                 self.turned(peer)?;
                 self.drive(peer, None)
             }
-            Flight::Resume { peer, life } => {
+            InFlight::Resume { peer, life } => {
                 if self.nodes.get(&peer).is_some_and(|n| n.life == life) {
                     self.drive(peer, None)?;
                 }
                 Ok(())
             }
-            Flight::Crash { peer, life } => {
+            InFlight::Crash { peer, life } => {
                 if self.nodes.get(&peer).is_some_and(|n| n.life == life) {
                     self.crash(peer);
                 }
                 Ok(())
             }
-            Flight::News { peer, life } => {
+            InFlight::News { peer, life } => {
                 let Some(node) = self.nodes.get_mut(&peer).filter(|n| n.life == life) else { return Ok(()) };
                 node.has_news = false;
                 self.drive(peer, Some(Input::TellCommits))
             }
-            Flight::Flushed { peer, life } => {
+            InFlight::Flushed { peer, life } => {
                 let Some(node) = self.nodes.get_mut(&peer).filter(|n| n.life == life) else { return Ok(()) };
                 node.flushing = false;
                 let flushed = node.state.end_flush();
@@ -522,19 +522,19 @@ impl Sim {
                 }
                 self.drive(peer, Some(Input::Flushed(flushed)))
             }
-            Flight::Opens { from, to, life, request } => self.open_transfer(from, to, life, request),
-            Flight::Ends { from, from_life, to, life, request, chunks, breaks } => {
+            InFlight::Opens { from, to, life, request } => self.open_transfer(from, to, life, request),
+            InFlight::Ends { from, from_life, to, life, request, chunks, breaks } => {
                 self.end_transfer((from, from_life), (to, life), &request, chunks, breaks)
             }
-            Flight::Ask { ticket, attempt, from, to, request } => {
+            InFlight::Ask { ticket, attempt, from, to, request } => {
                 self.asked(ticket, attempt, from, to, &request)
             }
-            Flight::Told { from, told } => self.told(from, told),
-            Flight::Again { ticket, attempt } => self.again(ticket, attempt),
+            InFlight::Told { from, told } => self.told(from, told),
+            InFlight::Again { ticket, attempt } => self.again(ticket, attempt),
         }
     }
 
-    fn arrive(&mut self, from: Peer, to: Peer, raft_id: RaftId, bytes: &[u8]) -> Result<(), Broken> {
+    fn arrive(&mut self, from: Peer, to: Peer, raft_id: RaftId, bytes: &[u8]) -> Result<(), Violation> {
         let open = self.network.is_open(from, to);
         if !open || !self.is_up(to) {
             if open || !self.network.ways.silent {
@@ -558,7 +558,7 @@ impl Sim {
     }
 
     /// A vote that arrives stands on its voter's disk: a power cut there would not make it vote again.
-    fn promised(&self, m: &Message) -> Result<(), Broken> {
+    fn promised(&self, m: &Message) -> Result<(), Violation> {
         let voter = self.nodes.values().find(|node| node.raft_id == m.from);
         let Some(voter) = voter.filter(|_| m.get_msg_type() == MessageType::MsgRequestVoteResponse) else {
             return Ok(());

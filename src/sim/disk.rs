@@ -1,7 +1,7 @@
 //! What a turn of the driver does, in the order in which it does it, and what of it the disk has finished.
 //!
 //! A turn is one call; on a real machine it is a while, because it waits for its disk in the middle. So the driver works
-//! on stores ([`SlowLog`], [`SlowState`]) and an outlet ([`Recorder`]) that write down on one [`Tape`] what it asked
+//! on stores ([`SlowLog`], [`SlowState`]) and an outlet ([`Recorder`]) that write down on one [`EffectLog`] what it asked
 //! for: a frame, an append, more frames, the answer to a caller … The simulator then gives each append and install the
 //! time that the disk takes, and lets what comes after it on the tape happen after it. A crash in between finds the
 //! frames before the append sent, those after it never sent, and of the append itself either all or nothing.
@@ -9,8 +9,8 @@
 //! Answers to callers are found by looking: before each append and at the end of the turn. So an answer that left
 //! before the append that it depends on is seen to do so.
 
-use super::client::{Told, Waiting};
-use super::model::Stamp;
+use super::client::{PendingCall, ReplyInFlight};
+use super::model::EntryStamp;
 use libp2p::PeerId;
 use parking_lot::{Mutex, MutexGuard};
 use pinfold_base::error::Result;
@@ -27,7 +27,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// One thing that a turn did.
-pub(super) enum Mark {
+pub(super) enum Effect {
     Send {
         to: PeerId,
         raft_id: RaftId,
@@ -46,24 +46,24 @@ pub(super) enum Mark {
     /// A snapshot was installed: what follows waits for the disk.
     Install,
     /// Callers were answered.
-    Told(Vec<Told>),
+    Told(Vec<ReplyInFlight>),
 }
 
 /// What a turn did so far, and who waits for answers of this peer.
 #[derive(Default)]
-pub(super) struct Tape {
-    pub(super) marks: Vec<Mark>,
+pub(super) struct EffectLog {
+    pub(super) marks: Vec<Effect>,
     /// Entries that went into the log, with the term of what is before the first.
-    pub(super) stamps: Vec<Stamp>,
-    pub(super) waiting: Vec<Waiting>,
+    pub(super) stamps: Vec<EntryStamp>,
+    pub(super) waiting: Vec<PendingCall>,
 }
 
 /// The tape as its writers share it; they are all in one thread, the stores' traits do not know it.
 #[derive(Clone, Default)]
-pub(super) struct Shared(Arc<Mutex<Tape>>);
+pub(super) struct SharedEffects(Arc<Mutex<EffectLog>>);
 
-impl Shared {
-    pub(super) fn tape(&self) -> MutexGuard<'_, Tape> {
+impl SharedEffects {
+    pub(super) fn tape(&self) -> MutexGuard<'_, EffectLog> {
         self.0.lock()
     }
 
@@ -82,7 +82,7 @@ impl Shared {
             None => true,
         });
         if !told.is_empty() {
-            tape.marks.push(Mark::Told(told));
+            tape.marks.push(Effect::Told(told));
         }
     }
 }
@@ -91,7 +91,7 @@ impl Shared {
 pub(super) struct SlowLog {
     pub(super) log: MemoryLog,
     pub(super) state: MemoryState,
-    pub(super) shared: Shared,
+    pub(super) shared: SharedEffects,
 }
 
 impl LogStore for SlowLog {
@@ -133,10 +133,10 @@ impl LogStore for SlowLog {
         {
             let mut tape = self.shared.tape();
             for entry in &batch.entries {
-                tape.stamps.push(Stamp::of(entry, before));
+                tape.stamps.push(EntryStamp::of(entry, before));
                 before = Some(entry.term);
             }
-            tape.marks.push(Mark::Append);
+            tape.marks.push(Effect::Append);
         }
         self.log.append(batch)
     }
@@ -149,7 +149,7 @@ impl LogStore for SlowLog {
 /// A peer's state as its driver has it.
 pub(super) struct SlowState {
     pub(super) state: MemoryState,
-    pub(super) shared: Shared,
+    pub(super) shared: SharedEffects,
 }
 
 impl StateStore for SlowState {
@@ -199,31 +199,31 @@ impl StateStore for SlowState {
 
     fn install(&self, sink: Box<dyn SnapshotSink>, applied: Applied) -> Result<()> {
         self.shared.listen(&self.state);
-        self.shared.tape().marks.push(Mark::Install);
+        self.shared.tape().marks.push(Effect::Install);
         self.state.install(sink, applied)
     }
 }
 
 /// The driver's outlet: everything goes onto the tape.
 pub(super) struct Recorder {
-    pub(super) shared: Shared,
+    pub(super) shared: SharedEffects,
 }
 
 impl DriverOutput for Recorder {
     fn send(&mut self, to: &Member, raft_id: RaftId, frame: Vec<u8>) {
-        self.shared.tape().marks.push(Mark::Send { to: to.peer_id, raft_id, frame });
+        self.shared.tape().marks.push(Effect::Send { to: to.peer_id, raft_id, frame });
     }
 
     fn fetch_snapshot(&mut self, from: Member, request: SnapshotRequest) {
-        self.shared.tape().marks.push(Mark::Fetch { from: from.peer_id, request });
+        self.shared.tape().marks.push(Effect::Fetch { from: from.peer_id, request });
     }
 
     fn flush(&mut self) {
-        self.shared.tape().marks.push(Mark::Flush);
+        self.shared.tape().marks.push(Effect::Flush);
     }
 
     fn step(&mut self, presence: Presence) {
-        self.shared.tape().marks.push(Mark::Step(presence));
+        self.shared.tape().marks.push(Effect::Step(presence));
     }
 
     // The simulator looks at the driver's own members, and nobody in it listens to events.

@@ -2,7 +2,7 @@
 
 use super::client::Request;
 use super::knobs::Knobs;
-use super::schedule::{Event, What};
+use super::schedule::{Event, EventKind};
 use super::Rng;
 use pinfold_state::tree::{Entry, EntryId, EntryKind, ExpectedEntry, Folder, Op, TreeChange, FIRST_ID, ROOT};
 use pinfold_state::{version, Command};
@@ -17,10 +17,10 @@ pub(super) fn draw(rng: &mut Rng, knobs: &Knobs) -> Vec<Event> {
     if !rng.chance(RUNS) {
         return Vec::new();
     }
-    let raise = Event { at: 0, what: What::Ask(1, Request::Raise(version::FILES)) };
+    let raise = Event { at: 0, what: EventKind::Ask(1, Request::Raise(version::FILES)) };
     let changes = (0..CHANGES).map(|_| {
         let request = Request::Change(Command::Tree(change(rng)));
-        Event { at: rng.below(knobs.trouble), what: What::Ask(1 + rng.below(knobs.peers), request) }
+        Event { at: rng.below(knobs.trouble), what: EventKind::Ask(1 + rng.below(knobs.peers), request) }
     });
     changes.chain([raise]).collect()
 }

@@ -63,7 +63,7 @@ pub(crate) struct Node {
     calls: VecDeque<(String, AskKind, u64)>,
 }
 
-pub(crate) struct World {
+pub(crate) struct FoundingSim {
     rng: Rng,
     pub(crate) now: u64,
     pub(crate) nodes: Vec<Node>,
@@ -77,8 +77,8 @@ pub(crate) struct World {
     accepts: BTreeMap<Ballot, (FoundingPlan, BTreeSet<usize>)>,
 }
 
-impl World {
-    pub(crate) fn new(n: usize, seed: u64) -> World {
+impl FoundingSim {
+    pub(crate) fn new(n: usize, seed: u64) -> FoundingSim {
         let list = list_of(n);
         let nodes = list
             .iter()
@@ -91,7 +91,7 @@ impl World {
                 calls: VecDeque::new(),
             })
             .collect();
-        World {
+        FoundingSim {
             rng: Rng::new(seed << 32),
             now: 0,
             nodes,
@@ -250,7 +250,7 @@ impl World {
     }
 }
 
-impl World {
+impl FoundingSim {
     /// Sends without time: questions about who is there are answered on the spot, so that everybody always proposes;
     /// ballots wait in the pool, in no order.
     fn throw(&mut self, from: usize, mail: OutgoingRequests) {
@@ -339,7 +339,7 @@ impl World {
 pub fn storm(seed: u64) -> Result<bool, String> {
     let mut rng = Rng::new(seed);
     let n = 2 + rng.below(6) as usize;
-    let mut world = World::new(n, seed);
+    let mut world = FoundingSim::new(n, seed);
     world.loss = 10 + rng.below(40);
     world.crashes = rng.below(10);
     world.blind = [0, 50, 95, 100][rng.below(4) as usize];
@@ -370,7 +370,7 @@ pub fn storm(seed: u64) -> Result<bool, String> {
 
 /// Ballots in no order; whether anything was decided.
 pub fn disorder(seed: u64) -> Result<bool, String> {
-    let mut world = World::new(3 + 2 * (seed % 2) as usize, seed);
+    let mut world = FoundingSim::new(3 + 2 * (seed % 2) as usize, seed);
     world.crashes = 4;
     for _ in 0..400 {
         world.happen();

@@ -22,7 +22,6 @@
 //! It has no tasks. It must never use a clock, a thread, a socket or a source of randomness of its own, nor let the order of a hash
 //! table decide anything.
 
-mod aftermath;
 pub mod chaos;
 mod check;
 mod client;
@@ -30,6 +29,7 @@ mod cluster;
 pub mod content;
 mod disk;
 mod files;
+mod final_checks;
 pub mod founding;
 pub mod knobs;
 pub mod linear;
@@ -43,12 +43,12 @@ mod transfer;
 mod turns;
 
 pub use chaos::{run, run_events};
-pub use check::Broken;
-pub use client::{Answer, Reading, Request, Ticket, Wish};
-pub use cluster::{Life, Sim};
+pub use check::Violation;
+pub use client::{Answer, PinSpec, ReadResult, Request, RequestTicket};
+pub use cluster::{RunState, Sim};
 pub use knobs::Knobs;
 pub use model::Value;
-pub use network::{Faults, Peer};
+pub use network::{NetworkFaults, Peer};
 pub use report::{Failure, Report};
 
 use pinfold_raft::settings::mix;

@@ -18,7 +18,7 @@ const MAX_STEPS: usize = 30_000;
 pub const NEVER: u64 = u64::MAX;
 
 #[derive(Clone, Debug)]
-pub enum Act {
+pub enum OperationKind {
     /// Put this; a direct pin does not replace a recursive one.
     Put(Value),
     /// Take it away; only one that is there.
@@ -31,7 +31,7 @@ pub enum Act {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum End {
+pub enum OperationEnd {
     Done,
     /// Refused by the state.
     Refused,
@@ -44,8 +44,8 @@ pub struct Operation {
     pub start: u64,
     /// When it was answered; [`NEVER`] for one that may take effect at any time.
     pub end: u64,
-    pub act: Act,
-    pub known: End,
+    pub act: OperationKind,
+    pub known: OperationEnd,
     /// What is lower is tried earlier.
     pub hint: u64,
 }
@@ -61,26 +61,26 @@ pub enum Verdict {
 }
 
 /// What is there after `act`; `None` when it cannot have ended like this.
-fn after(before: &Option<Value>, act: &Act, known: End) -> Option<Option<Value>> {
+fn after(before: &Option<Value>, act: &OperationKind, known: OperationEnd) -> Option<Option<Value>> {
     let (value, good) = match act {
-        Act::Put(value) if value.direct && before.as_ref().is_some_and(|v| !v.direct) => {
+        OperationKind::Put(value) if value.direct && before.as_ref().is_some_and(|v| !v.direct) => {
             (before.clone(), false)
         }
-        Act::Put(value) => (Some(value.clone()), true),
-        Act::Remove => (None, before.is_some()),
-        Act::Expire(at) if before.as_ref().is_some_and(|v| v.expires == *at) => (None, true),
-        Act::Move(from, to) => match before {
+        OperationKind::Put(value) => (Some(value.clone()), true),
+        OperationKind::Remove => (None, before.is_some()),
+        OperationKind::Expire(at) if before.as_ref().is_some_and(|v| v.expires == *at) => (None, true),
+        OperationKind::Move(from, to) => match before {
             Some(v) if v.holders == [*from] => (Some(Value { holders: vec![*to], ..v.clone() }), true),
             _ => (before.clone(), true),
         },
-        Act::Expire(_) => (before.clone(), true),
-        Act::Read(seen) if seen == before => (before.clone(), true),
-        Act::Read(_) => return None,
+        OperationKind::Expire(_) => (before.clone(), true),
+        OperationKind::Read(seen) if seen == before => (before.clone(), true),
+        OperationKind::Read(_) => return None,
     };
     match known {
-        End::Done => good.then_some(value),
-        End::Refused => (!good).then(|| before.clone()),
-        End::Unknown => Some(value),
+        OperationEnd::Done => good.then_some(value),
+        OperationEnd::Refused => (!good).then(|| before.clone()),
+        OperationEnd::Unknown => Some(value),
     }
 }
 
@@ -91,7 +91,7 @@ pub fn check(operations: &[Operation]) -> Verdict {
     }
     let mut ops: Vec<&Operation> = operations.iter().collect();
     ops.sort_by_key(|op| (op.hint, op.start));
-    let must = |n: usize| ops[n].known != End::Unknown;
+    let must = |n: usize| ops[n].known != OperationEnd::Unknown;
     let all: u128 = (0..ops.len()).filter(|n| must(*n)).fold(0, |set, n| set | 1 << n);
     let mut tried: HashSet<(u128, Option<Value>)> = HashSet::new();
     let mut open: Vec<(u128, Option<Value>)> = vec![(0, None)];
@@ -128,29 +128,49 @@ pub fn check(operations: &[Operation]) -> Verdict {
 mod tests {
     use super::*;
 
-    fn put(version: u64) -> Act {
-        Act::Put(Value { version, direct: false, holders: Vec::new(), expires: 0 })
+    fn put(version: u64) -> OperationKind {
+        OperationKind::Put(Value { version, direct: false, holders: Vec::new(), expires: 0 })
     }
 
-    fn read(version: Option<u64>) -> Act {
-        Act::Read(version.map(|version| Value { version, direct: false, holders: Vec::new(), expires: 0 }))
+    fn read(version: Option<u64>) -> OperationKind {
+        OperationKind::Read(version.map(|version| Value {
+            version,
+            direct: false,
+            holders: Vec::new(),
+            expires: 0,
+        }))
     }
 
-    fn op(start: u64, end: u64, act: Act) -> Operation {
-        Operation { start, end, act, known: if end == NEVER { End::Unknown } else { End::Done }, hint: 0 }
+    fn op(start: u64, end: u64, act: OperationKind) -> Operation {
+        Operation {
+            start,
+            end,
+            act,
+            known: if end == NEVER { OperationEnd::Unknown } else { OperationEnd::Done },
+            hint: 0,
+        }
     }
 
     #[test]
     fn what_can_be_ordered_is_fine_and_what_cannot_is_not() {
-        let fine = [op(1, 4, put(1)), op(2, 3, read(None)), op(5, 6, read(Some(1))), op(7, 8, Act::Remove)];
+        let fine = [
+            op(1, 4, put(1)),
+            op(2, 3, read(None)),
+            op(5, 6, read(Some(1))),
+            op(7, 8, OperationKind::Remove),
+        ];
         assert_eq!(check(&fine), Verdict::Fine);
         assert_eq!(check(&[op(1, 2, put(1)), op(3, 4, read(None))]), Verdict::Impossible, "a stale read");
         assert_eq!(
-            check(&[op(1, 2, put(1)), op(3, 4, Act::Remove), op(5, 6, read(Some(1)))]),
+            check(&[op(1, 2, put(1)), op(3, 4, OperationKind::Remove), op(5, 6, read(Some(1)))]),
             Verdict::Impossible,
             "a removed pin is back"
         );
-        assert_eq!(check(&[op(1, 2, Act::Remove)]), Verdict::Impossible, "nothing was there to be removed");
+        assert_eq!(
+            check(&[op(1, 2, OperationKind::Remove)]),
+            Verdict::Impossible,
+            "nothing was there to be removed"
+        );
     }
 
     #[test]
@@ -158,15 +178,15 @@ mod tests {
         let lost = op(1, NEVER, put(1));
         assert_eq!(check(&[lost.clone(), op(3, 4, read(None)), op(5, 6, read(Some(1)))]), Verdict::Fine);
         assert_eq!(check(&[lost.clone(), op(3, 4, read(None))]), Verdict::Fine);
-        let back = [lost, op(3, 4, read(Some(1))), op(5, 6, Act::Remove), op(7, 8, read(Some(1)))];
+        let back = [lost, op(3, 4, read(Some(1))), op(5, 6, OperationKind::Remove), op(7, 8, read(Some(1)))];
         assert_eq!(check(&back), Verdict::Impossible);
     }
 
     #[test]
     fn a_refusal_must_have_had_its_reason() {
         let mut direct =
-            op(3, 4, Act::Put(Value { version: 2, direct: true, holders: Vec::new(), expires: 0 }));
-        direct.known = End::Refused;
+            op(3, 4, OperationKind::Put(Value { version: 2, direct: true, holders: Vec::new(), expires: 0 }));
+        direct.known = OperationEnd::Refused;
         assert_eq!(check(&[op(1, 2, put(1)), direct.clone()]), Verdict::Fine);
         assert_eq!(check(&[direct]), Verdict::Impossible);
     }

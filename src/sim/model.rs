@@ -55,7 +55,7 @@ pub(super) enum Op {
 
 /// One entry in somebody's log, by which logs are compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Stamp {
+pub(super) struct EntryStamp {
     pub(super) index: u64,
     pub(super) term: u64,
     /// The term of the entry before, where it is known.
@@ -63,32 +63,32 @@ pub(super) struct Stamp {
     pub(super) hash: u64,
 }
 
-impl Stamp {
+impl EntryStamp {
     pub(super) fn of(entry: &Entry, before: Option<u64>) -> Self {
         let mut hash = super::hash(entry.get_entry_type() as u64, &entry.data);
         hash = super::hash(hash, &entry.context);
-        Stamp { index: entry.index, term: entry.term, before, hash }
+        EntryStamp { index: entry.index, term: entry.term, before, hash }
     }
 }
 
 /// A member, as far as it matters here.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Fact {
+pub(super) struct MemberSummary {
     pub(super) peer: PeerId,
     pub(super) name: String,
     pub(super) role: RaftRole,
 }
 
-impl Fact {
+impl MemberSummary {
     pub(super) fn of(member: &Member) -> Self {
-        Fact { peer: member.peer_id, name: member.name.clone(), role: member.role }
+        MemberSummary { peer: member.peer_id, name: member.name.clone(), role: member.role }
     }
 }
 
-pub(super) type Members = BTreeMap<RaftId, Fact>;
+pub(super) type Members = BTreeMap<RaftId, MemberSummary>;
 
-struct Committed {
-    stamp: Stamp,
+struct CommittedEntry {
+    stamp: EntryStamp,
     proposal: Option<u64>,
     answer: Result<(), Kind>,
     keys: Vec<String>,
@@ -99,7 +99,7 @@ struct Committed {
 pub(super) struct Model {
     /// The mark that the cluster was founded at.
     founded: u64,
-    entries: Vec<Committed>,
+    entries: Vec<CommittedEntry>,
     ops: BTreeMap<u64, Op>,
     places: BTreeMap<u64, Vec<u64>>,
     pins: BTreeMap<String, Vec<(u64, Option<Value>)>>,
@@ -143,19 +143,19 @@ impl Model {
         self.founded + self.entries.len() as u64
     }
 
-    fn entry(&self, index: u64) -> Option<&Committed> {
+    fn entry(&self, index: u64) -> Option<&CommittedEntry> {
         self.entries.get(usize::try_from(index.checked_sub(self.founded + 1)?).ok()?)
     }
 
     /// The committed entry at this index.
-    pub(super) fn stamp(&self, index: u64) -> Option<Stamp> {
+    pub(super) fn stamp(&self, index: u64) -> Option<EntryStamp> {
         self.entry(index).map(|e| e.stamp)
     }
 
     pub(super) fn commit(&mut self, entry: &Entry) -> Result<(), String> {
         let at = entry.index;
-        let mut committed = Committed {
-            stamp: Stamp::of(entry, None),
+        let mut committed = CommittedEntry {
+            stamp: EntryStamp::of(entry, None),
             proposal: None,
             answer: Ok(()),
             keys: Vec::new(),
@@ -249,7 +249,7 @@ impl Model {
             // A removed Raft id never comes back.
             MemberChange::Put(member) if self.removed.contains(&member.raft_id) => return,
             MemberChange::Put(ref member) => {
-                members.insert(member.raft_id, Fact::of(member));
+                members.insert(member.raft_id, MemberSummary::of(member));
             }
             MemberChange::SetRole(id, role) => {
                 if let Some(member) = members.get_mut(&id) {
@@ -333,7 +333,7 @@ impl Model {
         match self.entry(index) {
             None => Err(format!("entry {index} is not committed")),
             Some(e) if e.proposal != Some(proposal) => Err(format!("entry {index} is of another proposal")),
-            Some(Committed { answer: Err(kind), .. }) => {
+            Some(CommittedEntry { answer: Err(kind), .. }) => {
                 Err(format!("entry {index} was refused by every peer ({kind:?})"))
             }
             Some(_) => Ok(()),

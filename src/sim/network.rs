@@ -4,8 +4,8 @@
 //! equal seeds give equal orders. Each link draws from a sequence of its own: what happens on one does not change
 //! what happens on another, which lets a failing run be shortened without becoming a different one.
 
-use super::client::{Request, Ticket, Told};
-use super::disk::Mark;
+use super::client::{ReplyInFlight, Request, RequestTicket};
+use super::disk::Effect;
 use super::Rng;
 use pinfold_raft::snapshot::{SnapshotChunk, SnapshotRequest};
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ const FIRST_ORDER: u64 = 1 << 16;
 
 /// How badly the network behaves.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Faults {
+pub struct NetworkFaults {
     /// Percent of frames that are lost.
     pub drop: u64,
     /// Percent of frames that arrive twice.
@@ -34,7 +34,7 @@ pub struct Faults {
 
 /// How the network is on its good days.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Ways {
+pub(super) struct LinkProfile {
     /// Least and most milliseconds that anything takes.
     pub(super) latency: (u64, u64),
     /// Whether frames from one peer to another always arrive in the order in which they were sent.
@@ -43,7 +43,7 @@ pub(super) struct Ways {
     pub(super) silent: bool,
 }
 
-pub(super) enum Flight {
+pub(super) enum InFlight {
     Tick {
         peer: Peer,
         life: u64,
@@ -58,7 +58,7 @@ pub(super) enum Flight {
     Leave {
         peer: Peer,
         life: u64,
-        mark: Mark,
+        mark: Effect,
     },
     /// The disk has finished the oldest thing under way.
     Settled {
@@ -108,7 +108,7 @@ pub(super) enum Flight {
     },
     /// A request arrives at the leader.
     Ask {
-        ticket: Ticket,
+        ticket: RequestTicket,
         attempt: u64,
         from: Peer,
         to: Peer,
@@ -117,21 +117,21 @@ pub(super) enum Flight {
     /// An answer arrives at the peer that was asked.
     Told {
         from: Peer,
-        told: Told,
+        told: ReplyInFlight,
     },
     Again {
-        ticket: Ticket,
+        ticket: RequestTicket,
         attempt: u64,
     },
 }
 
 pub(super) struct Network {
-    pub(super) faults: Faults,
-    pub(super) ways: Ways,
+    pub(super) faults: NetworkFaults,
+    pub(super) ways: LinkProfile,
     seed: u64,
     cuts: BTreeSet<(Peer, Peer)>,
     links: BTreeMap<(Peer, Peer), Link>,
-    flights: BTreeMap<(u64, u64), Flight>,
+    flights: BTreeMap<(u64, u64), InFlight>,
     sent: u64,
     pub(super) lost: u64,
     pub(super) doubled: u64,
@@ -146,8 +146,8 @@ struct Link {
 impl Network {
     pub(super) fn new(seed: u64) -> Self {
         Network {
-            faults: Faults::default(),
-            ways: Ways::default(),
+            faults: NetworkFaults::default(),
+            ways: LinkProfile::default(),
             seed,
             cuts: BTreeSet::new(),
             links: BTreeMap::new(),
@@ -207,13 +207,13 @@ impl Network {
             let link = self.link(from, to);
             let due = if in_order { link.last.max(now + takes) } else { now + takes };
             link.last = due;
-            self.launch(due, Flight::Frame { from, to, raft_id, bytes });
+            self.launch(due, InFlight::Frame { from, to, raft_id, bytes });
         }
     }
 
     /// Lets something happen at a time.
-    pub(super) fn launch(&mut self, due: u64, flight: Flight) {
-        let order = if let Flight::Tick { peer, .. } = flight {
+    pub(super) fn launch(&mut self, due: u64, flight: InFlight) {
+        let order = if let InFlight::Tick { peer, .. } = flight {
             peer
         } else {
             self.sent += 1;
@@ -223,7 +223,7 @@ impl Network {
     }
 
     /// The next thing that is due, and when.
-    pub(super) fn arrive(&mut self, until: u64) -> Option<(u64, Flight)> {
+    pub(super) fn arrive(&mut self, until: u64) -> Option<(u64, InFlight)> {
         let first = self.flights.first_entry()?;
         let due = first.key().0;
         (due <= until).then(|| (due, first.remove()))

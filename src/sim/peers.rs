@@ -1,6 +1,6 @@
 //! What can be asked about a simulated cluster.
 
-use super::cluster::{peer_id, Life, Node, Sim};
+use super::cluster::{peer_id, RunState, Sim, SimNode};
 use super::network::{Peer, TICK};
 use libp2p::PeerId;
 use pinfold_base::error::{Error, Result};
@@ -46,11 +46,11 @@ impl Sim {
         self.nodes.get(&peer).map_or(0, |n| n.life)
     }
 
-    pub fn life(&self, peer: Peer) -> Life {
+    pub fn life(&self, peer: Peer) -> RunState {
         match self.nodes.get(&peer) {
-            Some(Node { driver: Some(_), .. }) => Life::Up,
-            Some(Node { failed: Some(why), .. }) => Life::Failed(why.clone()),
-            _ => Life::Down,
+            Some(SimNode { driver: Some(_), .. }) => RunState::Up,
+            Some(SimNode { failed: Some(why), .. }) => RunState::Failed(why.clone()),
+            _ => RunState::Down,
         }
     }
 
@@ -66,7 +66,7 @@ impl Sim {
 
     /// The leader of the highest term among the running peers.
     pub fn leader(&self) -> Option<Peer> {
-        let leads = |(peer, node): (&Peer, &Node)| {
+        let leads = |(peer, node): (&Peer, &SimNode)| {
             let driver = node.driver.as_ref().filter(|d| d.leads())?;
             Some((driver.status().term, *peer))
         };

@@ -4,42 +4,42 @@
 //! too: that is how a failure is shortened. So each event makes sense whatever happened before: it names a peer by
 //! number or by what it is at that moment, and does nothing where it cannot do anything.
 
-use super::client::{Request, Wish};
+use super::client::{PinSpec, Request};
 use super::knobs::{Knobs, REQUESTS};
-use super::network::{Faults, Peer, TICK};
+use super::network::{NetworkFaults, Peer, TICK};
 use super::Rng;
 use std::fmt;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Whom {
+pub enum EventTarget {
     Peer(Peer),
     Leader,
 }
 
 #[derive(Clone, Debug, PartialEq)]
-pub enum What {
+pub enum EventKind {
     /// Somebody asks this peer for this.
     Ask(Peer, Request),
     /// The network becomes as bad as this.
-    Faults(Faults),
-    Crash(Whom),
+    Faults(NetworkFaults),
+    Crash(EventTarget),
     /// The power goes while the disk works on the peer's next turn.
-    CrashMid(Whom),
+    CrashMid(EventTarget),
     /// It starts again, if it is down.
     Restart(Peer),
     /// All that are down start again.
     RestartAll,
     /// It stands still for so many milliseconds, and then goes on.
-    Pause(Whom, u64),
+    Pause(EventTarget, u64),
     /// A link breaks, in this direction only.
     CutOneWay(Peer, Peer),
     Cut(Peer, Peer),
     /// Two groups of peers do not hear each other: those whose bit is set, and the others.
     Split(u64),
     /// Nobody hears it any more, and it hears nobody.
-    Isolate(Whom),
+    Isolate(EventTarget),
     /// It hears the others, but nobody hears it.
-    Mute(Whom),
+    Mute(EventTarget),
     /// All links are repaired.
     Heal,
     /// Its disk takes so many times as long.
@@ -47,7 +47,7 @@ pub enum What {
     /// Its disk is as quick as it was.
     QuickDisk(Peer),
     /// Its next write fails and leaves nothing, or (true) leaves everything and still reports an error.
-    BreakDisk(Whom, bool),
+    BreakDisk(EventTarget, bool),
     /// Its disk is nearly full and refuses new work, or (true) takes nothing at all any more.
     FillDisk(Peer, bool),
     /// There is room on its disk again.
@@ -59,7 +59,7 @@ pub enum What {
     /// It begins anew if it was removed or never was a member.
     Join(Peer),
     /// The leader is asked to hand over leadership.
-    HandOver(Whom),
+    HandOver(EventTarget),
     /// Its ticks take so many milliseconds.
     Skew(Peer, u64),
     /// Its clock is so many seconds ahead.
@@ -100,18 +100,18 @@ pub const KINDS: [&str; 24] = [
 #[derive(Clone, Debug, PartialEq)]
 pub struct Event {
     pub at: u64,
-    pub what: What,
+    pub what: EventKind,
 }
 
 /// Seconds at which every clock starts that is right.
 pub const EPOCH: i64 = 1_000_000;
 
 /// Whom a blow is aimed at: often the leader, who has most to lose.
-fn whom(rng: &mut Rng, peers: u64) -> Whom {
+fn whom(rng: &mut Rng, peers: u64) -> EventTarget {
     if rng.chance(35) {
-        Whom::Leader
+        EventTarget::Leader
     } else {
-        Whom::Peer(1 + rng.below(peers))
+        EventTarget::Peer(1 + rng.below(peers))
     }
 }
 
@@ -131,7 +131,7 @@ pub fn draw(seed: u64, knobs: &Knobs) -> Vec<Event> {
     // As a leader does by itself, early or late; where the cluster version is too low for it, there is none.
     let known = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) % knobs.trouble;
     events.extend(
-        (1..=knobs.peers).map(|peer| Event { at: known, what: What::Ask(peer, Request::MembershipKey) }),
+        (1..=knobs.peers).map(|peer| Event { at: known, what: EventKind::Ask(peer, Request::MembershipKey) }),
     );
     at = 0;
     loop {
@@ -145,7 +145,8 @@ pub fn draw(seed: u64, knobs: &Knobs) -> Vec<Event> {
         // What is broken is mended now and then, or nothing would go on for long.
         if rng.chance(40) {
             let peer = 1 + rng.below(knobs.peers);
-            let mend = [What::RestartAll, What::Heal, What::Join(peer), What::Restart(peer)];
+            let mend =
+                [EventKind::RestartAll, EventKind::Heal, EventKind::Join(peer), EventKind::Restart(peer)];
             let after = at + rng.below(1_500);
             let n = rng.below(mend.len() as u64) as usize;
             events.extend(mend.into_iter().nth(n).map(|what| Event { at: after, what }));
@@ -156,7 +157,7 @@ pub fn draw(seed: u64, knobs: &Knobs) -> Vec<Event> {
     events
 }
 
-fn request(rng: &mut Rng, knobs: &Knobs) -> What {
+fn request(rng: &mut Rng, knobs: &Knobs) -> EventKind {
     let at = 1 + rng.below(knobs.peers);
     let total = knobs.requests.iter().sum();
     let mut drawn = rng.below(total);
@@ -167,13 +168,17 @@ fn request(rng: &mut Rng, knobs: &Knobs) -> What {
     }
     let name = |rng: &mut Rng| format!("pin{}", rng.below(knobs.names));
     let ends = |rng: &mut Rng| EPOCH + 3 * rng.between((1, 6)) as i64;
-    let wish =
-        |rng: &mut Rng, direct, expires| Wish { name: name(rng), direct, holder: 1 + rng.below(3), expires };
+    let spec = |rng: &mut Rng, direct, expires| PinSpec {
+        name: name(rng),
+        direct,
+        holder: 1 + rng.below(3),
+        expires,
+    };
     let request = match REQUESTS[kind] {
-        "direct pin" => Request::Pin(wish(rng, true, 0)),
+        "direct pin" => Request::Pin(spec(rng, true, 0)),
         "pin that ends" => {
             let expires = ends(rng);
-            Request::Pin(wish(rng, false, expires))
+            Request::Pin(spec(rng, false, expires))
         }
         "pin many" => {
             let many = rng.between((1, 12));
@@ -181,7 +186,7 @@ fn request(rng: &mut Rng, knobs: &Knobs) -> What {
             let mixed = rng.chance(50);
             let some = |rng: &mut Rng| {
                 let direct = mixed && rng.chance(20);
-                wish(rng, direct, 0)
+                spec(rng, direct, 0)
             };
             Request::PinMany((0..many).map(|_| some(rng)).collect())
         }
@@ -191,62 +196,62 @@ fn request(rng: &mut Rng, knobs: &Knobs) -> What {
         "read" => Request::Read(name(rng)),
         "refresh" => Request::Refresh(1 + rng.below(knobs.peers), format!("name{}", rng.below(4))),
         "raise" => Request::Raise(rng.between((1, u64::from(pinfold_state::version::SPOKEN))) as u16),
-        _ => Request::Pin(wish(rng, false, 0)),
+        _ => Request::Pin(spec(rng, false, 0)),
     };
-    What::Ask(at, request)
+    EventKind::Ask(at, request)
 }
 
-fn woe(kind: &str, rng: &mut Rng, peers: u64) -> What {
+fn woe(kind: &str, rng: &mut Rng, peers: u64) -> EventKind {
     let peer = 1 + rng.below(peers);
     let other = 1 + rng.below(peers);
     match kind {
-        "bad network" => What::Faults(if rng.chance(30) {
-            Faults::default()
+        "bad network" => EventKind::Faults(if rng.chance(30) {
+            NetworkFaults::default()
         } else {
-            Faults {
+            NetworkFaults {
                 drop: rng.below(30),
                 duplicate: rng.below(20),
                 delay: rng.below(8),
                 break_snapshot: rng.below(50),
             }
         }),
-        "crash" => What::Crash(whom(rng, peers)),
-        "crash in a turn" => What::CrashMid(whom(rng, peers)),
-        "restart" => What::RestartAll,
-        "pause" => What::Pause(whom(rng, peers), TICK * rng.between((1, 120))),
-        "cut one way" => What::CutOneWay(peer, other),
-        "cut" => What::Cut(peer, other),
-        "split" => What::Split(rng.below(1 << peers)),
-        "isolate" => What::Isolate(whom(rng, peers)),
-        "mute" => What::Mute(whom(rng, peers)),
-        "heal" => What::Heal,
+        "crash" => EventKind::Crash(whom(rng, peers)),
+        "crash in a turn" => EventKind::CrashMid(whom(rng, peers)),
+        "restart" => EventKind::RestartAll,
+        "pause" => EventKind::Pause(whom(rng, peers), TICK * rng.between((1, 120))),
+        "cut one way" => EventKind::CutOneWay(peer, other),
+        "cut" => EventKind::Cut(peer, other),
+        "split" => EventKind::Split(rng.below(1 << peers)),
+        "isolate" => EventKind::Isolate(whom(rng, peers)),
+        "mute" => EventKind::Mute(whom(rng, peers)),
+        "heal" => EventKind::Heal,
         "slow disk" => match rng.below(3) {
-            0 => What::QuickDisk(peer),
-            _ => What::SlowDisk(peer, rng.between((2, 40))),
+            0 => EventKind::QuickDisk(peer),
+            _ => EventKind::SlowDisk(peer, rng.between((2, 40))),
         },
-        "broken disk" => What::BreakDisk(whom(rng, peers), false),
-        "disk error that wrote" => What::BreakDisk(whom(rng, peers), true),
+        "broken disk" => EventKind::BreakDisk(whom(rng, peers), false),
+        "disk error that wrote" => EventKind::BreakDisk(whom(rng, peers), true),
         "full disk, refused" => match rng.below(3) {
-            0 => What::Room(peer),
-            _ => What::FillDisk(peer, false),
+            0 => EventKind::Room(peer),
+            _ => EventKind::FillDisk(peer, false),
         },
-        "full disk, stopped" => What::FillDisk(peer, true),
-        "wipe" => What::Wipe(peer),
-        "removal" => What::Remove(peer, other),
-        "join" => What::Join(peer),
-        "leadership handed over" => What::HandOver(whom(rng, peers)),
-        "skewed ticks" => What::Skew(peer, rng.between((TICK / 2, 3 * TICK))),
-        "clock jump" => What::Clock(peer, rng.below(7_200) as i64 - 3_600),
-        "clock at 1970" => What::Clock(peer, -EPOCH),
-        _ => What::Sweep,
+        "full disk, stopped" => EventKind::FillDisk(peer, true),
+        "wipe" => EventKind::Wipe(peer),
+        "removal" => EventKind::Remove(peer, other),
+        "join" => EventKind::Join(peer),
+        "leadership handed over" => EventKind::HandOver(whom(rng, peers)),
+        "skewed ticks" => EventKind::Skew(peer, rng.between((TICK / 2, 3 * TICK))),
+        "clock jump" => EventKind::Clock(peer, rng.below(7_200) as i64 - 3_600),
+        "clock at 1970" => EventKind::Clock(peer, -EPOCH),
+        _ => EventKind::Sweep,
     }
 }
 
-impl fmt::Display for Whom {
+impl fmt::Display for EventTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Whom::Peer(peer) => write!(f, "peer {peer}"),
-            Whom::Leader => write!(f, "the leader"),
+            EventTarget::Peer(peer) => write!(f, "peer {peer}"),
+            EventTarget::Leader => write!(f, "the leader"),
         }
     }
 }
@@ -255,43 +260,45 @@ impl fmt::Display for Event {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:>3}.{:03} s  ", self.at / 1_000, self.at % 1_000)?;
         match &self.what {
-            What::Ask(peer, request) => write!(f, "peer {peer} is asked: {request:?}"),
-            What::Faults(faults) => write!(
+            EventKind::Ask(peer, request) => write!(f, "peer {peer} is asked: {request:?}"),
+            EventKind::Faults(faults) => write!(
                 f,
                 "the network loses {} %, doubles {} %, delays up to {} ticks, breaks {} % of snapshots",
                 faults.drop, faults.duplicate, faults.delay, faults.break_snapshot
             ),
-            What::Crash(whom) => write!(f, "{whom} crashes"),
-            What::CrashMid(whom) => write!(f, "{whom} crashes in the middle of its next turn"),
-            What::Restart(peer) => write!(f, "peer {peer} starts again"),
-            What::RestartAll => write!(f, "all that are down start again"),
-            What::Pause(whom, ms) => write!(f, "{whom} stands still for {ms} ms"),
-            What::CutOneWay(from, to) => write!(f, "peer {to} does not hear peer {from} any more"),
-            What::Cut(a, b) => write!(f, "the link between peers {a} and {b} breaks"),
-            What::Split(mask) => {
+            EventKind::Crash(whom) => write!(f, "{whom} crashes"),
+            EventKind::CrashMid(whom) => write!(f, "{whom} crashes in the middle of its next turn"),
+            EventKind::Restart(peer) => write!(f, "peer {peer} starts again"),
+            EventKind::RestartAll => write!(f, "all that are down start again"),
+            EventKind::Pause(whom, ms) => write!(f, "{whom} stands still for {ms} ms"),
+            EventKind::CutOneWay(from, to) => write!(f, "peer {to} does not hear peer {from} any more"),
+            EventKind::Cut(a, b) => write!(f, "the link between peers {a} and {b} breaks"),
+            EventKind::Split(mask) => {
                 let side: Vec<String> =
                     (1..=64).filter(|p| mask & 1 << (p - 1) != 0).map(|p| p.to_string()).collect();
                 write!(f, "peers {} are cut off from the others", side.join(" "))
             }
-            What::Isolate(whom) => write!(f, "{whom} is cut off"),
-            What::Mute(whom) => write!(f, "nobody hears {whom} any more"),
-            What::Heal => write!(f, "all links are repaired"),
-            What::SlowDisk(peer, times) => write!(f, "the disk of peer {peer} becomes {times} times as slow"),
-            What::QuickDisk(peer) => write!(f, "the disk of peer {peer} is as quick as it was"),
-            What::BreakDisk(whom, false) => write!(f, "the next write of {whom} fails"),
-            What::BreakDisk(whom, true) => {
+            EventKind::Isolate(whom) => write!(f, "{whom} is cut off"),
+            EventKind::Mute(whom) => write!(f, "nobody hears {whom} any more"),
+            EventKind::Heal => write!(f, "all links are repaired"),
+            EventKind::SlowDisk(peer, times) => {
+                write!(f, "the disk of peer {peer} becomes {times} times as slow")
+            }
+            EventKind::QuickDisk(peer) => write!(f, "the disk of peer {peer} is as quick as it was"),
+            EventKind::BreakDisk(whom, false) => write!(f, "the next write of {whom} fails"),
+            EventKind::BreakDisk(whom, true) => {
                 write!(f, "the next write of {whom} is done and reported as failed")
             }
-            What::FillDisk(peer, false) => write!(f, "the disk of peer {peer} is nearly full"),
-            What::FillDisk(peer, true) => write!(f, "the disk of peer {peer} is full"),
-            What::Room(peer) => write!(f, "there is room on the disk of peer {peer} again"),
-            What::Wipe(peer) => write!(f, "peer {peer} loses its disk and comes back with an empty one"),
-            What::Remove(peer, at) => write!(f, "peer {at} is asked to remove peer {peer}"),
-            What::Join(peer) => write!(f, "peer {peer} begins anew, if it is no member"),
-            What::HandOver(whom) => write!(f, "{whom} is asked to hand its office over"),
-            What::Skew(peer, ms) => write!(f, "the ticks of peer {peer} take {ms} ms"),
-            What::Clock(peer, secs) => write!(f, "the clock of peer {peer} is {secs} s ahead"),
-            What::Sweep => write!(f, "the leader removes what has ended by its clock"),
+            EventKind::FillDisk(peer, false) => write!(f, "the disk of peer {peer} is nearly full"),
+            EventKind::FillDisk(peer, true) => write!(f, "the disk of peer {peer} is full"),
+            EventKind::Room(peer) => write!(f, "there is room on the disk of peer {peer} again"),
+            EventKind::Wipe(peer) => write!(f, "peer {peer} loses its disk and comes back with an empty one"),
+            EventKind::Remove(peer, at) => write!(f, "peer {at} is asked to remove peer {peer}"),
+            EventKind::Join(peer) => write!(f, "peer {peer} begins anew, if it is no member"),
+            EventKind::HandOver(whom) => write!(f, "{whom} is asked to hand its office over"),
+            EventKind::Skew(peer, ms) => write!(f, "the ticks of peer {peer} take {ms} ms"),
+            EventKind::Clock(peer, secs) => write!(f, "the clock of peer {peer} is {secs} s ahead"),
+            EventKind::Sweep => write!(f, "the leader removes what has ended by its clock"),
         }
     }
 }

@@ -14,7 +14,7 @@ pub const MAX_RUNS: usize = 400;
 
 /// A failing run with as little of its schedule as it needs.
 #[derive(Clone, Debug)]
-pub struct Short {
+pub struct ShrunkRun {
     pub failure: Failure,
     /// The numbers of the events that are left.
     pub kept: Vec<usize>,
@@ -30,9 +30,9 @@ pub fn part(events: &[Event], kept: &[usize]) -> Vec<Event> {
 }
 
 #[must_use]
-pub fn shrink(failure: &Failure, knobs: &Knobs) -> Short {
+pub fn shrink(failure: &Failure, knobs: &Knobs) -> ShrunkRun {
     let events = schedule::draw(failure.seed, knobs);
-    let mut short = Short {
+    let mut short = ShrunkRun {
         failure: failure.clone(),
         kept: (0..events.len()).collect(),
         events: Vec::new(),

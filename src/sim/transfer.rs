@@ -3,9 +3,9 @@
 //! As in the daemon: the sender reads one moment of its state when the stream opens, and the taker has it when the
 //! stream ends, which may be long after. Meanwhile both go on, and either may crash.
 
-use super::check::Broken;
+use super::check::Violation;
 use super::cluster::Sim;
-use super::network::{Flight, Peer, TICK};
+use super::network::{InFlight, Peer, TICK};
 use pinfold_base::error::{Error, Result};
 use pinfold_raft::driver::Input;
 use pinfold_raft::snapshot::{SnapshotChunk, SnapshotReceiver, SnapshotRequest, SnapshotSender, MAX_STREAMS};
@@ -19,7 +19,7 @@ impl Sim {
         to: Peer,
         life: u64,
         request: SnapshotRequest,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), Violation> {
         let now = self.ms;
         if self.lives(to) != life || !self.is_up(to) {
             return Ok(());
@@ -28,11 +28,11 @@ impl Sim {
         match waits {
             // What it has in memory in the middle of a turn is not sure yet.
             Some((true, _)) => {
-                self.network.launch(now + 1, Flight::Opens { from, to, life, request });
+                self.network.launch(now + 1, InFlight::Opens { from, to, life, request });
                 return Ok(());
             }
             Some((_, paused)) if paused > now => {
-                self.network.launch(paused, Flight::Opens { from, to, life, request });
+                self.network.launch(paused, InFlight::Opens { from, to, life, request });
                 return Ok(());
             }
             _ => (),
@@ -45,7 +45,7 @@ impl Sim {
                 let breaks = faults.break_snapshot > 0 && node.rng.chance(faults.break_snapshot);
                 let takes = node.rng.between(self.transfer);
                 let (id, from_life) = (request.raft_id, self.lives(from));
-                let flight = Flight::Ends { from, from_life, to, life, request, chunks, breaks };
+                let flight = InFlight::Ends { from, from_life, to, life, request, chunks, breaks };
                 self.network.launch(now + takes, flight);
                 self.note(|| format!("peer {to} begins to fetch the state of peer {from}"));
                 self.drive(from, Some(Input::SnapshotStarted(id)))
@@ -86,7 +86,7 @@ impl Sim {
         request: &SnapshotRequest,
         chunks: Vec<SnapshotChunk>,
         breaks: bool,
-    ) -> Result<(), Broken> {
+    ) -> Result<(), Violation> {
         let there = |sim: &Sim, peer, life| sim.lives(peer) == life && sim.is_up(peer);
         let snapshot_sender = there(self, from, from_life);
         if snapshot_sender {
@@ -104,7 +104,7 @@ impl Sim {
         }
         // It may stand still; the stream waits for it.
         if let Some(paused) = self.nodes.get(&to).map(|n| n.paused).filter(|p| *p > self.ms) {
-            let flight = Flight::Ends {
+            let flight = InFlight::Ends {
                 from,
                 from_life: u64::MAX,
                 to,

@@ -1,9 +1,9 @@
 //! A turn of a simulated peer: inputs in, one turn of the driver, and its effects with the disk's time between them.
 
-use super::check::{broken, Broken};
-use super::cluster::{Node, Sim, Work, CLUSTER, HEARTBEAT, INBOX, SIMULATED};
-use super::disk::{Mark, Recorder};
-use super::network::{Flight, Peer, TICK};
+use super::check::{broken, Violation};
+use super::cluster::{PendingIo, Sim, SimNode, CLUSTER, HEARTBEAT, INBOX, SIMULATED};
+use super::disk::{Effect, Recorder};
+use super::network::{InFlight, Peer, TICK};
 use super::schedule::EPOCH;
 use pinfold_base::error::Result;
 use pinfold_base::planted;
@@ -12,7 +12,7 @@ use pinfold_raft::presence::Presence;
 
 impl Sim {
     /// Gives a peer an input and lets it turn, unless it works or stands still.
-    pub(super) fn drive(&mut self, peer: Peer, input: Option<Input>) -> Result<(), Broken> {
+    pub(super) fn drive(&mut self, peer: Peer, input: Option<Input>) -> Result<(), Violation> {
         let now = self.ms;
         let Some(node) = self.nodes.get_mut(&peer) else { return Ok(()) };
         if node.driver.is_none() {
@@ -30,7 +30,7 @@ impl Sim {
         Ok(())
     }
 
-    fn turn(&mut self, peer: Peer) -> Result<(), Broken> {
+    fn turn(&mut self, peer: Peer) -> Result<(), Violation> {
         let now = self.ms;
         let Some(node) = self.nodes.get_mut(&peer) else { return Ok(()) };
         planted::set_clock(EPOCH + (now / 1_000) as i64 + node.clock);
@@ -50,7 +50,7 @@ impl Sim {
     }
 
     /// Lets what a turn did happen, with the time that the disk takes in between.
-    fn play(&mut self, peer: Peer) -> Result<(), Broken> {
+    fn play(&mut self, peer: Peer) -> Result<(), Violation> {
         let now = self.ms;
         let Some(node) = self.nodes.get_mut(&peer) else { return Ok(()) };
         let (marks, stamps) = {
@@ -62,8 +62,8 @@ impl Sim {
         let mut plan = Vec::with_capacity(marks.len());
         for mark in marks {
             let (work, takes) = match mark {
-                Mark::Append => (Work::Append, node.disk.append),
-                Mark::Install => (Work::Install, node.disk.install),
+                Effect::Append => (PendingIo::Append, node.disk.append),
+                Effect::Install => (PendingIo::Install, node.disk.install),
                 mark => {
                     plan.push((at, Some(mark)));
                     continue;
@@ -79,13 +79,13 @@ impl Sim {
         for (due, mark) in plan {
             match mark {
                 Some(mark) if due == now => self.leave(peer, mark),
-                Some(mark) => self.network.launch(due, Flight::Leave { peer, life, mark }),
-                None if due == now => self.nodes.get_mut(&peer).into_iter().for_each(Node::settle),
-                None => self.network.launch(due, Flight::Settled { peer, life }),
+                Some(mark) => self.network.launch(due, InFlight::Leave { peer, life, mark }),
+                None if due == now => self.nodes.get_mut(&peer).into_iter().for_each(SimNode::settle),
+                None => self.network.launch(due, InFlight::Settled { peer, life }),
             }
         }
         if doomed {
-            self.network.launch(moment, Flight::Crash { peer, life });
+            self.network.launch(moment, InFlight::Crash { peer, life });
         }
         self.checks.stamped(peer, &stamps)?;
         if !up {
@@ -99,14 +99,14 @@ impl Sim {
             return self.forsake(peer);
         }
         if at > now {
-            self.network.launch(at, Flight::Free { peer, life });
+            self.network.launch(at, InFlight::Free { peer, life });
             return Ok(());
         }
         self.turned(peer)
     }
 
     /// A turn is over, and its disk work is done.
-    pub(super) fn turned(&mut self, peer: Peer) -> Result<(), Broken> {
+    pub(super) fn turned(&mut self, peer: Peer) -> Result<(), Violation> {
         let mut checks = std::mem::take(&mut self.checks);
         let seen = match self.nodes.get(&peer) {
             Some(node) => checks.see(peer, node, self).and_then(|()| checks.durable(peer, node)),
@@ -117,7 +117,7 @@ impl Sim {
             node.has_news = node.driver.as_ref().is_some_and(Driver::owes_news);
             if node.has_news {
                 let wait = NEWS_WAIT.as_millis() as u64;
-                self.network.launch(self.ms + wait, Flight::News { peer, life: node.life });
+                self.network.launch(self.ms + wait, InFlight::News { peer, life: node.life });
             }
         }
         if let Some(status) = self.status(peer) {
@@ -127,35 +127,35 @@ impl Sim {
     }
 
     /// Something that a turn did gets on its way.
-    pub(super) fn leave(&mut self, peer: Peer, mark: Mark) {
+    pub(super) fn leave(&mut self, peer: Peer, mark: Effect) {
         let now = self.ms;
         match mark {
-            Mark::Send { to, raft_id, frame } => {
+            Effect::Send { to, raft_id, frame } => {
                 if let Some(to) = self.number(&to) {
                     self.network.send(now, peer, to, raft_id, frame);
                 }
             }
-            Mark::Fetch { from, request } => {
+            Effect::Fetch { from, request } => {
                 if let (Some(from), Some(node)) = (self.number(&from), self.nodes.get(&peer)) {
-                    let flight = Flight::Opens { from, to: peer, life: node.life, request };
+                    let flight = InFlight::Opens { from, to: peer, life: node.life, request };
                     self.network.launch(now + TICK, flight);
                 }
             }
-            Mark::Flush => {
+            Effect::Flush => {
                 let Some(node) = self.nodes.get_mut(&peer) else { return };
                 let takes = if node.state.begin_flush() { node.rng.between(node.disk.flush) } else { 0 };
                 node.flushing = true;
-                let flight = Flight::Flushed { peer, life: node.life };
+                let flight = InFlight::Flushed { peer, life: node.life };
                 self.network.launch(now + takes.max(1), flight);
             }
-            Mark::Told(all) => all.into_iter().for_each(|told| self.tell(peer, told)),
-            Mark::Step(presence) => {
+            Effect::Told(all) => all.into_iter().for_each(|told| self.tell(peer, told)),
+            Effect::Step(presence) => {
                 if let Some(node) = self.nodes.get_mut(&peer) {
                     node.presence = presence;
                 }
             }
             // The disk's own work is not something that leaves.
-            Mark::Append | Mark::Install => (),
+            Effect::Append | Effect::Install => (),
         }
     }
 
@@ -169,11 +169,11 @@ impl Sim {
         if !node.came.is_multiple_of(HEARTBEAT) || !node.watch.look(node.ticks) {
             return;
         }
-        let mut said = Vec::new();
+        let mut sent = Vec::new();
         node.presence.say((CLUSTER, node.raft_id), driver.members().values(), |to, frame| {
-            said.push(Mark::Send { to: to.peer_id, raft_id: to.raft_id, frame });
+            sent.push(Effect::Send { to: to.peer_id, raft_id: to.raft_id, frame });
         });
-        said.into_iter().for_each(|mark| self.leave(peer, mark));
+        sent.into_iter().for_each(|mark| self.leave(peer, mark));
     }
 
     /// Tells what happens, to whoever follows this run.
@@ -186,7 +186,7 @@ impl Sim {
     }
 }
 
-impl Node {
+impl SimNode {
     /// Takes all that has arrived, and turns once.
     fn turn(&mut self) -> Result<()> {
         self.more = false;
@@ -207,8 +207,8 @@ impl Node {
     /// The disk has finished the oldest thing it was at.
     pub(super) fn settle(&mut self) {
         match self.work.pop_front() {
-            Some(Work::Append) => self.log.settle(1),
-            Some(Work::Install) => self.state.settle(),
+            Some(PendingIo::Append) => self.log.settle(1),
+            Some(PendingIo::Install) => self.state.settle(),
             None => (),
         }
     }

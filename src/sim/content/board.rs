@@ -1,6 +1,6 @@
 //! A board: its blocks, and a tracker that follows the real plan.
 
-use super::{blocks, contents, BlockId, Content, World};
+use super::{blocks, contents, BlockId, Content, ContentSim};
 use libp2p::PeerId;
 use pinfold_allocator::guard::CopyEvidence;
 use pinfold_allocator::repin::HolderState;
@@ -37,7 +37,7 @@ impl Board {
         self.is_live() && !self.is_drained && !self.is_full
     }
 
-    pub(super) fn standing(&self, now: u64) -> HolderState {
+    pub(super) fn holder_state(&self, now: u64) -> HolderState {
         match self.died_at {
             _ if !self.is_member => HolderState::Expelled,
             Some(at) if now < at + GRACE => HolderState::Silent,
@@ -96,7 +96,7 @@ impl Board {
     }
 }
 
-impl World {
+impl ContentSim {
     /// Lets each live board work on some of its pins, and collect its garbage.
     pub(super) fn track(&mut self) {
         for at in 0..self.boards.len() {

@@ -1,10 +1,10 @@
 //! The promises, judged by the blocks on the boards and by nothing that the peers believe.
 
 use super::board::Board;
-use super::{blocks, BlockId, Checked, Content, World};
+use super::{blocks, BlockId, CheckResult, Content, ContentSim};
 use std::collections::BTreeSet;
 
-impl World {
+impl ContentSim {
     pub(super) fn note_good_blocks(&mut self) {
         for board in self.boards.iter_mut().filter(|board| board.is_live()) {
             for block in board.wanted(&self.records) {
@@ -20,8 +20,8 @@ impl World {
         &mut self,
         what: &str,
         asked_at: u64,
-        change: impl FnOnce(&mut World) -> Checked,
-    ) -> Checked {
+        change: impl FnOnce(&mut ContentSim) -> CheckResult,
+    ) -> CheckResult {
         let before: Vec<BTreeSet<BlockId>> =
             self.boards.iter().map(|board| board.wanted(&self.records)).collect();
         // Without the root of a pin, a board has no copy of it.
@@ -69,7 +69,7 @@ impl World {
     }
 
     /// Whether content that was `intact` has its number of copies, as far as there are boards for them.
-    pub(super) fn check_copies(&self, intact: &[Content]) -> Checked {
+    pub(super) fn check_copies(&self, intact: &[Content]) -> CheckResult {
         if !self.removals.is_empty() || self.split.is_some() {
             return Err("a removal or a split neither ends nor is refused".into());
         }

@@ -1,7 +1,7 @@
 //! Plain pins and files as claims on the same content. What was asked for is kept in a map, and the state has to agree.
 
 use super::board::Board;
-use super::{blocks, cid_of, Checked, Content, World};
+use super::{blocks, cid_of, CheckResult, Content, ContentSim};
 use pinfold_allocator::{allocate, AllocationRequest};
 use pinfold_base::clock::Timestamp;
 use pinfold_base::error::Result;
@@ -25,9 +25,14 @@ fn tree_change(ops: Vec<Op>) -> Command {
     Command::Tree(TreeChange { at: 1, ops })
 }
 
-impl World {
+impl ContentSim {
     /// Makes a claim, or changes its number of copies. New content mostly comes with an upload.
-    pub(super) fn claim(&mut self, content: Content, claim: Claim, factors: ReplicationFactors) -> Checked {
+    pub(super) fn claim(
+        &mut self,
+        content: Content,
+        claim: Claim,
+        factors: ReplicationFactors,
+    ) -> CheckResult {
         let ReplicationFactors(min, max) = factors;
         let old = self.records.get(&content);
         let current = old.map_or(&[][..], |old| &old.allocations);
@@ -62,7 +67,7 @@ impl World {
         self.change_claims(content, command)
     }
 
-    pub(super) fn end_claim(&mut self, content: Content, claim: Claim) -> Checked {
+    pub(super) fn end_claim(&mut self, content: Content, claim: Claim) -> CheckResult {
         if self.claims.remove(&(content, claim)).is_none() {
             return Ok(());
         }
@@ -78,7 +83,7 @@ impl World {
     }
 
     /// The record has the highest number of copies until the last claim ends, and until then it loses no holder.
-    fn change_claims(&mut self, content: Content, command: Result<Command>) -> Checked {
+    fn change_claims(&mut self, content: Content, command: Result<Command>) -> CheckResult {
         let before = self.records.get(&content).cloned();
         self.commit(command.map_err(|error| error.to_string())?)?;
         let claims = self.claims.iter().filter(|((claimed, _), _)| *claimed == content);

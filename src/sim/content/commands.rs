@@ -3,7 +3,7 @@
 use super::board::Board;
 use super::claims::Claim;
 use super::leader::{Removal, Split};
-use super::{contents, raft_id, Checked, Content, World, FOLDER, IN_FOLDER};
+use super::{contents, raft_id, CheckResult, Content, ContentSim, FOLDER, IN_FOLDER};
 use libp2p::PeerId;
 use pinfold_allocator::rebalance::{PeerCapacity, RebalancePlanner};
 use pinfold_allocator::repin::HolderState;
@@ -23,9 +23,9 @@ const FACTORS: [ReplicationFactors; 6] = [
 const MAX_MEMBERS: usize = 5;
 const MACHINES: u64 = 4;
 
-impl World {
+impl ContentSim {
     /// At most one command or fault.
-    pub(super) fn act(&mut self) -> Checked {
+    pub(super) fn act(&mut self) -> CheckResult {
         let members: Vec<usize> = (0..self.boards.len()).filter(|at| self.boards[*at].is_member).collect();
         let at = self.rng.pick(&members).ok_or("no member is left")?;
         let content = self.rng.below(FOLDER as u64 + 1) as Content;
@@ -53,7 +53,7 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn join(&mut self) -> Checked {
+    pub(super) fn join(&mut self) -> CheckResult {
         let hash =
             libp2p::multihash::Multihash::wrap(0x12, &[self.boards.len() as u8; 32]).expect("32 bytes fit");
         let peer = PeerId::from_multihash(hash).expect("sha2-256 is a peer id");
@@ -94,7 +94,7 @@ impl World {
     }
 
     /// A dead board goes at once; a live one is drained, and goes when the guard agrees.
-    fn remove(&mut self, at: usize) -> Checked {
+    fn remove(&mut self, at: usize) -> CheckResult {
         let peer = self.boards[at].peer;
         let was_drained = self.boards[at].is_drained;
         if self.boards[at].died_at.is_some() {
@@ -113,7 +113,7 @@ impl World {
         Ok(())
     }
 
-    fn rebalance(&mut self) -> Checked {
+    fn rebalance(&mut self) -> CheckResult {
         let slot = |candidate: pinfold_allocator::Candidate| {
             let held = self.records.values().filter(|pin| pin.allocations.contains(&candidate.peer));
             PeerCapacity { copies: held.count() as u64, capacity: 1, candidate }
@@ -124,7 +124,7 @@ impl World {
         );
         for content in contents() {
             let Some(pin) = self.counted(content) else { continue };
-            let is_live = |peer: &PeerId| self.standing(peer) == HolderState::Live;
+            let is_live = |peer: &PeerId| self.holder_state(peer) == HolderState::Live;
             if pin.subject().is_miscounted() || !pin.holders.iter().all(is_live) {
                 continue;
             }
@@ -136,7 +136,7 @@ impl World {
     }
 
     /// Gives the folder's files pins with at least its number of copies. Its own pin goes when the guard agrees.
-    fn begin_split(&mut self) -> Checked {
+    fn begin_split(&mut self) -> CheckResult {
         let folder = self.claims.get(&(FOLDER, Claim::File)).copied();
         let Some(factors) = folder.filter(|_| self.split.is_none()) else { return Ok(()) };
         self.split = Some(Split {

@@ -1,7 +1,7 @@
 //! Passes, removals and splits: the steps of `cluster::repin`, with boards in the place of calls.
 
 use super::claims::Claim;
-use super::{blocks, cid_of, contents, Checked, Content, World, FOLDER};
+use super::{blocks, cid_of, contents, CheckResult, Content, ContentSim, FOLDER};
 use libp2p::PeerId;
 use pinfold_allocator::guard::{judge, CopyEvidence, CopyRelease, GuardVerdict};
 use pinfold_allocator::repin::{self, CandidatePool, HolderState, PinPlacement};
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 const PATIENCE: u64 = 25;
 
 /// A holder at work on a verification.
-pub(super) struct Read {
+pub(super) struct RunningVerification {
     id: u64,
     peer: PeerId,
     content: Content,
@@ -49,23 +49,23 @@ impl HeldPin {
     }
 }
 
-type Standing<'a> = &'a dyn Fn(&PeerId) -> HolderState;
+type HolderStates<'a> = &'a dyn Fn(&PeerId) -> HolderState;
 
-impl World {
+impl ContentSim {
     pub(super) fn candidates(&self) -> Vec<Candidate> {
         self.boards.iter().filter(|board| board.takes_copies()).map(|board| board.candidate()).collect()
     }
 
-    pub(super) fn standing(&self, peer: &PeerId) -> HolderState {
-        self.board(peer).map_or(HolderState::Expelled, |board| board.standing(self.now))
+    pub(super) fn holder_state(&self, peer: &PeerId) -> HolderState {
+        self.board(peer).map_or(HolderState::Expelled, |board| board.holder_state(self.now))
     }
 
-    fn standing_for(&self, peer: &PeerId, copy: CopyEvidence) -> HolderState {
-        self.standing(peer).for_copy(self.board(peer).is_some_and(|board| board.is_full), copy)
+    fn holder_state_for(&self, peer: &PeerId, copy: CopyEvidence) -> HolderState {
+        self.holder_state(peer).for_copy(self.board(peer).is_some_and(|board| board.is_full), copy)
     }
 
     fn leaving(&self) -> Vec<PeerId> {
-        self.members().into_iter().filter(|peer| self.standing(peer) == HolderState::Leaving).collect()
+        self.members().into_iter().filter(|peer| self.holder_state(peer) == HolderState::Leaving).collect()
     }
 
     fn held(&self, content: Content) -> Option<HeldPin> {
@@ -115,7 +115,7 @@ impl World {
         &mut self,
         open: &mut Verifications,
         pin: &HeldPin,
-        choose: impl FnOnce(Standing<'_>, &dyn Fn(&PeerId) -> CopyEvidence, &[PeerId]) -> Option<CopyRelease>,
+        choose: impl FnOnce(HolderStates<'_>, &dyn Fn(&PeerId) -> CopyEvidence, &[PeerId]) -> Option<CopyRelease>,
     ) -> Option<CopyRelease> {
         let cid = cid_of(pin.content);
         let now = self.now_ms();
@@ -128,7 +128,8 @@ impl World {
         open.observe_leaving(self.leaving());
         open.observe(&cid, &pin.subject());
         let evidence = |peer: &PeerId| open.evidence(&cid, peer, reported(peer), now);
-        let release = choose(&|peer| self.standing_for(peer, evidence(peer)), &evidence, open.keeping(&cid));
+        let release =
+            choose(&|peer| self.holder_state_for(peer, evidence(peer)), &evidence, open.keeping(&cid));
         match release.map(|release| (judge(&release, &evidence), release)) {
             Some((GuardVerdict::Agreed, release)) => {
                 open.close(&cid);
@@ -139,7 +140,7 @@ impl World {
                 for peer in peers {
                     let Some(at) = self.reads.iter().position(|read| read.id == id && read.peer == peer)
                     else {
-                        self.reads.push(Read { id, peer, content: pin.content, result: None });
+                        self.reads.push(RunningVerification { id, peer, content: pin.content, result: None });
                         continue;
                     };
                     if let Some(is_intact) = self.reads[at].result {
@@ -153,25 +154,25 @@ impl World {
         None
     }
 
-    pub(super) fn move_to(&mut self, pin: &HeldPin, to: Vec<PeerId>) -> Checked {
+    pub(super) fn move_to(&mut self, pin: &HeldPin, to: Vec<PeerId>) -> CheckResult {
         let moves = vec![Reallocation { cid: cid_of(pin.content), from: pin.holders.clone(), to }];
         self.giving_up("a move", self.asked_at[&pin.content], |world| {
             world.commit(Command::Pin(PinChange::Move(moves)))
         })
     }
 
-    pub(super) fn pass(&mut self) -> Checked {
+    pub(super) fn pass(&mut self) -> CheckResult {
         let mut pool = CandidatePool::new(self.candidates(), vec![1]);
         self.verifications.observe_leaving(self.leaving());
         for content in contents() {
             let Some(pin) = self.counted(content) else { continue };
             let snapshot_sender = self.flights.get(&content).copied();
             if snapshot_sender.is_none() {
-                let standing = |peer: &PeerId| self.standing_for(peer, self.report_of(peer, content));
-                if !pin.subject().needs_attention(&standing, true) {
+                let state = |peer: &PeerId| self.holder_state_for(peer, self.report_of(peer, content));
+                if !pin.subject().needs_attention(&state, true) {
                     continue;
                 }
-                let growth = repin::grow(&pin.subject(), &standing, &mut pool, true);
+                let growth = repin::grow(&pin.subject(), &state, &mut pool, true);
                 if let Some(to) = growth.to {
                     self.move_to(&pin, to)?;
                     continue;
@@ -184,9 +185,9 @@ impl World {
                 continue;
             }
             let mut open = std::mem::replace(&mut self.verifications, Verifications::new(0));
-            let agreed = self.consult(&mut open, &pin, |standing, evidence, keeping| match snapshot_sender {
-                Some(snapshot_sender) => Some(repin::exchange(snapshot_sender, &pin.holders, standing)),
-                None => repin::settle(&pin.subject(), standing, &pool, evidence, keeping),
+            let agreed = self.consult(&mut open, &pin, |state, evidence, keeping| match snapshot_sender {
+                Some(snapshot_sender) => Some(repin::exchange(snapshot_sender, &pin.holders, state)),
+                None => repin::settle(&pin.subject(), state, &pool, evidence, keeping),
             });
             self.verifications = open;
             if let Some(release) = agreed {
@@ -198,7 +199,7 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn continue_removals(&mut self) -> Checked {
+    pub(super) fn continue_removals(&mut self) -> CheckResult {
         for mut removal in std::mem::take(&mut self.removals) {
             let peer = removal.peer;
             removal.unchecked.retain(|content| {
@@ -208,8 +209,8 @@ impl World {
                 let Some(pin) = self.held(*content).filter(|_| is_held(&self.records[content])) else {
                     return false;
                 };
-                let agreed = self.consult(&mut removal.verifications, &pin, |standing, _, _| {
-                    Some(repin::removal(peer, &pin.holders, standing))
+                let agreed = self.consult(&mut removal.verifications, &pin, |state, _, _| {
+                    Some(repin::removal(peer, &pin.holders, state))
                 });
                 agreed.is_none()
             });
@@ -227,13 +228,13 @@ impl World {
         Ok(())
     }
 
-    pub(super) fn continue_split(&mut self) -> Checked {
+    pub(super) fn continue_split(&mut self) -> CheckResult {
         let Some(mut split) = self.split.take() else { return Ok(()) };
         let members = self.members();
         split.unchecked.retain(|file| {
             let Some(pin) = self.held(*file) else { return true };
-            let agreed = self.consult(&mut split.verifications, &pin, |standing, _, _| {
-                Some(repin::replacement(&pin.subject(), standing, &members))
+            let agreed = self.consult(&mut split.verifications, &pin, |state, _, _| {
+                Some(repin::replacement(&pin.subject(), state, &members))
             });
             agreed.is_none()
         });

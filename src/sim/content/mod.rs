@@ -18,7 +18,7 @@ use board::Board;
 use cid::multihash::Multihash;
 use cid::Cid;
 use claims::Claim;
-use leader::{Read, Removal, Split};
+use leader::{Removal, RunningVerification, Split};
 use libp2p::PeerId;
 use pinfold_allocator::verification::Verifications;
 use pinfold_state::store::memory::MemoryState;
@@ -40,7 +40,7 @@ const CALM: u64 = 120;
 type Content = usize;
 type BlockId = usize;
 /// A broken promise.
-type Checked<T = ()> = Result<T, String>;
+type CheckResult<T = ()> = Result<T, String>;
 
 /// What happened in a run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -79,7 +79,7 @@ fn cid_of(content: Content) -> Cid {
     Cid::new_v1(0x70, hash_of(content))
 }
 
-struct World {
+struct ContentSim {
     rng: Rng,
     /// Seconds.
     now: u64,
@@ -97,7 +97,7 @@ struct World {
     flights: BTreeMap<Content, PeerId>,
     removals: Vec<Removal>,
     split: Option<Split>,
-    reads: Vec<Read>,
+    reads: Vec<RunningVerification>,
     /// When each pin was last asked to move or to have fewer copies.
     asked_at: BTreeMap<Content, u64>,
     report: Report,
@@ -108,16 +108,16 @@ struct World {
 /// # Errors
 /// The seed, the time and the promise that was broken.
 pub fn run(seed: u64) -> Result<Report, String> {
-    let mut world = World::new(seed)?;
+    let mut world = ContentSim::new(seed)?;
     world.run().map_err(|broken| format!("seed {seed}, at {} s: {broken}", world.now))?;
     Ok(world.report)
 }
 
-impl World {
-    fn new(seed: u64) -> Checked<World> {
+impl ContentSim {
+    fn new(seed: u64) -> CheckResult<ContentSim> {
         let mut rng = Rng::new(seed);
         let store = Arc::new(MemoryState::new());
-        let mut world = World {
+        let mut world = ContentSim {
             now: 0,
             machine: StateMachine::open(store.clone()).map_err(|error| error.to_string())?,
             pins: PinReader::new(store),
@@ -141,7 +141,7 @@ impl World {
         Ok(world)
     }
 
-    fn run(&mut self) -> Checked {
+    fn run(&mut self) -> CheckResult {
         while self.now < TROUBLE {
             self.now += 1;
             self.act()?;
@@ -159,7 +159,7 @@ impl World {
     }
 
     /// One second of what the peers do by themselves.
-    fn work(&mut self) -> Checked {
+    fn work(&mut self) -> CheckResult {
         self.track();
         self.note_good_blocks();
         self.read();
@@ -180,7 +180,7 @@ impl World {
         self.boards.iter().filter(|board| board.is_member).map(|board| board.peer).collect()
     }
 
-    fn change_member(&mut self, change: MemberChange) -> Checked {
+    fn change_member(&mut self, change: MemberChange) -> CheckResult {
         self.index += 1;
         let at = Applied { index: self.index, term: 1 };
         self.machine
@@ -189,13 +189,13 @@ impl World {
             .map_err(|error| error.to_string())
     }
 
-    fn expel(&mut self, at: usize) -> Checked {
+    fn expel(&mut self, at: usize) -> CheckResult {
         self.boards[at].is_member = false;
         self.change_member(MemberChange::Remove(raft_id(at)))
     }
 
     /// Applies a command, which must not be refused.
-    fn commit(&mut self, command: Command) -> Checked {
+    fn commit(&mut self, command: Command) -> CheckResult {
         self.index += 1;
         let applied = self.machine.apply(Applied { index: self.index, term: 1 }, Some(command));
         applied.and_then(|(outcome, _)| outcome).map_err(|error| format!("a command failed: {error}"))?;

@@ -1,6 +1,6 @@
 //! What a founding promises, in random and in chosen orders of events. The seed of a failing run is printed.
 
-use super::{disorder, founder, list_of, peer, storm, World};
+use super::{disorder, founder, list_of, peer, storm, FoundingSim};
 use pinfold_raft::founding::*;
 use pinfold_state::version;
 
@@ -26,7 +26,7 @@ fn no_order_of_ballots_chooses_two_values() {
 
 #[test]
 fn all_that_are_there_are_founders_and_a_minority_founds_nothing() {
-    let mut world = World::new(5, 9);
+    let mut world = FoundingSim::new(5, 9);
     world.start(0);
     world.start(3);
     world.run(60_000);
@@ -47,7 +47,7 @@ fn all_that_are_there_are_founders_and_a_minority_founds_nothing() {
     let late = world.nodes[2].alive.as_ref().expect("alive").outcome(world.now);
     assert!(matches!(late, FoundingOutcome::Join(through) if through.len() == 3));
     // All at once: all of them.
-    let mut world = World::new(5, 10);
+    let mut world = FoundingSim::new(5, 10);
     (0..5).for_each(|i| world.start(i));
     world.run(5_000);
     assert_eq!(world.chosen().len(), 10);
@@ -56,7 +56,7 @@ fn all_that_are_there_are_founders_and_a_minority_founds_nothing() {
 
 #[test]
 fn no_more_voters_than_allowed() {
-    let mut world = World::new(9, 1);
+    let mut world = FoundingSim::new(9, 1);
     (0..9).for_each(|i| world.start(i));
     world.run(10_000);
     world.check(1).expect("one configuration");
@@ -69,7 +69,7 @@ fn the_death_of_the_proposer_at_any_message_changes_nothing() {
     // Cut the proposer off after each number of steps in turn, with other delays each time; the others agree with what
     // it may have known when it died, and nothing of what it last said is heard.
     for steps in (1..40).cycle().take(400).enumerate().map(|(n, steps)| steps + ((n as u64) << 8)) {
-        let mut world = World::new(3, steps);
+        let mut world = FoundingSim::new(3, steps);
         (0..3).for_each(|i| world.start(i));
         for _ in 0..steps & 0xff {
             world.step();

@@ -24,7 +24,7 @@
 
 use cid::Cid;
 use pinfold_base::clock::Timestamp;
-use pinfold_sim::{Faults, Life, Request, Sim};
+use pinfold_sim::{NetworkFaults, Request, RunState, Sim};
 use pinfold_state::{Command, LinkChange, RaftRole, ShareLink};
 use std::error::Error;
 use std::fmt::Write as _;
@@ -65,7 +65,7 @@ impl Runner {
         let mut out = String::new();
         for peer in self.sim.peers() {
             let _ = match (self.sim.life(peer), self.sim.status(peer)) {
-                (Life::Failed(why), _) => writeln!(out, "{peer}: stopped: {why}"),
+                (RunState::Failed(why), _) => writeln!(out, "{peer}: stopped: {why}"),
                 (_, None) => writeln!(out, "{peer}: down"),
                 (_, Some(s)) => {
                     let leads = self.sim.driver(peer).is_some_and(|d| d.leads());
@@ -115,7 +115,7 @@ impl goldenscript::Runner for Runner {
     fn run(&mut self, command: &goldenscript::Command) -> Result<String, Box<dyn Error>> {
         let mut args = command.consume_args();
         let at: Option<u64> = args.lookup_parse("at")?;
-        let faults = Faults {
+        let faults = NetworkFaults {
             drop: args.lookup_parse("drop")?.unwrap_or(0),
             duplicate: args.lookup_parse("duplicate")?.unwrap_or(0),
             delay: args.lookup_parse("delay")?.unwrap_or(0),

@@ -3,7 +3,7 @@
 //! from outside a process in `tests/suite/commands/config_effects.rs`.)
 
 use pinfold_raft::ConsensusConfig;
-use pinfold_sim::{Faults, Request, Sim};
+use pinfold_sim::{NetworkFaults, Request, Sim};
 use std::time::Duration;
 
 /// A tick is a quarter of the heartbeat of 100 ms.
@@ -128,7 +128,7 @@ fn commit_timeout_is_how_late_a_lost_commit_is_told_again() {
     // committed, over many entries.
     let lag = |timeout: Duration| {
         let mut sim = three(5, |c| c.commit_timeout = timeout);
-        sim.set_faults(Faults { drop: 33, ..Faults::default() });
+        sim.set_faults(NetworkFaults { drop: 33, ..NetworkFaults::default() });
         let mut lag = 0;
         for n in 0..400 {
             if let Some(leader) = sim.leader() {

@@ -4,11 +4,11 @@
 //! disk or was removed is back as a new member, and what the callers saw from first to last can be put into one
 //! order ([`super::linear`]).
 
-use super::chaos::{Chaos, ELECTION, PATIENCE};
-use super::check::{broken, Broken};
-use super::client::{Answer, Request, Ticket};
-use super::linear::{self, Act, End, Operation, Verdict};
-use super::network::{Faults, Peer, TICK};
+use super::chaos::{ChaosRun, ELECTION, PATIENCE};
+use super::check::{broken, Violation};
+use super::client::{Answer, Request, RequestTicket};
+use super::linear::{self, Operation, OperationEnd, OperationKind, Verdict};
+use super::network::{NetworkFaults, Peer, TICK};
 use libp2p::PeerId;
 use pinfold_base::error::Kind;
 use pinfold_state::store::memory::DiskFaults;
@@ -26,18 +26,18 @@ const NOWHERE: u64 = u64::MAX;
 /// Between two tries to make a peer a member.
 const JOIN_AGAIN: u64 = 8 * TICK;
 
-impl Chaos {
+impl ChaosRun {
     pub(super) fn collect(&mut self) {
         for (ticket, answer) in self.sim.answers() {
             self.answered(ticket, answer);
         }
     }
 
-    fn answered(&mut self, ticket: Ticket, answer: Answer) {
+    fn answered(&mut self, ticket: RequestTicket, answer: Answer) {
         let known = match &answer.result {
-            Ok(_) => End::Done,
-            Err(e) if self.sim.checks.model.is_refused(ticket, e.kind()) => End::Refused,
-            Err(_) => End::Unknown,
+            Ok(_) => OperationEnd::Done,
+            Err(e) if self.sim.checks.model.is_refused(ticket, e.kind()) => OperationEnd::Refused,
+            Err(_) => OperationEnd::Unknown,
         };
         if let Request::Add(peer) = *answer.request {
             let now = self.sim.ms;
@@ -54,16 +54,16 @@ impl Chaos {
             }
             return;
         }
-        if let (Request::Remove(peer), End::Done) = (&*answer.request, known) {
+        if let (Request::Remove(peer), OperationEnd::Done) = (&*answer.request, known) {
             let id = self.sim.raft_id(*peer);
             self.gone.extend(id.filter(|id| self.sim.checks.model.is_removed(*id)));
         }
         if answer.request.is_command() {
             let report = &mut self.report;
             match known {
-                End::Done => report.acknowledged += 1,
-                End::Refused => report.refused += 1,
-                End::Unknown => report.unknown += 1,
+                OperationEnd::Done => report.acknowledged += 1,
+                OperationEnd::Refused => report.refused += 1,
+                OperationEnd::Unknown => report.unknown += 1,
             }
         }
         // Refused before it was offered to anybody: nothing can have happened.
@@ -72,29 +72,29 @@ impl Chaos {
         }
         // A batch is refused for the sake of one of its pins; of the others that says nothing. Whether it was rightly
         // refused is the model's to say.
-        if known == End::Refused && matches!(*answer.request, Request::PinMany(_)) {
+        if known == OperationEnd::Refused && matches!(*answer.request, Request::PinMany(_)) {
             return;
         }
         for (name, act) in acts(ticket, &answer) {
-            if matches!(act, Act::Read(_)) {
+            if matches!(act, OperationKind::Read(_)) {
                 self.report.reads += 1;
             }
             let (start, answered) = answer.span;
-            let end = if known == End::Unknown { linear::NEVER } else { answered };
+            let end = if known == OperationEnd::Unknown { linear::NEVER } else { answered };
             let hint = answer.reading.as_ref().map_or(NOWHERE, |reading| 2 * reading.applied + 1);
             let operation = Operation { start, end, act, known, hint };
             let history = self.history.entry(name).or_default();
             // A retry may put a second entry into the log, but never after the answer.
             for _ in 1..self.sim.checks.model.places(ticket).len() {
-                history.push((ticket, Operation { known: End::Unknown, ..operation.clone() }));
+                history.push((ticket, Operation { known: OperationEnd::Unknown, ..operation.clone() }));
             }
             history.push((ticket, operation));
         }
     }
 
     /// The operations on one pin, with the log as an idea of their order.
-    fn operations(&self, history: &[(Ticket, Operation)]) -> Vec<Operation> {
-        let mut used: BTreeMap<Ticket, usize> = BTreeMap::new();
+    fn operations(&self, history: &[(RequestTicket, Operation)]) -> Vec<Operation> {
+        let mut used: BTreeMap<RequestTicket, usize> = BTreeMap::new();
         let hinted = history.iter().map(|(ticket, operation)| {
             let nth = used.entry(*ticket).or_default();
             let place = self.sim.checks.model.places(*ticket).get(*nth).map(|index| 2 * index);
@@ -104,10 +104,10 @@ impl Chaos {
         hinted.collect()
     }
 
-    pub(super) fn repair(&mut self) -> Result<(), Broken> {
+    pub(super) fn repair(&mut self) -> Result<(), Violation> {
         let sim = &mut self.sim;
         sim.note(|| "-- all is repaired".to_owned());
-        sim.set_faults(Faults::default());
+        sim.set_faults(NetworkFaults::default());
         sim.heal();
         let disk = sim.disk;
         for node in sim.nodes.values_mut() {
@@ -176,7 +176,7 @@ impl Chaos {
     }
 
     /// Every pin is read at every peer once more.
-    pub(super) fn last_words(&mut self) -> Result<(), Broken> {
+    pub(super) fn last_words(&mut self) -> Result<(), Violation> {
         let names: Vec<String> = self.history.keys().cloned().collect();
         for peer in self.sim.peers() {
             for name in &names {
@@ -190,7 +190,7 @@ impl Chaos {
         Ok(())
     }
 
-    pub(super) fn verify(&mut self) -> Result<(), Broken> {
+    pub(super) fn verify(&mut self) -> Result<(), Violation> {
         if let Some(ticket) = self.sim.checks.told_too_early() {
             return Err(broken(
                 "false acknowledgement",
@@ -240,26 +240,26 @@ impl Chaos {
 }
 
 /// What an answer says about single pins.
-fn acts(ticket: Ticket, answer: &Answer) -> Vec<(String, Act)> {
-    let value = |wish: &super::Wish| super::Value {
+fn acts(ticket: RequestTicket, answer: &Answer) -> Vec<(String, OperationKind)> {
+    let value = |spec: &super::PinSpec| super::Value {
         version: ticket,
-        direct: wish.direct,
-        holders: vec![id(wish.holder)],
-        expires: wish.expires,
+        direct: spec.direct,
+        holders: vec![id(spec.holder)],
+        expires: spec.expires,
     };
     match &*answer.request {
-        Request::Pin(wish) => vec![(wish.name.clone(), Act::Put(value(wish)))],
-        Request::PinMany(wishes) => {
+        Request::Pin(spec) => vec![(spec.name.clone(), OperationKind::Put(value(spec)))],
+        Request::PinMany(specs) => {
             // Of two under one name the later is left; all are recursive, so that none is refused.
-            let last: BTreeMap<&String, Act> =
-                wishes.iter().map(|wish| (&wish.name, Act::Put(value(wish)))).collect();
+            let last: BTreeMap<&String, OperationKind> =
+                specs.iter().map(|spec| (&spec.name, OperationKind::Put(value(spec)))).collect();
             last.into_iter().map(|(name, act)| (name.clone(), act)).collect()
         }
-        Request::Unpin(name) => vec![(name.clone(), Act::Remove)],
-        Request::Move(name, from, to) => vec![(name.clone(), Act::Move(id(*from), id(*to)))],
-        Request::Expire(name, expires) => vec![(name.clone(), Act::Expire(*expires))],
+        Request::Unpin(name) => vec![(name.clone(), OperationKind::Remove)],
+        Request::Move(name, from, to) => vec![(name.clone(), OperationKind::Move(id(*from), id(*to)))],
+        Request::Expire(name, expires) => vec![(name.clone(), OperationKind::Expire(*expires))],
         Request::Read(name) => {
-            let seen = answer.reading.as_ref().map(|r| (name.clone(), Act::Read(r.value.clone())));
+            let seen = answer.reading.as_ref().map(|r| (name.clone(), OperationKind::Read(r.value.clone())));
             seen.into_iter().collect()
         }
         Request::Refresh(..)
